@@ -109,11 +109,7 @@ impl Pbft {
         let own = Checkpoint { epoch, height, header, state_root };
         self.checkpoints.last = self.checkpoints.last.max(height);
         self.checkpoints.marks_in_vain = 0;
-        if mistake!("log-cut-before-stable") {
-            let cut = CheckpointCertificate { checkpoint: own.clone(), signatures: Vec::new() };
-            self.out.push(Effect::Stable(cut));
-        }
-        self.checkpoints.own.insert(height, own);
+        self.keep_until_stable(own);
         if self.awaiting_change.is_some_and(|awaiting_change| awaiting_change <= height) {
             self.awaiting_change = None;
         }
@@ -124,6 +120,15 @@ impl Pbft {
         self.compare_with_ledger();
         self.due.sign_checkpoints = true;
         self.on_executed(height);
+    }
+
+    /// §4.3: keeps this replica's own checkpoint. The log below it stays until a quorum certifies the checkpoint.
+    fn keep_until_stable(&mut self, own: Checkpoint) {
+        if mistake!("log-cut-before-stable") {
+            let cut = CheckpointCertificate { checkpoint: own.clone(), signatures: Vec::new() };
+            self.out.push(Effect::Stable(cut));
+        }
+        self.checkpoints.own.insert(own.height, own);
     }
 
     /// Signs and sends CHECKPOINT for the checkpoints above h that this replica's ledger holds.

@@ -182,6 +182,7 @@ impl Decoder<'_> {
         primary(&self.context.membership, view)
     }
 
+    /// Checks that the sender signed the statement as a vote of this kind.
     fn signature(
         &self,
         statement: &Statement,
@@ -243,6 +244,11 @@ impl Decoder<'_> {
         }
         self.window(sequence, 0)?;
         let key = self.context.progress.keys.get(&self.primary(view)).ok_or(Reject::Sender)?;
+        self.proposal_signature(vote, key)
+    }
+
+    /// Checks that the primary, whose key this is, signed the proposal.
+    fn proposal_signature(&self, vote: &Vote, key: &VerifyingKey) -> Result<(), Reject> {
         if mistake!("shown-proposal-unchecked") {
             return Ok(());
         }
@@ -289,6 +295,12 @@ impl Decoder<'_> {
             return Err(Reject::Sender);
         }
         self.window(vote.value.checkpoint.height, 0)?;
+        self.checkpoint_signature(vote)
+    }
+
+    /// Checks that the sender signed the vote as a CHECKPOINT. An attestation of the block does not cover the state
+    /// root.
+    fn checkpoint_signature(&self, vote: &Signed<CheckpointVote>) -> Result<(), Reject> {
         if mistake!("attestation-taken-for-checkpoint") && self.attests(vote) {
             return Ok(());
         }
@@ -369,6 +381,7 @@ impl Decoder<'_> {
         }
     }
 
+    /// Checks that the primary and enough backups signed a prepared certificate.
     fn prepared(&self, certificate: &PreparedCertificate) -> Result<(), Reject> {
         if mistake!("prepared-certificate-unchecked") {
             return Ok(());
@@ -378,6 +391,7 @@ impl Decoder<'_> {
             .map_err(|error| rejected(error, "prepared certificate"))
     }
 
+    /// Checks that a quorum signed the checkpoint.
     fn checkpoint_certificate(&self, certificate: &CheckpointCertificate) -> Result<(), Reject> {
         if mistake!("stable-checkpoint-unchecked") {
             return Ok(());
@@ -485,14 +499,17 @@ impl Decoder<'_> {
 
     /// Checks a Rejoin and its signature. `sender` is set if it came in a message of its own.
     fn rejoin(&self, rejoin: &Signed<Rejoin>, sender: Option<ReplicaId>) -> Result<(), Reject> {
-        if !mistake!("rejoin-of-another-epoch-accepted") {
-            self.epoch(rejoin.value.epoch)?;
-        }
+        self.rejoin_epoch(&rejoin.value)?;
         if sender.is_some_and(|sender| sender != rejoin.value.replica) {
             return Err(Reject::Sender);
         }
         let key = self.context.progress.keys.get(&rejoin.value.replica).ok_or(Reject::Sender)?;
         rejoin.verify(key, &self.context.cluster).map_err(|_| Reject::Signature("REJOIN"))
+    }
+
+    /// Checks that a Rejoin is of the epoch in force, so that nobody can replay an old one.
+    fn rejoin_epoch(&self, rejoin: &Rejoin) -> Result<(), Reject> {
+        if mistake!("rejoin-of-another-epoch-accepted") { Ok(()) } else { self.epoch(rejoin.epoch) }
     }
 
     /// The votes in this message are the receiver's own. The engine asked for them and verifies them.
@@ -547,6 +564,16 @@ pub(super) fn check_epoch_end(
     if !fits {
         return Err(Reject::Protocol("not the end of its epoch"));
     }
+    check_last_checkpoint(certificate, cluster, membership, keys)
+}
+
+/// Checks that a quorum of an epoch's members signed the checkpoint with which the epoch ends.
+fn check_last_checkpoint(
+    certificate: &CheckpointCertificate,
+    cluster: &Digest,
+    membership: &Membership,
+    keys: &Keys,
+) -> Result<(), Reject> {
     if mistake!("epoch-end-unchecked") {
         return Ok(());
     }

@@ -138,11 +138,9 @@ impl Pbft {
             // Execution refuses weak keys, and a quorum executed this.
             Err(error) => return self.halt(format!("the next epoch cannot start: {error}")),
         };
-        if !mistake!("epoch-start-not-durable") {
-            let bytes = wire::encode(end.as_ref());
-            self.persist(record::epoch_end(end.header.epoch), bytes.clone());
-            self.persist(record::EPOCH, bytes);
-        }
+        let bytes = wire::encode(end.as_ref());
+        self.journal_epoch_start(record::epoch_end(end.header.epoch), bytes.clone());
+        self.journal_epoch_start(record::EPOCH, bytes);
         self.claim_nonce(&end);
         if let Some(Change::Rejoin(rejoin)) = &end.batch.change {
             self.epochs.unable.remove(&rejoin.value.replica);
@@ -163,9 +161,7 @@ impl Pbft {
         self.reset_epoch(last);
         let through = last.plus(RESERVE_AHEAD);
         let reserved = record::Reserved { epoch: self.epoch(), view: View(0), through };
-        if !mistake!("epoch-start-not-durable") {
-            self.persist(record::RESERVED, wire::encode(&reserved));
-        }
+        self.journal_epoch_start(record::RESERVED, wire::encode(&reserved));
         self.reserved.push_back((through, self.persists));
         self.compare_with_ledger();
         self.consider_install();
@@ -318,10 +314,7 @@ impl Pbft {
             return;
         }
         if let Some(Change::Rejoin(rejoin)) = &committed.batch.change {
-            if !mistake!("commits-pass-a-change") {
-                reached!("execution's word on a change is waited for");
-                self.awaiting_change = Some(committed.sequence);
-            }
+            self.await_change(committed.sequence);
             self.epochs.delivered = Some((committed.sequence, rejoin.value.replica));
         }
     }

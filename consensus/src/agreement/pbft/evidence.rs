@@ -7,14 +7,13 @@ use super::Pbft;
 use super::certificate::{Statement, primary};
 use super::message::{Message, NewView, PrePrepare, Sealed, ViewChange, Vote};
 use super::proposals::proposals_of;
-use crate::engine::{Effect, Reject, To};
+use crate::engine::{Reject, To};
 use crate::evidence::{Evidence, EvidenceError, Proof, Subject};
 use crate::message::{Attestation, Batch, CheckpointVote, kind};
 use crate::types::{Epoch, ReplicaId, Sequence, View};
 use crate::wire;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::KeyCache;
-use conclave_crypto::mistake;
 use conclave_crypto::signature::Signed;
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
@@ -200,8 +199,8 @@ impl Pbft {
         let Evidence { culprit, kind, .. } = evidence;
         let known = self.accused.iter().filter(|it| (it.0, it.1) == (culprit, kind)).count();
         let new = known < ACCUSATIONS_MAX && self.accused.insert((culprit, kind, subject));
-        if new && !mistake!("contradiction-unreported") {
-            self.out.push(Effect::Evidence(evidence));
+        if new {
+            self.report_evidence(evidence);
         }
         new
     }

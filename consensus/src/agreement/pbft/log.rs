@@ -119,6 +119,12 @@ impl Instance {
         self.proposal = None;
         self.proposed_ms = None;
         self.check = Check::Done;
+        self.forget_votes();
+        self.drop_unnamed();
+    }
+
+    /// Forgets the PREPAREs and COMMITs. The prepared certificate stays, because later VIEW-CHANGEs must report it.
+    fn forget_votes(&mut self) {
         if !mistake!("votes-kept-across-views") {
             self.prepares.clear();
             self.commits.clear();
@@ -126,7 +132,6 @@ impl Instance {
         if mistake!("certificates-dropped-on-entering-a-view") {
             self.prepared = None;
         }
-        self.drop_unnamed();
     }
 
     /// How far the slot has come in this view, which tells what further votes can change.

@@ -19,7 +19,7 @@
 //! | `decode`, `message`, `frame` | from bytes to a verified message                                          |
 //! | `certificate`, `evidence`    | proofs of decisions; proofs of faults                                     |
 //! | `log`, `signer`              | the slots in memory; this replica's signatures                            |
-//! | `rules`                      | conditions of the protocol, in which the simulator can plant mistakes     |
+//! | `rules`                      | conditions and single steps, in which the simulator can plant mistakes    |
 //!
 //! # Durability
 //! A replica journals reservations, not votes: a record says "in this view I may have voted up to
@@ -76,7 +76,7 @@ use crate::requests::{Pace, RequestQueue};
 use crate::types::{ClientId, Epoch, ReplicaId, Sequence, Timestamp, View};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
-use conclave_crypto::{mistake, reached};
+use conclave_crypto::reached;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::sync::Arc;
@@ -514,10 +514,7 @@ impl Engine for Pbft {
         if !self.active {
             return Vec::new();
         }
-        let mut voted = self.signer.highest(self.view);
-        if !mistake!("clean-stop-lowers-reservation") {
-            voted = voted.max(self.signer.found_through(self.view));
-        }
+        let voted = self.may_have_voted_through();
         reached!("a clean stop narrows the reservation");
         let through = voted.unwrap_or(self.base).max(self.low);
         let reserved = record::Reserved { epoch: self.epoch(), view: self.view, through };

@@ -267,18 +267,10 @@ impl Pbft {
         let last = proposals.digests.last().map_or(proposals.start, |(sequence, _)| *sequence);
         let stored =
             record::StoredNewView { new_view: Arc::clone(&new_view), changes: changes.clone() };
-        if mistake!("new-view-not-durable") {
-            self.persist_lazily(record::NEW_VIEW, wire::encode(&stored));
-        } else {
-            self.persist(record::NEW_VIEW, wire::encode(&stored));
-        }
+        self.journal_view_start(record::NEW_VIEW, wire::encode(&stored));
         let through = last.max(self.low).plus(RESERVE_AHEAD);
         let reserved = record::Reserved { epoch: self.epoch(), view: self.view, through };
-        if mistake!("new-view-not-durable") {
-            self.persist_lazily(record::RESERVED, wire::encode(&reserved));
-        } else {
-            self.persist(record::RESERVED, wire::encode(&reserved));
-        }
+        self.journal_view_start(record::RESERVED, wire::encode(&reserved));
         self.reserved.push_back((through, self.persists));
         self.active = true;
         // A replica that enters this view late may know of more decisions, which were made in a later view.
@@ -287,10 +279,7 @@ impl Pbft {
         if self.leads(value.view) {
             self.send(To::Others, Message::NewView(Arc::clone(&new_view)));
         }
-        if mistake!("executed-batch-executed-again") {
-            self.delivered = self.delivered.min(proposals.start);
-        }
-        let open = self.adopt_proposals(&value.proposals);
+        let open = self.redo_proposals(proposals.start, &value.proposals);
         self.changes.new_view = Some(new_view);
         self.changes.kept = changes;
         let view = self.view;
@@ -309,6 +298,15 @@ impl Pbft {
         self.due.replay = true;
         self.report();
         self.due.propose = true;
+    }
+
+    /// OSDI'99 §4.4: redoes the protocol for O, which begins after `start`, but executes no batch a second time.
+    /// Returns the sequences inside the window.
+    fn redo_proposals(&mut self, start: Sequence, proposals: &[Vote]) -> Vec<Sequence> {
+        if mistake!("executed-batch-executed-again") {
+            self.delivered = self.delivered.min(start);
+        }
+        self.adopt_proposals(proposals)
     }
 
     /// Accepts the PRE-PREPAREs of O for this view. Returns the sequences of those inside the window.

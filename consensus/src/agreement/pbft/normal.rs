@@ -413,9 +413,7 @@ impl Pbft {
         if let Some(body) = body {
             self.persist(record::body(sequence), body.bytes().to_vec());
         }
-        if !mistake!("certificate-not-journaled") {
-            self.persist(record::prepared(sequence), wire::encode(&certificate));
-        }
+        self.journal_certificate(sequence, &certificate);
         if let Some(instance) = self.log.get_mut(&sequence) {
             instance.journaled = Some(digest);
             instance.prepared = Some(certificate);

@@ -306,9 +306,7 @@ impl Pbft {
             .filter(|it| it.epoch == self.epoch() && it.view == self.view);
         if let Some(Reserved { through, .. }) = reserved {
             reached!("a start finds a reservation");
-            if !mistake!("reservation-forgotten") {
-                self.signer.found(self.view, through);
-            }
+            self.abstain_through(through);
             self.reserved.push_back((through, 0));
         }
         if let Some(StoredNewView { new_view, changes }) = stored {
@@ -340,13 +338,7 @@ impl Pbft {
                 let batch = batch.clone().filter(|it| it.digest() == certificate.statement.digest);
                 // A certificate and its batch are written together.
                 let batch = batch.ok_or(RecoverError::Damaged(record::body(sequence)))?;
-                if mistake!("undecided-batch-executed-at-start") && sequence > self.delivered {
-                    let PreparedCertificate { statement, prepares: commits, .. } = &certificate;
-                    let (statement, commits) = (*statement, commits.clone());
-                    let decided = CommitCertificate { statement, commits };
-                    self.recover_mark(sequence, decided, Arc::clone(&batch));
-                }
-                self.recover_prepared(sequence, certificate, batch);
+                self.recover_undecided(sequence, certificate, batch);
             }
             if let (Some(mark), Some(batch)) = (mark, batch)
                 && mark.statement.digest == batch.digest()
@@ -358,6 +350,22 @@ impl Pbft {
         }
         self.raise_decided_through();
         Ok(())
+    }
+
+    /// Restores a batch as prepared and no more: only a commit certificate lets the ledger execute it.
+    fn recover_undecided(
+        &mut self,
+        sequence: Sequence,
+        certificate: PreparedCertificate,
+        batch: Arc<Batch>,
+    ) {
+        if mistake!("undecided-batch-executed-at-start") && sequence > self.delivered {
+            let PreparedCertificate { statement, prepares: commits, .. } = &certificate;
+            let (statement, commits) = (*statement, commits.clone());
+            let decided = CommitCertificate { statement, commits };
+            self.recover_mark(sequence, decided, Arc::clone(&batch));
+        }
+        self.recover_prepared(sequence, certificate, batch);
     }
 
     fn recover_prepared(

@@ -1,13 +1,16 @@
-//! The conditions of the protocol, one small function each. The simulator plants its mistakes here, so that the handlers
-//! read as the paper does.
+//! The conditions and single steps of the protocol, one small function each. The simulator plants its mistakes here, so
+//! that the handlers read as the paper does.
 
-use super::Pbft;
+use super::certificate::PreparedCertificate;
 use super::message::{Sealed, ViewChange};
-use crate::engine::After;
+use super::{Pbft, record};
+use crate::engine::{After, Effect, JournalKey};
+use crate::evidence::Evidence;
 use crate::message::Rejoin;
 use crate::types::{Sequence, View};
+use crate::wire;
 use conclave_crypto::digest::Digest;
-use conclave_crypto::mistake;
+use conclave_crypto::{mistake, reached};
 
 impl Pbft {
     /// §4.2, "committed-local": how many COMMITs of one view decide.
@@ -53,6 +56,79 @@ impl Pbft {
     /// Since when the oldest request waits that the primary should have ordered.
     pub(super) fn request_waits_since(&self) -> Option<u64> {
         if mistake!("request-timer-never-runs") { None } else { self.queue.waits_since() }
+    }
+
+    /// Journals a prepared certificate, so that a VIEW-CHANGE still reports it after a restart (§4.4).
+    pub(super) fn journal_certificate(
+        &mut self,
+        sequence: Sequence,
+        certificate: &PreparedCertificate,
+    ) {
+        if !mistake!("certificate-not-journaled") {
+            self.persist(record::prepared(sequence), wire::encode(certificate));
+        }
+    }
+
+    /// Journals a VIEW-CHANGE before it leaves, so that no restart takes this replica back to the view that it left.
+    pub(super) fn journal_view_change(&mut self, change: &Sealed<ViewChange>) {
+        if mistake!("view-change-not-durable") {
+            self.persist_lazily(record::VIEW_CHANGE, wire::encode(change));
+        } else {
+            self.persist(record::VIEW_CHANGE, wire::encode(change));
+        }
+    }
+
+    /// Journals a record with which a view begins. Every vote in the view waits until the record is durable.
+    pub(super) fn journal_view_start(&mut self, key: JournalKey, bytes: Vec<u8>) {
+        if mistake!("new-view-not-durable") {
+            self.persist_lazily(key, bytes);
+        } else {
+            self.persist(key, bytes);
+        }
+    }
+
+    /// Journals a record with which an epoch begins. Every vote in the epoch waits until the record is durable.
+    pub(super) fn journal_epoch_start(&mut self, key: JournalKey, bytes: Vec<u8>) {
+        if !mistake!("epoch-start-not-durable") {
+            self.persist(key, bytes);
+        }
+    }
+
+    /// Holds later batches back until the ledger has executed the change at this sequence, which may end the epoch.
+    pub(super) fn await_change(&mut self, sequence: Sequence) {
+        if !mistake!("commits-pass-a-change") {
+            reached!("execution's word on a change is waited for");
+            self.awaiting_change = Some(sequence);
+        }
+    }
+
+    /// Hands evidence to the node, which keeps it.
+    pub(super) fn report_evidence(&mut self, evidence: Evidence) {
+        if !mistake!("contradiction-unreported") {
+            self.out.push(Effect::Evidence(evidence));
+        }
+    }
+
+    /// The last sequence at which this replica may have voted in its view, in this process or before a restart.
+    pub(super) fn may_have_voted_through(&self) -> Option<Sequence> {
+        let mut voted = self.signer.highest(self.view);
+        if !mistake!("clean-stop-lowers-reservation") {
+            voted = voted.max(self.signer.found_through(self.view));
+        }
+        voted
+    }
+
+    /// Forbids new votes under a reservation that the start found: this replica may have voted there already.
+    pub(super) fn abstain_through(&mut self, through: Sequence) {
+        if !mistake!("reservation-forgotten") {
+            self.signer.found(self.view, through);
+        }
+    }
+
+    /// Whether the request clock counts a tick. It does whenever the view can order requests, even while decided
+    /// batches wait for the ledger.
+    pub(super) fn request_clock_runs(&self, can_order: bool) -> bool {
+        can_order && (self.decided_through == self.delivered || !mistake!("request-clock-stands"))
     }
 }
 

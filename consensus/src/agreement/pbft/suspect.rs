@@ -194,9 +194,6 @@ impl Pbft {
     /// Advances the request clock.
     fn tick_clock(&mut self, step_ms: u64) {
         let (decided_through, delivered) = (self.decided_through, self.delivered);
-        if decided_through != delivered && mistake!("request-clock-stands") {
-            return;
-        }
         let ledger_waits = decided_through == delivered
             && self.executed >= delivered
             && self.awaiting_change.is_none();
@@ -223,7 +220,7 @@ impl Pbft {
     /// Advances the timers.
     pub(super) fn tick_suspicion(&mut self, step_ms: u64) {
         let runs = self.active && self.changes.settled() && self.epoch_last().is_none();
-        if runs {
+        if self.request_clock_runs(runs) {
             self.tick_clock(step_ms);
         }
         if !self.is_primary() && self.can_sign() {

@@ -9,10 +9,8 @@ use super::evidence::two_values;
 use super::message::{Message, NewView, Sealed, ViewChange};
 use super::new_view::PendingNewView;
 use super::progress::Changes;
-use super::record;
 use crate::engine::{Reject, To};
 use crate::types::{ReplicaId, Sequence, View};
-use crate::wire;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::{mistake, reached};
 use std::collections::BTreeMap;
@@ -161,11 +159,7 @@ impl Pbft {
             prepared: self.prepared_certificates(),
         };
         let sealed = Arc::new(Sealed::new(self.signer.sign(change)));
-        if mistake!("view-change-not-durable") {
-            self.persist_lazily(record::VIEW_CHANGE, wire::encode(sealed.as_ref()));
-        } else {
-            self.persist(record::VIEW_CHANGE, wire::encode(sealed.as_ref()));
-        }
+        self.journal_view_change(&sealed);
         self.send(To::Others, Message::ViewChange(Arc::clone(&sealed)));
         let id = self.id();
         Arc::make_mut(&mut self.changes.newest).insert(id, sealed);
