@@ -476,9 +476,7 @@ impl Verifier {
         if was_checked(&self.seen(), &name) {
             return Ok(());
         }
-        if !mistake!("request-signature-unchecked") {
-            request.verify(&self.clients, cluster)?;
-        }
+        self.check_signature(request, cluster)?;
         self.seen().insert(name, ());
         Ok(())
     }
@@ -487,7 +485,7 @@ impl Verifier {
     /// request whether it is valid.
     #[must_use]
     pub fn verify_each(&self, requests: &[&SignedRequest], cluster: &Digest) -> Vec<bool> {
-        if requests.len() == 1 || self.trusting || mistake!("request-signature-unchecked") {
+        if !self.checks_together(requests.len()) {
             return requests.iter().map(|it| self.verify(it, cluster).is_ok()).collect();
         }
         let names: Vec<Digest> = requests.iter().map(|request| verified_name(request)).collect();
@@ -514,6 +512,24 @@ impl Verifier {
             seen.insert(names[place], ());
         }
         valid
+    }
+
+    /// Checks that the client which a request names has signed it.
+    fn check_signature(
+        &self,
+        request: &SignedRequest,
+        cluster: &Digest,
+    ) -> Result<(), crate::message::RequestError> {
+        if !mistake!("request-signature-unchecked") {
+            request.verify(&self.clients, cluster)?;
+        }
+        Ok(())
+    }
+
+    /// Whether the signatures of this many requests are checked in one computation, which saves nothing for a single
+    /// one.
+    fn checks_together(&self, count: usize) -> bool {
+        count != 1 && !self.trusting && !mistake!("request-signature-unchecked")
     }
 
     /// Whether all requests are signed by their clients; stops soon after the first that is not.

@@ -120,7 +120,7 @@ impl<E: Engine> Replica<E> {
                     barrier = next;
                     self.persists += 1;
                 }
-            } else if matches!(effect, Effect::Send { .. }) && mistake!("send-overtakes-sync") {
+            } else if rests_on_no_record(&effect) {
                 ready.push(effect);
             } else if let Effect::Send { after: After::Persists(count), .. }
             | Effect::Commit { after: After::Persists(count), .. } = effect
@@ -134,9 +134,7 @@ impl<E: Engine> Replica<E> {
                     reached!("a vote waits for its reservation");
                     self.early.push_back((count, effect));
                 }
-            } else if rests_on_no_record(&effect)
-                || (self.waiting.is_empty() && barrier <= self.durable)
-            {
+            } else if self.waiting.is_empty() && barrier <= self.durable {
                 ready.push(effect);
             } else if self.may_wait(&effect) {
                 self.waiting.push_back((barrier, effect));
@@ -204,12 +202,9 @@ impl<E: Engine> Replica<E> {
 /// Whether an effect may leave at once, whatever waits: questions to other threads, answers to reads, reports of refused
 /// messages, and evidence, which a power failure could take back while it waits.
 fn rests_on_no_record<M>(effect: &Effect<M>) -> bool {
-    matches!(
-        effect,
-        Effect::Check(_)
-            | Effect::ReadReady { .. }
-            | Effect::ReadRefused(_)
-            | Effect::Reject { .. }
-            | Effect::Evidence(_)
-    ) || (matches!(effect, Effect::Commit { .. }) && mistake!("commit-overtakes-own-sync"))
+    use Effect::{Check, Commit, Evidence, ReadReady, ReadRefused, Reject, Send};
+    matches!(effect, Check(_) | ReadReady { .. } | ReadRefused(_) | Reject { .. } | Evidence(_))
+        || (matches!(effect, Send { .. }) && mistake!("send-overtakes-sync"))
+        || (matches!(effect, Commit { after: After::All, .. })
+            && mistake!("commit-overtakes-own-sync"))
 }

@@ -215,7 +215,7 @@ impl RequestQueue {
             }
         }
         if self.decided.get(&request.digest()).is_some() {
-            if (origin == Origin::Direct) != mistake!("late-copy-waits") {
+            if drops_late_copy(origin) {
                 reached!("a copy of a decided request does not wait");
                 return Offered::Known;
             }
@@ -457,6 +457,12 @@ impl RequestQueue {
     fn pending_mut(&mut self, key: &RequestKey) -> Option<&mut Pending> {
         self.lanes.get_mut(&key.client)?.pending.get_mut(&(key.session, key.number))
     }
+}
+
+/// Whether the queue drops a copy of a decided request. It keeps one that a peer forwarded, because that peer waits
+/// until the request is ordered.
+fn drops_late_copy(origin: Origin) -> bool {
+    (origin == Origin::Direct) != mistake!("late-copy-waits")
 }
 
 fn give_turn(

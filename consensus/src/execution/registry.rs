@@ -15,7 +15,7 @@ use crate::membership::{ClientEntry, Genesis, Membership};
 use crate::message::{Change, Rejoin};
 use crate::state_machine::StateView;
 use crate::storage::{Entry, Storage, StorageError, Table};
-use crate::types::{ClientId, ReplicaId, Sequence, Timestamp};
+use crate::types::{ClientId, Epoch, ReplicaId, Sequence, Timestamp};
 use crate::wire;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::VerifyingKey;
@@ -136,17 +136,27 @@ impl Registry {
     ) -> Option<Membership> {
         let Change::Rejoin(signed) = change;
         let Rejoin { epoch, replica, .. } = signed.value;
-        if epoch != self.membership.epoch && !mistake!("rejoin-of-another-epoch-accepted") {
+        if !self.is_in_force(epoch) {
             return None;
         }
         let member = self.membership.member(replica)?;
-        let soon = |last: &Timestamp| timestamp.0 < last.0.saturating_add(rejoin_interval_ms);
-        if self.rejoins.get(&replica).is_some_and(soon) && !mistake!("rejoin-interval-ignored") {
+        if self.rejoins_too_soon(replica, timestamp, rejoin_interval_ms) {
             return None;
         }
         let key = VerifyingKey::try_from(&member.key).ok()?;
         signed.verify(&key, cluster).ok()?;
         change.next(&self.membership)
+    }
+
+    /// Whether this is the epoch in force. A Rejoin counts in no other, so that nobody can replay an old one.
+    fn is_in_force(&self, epoch: Epoch) -> bool {
+        epoch == self.membership.epoch || mistake!("rejoin-of-another-epoch-accepted")
+    }
+
+    /// Whether the replica's last accepted Rejoin is less than `interval_ms` of ledger time old.
+    fn rejoins_too_soon(&self, replica: ReplicaId, now: Timestamp, interval_ms: u64) -> bool {
+        let soon = |last: &Timestamp| now.0 < last.0.saturating_add(interval_ms);
+        self.rejoins.get(&replica).is_some_and(soon) && !mistake!("rejoin-interval-ignored")
     }
 
     /// Puts a change that [`Self::decide`] accepted into force after block `height`.

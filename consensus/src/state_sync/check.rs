@@ -28,7 +28,7 @@ pub(super) fn check(task: &Task, item: &Item) -> Result<Option<Node>, Blame> {
     let node = match (&task.page, &item.node) {
         (None, Some(bytes)) => {
             let node = Node::decode(bytes)?;
-            if !task.expected.holds(node.summary()) && !mistake!("chunk-unchecked") {
+            if !is_node_of(task, &node) {
                 return Err(Blame::Hash);
             }
             node.belongs_at(&task.position)?;
@@ -59,6 +59,12 @@ pub(super) fn check(task: &Task, item: &Item) -> Result<Option<Node>, Blame> {
     Ok(node)
 }
 
+/// Whether a node has the proven hash that the task expects.
+fn is_node_of(task: &Task, node: &Node) -> bool {
+    task.expected.holds(node.summary()) || mistake!("chunk-unchecked")
+}
+
+/// Whether a value has the hash that its leaf proves.
 pub(super) fn is_value_of(leaf: &Leaf, value: &[u8]) -> bool {
     leaf_digest(leaf.table, &leaf.key, &value_digest(value)) == leaf.digest
         || mistake!("chunk-unchecked")

@@ -59,6 +59,11 @@ impl TransferTarget {
         {
             return Err(ChainError::Header(checkpoint.height));
         }
+        self.verify_signatures(members, cluster)
+    }
+
+    /// Checks that these members signed the certificate: one peer's claim proves no state.
+    fn verify_signatures(&self, members: &MemberKeys, cluster: &Digest) -> Result<(), ChainError> {
         if mistake!("target-from-a-claim") {
             return Ok(());
         }

@@ -75,7 +75,7 @@ impl ClientSession {
         if self.config.faults.replicas_may_lie() {
             let leaf = result_leaf(&entry.request, &entry.result);
             let root = entry.path.root_of(leaf).map_err(|_| Misbehaviour::Path)?;
-            if root != block.header.results_root && !mistake!("client-ignores-path") {
+            if !is_results_root(root, &block.header) {
                 return Err(Misbehaviour::Path);
             }
         }
@@ -210,4 +210,9 @@ impl ClientSession {
             }
         }
     }
+}
+
+/// Whether a result's Merkle path, which leads to `root`, proves that the result is in the block with this header.
+fn is_results_root(root: Digest, header: &BlockHeader) -> bool {
+    root == header.results_root || mistake!("client-ignores-path")
 }

@@ -4,6 +4,7 @@ use crate::epoch_chain::MemberKeys;
 use crate::message::{Attestation, BlockHeader};
 use crate::types::ReplicaId;
 use conclave_crypto::digest::Digest;
+use conclave_crypto::keys::VerifyingKey;
 use conclave_crypto::mistake;
 use conclave_crypto::signature::{Signature, SignatureError, Signed};
 use std::collections::{BTreeMap, VecDeque};
@@ -64,10 +65,7 @@ impl Tally {
         if signed {
             let value =
                 Attestation { epoch: header.epoch, height: header.height, header: hash, replica };
-            let verified = Signed { value, signature }.verify(key, &header.cluster);
-            if !mistake!("client-ignores-signatures") {
-                verified?;
-            }
+            verify_attestation(&Signed { value, signature }, key, &header.cluster)?;
         }
         self.remember(hash, replica);
         let block = self
@@ -76,8 +74,7 @@ impl Tally {
             .or_insert_with(|| Block::Gathering { vouchers: BTreeMap::new() });
         let Block::Gathering { vouchers } = block else { return Ok(None) };
         vouchers.insert(replica, signature);
-        let needed = members.sizes().f_plus_one() - usize::from(mistake!("client-believes-f"));
-        if vouchers.len() < needed {
+        if vouchers.len() < attestations_needed(members) {
             return Ok(None);
         }
         let attestations = std::mem::take(vouchers).into_iter().collect();
@@ -112,4 +109,19 @@ impl Tally {
     pub(super) fn len(&self) -> usize {
         self.blocks.len()
     }
+}
+
+/// Checks that the replica with this key signed the attestation.
+fn verify_attestation(
+    attestation: &Signed<Attestation>,
+    key: &VerifyingKey,
+    cluster: &Digest,
+) -> Result<(), SignatureError> {
+    let verified = attestation.verify(key, cluster);
+    if mistake!("client-ignores-signatures") { Ok(()) } else { verified }
+}
+
+/// How many attestations prove a block: f+1, so that a correct replica made one of them.
+fn attestations_needed(members: &MemberKeys) -> usize {
+    members.sizes().f_plus_one() - usize::from(mistake!("client-believes-f"))
 }

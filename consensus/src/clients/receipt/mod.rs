@@ -227,8 +227,7 @@ impl Receipt {
 
     fn attested_by(&self, members: &MemberKeys) -> Result<Vec<Member>, ReceiptError> {
         let (expected, found) = (members.sizes().f_plus_one(), self.attestations.len());
-        let enough = found + usize::from(mistake!("receipt-with-f-attestations"));
-        if expected != found && expected != enough {
+        if !is_fully_attested(found, expected) {
             return Err(ReceiptError::Attestations { expected, found });
         }
         if self.attestations.windows(2).any(|pair| pair[0].0 >= pair[1].0) {
@@ -274,4 +273,9 @@ impl Receipt {
             };
         if agrees { Ok(()) } else { Err(ReceiptError::Pin { height, epoch, pinned: pin.height }) }
     }
+}
+
+/// Whether a receipt has exactly f+1 attestations, so that a correct replica made one of them.
+fn is_fully_attested(found: usize, f_plus_one: usize) -> bool {
+    found == f_plus_one || (mistake!("receipt-with-f-attestations") && found + 1 == f_plus_one)
 }

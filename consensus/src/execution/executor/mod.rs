@@ -227,8 +227,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
     pub fn execute(&mut self, committed: Committed) -> Result<Option<Executed>, StorageError> {
         self.intact()?;
         let Some(committed) = self.fetching.hold(committed) else { return Ok(None) };
-        let before = committed.sequence <= self.tip.height;
-        if before && !mistake!("executed-batch-executed-again") || self.diverged.is_some() {
+        if self.has_executed(committed.sequence) || self.diverged.is_some() {
             return Ok(None);
         }
         assert_eq!(committed.sequence, self.tip.height.next(), "blocks are executed in order");
@@ -258,11 +257,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         let Committed { sequence: height, epoch, batch, proof } = committed;
         let storage = self.storage.clone();
         let mut view = BlockView::new(&*storage);
-        let timestamp = if mistake!("time-goes-back") {
-            batch.timestamp
-        } else {
-            self.tip.timestamp.max(batch.timestamp)
-        };
+        let timestamp = self.block_timestamp(batch.timestamp);
         let mut budget = BLOCK_ANSWER_BYTES_MAX;
         let mut keys = Vec::with_capacity(batch.requests.len());
         let mut results = Vec::with_capacity(batch.requests.len());
@@ -309,6 +304,16 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         };
         let attestation = OnceCell::new();
         Ok(Executed { header, hash, batch, keys, results, tree, checkpoint, attestation })
+    }
+
+    /// Whether the ledger has executed this sequence already. An engine may hand a batch over twice.
+    fn has_executed(&self, sequence: Sequence) -> bool {
+        sequence <= self.tip.height && !mistake!("executed-batch-executed-again")
+    }
+
+    /// The time of the next block. It never lies before the parent's, whatever time the primary proposed.
+    fn block_timestamp(&self, proposed: Timestamp) -> Timestamp {
+        if mistake!("time-goes-back") { proposed } else { self.tip.timestamp.max(proposed) }
     }
 
     /// The answers at these positions of a block, attested, in as many frames as their size requires. If no client
@@ -457,9 +462,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
 fn write_state(write: &mut WriteBatch, at: [u8; 16], overlay: Overlay) {
     let mut dirty = Vec::new();
     for (table, key, value) in overlay.into_writes() {
-        if table != Table::Sessions || !mistake!("sessions-left-out-of-state-root") {
-            dirty.push(DirtyLeaf::new(table, &key, value.as_deref()));
-        }
+        mark_dirty(&mut dirty, table, &key, value.as_deref());
         match value {
             Some(value) => write.put(table, key, value),
             None => write.delete(table, key),
@@ -467,5 +470,13 @@ fn write_state(write: &mut WriteBatch, at: [u8; 16], overlay: Overlay) {
     }
     if !dirty.is_empty() {
         write.put(Table::Dirty, at, wire::encode(&dirty));
+    }
+}
+
+/// Notes a changed row for the state trie. The root covers the sessions too, or a replica that fetched the state would
+/// execute requests again.
+fn mark_dirty(dirty: &mut Vec<DirtyLeaf>, table: Table, key: &[u8], value: Option<&[u8]>) {
+    if table != Table::Sessions || !mistake!("sessions-left-out-of-state-root") {
+        dirty.push(DirtyLeaf::new(table, key, value));
     }
 }

@@ -110,9 +110,7 @@ impl CheckpointJob {
             batch.delete(Table::Meta, META_TRIE_AHEAD);
             let (from, to) = dirty_range(*interval_start);
             batch.delete_range(Table::Dirty, from, to);
-            let unsynced = mistake!("checkpoint-before-ledger-durable");
-            let durability = if unsynced { Durability::Buffered } else { Durability::Synced };
-            storage.write(batch, durability)?;
+            storage.write(batch, checkpoint_durability())?;
             state_root
         } else {
             match done {
@@ -122,6 +120,15 @@ impl CheckpointJob {
         };
         let (height, header, next) = (*height, *header, next.clone());
         Ok(Some(Checkpointed { height, header, state_root, next }))
+    }
+}
+
+/// The ledger syncs a checkpoint before it reports it, because the journal drops the batches below a stable one.
+fn checkpoint_durability() -> Durability {
+    if mistake!("checkpoint-before-ledger-durable") {
+        Durability::Buffered
+    } else {
+        Durability::Synced
     }
 }
 

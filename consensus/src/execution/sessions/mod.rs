@@ -137,7 +137,7 @@ impl SessionTable {
         let session = SessionId(request.key().number.0);
         let row = view.get(Table::Sessions, &client_key(&client))?;
         let mut record = parse_client(row.as_deref())?;
-        if session.0 != record.opened.saturating_add(1) && !mistake!("session-opened-again") {
+        if !is_next_session(session, record.opened) {
             let same = |open: &Opened| open.session == session && open.request == request.digest();
             return Ok(if record.open.iter().any(same) {
                 reached!("an OpenSession that comes again gets its session again");
@@ -234,12 +234,10 @@ impl SessionTable {
             reached!("a request below the fence is stale");
             return Ok(Admission::Refused(Refusal::Stale(number)));
         }
-        Ok(match session.find(number.0) {
-            _ if mistake!("duplicate-executed") => Admission::Fresh,
+        Ok(match session.executed_with_number_of(request) {
             Some(recorded) if recorded.request == request.digest() => {
                 Admission::Duplicate(recorded.place)
             }
-            Some(_) if mistake!("conflict-executed") => Admission::Fresh,
             Some(_) => {
                 reached!("one number with two bodies");
                 Admission::Refused(Refusal::Conflict(number))
@@ -317,6 +315,12 @@ impl SessionTable {
     }
 }
 
+/// Whether a session follows the last one that its client opened. No other may open, or a replayed request would open a
+/// closed session again.
+fn is_next_session(session: SessionId, opened: u64) -> bool {
+    session.0 == opened.saturating_add(1) || mistake!("session-opened-again")
+}
+
 impl Session {
     fn records(&self) -> usize {
         self.pages.values().map(Vec::len).sum()
@@ -327,9 +331,7 @@ impl Session {
         if acknowledged <= self.fence {
             return 0;
         }
-        if !mistake!("fence-not-raised") {
-            self.fence = acknowledged;
-        }
+        self.refuse_through(acknowledged);
         let mut dropped = 0;
         // At most PAGES_MAX rounds: each empties a page or ends.
         while let Some(mut entry) = self.pages.first_entry() {
@@ -348,6 +350,20 @@ impl Session {
             entry.remove();
         }
         dropped
+    }
+
+    /// Makes every number up to this one stale. Without their records the session could not recognise copies.
+    fn refuse_through(&mut self, acknowledged: u64) {
+        if !mistake!("fence-not-raised") {
+            self.fence = acknowledged;
+        }
+    }
+
+    /// The record of the request that used this request's number, whatever its body was: a number executes only once.
+    fn executed_with_number_of(&self, request: &SignedRequest) -> Option<&Recorded> {
+        self.find(request.key().number.0)
+            .filter(|_| !mistake!("duplicate-executed"))
+            .filter(|it| !mistake!("conflict-executed") || it.request == request.digest())
     }
 
     fn find(&self, number: u64) -> Option<&Recorded> {
