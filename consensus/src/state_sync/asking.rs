@@ -2,9 +2,9 @@
 //!
 //! All peers are asked in turn. A peer that does not answer in time is left alone for as long as it had to answer, and
 //! other peers are asked for the parts. Its answer is still accepted: on a slow link all answers may be late, and each
-//! of them tells how long the peer needs ([`Patience`](super::patience::Patience)). A peer that has nothing else to
-//! send is asked for the parts that another one is slow to send, so that no peer can hold up the end of a transfer. A
-//! peer that sent a part that is not certified is not asked again in this transfer.
+//! of them tells how long the peer needs ([`ResponseTimeout`](super::response_timeout::ResponseTimeout)). A peer that
+//! has nothing else to send is asked for the parts that another one is slow to send, so that no peer can hold up the
+//! end of a transfer. A peer that sent a part that is not certified is not asked again in this transfer.
 
 use super::fetch::{StateSync, SyncAction};
 use super::flights::{FLIGHTS_MAX, LATE_MAX, Peer, PendingRequest};
@@ -31,7 +31,7 @@ impl StateSync {
     pub fn add_peer(&mut self, peer: ReplicaId) {
         let peer = self.peers.entry(peer).or_default();
         peer.rest_until_ms = 0;
-        peer.patience.connected();
+        peer.timeout.connected();
         self.hope_again();
     }
 
@@ -116,8 +116,8 @@ impl StateSync {
                 self.remote.splice(0..0, request.share());
             }
             if let Some(peer) = self.peers.get_mut(&request.peer) {
-                peer.rest_until_ms = now_ms.saturating_add(peer.patience.wait_ms());
-                peer.patience.missed();
+                peer.rest_until_ms = now_ms.saturating_add(peer.timeout.wait_ms());
+                peer.timeout.missed();
             }
             self.late.insert(id, request);
         }
@@ -136,7 +136,7 @@ impl StateSync {
                 .filter(|(_, peer)| !peer.faulty && peer.rest_until_ms <= now_ms)
                 .filter(|(_, peer)| peer.flights < flights_max(peer))
                 .min_by_key(|(_, peer)| (peer.flights, peer.last_asked))
-                .map(|(id, peer)| (*id, peer.patience.wait_ms()))
+                .map(|(id, peer)| (*id, peer.timeout.wait_ms()))
             else {
                 return;
             };
@@ -177,5 +177,5 @@ impl StateSync {
 }
 
 fn flights_max(peer: &Peer) -> usize {
-    if peer.patience.is_slow() { 1 } else { FLIGHTS_PER_PEER }
+    if peer.timeout.is_slow() { 1 } else { FLIGHTS_PER_PEER }
 }

@@ -4,7 +4,7 @@ use super::check::{Blame, check, is_value_of};
 use super::flights::{FLIGHTS_MAX, Peer, PendingRequest};
 use super::message::{Item, TransferMessage, TransferTarget, WANTS_MAX};
 use super::own::{LocalNode, LocalState};
-use super::patience::Patience;
+use super::response_timeout::ResponseTimeout;
 use super::task::Task;
 use super::{Expected, staged_node, staged_value_key};
 use crate::state_trie::{Leaf, Node, Position, replicated, root_digest};
@@ -118,16 +118,16 @@ impl StateSync {
 
     /// Gives the peers the time to answer that earlier transfers learned.
     #[must_use]
-    pub(super) fn with_patience(mut self, learned: &BTreeMap<ReplicaId, Patience>) -> Self {
+    pub(super) fn with_timeouts(mut self, learned: &BTreeMap<ReplicaId, ResponseTimeout>) -> Self {
         for (id, peer) in &mut self.peers {
-            peer.patience = learned.get(id).copied().unwrap_or_default();
+            peer.timeout = learned.get(id).copied().unwrap_or_default();
         }
         self
     }
 
     /// The time that each peer has to answer.
-    pub(super) fn patience(&self) -> impl Iterator<Item = (ReplicaId, Patience)> + '_ {
-        self.peers.iter().map(|(id, peer)| (*id, peer.patience))
+    pub(super) fn timeouts(&self) -> impl Iterator<Item = (ReplicaId, ResponseTimeout)> + '_ {
+        self.peers.iter().map(|(id, peer)| (*id, peer.timeout))
     }
 
     /// Goes on with a newer target, and keeps staged parts that still fit, or goes on with the same one. `reader` is as
@@ -423,7 +423,7 @@ impl StateSync {
                 actions.push(SyncAction::Blame { peer: from, what });
             }
             None => {
-                peer.patience.answered(now_ms.saturating_sub(request.sent_ms));
+                peer.timeout.answered(now_ms.saturating_sub(request.sent_ms));
                 (peer.unavailable, peer.busy_since_ms, peer.rest_until_ms) = (false, None, 0);
             }
         }

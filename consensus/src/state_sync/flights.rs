@@ -1,6 +1,6 @@
 //! Unanswered requests to peers, and what each peer's answers tell about it.
 
-use super::patience::Patience;
+use super::response_timeout::ResponseTimeout;
 use super::task::Task;
 use crate::types::ReplicaId;
 
@@ -40,7 +40,7 @@ impl PendingRequest {
 #[derive(Default)]
 pub(super) struct Peer {
     pub(super) flights: usize,
-    pub(super) patience: Patience,
+    pub(super) timeout: ResponseTimeout,
     /// The peer is not asked before this time.
     pub(super) rest_until_ms: u64,
     pub(super) last_asked: u64,
@@ -62,6 +62,6 @@ impl Peer {
 
     /// Whether this peer is not expected to send the target.
     pub(super) fn hopeless(&self, now_ms: u64) -> bool {
-        self.declines(now_ms) || self.patience.is_missing()
+        self.declines(now_ms) || self.timeout.is_missing()
     }
 }

@@ -9,7 +9,7 @@
 //! [`OlderBlocks::faulty`].
 
 use super::message::{PART_BYTES_MAX, TransferMessage};
-use super::patience::Patience;
+use super::response_timeout::ResponseTimeout;
 use crate::ledger::{BLOCK_BYTES_MAX, StoredBlock};
 use crate::types::{ReplicaId, Sequence};
 use std::collections::{BTreeMap, VecDeque};
@@ -32,7 +32,7 @@ const LATE_MAX: usize = 16;
 
 #[derive(Default)]
 struct Peer {
-    patience: Patience,
+    timeout: ResponseTimeout,
     rest_until_ms: u64,
     last_asked: u64,
     faulty: bool,
@@ -89,16 +89,16 @@ pub struct OlderBlocks {
 impl OlderBlocks {
     /// Gives the peers the time to answer that earlier requests learned.
     #[must_use]
-    pub(super) fn with_patience(mut self, learned: &BTreeMap<ReplicaId, Patience>) -> Self {
+    pub(super) fn with_timeouts(mut self, learned: &BTreeMap<ReplicaId, ResponseTimeout>) -> Self {
         for (id, peer) in &mut self.peers {
-            peer.patience = learned.get(id).copied().unwrap_or_default();
+            peer.timeout = learned.get(id).copied().unwrap_or_default();
         }
         self
     }
 
     /// The time that each peer has to answer.
-    pub(super) fn patience(&self) -> impl Iterator<Item = (ReplicaId, Patience)> + '_ {
-        self.peers.iter().map(|(id, peer)| (*id, peer.patience))
+    pub(super) fn timeouts(&self) -> impl Iterator<Item = (ReplicaId, ResponseTimeout)> + '_ {
+        self.peers.iter().map(|(id, peer)| (*id, peer.timeout))
     }
 
     /// Numbers its requests above `next_id`, so that answers to other requests of this replica do not fit them.
@@ -111,7 +111,7 @@ impl OlderBlocks {
     pub fn add_peer(&mut self, peer: ReplicaId) {
         let peer = self.peers.entry(peer).or_default();
         (peer.rest_until_ms, peer.lacking) = (0, false);
-        peer.patience.connected();
+        peer.timeout.connected();
     }
 
     /// Removes a peer that has disconnected. Other peers are asked for the blocks that it did not deliver.
@@ -158,7 +158,7 @@ impl OlderBlocks {
         let offset = self.parts_of(peer);
         let known = self.peers.entry(peer).or_default();
         known.last_asked = id;
-        let due_ms = now_ms.saturating_add(known.patience.wait_ms());
+        let due_ms = now_ms.saturating_add(known.timeout.wait_ms());
         self.asked = Some(Asked { id, peer, at: missing, offset, sent_ms: now_ms, due_ms });
         Some((peer, TransferMessage::AskBlocks { id, at: missing, offset }))
     }
@@ -176,7 +176,7 @@ impl OlderBlocks {
     /// The peer that was asked longest ago. Peers that did not answer the last request in time come after all others.
     fn next_peer(&self, now_ms: u64) -> Option<ReplicaId> {
         let ready = self.peers.iter().filter(|(id, _)| self.is_ready(**id, now_ms));
-        let first = ready.min_by_key(|(_, peer)| (peer.patience.is_missing(), peer.last_asked));
+        let first = ready.min_by_key(|(_, peer)| (peer.timeout.is_missing(), peer.last_asked));
         first.map(|(id, _)| *id)
     }
 
@@ -193,7 +193,7 @@ impl OlderBlocks {
         self.parts.take_if(|parts| now_ms >= parts.since_ms.saturating_add(PART_MS_MAX));
         if let Some(peer) = self.peers.get_mut(&asked.peer) {
             (peer.lacking, peer.rest_until_ms) = (true, now_ms.saturating_add(LACKING_MS));
-            peer.patience.missed();
+            peer.timeout.missed();
         }
         self.late.push_back(asked);
         if self.late.len() > LATE_MAX {
@@ -210,7 +210,7 @@ impl OlderBlocks {
             return;
         };
         if let Some(peer) = self.peers.get_mut(&from) {
-            peer.patience.answered(now_ms.saturating_sub(asked.sent_ms));
+            peer.timeout.answered(now_ms.saturating_sub(asked.sent_ms));
             (peer.lacking, peer.rest_until_ms) = (false, 0);
         }
         let is_useful = |late: &Asked| {

@@ -164,7 +164,7 @@ fn a_peer_that_gives_no_blocks_is_asked_again_later_and_another_at_once() {
         TransferMessage::AskBlocks { id, .. } => id,
         other => panic!("{other:?}"),
     };
-    let (at, silent_ms) = (Sequence(7), Patience::default().wait_ms());
+    let (at, silent_ms) = (Sequence(7), ResponseTimeout::default().wait_ms());
     for (what, heard_ms, again_ms) in [
         ("busy", 0, BUSY_MS),
         ("lacking", 0, LACKING_MS),

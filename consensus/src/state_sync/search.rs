@@ -117,8 +117,8 @@ impl TargetSearch {
         if servers >= self.members.f_plus_one() {
             self.enough_ms = now_ms;
         }
-        let patience_ms = FEW_MS << self.given_up.min(FEW_DOUBLINGS_MAX);
-        let gives_up = now_ms.saturating_sub(self.enough_ms) >= patience_ms;
+        let timeout_ms = FEW_MS << self.given_up.min(FEW_DOUBLINGS_MAX);
+        let gives_up = now_ms.saturating_sub(self.enough_ms) >= timeout_ms;
         if gives_up {
             reached!("a state that at most f peers serve is given up");
             self.given_up += 1;
@@ -204,12 +204,12 @@ mod tests {
     fn a_target_is_given_up_once_at_most_f_peers_may_serve_it_for_long() {
         let mut search = TargetSearch::new(Sequence(100), Faults::Byzantine.of(4));
         let mut now_ms = 0;
-        for patience_ms in [FEW_MS, 2 * FEW_MS, 4 * FEW_MS] {
+        for timeout_ms in [FEW_MS, 2 * FEW_MS, 4 * FEW_MS] {
             search.took(ReplicaId(3), now_ms);
             now_ms += 100 * FEW_MS;
             assert!(!search.gives_up(2, now_ms), "one of them is correct");
-            assert!(!search.gives_up(1, now_ms + patience_ms - 1));
-            now_ms += patience_ms;
+            assert!(!search.gives_up(1, now_ms + timeout_ms - 1));
+            now_ms += timeout_ms;
             assert!(search.gives_up(1, now_ms));
             search.failed();
         }

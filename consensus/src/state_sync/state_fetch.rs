@@ -7,7 +7,7 @@
 //! The caller passes messages and the time to [`StateFetch`] and carries out the [`FetchAction`]s that it returns.
 //! Queues, clocks and disks are the caller's.
 
-use super::patience::Patience;
+use super::response_timeout::ResponseTimeout;
 use super::{
     Blame, OlderAnswer, OlderBlocks, Progress, StateSync, SyncAction, TargetSearch,
     TransferMessage, TransferTarget,
@@ -101,7 +101,7 @@ pub struct StateFetch {
     /// The number of the last completed fetch.
     ended: FetchNumber,
     /// The time that each peer has to answer, as the steps before this one learned it.
-    patience: BTreeMap<ReplicaId, Patience>,
+    timeouts: BTreeMap<ReplicaId, ResponseTimeout>,
 }
 
 impl StateFetch {
@@ -115,7 +115,7 @@ impl StateFetch {
             step: Step::Idle,
             number: FetchNumber::default(),
             ended: FetchNumber::default(),
-            patience: BTreeMap::new(),
+            timeouts: BTreeMap::new(),
         }
     }
 
@@ -152,7 +152,7 @@ impl StateFetch {
     /// Removes a peer that cannot be asked any more.
     pub fn remove_peer(&mut self, peer: ReplicaId) {
         self.peers.retain(|other| *other != peer);
-        self.patience.remove(&peer);
+        self.timeouts.remove(&peer);
         match &mut self.step {
             Step::Running(_, sync) | Step::Asking(_, Some(sync)) => sync.remove_peer(peer),
             Step::Proving(_, _, block) => block.remove_peer(peer),
@@ -198,9 +198,9 @@ impl StateFetch {
     fn end_step(&mut self) -> Step {
         match &self.step {
             Step::Running(_, sync) | Step::Asking(_, Some(sync)) => {
-                self.patience.extend(sync.patience());
+                self.timeouts.extend(sync.timeouts());
             }
-            Step::Proving(_, _, block) => self.patience.extend(block.patience()),
+            Step::Proving(_, _, block) => self.timeouts.extend(block.timeouts()),
             Step::Idle | Step::Asking(_, None) => {}
         }
         std::mem::replace(&mut self.step, Step::Idle)
@@ -329,7 +329,7 @@ impl StateFetch {
                 // numbers.
                 None => {
                     let sync = StateSync::begin(target, reader, self.peers.clone());
-                    Box::new(sync.numbered_from(now_ms << 20).with_patience(&self.patience))
+                    Box::new(sync.numbered_from(now_ms << 20).with_timeouts(&self.timeouts))
                 }
             };
             self.step = Step::Running(search, sync);
@@ -393,7 +393,7 @@ impl StateFetch {
         }
         let mut block = OlderBlocks::default().numbered_from(now_ms << 20);
         self.peers.iter().for_each(|peer| block.add_peer(*peer));
-        let block = block.with_patience(&self.patience);
+        let block = block.with_timeouts(&self.timeouts);
         self.step = Step::Proving(search, fetched, block);
         self.ask_for_block(now_ms, actions);
     }

@@ -201,13 +201,13 @@ fn another_state_is_searched_if_no_peer_sends_the_proof_of_the_block() {
     let mut fetch = fetch_among(Faults::Crash);
     fetch.begin(Sequence(10), FIRST, 0).unwrap();
     let mut now_ms = 0;
-    for patience_ms in [1_000, 2_000, 4_000] {
+    for timeout_ms in [1_000, 2_000, 4_000] {
         assert!(chosen(&say(&mut fetch, PEERS[0], target.clone(), now_ms, &storage)).is_some());
         for _ in PEERS {
             let actions = fetch.poll(now_ms).unwrap();
             assert!(matches!(asked_for_blocks(&actions)[..], [_]), "{actions:?}");
-            assert!(fetch.poll(now_ms + patience_ms - 1).unwrap().is_empty());
-            now_ms += patience_ms;
+            assert!(fetch.poll(now_ms + timeout_ms - 1).unwrap().is_empty());
+            now_ms += timeout_ms;
         }
         assert_eq!(asked(&fetch.poll(now_ms).unwrap()), PEERS, "no peer answered in time");
     }

@@ -37,15 +37,15 @@ impl Pbft {
 
     /// Wants the batch of a slot once f+1 PREPAREs or COMMITs, a certificate or a NEW-VIEW name it.
     pub(super) fn want_body(&mut self, sequence: Sequence) {
-        let weak = self.sizes().f_plus_one();
+        let f_plus_one = self.sizes().f_plus_one();
         let Some(instance) = self.log.get(&sequence) else { return };
         let named = if let Some(decision) = instance.decision() {
             (sequence > self.delivered && instance.body(&decision).is_none()).then_some(decision)
         } else if let Some(digest) = instance.proposed() {
             (!instance.holds(&digest)).then_some(digest)
         } else {
-            let by_commits = || log::named_by(&instance.commits, weak);
-            let named = log::named_by(&instance.prepares, weak).or_else(by_commits);
+            let by_commits = || log::named_by(&instance.commits, f_plus_one);
+            let named = log::named_by(&instance.prepares, f_plus_one).or_else(by_commits);
             named.filter(|digest| !instance.holds(digest))
         };
         if let Some(digest) = named

@@ -10,7 +10,8 @@ use crate::types::{Sequence, Term};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-struct Slot {
+/// An entry as the log keeps it in memory, where its term may outlast its batch.
+struct KeptEntry {
     term: Term,
     batch: Option<Arc<Batch>>,
     /// The entry is durable once this many Persists are.
@@ -26,8 +27,8 @@ const ENTRY_BYTES: usize = 256;
 /// without a batch lie in front of all others.
 pub(super) struct Log {
     base: Position,
-    slots: VecDeque<Slot>,
-    /// Slots whose batch was dropped.
+    entries: VecDeque<KeptEntry>,
+    /// Entries whose batch was dropped.
     bare: usize,
     /// Bytes of the batches that are kept.
     bytes: usize,
@@ -36,7 +37,7 @@ pub(super) struct Log {
 impl Log {
     /// An empty log that continues after this entry.
     pub(super) fn new(base: Position) -> Self {
-        Self { base, slots: VecDeque::new(), bare: 0, bytes: 0 }
+        Self { base, entries: VecDeque::new(), bare: 0, bytes: 0 }
     }
 
     /// The entry before the first one.
@@ -46,8 +47,8 @@ impl Log {
 
     /// Where the log ends.
     pub(super) fn last(&self) -> Position {
-        match self.slots.back() {
-            Some(slot) => Position { term: slot.term, index: self.index(self.slots.len()) },
+        match self.entries.back() {
+            Some(entry) => Position { term: entry.term, index: self.index(self.entries.len()) },
             None => self.base,
         }
     }
@@ -57,14 +58,14 @@ impl Log {
         self.bytes
     }
 
-    /// The index of the n-th slot, counted from 1.
+    /// The index of the n-th entry, counted from 1.
     fn index(&self, count: usize) -> Sequence {
         self.base.index.plus(count as u64)
     }
 
-    fn slot(&self, index: Sequence) -> Option<&Slot> {
+    fn entry(&self, index: Sequence) -> Option<&KeptEntry> {
         let place = index.0.checked_sub(self.base.index.0)?.checked_sub(1)?;
-        self.slots.get(usize::try_from(place).ok()?)
+        self.entries.get(usize::try_from(place).ok()?)
     }
 
     /// The entry at this index, or the base.
@@ -72,7 +73,7 @@ impl Log {
         if index == self.base.index {
             return Some(self.base);
         }
-        self.slot(index).map(|slot| Position { term: slot.term, index })
+        self.entry(index).map(|entry| Position { term: entry.term, index })
     }
 
     /// Whether the log holds an entry with this index and this term.
@@ -82,12 +83,12 @@ impl Log {
 
     /// The batch at this index, unless it was dropped.
     pub(super) fn batch(&self, index: Sequence) -> Option<&Arc<Batch>> {
-        self.slot(index)?.batch.as_ref()
+        self.entry(index)?.batch.as_ref()
     }
 
     /// After how many Persists the log up to this index is durable.
     pub(super) fn written(&self, index: Sequence) -> u64 {
-        self.slot(index).map_or(0, |slot| slot.written)
+        self.entry(index).map_or(0, |entry| entry.written)
     }
 
     /// Adds an entry that is durable once `written` Persists are.
@@ -97,23 +98,23 @@ impl Log {
     pub(super) fn push(&mut self, entry: Entry, written: u64) {
         assert!(entry.term >= self.last().term, "terms never fall in a log");
         self.bytes += size(&entry.batch);
-        self.slots.push_back(Slot { term: entry.term, batch: Some(entry.batch), written });
+        self.entries.push_back(KeptEntry { term: entry.term, batch: Some(entry.batch), written });
     }
 
     /// Removes the entries from this index on.
     pub(super) fn truncate(&mut self, from: Sequence) {
         while self.last().index >= from
-            && let Some(slot) = self.slots.pop_back()
+            && let Some(entry) = self.entries.pop_back()
         {
-            self.bytes -= slot.batch.as_ref().map_or(0, size);
+            self.bytes -= entry.batch.as_ref().map_or(0, size);
         }
-        self.bare = self.bare.min(self.slots.len());
+        self.bare = self.bare.min(self.entries.len());
     }
 
     /// The last entry of this log that another log with the entry `other` may hold too: neither its index nor its term
     /// is above that of `other`. It may lie below the entries that this log still has.
     pub(super) fn last_possible(&self, other: Position) -> Position {
-        let count = self.slots.partition_point(|slot| slot.term <= other.term);
+        let count = self.entries.partition_point(|entry| entry.term <= other.term);
         let mut index = self.index(count);
         if count == 0 && self.base.term > other.term {
             index = self.base.index.minus(1);
@@ -133,13 +134,13 @@ impl Log {
         let mut entries = Vec::new();
         let mut bytes = 0;
         let mut index = from;
-        while let Some(slot) = self.slot(index) {
-            let batch = slot.batch.as_ref()?;
+        while let Some(entry) = self.entry(index) {
+            let batch = entry.batch.as_ref()?;
             bytes += size(batch);
             if bytes > bytes_max && !entries.is_empty() {
                 break;
             }
-            entries.push(Entry { term: slot.term, batch: Arc::clone(batch) });
+            entries.push(Entry { term: entry.term, batch: Arc::clone(batch) });
             index = index.next();
         }
         Some((previous, entries))
@@ -148,8 +149,8 @@ impl Log {
     /// Drops the oldest batches up to this index until no more than so many bytes are kept.
     pub(super) fn drop_batches(&mut self, through: Sequence, bytes_max: usize) {
         while self.bytes > bytes_max && self.index(self.bare + 1) <= through {
-            let Some(slot) = self.slots.get_mut(self.bare) else { break };
-            self.bytes -= slot.batch.take().as_ref().map_or(0, size);
+            let Some(entry) = self.entries.get_mut(self.bare) else { break };
+            self.bytes -= entry.batch.take().as_ref().map_or(0, size);
             self.bare += 1;
         }
     }
@@ -157,9 +158,9 @@ impl Log {
     /// Forgets entries up to this index whose batches were dropped.
     pub(super) fn forget(&mut self, through: Sequence) {
         while self.bare > 0 && self.base.index < through {
-            let Some(slot) = self.slots.pop_front() else { break };
+            let Some(entry) = self.entries.pop_front() else { break };
             self.bare -= 1;
-            self.base = Position { term: slot.term, index: self.base.index.next() };
+            self.base = Position { term: entry.term, index: self.base.index.next() };
         }
     }
 }

@@ -145,13 +145,13 @@ impl PrimaryGuess {
         }
     }
 
-    /// Handles one member's claim on which replica leads; `weak` is f+1.
+    /// Handles one member's claim on which replica leads.
     pub(super) fn claimed(
         &mut self,
         from: ReplicaId,
         token: u64,
         status: &NodeStatus,
-        weak: usize,
+        f_plus_one: usize,
     ) {
         let engine = &status.engine;
         let Some(primary) = engine.primary.filter(|_| token >= self.counts_from && engine.normal)
@@ -161,7 +161,8 @@ impl PrimaryGuess {
         let claim = (engine.epoch, engine.view, primary);
         let said = self.claims.entry(from).or_insert(claim);
         *said = claim.max(*said);
-        let shared = |claim: &Claim| self.claims.values().filter(|it| *it == claim).count() >= weak;
+        let shared =
+            |claim: &Claim| self.claims.values().filter(|it| *it == claim).count() >= f_plus_one;
         let Some(newest) = self.claims.values().copied().filter(shared).max() else { return };
         let older = self.believed.is_some_and(|believed| newest < believed);
         if older || (self.doubt && !self.progressed) {

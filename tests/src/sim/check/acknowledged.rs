@@ -23,7 +23,7 @@ impl Check for Acknowledged {
         let proof = &completion.proof;
         let header = &proof.block.header;
         let members = keys::members(&roles.genesis);
-        let weak = Faults::Byzantine.of(members.members().len()).f_plus_one();
+        let f_plus_one = Faults::Byzantine.of(members.members().len()).f_plus_one();
         let mut signers = BTreeSet::new();
         for (replica, signature) in &proof.block.attestations {
             let hash = header.hash();
@@ -35,7 +35,7 @@ impl Check for Acknowledged {
                 signers.insert(replica);
             }
         }
-        if signers.len() < weak {
+        if signers.len() < f_plus_one {
             let found = signers.len();
             return Err(format!("c{client} believes {found} attestations of {}", header.height));
         }

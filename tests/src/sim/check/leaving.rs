@@ -34,8 +34,8 @@ impl Leaving {
         suspecting.insert(replica);
         let mut waited = self.asked(epoch, left, roles);
         waited.insert(replica);
-        let (quorum, weak) = (roles.quorum(), roles.f() + 1);
-        if suspecting.len() >= quorum || above.len() >= weak || waited.len() >= quorum {
+        let (quorum, f_plus_one) = (roles.quorum(), roles.f() + 1);
+        if suspecting.len() >= quorum || above.len() >= f_plus_one || waited.len() >= quorum {
             return Ok(());
         }
         Err(format!("r{replica} leaves view {left} of epoch {epoch} though only {suspecting:?} do"))

@@ -95,7 +95,7 @@ proptest! {
     fn the_newest_view_that_f_plus_one_replicas_name_wins_in_any_order(seed in any::<u64>(), third in 1u16..4) {
         let mut random = StdRng::seed_from_u64(seed);
         let replicas = 3 * third + 1;
-        let weak = Faults::Byzantine.of(usize::from(replicas)).f_plus_one();
+        let f_plus_one = Faults::Byzantine.of(usize::from(replicas)).f_plus_one();
         let past = history(&mut random, replicas);
         let claims = claims(&mut random, replicas, third, &past);
         let mut guess = PrimaryGuess::new(TIMEOUT_MS);
@@ -106,9 +106,9 @@ proptest! {
         for (from, claim) in claims {
             let own = said.entry(from).or_insert(claim);
             *own = claim.max(*own);
-            let shared = said.values().filter(|it| said.values().filter(|as_it| as_it == it).count() >= weak);
+            let shared = said.values().filter(|it| said.values().filter(|as_it| as_it == it).count() >= f_plus_one);
             newest = newest.max(shared.max().copied());
-            guess.claimed(from, token, &node_status(claim.0, claim.1, claim.2), weak);
+            guess.claimed(from, token, &node_status(claim.0, claim.1, claim.2), f_plus_one);
             prop_assert_eq!(guess.primary(), newest.map(|(_, _, primary)| primary));
             prop_assert!(newest.is_none_or(|newest| past.contains(&newest)), "f liars were believed");
         }

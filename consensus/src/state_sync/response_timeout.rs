@@ -15,7 +15,7 @@ const SLOW_MS_MAX: u64 = 30_000;
 
 /// The time that one peer has to answer, from what its earlier answers took.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Patience {
+pub(super) struct ResponseTimeout {
     /// The time that the slowest answer took. Each quicker answer lowers it by an eighth, since many answers are small
     /// and tell little of the link.
     slowest_ms: u64,
@@ -23,7 +23,7 @@ pub(super) struct Patience {
     missed: u32,
 }
 
-impl Patience {
+impl ResponseTimeout {
     /// The peer has this long to answer the next request. Milliseconds.
     pub(super) fn wait_ms(&self) -> u64 {
         let silent = ANSWER_MS << self.missed.min(DOUBLINGS_MAX);
@@ -63,26 +63,26 @@ mod tests {
 
     #[test]
     fn a_silent_peer_has_longer_each_time_until_it_answers() {
-        let mut patience = Patience::default();
+        let mut timeout = ResponseTimeout::default();
         for wait_ms in [1_000, 2_000, 4_000, 8_000, 16_000, 16_000] {
-            assert_eq!(patience.wait_ms(), wait_ms);
-            patience.missed();
+            assert_eq!(timeout.wait_ms(), wait_ms);
+            timeout.missed();
         }
-        patience.answered(10);
-        assert_eq!(patience.wait_ms(), 1_000);
+        timeout.answered(10);
+        assert_eq!(timeout.wait_ms(), 1_000);
     }
 
     #[test]
     fn a_slow_peer_keeps_its_time_over_a_few_quick_answers_and_loses_it_over_many() {
-        let mut patience = Patience::default();
-        patience.missed();
-        patience.answered(6_000);
-        assert_eq!(patience.wait_ms(), 12_000);
-        (0..3).for_each(|_| patience.answered(20));
-        assert!(patience.wait_ms() > 6_000, "{patience:?}");
-        (0..30).for_each(|_| patience.answered(20));
-        assert_eq!(patience.wait_ms(), 1_000);
-        patience.answered(1_000_000);
-        assert_eq!(patience.wait_ms(), SLOW_MS_MAX);
+        let mut timeout = ResponseTimeout::default();
+        timeout.missed();
+        timeout.answered(6_000);
+        assert_eq!(timeout.wait_ms(), 12_000);
+        (0..3).for_each(|_| timeout.answered(20));
+        assert!(timeout.wait_ms() > 6_000, "{timeout:?}");
+        (0..30).for_each(|_| timeout.answered(20));
+        assert_eq!(timeout.wait_ms(), 1_000);
+        timeout.answered(1_000_000);
+        assert_eq!(timeout.wait_ms(), SLOW_MS_MAX);
     }
 }
