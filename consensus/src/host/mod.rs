@@ -7,17 +7,26 @@
 //! takes out one action at a time, and carries out each action before it asks for the next. The caller provides queues,
 //! sockets, disks and clocks, real or simulated. An action of one host may be a task for another.
 //!
+//! [`GatewayHost`] stands in front of them and has no thread of its own: it decides where a client's frame goes, and which
+//! connections get an answer. It names each [`Offence`], and [`Debts`] says how long the offender is not read.
+//!
 //! A new [`Effect`](crate::engine::Effect) needs changes in [`crate::engine`], in the engine that emits it, and in the
 //! one `match` in [`ReplicaHost::poll`].
 
+mod abuse;
 mod background;
 mod filling;
+mod gateway;
 mod ledger;
+mod recent;
 mod replica;
+mod routes;
 mod transfer;
 
+pub use abuse::{Debts, Offence};
 pub use background::{BackgroundHost, BackgroundTask};
 pub use filling::CertificateCheck;
+pub use gateway::{GatewayHost, GatewayOutput, queue_full};
 pub use ledger::{
     LedgerHost, LedgerNews, LedgerOutput, LedgerTask, ReadOutput, ReadPermission, Recorded,
 };

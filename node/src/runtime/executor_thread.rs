@@ -1,19 +1,18 @@
 //! The executor thread owns the ledger: it executes, attests and answers, in order.
 
 use super::inbox::{Inbox, Portion, Source};
-use super::routes::{Routes, Wanted};
 use super::waiting_reads::WaitingReads;
 use super::{Failure, Shared};
 use crate::storage::RocksStorage;
 use crate::transfer::TransferHandle;
-use crate::transport::{ClientEndpointHandle, ConnectionId, Offence};
+use crate::transport::{ClientEndpointHandle, ConnectionId};
 use bytes::Bytes;
-use conclave_consensus::client_wire::{NodeFrame, Outcome, Refusal};
+use conclave_consensus::client_wire::{NodeFrame, Outcome};
 use conclave_consensus::engine::Input;
-use conclave_consensus::executor::{Executed, Lookup};
+use conclave_consensus::executor::Executed;
 use conclave_consensus::host::{
-    BackgroundTask, LedgerHost, LedgerNews, LedgerOutput, LedgerTask, ReadOutput, ReadPermission,
-    Recorded, ReplicaEvent, TransferTask,
+    BackgroundTask, GatewayHost, LedgerHost, LedgerNews, LedgerOutput, LedgerTask, ReadOutput,
+    ReadPermission, Recorded, ReplicaEvent, TransferTask,
 };
 use conclave_consensus::kv::KeyValueStore;
 use conclave_consensus::message::{BlockReplies, SignedRequest};
@@ -51,7 +50,7 @@ pub(crate) struct ExecutorThread<M> {
     pub inbox: Arc<Inbox<Task>>,
     pub replica: Arc<Inbox<ReplicaEvent<M>>>,
     pub background: Arc<Inbox<BackgroundTask>>,
-    pub routes: Arc<Routes>,
+    pub gateway: Arc<GatewayHost<ConnectionId>>,
     pub clients: ClientEndpointHandle,
     pub waiting_reads: WaitingReads,
     /// Passes on a request to which the ledger has no answer at this height; false when there is no room for it.
@@ -219,27 +218,11 @@ impl<M: Send + 'static> ExecutorThread<M> {
         let results = &executed.results;
         let refused = results.iter().filter(|result| Outcome::is_refusal(&result.outcome)).count();
         self.shared.metrics.answered(results.len() as u64, refused as u64);
-        self.blame(executed);
+        for (client, offence) in self.gateway.executed(executed) {
+            self.shared.abuse_budget.spend(&client, offence);
+        }
         self.answer(executed);
         self.show();
-    }
-
-    /// Charges clients for requests that were ordered in vain, because they are refused or repeated. A client is
-    /// charged only for requests that it sent to this replica itself.
-    fn blame(&self, executed: &Executed) {
-        let results = &executed.results;
-        for position in self.shared.recent.executed(results.iter().map(|result| result.request)) {
-            let outcome = &results[position].outcome;
-            let offence = match wire::decode::<Outcome>(outcome, wire::FRAME_BYTES_MAX) {
-                Ok(Outcome::Duplicate { .. })
-                | Ok(Outcome::Refused(Refusal::Stale(_) | Refusal::Conflict(_))) => {
-                    Offence::Repeated
-                }
-                Ok(Outcome::Refused(_)) => Offence::Refused,
-                Ok(Outcome::Opened { .. } | Outcome::Executed(_)) | Err(_) => continue,
-            };
-            self.shared.abuse_budget.spend(&executed.keys[position].client, offence);
-        }
     }
 
     /// Sends the answers of this block to the connections that wait for them. A replica that lost its journal sends
@@ -248,17 +231,8 @@ impl<M: Send + 'static> ExecutorThread<M> {
         if self.shared.rejoining() {
             return;
         }
-        for (connection, Wanted { positions, signatures }) in
-            self.routes.wanted(executed.keys.iter())
-        {
-            let replies = if signatures {
-                self.ledger.executor().replies(executed, &positions)
-            } else {
-                self.ledger.executor().unsigned_replies(executed, &positions)
-            };
-            for replies in replies {
-                self.reply(connection, replies);
-            }
+        for (connection, replies) in self.gateway.replies(self.ledger.executor(), executed) {
+            self.reply(connection, replies);
         }
     }
 
@@ -272,15 +246,13 @@ impl<M: Send + 'static> ExecutorThread<M> {
         connection: ConnectionId,
         request: SignedRequest,
     ) -> Result<(), StorageError> {
-        match self.ledger.recorded(&request, self.shared.rejoining())? {
-            Recorded::Answer(found) => {
-                let Lookup { replies, bytes_read } = *found;
-                let offence = Offence::Reread(bytes_read);
-                self.shared.abuse_budget.spend(&request.key().client, offence);
-                self.reply(connection, replies);
-            }
+        let recorded = self.ledger.recorded(&request, self.shared.rejoining())?;
+        if let Some(offence) = self.gateway.looked_up(&request, &recorded) {
+            self.shared.abuse_budget.spend(&request.key().client, offence);
+        }
+        match recorded {
+            Recorded::Answer(found) => self.reply(connection, found.replies),
             Recorded::NoAnswerThrough(height) => {
-                self.shared.recent.unanswered(request.digest());
                 // If the queue is full the request is dropped, and its client sends it again.
                 let _ = (self.requests)(request, height);
             }

@@ -27,9 +27,7 @@ pub(crate) mod executor_thread;
 pub(crate) mod gateway;
 pub(crate) mod inbox;
 pub(crate) mod lease;
-pub(crate) mod recent;
 pub(crate) mod replica_thread;
-pub(crate) mod routes;
 pub(crate) mod slots;
 pub(crate) mod status_queue;
 pub(crate) mod verify;
@@ -53,7 +51,6 @@ use conclave_consensus::evidence::Accusation;
 use conclave_consensus::storage::StorageError;
 use conclave_consensus::types::{ReplicaId, Sequence};
 use lease::Lease;
-use recent::RecentRequests;
 use slots::Slots;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -208,8 +205,6 @@ pub struct Shared {
     pub sent: Box<dyn Fn() -> Sent + Send + Sync>,
     /// The budgets that limit how much useless work each client can cause.
     pub abuse_budget: Arc<AbuseBudget>,
-    /// The requests that clients sent lately.
-    pub(crate) recent: RecentRequests,
     /// The last reading of the process's CPU time and memory, and its time.
     pub(crate) used: Mutex<Option<(Instant, ProcessUse)>>,
     /// The reason for which the run ends, and faults that hamper it.

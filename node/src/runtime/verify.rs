@@ -211,12 +211,10 @@ impl<E: Engine + 'static> Verify<E> {
             }
             Err(reason) => {
                 self.rejected(from, &reason);
-                let broken = matches!(
-                    reason,
-                    Reject::Malformed(_) | Reject::Signature(_) | Reject::Proven(..)
-                );
-                if broken && let Some(member) = decode_context.membership.member(from) {
-                    self.peers.spend(&member.key, Offence::Broken);
+                if let Some(offence) = Offence::of_peer(&reason)
+                    && let Some(member) = decode_context.membership.member(from)
+                {
+                    self.peers.spend(&member.key, offence);
                 }
                 if let Reject::Proven(_, evidence) = reason {
                     let proven = ReplicaEvent::Input(Input::Proven(evidence.culprit));

@@ -111,7 +111,7 @@ pub(super) fn start_clients(
     let endpoint = late.clone();
     let sink = move |event: ClientEvent| match event {
         ClientEvent::Connected { connection, client } => {
-            gateway.routes.up(connection, client);
+            gateway.host.up(connection, client);
         }
         ClientEvent::Room => gateway.read_more(),
         ClientEvent::Disconnected { connection } => {

@@ -13,7 +13,6 @@ use crate::runtime::cells::{ExecutorCell, ReplicaCell};
 use crate::runtime::evidence::{add_from_files, is_explained};
 use crate::runtime::executor_thread::Task;
 use crate::runtime::inbox::{Inbox, Quota, Source, TURN_ITEMS};
-use crate::runtime::routes::Routes;
 use crate::runtime::status_queue::StatusQueue;
 use crate::runtime::verify::Verify;
 use crate::runtime::{Failure, Shared};
@@ -163,10 +162,9 @@ impl<M: Clone + Send + Sync + std::fmt::Debug + 'static> Threads<M> {
         let (endpoint, traffic) = (HandleCell::new(), HandleCell::new());
         let leadership = hands_over.then(|| leadership(node, &queues));
         let shared = share(node, leadership, known, &status, &traffic, failure, budget);
-        let routes = Arc::new(Routes::default());
         let status_queue = Arc::new(StatusQueue::default());
-        let gateway =
-            gateway(node, &verify, &replica_cell, &queues, &status_queue, &shared, &routes);
+        let gateway = gateway(node, &verify, &replica_cell, &queues, &status_queue, &shared);
+        let gateway_host = gateway.host.clone();
         let clients = start_clients(node, &transport, ports.clients, gateway, &endpoint)?;
         traffic.set(Some((mesh.clone(), clients.clone())));
         let journal = start_journal(node, journal, &replica_cell, failure)?;
@@ -174,7 +172,7 @@ impl<M: Clone + Send + Sync + std::fmt::Debug + 'static> Threads<M> {
         resume(&executor, &queues, failure)?;
         let status_thread = status_thread(&status_queue, &executor, &clients, &shared);
         let executor =
-            executor_thread(executor, &verify, &queues, routes, &clients, &shared, &transfer);
+            executor_thread(executor, &verify, &queues, gateway_host, &clients, &shared, &transfer);
         let host = ReplicaHost::new(engine, recovered);
         let replica = replica_thread(host, &verify, &mesh, journal, &queues, &shared);
         node.current_run.show(Some(&shared));

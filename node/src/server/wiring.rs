@@ -16,9 +16,7 @@ use crate::runtime::executor_thread::ExecutorThread;
 use crate::runtime::gateway::Gateway;
 use crate::runtime::inbox::Source;
 use crate::runtime::lease::Lease;
-use crate::runtime::recent::RecentRequests;
 use crate::runtime::replica_thread::ReplicaThread;
-use crate::runtime::routes::Routes;
 use crate::runtime::slots::Slots;
 use crate::runtime::status_queue::{StatusQueue, StatusThread};
 use crate::runtime::verify::Verify;
@@ -26,7 +24,9 @@ use crate::runtime::waiting_reads::WaitingReads;
 use crate::runtime::{Failure, Shared};
 use crate::storage::{Kind, RocksStorage};
 use crate::transfer::{Transfer, TransferConfig};
-use crate::transport::{AbuseBudget, ClientEndpointHandle, PeerCounters, PeerMeshHandle};
+use crate::transport::{
+    AbuseBudget, ClientEndpointHandle, ConnectionId, PeerCounters, PeerMeshHandle,
+};
 use conclave_config::date;
 use conclave_consensus::engine::{Engine, EngineStatus, Input};
 use conclave_consensus::epoch_chain::{EpochChain, MemberKeys};
@@ -34,7 +34,8 @@ use conclave_consensus::epoch_ends::EpochEnds;
 use conclave_consensus::evidence::Accusation;
 use conclave_consensus::executor::Executor;
 use conclave_consensus::host::{
-    BackgroundHost, BackgroundTask, LedgerHost, LedgerTask, ReplicaEvent, ReplicaHost, TransferHost,
+    BackgroundHost, BackgroundTask, GatewayHost, LedgerHost, LedgerTask, ReplicaEvent, ReplicaHost,
+    TransferHost,
 };
 use conclave_consensus::kv::KeyValueStore;
 use conclave_consensus::storage::StorageError;
@@ -52,11 +53,10 @@ pub(super) fn gateway<E: Engine + 'static>(
     queues: &Queues<E::Message>,
     status_queue: &Arc<StatusQueue>,
     shared: &Arc<Shared>,
-    routes: &Arc<Routes>,
 ) -> Gateway {
     let (submit, replica_cell) = (verify.clone(), replica_cell.clone());
     Gateway {
-        routes: routes.clone(),
+        host: Arc::new(GatewayHost::new(&node.genesis.limits, queues.reads.clone())),
         executor: queues.executor.clone(),
         verify: Box::new(move |index, request| submit.request(index, request)),
         reads: queues.reads.clone(),
@@ -66,7 +66,6 @@ pub(super) fn gateway<E: Engine + 'static>(
         }),
         status_queue: status_queue.clone(),
         shared: shared.clone(),
-        request_bytes_max: node.genesis.limits.request_bytes_max as usize,
     }
 }
 
@@ -117,7 +116,7 @@ pub(super) fn executor_thread<E: Engine + 'static>(
     executor: Executor<RocksStorage, KeyValueStore>,
     verify: &Verify<E>,
     queues: &Queues<E::Message>,
-    routes: Arc<Routes>,
+    gateway: Arc<GatewayHost<ConnectionId>>,
     clients: &ClientEndpointHandle,
     shared: &Arc<Shared>,
     transfer: &Transfer,
@@ -128,7 +127,7 @@ pub(super) fn executor_thread<E: Engine + 'static>(
         inbox: queues.executor.clone(),
         replica: queues.replica.clone(),
         background: queues.background.clone(),
-        routes,
+        gateway,
         clients: clients.clone(),
         waiting_reads: WaitingReads::new(queues.reads.clone()),
         // The verify pool checks the request's signature, so that the executor's thread can go on executing blocks.
@@ -267,7 +266,6 @@ pub(super) fn share(
         small_socket_buffers: node.small_socket_buffers.get().copied(),
         sent: Box::new(move || traffic.get().map_or(Sent::default(), |(m, c)| sent(&m, &c))),
         abuse_budget,
-        recent: RecentRequests::default(),
         used: Mutex::default(),
         failure: failure.clone(),
         leadership,

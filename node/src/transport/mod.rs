@@ -45,10 +45,11 @@ use std::net::SocketAddr;
 use bytes::Bytes;
 use conclave_crypto::tls::TlsError;
 
-pub use abuse::{AbuseBudget, Offence};
+pub use abuse::AbuseBudget;
 pub use clients::{
     ClientEndpoint, ClientEndpointConfig, ClientEndpointHandle, ClientEvent, ConnectionId,
 };
+pub use conclave_consensus::host::Offence;
 pub use counters::{ClientCounters, MeshCounters, PeerCounters};
 pub use inbound::Credit;
 pub use limits::{ClassLimits, ClientLimits, HandshakeLimits, PeerLimits, Rate};

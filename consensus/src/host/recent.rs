@@ -9,7 +9,7 @@
 //! that client itself sent it here, and only once for each time that it did: a faulty primary can order a request that
 //! it once recorded as often as it likes.
 
-use conclave_consensus::generations::Generations;
+use crate::generations::Generations;
 use conclave_crypto::digest::Digest;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -26,7 +26,7 @@ enum RequestHistory {
 
 /// How a request that its client sends as a new one relates to earlier ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Arrival {
+pub(super) enum Arrival {
     /// Nothing is known of it.
     New,
     /// It was executed, and this is the first time that it comes from its client.
@@ -37,13 +37,13 @@ pub(crate) enum Arrival {
 
 /// The latest requests.
 #[derive(Default)]
-pub(crate) struct RecentRequests(Mutex<Histories>);
+pub(super) struct RecentRequests(Mutex<Histories>);
 
 type Histories = Generations<RequestHistory, 16_384>;
 
 impl RecentRequests {
     /// Notes a request that its client sends as a new one.
-    pub(crate) fn sent(&self, request: Digest) -> Arrival {
+    pub(super) fn sent(&self, request: Digest) -> Arrival {
         let mut generations = self.lock();
         let (history, arrival) = match generations.get(&request) {
             None => (RequestHistory::Sent, Arrival::New),
@@ -55,13 +55,13 @@ impl RecentRequests {
     }
 
     /// Notes a request that its client sent again and to which the ledger has no answer: it is ordered for that client.
-    pub(crate) fn unanswered(&self, request: Digest) {
+    pub(super) fn unanswered(&self, request: Digest) {
         self.lock().insert(request, RequestHistory::Sent);
     }
 
     /// Notes the executed requests of one block. Returns the positions of those that their clients have sent here since
     /// they were last executed.
-    pub(crate) fn executed(&self, requests: impl Iterator<Item = Digest>) -> Vec<usize> {
+    pub(super) fn executed(&self, requests: impl Iterator<Item = Digest>) -> Vec<usize> {
         let mut generations = self.lock();
         let mut sent = Vec::new();
         for (position, request) in requests.enumerate() {

@@ -4,20 +4,18 @@
 //! sends a Detach. Answers to OpenSession go to every connection of that client, because the session is not known
 //! before.
 
-use crate::transport::ConnectionId;
-use conclave_consensus::message::RequestKey;
-use conclave_consensus::types::{ClientId, SessionId};
+use crate::message::RequestKey;
+use crate::types::{ClientId, SessionId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Sessions that one connection may attach to; the oldest is forgotten beyond that.
 const SESSIONS_PER_CONNECTION_MAX: usize = 64;
 
-#[derive(Default)]
-struct Table {
-    clients: BTreeMap<ClientId, BTreeSet<ConnectionId>>,
-    sessions: BTreeMap<(ClientId, SessionId), BTreeSet<ConnectionId>>,
-    connections: BTreeMap<ConnectionId, Connection>,
+struct Table<C> {
+    clients: BTreeMap<ClientId, BTreeSet<C>>,
+    sessions: BTreeMap<(ClientId, SessionId), BTreeSet<C>>,
+    connections: BTreeMap<C, Connection>,
 }
 
 struct Connection {
@@ -29,26 +27,32 @@ struct Connection {
 
 /// The answers of a block that a connection wants, and how.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Wanted {
+pub(super) struct Wanted {
     /// The positions of these answers in the block.
-    pub(crate) positions: Vec<usize>,
+    pub(super) positions: Vec<usize>,
     /// Whether the answers have to be signed.
-    pub(crate) signatures: bool,
+    pub(super) signatures: bool,
 }
 
-/// The table; shared by the client endpoint and the executor thread.
-#[derive(Default)]
-pub(crate) struct Routes {
-    table: Mutex<Table>,
+/// The table; shared by the client endpoint and the executor thread. `C` identifies connections.
+pub(super) struct Routes<C> {
+    table: Mutex<Table<C>>,
 }
 
-impl Routes {
-    fn lock(&self) -> MutexGuard<'_, Table> {
+impl<C> Default for Routes<C> {
+    fn default() -> Self {
+        let (clients, sessions, connections) = Default::default();
+        Self { table: Mutex::new(Table { clients, sessions, connections }) }
+    }
+}
+
+impl<C: Copy + Ord> Routes<C> {
+    fn lock(&self) -> MutexGuard<'_, Table<C>> {
         self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Adds a connection of this client.
-    pub(crate) fn up(&self, connection: ConnectionId, client: ClientId) {
+    pub(super) fn up(&self, connection: C, client: ClientId) {
         let mut table = self.lock();
         let sessions = Vec::new();
         table.connections.insert(connection, Connection { client, sessions, signatures: true });
@@ -56,7 +60,7 @@ impl Routes {
     }
 
     /// Removes a connection.
-    pub(crate) fn down(&self, connection: ConnectionId) {
+    pub(super) fn down(&self, connection: C) {
         let table = &mut *self.lock();
         let Some(gone) = table.connections.remove(&connection) else { return };
         let Connection { client, sessions, .. } = gone;
@@ -67,7 +71,7 @@ impl Routes {
     }
 
     /// Sends the answers of this session of the connection's client to the connection from now on.
-    pub(crate) fn attach(&self, connection: ConnectionId, session: SessionId) {
+    pub(super) fn attach(&self, connection: C, session: SessionId) {
         let table = &mut *self.lock();
         let Some(known) = table.connections.get_mut(&connection) else { return };
         let Connection { client, sessions, .. } = known;
@@ -83,7 +87,7 @@ impl Routes {
     }
 
     /// Sends the answers of this session to the connection no more.
-    pub(crate) fn detach(&self, connection: ConnectionId, session: SessionId) {
+    pub(super) fn detach(&self, connection: C, session: SessionId) {
         let table = &mut *self.lock();
         let Some(known) = table.connections.get_mut(&connection) else { return };
         known.sessions.retain(|other| *other != session);
@@ -92,19 +96,19 @@ impl Routes {
 
     /// Leaves signatures out of the answers to this connection: its client knows which replica answers, and needs no
     /// proof for others.
-    pub(crate) fn skip_signatures(&self, connection: ConnectionId) {
+    pub(super) fn skip_signatures(&self, connection: C) {
         if let Some(known) = self.lock().connections.get_mut(&connection) {
             known.signatures = false;
         }
     }
 
     /// For each connection, the positions in `keys` of the answers it wants.
-    pub(crate) fn wanted<'a>(
+    pub(super) fn wanted<'a>(
         &self,
         keys: impl Iterator<Item = &'a RequestKey>,
-    ) -> BTreeMap<ConnectionId, Wanted> {
+    ) -> BTreeMap<C, Wanted> {
         let table = self.lock();
-        let mut wanted: BTreeMap<ConnectionId, Wanted> = BTreeMap::new();
+        let mut wanted: BTreeMap<C, Wanted> = BTreeMap::new();
         for (position, key) in keys.enumerate() {
             let connections = if key.session == SessionId(0) {
                 table.clients.get(&key.client)
@@ -123,11 +127,7 @@ impl Routes {
     }
 }
 
-fn remove<K: Ord>(
-    map: &mut BTreeMap<K, BTreeSet<ConnectionId>>,
-    key: &K,
-    connection: ConnectionId,
-) {
+fn remove<K: Ord, C: Ord>(map: &mut BTreeMap<K, BTreeSet<C>>, key: &K, connection: C) {
     if let Some(set) = map.get_mut(key) {
         set.remove(&connection);
         if set.is_empty() {
@@ -139,7 +139,7 @@ fn remove<K: Ord>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_consensus::types::RequestNumber;
+    use crate::types::RequestNumber;
     use conclave_crypto::keys::PublicKey;
 
     fn key(client: u8, session: u64) -> RequestKey {
@@ -155,40 +155,40 @@ mod tests {
         let routes = Routes::default();
         let alice = PublicKey::from_bytes([1; 32]);
         let bob = PublicKey::from_bytes([2; 32]);
-        routes.up(ConnectionId(1), alice);
-        routes.up(ConnectionId(2), alice);
-        routes.up(ConnectionId(3), bob);
-        routes.attach(ConnectionId(1), SessionId(7));
-        routes.attach(ConnectionId(3), SessionId(7));
+        routes.up(1, alice);
+        routes.up(2, alice);
+        routes.up(3, bob);
+        routes.attach(1, SessionId(7));
+        routes.attach(3, SessionId(7));
         let keys = [key(1, 7), key(2, 7), key(1, 0), key(1, 8)];
         let wanted = routes.wanted(keys.iter());
         let signed = |positions: &[usize]| Wanted { positions: positions.into(), signatures: true };
-        assert_eq!(wanted[&ConnectionId(1)], signed(&[0, 2]));
-        assert_eq!(wanted[&ConnectionId(2)], signed(&[2]));
-        assert_eq!(wanted[&ConnectionId(3)], signed(&[1]));
-        routes.attach(ConnectionId(1), SessionId(8));
-        routes.detach(ConnectionId(1), SessionId(7));
-        routes.skip_signatures(ConnectionId(1));
+        assert_eq!(wanted[&1], signed(&[0, 2]));
+        assert_eq!(wanted[&2], signed(&[2]));
+        assert_eq!(wanted[&3], signed(&[1]));
+        routes.attach(1, SessionId(8));
+        routes.detach(1, SessionId(7));
+        routes.skip_signatures(1);
         let unsigned = Wanted { positions: vec![2, 3], signatures: false };
-        assert_eq!(routes.wanted(keys.iter())[&ConnectionId(1)], unsigned);
+        assert_eq!(routes.wanted(keys.iter())[&1], unsigned);
         assert!(
-            routes.wanted(keys.iter())[&ConnectionId(2)].signatures,
+            routes.wanted(keys.iter())[&2].signatures,
             "other connections still get signatures"
         );
-        routes.down(ConnectionId(1));
-        assert!(!routes.wanted(keys.iter()).contains_key(&ConnectionId(1)));
+        routes.down(1);
+        assert!(!routes.wanted(keys.iter()).contains_key(&1));
     }
 
     #[test]
     fn a_connection_attaches_to_a_bounded_number_of_sessions() {
         let routes = Routes::default();
         let alice = PublicKey::from_bytes([1; 32]);
-        routes.up(ConnectionId(1), alice);
+        routes.up(1, alice);
         for session in 1..1000 {
-            routes.attach(ConnectionId(1), SessionId(session));
+            routes.attach(1, SessionId(session));
         }
         assert_eq!(routes.lock().sessions.len(), SESSIONS_PER_CONNECTION_MAX);
-        routes.down(ConnectionId(1));
+        routes.down(1);
         let table = routes.lock();
         assert!(table.sessions.is_empty() && table.clients.is_empty());
     }

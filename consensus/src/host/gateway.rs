@@ -1,0 +1,228 @@
+//! The replica's side of clients' connections: decides where each frame goes, what it costs its client, and which
+//! connections get the answers of a block.
+
+use super::abuse::Offence;
+use super::recent::{Arrival, RecentRequests};
+use super::routes::{Routes, Wanted};
+use super::{LedgerTask, Recorded};
+use crate::client_wire::{ClientFrame, NodeFrame, Outcome, Refusal};
+use crate::executor::{Executed, Executor};
+use crate::membership::Limits;
+use crate::message::{BlockReplies, SignedRequest};
+use crate::read_wire::{self, Consistency};
+use crate::reads::{Read, Reads};
+use crate::state_machine::StateMachine;
+use crate::storage::Storage;
+use crate::types::{ClientId, ReadToken, Sequence};
+use crate::wire::{self, WireError};
+use conclave_crypto::digest::Digest;
+use std::sync::Arc;
+
+/// The bytes that a frame may have beside its request: a variant, a flag and lengths.
+const ENVELOPE_BYTES_MAX: usize = 1024;
+
+/// An action that the caller of [`GatewayHost::frame`] carries out.
+#[derive(Debug)]
+pub enum GatewayOutput<C> {
+    /// Nothing is left to do.
+    Done,
+    /// Check this request's signature and give it to the replica. If there is no room, answer with [`queue_full`].
+    Verify(SignedRequest),
+    /// Ask the ledger's owner for the answer to this request. If there is no room, answer with [`queue_full`].
+    Lookup(SignedRequest),
+    /// The request is refused: answer with this frame.
+    Refuse(NodeFrame),
+    /// The frame does not decode, and gets no answer.
+    Malformed(WireError),
+    /// Ask the replica by [`Input::Read`](crate::engine::Input::Read) from which height on a read may run.
+    AskEngine(ReadToken),
+    /// Give this task to the ledger's owner.
+    Ledger(LedgerTask),
+    /// Too many reads wait: refer the client to another replica.
+    Elsewhere(Read<C>),
+    /// Answer with the replica's status and this token.
+    Status(u64),
+    /// Answer with the ends of epochs from this one on.
+    EpochEnds(u64),
+}
+
+/// The knowledge of clients' connections and latest requests; `C` identifies connections. The thread that receives
+/// frames and the ledger's owner share it by reference.
+pub struct GatewayHost<C> {
+    routes: Routes<C>,
+    recent: RecentRequests,
+    reads: Arc<Reads<C>>,
+    request_bytes_max: usize,
+}
+
+impl<C: Copy + Ord> GatewayHost<C> {
+    /// A gateway without connections. Reads that are not ordered wait in `reads`.
+    #[must_use]
+    pub fn new(limits: &Limits, reads: Arc<Reads<C>>) -> Self {
+        Self {
+            routes: Routes::default(),
+            recent: RecentRequests::default(),
+            reads,
+            request_bytes_max: limits.request_bytes_max as usize,
+        }
+    }
+
+    /// Adds a connection of this client.
+    pub fn up(&self, connection: C, client: ClientId) {
+        self.routes.up(connection, client);
+    }
+
+    /// Removes a connection.
+    pub fn down(&self, connection: C) {
+        self.routes.down(connection);
+    }
+
+    /// Handles a frame of an authenticated client. Returns what to do, and what to charge the client for.
+    /// `has_reads` tells whether the connection's protocol version has reads that are not ordered.
+    #[must_use]
+    pub fn frame(
+        &self,
+        connection: C,
+        client: ClientId,
+        frame: &[u8],
+        has_reads: impl FnOnce() -> bool,
+    ) -> (GatewayOutput<C>, Option<Offence>) {
+        let limit = self.request_bytes_max + ENVELOPE_BYTES_MAX;
+        let handled = if read_wire::is_in(frame) && has_reads() {
+            read_wire::decode(frame, limit)
+                .map(|question| (self.on_read(Read { connection, client, question }), None))
+        } else {
+            wire::decode(frame, limit).map(|frame| self.on_frame(connection, client, frame))
+        };
+        handled.unwrap_or_else(|error| (GatewayOutput::Malformed(error), Some(Offence::Forged)))
+    }
+
+    /// Notes the ledger's record of a request that was sent again. Returns what to charge its client for.
+    #[must_use]
+    pub fn looked_up(&self, request: &SignedRequest, recorded: &Recorded) -> Option<Offence> {
+        match recorded {
+            Recorded::Answer(found) => Some(Offence::Reread(found.bytes_read)),
+            Recorded::NoAnswerThrough(_) => {
+                self.recent.unanswered(request.digest());
+                None
+            }
+        }
+    }
+
+    /// Notes an executed block. Returns the charges for requests that were ordered in vain, because they are refused or
+    /// repeated. A client is charged only for requests that it sent to this replica itself.
+    #[must_use]
+    pub fn executed(&self, block: &Executed) -> Vec<(ClientId, Offence)> {
+        let sent_here = self.recent.executed(block.results.iter().map(|result| result.request));
+        let charge = |position: usize| {
+            Some((block.keys[position].client, offence_of(&block.results[position].outcome)?))
+        };
+        sent_here.into_iter().filter_map(charge).collect()
+    }
+
+    /// The answers of this block, each with the connection that waits for it.
+    pub fn replies<S: Storage, M: StateMachine>(
+        &self,
+        executor: &Executor<S, M>,
+        block: &Executed,
+    ) -> impl Iterator<Item = (C, BlockReplies)> {
+        let wanted = self.routes.wanted(block.keys.iter()).into_iter();
+        wanted.flat_map(|(connection, Wanted { positions, signatures })| {
+            let replies = if signatures {
+                executor.replies(block, &positions)
+            } else {
+                executor.unsigned_replies(block, &positions)
+            };
+            replies.into_iter().map(move |replies| (connection, replies))
+        })
+    }
+
+    fn on_frame(
+        &self,
+        connection: C,
+        client: ClientId,
+        frame: ClientFrame,
+    ) -> (GatewayOutput<C>, Option<Offence>) {
+        match frame {
+            ClientFrame::Submit { request, resent } => {
+                self.on_submit(connection, client, request, resent)
+            }
+            ClientFrame::Attach { session } => {
+                self.routes.attach(connection, session);
+                (GatewayOutput::Done, Some(Offence::Attached))
+            }
+            ClientFrame::Detach { session } => {
+                self.routes.detach(connection, session);
+                (GatewayOutput::Done, Some(Offence::Attached))
+            }
+            ClientFrame::SkipSignatures => {
+                self.routes.skip_signatures(connection);
+                (GatewayOutput::Done, None)
+            }
+            ClientFrame::Status { token } => (GatewayOutput::Status(token), Some(Offence::Asked)),
+            ClientFrame::EpochEnds { from } => {
+                (GatewayOutput::EpochEnds(from), Some(Offence::Asked))
+            }
+        }
+    }
+
+    fn on_submit(
+        &self,
+        connection: C,
+        client: ClientId,
+        request: SignedRequest,
+        resent: bool,
+    ) -> (GatewayOutput<C>, Option<Offence>) {
+        let digest = request.digest();
+        if request.key().client != client {
+            let reason = "a connection carries only its own client's requests";
+            return (GatewayOutput::Refuse(busy(digest, reason)), Some(Offence::Forged));
+        }
+        if request.wire_bytes() > self.request_bytes_max {
+            let reason = "the request is larger than the genesis allows (request_bytes_max)";
+            return (GatewayOutput::Refuse(busy(digest, reason)), Some(Offence::Refused));
+        }
+        if resent {
+            self.routes.attach(connection, request.key().session);
+            return (GatewayOutput::Lookup(request), Some(Offence::Resent));
+        }
+        match self.recent.sent(digest) {
+            Arrival::New => (GatewayOutput::Verify(request), None),
+            // The request is executed, and its answer went to the connections that want those of its session.
+            Arrival::Late => (GatewayOutput::Done, None),
+            Arrival::Repeated => (GatewayOutput::Done, Some(Offence::Repeated)),
+        }
+    }
+
+    fn on_read(&self, read: Read<C>) -> GatewayOutput<C> {
+        match (read.question.consistency, self.reads.ask(read)) {
+            (Consistency::Linearizable, Ok(token)) => GatewayOutput::AskEngine(token),
+            // These run at any height. The ledger's owner checks whether this replica holds the lease.
+            (Consistency::Stale | Consistency::Lease, Ok(token)) => {
+                GatewayOutput::Ledger(LedgerTask::ReadFrom(token, Some(Sequence(0))))
+            }
+            (_, Err(read)) => GatewayOutput::Elsewhere(read),
+        }
+    }
+}
+
+/// The answer to a request for which a queue has no room.
+#[must_use]
+pub fn queue_full(request: Digest) -> NodeFrame {
+    busy(request, "too many requests wait at this replica; send again later")
+}
+
+fn busy(request: Digest, reason: &str) -> NodeFrame {
+    NodeFrame::Busy { request, reason: reason.to_owned() }
+}
+
+/// The offence of a client whose request had this outcome.
+fn offence_of(outcome: &[u8]) -> Option<Offence> {
+    match wire::decode(outcome, wire::FRAME_BYTES_MAX).ok()? {
+        Outcome::Duplicate { .. } | Outcome::Refused(Refusal::Stale(_) | Refusal::Conflict(_)) => {
+            Some(Offence::Repeated)
+        }
+        Outcome::Refused(_) => Some(Offence::Refused),
+        Outcome::Opened { .. } | Outcome::Executed(_) => None,
+    }
+}
