@@ -27,7 +27,7 @@ pub enum BackgroundTask {
         /// Its epoch.
         epoch: Epoch,
     },
-    /// Keep a proof of misbehaviour. The caller stores it.
+    /// Keep a proof of misbehaviour, with the [`EvidenceKeeper`](super::EvidenceKeeper).
     Evidence(Box<Evidence>),
 }
 

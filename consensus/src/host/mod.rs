@@ -15,6 +15,7 @@
 
 mod abuse;
 mod background;
+mod evidence;
 mod filling;
 mod gateway;
 mod ledger;
@@ -25,6 +26,7 @@ mod transfer;
 
 pub use abuse::{Debts, Offence};
 pub use background::{BackgroundHost, BackgroundTask};
+pub use evidence::{EvidenceKeeper, Examined, NewFault};
 pub use filling::CertificateCheck;
 pub use gateway::{GatewayHost, GatewayOutput, queue_full};
 pub use ledger::{

@@ -2,7 +2,7 @@
 //! replicas that are behind), evidence.
 
 use super::Failure;
-use super::evidence::EvidenceKeeper;
+use super::evidence::EvidenceFiles;
 use super::executor_thread::Task;
 use super::inbox::{Inbox, Portion, Source};
 use crate::storage::RocksStorage;
@@ -26,7 +26,7 @@ pub(crate) struct Background<E: Engine> {
     /// Start of the clock by which the rates of supplies to peers are limited.
     pub started: Instant,
     pub mesh: PeerMeshHandle,
-    pub evidence: EvidenceKeeper,
+    pub evidence: EvidenceFiles,
     pub failure: Arc<Failure>,
     pub engine: PhantomData<fn() -> E>,
 }

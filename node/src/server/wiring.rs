@@ -11,7 +11,7 @@ use crate::runtime::background::Background;
 use crate::runtime::block_times::BlockTimes;
 use crate::runtime::cells::ReplicaCell;
 use crate::runtime::clocks::Clocks;
-use crate::runtime::evidence::{self, EvidenceKeeper};
+use crate::runtime::evidence::{self, EvidenceFiles};
 use crate::runtime::executor_thread::ExecutorThread;
 use crate::runtime::gateway::Gateway;
 use crate::runtime::inbox::Source;
@@ -34,8 +34,8 @@ use conclave_consensus::epoch_ends::EpochEnds;
 use conclave_consensus::evidence::Accusation;
 use conclave_consensus::executor::Executor;
 use conclave_consensus::host::{
-    BackgroundHost, BackgroundTask, GatewayHost, LedgerHost, LedgerTask, ReplicaEvent, ReplicaHost,
-    TransferHost,
+    BackgroundHost, BackgroundTask, EvidenceKeeper, GatewayHost, LedgerHost, LedgerTask,
+    ReplicaEvent, ReplicaHost, TransferHost,
 };
 use conclave_consensus::kv::KeyValueStore;
 use conclave_consensus::storage::StorageError;
@@ -93,11 +93,9 @@ pub(super) fn background<E: Engine>(
 ) -> Result<Background<E>, NodeError> {
     let chain =
         EpochChain::new(&node.genesis).map_err(|error| std::io::Error::other(error.to_string()))?;
-    let evidence = EvidenceKeeper {
+    let evidence = EvidenceFiles {
         directory: evidence::directory(&node.data),
-        ledger: ledger.clone(),
-        reader: executor.reader(),
-        chain,
+        keeper: EvidenceKeeper::new(ledger.clone(), executor.reader(), chain),
         shared: shared.clone(),
     };
     Ok(Background {
