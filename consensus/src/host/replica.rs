@@ -27,6 +27,19 @@ pub enum ReplicaEvent<M> {
     },
 }
 
+impl<M> ReplicaEvent<M> {
+    /// The event for a request whose signature is valid. `unanswered` is the height up to which the ledger has no answer
+    /// to it, if the ledger was asked.
+    #[must_use]
+    pub fn verified(request: SignedRequest, unanswered: Option<Sequence>) -> Self {
+        let request = Arc::new(request);
+        match unanswered {
+            Some(height) => Self::Input(Input::Unanswered(request, height)),
+            None => Self::Request(request),
+        }
+    }
+}
+
 /// An action that the caller of [`ReplicaHost`] carries out.
 #[derive(Debug)]
 pub enum ReplicaOutput<M> {

@@ -254,12 +254,7 @@ impl<E: Engine + 'static> Verify<E> {
                 continue;
             }
             let (source, bytes) = (Source::Client(request.key().client), request.wire_bytes());
-            let request = Arc::new(request);
-            let event = match executed {
-                Some(executed) => ReplicaEvent::Input(Input::Unanswered(request, executed)),
-                None => ReplicaEvent::Request(request),
-            };
-            if !self.deliver(source, bytes, event) {
+            if !self.deliver(source, bytes, ReplicaEvent::verified(request, executed)) {
                 self.metrics.requests_refused.inc();
             }
         }

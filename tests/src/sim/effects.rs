@@ -5,11 +5,12 @@
 use super::check::Fact;
 use super::engine::{AnyMessage, Simulated};
 use super::fabric::{Event, Fabric, Wake};
+use super::keys;
 use super::node::{DRAIN_MAX, Ended, Loss, Node, PEER_ITEMS_MAX, Task};
 use super::observed;
 use super::signatures;
-use conclave_consensus::engine::{Engine as _, Input, Reject, To};
-use conclave_consensus::host::{BackgroundTask, LedgerTask, ReplicaEvent, ReplicaOutput};
+use conclave_consensus::engine::{Engine as _, Evidence, Input, Reject, To};
+use conclave_consensus::host::{BackgroundTask, LedgerTask, Offence, ReplicaEvent, ReplicaOutput};
 use conclave_consensus::pbft::message::Message;
 use conclave_consensus::raft;
 use conclave_consensus::replica::JournalWrite;
@@ -65,9 +66,12 @@ impl<E: Simulated> Node<E> {
             Ok(message) => message,
             Err(reason) => {
                 observed::refused(&reason);
-                if let Reject::Proven(_, evidence) = &reason {
-                    fabric.saw(&Fact::Evidence { replica, evidence });
+                if let Some(offence) = Offence::of_peer(&reason) {
+                    self.charge(fabric, &keys::replica(from).public(), offence);
+                }
+                if let Reject::Proven(_, evidence) = reason {
                     let proven = Input::Proven(evidence.culprit);
+                    self.accuse(fabric, evidence);
                     self.queue(fabric, ReplicaEvent::Input(proven));
                 }
                 return;
@@ -252,7 +256,7 @@ impl<E: Simulated> Node<E> {
                     now,
                     format_args!("r{replica} holds evidence against r{culprit}: {name}"),
                 );
-                fabric.saw(&Fact::Evidence { replica, evidence: &evidence });
+                self.accuse(fabric, evidence);
             }
             ReplicaOutput::Background(task) => self.supply_later(fabric, task),
             ReplicaOutput::Check(batch) => {
@@ -280,6 +284,18 @@ impl<E: Simulated> Node<E> {
                 fabric.saw(&Fact::Halted { replica, reason: &reason });
                 self.end(Ended::Halted(reason));
             }
+        }
+    }
+
+    /// Reports a proof to the checks, and queues it to be kept unless two against the same replica wait already.
+    fn accuse(&mut self, fabric: &mut Fabric, evidence: Box<Evidence>) {
+        fabric.saw(&Fact::Evidence { replica: self.id, evidence: &evidence });
+        let Some(process) = &self.process else { return };
+        let alike = process.jobs.iter().filter(
+            |job| matches!(job, BackgroundTask::Evidence(it) if it.culprit == evidence.culprit),
+        );
+        if alike.count() < 2 {
+            self.job(fabric, BackgroundTask::Evidence(evidence));
         }
     }
 

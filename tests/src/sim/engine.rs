@@ -33,7 +33,16 @@ pub struct Recovery {
 }
 
 /// An engine and the effects of its start, or why it cannot start.
-pub type Recovered<E> = Result<(E, Vec<Effect<<E as Engine>::Message>>), String>;
+pub type Recovered<E> = Result<(E, Vec<Effect<<E as Engine>::Message>>), StartError>;
+
+/// The reason for which an engine cannot start.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StartError {
+    /// The engine's words.
+    pub reason: String,
+    /// Whether the journal is at fault, and so counts as lost.
+    pub of_the_journal: bool,
+}
 
 /// A message of either protocol, for checkers.
 #[derive(Clone, Copy, Debug)]
@@ -76,7 +85,10 @@ impl Simulated for Pbft {
     fn recover(from: Recovery) -> Recovered<Self> {
         let Recovery { id, key, genesis, seed, records, tip, now } = from;
         let config = PbftConfig { id, key, genesis, seed };
-        Self::recover(config, records, tip, now).map_err(|error| error.to_string())
+        Self::recover(config, records, tip, now).map_err(|error| StartError {
+            reason: error.to_string(),
+            of_the_journal: error.is_of_the_journal(),
+        })
     }
 
     fn rejoin_marker(nonce: Digest) -> Option<Record> {
@@ -105,7 +117,10 @@ impl Simulated for Raft {
     fn recover(from: Recovery) -> Recovered<Self> {
         let Recovery { id, genesis, seed, records, tip, now, .. } = from;
         let config = RaftConfig { id, genesis, seed };
-        Self::recover(config, records, &tip, now).map_err(|error| error.to_string())
+        Self::recover(config, records, &tip, now).map_err(|error| StartError {
+            reason: error.to_string(),
+            of_the_journal: error.is_of_the_journal(),
+        })
     }
 
     fn rejoin_marker(_nonce: Digest) -> Option<Record> {

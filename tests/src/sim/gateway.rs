@@ -1,86 +1,33 @@
-//! The gateway of a simulated process: it decodes clients' frames, and knows which client wants which answers.
+//! Clients' connections to a simulated process. It drives the real [`GatewayHost`](host::GatewayHost) as the node does.
 
 use super::check::Fact;
 use super::engine::Simulated;
 use super::fabric::{Fabric, Frame};
 use super::node::{Node, Task};
-use conclave_consensus::client_wire::{ClientFrame, NodeFrame, NodeStatus};
+use conclave_consensus::client_wire::{NodeFrame, NodeStatus};
 use conclave_consensus::engine::Input;
-use conclave_consensus::host::ReplicaEvent;
-use conclave_consensus::message::{RequestKey, SignedRequest};
-use conclave_consensus::read_wire;
-use conclave_consensus::reads::Read;
-use conclave_consensus::types::{ClientId, Sequence, SessionId};
+use conclave_consensus::host::{self, GatewayOutput, Offence, ReplicaEvent};
+use conclave_consensus::message::SignedRequest;
+use conclave_consensus::types::{ClientId, Sequence};
 use conclave_consensus::wire;
-use conclave_crypto::simulation;
-use std::collections::BTreeMap;
+use conclave_crypto::{PublicKey, simulation};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Ends of epochs in one answer, as in the node.
 const EPOCH_ENDS_MAX: usize = 64;
 
-/// Sessions that one connection may attach to, as in the node.
-const SESSIONS_MAX: usize = 64;
-
 /// Requests of clients that wait in front of a replica at most, as in the node.
 const REQUESTS_MAX: usize = 8192;
 
-/// The sessions whose answers each connection wants. A client has one connection to each replica.
-#[derive(Default)]
-pub(super) struct Routes {
-    connections: BTreeMap<u16, (ClientId, Vec<SessionId>)>,
-}
-
-impl Routes {
-    fn up(&mut self, connection: u16, client: ClientId) {
-        self.connections.insert(connection, (client, Vec::new()));
-    }
-
-    fn client(&self, connection: u16) -> Option<ClientId> {
-        self.connections.get(&connection).map(|(client, _)| *client)
-    }
-
-    fn attach(&mut self, connection: u16, session: SessionId) {
-        let Some((_, sessions)) = self.connections.get_mut(&connection) else { return };
-        if session == SessionId(0) || sessions.contains(&session) {
-            return;
-        }
-        if sessions.len() >= SESSIONS_MAX {
-            sessions.remove(0);
-        }
-        sessions.push(session);
-    }
-
-    fn detach(&mut self, connection: u16, session: SessionId) {
-        if let Some((_, sessions)) = self.connections.get_mut(&connection) {
-            sessions.retain(|other| *other != session);
-        }
-    }
-
-    /// For each connection, the positions in `keys` of the answers it wants.
-    pub(super) fn wanted<'a>(
-        &self,
-        keys: impl Iterator<Item = &'a RequestKey>,
-    ) -> BTreeMap<u16, Vec<usize>> {
-        let mut wanted: BTreeMap<u16, Vec<usize>> = BTreeMap::new();
-        for (position, key) in keys.enumerate() {
-            for (connection, (client, sessions)) in &self.connections {
-                let asks = key.session == SessionId(0) || sessions.contains(&key.session);
-                if *client == key.client && asks {
-                    wanted.entry(*connection).or_default().push(position);
-                }
-            }
-        }
-        wanted
-    }
-}
-
 impl<E: Simulated> Node<E> {
-    /// Takes in a client's new connection. Returns false if there is no process to connect to.
+    /// Takes in a client's connection in place of its last one. Returns false if there is no process to connect to.
     pub fn client_up(&mut self, client: u16, id: ClientId, boot: u64) -> bool {
         match &mut self.process {
             Some(process) if process.boot == boot => {
-                process.routes.up(client, id);
+                process.gateway.down(client);
+                process.gateway.up(client, id);
+                process.clients.insert(client, id);
                 true
             }
             Some(_) | None => false,
@@ -89,86 +36,77 @@ impl<E: Simulated> Node<E> {
 
     /// Handles one frame of an authenticated client.
     pub fn client_frame(&mut self, fabric: &mut Fabric, client: u16, frame: &[u8]) {
-        let Some(process) = &mut self.process else { return };
-        let Some(id) = process.routes.client(client) else { return };
-        let limit = fabric.genesis.limits.request_bytes_max as usize + 1024;
-        if read_wire::is_in(frame) {
-            if let Ok(question) = read_wire::decode(frame, limit) {
-                self.read(fabric, Read { connection: client, client: id, question });
+        let Some(process) = &self.process else { return };
+        let Some(&id) = process.clients.get(&client) else { return };
+        let (output, offence) = process.gateway.frame(client, id, frame, || true);
+        let full = process.inbox.len().max(process.tasks.len()) >= REQUESTS_MAX;
+        match output {
+            GatewayOutput::Done | GatewayOutput::Malformed(_) => {}
+            GatewayOutput::Verify(request) | GatewayOutput::Lookup(request) if full => {
+                self.send_to_client(fabric, client, &host::queue_full(request.digest()));
             }
-            return;
-        }
-        let Ok(frame) = wire::decode::<ClientFrame>(frame, limit) else { return };
-        match frame {
-            ClientFrame::Submit { request, resent } => {
-                self.submit(fabric, client, id, request, resent);
+            GatewayOutput::Verify(request) => {
+                let digest = request.digest();
+                if !self.check_request(fabric, request, None) {
+                    self.send_to_client(fabric, client, &host::queue_full(digest));
+                }
             }
-            ClientFrame::Attach { session } => process.routes.attach(client, session),
-            ClientFrame::Detach { session } => process.routes.detach(client, session),
-            // No simulated client sends this, since the checkers need signatures.
-            ClientFrame::SkipSignatures => {}
-            ClientFrame::Status { token } => {
+            GatewayOutput::Lookup(request) => {
+                self.task(fabric, Task::Lookup(client, Box::new(request)))
+            }
+            GatewayOutput::Refuse(frame) => self.send_to_client(fabric, client, &frame),
+            GatewayOutput::AskEngine(token) => {
+                self.queue(fabric, ReplicaEvent::Input(Input::Read(token)))
+            }
+            GatewayOutput::Ledger(task) => self.task(fabric, Task::Ledger(task)),
+            GatewayOutput::Elsewhere(read) => self.read_elsewhere(fabric, &read),
+            GatewayOutput::Status(token) => {
                 let status = Box::new(self.node_status());
                 self.send_to_client(fabric, client, &NodeFrame::Status { token, status });
             }
-            ClientFrame::EpochEnds { from } => {
+            GatewayOutput::EpochEnds(from) => {
                 let ends = process.reader.epoch_ends(from, EPOCH_ENDS_MAX);
                 let ends = ends.expect("memory can be read");
                 self.send_to_client(fabric, client, &NodeFrame::EpochEnds(ends));
             }
         }
-    }
-
-    fn submit(
-        &mut self,
-        fabric: &mut Fabric,
-        client: u16,
-        id: ClientId,
-        request: SignedRequest,
-        resent: bool,
-    ) {
-        let limit = fabric.genesis.limits.request_bytes_max as usize;
-        let digest = request.digest();
-        if request.key().client != id || request.wire_bytes() > limit {
-            let reason = "not taken".to_owned();
-            let busy = NodeFrame::Busy { request: digest, reason };
-            return self.send_to_client(fabric, client, &busy);
-        }
-        let Some(process) = &mut self.process else { return };
-        if resent {
-            process.routes.attach(client, request.key().session);
-        }
-        if process.inbox.len() >= REQUESTS_MAX || process.tasks.len() >= REQUESTS_MAX {
-            let reason = "too many requests wait".to_owned();
-            let busy = NodeFrame::Busy { request: digest, reason };
-            return self.send_to_client(fabric, client, &busy);
-        }
-        if resent {
-            self.task(fabric, Task::Lookup(client, Box::new(request)));
-        } else {
-            self.check_request(fabric, request, None);
+        if let Some(offence) = offence {
+            self.charge(fabric, &id, offence);
         }
     }
 
     /// Checks a request as the verify pool of a node does, and queues it. `executed` is the height up to which the
-    /// ledger has no answer to it, if the ledger was asked.
+    /// ledger has no answer to it, if the ledger was asked. False when its client's queue is full.
+    #[must_use]
     pub(super) fn check_request(
         &mut self,
         fabric: &mut Fabric,
         request: SignedRequest,
         executed: Option<Sequence>,
-    ) {
-        let Some(process) = &mut self.process else { return };
-        let decode_context = &process.decode_context;
+    ) -> bool {
+        let Some(process) = &self.process else { return true };
+        let (decode_context, client) = (&process.decode_context, request.key().client);
+        if decode_context.full.contains(&client) {
+            self.charge(fabric, &client, Offence::Excess);
+            return false;
+        }
         let _ = simulation::take_verifications();
         if decode_context.verifier.verify(&request, &decode_context.cluster).is_ok() {
-            let request = Arc::new(request);
-            let event = match executed {
-                Some(executed) => ReplicaEvent::Input(Input::Unanswered(request, executed)),
-                None => ReplicaEvent::Request(request),
-            };
-            self.queue(fabric, event);
+            self.queue(fabric, ReplicaEvent::verified(request, executed));
+        } else {
+            self.charge(fabric, &client, Offence::Forged);
         }
+        true
+    }
+
+    /// Charges a client or peer, and tells the checks whether a node would now stop reading from it. A simulated process
+    /// reads on, so that no property rests on an attacker being throttled.
+    pub(super) fn charge(&mut self, fabric: &mut Fabric, key: &PublicKey, offence: Offence) {
+        let now = Duration::from_millis(self.monotonic_ms(fabric));
+        let Some(process) = &mut self.process else { return };
+        process.debts.charge(key, offence, now);
+        let throttled = process.debts.throttled_until(key, now).is_some();
+        fabric.saw(&Fact::Charged { replica: self.id, key, offence, throttled });
     }
 
     fn node_status(&self) -> NodeStatus {

@@ -6,17 +6,17 @@ use super::fabric::Fabric;
 use super::node::{Ended, Node, Process, Task};
 use conclave_consensus::client_wire::NodeFrame;
 use conclave_consensus::engine::{Input, To};
+use conclave_consensus::epoch_chain::EpochChain;
 use conclave_consensus::executor::Executed;
 use conclave_consensus::host::{
-    BackgroundTask, LedgerNews, LedgerOutput, LedgerTask, ReadOutput, ReadPermission, Recorded,
-    ReplicaEvent,
+    BackgroundTask, EvidenceKeeper, Examined, LedgerNews, LedgerOutput, LedgerTask, ReadOutput,
+    ReadPermission, Recorded, ReplicaEvent,
 };
 use conclave_consensus::message::{BlockReplies, SignedRequest};
-use conclave_consensus::read_wire::{self, Answer, Consistency, Found};
+use conclave_consensus::read_wire::{self, Answer, Found};
 use conclave_consensus::reads::Read;
 use conclave_consensus::state_sync::TransferTarget;
 use conclave_consensus::storage::StorageError;
-use conclave_consensus::types::Sequence;
 use std::sync::Arc;
 
 impl<E: Simulated> Process<E> {
@@ -122,23 +122,20 @@ impl<E: Simulated> Node<E> {
         self.answer(fabric, executed);
     }
 
-    /// Sends the answers in this block to the connections that wait for them. A replica that lost its journal attests
-    /// nothing until it has rejoined.
+    /// Charges for the requests that this block ordered in vain, and sends its answers to the connections that wait for
+    /// them. A replica that lost its journal attests nothing until it has rejoined.
     fn answer(&mut self, fabric: &mut Fabric, executed: &Executed) {
         let Some(process) = &self.process else { return };
-        if process.is_rejoining() {
-            return;
-        }
-        let wanted = process.routes.wanted(executed.keys.iter()).into_iter();
-        let answers: Vec<_> = wanted
-            .map(|(client, positions)| {
-                (client, process.ledger.executor().replies(executed, &positions))
-            })
-            .collect();
-        for (client, replies) in answers {
-            for replies in replies {
+        let charges = process.gateway.executed(executed);
+        if !process.is_rejoining() {
+            let answers: Vec<_> =
+                process.gateway.replies(process.ledger.executor(), executed).collect();
+            for (client, replies) in answers {
                 self.reply(fabric, client, replies);
             }
+        }
+        for (client, offence) in charges {
+            self.charge(fabric, &client, offence);
         }
     }
 
@@ -153,9 +150,16 @@ impl<E: Simulated> Node<E> {
         request: SignedRequest,
     ) -> Result<(), StorageError> {
         let Some(process) = &self.process else { return Ok(()) };
-        match process.ledger.recorded(&request, process.is_rejoining())? {
+        let recorded = process.ledger.recorded(&request, process.is_rejoining())?;
+        if let Some(offence) = process.gateway.looked_up(&request, &recorded) {
+            self.charge(fabric, &request.key().client, offence);
+        }
+        match recorded {
             Recorded::Answer(found) => self.reply(fabric, client, found.replies),
-            Recorded::NoAnswerThrough(height) => self.check_request(fabric, request, Some(height)),
+            Recorded::NoAnswerThrough(height) => {
+                // If the queue is full the request is dropped, and its client sends it again.
+                let _ = self.check_request(fabric, request, Some(height));
+            }
         }
         Ok(())
     }
@@ -179,24 +183,7 @@ impl<E: Simulated> Node<E> {
         Ok(())
     }
 
-    /// Asks the engine from which height on a linearizable read may run. Any other read may run at every height;
-    /// whether the lease holds is checked when it runs.
-    pub(super) fn read(&mut self, fabric: &mut Fabric, read: Read<u16>) {
-        let Some(process) = &self.process else { return };
-        let consistency = read.question.consistency;
-        match process.reads.ask(read) {
-            Ok(token) if consistency == Consistency::Linearizable => {
-                self.queue(fabric, ReplicaEvent::Input(Input::Read(token)));
-            }
-            Ok(token) => {
-                let task = LedgerTask::ReadFrom(token, Some(Sequence(0)));
-                self.task(fabric, Task::Ledger(task));
-            }
-            Err(read) => self.read_elsewhere(fabric, &read),
-        }
-    }
-
-    fn read_elsewhere(&mut self, fabric: &mut Fabric, read: &Read<u16>) {
+    pub(super) fn read_elsewhere(&mut self, fabric: &mut Fabric, read: &Read<u16>) {
         let leader = self.status().and_then(|status| status.primary);
         let leader = leader.filter(|leader| leader.0 != self.id);
         self.answer_read_with(fabric, read, Found::Elsewhere { leader });
@@ -251,8 +238,22 @@ impl<E: Simulated> Node<E> {
                     self.send(fabric, To::One(to), &message);
                 }
             }
-            // Evidence was reported when the replica emitted it.
-            BackgroundTask::Evidence(_) => {}
+            BackgroundTask::Evidence(evidence) => {
+                // Made at the first proof, because decompressing the keys at each start would slow every run down.
+                let keeper = process.evidence.get_or_insert_with(|| {
+                    let chain =
+                        EpochChain::new(&fabric.genesis).expect("keys made from seeds are usable");
+                    EvidenceKeeper::new(
+                        Arc::clone(&self.ledger),
+                        process.ledger.executor().reader(),
+                        chain,
+                    )
+                });
+                if let Examined::New(fault) = keeper.examine(*evidence, &process.accusations)? {
+                    fabric.saw(&Fact::Kept { replica: self.id, fault: &fault });
+                    process.accusations.push(keeper.keep(fault)?);
+                }
+            }
         }
         Ok(())
     }

@@ -8,16 +8,17 @@
 use super::adversary::Traitor;
 use super::check::Fact;
 use super::disk::{JournalDisk, LedgerDisk};
-use super::engine::{Recovery, Simulated};
+use super::engine::{Recovery, Simulated, StartError};
 use super::fabric::{Event, Fabric, Wake};
-use super::gateway::Routes;
 use super::keys;
 use super::order::{Counted, Shared};
 use super::transfer::transfer_of;
 use conclave_consensus::engine::{DecodeContext, Effect, EngineStatus, Input, JournalKey};
+use conclave_consensus::evidence::Accusation;
 use conclave_consensus::executor::{Executor, LedgerHandle};
 use conclave_consensus::host::{
-    BackgroundHost, BackgroundTask, LedgerHost, LedgerTask, ReplicaEvent, ReplicaHost, TransferHost,
+    BackgroundHost, BackgroundTask, Debts, EvidenceKeeper, GatewayHost, LedgerHost, LedgerTask,
+    ReplicaEvent, ReplicaHost, TransferHost,
 };
 use conclave_consensus::kv::KeyValueStore;
 use conclave_consensus::message::SignedRequest;
@@ -25,9 +26,9 @@ use conclave_consensus::pbft::Pbft;
 use conclave_consensus::raft::{Position, Raft};
 use conclave_consensus::reads::Reads;
 use conclave_consensus::replica::JournalWrite;
-use conclave_consensus::types::{ReplicaId, Sequence};
+use conclave_consensus::types::{ClientId, ReplicaId, Sequence};
 use conclave_crypto::digest::Digest;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -61,7 +62,7 @@ pub enum Ended {
     /// More than f faults are proven.
     Halted(String),
     /// It cannot start from what its disks hold.
-    Failed(String),
+    Failed(StartError),
 }
 
 /// The fate of writes that are not synced when the power fails; random where none is set.
@@ -131,9 +132,13 @@ pub(super) struct Process<E: Simulated> {
     pub jobs: VecDeque<BackgroundTask>,
     pub working: bool,
     pub transfer: TransferHost<LedgerDisk>,
-    pub routes: Routes,
-    /// Clients' reads that are not ordered.
-    pub reads: Arc<Reads<u16>>,
+    pub gateway: GatewayHost<u16>,
+    /// The clients that are connected. Each has one connection.
+    pub clients: BTreeMap<u16, ClientId>,
+    pub debts: Debts,
+    pub evidence: Option<EvidenceKeeper<LedgerDisk>>,
+    /// The accusations that the evidence in its ledger proves.
+    pub accusations: Vec<Accusation>,
     /// The end of its lease, on its monotonic clock. Until then no other replica leads.
     pub lease_until_ms: u64,
     pub ended: Option<Ended>,
@@ -416,7 +421,9 @@ impl<E: Simulated> Node<E> {
         self.boot += 1;
         let recovered = match self.recover(fabric, records) {
             // As in the node, a journal that cannot be understood counts as lost. This is tried once.
-            Err(Ended::Failed(_)) if !lost && self.is_faulty() => {
+            Err(Ended::Failed(StartError { of_the_journal: true, .. }))
+                if !lost && self.is_faulty() =>
+            {
                 self.journal.lose();
                 let Some((records, _)) = self.read_journal(fabric) else { return false };
                 self.recover(fabric, records)
@@ -445,10 +452,13 @@ impl<E: Simulated> Node<E> {
             Err(_) => {
                 let nonce = Digest::from_bytes(fabric.random.bytes());
                 let Some(marker) = E::rejoin_marker(nonce) else {
-                    let what = "the journal is lost".to_owned();
+                    let reason = "the journal is lost".to_owned();
                     let known = self.lost.is_some();
-                    self.last_end =
-                        Some(if known { Ended::Disk(what) } else { Ended::Failed(what) });
+                    self.last_end = Some(if known {
+                        Ended::Disk(reason)
+                    } else {
+                        Ended::Failed(StartError { reason, of_the_journal: true })
+                    });
                     return None;
                 };
                 self.journal.begin_again(recorded, marker);
@@ -478,7 +488,7 @@ impl<E: Simulated> Node<E> {
         let now = fabric.wall(self.skew_ms);
         let genesis = Arc::clone(&fabric.genesis);
         let (engine, effects) = E::recover(Recovery { id, key, genesis, seed, records, tip, now })
-            .map_err(|error| Ended::Failed(format!("it cannot recover: {error}")))?;
+            .map_err(Ended::Failed)?;
         Ok((executor, engine, effects))
     }
 
@@ -511,14 +521,17 @@ impl<E: Simulated> Node<E> {
             writes: VecDeque::new(),
             transfer: transfer_of::<E>(fabric, peers, Arc::clone(&self.ledger), executor.reader()),
             background: BackgroundHost::new(Arc::clone(&self.ledger), executor.reader()),
+            accusations: executor.reader().accusations().expect("memory can be read"),
             reader: executor.reader(),
             ledger: LedgerHost::new(executor, Arc::clone(&reads)),
             tasks: VecDeque::new(),
             executing: false,
             jobs: VecDeque::new(),
             working: false,
-            routes: Routes::default(),
-            reads,
+            gateway: GatewayHost::new(&fabric.genesis.limits, reads),
+            clients: BTreeMap::new(),
+            debts: Debts::default(),
+            evidence: None,
             lease_until_ms: 0,
             ended: None,
         });
@@ -562,7 +575,7 @@ impl<E: Simulated> Node<E> {
         for write in process.syncing.into_iter().take(kept) {
             self.journal.write(write);
         }
-        drop((process.ledger, process.background, process.reader, process.tasks));
+        drop((process.ledger, process.background, process.evidence, process.reader, process.tasks));
         let unsynced = self.ledger.unsynced();
         let keep = match self.fate {
             Some(fate) => fate.kept(unsynced),

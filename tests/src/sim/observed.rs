@@ -53,6 +53,8 @@ pub(super) fn see(fact: &Fact<'_>, interval: u64) {
             Outcome::Refused(_) => reached!("a client believes a refusal"),
             _ => reached!("a client believes f+1 equal answers"),
         },
+        Fact::Kept { .. } => reached!("the file of a proof is kept"),
+        Fact::Charged { throttled: true, .. } => reached!("an attacker has spent its budget"),
         Fact::Evidence { evidence, .. } => match evidence.kind {
             kind::PREPARE | kind::COMMIT => reached!("evidence of two votes"),
             _ => reached!("evidence against a leader"),

@@ -6,7 +6,7 @@ use super::engine::Simulated;
 use super::fabric::Fabric;
 use super::keys;
 use super::node::{Ended, Node, Task};
-use conclave_consensus::host::{TransferHost, TransferNote, TransferOutput, TransferTask};
+use conclave_consensus::host::{Offence, TransferHost, TransferNote, TransferOutput, TransferTask};
 use conclave_consensus::ledger::LedgerHandle;
 use conclave_consensus::state_sync::TransferMessage;
 use conclave_consensus::storage::StorageError;
@@ -38,8 +38,9 @@ pub(super) fn transfer_of<E: Simulated>(
 impl<E: Simulated> Node<E> {
     /// Handles a frame on the channel of state transfer.
     pub fn transfer_frame(&mut self, fabric: &mut Fabric, from: u16, bytes: &[u8]) {
-        // A frame that is no message is refused, and charged to nobody.
-        let Ok(message) = TransferMessage::decode(bytes) else { return };
+        let Ok(message) = TransferMessage::decode(bytes) else {
+            return self.charge(fabric, &keys::replica(from).public(), Offence::Broken);
+        };
         let now_ms = fabric.now_ms();
         let Some(process) = &mut self.process else { return };
         let done = process.transfer.on_message(ReplicaId(from), message, now_ms);

@@ -383,10 +383,10 @@ impl<E: Simulated> World<E> {
         }
         let trusted = node.is_faulty();
         if !node.start(&mut self.fabric) {
-            if let Some(Ended::Failed(what)) = &node.last_end
+            if let Some(Ended::Failed(error)) = &node.last_end
                 && node.traitor.is_none()
             {
-                let what = format!("r{id} does not start: {what}");
+                let what = format!("r{id} does not start: {}", error.reason);
                 return self.report("recovery", what);
             }
             if node.is_gone() {

@@ -7,6 +7,7 @@
 use super::{Check, Fact, Roles};
 use crate::sim::keys;
 use conclave_consensus::engine::{Evidence, Reject};
+use conclave_consensus::evidence::EvidenceFile;
 use std::collections::BTreeSet;
 
 /// The replicas that were named, and those that have to be.
@@ -43,6 +44,16 @@ impl Check for Accountability {
                 }
                 holds(evidence, roles)?;
                 self.named.insert(culprit);
+            }
+            Fact::Kept { replica, fault } if roles.is_correct(*replica) => {
+                let proven = EvidenceFile::from_bytes(&fault.file)
+                    .and_then(|file| file.verify(&roles.genesis))
+                    .map_err(|error| {
+                        format!("r{replica} keeps a file that proves nothing: {error}")
+                    })?;
+                if proven.accusation != fault.accusation {
+                    return Err(format!("r{replica} keeps a file that proves another fault"));
+                }
             }
             Fact::Caught { client, replica, what } if roles.is_correct(*replica) => {
                 return Err(format!("c{client} says that the correct r{replica} lies: {what}"));

@@ -9,6 +9,7 @@ mod acknowledged;
 mod agreement;
 mod caps;
 mod certificates;
+mod charges;
 mod checkpoints;
 mod durability;
 mod exactly_once;
@@ -34,12 +35,14 @@ use conclave_consensus::engine::{
     Checkpointed, Committed, EngineStatus, Evidence, JournalKey, Reject,
 };
 use conclave_consensus::executor::Executed;
+use conclave_consensus::host::{NewFault, Offence};
 use conclave_consensus::membership::Genesis;
 use conclave_consensus::message::{BlockHeader, CheckpointCertificate, SignedRequest};
 use conclave_consensus::read_wire::Consistency;
 use conclave_consensus::replica::JournalWrite;
 use conclave_consensus::state_sync::TransferTarget;
 use conclave_consensus::types::{ClientId, Sequence, Term};
+use conclave_crypto::PublicKey;
 use conclave_crypto::digest::Digest;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -100,6 +103,10 @@ pub enum Fact<'a> {
     Rejected { replica: u16, from: u16, reason: &'a Reject },
     /// A replica holds proof of misbehaviour.
     Evidence { replica: u16, evidence: &'a Evidence },
+    /// A replica writes the file of a proof.
+    Kept { replica: u16, fault: &'a NewFault },
+    /// A replica charges a client or peer for useless work; `throttled` if a node would now stop reading from it.
+    Charged { replica: u16, key: &'a PublicKey, offence: Offence, throttled: bool },
     /// A replica blames a peer for state that is not certified.
     Blamed { replica: u16, peer: u16 },
     /// A replica finds that its ledger differs from a certified state.
@@ -226,6 +233,7 @@ impl Checks {
             Box::new(state::StateRoots::default()),
             Box::new(durability::Order),
             Box::new(caps::Caps::default()),
+            Box::new(charges::FairCharges),
         ];
         if roles.genesis.faults().replicas_may_lie() {
             checks.extend(Self::where_some_lie());
