@@ -31,7 +31,7 @@ pub(crate) use set_aside::{remove_surplus, set_aside};
 pub(crate) use thread::JournalHelp;
 pub use thread::{JournalMetrics, JournalThread};
 
-use crate::storage::{Kind, OpenError, RocksStorage, SharedResources, is_damage};
+use crate::storage::{Cause, Kind, OpenError, RocksStorage, SharedResources};
 use conclave_consensus::engine::{JournalKey, Record};
 use conclave_consensus::replica::{JournalWrite, WriteNumber};
 use conclave_consensus::storage::{
@@ -102,7 +102,7 @@ impl JournalError {
             JournalError::Open(error) => {
                 matches!(error, OpenError::Missing { .. } | OpenError::Corrupt { .. })
             }
-            JournalError::Storage(error) => is_damage(&error.reason),
+            JournalError::Storage(error) => Cause::of(&error.reason) == Cause::Damage,
         }
     }
 }

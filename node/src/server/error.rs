@@ -2,7 +2,7 @@
 
 use crate::commands::open_exit_code;
 use crate::journal::JournalError;
-use crate::storage::{OpenError, shortage};
+use crate::storage::{Cause, OpenError};
 use crate::transport::TransportError;
 use conclave_config::ExitCode;
 use conclave_consensus::executor::OpenError as LedgerError;
@@ -67,9 +67,10 @@ pub enum NodeError {
 
 /// Returns advice for a failure of the storage, of which only the text is known.
 fn advice(reason: &str) -> &'static str {
-    if let Some(advice) = shortage(reason) {
+    let cause = Cause::quoted_in(reason);
+    if let Some(advice) = cause.remedy() {
         advice
-    } else if reason.contains("Corruption: ") {
+    } else if cause == Cause::Damage {
         "check the disk, and if it is the ledger that is damaged, move data/ledger away and leave data/journal in place"
     } else {
         "check the disk"

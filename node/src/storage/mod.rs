@@ -26,6 +26,7 @@
 //! the replica that wrote the ledger, so that a copy of another replica's ledger says nothing of this one's journal. In
 //! ledgers of earlier releases it is missing until their replica starts.
 
+mod cause;
 mod disk;
 mod open;
 mod options;
@@ -35,10 +36,10 @@ mod power_loss_tests;
 mod snapshot;
 mod write_buffer;
 
+pub(crate) use cause::Cause;
 pub use disk::LedgerDisk;
 pub(crate) use disk::does_not_answer;
 pub use open::{OpenError, holder};
-pub(crate) use open::{is_damage, shortage};
 pub use options::SharedResources;
 
 use conclave_consensus::storage::{

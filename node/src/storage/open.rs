@@ -1,5 +1,6 @@
 //! Creates and opens instances, and tells apart the reasons why one cannot be opened.
 
+use super::cause::Cause;
 use super::options::{self, OpenMode};
 use super::place::{InstanceDraft, is_vacant};
 use super::{
@@ -7,7 +8,7 @@ use super::{
 };
 use conclave_consensus::storage::StorageError;
 use conclave_crypto::digest::Digest;
-use rocksdb::{DB, ErrorKind, Options};
+use rocksdb::{DB, Options};
 use rustix::process::{Flock, FlockType, fcntl_getlk};
 use std::path::{Path, PathBuf};
 
@@ -84,19 +85,8 @@ pub enum OpenError {
     },
 }
 
-/// Returns advice for an error of which only the text is known, if it reports a shortage of files or space.
-pub(crate) fn shortage(reason: &str) -> Option<&'static str> {
-    if reason.contains("Too many open files") {
-        Some("let the process open more files (LimitNOFILE in a systemd unit, or ulimit -n)")
-    } else if reason.contains("No space left") {
-        Some("make room for bytes (df -h) and for files (df -i)")
-    } else {
-        None
-    }
-}
-
 fn after(reason: &str) -> String {
-    shortage(reason).map_or_else(String::new, |advice| format!("; {advice}"))
+    Cause::of(reason).remedy().map_or_else(String::new, |advice| format!("; {advice}"))
 }
 
 /// Says what creates an instance of this kind.
@@ -340,24 +330,20 @@ impl Named<'_> {
         })
     }
 
-    /// Turns RocksDB's error into an [`OpenError`]. Its kinds are too few for that: a lock shows only in the text.
+    /// Turns RocksDB's error into an [`OpenError`].
     fn refused(&self, error: &rocksdb::Error) -> OpenError {
         let reason = error.to_string();
-        if error.kind() == ErrorKind::NotSupported || is_of_newer_rocksdb(&reason) {
-            return self.newer(format!("files that only a newer RocksDB reads ({reason})"));
+        match Cause::of(&reason) {
+            Cause::NewerRocksDb => {
+                self.newer(format!("files that only a newer RocksDB reads ({reason})"))
+            }
+            Cause::Damage | Cause::MissingFile => self.corrupt(&reason),
+            Cause::Locked => {
+                let holder = holder(self.path).unwrap_or_else(|| "another process".to_owned());
+                OpenError::Locked { kind: self.kind.name(), path: self.path.to_owned(), holder }
+            }
+            Cause::TooManyFiles | Cause::NoSpace | Cause::Other => self.io(&reason),
         }
-        if error.kind() == ErrorKind::Corruption {
-            return self.corrupt(&reason);
-        }
-        if error.kind() == ErrorKind::IOError && is_locked(&reason) {
-            let holder = holder(self.path).unwrap_or_else(|| "another process".to_owned());
-            let path = self.path.to_owned();
-            return OpenError::Locked { kind: self.kind.name(), path, holder };
-        }
-        if error.kind() == ErrorKind::IOError && reason.ends_with("No such file or directory") {
-            return self.corrupt(&reason);
-        }
-        self.io(&reason)
     }
 
     fn corrupt(&self, reason: &str) -> OpenError {
@@ -373,30 +359,4 @@ impl Named<'_> {
         let path = self.path.to_owned();
         OpenError::Io { kind: self.kind.name(), path, reason: reason.to_owned() }
     }
-}
-
-/// Whether RocksDB found a lock. Only the beginning of its text shows that, since any path may contain the word.
-fn is_locked(reason: &str) -> bool {
-    reason.starts_with("IO error: lock hold by current process")
-        // A file system without locks is another matter.
-        || (reason.starts_with("IO error: While lock file: ") && !reason.ends_with("No locks available"))
-}
-
-/// Whether RocksDB found damage: only the text of the storage's error is known, and it begins with the kind.
-pub(crate) fn is_damage(reason: &str) -> bool {
-    reason.starts_with("Corruption: ") && !is_of_newer_rocksdb(reason)
-}
-
-/// Whether RocksDB calls a file damaged that only a newer RocksDB understands: a table file, a blob file, or the
-/// manifest, which lists both.
-///
-/// Damage in just those bytes looks the same. Then the operator is told to use a newer build, and nothing is lost.
-fn is_of_newer_rocksdb(reason: &str) -> bool {
-    const SIGNS: [&str; 4] = [
-        "unsupported format_version",
-        "Unknown Footer version",
-        "Unknown header version",
-        "unsupported critical custom field",
-    ];
-    SIGNS.iter().any(|sign| reason.contains(sign))
 }
