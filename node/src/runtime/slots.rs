@@ -26,15 +26,15 @@ pub(crate) struct Slots {
 #[derive(Default)]
 struct Notes {
     asked: Option<Instant>,
-    slots: BTreeMap<Sequence, Slot>,
+    slots: BTreeMap<Sequence, TimedHistory>,
 }
 
-struct Slot {
+struct TimedHistory {
     first: Instant,
     history: SlotHistory,
 }
 
-impl Slot {
+impl TimedHistory {
     fn microseconds(&self) -> u64 {
         u64::try_from(self.first.elapsed().as_micros()).unwrap_or(u64::MAX)
     }
@@ -42,7 +42,7 @@ impl Slot {
 
 impl Notes {
     /// The slot, unless it is older than all that are remembered.
-    fn slot(&mut self, sequence: Sequence) -> Option<&mut Slot> {
+    fn slot(&mut self, sequence: Sequence) -> Option<&mut TimedHistory> {
         if !self.slots.contains_key(&sequence) {
             if self.slots.len() >= SLOTS_MAX {
                 let (oldest, _) = self.slots.first_key_value()?;
@@ -52,7 +52,7 @@ impl Notes {
                 self.slots.pop_first();
             }
             let history = SlotHistory { sequence: sequence.0, ..SlotHistory::default() };
-            self.slots.insert(sequence, Slot { first: Instant::now(), history });
+            self.slots.insert(sequence, TimedHistory { first: Instant::now(), history });
         }
         self.slots.get_mut(&sequence)
     }
