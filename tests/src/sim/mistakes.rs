@@ -159,13 +159,13 @@ pub const ALL: &[Mistake] = &[
     mistake(
         "commit-quorum-too-small",
         "a batch is decided on one COMMIT too few",
-        &["certificates are a quorum's", "agreement"],
+        &["nothing panics", "certificates are a quorum's", "agreement"],
         ANY,
     ),
     mistake(
         "prepare-quorum-too-small",
         "a batch is prepared on one PREPARE too few",
-        &["agreement", "accountability"],
+        &["nothing panics", "agreement", "accountability"],
         &[with("equivocating-primary"), with("vote-equivocator"), with("forged-batch")],
     ),
     mistake(
@@ -189,7 +189,7 @@ pub const ALL: &[Mistake] = &[
     mistake(
         "votes-kept-across-views",
         "votes stay when a view is entered, and count there",
-        &["accountability", "certificates are a quorum's"],
+        &["nothing panics", "accountability", "certificates are a quorum's"],
         ANY,
     ),
     mistake(

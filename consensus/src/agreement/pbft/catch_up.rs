@@ -105,6 +105,7 @@ impl CatchUp {
         certificate: &CommitCertificate,
         batch: &Arc<Batch>,
     ) -> bool {
+        assert_eq!(certificate.statement.digest, batch.digest(), "a certificate of another batch");
         let size = batch.bytes().len();
         let next = sequence == delivered.next();
         if sequence > delivered.plus(BACKLOG_MAX)

@@ -232,6 +232,7 @@ impl Pbft {
 
     /// Moves the window. A few decided batches below it that were not handed to the ledger yet are kept.
     pub(super) fn raise_low(&mut self, height: Sequence) {
+        assert!(height >= self.low, "h falls to {height}: {self}");
         self.low = height;
         let above = self.log.split_off(&height.next());
         let below = std::mem::replace(&mut self.log, above);

@@ -108,6 +108,11 @@ impl Instance {
         self.proposed().and_then(|digest| self.body(&digest))
     }
 
+    /// Whether the slot has a PRE-PREPARE, PREPARE or COMMIT.
+    pub(super) fn has_votes(&self) -> bool {
+        self.proposal.is_some() || !self.prepares.is_empty() || !self.commits.is_empty()
+    }
+
     /// Whether a batch prepared in this view.
     pub(super) fn prepared_in(&self, view: View) -> bool {
         self.prepared.as_ref().is_some_and(|certificate| certificate.statement.view == view)

@@ -19,6 +19,7 @@
 //! | `decode`, `message`, `frame` | from bytes to a verified message                                          |
 //! | `certificate`, `evidence`    | proofs of decisions; proofs of faults                                     |
 //! | `log`, `signer`              | the slots in memory; this replica's signatures                            |
+//! | `invariants`                 | assertions on this state                                                  |
 //! | `rules`                      | conditions and single steps, in which the simulator can plant mistakes    |
 //!
 //! # Durability
@@ -38,6 +39,7 @@ mod epoch;
 pub(crate) mod evidence;
 mod fetching;
 mod frame;
+mod invariants;
 mod log;
 pub mod message;
 mod new_view;
@@ -335,32 +337,6 @@ impl Pbft {
         }
     }
 
-    /// Asserts after every step that h, `delivered`, `decided_through` and `next` are in order. No message of a peer or
-    /// client can break this order; if a bug in this program does, the replica stops before it sends anything of that
-    /// step.
-    fn assert_order(&self) {
-        let Self { low, delivered, decided_through, next, .. } = *self;
-        assert!(
-            low <= decided_through && delivered <= decided_through && decided_through < next,
-            "h={low} and delivered={delivered} lie above decided={decided_through}, or next={next} does not: {self}"
-        );
-        let (first, last) = (self.log.first_key_value(), self.log.last_key_value());
-        assert!(
-            first.is_none_or(|(first, _)| *first > low),
-            "the log begins at or below h: {self}"
-        );
-        // If the ledger was lost, h is lower than before, and the journal may hold slots above h+L.
-        assert!(
-            last.is_none_or(|(last, _)| *last <= self.high().max(self.journaled)),
-            "the log ends above h+L: {self}"
-        );
-        let kept = self.catch_up.backlog.first_key_value();
-        assert!(
-            kept.is_none_or(|(kept, _)| *kept > delivered),
-            "delivered batches are kept: {self}"
-        );
-    }
-
     /// Phases of h+1, h+2, … in the current view.
     fn phases(&self) -> Vec<Phase> {
         let last = self.log.last_key_value().map_or(self.low, |(sequence, _)| *sequence);
@@ -404,6 +380,7 @@ impl Engine for Pbft {
         self.do_what_is_due();
         if !self.halted {
             self.assert_order();
+            self.assert_caps();
         }
         std::mem::take(&mut self.out)
     }

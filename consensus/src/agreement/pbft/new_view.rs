@@ -264,6 +264,7 @@ impl Pbft {
     ) {
         let value = new_view.value();
         assert!(value.view == self.view && !self.active, "a view is entered once");
+        self.assert_no_votes();
         let last = proposals.digests.last().map_or(proposals.start, |(sequence, _)| *sequence);
         let stored =
             record::StoredNewView { new_view: Arc::clone(&new_view), changes: changes.clone() };

@@ -160,7 +160,7 @@ impl Pbft {
         open.filter_map(|(_, instance)| instance.proposed_body()).map(|it| it.bytes().len()).sum()
     }
 
-    fn statement(&self, sequence: Sequence, digest: Digest) -> Statement {
+    pub(super) fn statement(&self, sequence: Sequence, digest: Digest) -> Statement {
         Statement { epoch: self.epoch(), view: self.view, sequence, digest }
     }
 
@@ -355,6 +355,7 @@ impl Pbft {
         self.make_prepared(sequence);
         self.decide(sequence);
         self.want_body(sequence);
+        self.assert_slot(sequence);
     }
 
     /// OSDI'99 §4.2: a backup that accepted the PRE-PREPARE multicasts PREPARE.
@@ -405,6 +406,7 @@ impl Pbft {
             pre_prepare: proposal.signature,
             prepares: log::signatures(&instance.prepares, &digest, needed),
         };
+        self.assert_quorum(1 + certificate.prepares.len());
         let body = (instance.journaled != Some(digest))
             .then(|| instance.body(&digest).map(Arc::clone))
             .flatten();
@@ -455,12 +457,12 @@ impl Pbft {
             statement: self.statement(sequence, digest),
             commits: log::signatures(&instance.commits, &digest, quorum),
         };
+        self.assert_quorum(certificate.commits.len());
         self.on_certified(sequence, certificate);
     }
 
-    /// Notes that a slot in the window is decided. The certificate is made of COMMITs that this replica counted, or
-    /// came from a peer.
-    pub(super) fn on_certified(&mut self, sequence: Sequence, certificate: CommitCertificate) {
+    /// Notes that a slot in the window is decided by COMMITs that this replica counted.
+    fn on_certified(&mut self, sequence: Sequence, certificate: CommitCertificate) {
         let digest = certificate.statement.digest;
         if let Some(proposed_ms) = self.log.get_mut(&sequence).and_then(|it| it.proposed_ms.take())
         {

@@ -179,6 +179,7 @@ impl Pbft {
 
     /// Leaves the old view: none of its votes is sent or counted from here on, but certificates stay.
     pub(super) fn leave_view(&mut self, view: View) {
+        assert!(view > self.view, "the view does not rise to {view}: {self}");
         let n = self.membership.members.len();
         if self.expired_timer().is_some() {
             self.double_timeout();
