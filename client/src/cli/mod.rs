@@ -6,6 +6,7 @@ mod cas;
 mod cluster;
 mod common;
 mod delete;
+#[path = "../bin/conclave-demo/mod.rs"]
 mod demo;
 mod doctor;
 mod evidence;
