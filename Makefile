@@ -42,7 +42,7 @@ help:
 	echo "Usage: make TARGET"
 	sed -n 's/^## \([a-z]*\): \(.*\)/  \1\t\2/p' $(MAKEFILE_LIST) | expand -t 12
 
-## build: both binaries, optimized
+## build: all programs, optimized
 build:
 	.ci/tools build
 	$(CARGO) build --release --locked --workspace

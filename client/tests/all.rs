@@ -4,5 +4,6 @@
 mod arguments;
 mod client;
 mod command;
+mod demo;
 mod importing;
 mod sequencer;

@@ -22,7 +22,7 @@ use crate::text::{insert_bytes, parse_duration};
 const INPUT_BYTES_MAX: u64 = 8 << 20;
 
 /// Flags of every command.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(super) struct Common {
     /// The client's directory, with client.toml and key [default: the current directory, if it is one]
     #[arg(long, env = "CONCLAVE_HOME", global = true, value_name = "DIR")]
@@ -306,14 +306,7 @@ mod tests {
 
     #[test]
     fn a_page_that_fails_with_the_exit_code_of_an_interrupt_reports_the_failure() {
-        let common = Common {
-            home: None,
-            timeout: None,
-            write_out: None,
-            separated: false,
-            if_interrupted: OnceLock::new(),
-            written: OnceLock::new(),
-        };
+        let common = Common::default();
         let late =
             || async { Err(Failure::new(ExitCode::Interrupted, "waited 60 s for a primary")) };
         let told = common.serve(late()).unwrap_err();

@@ -83,7 +83,7 @@ impl Verify {
 }
 
 /// Reads an evidence file and checks all of it.
-pub(super) fn check(path: &Path, genesis: &Genesis) -> Result<Proven, Failure> {
+pub fn check(path: &Path, genesis: &Genesis) -> Result<Proven, Failure> {
     let failed = |error| Failure::file("read", path, &error);
     let mut bytes = Vec::new();
     let file = File::open(path).map_err(failed)?;

@@ -6,11 +6,12 @@ mod cas;
 mod cluster;
 mod common;
 mod delete;
-#[path = "../bin/conclave-demo/mod.rs"]
 mod demo;
 mod doctor;
 mod evidence;
 mod findings;
+#[doc(hidden)]
+pub mod for_demo;
 mod get;
 pub mod import;
 mod members;
@@ -82,8 +83,19 @@ enum Command {
 }
 
 /// Runs the command line and returns the exit code for the process.
+///
+/// The command `demo` returns only if it cannot start. It replaces the calling process by the program `conclave-demo`,
+/// which has to lie beside the calling program, or in `../lib/conclave` from there.
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
-    let arguments = match parse(arguments.into_iter().collect()) {
+    run_parsed(parse(arguments.into_iter().collect()), dispatch)
+}
+
+/// Runs `command` if its arguments could be parsed, reports any error, and computes the exit code.
+fn run_parsed<T>(
+    parsed: Result<T, clap::Error>,
+    command: impl FnOnce(T) -> Result<ExitCode, Failure>,
+) -> ExitCode {
+    let arguments = match parsed {
         Ok(arguments) => arguments,
         Err(error) => {
             // clap also returns help and version as errors, but those exit with 0.
@@ -94,7 +106,7 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         }
     };
     log_to_stderr();
-    match dispatch(arguments) {
+    match command(arguments) {
         Ok(code) => code,
         Err(failure) => {
             let name = if output::coloured() { "\x1b[31;1merror:\x1b[0m" } else { "error:" };
@@ -129,8 +141,7 @@ fn dispatch(arguments: Arguments) -> Result<ExitCode, Failure> {
         Command::Receipt(command) => command.run(common),
         Command::Evidence(command) => command.run(common),
         Command::Bench(command) => common.block_on(command.run(common)),
-        Command::Demo(command) if command.view => common.serve(command.run()),
-        Command::Demo(command) => common.block_on(command.run()),
+        Command::Demo(command) => command.run(),
         Command::Completions(command) => {
             output::print(&command.script(Arguments::command())).map(|()| ExitCode::Ok)
         }

@@ -67,7 +67,7 @@ impl ReceiptCommand {
 }
 
 /// Reads a receipt and checks all of it.
-pub(super) fn check(
+pub fn check(
     path: &Path,
     genesis: &Genesis,
     pins: &[BlockHeader],

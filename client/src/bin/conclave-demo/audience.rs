@@ -1,16 +1,14 @@
 //! `demo --view`: shows the story on a page, step by step, and then lets the audience break the cluster.
 
+use conclave_client::cli::for_demo::{Act, Ask, Board, Cluster, Harm, Page, find_program};
+use conclave_client::cli::output::{Failure, print};
+use conclave_client::cli::proxy::{Link, Proxies};
 use conclave_config::ExitCode;
 use std::net::SocketAddr;
 use std::path::Path;
 
 use super::story::{ORGANIZATIONS, Story};
-use super::traitor::{PROGRAM, beside};
-use crate::cli::cluster::Cluster;
-use crate::cli::output::{Failure, print};
-use crate::cli::proxy::{Link, Proxies};
-use crate::cli::view::Page;
-use crate::cli::view::demonstration::{Act, Ask, Board, Harm};
+use super::traitor::PROGRAM;
 
 /// The least time between two rejoins of one replica. An audience that wipes disks does not wait for the default of ten
 /// minutes.
@@ -159,7 +157,7 @@ impl Audience {
     }
 
     async fn lie(&mut self, id: usize) -> Result<&'static str, Failure> {
-        let Some(program) = beside(&self.cluster.binary) else {
+        let Some(program) = find_program(&self.cluster.binary, PROGRAM) else {
             return Err(Failure::new(ExitCode::Io, format!("{PROGRAM} is not installed")));
         };
         let leads = self.cluster.primary().await? == id;

@@ -116,7 +116,7 @@ fn shipments(count: u32) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::import::records::{self, Repeats};
+    use conclave_client::cli::import::records::{self, Repeats};
 
     #[test]
     fn generated_shipments_are_always_the_same_and_all_readable() {

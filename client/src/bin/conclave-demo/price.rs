@@ -2,16 +2,15 @@
 //! other only crashes, to show what tolerating lies costs. In the second, the leader of the cluster that tolerates only
 //! crashes lies, and its clients lose writes.
 
+use conclave_client::cli::for_demo::{Cluster, Shape, Writers, find_program};
+use conclave_client::cli::output::Failure;
+use conclave_client::text::thousands;
 use conclave_config::Protocol;
 use conclave_consensus::quorum::Faults;
 use std::time::{Duration, Instant};
 
 use super::story::{ORGANIZATIONS, Story, count_written, wrong};
-use super::traitor::{PROGRAM, beside};
-use crate::cli::cluster::writers::Writers;
-use crate::cli::cluster::{Cluster, Shape};
-use crate::cli::output::Failure;
-use crate::text::thousands;
+use super::traitor::PROGRAM;
 
 /// The time for which the load warms up, and the time for which it is then measured.
 const WARM_UP: Duration = Duration::from_millis(1000);
@@ -81,7 +80,7 @@ impl Story {
     /// Lets the leader of a cluster that tolerates only crashes lie to its clients, and shows how many writes are lost.
     pub(super) async fn deceive(&mut self, mut cluster: Cluster) -> Result<(), Failure> {
         self.stage.step("There, the replica that leads lies to its clients").await?;
-        let Some(program) = beside(&self.binary) else {
+        let Some(program) = find_program(&self.binary, PROGRAM) else {
             return self.stage.done(&format!(
                 "skipped: {PROGRAM} is missing, which is installed with conclave-node"
             ));

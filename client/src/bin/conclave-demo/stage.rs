@@ -1,13 +1,12 @@
 //! The output of the demonstration: numbered steps, the result of each, and a table at the end.
 
+use conclave_client::cli::for_demo::{Ask, Board, Demonstration};
+use conclave_client::cli::output::{Failure, Table, print};
 use conclave_config::ExitCode;
 use indicatif::{ProgressBar, ProgressStyle};
 use std::io::IsTerminal as _;
 use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, watch};
-
-use crate::cli::output::{Failure, Table, print};
-use crate::cli::view::demonstration::{Ask, Board, Demonstration};
 
 /// The story's end of the channels to the demonstration's page.
 struct Screen {

@@ -1,5 +1,11 @@
 //! The steps of the story. Each fault comes only after the replica that the last one hit has caught up.
 
+use conclave_client::cli::for_demo::{
+    Cluster, Shape, Writers, check_receipt, import_csv, run_node,
+};
+use conclave_client::cli::output::Failure;
+use conclave_client::client::Client;
+use conclave_client::text::thousands;
 use conclave_config::home::bytes_below;
 use conclave_config::{ExitCode, Protocol, genesis};
 use std::path::{Path, PathBuf};
@@ -7,14 +13,6 @@ use std::time::{Duration, Instant};
 
 use super::data;
 use super::stage::Stage;
-use crate::cli::cluster::processes::run_node;
-use crate::cli::cluster::writers::Writers;
-use crate::cli::cluster::{Cluster, Shape};
-use crate::cli::import::Import;
-use crate::cli::output::Failure;
-use crate::cli::receipt;
-use crate::client::Client;
-use crate::text::thousands;
 
 /// The organizations, each of which runs a replica.
 pub(super) const ORGANIZATIONS: [&str; 4] =
@@ -108,8 +106,7 @@ impl Story {
             .map_err(|error| Failure::file("write to", &self.directory, &error))?;
         self.stage.say(&data.about)?;
         let started = Instant::now();
-        let import = Import::of(data.path.clone(), data.key);
-        let (_, imported) = import.import(&cluster.clients[0], |_| {}).await?;
+        let imported = import_csv(&cluster.clients[0], data.path, data.key).await?;
         let rate = imported.records as f64 / started.elapsed().as_secs_f64();
         self.stage.done(&format!(
             "{} records in {} signed transactions, {rate:.0} records/s, each final and proven",
@@ -152,7 +149,7 @@ impl Story {
         };
         write(&text)?;
         let genesis = genesis::load(&cluster.genesis)?;
-        let proven = receipt::check(&path, &genesis, &[])?;
+        let proven = check_receipt(&path, &genesis, &[])?;
         let who: Vec<&str> = proven.attested_by.iter().map(|m| m.organization.as_str()).collect();
         self.stage.say(&format!(
             "verified: height {}, attested by {}",
@@ -167,7 +164,7 @@ impl Story {
             return Err(wrong("the receipt does not hold what was written".to_owned()));
         }
         write(tampered.as_bytes())?;
-        match receipt::check(&path, &genesis, &[]) {
+        match check_receipt(&path, &genesis, &[]) {
             Ok(_) => Err(wrong("a tampered receipt was accepted".to_owned())),
             Err(refused) => {
                 let reason = refused.message.split_once("nothing: ").map_or("", |(_, why)| why);

@@ -1,15 +1,13 @@
 //! The step of the story in which the leading replica lies, and the others prove it by what it signed.
 
+use conclave_client::cli::for_demo::{Cluster, Writers, check_evidence, find_program};
+use conclave_client::cli::output::Failure;
+use conclave_client::text::thousands;
 use conclave_config::genesis;
 use conclave_consensus::evidence::Proven;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use super::story::{LOAD_AFTER, ORGANIZATIONS, Story, count_written, wrong};
-use crate::cli::cluster::Cluster;
-use crate::cli::cluster::writers::Writers;
-use crate::cli::evidence;
-use crate::cli::output::Failure;
-use crate::text::thousands;
 
 /// The program of a replica that lies; it is installed with `conclave-node`.
 pub(super) const PROGRAM: &str = "conclave-traitor";
@@ -24,7 +22,7 @@ const ABOVE: &[u8] = b"liar0";
 impl Story {
     pub(super) async fn run_lying_primary(&mut self, cluster: &mut Cluster) -> Result<(), Failure> {
         self.stage.step("The replica that leads tells each of the others another batch").await?;
-        let Some(program) = beside(&self.binary) else {
+        let Some(program) = find_program(&self.binary, PROGRAM) else {
             return self.stage.done(&format!(
                 "skipped: {PROGRAM} is missing, which is installed with conclave-node"
             ));
@@ -100,14 +98,6 @@ impl Story {
     }
 }
 
-/// Finds the program beside `conclave-node`, or in `../lib/conclave`, where packages install programs that users do not
-/// call.
-pub(super) fn beside(node: &Path) -> Option<PathBuf> {
-    let places =
-        [node.with_file_name(PROGRAM), node.with_file_name("../lib/conclave").join(PROGRAM)];
-    places.into_iter().find(|program| program.is_file())
-}
-
 /// Checks every evidence file of the other replicas offline; returns what one of them proves.
 fn check_files(cluster: &Cluster, traitor: usize) -> Result<Proven, Failure> {
     let genesis = genesis::load(&cluster.genesis)?;
@@ -118,7 +108,7 @@ fn check_files(cluster: &Cluster, traitor: usize) -> Result<Proven, Failure> {
         for entry in std::fs::read_dir(&directory).map_err(failed)? {
             let path = entry.map_err(failed)?.path();
             if path.extension().is_some_and(|extension| extension == "evidence") {
-                let this = evidence::check(&path, &genesis)?;
+                let this = check_evidence(&path, &genesis)?;
                 if usize::from(this.culprit.id.0) != traitor {
                     return Err(wrong(format!("replica {id} accuses replica {}", this.culprit.id)));
                 }

@@ -32,53 +32,51 @@ const WORDS_MAX: usize = 40;
 
 /// The size and the settings of a new cluster.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::cli) struct Shape<'a> {
-    pub(in crate::cli) protocol: Protocol,
-    pub(in crate::cli) replicas: usize,
+pub struct Shape<'a> {
+    /// The protocol by which the replicas agree.
+    pub protocol: Protocol,
+    /// The number of replicas.
+    pub replicas: usize,
     /// The first is an admin, the others are writers.
-    pub(in crate::cli) clients: usize,
+    pub clients: usize,
     /// The organizations, to which replicas and clients are assigned in turn; if empty, each replica has one of its
     /// own.
-    pub(in crate::cli) organizations: &'a [&'a str],
+    pub organizations: &'a [&'a str],
     /// Whether the clients' answers can be kept as receipts.
-    pub(in crate::cli) receipts: bool,
+    pub receipts: bool,
     /// The least time between two rejoins of one replica that lost its disk; `None` for the default.
-    pub(in crate::cli) rejoin_interval_ms: Option<u64>,
+    pub rejoin_interval_ms: Option<u64>,
 }
 
 /// The replicas of a cluster, and clients connected to them.
-pub(in crate::cli) struct Cluster {
-    pub(in crate::cli) nodes: Vec<Node>,
-    pub(in crate::cli) clients: Vec<Client>,
-    pub(in crate::cli) binary: PathBuf,
-    pub(in crate::cli) genesis: PathBuf,
+pub struct Cluster {
+    /// The replicas, by their numbers.
+    pub nodes: Vec<Node>,
+    /// A client for each client's home.
+    pub clients: Vec<Client>,
+    /// The path of `conclave-node`.
+    pub binary: PathBuf,
+    /// The path of the genesis file.
+    pub genesis: PathBuf,
     receipts: bool,
     _network: Option<TcpListener>,
 }
 
 impl Cluster {
     /// Makes the homes and starts all replicas.
-    pub(in crate::cli) fn start(
-        binary: &Path,
-        directory: &Path,
-        shape: &Shape<'_>,
-    ) -> Result<Self, Failure> {
+    pub fn start(binary: &Path, directory: &Path, shape: &Shape<'_>) -> Result<Self, Failure> {
         let mut cluster = Self::make(binary, directory, shape)?;
         cluster.run()?;
         Ok(cluster)
     }
 
     /// Starts all replicas.
-    pub(in crate::cli) fn run(&mut self) -> Result<(), Failure> {
+    pub fn run(&mut self) -> Result<(), Failure> {
         self.nodes.iter_mut().try_for_each(Node::start)
     }
 
     /// Makes the homes, and the clients, which wait until replicas run.
-    pub(in crate::cli) fn make(
-        binary: &Path,
-        directory: &Path,
-        shape: &Shape<'_>,
-    ) -> Result<Self, Failure> {
+    pub fn make(binary: &Path, directory: &Path, shape: &Shape<'_>) -> Result<Self, Failure> {
         let (network, host) = free_host();
         let out = directory.join("cluster");
         let (replicas, clients) = (shape.replicas.to_string(), shape.clients.to_string());
@@ -116,7 +114,7 @@ impl Cluster {
     }
 
     /// Another client with the home of client `id`. It does not know yet which replica leads.
-    pub(in crate::cli) fn new_client(&self, id: usize) -> Result<Client, Failure> {
+    pub fn new_client(&self, id: usize) -> Result<Client, Failure> {
         let home = ClientHome::load(self.genesis.with_file_name(format!("client{id}")))?;
         Ok(if self.receipts {
             Client::connect(home)?
@@ -126,13 +124,13 @@ impl Cluster {
     }
 
     /// The current status of each replica; `None` if it does not answer.
-    pub(in crate::cli) async fn status(&self) -> Result<Vec<Option<NodeStatus>>, Failure> {
+    pub async fn status(&self) -> Result<Vec<Option<NodeStatus>>, Failure> {
         let rows = self.clients[0].status(STATUS_TIME).await?;
         Ok(rows.into_iter().map(|row| row.status.ok().map(|status| *status)).collect())
     }
 
     /// Polls the replicas' status until `found` returns a value. It is an error if a replica ends by itself meanwhile.
-    pub(in crate::cli) async fn until<T>(
+    pub async fn until<T>(
         &mut self,
         what: &str,
         mut found: impl FnMut(&[Option<NodeStatus>]) -> Option<T>,
@@ -164,10 +162,7 @@ impl Cluster {
     }
 
     /// Waits until every replica votes, is connected to all others, and has executed nearly as much as the highest.
-    pub(in crate::cli) async fn all_caught_up(
-        &mut self,
-        what: &str,
-    ) -> Result<Vec<NodeStatus>, Failure> {
+    pub async fn all_caught_up(&mut self, what: &str) -> Result<Vec<NodeStatus>, Failure> {
         let replicas = self.nodes.len();
         self.until(what, |rows| {
             let all: Vec<NodeStatus> = rows.iter().flatten().cloned().collect();
@@ -183,7 +178,7 @@ impl Cluster {
     }
 
     /// The primary or leader, as a majority of the replicas name it.
-    pub(in crate::cli) async fn primary(&mut self) -> Result<usize, Failure> {
+    pub async fn primary(&mut self) -> Result<usize, Failure> {
         let majority = self.nodes.len() / 2 + 1;
         self.until("a primary", |rows| {
             let named: Vec<u16> =
@@ -197,7 +192,7 @@ impl Cluster {
     }
 
     /// Closes the clients and stops every replica in order.
-    pub(in crate::cli) async fn stop(mut self) -> Result<(), Failure> {
+    pub async fn stop(mut self) -> Result<(), Failure> {
         for client in &self.clients {
             client.close().await;
         }

@@ -17,10 +17,7 @@ const MARK_PORT: u16 = 27099;
 
 /// `conclave-node`, which lies beside this program.
 pub(in crate::cli) fn node_binary() -> Result<PathBuf, Failure> {
-    let own = std::env::current_exe().map_err(|error| {
-        Failure::new(ExitCode::Io, format!("cannot find the path of this program: {error}"))
-    })?;
-    let path = own.with_file_name("conclave-node");
+    let path = own_binary()?.with_file_name("conclave-node");
     if path.is_file() {
         return Ok(path);
     }
@@ -31,6 +28,20 @@ pub(in crate::cli) fn node_binary() -> Result<PathBuf, Failure> {
             path.display()
         ),
     ))
+}
+
+/// The path of this program.
+pub(in crate::cli) fn own_binary() -> Result<PathBuf, Failure> {
+    std::env::current_exe().map_err(|error| {
+        Failure::new(ExitCode::Io, format!("cannot find the path of this program: {error}"))
+    })
+}
+
+/// Finds the program `name` beside `binary`, or in `../lib/conclave`, where packages install programs that users do not
+/// call.
+pub fn find_program(binary: &Path, name: &str) -> Option<PathBuf> {
+    let places = [binary.with_file_name(name), binary.with_file_name("../lib/conclave").join(name)];
+    places.into_iter().find(|program| program.is_file())
 }
 
 /// A loopback address that no other cluster uses while the listener lives. If the system has only one such address, it
@@ -48,7 +59,7 @@ pub(in crate::cli) fn free_host() -> (Option<TcpListener>, Ipv4Addr) {
 }
 
 /// Runs `conclave-node` to its end.
-pub(in crate::cli) fn run_node(binary: &Path, arguments: &[&str]) -> Result<Output, Failure> {
+pub fn run_node(binary: &Path, arguments: &[&str]) -> Result<Output, Failure> {
     Command::new(binary)
         .args(arguments)
         .stdin(Stdio::null())
@@ -58,12 +69,12 @@ pub(in crate::cli) fn run_node(binary: &Path, arguments: &[&str]) -> Result<Outp
 
 /// One replica's home and, while it runs, its process. Dropping it kills the process.
 #[derive(Debug)]
-pub(in crate::cli) struct Node {
+pub struct Node {
     binary: PathBuf,
-    pub(in crate::cli) home: PathBuf,
+    pub home: PathBuf,
     pub(in crate::cli) log: PathBuf,
     /// Arguments that follow those that every replica gets.
-    pub(in crate::cli) arguments: Vec<&'static str>,
+    pub arguments: Vec<&'static str>,
     child: Option<Child>,
 }
 
@@ -74,16 +85,16 @@ impl Node {
     }
 
     /// The directory with ledger and journal.
-    pub(in crate::cli) fn data(&self) -> PathBuf {
+    pub fn data(&self) -> PathBuf {
         self.home.join("data")
     }
 
     /// Sets the program to run from the next start on; returns the previous one.
-    pub(in crate::cli) fn use_program(&mut self, program: &Path) -> PathBuf {
+    pub fn use_program(&mut self, program: &Path) -> PathBuf {
         std::mem::replace(&mut self.binary, program.to_path_buf())
     }
 
-    pub(in crate::cli) fn start(&mut self) -> Result<(), Failure> {
+    pub fn start(&mut self) -> Result<(), Failure> {
         let log = self.open_log()?;
         let errors = log.try_clone().map_err(|error| Failure::file("write", &self.log, &error))?;
         // The replica stops when its stdin is closed, at the latest when this process ends.
@@ -109,7 +120,7 @@ impl Node {
     }
 
     /// Kills the replica with SIGKILL, so that it cannot write anything more.
-    pub(in crate::cli) fn kill(&mut self) {
+    pub fn kill(&mut self) {
         if let Some(mut child) = self.child.take() {
             // Both calls fail only if the process has already ended.
             let _ = child.kill();
@@ -118,7 +129,7 @@ impl Node {
     }
 
     /// Closes the replica's stdin, and waits until it has stopped in order.
-    pub(in crate::cli) async fn stop(&mut self) -> Result<(), Failure> {
+    pub async fn stop(&mut self) -> Result<(), Failure> {
         let Some(child) = &mut self.child else { return Ok(()) };
         drop(child.stdin.take());
         let deadline = Instant::now() + STOP_TIME;
@@ -134,7 +145,7 @@ impl Node {
     }
 
     /// Whether the replica runs, and runs this program.
-    pub(in crate::cli) fn is_running_program(&mut self, program: &Path) -> bool {
+    pub fn is_running_program(&mut self, program: &Path) -> bool {
         self.child.is_some() && !self.is_dead() && self.binary == program
     }
 

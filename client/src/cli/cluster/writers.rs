@@ -15,7 +15,7 @@ const WRITERS: u32 = 32;
 const NOTES_MAX: usize = 2_000_000;
 
 /// A running load.
-pub(in crate::cli) struct Writers {
+pub struct Writers {
     tasks: JoinSet<Result<(), ClientError>>,
     notes: Arc<Notes>,
 }
@@ -27,18 +27,18 @@ struct Notes {
 }
 
 /// The result of a load.
-pub(in crate::cli) struct Answered {
+pub struct Answered {
     /// The times of the answers, in order.
     times: Vec<Instant>,
     /// The errors of the writers that failed.
-    pub(in crate::cli) failed: Vec<String>,
+    pub failed: Vec<String>,
     /// When the writers were stopped.
     pub(super) ended: Instant,
 }
 
 impl Writers {
     /// Starts writing keys under `prefix`, each once.
-    pub(in crate::cli) fn start(client: &Client, prefix: &str) -> Self {
+    pub fn start(client: &Client, prefix: &str) -> Self {
         let notes = Arc::new(Notes::default());
         let mut tasks = JoinSet::new();
         for writer in 0..WRITERS {
@@ -64,12 +64,12 @@ impl Writers {
     }
 
     /// Writes answered so far.
-    pub(in crate::cli) fn count(&self) -> usize {
+    pub fn count(&self) -> usize {
         self.notes.answered.lock().unwrap_or_else(PoisonError::into_inner).len()
     }
 
     /// Stops the load, once every writer has finished its current write.
-    pub(in crate::cli) async fn finish(mut self) -> Answered {
+    pub async fn finish(mut self) -> Answered {
         self.notes.stop.store(true, Ordering::Relaxed);
         let mut failed = Vec::new();
         while let Some(ended) = self.tasks.join_next().await {
@@ -89,13 +89,13 @@ impl Writers {
 
 impl Answered {
     /// The number of answered writes.
-    pub(in crate::cli) fn count(&self) -> usize {
+    pub fn count(&self) -> usize {
         self.times.len()
     }
 
     /// The longest time without an answer that ended after `since`. If writes failed, the time from the last answer to the
     /// end counts as well.
-    pub(in crate::cli) fn pause_after(&self, since: Instant) -> Duration {
+    pub fn pause_after(&self, since: Instant) -> Duration {
         let mut times = self.times.clone();
         times.extend((!self.failed.is_empty()).then_some(self.ended));
         let gaps = times.windows(2).filter(|pair| pair[1] >= since);

@@ -6,38 +6,47 @@ use tokio::sync::{mpsc, watch};
 
 /// The state of a demonstration, as the page shows it.
 #[derive(Clone, Debug, Default, Serialize)]
-pub(in crate::cli) struct Board {
+pub struct Board {
     /// The step that is being shown.
-    pub(in crate::cli) title: String,
+    pub title: String,
     /// The findings of this step so far, the newest at the end.
-    pub(in crate::cli) lines: Vec<String>,
+    pub lines: Vec<String>,
     /// The step that waits for the audience.
-    pub(in crate::cli) next: Option<String>,
+    pub next: Option<String>,
     /// The harm done to each replica; `None` until the story has been told.
-    pub(in crate::cli) replicas: Option<Vec<Harm>>,
+    pub replicas: Option<Vec<Harm>>,
     /// Whether a button was pressed whose work is not done yet.
-    pub(in crate::cli) busy: bool,
+    pub busy: bool,
 }
 
 /// Harm that the audience did to a replica, and that lasts until it is repaired.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub(in crate::cli) enum Harm {
+pub enum Harm {
+    /// The replica runs as it should.
     #[default]
     None,
+    /// Its process is dead.
     Killed,
+    /// It cannot reach the other replicas.
     Cut,
+    /// It runs the program that lies.
     Lies,
 }
 
 /// A button beside a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(in crate::cli) enum Act {
+pub enum Act {
+    /// Kills its process.
     Kill,
+    /// Removes its data.
     Wipe,
+    /// Damages a byte of its ledger.
     Flip,
+    /// Cuts it off from the other replicas.
     Cut,
+    /// Makes it lie.
     Lie,
     /// Undoes any of the others.
     Repair,
@@ -46,19 +55,24 @@ pub(in crate::cli) enum Act {
 /// A button that was pressed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(in crate::cli) enum Ask {
+pub enum Ask {
     /// Begins the next step.
     Next,
     /// Skips the rest of the story.
     Skip,
+    /// Does something to a replica.
     Replica {
+        /// The replica's number.
         id: usize,
+        /// The button beside it.
         act: Act,
     },
 }
 
 /// The page's end of the channels to a demonstration.
-pub(in crate::cli) struct Demonstration {
-    pub(in crate::cli) board: watch::Receiver<Board>,
-    pub(in crate::cli) asked: mpsc::Sender<Ask>,
+pub struct Demonstration {
+    /// What the page shows.
+    pub board: watch::Receiver<Board>,
+    /// Takes the buttons that the audience presses.
+    pub asked: mpsc::Sender<Ask>,
 }

@@ -17,7 +17,7 @@ use std::net::SocketAddr;
 
 use super::common::Common;
 use super::output::{Failure, print};
-pub(in crate::cli) use server::Page;
+pub use server::Page;
 
 /// Arguments of `view`.
 #[derive(Debug, Args)]

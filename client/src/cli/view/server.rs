@@ -39,7 +39,7 @@ const POLICY: &str = "default-src 'none'; script-src 'unsafe-inline'; style-src 
      connect-src 'self'; img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
 /// A page that opens only under the address with its token.
-pub(in crate::cli) struct Page {
+pub struct Page {
     listener: TcpListener,
     address: SocketAddr,
     token: String,
@@ -57,7 +57,7 @@ struct Site {
 impl Page {
     /// Listens on an address that no other machine can reach, because anybody who opens the page can write with the
     /// user's key.
-    pub(in crate::cli) async fn bind(address: SocketAddr) -> Result<Self, Failure> {
+    pub async fn bind(address: SocketAddr) -> Result<Self, Failure> {
         if !address.ip().is_loopback() {
             return Err(Failure::invalid(format!(
                 "{address} can be reached from other machines, and the page writes with your key: listen on 127.0.0.1, and \
@@ -71,12 +71,13 @@ impl Page {
         Ok(Self { listener, address, token: format!("{:032x}", rand::random::<u128>()) })
     }
 
-    pub(in crate::cli) fn url(&self) -> String {
+    /// The page's address, with its token.
+    pub fn url(&self) -> String {
         format!("http://{}/{}/", self.address, self.token)
     }
 
     /// Opens the page in this machine's browser.
-    pub(in crate::cli) fn open(&self) -> Result<(), Failure> {
+    pub fn open(&self) -> Result<(), Failure> {
         open::that_detached(self.url()).map_err(|error| {
             Failure::new(
                 ExitCode::Io,
@@ -89,7 +90,7 @@ impl Page {
     }
 
     /// Serves until the process is interrupted.
-    pub(in crate::cli) async fn serve(
+    pub async fn serve(
         self,
         client: Client,
         demonstration: Option<Demonstration>,

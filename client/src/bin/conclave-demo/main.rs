@@ -1,0 +1,54 @@
+//! `conclave-demo`, which `conclave demo` runs: four organizations, one ledger, and every fault that it promises to
+//! survive.
+
+mod audience;
+mod data;
+mod price;
+mod stage;
+mod story;
+mod traitor;
+
+use conclave_client::cli::for_demo::{Demo, run_program};
+use conclave_client::cli::output::{Failure, print};
+use conclave_config::ExitCode;
+use std::io::IsTerminal as _;
+use std::path::PathBuf;
+
+use story::Story;
+
+const _: () = assert!(
+    !conclave_crypto::simulation::ENABLED,
+    "a build for the simulator holds seeded mistakes: build conclave-demo without that feature"
+);
+
+/// The story measures writes per second, so its clients allocate as those of `conclave` do.
+#[global_allocator]
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+
+fn main() -> std::process::ExitCode {
+    run_program(tell).into()
+}
+
+async fn tell(demo: Demo, node: PathBuf) -> Result<ExitCode, Failure> {
+    let directory = tempfile::Builder::new()
+        .prefix("conclave-demo-")
+        .tempdir()
+        .map_err(|error| Failure::new(ExitCode::Io, format!("cannot make a directory: {error}")))?;
+    // Declared before the story and so dropped after it: the replicas must have ended before their directory is
+    // removed.
+    let (path, _removed_at_the_end) = if demo.keep {
+        (directory.keep(), None)
+    } else {
+        (PathBuf::from(directory.path()), Some(directory))
+    };
+    let story = Story::new(&node, &path, demo.fast);
+    let told = if demo.view {
+        story.show(demo.listen, std::io::stdout().is_terminal()).await
+    } else {
+        story.tell().await
+    };
+    if demo.keep {
+        print(format!("the cluster's files are in {}\n", path.display()).as_bytes())?;
+    }
+    told.map(|()| ExitCode::Ok)
+}

@@ -1,0 +1,26 @@
+//! What the program `conclave-demo` shares with the commands.
+//!
+//! These items are public only because Cargo compiles a program as a crate of its own. They are no part of the
+//! library's interface, and any release may change them.
+
+pub use super::cluster::processes::{find_program, run_node};
+pub use super::cluster::writers::Writers;
+pub use super::cluster::{Cluster, Shape};
+pub use super::demo::{Demo, run_program};
+pub use super::evidence::check as check_evidence;
+pub use super::receipt::check as check_receipt;
+pub use super::view::Page;
+pub use super::view::demonstration::{Act, Ask, Board, Demonstration, Harm};
+
+use std::path::PathBuf;
+
+use super::import::Import;
+use super::import::pipeline::Imported;
+use super::output::Failure;
+use crate::client::Client;
+
+/// Imports a CSV file as `conclave import` does; `key` is the column with the key.
+pub async fn import_csv(client: &Client, file: PathBuf, key: &str) -> Result<Imported, Failure> {
+    let (_, imported) = Import::of(file, key).import(client, |_| {}).await?;
+    Ok(imported)
+}
