@@ -123,6 +123,12 @@ impl<E: Engine> ReplicaHost<E> {
         self.replica.engine()
     }
 
+    /// Gives up the host, for a test that inspects the effects of the next step.
+    #[must_use]
+    pub fn into_replica(self) -> Replica<E> {
+        self.replica
+    }
+
     /// How many effects wait for the journal.
     #[must_use]
     pub fn waiting(&self) -> usize {
