@@ -766,6 +766,10 @@ fn an_empty_replica_executes_all_blocks_when_nobody_serves_a_state() {
         network.run_ms(10);
     }
     executed(&mut network, 150);
+    // Replica 3 would ask anew for the state of a later checkpoint, and this test answers only once.
+    network.run_until("the last block is stable", |network| {
+        (0..3).all(|id| network.engine(id).status().stable == network.node(id).ledger.height)
+    });
     network.filter = Some(Box::new(|_, _, to, message| {
         !(to == 3 && matches!(message, Message::Decided { .. }))
     }));
