@@ -11,7 +11,7 @@ use crate::common;
 
 use common::Ledger;
 use common::network::{Network, limits, replica_key};
-use conclave_consensus::engine::{DecodeContext, Engine, Input};
+use conclave_consensus::engine::{DecodeContext, Effect, Engine, Input};
 use conclave_consensus::membership::Limits;
 use conclave_consensus::message::Change;
 use conclave_consensus::pbft::message::Message;
@@ -392,16 +392,40 @@ fn no_block_of_an_ended_epoch_is_executed_on_a_state_installed_at_its_end() {
 
 /// Sends a running replica something that it signed and that its journal does not have.
 fn assert_proves_rollback(message: impl FnOnce(&Network) -> Message) {
-    let mut network = Network::new(4, 10);
-    load(&mut network, 1, 5);
-    network.run_ms(200);
-    assert!(network.engine(1).status().normal);
+    let mut network = running();
     let message = message(&network);
     network.send(0, 1, &message);
     network.run_ms(10);
     assert!(network.node(1).rolled_back.is_some(), "{}", network.describe());
     assert!(network.node(1).evidence.is_empty(), "it names itself in evidence");
     assert!([0, 2, 3].iter().all(|id| network.node(*id).rolled_back.is_none()));
+
+    // The host drops all that follows the report, and would hide an engine that still votes or accuses itself.
+    let next = network.engine(0).status().decided.0 + 1;
+    let proposal = network.forge().pre_prepare(0, 0, next, &network.batch(2, 1));
+    let votes = |effect: &Effect<Message>| {
+        matches!(effect, Effect::Send { message: Message::Prepare(_) | Message::Commit(_), .. })
+    };
+    assert!(effects_without_host([proposal.clone()]).iter().any(votes));
+    let effects = effects_without_host([message, proposal]);
+    assert!(!effects.iter().any(votes), "a vote on a journal that is an old copy");
+    assert!(!effects.iter().any(|effect| matches!(effect, Effect::Evidence(_))));
+}
+
+fn running() -> Network {
+    let mut network = Network::new(4, 10);
+    load(&mut network, 1, 5);
+    network.run_ms(200);
+    assert!(network.engine(1).status().normal);
+    network
+}
+
+/// All that replica 1 of [`running`] does when replica 0 sends it these messages.
+fn effects_without_host<const N: usize>(messages: [Message; N]) -> Vec<Effect<Message>> {
+    let mut replica = running().into_replica(1);
+    let step = replica.step(messages.map(|message| Input::Message { from: ReplicaId(0), message }));
+    let written = step.write.into_iter().flat_map(|write| replica.written(write.number));
+    step.ready.into_iter().chain(written).collect()
 }
 
 #[test]

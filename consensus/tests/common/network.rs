@@ -1,9 +1,9 @@
 //! Replicas, their journals, and the wires between them.
 
 use super::Ledger;
-use conclave_consensus::engine::{
-    Committed, Effect, Engine, Evidence, Input, JournalKey, Reject, Suspicion, To,
-};
+use super::driver::{Driver, Journal, journal_of, truncate};
+use conclave_consensus::engine::{Committed, Engine, Evidence, Input, Reject, Suspicion, To};
+use conclave_consensus::host::{BackgroundTask, LedgerTask, ReplicaEvent, ReplicaOutput};
 use conclave_consensus::membership::{ClientEntry, Genesis, Limits, Member, Membership, Role};
 use conclave_consensus::message::{
     Batch, Change, Checkpoint, CheckpointCertificate, CheckpointVote, Rejoin, Request, RequestBody,
@@ -11,7 +11,7 @@ use conclave_consensus::message::{
 };
 use conclave_consensus::pbft::message::Message;
 use conclave_consensus::pbft::{Pbft, PbftConfig};
-use conclave_consensus::replica::{JournalWrite, Replica, Step, WriteNumber};
+use conclave_consensus::replica::{JournalWrite, Replica};
 use conclave_consensus::types::{Epoch, ReplicaId, RequestNumber, Sequence, SessionId, Timestamp};
 use conclave_crypto::digest::{Digest, digest};
 use conclave_crypto::keys::SecretKey;
@@ -55,22 +55,14 @@ impl Default for Wires {
     }
 }
 
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub struct Disk {
-    pub journal: BTreeMap<JournalKey, Vec<u8>>,
-}
-
-impl Disk {
-    fn apply(&mut self, write: &JournalWrite) {
-        for record in &write.records {
-            self.journal.insert(record.key, record.bytes.clone());
-        }
-    }
+    pub journal: Journal,
 }
 
 pub struct Node {
     pub id: u16,
-    pub replica: Replica<Pbft>,
+    pub replica: Driver<Pbft>,
     pub disk: Disk,
     /// Writes under way, with the time they are done.
     writes: VecDeque<(u64, JournalWrite)>,
@@ -101,7 +93,7 @@ enum Event {
     Frame { from: u16, to: u16, bytes: Arc<Vec<u8>> },
     Connected { at: u16, peer: u16 },
     Checked { at: u16, batch: Digest, valid: bool },
-    Executed { at: u16, committed: Committed },
+    Executed { at: u16, committed: Box<Committed> },
 }
 
 /// Frames up to this size are votes, and do not wait behind batches. Bytes.
@@ -230,10 +222,7 @@ impl Network {
             powerless: BTreeSet::new(),
         };
         for id in 0..n {
-            let mut disk = Disk::default();
-            for record in Pbft::initial_records() {
-                disk.journal.insert(record.key, record.bytes);
-            }
+            let disk = Disk { journal: journal_of(Pbft::initial_records()) };
             network.down.insert(id, (disk, Ledger::new(&genesis)));
         }
         for id in 0..n {
@@ -269,11 +258,11 @@ impl Network {
         };
         let journal = disk.journal.clone().into_iter().collect();
         let wall = self.wall(id);
-        let (engine, effects) =
+        let recovered =
             Pbft::recover(config, journal, ledger.tip(), wall).expect("the engine's own journal");
-        let mut node = Node {
+        let node = Node {
             id,
-            replica: Replica::new(engine),
+            replica: Driver::new(recovered),
             disk,
             writes: VecDeque::new(),
             ledger_disk: ledger.clone(),
@@ -288,9 +277,8 @@ impl Network {
             rejects: BTreeMap::new(),
             signed: BTreeMap::new(),
         };
-        let step = node.replica.order(effects);
         self.nodes.insert(id, node);
-        self.carry_out(id, step);
+        self.drive(id);
         let peers: Vec<u16> = self.nodes.keys().copied().filter(|peer| *peer != id).collect();
         for peer in peers {
             self.schedule(1, Event::Connected { at: id, peer });
@@ -303,8 +291,8 @@ impl Network {
     pub fn kill(&mut self, id: u16) {
         let mut node = self.nodes.remove(&id).expect("the replica is up");
         let kept = self.rng.random_range(0..=node.writes.len());
-        for (_, write) in node.writes.iter().take(kept) {
-            node.disk.apply(write);
+        for (_, write) in node.writes.drain(..kept) {
+            node.disk.journal.extend(journal_of(write.records));
         }
         let keeps_buffered = self.rng.random_bool(0.5);
         let ledger = if keeps_buffered { node.ledger } else { node.ledger_disk };
@@ -314,14 +302,16 @@ impl Network {
     /// Stops a replica cleanly.
     pub fn stop(&mut self, id: u16) {
         let mut node = self.nodes.remove(&id).expect("the replica is up");
-        while let Some((_, write)) = node.writes.pop_front() {
-            node.disk.apply(&write);
-            let _ = node.replica.written(write.number);
-        }
-        if let Some(write) = node.replica.shutdown() {
-            node.disk.apply(&write);
+        let under_way = node.writes.into_iter().map(|(_, write)| write);
+        for write in under_way.chain(node.replica.host.last_write()) {
+            node.disk.journal.extend(journal_of(write.records));
         }
         self.down.insert(id, (node.disk, node.ledger));
+    }
+
+    /// Ends the run, and takes one replica out of its host.
+    pub fn into_replica(mut self, id: u16) -> Replica<Pbft> {
+        self.nodes.remove(&id).expect("the replica is up").replica.host.into_replica()
     }
 
     /// Flips something in this replica's ledger: from here on its headers differ.
@@ -334,8 +324,7 @@ impl Network {
     /// asks to rejoin.
     pub fn wipe(&mut self, id: u16, nonce: u64) {
         let marker = Pbft::rejoin_marker(digest("test-nonce", &[&nonce.to_le_bytes()]));
-        let mut disk = Disk::default();
-        disk.journal.insert(marker.key, marker.bytes);
+        let disk = Disk { journal: journal_of(vec![marker]) };
         self.down.insert(id, (disk, Ledger::new(&self.genesis)));
     }
 
@@ -366,28 +355,18 @@ impl Network {
     }
 
     pub fn input(&mut self, id: u16, input: Input<Message>) {
-        if self.powerless.contains(&id) {
-            return;
-        }
         let Some(node) = self.nodes.get_mut(&id) else { return };
-        if node.halted.is_some() {
-            return;
-        }
-        let step = node.replica.step([input]);
-        self.carry_out(id, step);
+        node.replica.push(input);
+        self.drive(id);
     }
 
-    fn carry_out(&mut self, id: u16, step: Step<Message>) {
-        let (low, high) = self.wires.sync_ms;
-        let took = self.rng.random_range(low..=high);
-        if let Some(node) = self.nodes.get_mut(&id)
-            && let Some(write) = step.write
+    /// Runs a replica until it has nothing left to do, or no power.
+    fn drive(&mut self, id: u16) {
+        while !self.powerless.contains(&id)
+            && let Some(node) = self.nodes.get_mut(&id)
+            && let Some(output) = node.replica.poll()
         {
-            let earliest = node.writes.back().map_or(0, |(done, _)| *done);
-            node.writes.push_back(((self.now + took).max(earliest), write));
-        }
-        for effect in step.ready {
-            self.effect(id, effect);
+            self.carry_out(id, output);
         }
     }
 
@@ -401,80 +380,81 @@ impl Network {
         !self.powerless.contains(&id)
     }
 
-    fn effect(&mut self, id: u16, effect: Effect<Message>) {
-        if !self.powered(id) {
+    fn carry_out(&mut self, id: u16, output: ReplicaOutput<Message>) {
+        // `kill` decides which writes survive, so the journal's outputs need no boundary of their own.
+        let journals =
+            matches!(output, ReplicaOutput::Write(_) | ReplicaOutput::TruncateJournal(_));
+        if !journals && !self.powered(id) {
             return;
         }
-        match effect {
-            Effect::Persist(_) => panic!("a Persist is part of a write"),
-            Effect::Send { to, message, .. } => self.transmit(id, to, &message),
-            Effect::Commit { committed, .. } if self.wires.execute_ms > 0 => {
+        let node = self.nodes.get_mut(&id).expect("the replica is up");
+        match output {
+            ReplicaOutput::Write(write) => {
+                let (low, high) = self.wires.sync_ms;
+                let done = self.now + self.rng.random_range(low..=high);
+                let earliest = node.writes.back().map_or(0, |(done, _)| *done);
+                node.writes.push_back((done.max(earliest), write));
+            }
+            ReplicaOutput::TruncateJournal(height) => truncate(&mut node.disk.journal, height),
+            ReplicaOutput::Send { to, message } => self.transmit(id, to, &message),
+            ReplicaOutput::Ledger(LedgerTask::Commit(committed)) if self.wires.execute_ms > 0 => {
                 let free = self.free_ms.entry(id + 1_000).or_default();
                 *free = (*free).max(self.now) + self.wires.execute_ms;
                 let after = *free - self.now;
                 self.schedule(after, Event::Executed { at: id, committed });
             }
-            Effect::Commit { committed, .. } => self.execute(id, &committed),
-            Effect::Supply { to, after } => self.supply(id, to, after),
-            Effect::SupplyEpochEnd { to, epoch } => {
-                let ends = &self.nodes[&id].ledger.epoch_ends;
+            ReplicaOutput::Ledger(LedgerTask::Commit(committed)) => self.execute(id, &committed),
+            ReplicaOutput::Background(BackgroundTask::Supply { to, after }) => {
+                self.supply(id, to, after)
+            }
+            ReplicaOutput::Background(BackgroundTask::SupplyEpochEnd { to, epoch }) => {
+                let ends = &node.ledger.epoch_ends;
                 let end = ends.iter().find(|end| end.header.epoch == epoch).cloned();
                 if let Some(message) = end.and_then(Pbft::epoch_ended) {
                     self.ends_supplied += 1;
                     self.transmit(id, To::One(to), &message);
                 }
             }
-            Effect::Stable(certificate) => {
-                let node = self.nodes.get_mut(&id).expect("the replica is up");
+            ReplicaOutput::Ledger(LedgerTask::Stable(certificate)) => {
                 assert!(node.ledger.height >= certificate.checkpoint.height);
                 node.ledger.on_stable(&certificate);
                 node.ledger_disk = node.ledger.clone();
                 let height = certificate.checkpoint.height;
-                node.disk.journal.retain(|slot, _| match slot {
-                    JournalKey::Named(_) => true,
-                    JournalKey::Sequenced(sequence, _) => *sequence > height,
-                });
+                node.replica.host.handle(ReplicaEvent::StableStored(height));
             }
-            Effect::EpochEnded(end) => {
-                let node = self.nodes.get_mut(&id).expect("the replica is up");
-                node.ledger.keep_end(&end);
-                node.ledger_disk.keep_end(&end);
-            }
-            Effect::FetchState(height) => {
-                self.nodes.get_mut(&id).expect("the replica is up").installs += 1;
-                if let Some(certificate) = self.certificate(id, height) {
-                    self.install(id, certificate);
+            ReplicaOutput::Ledger(LedgerTask::EpochEnds(ends)) => {
+                for end in &ends {
+                    node.ledger.keep_end(end);
+                    node.ledger_disk.keep_end(end);
                 }
             }
-            Effect::Diverged(certificate) => {
-                let node = self.nodes.get_mut(&id).expect("the replica is up");
+            ReplicaOutput::Ledger(LedgerTask::Fetch(height)) => {
+                node.installs += 1;
+                if let Some(certificate) = self.certificate(id, height) {
+                    self.transfer(id, certificate);
+                }
+            }
+            ReplicaOutput::Ledger(LedgerTask::Diverged(certificate)) => {
                 node.diverged = true;
                 node.installs += 1;
-                self.install(id, certificate);
+                self.transfer(id, *certificate);
             }
-            Effect::RolledBack { reason } => {
-                self.nodes.get_mut(&id).expect("the replica is up").rolled_back = Some(reason);
-            }
-            Effect::Halt { reason } => {
-                self.nodes.get_mut(&id).expect("the replica is up").halted = Some(reason);
-            }
-            Effect::Reject { reason, .. } => {
-                let node = self.nodes.get_mut(&id).expect("the replica is up");
+            ReplicaOutput::RolledBack { reason } => node.rolled_back = Some(reason),
+            ReplicaOutput::Halted { reason } => node.halted = Some(reason),
+            ReplicaOutput::Rejected { reason, .. } => {
                 *node.rejects.entry(reason.to_string()).or_default() += 1;
             }
-            Effect::Evidence(evidence) => {
-                self.nodes.get_mut(&id).expect("the replica is up").evidence.push(evidence);
+            ReplicaOutput::Background(BackgroundTask::Evidence(evidence)) => {
+                node.evidence.push(*evidence)
             }
-            Effect::Suspected(suspicion) => {
-                self.nodes.get_mut(&id).expect("the replica is up").suspicions.push(suspicion);
-            }
-            Effect::ReadReady { .. } | Effect::ReadRefused(_) => panic!("PBFT orders reads"),
-            Effect::Check(batch) => {
-                let node = self.nodes.get_mut(&id).expect("the replica is up");
+            ReplicaOutput::Suspected(suspicion) => node.suspicions.push(suspicion),
+            ReplicaOutput::Check(batch) => {
                 node.checks += 1;
                 let valid = node.replica.engine().decode_context().check(&batch);
                 self.schedule(1, Event::Checked { at: id, batch: batch.digest(), valid });
             }
+            ReplicaOutput::Ledger(task) => panic!("PBFT gives no such task: {task:?}"),
+            ReplicaOutput::Background(task) => panic!("PBFT gives no such task: {task:?}"),
         }
     }
 
@@ -585,7 +565,7 @@ impl Network {
             }
             None => Input::Executed(committed.sequence),
         };
-        self.input(id, input);
+        node.replica.push(input);
     }
 
     fn supply(&mut self, id: u16, to: ReplicaId, after: Sequence) {
@@ -624,8 +604,14 @@ impl Network {
         Some(CheckpointCertificate { checkpoint, signatures })
     }
 
-    /// State transfer: takes the state of a replica that holds it, at once.
+    /// Gives a replica a certified state, whether it asked for one or not.
     pub fn install(&mut self, id: u16, certificate: CheckpointCertificate) {
+        self.transfer(id, certificate);
+        self.drive(id);
+    }
+
+    /// State transfer: takes the state of a replica that holds it, at once.
+    fn transfer(&mut self, id: u16, certificate: CheckpointCertificate) {
         let height = certificate.checkpoint.height;
         let source = self
             .nodes
@@ -655,7 +641,7 @@ impl Network {
         node.ledger = ledger.clone();
         node.ledger_disk = ledger;
         let next = node.ledger.blocks[&height].0.next_epoch;
-        self.input(id, Input::Installed { certificate, next, proof: Vec::new() });
+        node.replica.push(Input::Installed { certificate, next, proof: Vec::new() });
     }
 
     /// Runs for this long.
@@ -691,6 +677,7 @@ impl Network {
                 Event::Executed { at, committed } => {
                     if self.nodes.contains_key(&at) {
                         self.execute(at, &committed);
+                        self.drive(at);
                     }
                 }
                 Event::Frame { from, to, bytes } => {
@@ -728,11 +715,9 @@ impl Network {
                     break;
                 }
                 let (_, write) = node.writes.pop_front().expect("a write is due");
-                node.disk.apply(&write);
-                let WriteNumber(_) = write.number;
-                for effect in node.replica.written(write.number) {
-                    self.effect(id, effect);
-                }
+                node.disk.journal.extend(journal_of(write.records));
+                node.replica.host.handle(ReplicaEvent::Written(write.number));
+                self.drive(id);
             }
         }
     }
