@@ -17,8 +17,10 @@
 //! | `show NAME..`                  | shows these messages from now on                           |
 
 use super::Ledger;
+use super::driver::{Driver, Journal, journal_of};
 use super::network::{EPOCH_MS, genesis, limits, replica_key, request};
 use conclave_consensus::engine::{Effect, Engine, Input, JournalKey, Record, To};
+use conclave_consensus::host::{BackgroundTask, LedgerTask, ReplicaEvent, ReplicaOutput};
 use conclave_consensus::membership::Genesis;
 use conclave_consensus::message::LedgerTip;
 use conclave_consensus::pbft::{Pbft, PbftConfig};
@@ -92,8 +94,8 @@ pub struct Script<E: Engine> {
     genesis: Arc<Genesis>,
     n: u16,
     now: u64,
-    engines: BTreeMap<u16, E>,
-    journals: BTreeMap<u16, BTreeMap<JournalKey, Vec<u8>>>,
+    replicas: BTreeMap<u16, Driver<E>>,
+    journals: BTreeMap<u16, Journal>,
     ledgers: BTreeMap<u16, Ledger>,
     waiting: Vec<Waiting<E::Message>>,
     shown: BTreeSet<String>,
@@ -126,12 +128,11 @@ pub fn check<E: Scripted>(name: &str, n: u16) {
 impl<E: Scripted> Script<E> {
     fn new(n: u16) -> Self {
         let genesis = Arc::new(genesis(n, limits()));
-        let journal: BTreeMap<JournalKey, Vec<u8>> =
-            E::initial().into_iter().map(|record| (record.key, record.bytes)).collect();
+        let journal = journal_of(E::initial());
         let mut script = Self {
             n,
             now: 0,
-            engines: BTreeMap::new(),
+            replicas: BTreeMap::new(),
             journals: (0..n).map(|id| (id, journal.clone())).collect(),
             ledgers: (0..n).map(|id| (id, Ledger::new(&genesis))).collect(),
             waiting: Vec::new(),
@@ -169,12 +170,12 @@ impl<E: Scripted> Script<E> {
             }
             ["kill", replica] => {
                 let id = parse(replica);
-                self.engines.remove(&id);
+                self.replicas.remove(&id);
                 self.waiting.retain(|it| it.to != id);
             }
             ["start", replica] => self.start(parse(replica)),
             ["state"] => {
-                for engine in self.engines.values() {
+                for engine in self.replicas.values().map(Driver::engine) {
                     writeln!(self.out, "  {engine}").expect("a string");
                 }
             }
@@ -185,73 +186,71 @@ impl<E: Scripted> Script<E> {
     }
 
     fn start(&mut self, id: u16) {
-        let (engine, effects) = E::start(Start {
+        let recovered = E::start(Start {
             id: ReplicaId(id),
             genesis: Arc::clone(&self.genesis),
             journal: self.journals[&id].clone().into_iter().collect(),
             tip: self.ledgers[&id].tip(),
             now_ms: self.now,
         });
-        self.engines.insert(id, engine);
-        self.effects(id, effects);
+        self.replicas.insert(id, Driver::new(recovered));
+        self.drive(id);
     }
 
     fn input(&mut self, id: u16, input: Input<E::Message>) {
-        let Some(engine) = self.engines.get_mut(&id) else { return };
-        let effects = engine.handle(input);
-        self.effects(id, effects);
+        let Some(replica) = self.replicas.get_mut(&id) else { return };
+        replica.push(input);
+        self.drive(id);
     }
 
-    fn effects(&mut self, id: u16, effects: Vec<Effect<E::Message>>) {
-        let mut later = Vec::new();
-        for effect in effects {
-            match effect {
-                Effect::Persist(record) => {
-                    self.journals.get_mut(&id).expect("known").insert(record.key, record.bytes);
+    /// Runs a replica until it has nothing left to do. Its journal writes take no time.
+    #[allow(clippy::wildcard_enum_match_arm, reason = "a script shows only these outputs")]
+    fn drive(&mut self, id: u16) {
+        while let Some(replica) = self.replicas.get_mut(&id)
+            && let Some(output) = replica.poll()
+        {
+            match output {
+                ReplicaOutput::Write(write) => {
+                    self.journals.get_mut(&id).expect("known").extend(journal_of(write.records));
+                    replica.host.handle(ReplicaEvent::Written(write.number));
                 }
-                Effect::Send { to, message, .. } => self.post(id, to, &message),
-                Effect::Commit { committed, .. } => {
+                ReplicaOutput::Send { to, message } => self.post(id, to, &message),
+                ReplicaOutput::Ledger(LedgerTask::Commit(committed)) => {
                     let requests = committed.batch.requests.len();
                     let sequence = committed.sequence;
-                    self.say(&format!("r{id} executes n{sequence} requests={requests}"));
                     let ledger = self.ledgers.get_mut(&id).expect("known");
-                    later.push(match ledger.execute(&committed) {
+                    replica.push(match ledger.execute(&committed) {
                         Some(checkpointed) => Input::Checkpointed(checkpointed),
                         None => Input::Executed(sequence),
                     });
+                    self.say(&format!("r{id} executes n{sequence} requests={requests}"));
                 }
-                Effect::Stable(certificate) => {
+                ReplicaOutput::Ledger(LedgerTask::Stable(certificate)) => {
                     let height = certificate.checkpoint.height;
                     self.say(&format!("r{id} stable n{height}"));
                     self.ledgers.get_mut(&id).expect("known").on_stable(&certificate);
                 }
-                Effect::Supply { to, after } => {
+                ReplicaOutput::Background(BackgroundTask::Supply { to, after }) => {
                     let blocks = self.ledgers[&id].blocks.range(after.next()..).take(64);
                     let run: Vec<_> = blocks.map(|(_, (_, it))| E::decided(it.clone())).collect();
                     for message in run {
                         self.post(id, To::One(to), &message);
                     }
                 }
-                Effect::Halt { reason } => self.say(&format!("r{id} HALTS: {reason}")),
-                Effect::Evidence(it) => self.say(&format!("r{id} accuses r{}", it.culprit)),
-                Effect::RolledBack { reason } => self.say(&format!("r{id} rolled back: {reason}")),
-                Effect::Check(batch) => {
-                    let valid = self.engines[&id].decode_context().check(&batch);
-                    self.say(&format!("r{id} checks {} requests: {valid}", batch.requests.len()));
-                    later.push(Input::Checked { batch: batch.digest(), valid });
+                ReplicaOutput::Halted { reason } => self.say(&format!("r{id} HALTS: {reason}")),
+                ReplicaOutput::Background(BackgroundTask::Evidence(it)) => {
+                    self.say(&format!("r{id} accuses r{}", it.culprit))
                 }
-                Effect::FetchState(_)
-                | Effect::Diverged(_)
-                | Effect::EpochEnded(_)
-                | Effect::SupplyEpochEnd { .. }
-                | Effect::ReadReady { .. }
-                | Effect::Suspected(_)
-                | Effect::ReadRefused(_)
-                | Effect::Reject { .. } => {}
+                ReplicaOutput::RolledBack { reason } => {
+                    self.say(&format!("r{id} rolled back: {reason}"))
+                }
+                ReplicaOutput::Check(batch) => {
+                    let valid = replica.engine().decode_context().check(&batch);
+                    replica.push(Input::Checked { batch: batch.digest(), valid });
+                    self.say(&format!("r{id} checks {} requests: {valid}", batch.requests.len()));
+                }
+                _ => {}
             }
-        }
-        for input in later {
-            self.input(id, input);
         }
     }
 
@@ -298,7 +297,7 @@ impl<E: Scripted> Script<E> {
             round += 1;
             assert!(round < 1_000, "messages without end");
             for Waiting { from, to, message, .. } in due {
-                let Some(engine) = self.engines.get(&to) else { continue };
+                let Some(engine) = self.replicas.get(&to).map(Driver::engine) else { continue };
                 let bytes = E::encode(&message);
                 let from = ReplicaId(from);
                 if let Ok(message) = E::decode(&engine.decode_context(), from, &bytes) {
@@ -334,7 +333,7 @@ impl<E: Scripted> Script<E> {
     fn tick(&mut self, ms: u64) {
         for _ in 0..ms / 10 {
             self.now += 10;
-            for id in self.engines.keys().copied().collect::<Vec<_>>() {
+            for id in self.replicas.keys().copied().collect::<Vec<_>>() {
                 let wall = Timestamp(EPOCH_MS + self.now);
                 self.input(id, Input::Tick { monotonic_ms: self.now, wall });
             }
