@@ -5,15 +5,15 @@
 //! and no read misses what was executed anywhere before it was asked.
 
 use crate::common::Ledger;
+use crate::common::driver::{Driver, Journal, journal_of, truncate};
 use crate::common::network::{EPOCH_MS, TICK_MS, Wires, client_key, genesis, limits, request};
-use conclave_consensus::engine::{
-    Committed, Effect, Engine, Input, JournalKey, RUN_BLOCKS, RUN_BYTES, To,
-};
+use conclave_consensus::engine::{Committed, Engine, Input, RUN_BLOCKS, RUN_BYTES, To};
+use conclave_consensus::host::{BackgroundTask, LedgerTask, ReplicaEvent, ReplicaOutput};
 use conclave_consensus::membership::{Genesis, Limits};
 use conclave_consensus::message::{CheckpointCertificate, Request, RequestBody, SignedRequest};
 use conclave_consensus::raft::message::Message;
 use conclave_consensus::raft::{Raft, RaftConfig};
-use conclave_consensus::replica::{JournalWrite, Replica, Step};
+use conclave_consensus::replica::JournalWrite;
 use conclave_consensus::types::{
     Epoch, ReadToken, ReplicaId, RequestNumber, Sequence, SessionId, Timestamp,
 };
@@ -26,12 +26,12 @@ use std::sync::Arc;
 /// The data that a power loss leaves.
 #[derive(Clone)]
 pub struct Disk {
-    pub journal: BTreeMap<JournalKey, Vec<u8>>,
+    pub journal: Journal,
     pub ledger: Ledger,
 }
 
 pub struct Node {
-    pub replica: Replica<Raft>,
+    pub replica: Driver<Raft>,
     pub disk: Disk,
     /// Writes under way, with the time they are done.
     writes: VecDeque<(u64, JournalWrite)>,
@@ -84,9 +84,6 @@ pub struct Cluster {
     pub power_goes_at: Option<u64>,
     pub all_lose_power: bool,
     powerless: BTreeSet<u16>,
-    /// The ledgers' answers to Commits. Engines get them after the effects under way, as in a node.
-    executed: VecDeque<(u16, Input<Message>)>,
-    answering: bool,
 }
 
 impl Cluster {
@@ -96,8 +93,7 @@ impl Cluster {
 
     pub fn with_limits(n: u16, seed: u64, limits: Limits) -> Self {
         let genesis = Arc::new(genesis(n, limits));
-        let records = Raft::initial_records().into_iter();
-        let journal: BTreeMap<_, _> = records.map(|record| (record.key, record.bytes)).collect();
+        let journal = journal_of(Raft::initial_records());
         let disk = Disk { journal, ledger: Ledger::new(&genesis) };
         let mut cluster = Self {
             genesis,
@@ -120,8 +116,6 @@ impl Cluster {
             power_goes_at: None,
             all_lose_power: false,
             powerless: BTreeSet::new(),
-            executed: VecDeque::new(),
-            answering: false,
         };
         cluster.start_all();
         cluster
@@ -156,10 +150,10 @@ impl Cluster {
         let config = RaftConfig { id: ReplicaId(id), genesis: Arc::clone(&self.genesis), seed };
         let (journal, tip) = (disk.journal.clone().into_iter().collect(), disk.ledger.tip());
         let wall = Timestamp(EPOCH_MS + self.now);
-        let (engine, effects) =
+        let recovered =
             Raft::recover(config, journal, &tip, wall).expect("the engine's own journal");
         let node = Node {
-            replica: Replica::new(engine),
+            replica: Driver::new(recovered),
             ledger: disk.ledger.clone(),
             disk,
             writes: VecDeque::new(),
@@ -167,8 +161,7 @@ impl Cluster {
             disk_hangs: false,
         };
         self.nodes.insert(id, node);
-        let step = self.nodes.get_mut(&id).expect("the replica is up").replica.order(effects);
-        self.carry_out(id, step);
+        self.drive(id);
         for peer in self.up().into_iter().filter(|peer| *peer != id) {
             self.schedule(1, Event::Connected { at: id, peer });
             self.schedule(1, Event::Connected { at: peer, peer: id });
@@ -181,7 +174,7 @@ impl Cluster {
         let mut node = self.nodes.remove(&id).expect("the replica is up");
         let kept = self.rng.random_range(0..=node.writes.len());
         for (_, write) in node.writes.drain(..kept) {
-            apply(&mut node.disk, &write);
+            node.disk.journal.extend(journal_of(write.records));
         }
         if self.rng.random_bool(0.5) {
             node.disk.ledger = node.ledger;
@@ -227,44 +220,25 @@ impl Cluster {
     }
 
     pub fn input(&mut self, id: u16, input: Input<Message>) {
-        if self.powerless.contains(&id) {
-            return;
-        }
         let Some(node) = self.nodes.get_mut(&id) else { return };
-        let step = node.replica.step([input]);
-        let status = node.replica.engine().status();
-        if status.role == "leader" {
-            let leader = *self.leaders.entry(status.view).or_insert(id);
-            assert_eq!(leader, id, "term {} has two leaders", status.view);
-        }
-        self.carry_out(id, step);
+        node.replica.push(input);
+        self.drive(id);
     }
 
-    fn carry_out(&mut self, id: u16, step: Step<Message>) {
-        let (low, high) = self.wires.sync_ms;
-        let took = self.rng.random_range(low..=high);
-        if let Some(node) = self.nodes.get_mut(&id)
-            && let Some(write) = step.write
+    /// Runs a replica until it has nothing left to do, or no power.
+    fn drive(&mut self, id: u16) {
+        while !self.powerless.contains(&id)
+            && let Some(node) = self.nodes.get_mut(&id)
         {
-            let earliest = node.writes.back().map_or(0, |(done, _)| *done);
-            node.writes.push_back(((self.now + took).max(earliest), write));
+            let output = node.replica.poll();
+            let status = node.replica.engine().status();
+            if status.role == "leader" {
+                let leader = *self.leaders.entry(status.view).or_insert(id);
+                assert_eq!(leader, id, "term {} has two leaders", status.view);
+            }
+            let Some(output) = output else { return };
+            self.carry_out(id, output);
         }
-        for effect in step.ready {
-            self.effect(id, effect);
-        }
-        self.tell_executed();
-    }
-
-    /// Hands the ledgers' answers to the engines, but not while effects of an earlier step are under way: a Commit
-    /// among those comes before the effects of an answer.
-    fn tell_executed(&mut self) {
-        if std::mem::replace(&mut self.answering, true) {
-            return;
-        }
-        while let Some((id, done)) = self.executed.pop_front() {
-            self.input(id, done);
-        }
-        self.answering = false;
     }
 
     /// Counts one boundary; says whether this replica still has power.
@@ -277,17 +251,28 @@ impl Cluster {
         !self.powerless.contains(&id)
     }
 
-    fn effect(&mut self, id: u16, effect: Effect<Message>) {
-        if !self.powered(id) {
+    fn carry_out(&mut self, id: u16, output: ReplicaOutput<Message>) {
+        // `kill` decides which writes survive, so the journal's outputs need no boundary of their own.
+        let journals =
+            matches!(output, ReplicaOutput::Write(_) | ReplicaOutput::TruncateJournal(_));
+        if !journals && !self.powered(id) {
             return;
         }
-        match effect {
-            Effect::Send { to, message, .. } => self.transmit(id, to, &message),
-            Effect::Commit { committed, .. } => self.execute(id, &committed),
-            Effect::Supply { to, after } => {
+        let node = self.nodes.get_mut(&id).expect("the replica is up");
+        match output {
+            ReplicaOutput::Write(write) => {
+                let (low, high) = self.wires.sync_ms;
+                let done = self.now + self.rng.random_range(low..=high);
+                let earliest = node.writes.back().map_or(0, |(done, _)| *done);
+                node.writes.push_back((done.max(earliest), write));
+            }
+            ReplicaOutput::TruncateJournal(height) => truncate(&mut node.disk.journal, height),
+            ReplicaOutput::Send { to, message } => self.transmit(id, to, &message),
+            ReplicaOutput::Ledger(LedgerTask::Commit(committed)) => self.execute(id, &committed),
+            ReplicaOutput::Background(BackgroundTask::Supply { to, after }) => {
                 let kept = self.blocks_begin_at.max(after.next());
                 let missing = kept > after.next();
-                let blocks = self.nodes[&id].ledger.blocks.range(kept..);
+                let blocks = node.ledger.blocks.range(kept..);
                 let blocks = blocks.take(if missing { 0 } else { RUN_BLOCKS });
                 let mut bytes = 0;
                 let blocks = blocks.map(|(_, (_, it))| it.clone()).take_while(|it| {
@@ -300,28 +285,22 @@ impl Cluster {
                     self.transmit(id, To::One(to), &Raft::decided(committed));
                 }
             }
-            Effect::Stable(certificate) => {
-                let node = self.nodes.get_mut(&id).expect("the replica is up");
+            ReplicaOutput::Ledger(LedgerTask::Stable(certificate)) => {
                 let height = certificate.checkpoint.height;
                 assert!(node.disk.ledger.height >= height, "the journal would forget too much");
-                node.disk.journal.retain(|slot, _| match slot {
-                    JournalKey::Named(_) => true,
-                    JournalKey::Sequenced(sequence, _) => *sequence > height,
-                });
+                node.replica.host.handle(ReplicaEvent::StableStored(height));
             }
-            Effect::FetchState(least) => self.install(id, least),
-            Effect::ReadReady { token, sequence } => {
+            ReplicaOutput::Ledger(LedgerTask::Fetch(least)) => self.install(id, least),
+            ReplicaOutput::Ledger(LedgerTask::ReadFrom(token, Some(sequence))) => {
                 let executed = self.reads.remove(&token).expect("it was asked once");
                 assert!(sequence >= executed, "r{id} serves a stale read");
                 self.reads_served += 1;
             }
-            Effect::ReadRefused(token) => {
+            ReplicaOutput::Ledger(LedgerTask::ReadFrom(token, None)) => {
                 self.reads.remove(&token);
             }
-            Effect::Halt { reason } => {
-                self.nodes.get_mut(&id).expect("the replica is up").halted = Some(reason);
-            }
-            Effect::Reject { .. } => {}
+            ReplicaOutput::Halted { reason } => node.halted = Some(reason),
+            ReplicaOutput::Rejected { .. } => {}
             other => panic!("{other:?}"),
         }
     }
@@ -366,7 +345,7 @@ impl Cluster {
             }
             None => Input::Executed(committed.sequence),
         };
-        self.executed.push_back((id, done));
+        node.replica.push(done);
     }
 
     /// State transfer: takes the state of a replica that holds it, at once. The engine hears of it after the effects
@@ -375,8 +354,10 @@ impl Cluster {
         let served = |node: &Node| node.ledger.checkpoint.clone().filter(|it| it.height >= least);
         let found = self.nodes.iter().filter(|(other, _)| **other != id);
         let found = found.filter_map(|(_, node)| Some((served(node)?, node.ledger.blocks.clone())));
-        let Some((checkpoint, blocks)) = found.max_by_key(|(it, _)| it.height) else {
-            return self.executed.push_back((id, Input::Unserved));
+        let found = found.max_by_key(|(it, _)| it.height);
+        let node = self.nodes.get_mut(&id).expect("the replica is up");
+        let Some((checkpoint, blocks)) = found else {
+            return node.replica.push(Input::Unserved);
         };
         let mut ledger = Ledger::new(&self.genesis);
         for (_, committed) in blocks.range(..=checkpoint.height).map(|(_, block)| block) {
@@ -386,9 +367,8 @@ impl Cluster {
         self.installs += 1;
         let proof = ledger.tip().proof;
         let certificate = CheckpointCertificate { checkpoint, signatures: Vec::new() };
-        let node = self.nodes.get_mut(&id).expect("the replica is up");
         (node.ledger, node.disk.ledger) = (ledger.clone(), ledger);
-        self.executed.push_back((id, Input::Installed { certificate, next: Epoch(0), proof }));
+        node.replica.push(Input::Installed { certificate, next: Epoch(0), proof });
     }
 
     /// A replica with a lease must have executed every block that any replica executed: else it would serve a stale
@@ -453,11 +433,9 @@ impl Cluster {
                 && node.writes.front().is_some_and(|(done, _)| *done <= self.now)
                 && let Some((_, write)) = node.writes.pop_front()
             {
-                apply(&mut node.disk, &write);
-                for effect in node.replica.written(write.number) {
-                    self.effect(id, effect);
-                }
-                self.tell_executed();
+                node.disk.journal.extend(journal_of(write.records));
+                node.replica.host.handle(ReplicaEvent::Written(write.number));
+                self.drive(id);
             }
         }
     }
@@ -531,11 +509,5 @@ impl Cluster {
             cluster.nodes.values().all(reached) && cluster.leader().is_some()
         });
         assert!(self.nodes.values().all(|node| node.halted.is_none()), "{}", self.describe());
-    }
-}
-
-fn apply(disk: &mut Disk, write: &JournalWrite) {
-    for record in &write.records {
-        disk.journal.insert(record.key, record.bytes.clone());
     }
 }

@@ -2,9 +2,10 @@
 
 use super::cluster::Cluster;
 use super::lone::{Lone, append, at, entry, vote_request};
-use conclave_consensus::engine::{Effect, Engine, Input, JournalKey};
+use crate::common::driver::journal_of;
+use conclave_consensus::engine::{Effect, Input, JournalKey};
+use conclave_consensus::host::ReplicaOutput;
 use conclave_consensus::raft::message::Message;
-use conclave_consensus::replica::Replica;
 use conclave_consensus::types::{Sequence, Term};
 use conclave_crypto::digest::Digest;
 
@@ -27,7 +28,7 @@ fn a_follower_without_blocks_asks_for_a_state_and_continues_after_it() {
     let decided = Message::Decided { index: Sequence(1), entry: entry(1, 1) };
     assert_eq!(lone.hear(1, decided), ["rejects r1: already known"], "its ledger stands still");
     let installed = lone.put_state(&state());
-    assert_eq!(lone.input(installed), ["stable 32", "-> r1: FETCH after 32"]);
+    assert_eq!(lone.input(installed), ["-> r1: FETCH after 32", "stable 32"]);
     assert_eq!(lone.hear(1, append(3, at(3, 32), &[3], 33))[1..], ["executes 33"]);
 }
 
@@ -63,11 +64,11 @@ fn a_crash_at_any_point_between_state_and_journal_leads_to_the_same_log() {
             match crash {
                 "after" => drop(lone.input(installed)),
                 "before the journal is cut" => {
-                    for effect in lone.engine.handle(installed) {
-                        if let Effect::Persist(record) = effect {
-                            lone.journal.insert(record.key, record.bytes);
-                        }
-                    }
+                    lone.replica.push(installed);
+                    let Some(ReplicaOutput::Write(write)) = lone.replica.poll() else {
+                        panic!("{case}: the replica journals nothing")
+                    };
+                    lone.journal.extend(journal_of(write.records));
                 }
                 _ => {}
             }
@@ -97,7 +98,7 @@ fn a_crash_at_any_point_between_state_and_journal_leads_to_the_same_log() {
 fn begin_and_end_of_the_log_become_durable_together_and_before_the_journal_is_cut() {
     let mut lone = Lone::with_log(3, 1, &[1; 4], 0);
     let installed = lone.put_state(&state());
-    let mut replica = Replica::new(lone.engine);
+    let mut replica = lone.replica.host.into_replica();
     let step = replica.step([installed]);
     let write = step.write.unwrap();
     for slot in [1, 2, 3].map(JournalKey::Named) {

@@ -1,20 +1,21 @@
-//! One replica, r0, whose peers the test plays. Each of its effects comes back as a line of text.
+//! One replica, r0, whose peers the test plays. Each of its outputs comes back as a line of text.
 
 use crate::common::Ledger;
+use crate::common::driver::{Driver, Journal, journal_of, truncate};
 use crate::common::network::{EPOCH_MS, TICK_MS, genesis, limits, request};
-use conclave_consensus::engine::{Committed, Effect, Engine, Input, JournalKey, To};
+use conclave_consensus::engine::{Committed, Engine, Input, JournalKey, To};
+use conclave_consensus::host::{BackgroundTask, LedgerTask, ReplicaEvent, ReplicaOutput};
 use conclave_consensus::membership::Genesis;
 use conclave_consensus::message::{Batch, CheckpointCertificate};
 use conclave_consensus::raft::message::{Append, Entry, Message};
 use conclave_consensus::raft::{Position, Raft, RaftConfig, RecoverError};
 use conclave_consensus::types::{Epoch, ReadToken, ReplicaId, Sequence, Term, Timestamp};
 use conclave_consensus::wire;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub struct Lone {
-    pub engine: Raft,
-    pub journal: BTreeMap<JournalKey, Vec<u8>>,
+    pub replica: Driver<Raft>,
+    pub journal: Journal,
     pub ledger: Ledger,
     /// The part of the ledger that survives a power loss.
     pub synced: Ledger,
@@ -64,13 +65,12 @@ impl Lone {
 
     pub fn seeded(n: u16, seed: u64) -> Self {
         let genesis = Arc::new(genesis(n, limits()));
-        let records = Raft::initial_records().into_iter();
-        let mut journal = records.map(|record| (record.key, record.bytes)).collect();
+        let mut journal = journal_of(Raft::initial_records());
         let ledger = Ledger::new(&genesis);
-        let engine = recover(&genesis, &mut journal, &ledger, seed).unwrap();
+        let replica = recover(&genesis, &mut journal, &ledger, seed).unwrap();
         let (synced, sent) = (ledger.clone(), Vec::new());
         let mut lone =
-            Self { engine, journal, ledger, synced, executes: true, sent, genesis, now: 0 };
+            Self { replica, journal, ledger, synced, executes: true, sent, genesis, now: 0 };
         lone.start_clock();
         lone
     }
@@ -89,7 +89,7 @@ impl Lone {
 
     pub fn try_restart(&mut self) -> Result<(), RecoverError> {
         self.ledger = self.synced.clone();
-        self.engine = recover(&self.genesis, &mut self.journal, &self.ledger, self.now)?;
+        self.replica = recover(&self.genesis, &mut self.journal, &self.ledger, self.now)?;
         self.start_clock();
         Ok(())
     }
@@ -103,14 +103,16 @@ impl Lone {
     }
 
     pub fn input(&mut self, input: Input<Message>) -> Vec<String> {
-        let effects = self.engine.handle(input);
+        self.replica.push(input);
         let mut lines = Vec::new();
-        for effect in effects {
-            match effect {
-                Effect::Persist(record) => {
-                    self.journal.insert(record.key, record.bytes);
+        while let Some(output) = self.replica.poll() {
+            match output {
+                ReplicaOutput::Write(write) => {
+                    self.journal.extend(journal_of(write.records));
+                    self.replica.host.handle(ReplicaEvent::Written(write.number));
                 }
-                Effect::Send { to, message, .. } => {
+                ReplicaOutput::TruncateJournal(height) => truncate(&mut self.journal, height),
+                ReplicaOutput::Send { to, message } => {
                     let to = match to {
                         To::One(to) => format!("r{to}"),
                         To::Others => "all".to_owned(),
@@ -118,7 +120,7 @@ impl Lone {
                     lines.push(format!("-> {to}: {message}"));
                     self.sent.push(message);
                 }
-                Effect::Commit { committed, .. } => {
+                ReplicaOutput::Ledger(LedgerTask::Commit(committed)) => {
                     let sequence = committed.sequence;
                     lines.push(format!("executes {sequence}"));
                     if self.executes {
@@ -129,25 +131,30 @@ impl Lone {
                             }
                             None => Input::Executed(sequence),
                         };
-                        lines.extend(self.input(done));
+                        self.replica.push(done);
                     }
                 }
-                Effect::Stable(certificate) => {
+                ReplicaOutput::Ledger(LedgerTask::Stable(certificate)) => {
                     let height = certificate.checkpoint.height;
                     lines.push(format!("stable {height}"));
-                    self.journal.retain(|slot, _| match slot {
-                        JournalKey::Named(_) => true,
-                        JournalKey::Sequenced(sequence, _) => *sequence > height,
-                    });
+                    self.replica.host.handle(ReplicaEvent::StableStored(height));
                 }
-                Effect::FetchState(least) => lines.push(format!("wants the state of {least}")),
-                Effect::Supply { to, after } => lines.push(format!("supplies r{to} after {after}")),
-                Effect::ReadReady { token, sequence } => {
+                ReplicaOutput::Ledger(LedgerTask::Fetch(least)) => {
+                    lines.push(format!("wants the state of {least}"))
+                }
+                ReplicaOutput::Background(BackgroundTask::Supply { to, after }) => {
+                    lines.push(format!("supplies r{to} after {after}"))
+                }
+                ReplicaOutput::Ledger(LedgerTask::ReadFrom(token, Some(sequence))) => {
                     lines.push(format!("read {token} at {sequence}"));
                 }
-                Effect::ReadRefused(token) => lines.push(format!("no read {token}")),
-                Effect::Halt { reason } => lines.push(format!("halts: {reason}")),
-                Effect::Reject { from, reason } => lines.push(format!("rejects r{from}: {reason}")),
+                ReplicaOutput::Ledger(LedgerTask::ReadFrom(token, None)) => {
+                    lines.push(format!("no read {token}"))
+                }
+                ReplicaOutput::Halted { reason } => lines.push(format!("halts: {reason}")),
+                ReplicaOutput::Rejected { from, reason } => {
+                    lines.push(format!("rejects r{from}: {reason}"))
+                }
                 other => panic!("{other:?}"),
             }
         }
@@ -176,7 +183,7 @@ impl Lone {
     pub fn hear(&mut self, from: u16, message: Message) -> Vec<String> {
         let bytes = Raft::encode(&message);
         let from = ReplicaId(from);
-        match Raft::decode(&self.engine.decode_context(), from, &bytes) {
+        match Raft::decode(&self.replica.engine().decode_context(), from, &bytes) {
             Ok(message) => self.input(Input::Message { from, message }),
             Err(reason) => vec![format!("refuses r{from}: {reason}")],
         }
@@ -190,7 +197,7 @@ impl Lone {
     /// A client asks again for a request to which the ledger has no answer.
     pub fn ask_unanswered(&mut self, client: u64, number: u64) -> Vec<String> {
         let request = request(&self.genesis.cluster(), client, number);
-        let executed = self.engine.status().decided;
+        let executed = self.replica.engine().status().decided;
         self.input(Input::Unanswered(request, executed))
     }
 
@@ -252,36 +259,38 @@ impl Lone {
     }
 
     pub fn term(&self) -> u64 {
-        self.engine.status().view
+        self.replica.engine().status().view
     }
 
     pub fn role(&self) -> String {
-        self.engine.status().role
+        self.replica.engine().status().role
     }
 
     /// The index of the last entry in its log.
     pub fn last(&self) -> u64 {
-        self.engine.last().index.0
+        self.replica.engine().last().index.0
     }
 
     pub fn decided(&self) -> u64 {
-        self.engine.status().decided.0
+        self.replica.engine().status().decided.0
     }
 }
 
 fn recover(
     genesis: &Arc<Genesis>,
-    journal: &mut BTreeMap<JournalKey, Vec<u8>>,
+    journal: &mut Journal,
     ledger: &Ledger,
     seed: u64,
-) -> Result<Raft, RecoverError> {
+) -> Result<Driver<Raft>, RecoverError> {
     let config = RaftConfig { id: ReplicaId(0), genesis: Arc::clone(genesis), seed };
     let records = journal.clone().into_iter().collect();
-    let (engine, effects) = Raft::recover(config, records, &ledger.tip(), Timestamp(EPOCH_MS))?;
-    for effect in effects {
-        if let Effect::Persist(record) = effect {
-            journal.insert(record.key, record.bytes);
+    let mut replica =
+        Driver::new(Raft::recover(config, records, &ledger.tip(), Timestamp(EPOCH_MS))?);
+    while let Some(output) = replica.poll() {
+        if let ReplicaOutput::Write(write) = output {
+            journal.extend(journal_of(write.records));
+            replica.host.handle(ReplicaEvent::Written(write.number));
         }
     }
-    Ok(engine)
+    Ok(replica)
 }

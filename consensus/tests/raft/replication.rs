@@ -187,7 +187,7 @@ fn requests_need_no_signature() {
     let request = crate::common::network::request(&cluster, 1, 1);
     let unsigned = [0; 64].into();
     let unsigned = SignedRequest::from_parts(request.bytes().to_vec(), unsigned).unwrap();
-    let verifier = Lone::new(3).engine.decode_context().verifier;
+    let verifier = Lone::new(3).replica.engine().decode_context().verifier;
     assert_eq!(verifier.verify_each(&[&unsigned, &unsigned], &cluster), [true, true]);
     assert!(Verifier::default().verify(&unsigned, &cluster).is_err(), "PBFT needs a signature");
 }

@@ -7,7 +7,6 @@ use conclave_consensus::engine::{Effect, Engine, Input, JournalKey};
 use conclave_consensus::message::{Batch, Request, RequestBody, SignedRequest};
 use conclave_consensus::raft::RecoverError;
 use conclave_consensus::raft::message::{Append, Entry, Message};
-use conclave_consensus::replica::Replica;
 use conclave_consensus::types::{ReplicaId, RequestNumber, Sequence, SessionId, Term, Timestamp};
 use conclave_crypto::digest::{Digest, digest};
 use std::sync::Arc;
@@ -46,7 +45,7 @@ fn no_message_of_a_term_leaves_before_the_disk_holds_term_and_vote() {
     for message in asked {
         let mut lone = Lone::new(3);
         lone.pass(500);
-        let mut replica = Replica::new(lone.engine);
+        let mut replica = lone.replica.host.into_replica();
         let said = message.to_string();
         let step = replica.step([Input::Message { from: ReplicaId(1), message }]);
         assert!(!step.ready.iter().any(is_send), "{said}");
@@ -114,11 +113,12 @@ fn an_entry_is_executed_once_the_log_is_durable_up_to_that_entry() {
     let mut lone = Lone::new(1);
     lone.pass(10);
     let request = crate::common::network::request(&Digest::ZERO, 1, 1);
-    let effects = lone.engine.handle(Input::Requests(vec![request]));
-    let persists = effects.iter().filter(|effect| matches!(effect, Effect::Persist(_))).count();
+    let mut replica = lone.replica.host.into_replica();
+    let write = replica.step([Input::Requests(vec![request])]).write.unwrap();
+    let effects = replica.written(write.number);
     let commit = effects.iter().rev().find(|effect| matches!(effect, Effect::Commit { .. }));
     let after = commit.map(|effect| format!("{effect:?}")).unwrap();
-    assert_eq!(persists, 2, "the entry, and where the log ends");
+    assert_eq!(write.records.len(), 2, "the entry, and where the log ends");
     // Three records came with the election and the entry that began the term.
     assert!(after.contains("after: Persists(5)"), "{after}");
 }
@@ -131,7 +131,8 @@ fn entries_of_earlier_terms_are_executed_once_the_one_that_commits_them_is_durab
     let mut lone = Lone::with_log(3, 1, &[1, 1], 0);
     let term = lone.lead();
     let message = appended(term, 3);
-    let effects = lone.engine.handle(Input::Message { from: ReplicaId(1), message });
+    let mut replica = lone.replica.host.into_replica();
+    let effects = replica.step([Input::Message { from: ReplicaId(1), message }]).ready;
     let after: Vec<_> = effects
         .iter()
         .filter_map(|effect| match effect {
@@ -149,7 +150,8 @@ fn a_follower_executes_no_entry_that_its_leader_has_not_confirmed() {
     let mut lone = Lone::with_log(3, 1, &[1, 1, 1], 0);
     assert_eq!(lone.hear(2, heartbeat(2, 3)), ["-> r2: ALIVE t2 received=0 round=0"]);
     let lines = lone.hear(2, append(2, at(1, 1), &[2], 3));
-    assert_eq!(lines, ["-> r2: APPENDED t2 through 2", "executes 1", "executes 2"]);
+    // The disk holds the first entry already, so only the rest waits for the write.
+    assert_eq!(lines, ["executes 1", "-> r2: APPENDED t2 through 2", "executes 2"]);
     assert_eq!(lone.terms(), [1, 2]);
 }
 
@@ -178,12 +180,13 @@ fn the_beginning_of_the_log_is_recorded_before_entries_are_dropped() {
     let height = Sequence(16);
     let checkpointed =
         conclave_consensus::engine::Checkpointed { height, header, state_root, next: None };
-    let effects = lone.engine.handle(Input::Checkpointed(checkpointed));
-    let place = |wanted: fn(&Effect<Message>) -> bool| effects.iter().position(wanted).unwrap();
-    let base = place(
-        |effect| matches!(effect, Effect::Persist(record) if record.key == JournalKey::Named(3) && !record.lazy),
-    );
-    assert!(base < place(|effect| matches!(effect, Effect::Stable(_))));
+    let mut replica = lone.replica.host.into_replica();
+    let step = replica.step([Input::Checkpointed(checkpointed)]);
+    let write = step.write.unwrap();
+    assert!(write.records.iter().any(|record| record.key == JournalKey::Named(3) && !record.lazy));
+    let cuts = |effect: &Effect<Message>| matches!(effect, Effect::Stable(_));
+    assert!(!step.ready.iter().any(cuts));
+    assert!(replica.written(write.number).iter().any(cuts));
 }
 
 #[test]
