@@ -5,12 +5,12 @@
 //! of all n replicas counts.
 
 use conclave_benches::put;
-use conclave_consensus::engine::{Checkpointed, Committed, Effect, Engine, Input, To};
+use conclave_consensus::engine::{Checkpointed, Committed, Engine, Input, To};
 use conclave_consensus::epoch_ends::EpochEnds;
+use conclave_consensus::host::{LedgerTask, ReplicaEvent, ReplicaHost, ReplicaOutput};
 use conclave_consensus::membership::{ClientEntry, Genesis, Limits, Member, Membership, Role};
 use conclave_consensus::message::{LedgerTip, SignedRequest};
 use conclave_consensus::pbft::{Pbft, PbftConfig};
-use conclave_consensus::replica::{Replica, Step};
 use conclave_consensus::types::{Epoch, ReplicaId, Sequence, SessionId, Timestamp};
 use conclave_crypto::digest::{Digest, digest};
 use conclave_crypto::keys::SecretKey;
@@ -59,7 +59,7 @@ fn genesis(n: u16, client: &SecretKey) -> Genesis {
 
 /// One replica and a ledger that only hashes.
 struct Node {
-    replica: Replica<Pbft>,
+    replica: ReplicaHost<Pbft>,
     height: Sequence,
     header: Digest,
     marked: Timestamp,
@@ -93,7 +93,6 @@ impl Network {
             frames: VecDeque::new(),
             now_ms: 0,
         };
-        let mut first_effects = Vec::new();
         for member in &genesis.membership.members {
             let config = PbftConfig {
                 id: member.id,
@@ -105,14 +104,12 @@ impl Network {
                 Pbft::initial_records().into_iter().map(|record| (record.key, record.bytes));
             let (engine, effects) =
                 Pbft::recover(config, journal.collect(), tip(), NOW).expect("a new journal");
-            let replica = Replica::new(engine);
-            first_effects.push(effects);
+            let replica = ReplicaHost::new(engine, effects);
             let (height, header) = (Sequence(0), cluster);
             network.nodes.push(Node { replica, height, header, marked: NOW });
         }
-        for (id, effects) in (0..).zip(first_effects) {
-            let step = network.nodes[usize::from(id)].replica.order(effects);
-            network.carry_out(id, step);
+        for id in 0..network.count() {
+            network.carry_out(id);
         }
         for id in 0..network.count() {
             for peer in (0..network.count()).filter(|peer| *peer != id) {
@@ -140,39 +137,33 @@ impl Network {
     }
 
     fn input(&mut self, id: u16, input: Input<Message>) {
-        let step = self.nodes[usize::from(id)].replica.step([input]);
-        self.carry_out(id, step);
+        let replica = &mut self.nodes[usize::from(id)].replica;
+        replica.handle(ReplicaEvent::Input(input));
+        replica.step(None::<fn() -> (u64, Timestamp)>);
+        self.carry_out(id);
     }
 
-    fn carry_out(&mut self, id: u16, step: Step<Message>) {
-        let mut ready = step.ready;
-        if let Some(write) = step.write {
-            ready.extend(self.nodes[usize::from(id)].replica.written(write.number));
-        }
-        for effect in ready {
-            match effect {
-                Effect::Send { to, message, .. } => self.send(id, to, &message),
-                Effect::Commit { committed, .. } => self.execute(id, &committed),
-                Effect::Halt { reason } => panic!("replica {id} halted: {reason}"),
-                Effect::Check(batch) => {
-                    let valid =
-                        self.nodes[usize::from(id)].replica.engine().decode_context().check(&batch);
-                    self.input(id, Input::Checked { batch: batch.digest(), valid });
+    #[allow(clippy::wildcard_enum_match_arm, reason = "a run without faults needs no other output")]
+    fn carry_out(&mut self, id: u16) {
+        let mut answers = Vec::new();
+        while let Some(output) = self.nodes[usize::from(id)].replica.poll() {
+            let replica = &mut self.nodes[usize::from(id)].replica;
+            match output {
+                ReplicaOutput::Write(write) => replica.handle(ReplicaEvent::Written(write.number)),
+                ReplicaOutput::Send { to, message } => self.send(id, to, &message),
+                ReplicaOutput::Ledger(LedgerTask::Commit(committed)) => {
+                    answers.push(self.execute(id, &committed));
                 }
-                Effect::Persist(_)
-                | Effect::ReadReady { .. }
-                | Effect::ReadRefused(_)
-                | Effect::Stable(_)
-                | Effect::EpochEnded(_)
-                | Effect::FetchState(_)
-                | Effect::Supply { .. }
-                | Effect::SupplyEpochEnd { .. }
-                | Effect::Diverged(_)
-                | Effect::RolledBack { .. }
-                | Effect::Reject { .. }
-                | Effect::Evidence(_)
-                | Effect::Suspected(_) => {}
+                ReplicaOutput::Check(batch) => {
+                    let valid = replica.engine().decode_context().check(&batch);
+                    answers.push(Input::Checked { batch: batch.digest(), valid });
+                }
+                ReplicaOutput::Halted { reason } => panic!("replica {id} halted: {reason}"),
+                _ => {}
             }
+        }
+        for answer in answers {
+            self.input(id, answer);
         }
     }
 
@@ -188,7 +179,7 @@ impl Network {
         }
     }
 
-    fn execute(&mut self, id: u16, committed: &Committed) {
+    fn execute(&mut self, id: u16, committed: &Committed) -> Input<Message> {
         let node = &mut self.nodes[usize::from(id)];
         assert_eq!(committed.sequence, node.height.next(), "in order");
         node.height = committed.sequence;
@@ -196,7 +187,7 @@ impl Network {
             digest("bench-header", &[node.header.as_bytes(), committed.batch.digest().as_bytes()]);
         let marked =
             committed.batch.checkpoint && committed.batch.timestamp.0 >= node.marked.0 + 1000;
-        let input = if marked || node.height.0.is_multiple_of(self.interval) {
+        if marked || node.height.0.is_multiple_of(self.interval) {
             node.marked = committed.batch.timestamp;
             Input::Checkpointed(Checkpointed {
                 height: node.height,
@@ -206,8 +197,7 @@ impl Network {
             })
         } else {
             Input::Executed(node.height)
-        };
-        self.input(id, input);
+        }
     }
 
     /// Delivers frames until none is left.
