@@ -46,6 +46,16 @@ fn full_view_change(n: u16, window: u64) -> Arc<Sealed<ViewChange>> {
     forge.view_change(0, u64::MAX, Some(certificate), slots.collect())
 }
 
+#[test]
+fn a_quorum_of_liars_cannot_move_the_window_to_the_end_of_the_numbers() {
+    let network = Network::new(4, 1);
+    let context = network.engine(3).decode_context();
+    for (height, accepted) in [(1 << 62, true), (u64::MAX - 1, false), (u64::MAX, false)] {
+        let stable = Pbft::encode(&network.forge().stable(&[0, 1, 2], height));
+        assert_eq!(Pbft::decode(&context, ReplicaId(0), &stable).is_ok(), accepted, "{height}");
+    }
+}
+
 /// (VIEW-CHANGE, NEW-VIEW, OWN-VOTES) at their largest, bytes.
 fn largest(n: u16, window: u64) -> [usize; 3] {
     let quorum = Faults::Byzantine.of(usize::from(n)).quorum();

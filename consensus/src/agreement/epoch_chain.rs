@@ -21,6 +21,10 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+/// No ledger grows beyond this height. A higher checkpoint, which only a quorum of liars signs, would move a replica's
+/// window to where sequence numbers end.
+const HEIGHT_MAX: u64 = 1 << 62;
+
 /// Why an epoch's end or a certificate proves nothing.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ChainError {
@@ -33,7 +37,7 @@ pub enum ChainError {
     /// The header is of another cluster.
     #[error("the header belongs to another cluster")]
     Cluster,
-    /// The certificate is about another block than the header.
+    /// The certificate is about another block than the header, or about a height that no block has.
     #[error("the certificate of height {0} does not certify this header")]
     Header(crate::types::Sequence),
     /// Too few or too many signers.
@@ -155,6 +159,9 @@ impl CheckpointCertificate {
         keys: &BTreeMap<ReplicaId, VerifyingKey>,
         cluster: &Digest,
     ) -> Result<(), ChainError> {
+        if self.checkpoint.height.0 > HEIGHT_MAX {
+            return Err(ChainError::Header(self.checkpoint.height));
+        }
         let found = self.signatures.len();
         if expected != found {
             return Err(ChainError::Signers { expected, found });

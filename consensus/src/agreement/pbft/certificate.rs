@@ -246,6 +246,7 @@ pub fn verify_checkpoint(
     match certificate.verify(checkpoints_needed(membership), keys, cluster) {
         Ok(()) => Ok(()),
         Err(ChainError::Signature(id)) => Err(CertificateError::Signature(id)),
+        Err(ChainError::Header(_)) => Err(CertificateError::Subject),
         Err(_) => Err(CertificateError::Signers),
     }
 }
