@@ -56,6 +56,8 @@ pub enum LedgerNews {
     },
     /// No peer serves the state that was asked for; the ledger goes on from its own tip.
     Unserved,
+    /// The ledger executes nothing more, for this reason.
+    Halted(String),
 }
 
 impl<M> From<LedgerNews> for ReplicaEvent<M> {
@@ -63,6 +65,7 @@ impl<M> From<LedgerNews> for ReplicaEvent<M> {
         Self::Input(match news {
             LedgerNews::StableStored(height) => return Self::StableStored(height),
             LedgerNews::Checkpointed(checkpointed) => Input::Checkpointed(*checkpointed),
+            LedgerNews::Halted(reason) => return Self::Halt(reason),
             LedgerNews::Unserved => Input::Unserved,
             LedgerNews::Installed { target, proof } => {
                 let next = target.header.next_epoch;
@@ -130,6 +133,8 @@ pub struct LedgerHost<S, M, C> {
     /// The height of the state that was last asked for. Parts of it may be staged, and are of use until the ledger is as
     /// high.
     sought: Sequence,
+    /// Whether decided batches are dropped, after [`LedgerNews::Halted`].
+    halted: bool,
 }
 
 impl<S: Storage, M: StateMachine, C> LedgerHost<S, M, C> {
@@ -137,7 +142,7 @@ impl<S: Storage, M: StateMachine, C> LedgerHost<S, M, C> {
     #[must_use]
     pub fn new(executor: Executor<S, M>, reads: Arc<Reads<C>>) -> Self {
         let (outputs, blocks) = (VecDeque::new(), VecDeque::new());
-        Self { executor, reads, outputs, blocks, sought: Sequence(0) }
+        Self { executor, reads, outputs, blocks, sought: Sequence(0), halted: false }
     }
 
     /// Read access to the executor.
@@ -194,12 +199,26 @@ impl<S: Storage, M: StateMachine, C> LedgerHost<S, M, C> {
                 return Ok(Some(output));
             }
             let Some(committed) = self.blocks.pop_front() else { return Ok(None) };
-            if let Some(executed) = self.executor.execute(committed)? {
+            if self.halted {
+                continue;
+            }
+            if self.executor.is_of_another_epoch(&committed) {
+                self.halt(&committed);
+            } else if let Some(executed) = self.executor.execute(committed)? {
                 let job = executed.checkpoint.clone().map(Box::new);
                 self.outputs.extend(job.map(LedgerOutput::Checkpoint));
                 return Ok(Some(LedgerOutput::Executed(Box::new(executed))));
             }
         }
+    }
+
+    /// Stops at a batch of an epoch that no executed block began: a quorum has certified an invented end of an epoch.
+    fn halt(&mut self, Committed { sequence, epoch, .. }: &Committed) {
+        self.halted = true;
+        self.tell(LedgerNews::Halted(format!(
+            "block {sequence} was decided in epoch {epoch}, which does not follow from this ledger: either the ledger is \
+             damaged (`conclave-node ledger verify` tells), or more than f replicas are faulty"
+)));
     }
 
     fn tell(&mut self, news: LedgerNews) {

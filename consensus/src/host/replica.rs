@@ -20,6 +20,8 @@ pub enum ReplicaEvent<M> {
     Written(WriteNumber),
     /// The ledger's disk holds the certificate of a stable checkpoint.
     StableStored(Sequence),
+    /// The ledger cannot go on, for this reason; the answer is [`ReplicaOutput::Halted`].
+    Halt(String),
     /// Stop after the next step.
     Stop {
         /// Whether to journal the engine's last records. After a failure they may not be true.
@@ -93,6 +95,7 @@ pub struct ReplicaHost<E: Engine> {
     write: Option<JournalWrite>,
     truncate: Option<Sequence>,
     ready: VecDeque<Effect<E::Message>>,
+    halt: Option<String>,
     stop: Option<bool>,
     /// Whether the engine cannot go on: it gets no more events, and its effects are dropped.
     ended: bool,
@@ -109,6 +112,7 @@ impl<E: Engine> ReplicaHost<E> {
             write: None,
             truncate: None,
             ready: VecDeque::new(),
+            halt: None,
             stop: None,
             ended: false,
         };
@@ -148,6 +152,10 @@ impl<E: Engine> ReplicaHost<E> {
             ReplicaEvent::Stop { clean } => self.stop = self.stop.or(Some(clean)),
             _ if self.ended => {}
             ReplicaEvent::Input(input) => self.inputs.push(input),
+            ReplicaEvent::Halt(reason) => {
+                (self.halt, self.ended) = (Some(reason), true);
+                self.ready.clear();
+            }
             ReplicaEvent::Request(request) => self.requests.push(request),
             ReplicaEvent::Written(number) => {
                 let ready = self.replica.written(number);
@@ -205,6 +213,9 @@ impl<E: Engine> ReplicaHost<E> {
         }
         if let Some(height) = self.truncate.take() {
             return Some(ReplicaOutput::TruncateJournal(height));
+        }
+        if let Some(reason) = self.halt.take() {
+            return Some(ReplicaOutput::Halted { reason });
         }
         let effect = self.ready.pop_front()?;
         if matches!(effect, Effect::RolledBack { .. } | Effect::Halt { .. }) {

@@ -431,7 +431,7 @@ pub const ALL: &[Mistake] = &[
     mistake(
         "epoch-end-ignored",
         "an epoch goes on above its last block",
-        &["nothing panics", "agreement"],
+        &["accountability", "nothing panics", "agreement"],
         ANY,
     ),
     mistake(
@@ -443,7 +443,7 @@ pub const ALL: &[Mistake] = &[
     mistake(
         "commits-pass-a-change",
         "blocks above a change are executed before it is known what it did",
-        &["nothing panics"],
+        &["accountability", "nothing panics"],
         ANY,
     ),
     mistake(

@@ -2,9 +2,11 @@
 
 use super::fixture::*;
 use super::*;
+use crate::host::{LedgerHost, LedgerNews, LedgerOutput, LedgerTask};
 use crate::kv::Transaction;
 use crate::memory_storage::MemoryStorage;
 use crate::message::{Batch, Change};
+use crate::reads::Reads;
 use crate::storage::TableReader as _;
 use crate::types::Epoch;
 use crate::types::ReplicaId;
@@ -231,4 +233,21 @@ fn updating_the_trie_to_the_tip_does_not_change_the_next_checkpoint() {
     assert_eq!(state(&plain), state(&storage));
     assert_eq!(executor.tip().unwrap(), folded.tip().unwrap());
     assert_eq!(storage.get(Table::Meta, b"folded").unwrap(), None);
+}
+
+#[test]
+fn a_block_of_an_epoch_that_no_block_began_halts_the_ledger() {
+    let storage = Arc::new(MemoryStorage::new());
+    let mut host = LedgerHost::new(open(&storage), Arc::new(Reads::<u16>::new(0)));
+    for (height, epoch) in [(1, 0), (2, 1), (3, 1)] {
+        let decided = Committed { epoch: Epoch(epoch), ..committed(height, Batch::null()) };
+        host.handle(LedgerTask::Commit(Box::new(decided))).unwrap();
+    }
+    let outputs: Vec<_> = std::iter::from_fn(|| host.poll().unwrap()).collect();
+    let [LedgerOutput::Executed(_), LedgerOutput::News(LedgerNews::Halted(reason))] = &outputs[..]
+    else {
+        panic!("{outputs:?}")
+    };
+    assert!(reason.starts_with("block 2 was decided in epoch 1,"), "{reason}");
+    assert_eq!(host.executor().height(), Sequence(1));
 }

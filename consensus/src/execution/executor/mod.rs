@@ -242,6 +242,14 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         Ok(Some(executed))
     }
 
+    /// Whether this batch would be executed now, although it was decided in another epoch than the ledger is in.
+    pub(crate) fn is_of_another_epoch(&self, committed: &Committed) -> bool {
+        committed.epoch != self.registry.membership().epoch
+            && committed.sequence == self.tip.height.next()
+            && !self.is_fetching()
+            && self.diverged.is_none()
+    }
+
     fn intact(&self) -> Result<(), StorageError> {
         if self.broken {
             return Err(StorageError {
