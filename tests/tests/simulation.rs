@@ -115,6 +115,7 @@ fn every_property_holds_in_seeds_at_which_hunts_found_a_violation() {
         7_033_343,
         30_022_819,
         40_003_533,
+        71_003_498,
         800_001_383,
         900_025_958,
     ] {

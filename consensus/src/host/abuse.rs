@@ -12,6 +12,7 @@
 
 use crate::allowance::Allowance;
 use crate::engine::Reject;
+use crate::types::ReplicaId;
 use conclave_crypto::PublicKey;
 use std::collections::BTreeMap;
 use std::ops::{Add, Sub};
@@ -51,8 +52,10 @@ pub enum Offence {
 impl Offence {
     /// The offence of a peer whose frame was refused for this reason; `None` if a correct peer may send such a frame.
     #[must_use]
-    pub fn of_peer(reason: &Reject) -> Option<Self> {
-        matches!(reason, Reject::Malformed(_) | Reject::Signature(_) | Reject::Proven(..))
+    pub fn of_peer(peer: ReplicaId, reason: &Reject) -> Option<Self> {
+        // A correct peer passes on the VIEW-CHANGEs of others, and cannot know that a liar has shown us another one.
+        let proven = matches!(reason, Reject::Proven(_, evidence) if evidence.culprit == peer);
+        (proven || matches!(reason, Reject::Malformed(_) | Reject::Signature(_)))
             .then_some(Self::Broken)
     }
 
@@ -114,7 +117,10 @@ where
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::evidence::{Evidence, Proof, SignedBody};
+    use crate::types::Epoch;
     use conclave_crypto::SecretKey;
+    use conclave_crypto::signature::Signature;
 
     fn client(seed: u8) -> PublicKey {
         SecretKey::from_seed([seed; 32]).public()
@@ -142,6 +148,16 @@ mod tests {
             None,
             "another client's budget is untouched"
         );
+    }
+
+    #[test]
+    fn a_peer_is_not_charged_for_passing_on_the_lie_of_another() {
+        let statement = SignedBody { body: Vec::new(), signature: Signature::from_bytes([0; 64]) };
+        let proof = Proof::Contradiction { first: statement.clone(), second: statement };
+        let evidence = Evidence { culprit: ReplicaId(2), epoch: Epoch(0), kind: 0, proof };
+        let reason = Reject::Proven("two VIEW-CHANGEs for one view", Box::new(evidence));
+        assert_eq!(Offence::of_peer(ReplicaId(1), &reason), None);
+        assert_eq!(Offence::of_peer(ReplicaId(2), &reason), Some(Offence::Broken));
     }
 
     #[test]

@@ -211,7 +211,7 @@ impl<E: Engine + 'static> Verify<E> {
             }
             Err(reason) => {
                 self.rejected(from, &reason);
-                if let Some(offence) = Offence::of_peer(&reason)
+                if let Some(offence) = Offence::of_peer(from, &reason)
                     && let Some(member) = decode_context.membership.member(from)
                 {
                     self.peers.spend(&member.key, offence);

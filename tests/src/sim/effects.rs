@@ -66,7 +66,7 @@ impl<E: Simulated> Node<E> {
             Ok(message) => message,
             Err(reason) => {
                 observed::refused(&reason);
-                if let Some(offence) = Offence::of_peer(&reason) {
+                if let Some(offence) = Offence::of_peer(ReplicaId(from), &reason) {
                     self.charge(fabric, &keys::replica(from).public(), offence);
                 }
                 if let Reject::Proven(_, evidence) = reason {

@@ -1,5 +1,7 @@
 //! Fair charges: the defence against floods hits only attackers. No correct client or replica is charged for a forgery,
 //! and none is throttled, whatever liars do in its name.
+//!
+//! A replica whose disk was replaced by an old copy may have contradicted itself, and may be charged.
 
 use super::{Check, Fact, Roles};
 use conclave_consensus::host::Offence;
@@ -32,7 +34,7 @@ fn correct_holder(key: &PublicKey, roles: &Roles) -> Option<String> {
         return Some(format!("c{client}"));
     }
     let member = roles.genesis.membership.members.iter().find(|member| member.key == *key)?;
-    roles.is_correct(member.id.0).then(|| format!("r{}", member.id))
+    roles.unreliable().all(|id| id != member.id.0).then(|| format!("r{}", member.id))
 }
 
 #[cfg(test)]
