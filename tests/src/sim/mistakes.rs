@@ -670,7 +670,7 @@ pub const ALL: &[Mistake] = &[
     ),
     mistake(
         "raft-lease-after-a-transfer",
-        "a leader keeps its lease while it context over",
+        "a leader keeps its lease while it hands over",
         &["leases"],
         RAFT,
     ),
