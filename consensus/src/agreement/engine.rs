@@ -199,6 +199,32 @@ pub enum Effect<M> {
     Suspected(Suspicion),
 }
 
+impl<M> Effect<M> {
+    /// The same effect for an engine that wraps this one and has messages of another type; `None` for a Send.
+    #[must_use]
+    pub fn without_message<N>(self) -> Option<Effect<N>> {
+        Some(match self {
+            Self::Send { .. } => return None,
+            Self::Persist(record) => Effect::Persist(record),
+            Self::Commit { committed, after } => Effect::Commit { committed, after },
+            Self::ReadReady { token, sequence } => Effect::ReadReady { token, sequence },
+            Self::ReadRefused(token) => Effect::ReadRefused(token),
+            Self::Stable(certificate) => Effect::Stable(certificate),
+            Self::EpochEnded(end) => Effect::EpochEnded(end),
+            Self::FetchState(least) => Effect::FetchState(least),
+            Self::Supply { to, after } => Effect::Supply { to, after },
+            Self::SupplyEpochEnd { to, epoch } => Effect::SupplyEpochEnd { to, epoch },
+            Self::Diverged(certificate) => Effect::Diverged(certificate),
+            Self::RolledBack { reason } => Effect::RolledBack { reason },
+            Self::Halt { reason } => Effect::Halt { reason },
+            Self::Reject { from, reason } => Effect::Reject { from, reason },
+            Self::Evidence(evidence) => Effect::Evidence(evidence),
+            Self::Check(batch) => Effect::Check(batch),
+            Self::Suspected(suspicion) => Effect::Suspected(suspicion),
+        })
+    }
+}
+
 /// The step that a replica takes by a message, for one slot of the log or several.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SlotStep {

@@ -104,7 +104,7 @@ impl Traitor {
                 for to in targets {
                     self.send(to, &message, after, &mut out);
                 }
-            } else if let Some(effect) = unchanged(effect) {
+            } else if let Some(effect) = effect.without_message() {
                 out.push(effect);
             }
         }
@@ -158,29 +158,6 @@ impl Traitor {
         }
         out
     }
-}
-
-/// Converts an effect that stays as it is; `None` for a Send, which does not.
-fn unchanged(effect: Effect<Message>) -> Option<Effect<TraitorMessage>> {
-    Some(match effect {
-        Effect::Send { .. } => return None,
-        Effect::Persist(record) => Effect::Persist(record),
-        Effect::Commit { committed, after } => Effect::Commit { committed, after },
-        Effect::ReadReady { token, sequence } => Effect::ReadReady { token, sequence },
-        Effect::ReadRefused(token) => Effect::ReadRefused(token),
-        Effect::Stable(certificate) => Effect::Stable(certificate),
-        Effect::EpochEnded(end) => Effect::EpochEnded(end),
-        Effect::FetchState(least) => Effect::FetchState(least),
-        Effect::Supply { to, after } => Effect::Supply { to, after },
-        Effect::SupplyEpochEnd { to, epoch } => Effect::SupplyEpochEnd { to, epoch },
-        Effect::Diverged(certificate) => Effect::Diverged(certificate),
-        Effect::RolledBack { reason } => Effect::RolledBack { reason },
-        Effect::Halt { reason } => Effect::Halt { reason },
-        Effect::Reject { from, reason } => Effect::Reject { from, reason },
-        Effect::Evidence(evidence) => Effect::Evidence(evidence),
-        Effect::Check(batch) => Effect::Check(batch),
-        Effect::Suspected(suspicion) => Effect::Suspected(suspicion),
-    })
 }
 
 fn heard(input: Input<TraitorMessage>) -> Option<Input<Message>> {
