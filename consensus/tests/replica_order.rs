@@ -274,3 +274,12 @@ fn a_halted_replica_sends_and_writes_nothing() {
     host.handle(ReplicaEvent::Stop { clean: false });
     assert_eq!(host.stop(), Some(false));
 }
+
+#[test]
+fn a_ledger_that_halts_ends_the_replica_with_its_reason() {
+    let mut host = ReplicaHost::new(Puppet, Vec::new());
+    host.handle(ReplicaEvent::Halt("first".to_owned()));
+    host.handle(ReplicaEvent::Halt("second".to_owned()));
+    assert!(matches!(host.poll(), Some(ReplicaOutput::Halted { reason }) if reason == "first"));
+    assert!(host.poll().is_none());
+}

@@ -218,7 +218,7 @@ impl<S: Storage, M: StateMachine, C> LedgerHost<S, M, C> {
         self.tell(LedgerNews::Halted(format!(
             "block {sequence} was decided in epoch {epoch}, which does not follow from this ledger: either the ledger is \
              damaged (`conclave-node ledger verify` tells), or more than f replicas are faulty"
-)));
+        )));
     }
 
     fn tell(&mut self, news: LedgerNews) {
