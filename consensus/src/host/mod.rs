@@ -8,7 +8,8 @@
 //! sockets, disks and clocks, real or simulated. An action of one host may be a task for another.
 //!
 //! [`GatewayHost`] stands in front of them and has no thread of its own: it decides where a client's frame goes, and which
-//! connections get an answer. It names each [`Offence`], and [`Debts`] says how long the offender is not read.
+//! connections get an answer. It names a client's [`Offence`], except for a bad signature or a full queue, which the
+//! caller finds when it verifies the request. [`Debts`] says how long the offender is not read.
 //!
 //! A new [`Effect`](crate::engine::Effect) needs changes in [`crate::engine`], in the engine that emits it, and in the
 //! one `match` in [`ReplicaHost::poll`].

@@ -1,4 +1,4 @@
-//! The conditions and single steps of the protocol, one small function each. The simulator plants its mistakes here, so
+//! The conditions and single steps of the protocol, one small function each. The simulator plants mistakes here, so
 //! that the handlers read as the paper does.
 
 use super::certificate::PreparedCertificate;
