@@ -1,4 +1,4 @@
-//! What the program `conclave-demo` shares with the commands.
+//! The program `conclave-demo` shares these items with the commands.
 //!
 //! These items are public only because Cargo compiles a program as a crate of its own. They are no part of the
 //! library's interface, and any release may change them.

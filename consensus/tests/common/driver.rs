@@ -1,4 +1,4 @@
-//! What all harnesses need around a [`ReplicaHost`]: a queue of inputs, and a journal in memory.
+//! Every harness gives its [`ReplicaHost`] a queue of inputs and a journal in memory.
 
 use conclave_consensus::engine::{Effect, Engine, Input, JournalKey, Record};
 use conclave_consensus::host::{ReplicaEvent, ReplicaHost, ReplicaOutput};

@@ -71,7 +71,7 @@ pub enum Ask {
 
 /// The page's end of the channels to a demonstration.
 pub struct Demonstration {
-    /// What the page shows.
+    /// The contents of the page.
     pub board: watch::Receiver<Board>,
     /// Takes the buttons that the audience presses.
     pub asked: mpsc::Sender<Ask>,
