@@ -2,7 +2,7 @@
 
 use super::lone::{Lone, append, at, heartbeat, vote_request};
 use conclave_consensus::raft::message::Message;
-use conclave_consensus::types::{Sequence, Term};
+use conclave_consensus::types::{ReplicaId, Sequence, Term};
 
 #[test]
 fn when_servers_start_up_they_begin_as_followers() {
@@ -168,6 +168,55 @@ fn a_term_that_nobody_can_win_is_given_up_after_the_plain_timeout() {
         }
         let waited = lone.pass_until("-> all: PRE-VOTE");
         assert_eq!(waited <= 1_010, is_lost, "{rivals} rivals of {replicas}: {waited} ms");
+    }
+}
+
+/// Replica 1 of three, which asks for pre-votes after so many terms in vain.
+fn pre_candidate(terms: u64) -> Lone {
+    let mut lone = Lone::member(ReplicaId(1), 3, 1);
+    while lone.term() < terms {
+        lone.stand();
+    }
+    lone.pass_until("-> all: PRE-VOTE");
+    lone
+}
+
+/// Lets the replica and a rival grant each other's pre-votes, and returns whether the replica stands for election.
+fn stands_against(lone: &mut Lone, rival: u16) -> bool {
+    let term = Term(lone.term());
+    let answer = lone.hear(rival, Message::PreVote { term, last: at(0, 0) });
+    assert_eq!(answer, [format!("-> r{rival}: PRE-VOTED t{term}")]);
+    lone.hear(rival, Message::PreVoted { term });
+    lone.term() > term.0
+}
+
+#[test]
+fn of_two_pre_candidates_with_long_timeouts_only_the_lower_id_stands() {
+    assert!(!stands_against(&mut pre_candidate(8), 0));
+    assert!(stands_against(&mut pre_candidate(8), 2));
+    assert!(stands_against(&mut pre_candidate(1), 0), "its timeout has not grown");
+}
+
+#[test]
+fn a_pre_candidate_that_lacks_decided_entries_does_not_give_way() {
+    for (executed_by_leader, stands) in [(0, false), (1, true)] {
+        // Its timeout has doubled once. With a much longer one it would ask for a state before it asks for pre-votes.
+        let mut lone = pre_candidate(3);
+        lone.hear(2, heartbeat(3, executed_by_leader));
+        lone.pass_until("-> all: PRE-VOTE");
+        assert_eq!(stands_against(&mut lone, 0), stands);
+    }
+}
+
+#[test]
+fn a_rival_that_cannot_win_delays_an_election_by_one_plain_timeout() {
+    let mut lone = pre_candidate(8);
+    for _ in 0..2 {
+        assert!(!stands_against(&mut lone, 0));
+        let waited = lone.pass_until("-> all: PRE-VOTE");
+        assert!(waited <= 1_010, "{waited} ms");
+        assert!(stands_against(&mut lone, 0), "it gives way once in a term");
+        lone.pass_until("-> all: PRE-VOTE");
     }
 }
 

@@ -1,4 +1,4 @@
-//! One replica, r0, whose peers the test plays. Each of its outputs comes back as a line of text.
+//! One replica, usually r0, whose peers the test plays. Each of its outputs comes back as a line of text.
 
 use crate::common::Ledger;
 use crate::common::driver::{Driver, Journal, journal_of, truncate};
@@ -23,6 +23,7 @@ pub struct Lone {
     pub executes: bool,
     /// The messages that it sent, for a test that hands them to another such replica.
     pub sent: Vec<Message>,
+    id: ReplicaId,
     genesis: Arc<Genesis>,
     now: u64,
 }
@@ -64,13 +65,17 @@ impl Lone {
     }
 
     pub fn seeded(n: u16, seed: u64) -> Self {
+        Self::member(ReplicaId(0), n, seed)
+    }
+
+    pub fn member(id: ReplicaId, n: u16, seed: u64) -> Self {
         let genesis = Arc::new(genesis(n, limits()));
         let mut journal = journal_of(Raft::initial_records());
         let ledger = Ledger::new(&genesis);
-        let replica = recover(&genesis, &mut journal, &ledger, seed).unwrap();
+        let replica = recover(id, &genesis, &mut journal, &ledger, seed).unwrap();
         let (synced, sent) = (ledger.clone(), Vec::new());
         let mut lone =
-            Self { replica, journal, ledger, synced, executes: true, sent, genesis, now: 0 };
+            Self { replica, journal, ledger, synced, executes: true, sent, id, genesis, now: 0 };
         lone.start_clock();
         lone
     }
@@ -89,7 +94,7 @@ impl Lone {
 
     pub fn try_restart(&mut self) -> Result<(), RecoverError> {
         self.ledger = self.synced.clone();
-        self.replica = recover(&self.genesis, &mut self.journal, &self.ledger, self.now)?;
+        self.replica = recover(self.id, &self.genesis, &mut self.journal, &self.ledger, self.now)?;
         self.start_clock();
         Ok(())
     }
@@ -224,8 +229,8 @@ impl Lone {
         self.now - begun
     }
 
-    fn peers(&self) -> std::ops::Range<u16> {
-        1..self.genesis.membership.members.len() as u16
+    fn peers(&self) -> Vec<u16> {
+        self.genesis.membership.ids().filter(|id| *id != self.id).map(|id| id.0).collect()
     }
 
     /// Becomes a candidate, having heard nobody. Returns its term.
@@ -277,12 +282,13 @@ impl Lone {
 }
 
 fn recover(
+    id: ReplicaId,
     genesis: &Arc<Genesis>,
     journal: &mut Journal,
     ledger: &Ledger,
     seed: u64,
 ) -> Result<Driver<Raft>, RecoverError> {
-    let config = RaftConfig { id: ReplicaId(0), genesis: Arc::clone(genesis), seed };
+    let config = RaftConfig { id, genesis: Arc::clone(genesis), seed };
     let records = journal.clone().into_iter().collect();
     let mut replica =
         Driver::new(Raft::recover(config, records, &ledger.tip(), Timestamp(EPOCH_MS))?);

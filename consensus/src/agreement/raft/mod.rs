@@ -141,6 +141,8 @@ pub struct Raft {
     terms_in_vain: u32,
     /// When `terms_in_vain` last changed.
     backoff_changed_ms: u64,
+    /// The last term in which this replica ended its pre-vote in favour of a rival.
+    gave_way_in: Option<Term>,
 
     /// Records emitted so far.
     persists: u64,

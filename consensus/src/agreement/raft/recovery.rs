@@ -195,6 +195,7 @@ impl Raft {
             elections: 0,
             terms_in_vain: 0,
             backoff_changed_ms: 0,
+            gave_way_in: None,
             persists: 0,
             term_written: 0,
             delivered_written: 0,

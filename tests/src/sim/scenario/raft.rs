@@ -273,8 +273,8 @@ pub(super) const ALL: &[Scenario] = &[
                 let text = "nor term 4, and so on for ever. But now the network delays no message any more";
                 scene.both_stand(4, text, || vec![Fault::Mend])
             },
-            |scene| match scene.leader() {
-                Some((6.., _)) => Then::TryAnotherSeed,
+            |scene| match scene.election(5).asked.len() {
+                2.. => Then::TryAnotherSeed,
                 _ => scene.agreed(2, "one timer ran out before the other", Vec::new),
             },
         ],
