@@ -1,6 +1,7 @@
 //! Clusters that run Raft: the same commands as with PBFT, and the differences.
 
 use conclave_config::Protocol;
+use conclave_node::storage::Kind;
 use conclave_tests::node::Node;
 use conclave_tests::{Cluster, Setup, Workload, audit, binaries, command, wait};
 use serde_json::Value;
@@ -309,4 +310,52 @@ fn a_replica_that_lacks_too_many_blocks_is_given_the_state() {
     load.wait_for_more(100);
     let acknowledged = load.finish();
     audit::every_replica_has(&mut cluster, &acknowledged);
+}
+
+/// Deletes the body of a stopped replica's first block, so that no peer gets all blocks from it.
+fn lose_first_block(node: &Node) {
+    let (options, ledger) = (rocksdb::Options::default(), Kind::Ledger.directory(&node.data()));
+    let families = rocksdb::DB::list_cf(&options, &ledger).expect("an instance");
+    let db = rocksdb::DB::open_cf(&options, &ledger, families).expect("the replica is stopped");
+    let bodies = db.cf_handle("bodies").expect("a table");
+    db.delete_cf(bodies, 1u64.to_be_bytes()).expect("a write");
+    db.flush_cf(bodies).expect("a write");
+}
+
+#[test]
+fn a_restarted_replica_without_older_blocks_gives_its_only_peer_a_state() {
+    let setup = Setup::raft().limit("checkpoint_interval", 8).limit("window", 16);
+    let mut cluster = Cluster::generate(&setup);
+    cluster.nodes[1..].iter_mut().for_each(Node::start);
+    cluster.wait_ready();
+    while cluster.height() < 20 {
+        cluster.conclave(0, &["put", "old", "1"]).succeeds();
+    }
+    let height = cluster.wait_settled(20);
+    cluster.stop_all();
+
+    // Replica 2 is given a state, never gets all blocks below it, and executes beyond its last checkpoint.
+    lose_first_block(&cluster.nodes[1]);
+    fs::remove_dir_all(Kind::Ledger.directory(&cluster.nodes[2].data())).expect("our directory");
+    cluster.nodes[1..].iter_mut().for_each(Node::start);
+    cluster.wait_settled(height + 1);
+    wait::until("replica 2 to be between two checkpoints", || {
+        cluster.conclave(0, &["put", "new", "2"]).succeeds();
+        let height = cluster.nodes[2].status_number("height")?;
+        let checkpoint = cluster.nodes[2].status_number("checkpoint")?;
+        let is_between = height > checkpoint && (1..5).contains(&(height % 8));
+        is_between.then_some(()).ok_or_else(|| format!("it is at {height}"))
+    });
+    cluster.nodes[1..].iter_mut().for_each(Node::kill);
+
+    // Replica 1 is gone for good, so each write needs replica 0, which has never run.
+    cluster.nodes[2].start();
+    cluster.nodes[0].start();
+    cluster.wait_settled(height + 1);
+    cluster.conclave(0, &["cas", "new", "2", "3"]).succeeds();
+    cluster.stop_all();
+    for node in [&cluster.nodes[0], &cluster.nodes[2]] {
+        node.ledger("verify", &[]).succeeds();
+        assert_eq!(audit::read(node).state[b"old".as_slice()].value, b"1");
+    }
 }

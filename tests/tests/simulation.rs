@@ -164,6 +164,8 @@ fn every_property_holds_in_seeds_at_which_hunts_found_a_violation() {
             8_207_517,
             "a replica ignored the only peer alive for seconds, because a link had dropped a part",
         ),
+        (11_132_429, "a restarted leader had neither a state nor the blocks for its only follower"),
+        (11_477_943, "two replicas with long timeouts granted each other's pre-votes twice"),
     ];
     for (seed, before) in violations {
         assert_eq!(run::seed(seed, &raft).violation, None, "seed {seed} of Raft; before, {before}");

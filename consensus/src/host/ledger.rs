@@ -239,10 +239,13 @@ impl<S: Storage, M: StateMachine, C> LedgerHost<S, M, C> {
     /// Offers the state that this certificate proves to peers, if this replica has it.
     fn serve_state(&mut self, certificate: CheckpointCertificate) -> Result<(), StorageError> {
         let state = self.executor.state_to_serve(certificate)?;
-        self.outputs.extend(
-            state.map(|state| LedgerOutput::Transfer(TransferTask::Serve(Box::new(state)))),
-        );
+        self.offer(state);
         Ok(())
+    }
+
+    fn offer(&mut self, state: Option<(TransferTarget, StateAt)>) {
+        let task = state.map(Box::new).map(TransferTask::Serve);
+        self.outputs.extend(task.map(LedgerOutput::Transfer));
     }
 
     /// Begins to fetch a certified state of height `least` or above it. Nothing is executed until the fetch ends. If a
@@ -294,8 +297,8 @@ impl<S: Storage, M: StateMachine, C> LedgerHost<S, M, C> {
         self.look_for_missing(proven)
     }
 
-    /// Tells the transfer what an earlier process left: blocks that are still to be fetched, and a certified state that
-    /// peers may need.
+    /// Tells the transfer what an earlier process left: blocks that are still to be fetched, and a state that peers
+    /// may need.
     ///
     /// # Errors
     /// When the storage fails.
@@ -305,9 +308,14 @@ impl<S: Storage, M: StateMachine, C> LedgerHost<S, M, C> {
         let stable = self.executor.reader().stable(tip)?;
         // The engine reports this checkpoint once more. The parts that an earlier process staged are still of use then.
         self.sought = stable.as_ref().map_or(self.sought, |it| it.checkpoint.height.next());
-        stable
-            .filter(|it| it.checkpoint.height == tip)
-            .map_or(Ok(()), |certificate| self.serve_state(certificate))
+        let mut state = stable.map_or(Ok(None), |it| self.executor.state_to_serve(it))?;
+        if state.is_none() && self.executor.reader().missing()?.is_some() {
+            // The state at the last checkpoint went with the earlier process, and this replica cannot send all blocks
+            // instead. The cluster may reach no further checkpoint until a peer has caught up from here.
+            state = self.executor.unsigned_state_to_serve()?;
+        }
+        self.offer(state);
+        Ok(())
     }
 
     /// Tells the transfer which block is missing, and whether the last blocks to be stored were proven.

@@ -121,6 +121,30 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         Ok(header.map(|header| (TransferTarget { header, certificate }, state)))
     }
 
+    /// The present state, to be served although the tip may be no checkpoint. `None` where replicas may lie, because a
+    /// peer then accepts only a state that a quorum has signed.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub(crate) fn unsigned_state_to_serve(
+        &mut self,
+    ) -> Result<Option<(TransferTarget, StateAt)>, StorageError> {
+        if self.reader.faults().replicas_may_lie() || self.diverged.is_some() {
+            return Ok(None);
+        }
+        let Some(header) = self.reader.header(self.tip.height)? else { return Ok(None) };
+        let checkpoint = Checkpoint {
+            epoch: header.epoch,
+            height: header.height,
+            header: self.tip.header,
+            state_root: self.state_root_at_tip()?,
+        };
+        let certificate = CheckpointCertificate { checkpoint, signatures: Vec::new() };
+        let now = self.storage.snapshot()?;
+        let state = StateAt { trie: now.clone(), tables: now };
+        Ok(Some((TransferTarget { header, certificate }, state)))
+    }
+
     /// The present state, if it is the one at this checkpoint. Kept states are lost at a restart, and an idle cluster
     /// makes no further checkpoint.
     fn state_at_tip(

@@ -2,8 +2,10 @@
 
 use super::fixture::{ADMIN, Ledger, block, genesis, key, open, open_session, run_with_checkpoint};
 use super::fixture::{state, submit};
+use super::{Executor, Replay, StateAt};
 use crate::host::{LedgerHost, LedgerOutput, LedgerTask, TransferTask};
-use crate::kv::{Operation, Transaction};
+use crate::kv::{KeyValueStore, Operation, Transaction};
+use crate::membership::Genesis;
 use crate::memory_storage::MemoryStorage;
 use crate::message::{Checkpoint, CheckpointCertificate, CheckpointVote, SignedRequest};
 use crate::reads::Reads;
@@ -66,15 +68,24 @@ fn fetch(
     from: &MemoryStorage,
     to: &TransferTarget,
 ) {
+    let now = from.snapshot().unwrap();
+    fetch_state(executor, storage, &StateAt { trie: now.clone(), tables: now }, to);
+}
+
+fn fetch_state(
+    executor: &mut Ledger,
+    storage: &MemoryStorage,
+    from: &StateAt,
+    to: &TransferTarget,
+) {
     executor.update_trie_to_tip().unwrap();
     let own = storage.snapshot().unwrap();
     let mut sync = StateSync::begin(to.clone(), own, [ReplicaId(1)]);
-    let snapshot = from.snapshot().unwrap();
     let mut actions: VecDeque<_> = sync.poll(0).unwrap().into();
     while let Some(action) = actions.pop_front() {
         match action {
             SyncAction::Send { to, message: TransferMessage::Request(request) } => {
-                let (answer, _) = serve(&*snapshot, &*snapshot, &request).unwrap();
+                let (answer, _) = serve(&*from.trie, &*from.tables, &request).unwrap();
                 actions.extend(sync.on_message(to, answer, 0).unwrap());
             }
             SyncAction::Stage(batch) => storage.write(batch, Durability::Buffered).unwrap(),
@@ -122,6 +133,92 @@ fn a_restarted_replica_serves_the_state_of_a_checkpoint_at_its_tip() {
     run_to(&mut executor, &storage, 13);
     let served = executor.state_to_serve(target.certificate).unwrap();
     assert!(served.is_none(), "the tables are those of block 13");
+}
+
+fn crash_only() -> Genesis {
+    Genesis { protocol: "raft".to_owned(), ..genesis() }
+}
+
+fn open_in(genesis: &Genesis, storage: &Arc<MemoryStorage>) -> Ledger {
+    Executor::open(storage.clone(), KeyValueStore, genesis, ReplicaId(0), Arc::new(key(0))).unwrap()
+}
+
+/// Two ledgers that end at `height`: one with all blocks, and one that began with the state of block 12.
+fn whole_and_transferred(genesis: &Genesis, height: u64) -> [Arc<MemoryStorage>; 2] {
+    let [whole, transferred] = [(); 2].map(|()| Arc::new(MemoryStorage::new()));
+    let (mut source, mut copy) = (open_in(genesis, &whole), open_in(genesis, &transferred));
+    let target = run_to(&mut source, &whole, 12).unwrap();
+    fetch(&mut copy, &transferred, &whole, &target);
+    assert!(copy.install_staged(&target).unwrap());
+    run_to(&mut source, &whole, height);
+    run_to(&mut copy, &transferred, height);
+    [whole, transferred]
+}
+
+/// The state that a replica offers its peers when it starts with this ledger.
+fn offered(genesis: &Genesis, storage: &Arc<MemoryStorage>) -> Option<(TransferTarget, StateAt)> {
+    let mut host = LedgerHost::<_, _, ()>::new(open_in(genesis, storage), Arc::new(Reads::new(0)));
+    host.begin().unwrap();
+    while let Some(output) = host.poll().unwrap() {
+        if let LedgerOutput::Transfer(TransferTask::Serve(offer)) = output {
+            return Some(*offer);
+        }
+    }
+    None
+}
+
+#[test]
+fn a_replica_without_older_blocks_serves_its_tip_after_a_restart_between_checkpoints() {
+    let genesis = crash_only();
+    let [whole, server] = whole_and_transferred(&genesis, 14);
+    assert!(offered(&genesis, &whole).is_none(), "this one can send all blocks");
+    let (target, served) = offered(&genesis, &server).expect("this one cannot");
+    assert_eq!(target.height(), Sequence(14));
+    let next_checkpoint = |storage| run_to(&mut open_in(&genesis, storage), storage, 16).unwrap();
+    let expected = next_checkpoint(&whole);
+    assert_eq!(next_checkpoint(&server), expected);
+
+    let receiver = Arc::new(MemoryStorage::new());
+    let mut executor = open_in(&genesis, &receiver);
+    fetch_state(&mut executor, &receiver, &served, &target);
+    assert!(executor.install_staged(&target).unwrap());
+    assert_eq!(next_checkpoint(&receiver), expected);
+    assert_eq!(state(&receiver), state(&whole));
+}
+
+#[test]
+fn a_replica_without_older_blocks_serves_its_tip_after_a_restart_during_a_fetch() {
+    let genesis = crash_only();
+    let [_, server] = whole_and_transferred(&genesis, 12);
+    let (before, _) = offered(&genesis, &server).unwrap();
+    open_in(&genesis, &server).begin_fetch().unwrap();
+    let (after, _) = offered(&genesis, &server).unwrap();
+    assert_eq!(after.certificate.checkpoint, before.certificate.checkpoint);
+}
+
+#[test]
+fn no_unsigned_state_is_offered_where_replicas_may_lie() {
+    let [_, server] = whole_and_transferred(&genesis(), 14);
+    assert!(offered(&genesis(), &server).is_none());
+}
+
+#[test]
+fn a_replay_checks_the_root_of_a_state_between_checkpoints() {
+    let objection = |genesis: &Genesis, certificate: &CheckpointCertificate| {
+        let [whole, _] = whole_and_transferred(genesis, 16);
+        let reader = open_in(genesis, &whole).reader();
+        let mut replay = Replay::new(MemoryStorage::new(), KeyValueStore, genesis).unwrap();
+        (1..=16).find_map(|height| {
+            let block = reader.block(Sequence(height)).unwrap().unwrap();
+            replay.execute(&block, (height == 14).then_some(certificate)).unwrap()
+        })
+    };
+    let [_, server] = whole_and_transferred(&crash_only(), 14);
+    let mut certificate = offered(&crash_only(), &server).unwrap().0.certificate;
+    assert_eq!(objection(&crash_only(), &certificate), None);
+    assert!(objection(&genesis(), &certificate).unwrap().contains("no checkpoint"));
+    certificate.checkpoint.state_root = certificate.checkpoint.header;
+    assert!(objection(&crash_only(), &certificate).unwrap().contains("another state"));
 }
 
 #[test]

@@ -61,14 +61,20 @@ impl<S: Storage, M: StateMachine> Replay<S, M> {
         if executed.header != block.header {
             return Ok(Some("executing the batch leads to another header".to_owned()));
         }
-        if let Some(job) = executed.checkpoint
-            && let Some(done) = job.run(&*self.state)?
-        {
+        let done = executed.checkpoint.map_or(Ok(None), |job| job.run(&*self.state))?;
+        if let Some(done) = &done {
             self.root = done.state_root;
-        } else if certificate.is_some() {
-            return Ok(Some("the certified block is no checkpoint".to_owned()));
         }
-        let differs = certificate.is_some_and(|it| it.checkpoint.state_root != self.root);
+        let Some(certificate) = certificate else { return Ok(None) };
+        let root = match done {
+            Some(done) => done.state_root,
+            None if self.executor.reader.faults().replicas_may_lie() => {
+                return Ok(Some("the certified block is no checkpoint".to_owned()));
+            }
+            // The replica installed a state that a peer served between two checkpoints.
+            None => self.executor.state_root_at_tip()?,
+        };
+        let differs = certificate.checkpoint.state_root != root;
         Ok(differs
             .then(|| "executing the batches leads to another state than certified".to_owned()))
     }

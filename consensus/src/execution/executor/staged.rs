@@ -6,6 +6,7 @@ use crate::state_machine::StateMachine;
 use crate::state_sync::{Swap, SwapError, SwapStep, TransferTarget};
 use crate::state_trie;
 use crate::storage::{Durability, Storage, StorageError, Table, WriteBatch};
+use conclave_crypto::digest::Digest;
 use std::sync::PoisonError;
 
 /// The size of a write batch of a swap, bytes. It is small in tests, so that a swap takes many batches.
@@ -22,11 +23,16 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
     /// # Errors
     /// When the storage fails.
     pub fn update_trie_to_tip(&mut self) -> Result<(), StorageError> {
+        self.state_root_at_tip().map(drop)
+    }
+
+    /// Updates the trie as [`Self::update_trie_to_tip`] does, and returns its root.
+    pub(super) fn state_root_at_tip(&mut self) -> Result<Digest, StorageError> {
         for job in self.pending_checkpoints()? {
             job.run(&*self.storage)?;
         }
         let _trie = self.trie.lock().unwrap_or_else(PoisonError::into_inner);
-        let (_, mut batch) = match self.diverged {
+        let (root, mut batch) = match self.diverged {
             Some(_) => {
                 let snapshot = self.storage.snapshot()?;
                 state_trie::update(&*snapshot, state_trie::differences(&*snapshot)?)?
@@ -34,7 +40,8 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
             None => ledger::fold(&*self.storage, self.tip.interval_start)?,
         };
         batch.put(Table::Meta, META_TRIE_AHEAD, ledger::height_key(self.tip.height));
-        self.storage.write(batch, Durability::Synced)
+        self.storage.write(batch, Durability::Synced)?;
+        Ok(root)
     }
 
     /// Installs a completely staged target; see [`Self::install`]. If the process is killed at any step, the next
