@@ -5,7 +5,7 @@
 //! whatever form its proof comes again, and only some faults of each replica are kept, so that a
 //! faulty replica cannot fill the disk.
 
-use crate::epoch_chain::{EpochChain, EpochLink};
+use crate::epoch_chain::{ChainError, EpochChain, EpochLink};
 use crate::evidence::{Accusation, EVIDENCE_BYTES_MAX, Evidence, EvidenceFile};
 use crate::ledger::LedgerHandle;
 use crate::storage::{Durability, Storage, StorageError, Table, WriteBatch};
@@ -49,13 +49,20 @@ pub struct EvidenceKeeper<S> {
     reader: LedgerHandle<S>,
     /// Knows the members of each epoch of which it has learned.
     chain: EpochChain,
+    damage: Option<ChainError>,
 }
 
 impl<S: Storage> EvidenceKeeper<S> {
     /// Keeps proofs in this ledger; `chain` begins at its genesis.
     #[must_use]
     pub fn new(storage: Arc<S>, reader: LedgerHandle<S>, chain: EpochChain) -> Self {
-        Self { storage, reader, chain }
+        Self { storage, reader, chain, damage: None }
+    }
+
+    /// The error in a stored end of an epoch, if the last call of [`Self::examine`] met one.
+    #[must_use]
+    pub fn damage(&self) -> Option<&ChainError> {
+        self.damage.as_ref()
     }
 
     /// Decides whether a proof is to be kept beside the accusations that are `held` already.
@@ -108,8 +115,8 @@ impl<S: Storage> EvidenceKeeper<S> {
     fn learn_epochs(&mut self) -> Result<(), StorageError> {
         loop {
             let ends = self.reader.epoch_ends(self.chain.newest().0, EPOCH_ENDS_MAX)?;
-            let proven = ends.iter().all(|end| self.chain.extend(EpochLink::from(end)).is_ok());
-            if !proven || ends.len() < EPOCH_ENDS_MAX {
+            self.damage = ends.iter().find_map(|end| self.chain.extend(EpochLink::from(end)).err());
+            if self.damage.is_some() || ends.len() < EPOCH_ENDS_MAX {
                 return Ok(());
             }
         }

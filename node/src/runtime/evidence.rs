@@ -39,6 +39,9 @@ impl EvidenceFiles {
                 tracing::error!(%culprit, %error, "a proof of misbehaviour does not verify; this is a bug of this replica");
             }
         }
+        if let Some(error) = self.keeper.damage() {
+            tracing::error!(%error, "a stored end of an epoch does not verify; run `conclave-node ledger verify`");
+        }
         Ok(())
     }
 
