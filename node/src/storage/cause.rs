@@ -30,19 +30,23 @@ impl Cause {
             Self::Locked
         } else if reason.starts_with("IO error:") && reason.ends_with("No such file or directory") {
             Self::MissingFile
-        } else if reason.contains("Too many open files") {
-            Self::TooManyFiles
-        } else if reason.contains("No space left") {
-            Self::NoSpace
         } else {
-            Self::Other
+            Self::shortage_in(reason).unwrap_or(Self::Other)
+        }
+    }
+
+    fn shortage_in(words: &str) -> Option<Self> {
+        if words.contains("Too many open files") {
+            Some(Self::TooManyFiles)
+        } else {
+            words.contains("No space left").then_some(Self::NoSpace)
         }
     }
 
     /// The cause in a message that quotes such words after an operation and a path. A path can mislead it, so it serves
-    /// for advice only.
+    /// for advice only. A shortage comes first, because RocksDB may report a file that it could not open as damaged.
     pub(crate) fn quoted_in(message: &str) -> Self {
-        let cause = Self::of(message);
+        let cause = Self::shortage_in(message).unwrap_or_else(|| Self::of(message));
         if cause == Self::Other && message.contains("Corruption: ") { Self::Damage } else { cause }
     }
 
@@ -103,5 +107,11 @@ mod tests {
             Cause::quoted_in("storage read failed at /a: Corruption: bad block"),
             Cause::Damage
         );
+    }
+
+    #[test]
+    fn a_shortage_that_is_reported_as_damage_gets_the_advice_for_a_shortage() {
+        let reason = "Corruption: IO error: While open: /a/7.sst: Too many open files";
+        assert_eq!(Cause::quoted_in(reason), Cause::TooManyFiles);
     }
 }

@@ -86,7 +86,7 @@ pub enum OpenError {
 }
 
 fn after(reason: &str) -> String {
-    Cause::of(reason).remedy().map_or_else(String::new, |advice| format!("; {advice}"))
+    Cause::quoted_in(reason).remedy().map_or_else(String::new, |advice| format!("; {advice}"))
 }
 
 /// Says what creates an instance of this kind.
