@@ -2,7 +2,10 @@
 
 use conclave_consensus::engine::{Effect, Engine, Input, JournalKey, Record};
 use conclave_consensus::host::{ReplicaEvent, ReplicaHost, ReplicaOutput};
+use conclave_consensus::replica::JournalWrite;
 use conclave_consensus::types::{Sequence, Timestamp};
+use rand::RngExt;
+use rand::rngs::StdRng;
 use std::collections::{BTreeMap, VecDeque};
 
 /// A host and the inputs that wait for it. Each input gets a step of its own.
@@ -48,4 +51,37 @@ pub fn journal_of(records: Vec<Record>) -> Journal {
 /// Drops the records of the slots up to this height.
 pub fn truncate(journal: &mut Journal, height: Sequence) {
     journal.retain(|key, _| !matches!(key, JournalKey::Sequenced(slot, _) if *slot <= height));
+}
+
+/// The journal writes under way, each with the time at which its sync ends. They reach the disk in order.
+#[derive(Default)]
+pub struct PendingWrites(VecDeque<(u64, JournalWrite)>);
+
+impl PendingWrites {
+    /// Begins a write whose sync takes from `low` to `high` milliseconds.
+    pub fn begin(
+        &mut self,
+        write: JournalWrite,
+        now: u64,
+        (low, high): (u64, u64),
+        rng: &mut StdRng,
+    ) {
+        self.0.push_back((now + rng.random_range(low..=high), write));
+    }
+
+    /// Takes the oldest write, if its sync has ended by `now`.
+    pub fn pop_synced(&mut self, now: u64) -> Option<JournalWrite> {
+        self.0.front().filter(|(done, _)| *done <= now)?;
+        self.0.pop_front().map(|(_, write)| write)
+    }
+
+    /// Cuts the power: some of the writes reach the journal, always the first ones.
+    pub fn lose_power(self, journal: &mut Journal, rng: &mut StdRng) {
+        let kept = rng.random_range(0..=self.0.len());
+        journal.extend(self.into_writes().take(kept).flat_map(|write| journal_of(write.records)));
+    }
+
+    pub fn into_writes(self) -> impl Iterator<Item = JournalWrite> {
+        self.0.into_iter().map(|(_, write)| write)
+    }
 }

@@ -1,7 +1,7 @@
 //! Replicas, their journals, and the wires between them.
 
 use super::Ledger;
-use super::driver::{Driver, Journal, journal_of, truncate};
+use super::driver::{Driver, Journal, PendingWrites, journal_of, truncate};
 use conclave_consensus::engine::{Committed, Engine, Evidence, Input, Reject, Suspicion, To};
 use conclave_consensus::host::{BackgroundTask, LedgerTask, ReplicaEvent, ReplicaOutput};
 use conclave_consensus::membership::{ClientEntry, Genesis, Limits, Member, Membership, Role};
@@ -11,14 +11,14 @@ use conclave_consensus::message::{
 };
 use conclave_consensus::pbft::message::Message;
 use conclave_consensus::pbft::{Pbft, PbftConfig};
-use conclave_consensus::replica::{JournalWrite, Replica};
+use conclave_consensus::replica::Replica;
 use conclave_consensus::types::{Epoch, ReplicaId, RequestNumber, Sequence, SessionId, Timestamp};
 use conclave_crypto::digest::{Digest, digest};
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::signature::Signed;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 pub const TICK_MS: u64 = 10;
@@ -65,7 +65,7 @@ pub struct Node {
     pub replica: Driver<Pbft>,
     pub disk: Disk,
     /// Writes under way, with the time they are done.
-    writes: VecDeque<(u64, JournalWrite)>,
+    writes: PendingWrites,
     /// The blocks that the process has executed; the disk holds those in `ledger_disk`.
     pub ledger: Ledger,
     pub ledger_disk: Ledger,
@@ -264,7 +264,7 @@ impl Network {
             id,
             replica: Driver::new(recovered),
             disk,
-            writes: VecDeque::new(),
+            writes: PendingWrites::default(),
             ledger_disk: ledger.clone(),
             ledger,
             evidence: Vec::new(),
@@ -290,10 +290,7 @@ impl Network {
     /// ledger is the last synced one or the newest.
     pub fn kill(&mut self, id: u16) {
         let mut node = self.nodes.remove(&id).expect("the replica is up");
-        let kept = self.rng.random_range(0..=node.writes.len());
-        for (_, write) in node.writes.drain(..kept) {
-            node.disk.journal.extend(journal_of(write.records));
-        }
+        node.writes.lose_power(&mut node.disk.journal, &mut self.rng);
         let keeps_buffered = self.rng.random_bool(0.5);
         let ledger = if keeps_buffered { node.ledger } else { node.ledger_disk };
         self.down.insert(id, (node.disk, ledger));
@@ -302,8 +299,7 @@ impl Network {
     /// Stops a replica cleanly.
     pub fn stop(&mut self, id: u16) {
         let mut node = self.nodes.remove(&id).expect("the replica is up");
-        let under_way = node.writes.into_iter().map(|(_, write)| write);
-        for write in under_way.chain(node.replica.host.last_write()) {
+        for write in node.writes.into_writes().chain(node.replica.host.last_write()) {
             node.disk.journal.extend(journal_of(write.records));
         }
         self.down.insert(id, (node.disk, node.ledger));
@@ -390,10 +386,7 @@ impl Network {
         let node = self.nodes.get_mut(&id).expect("the replica is up");
         match output {
             ReplicaOutput::Write(write) => {
-                let (low, high) = self.wires.sync_ms;
-                let done = self.now + self.rng.random_range(low..=high);
-                let earliest = node.writes.back().map_or(0, |(done, _)| *done);
-                node.writes.push_back((done.max(earliest), write));
+                node.writes.begin(write, self.now, self.wires.sync_ms, &mut self.rng);
             }
             ReplicaOutput::TruncateJournal(height) => truncate(&mut node.disk.journal, height),
             ReplicaOutput::Send { to, message } => self.transmit(id, to, &message),
@@ -707,14 +700,10 @@ impl Network {
 
     fn finish_writes(&mut self) {
         for id in self.up() {
-            while let Some(node) = self.nodes.get_mut(&id) {
-                if node.writes.front().is_none_or(|(done, _)| *done > self.now) {
-                    break;
-                }
-                if self.powerless.contains(&id) {
-                    break;
-                }
-                let (_, write) = node.writes.pop_front().expect("a write is due");
+            while let Some(node) = self.nodes.get_mut(&id)
+                && !self.powerless.contains(&id)
+                && let Some(write) = node.writes.pop_synced(self.now)
+            {
                 node.disk.journal.extend(journal_of(write.records));
                 node.replica.host.handle(ReplicaEvent::Written(write.number));
                 self.drive(id);

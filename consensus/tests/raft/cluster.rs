@@ -5,7 +5,7 @@
 //! and no read misses what was executed anywhere before it was asked.
 
 use crate::common::Ledger;
-use crate::common::driver::{Driver, Journal, journal_of, truncate};
+use crate::common::driver::{Driver, Journal, PendingWrites, journal_of, truncate};
 use crate::common::network::{EPOCH_MS, TICK_MS, Wires, client_key, genesis, limits, request};
 use conclave_consensus::engine::{Committed, Engine, Input, RUN_BLOCKS, RUN_BYTES, To};
 use conclave_consensus::host::{BackgroundTask, LedgerTask, ReplicaEvent, ReplicaOutput};
@@ -13,14 +13,13 @@ use conclave_consensus::membership::{Genesis, Limits};
 use conclave_consensus::message::{CheckpointCertificate, Request, RequestBody, SignedRequest};
 use conclave_consensus::raft::message::Message;
 use conclave_consensus::raft::{Raft, RaftConfig};
-use conclave_consensus::replica::JournalWrite;
 use conclave_consensus::types::{
     Epoch, ReadToken, ReplicaId, RequestNumber, Sequence, SessionId, Timestamp,
 };
 use conclave_crypto::digest::Digest;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The data that a power loss leaves.
@@ -34,7 +33,7 @@ pub struct Node {
     pub replica: Driver<Raft>,
     pub disk: Disk,
     /// Writes under way, with the time they are done.
-    writes: VecDeque<(u64, JournalWrite)>,
+    writes: PendingWrites,
     pub ledger: Ledger,
     pub halted: Option<String>,
     /// Whether its journal has stopped writing.
@@ -156,7 +155,7 @@ impl Cluster {
             replica: Driver::new(recovered),
             ledger: disk.ledger.clone(),
             disk,
-            writes: VecDeque::new(),
+            writes: PendingWrites::default(),
             halted: None,
             disk_hangs: false,
         };
@@ -172,10 +171,7 @@ impl Cluster {
     /// last synced one or the newest.
     pub fn kill(&mut self, id: u16) {
         let mut node = self.nodes.remove(&id).expect("the replica is up");
-        let kept = self.rng.random_range(0..=node.writes.len());
-        for (_, write) in node.writes.drain(..kept) {
-            node.disk.journal.extend(journal_of(write.records));
-        }
+        node.writes.lose_power(&mut node.disk.journal, &mut self.rng);
         if self.rng.random_bool(0.5) {
             node.disk.ledger = node.ledger;
         }
@@ -261,10 +257,7 @@ impl Cluster {
         let node = self.nodes.get_mut(&id).expect("the replica is up");
         match output {
             ReplicaOutput::Write(write) => {
-                let (low, high) = self.wires.sync_ms;
-                let done = self.now + self.rng.random_range(low..=high);
-                let earliest = node.writes.back().map_or(0, |(done, _)| *done);
-                node.writes.push_back((done.max(earliest), write));
+                node.writes.begin(write, self.now, self.wires.sync_ms, &mut self.rng);
             }
             ReplicaOutput::TruncateJournal(height) => truncate(&mut node.disk.journal, height),
             ReplicaOutput::Send { to, message } => self.transmit(id, to, &message),
@@ -430,8 +423,7 @@ impl Cluster {
             while let Some(node) = self.nodes.get_mut(&id)
                 && !node.disk_hangs
                 && !self.powerless.contains(&id)
-                && node.writes.front().is_some_and(|(done, _)| *done <= self.now)
-                && let Some((_, write)) = node.writes.pop_front()
+                && let Some(write) = node.writes.pop_synced(self.now)
             {
                 node.disk.journal.extend(journal_of(write.records));
                 node.replica.host.handle(ReplicaEvent::Written(write.number));
