@@ -8,6 +8,7 @@ use conclave_consensus::host::Offence;
 use conclave_crypto::PublicKey;
 
 /// Judges each charge by itself.
+#[derive(Default)]
 pub(super) struct FairCharges;
 
 impl Check for FairCharges {

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 /// Checks that effects wait for their records: nothing leaves a replica before all records that it depends on are on
 /// the disk. So if a power failure loses a write to the journal, no other replica has heard of it.
+#[derive(Default)]
 pub(super) struct Order;
 
 impl Check for Order {

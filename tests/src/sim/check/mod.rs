@@ -212,10 +212,83 @@ impl fmt::Display for Violation {
     }
 }
 
+/// Several checks that see each fact together. An error names the first property that is broken, and says how.
+trait Group {
+    fn see(&mut self, fact: &Fact<'_>, roles: &Roles) -> Result<(), (&'static str, String)>;
+    fn end(&mut self, roles: &Roles) -> Result<(), (&'static str, String)>;
+}
+
+/// Defines a [`Group`] that calls its checks directly. Most checks ignore most facts, so a virtual call for each would
+/// cost more than the checking.
+macro_rules! group {
+    ($(#[$doc:meta])* $name:ident { $($field:ident: $check:ty,)+ }) => {
+        $(#[$doc])*
+        #[derive(Default)]
+        struct $name {
+            $($field: $check,)+
+        }
+
+        impl Group for $name {
+            fn see(&mut self, fact: &Fact<'_>, roles: &Roles) -> Result<(), (&'static str, String)> {
+                $(self.$field.see(fact, roles).map_err(|what| (self.$field.name(), what))?;)+
+                Ok(())
+            }
+
+            fn end(&mut self, roles: &Roles) -> Result<(), (&'static str, String)> {
+                $(self.$field.end(roles).map_err(|what| (self.$field.name(), what))?;)+
+                Ok(())
+            }
+        }
+    };
+}
+
+group! {
+    /// The properties of every protocol.
+    CommonChecks {
+        agreement: agreement::Agreement,
+        validity: validity::Validity,
+        exactly_once: exactly_once::ExactlyOnce,
+        durability: durability::Durability,
+        checkpoints: checkpoints::CheckpointAgreement,
+        monotonic: monotonic::Monotonic,
+        state: state::StateRoots,
+        order: durability::Order,
+        caps: caps::Caps,
+        charges: charges::FairCharges,
+    }
+}
+
+group! {
+    /// The further properties of PBFT.
+    PbftChecks {
+        certificates: certificates::Certificates,
+        leaving: leaving::Leaving,
+        rejoins: rejoins::Rejoins,
+        signatures: signatures::OneSignature,
+        acknowledged: acknowledged::Acknowledged,
+        receipts: receipts::Receipts,
+        accountability: accountability::Accountability,
+    }
+}
+
+group! {
+    /// The further properties of Raft.
+    RaftChecks {
+        election_safety: raft::election_safety::ElectionSafety,
+        pre_vote: raft::pre_vote::PreVote,
+        append_only: raft::append_only::AppendOnly,
+        log_matching: raft::log_matching::LogMatching,
+        leader_completeness: raft::leader_completeness::LeaderCompleteness,
+        state_machine_safety: raft::state_machine_safety::StateMachineSafety,
+        linearizable_reads: raft::linearizable_reads::LinearizableReads,
+        leases: raft::leases::Leases,
+    }
+}
+
 /// All properties of a run, and the first that did not hold.
 pub struct Checks {
     roles: Roles,
-    checks: Vec<Box<dyn Check>>,
+    groups: Vec<Box<dyn Group>>,
     violation: Option<Violation>,
 }
 
@@ -223,55 +296,18 @@ impl Checks {
     /// The checks for every property of the cluster's protocol.
     #[must_use]
     pub fn all(roles: Roles) -> Self {
-        let mut checks: Vec<Box<dyn Check>> = vec![
-            Box::new(agreement::Agreement::default()),
-            Box::new(validity::Validity::default()),
-            Box::new(exactly_once::ExactlyOnce::default()),
-            Box::new(durability::Durability::default()),
-            Box::new(checkpoints::CheckpointAgreement::default()),
-            Box::new(monotonic::Monotonic::default()),
-            Box::new(state::StateRoots::default()),
-            Box::new(durability::Order),
-            Box::new(caps::Caps::default()),
-            Box::new(charges::FairCharges),
-        ];
-        if roles.genesis.faults().replicas_may_lie() {
-            checks.extend(Self::where_some_lie());
+        let further: Box<dyn Group> = if roles.genesis.faults().replicas_may_lie() {
+            Box::new(PbftChecks::default())
         } else {
-            checks.extend(Self::where_none_lies());
-        }
-        Self { roles, checks, violation: None }
-    }
-
-    fn where_some_lie() -> Vec<Box<dyn Check>> {
-        vec![
-            Box::new(certificates::Certificates::default()),
-            Box::new(leaving::Leaving::default()),
-            Box::new(rejoins::Rejoins::default()),
-            Box::new(signatures::OneSignature::default()),
-            Box::new(acknowledged::Acknowledged),
-            Box::new(receipts::Receipts::default()),
-            Box::new(accountability::Accountability::default()),
-        ]
-    }
-
-    fn where_none_lies() -> Vec<Box<dyn Check>> {
-        vec![
-            Box::new(raft::election_safety::ElectionSafety::default()),
-            Box::new(raft::pre_vote::PreVote::default()),
-            Box::new(raft::append_only::AppendOnly::default()),
-            Box::new(raft::log_matching::LogMatching::default()),
-            Box::new(raft::leader_completeness::LeaderCompleteness::default()),
-            Box::new(raft::state_machine_safety::StateMachineSafety::default()),
-            Box::new(raft::linearizable_reads::LinearizableReads::default()),
-            Box::new(raft::leases::Leases::default()),
-        ]
+            Box::new(RaftChecks::default())
+        };
+        Self { roles, groups: vec![Box::new(CommonChecks::default()), further], violation: None }
     }
 
     /// No checks at all.
     #[must_use]
     pub fn none(roles: Roles) -> Self {
-        Self { roles, checks: Vec::new(), violation: None }
+        Self { roles, groups: Vec::new(), violation: None }
     }
 
     /// The roles, some of which change during a run.
@@ -281,31 +317,23 @@ impl Checks {
 
     /// Shows a fact to the checks, and keeps the first violation.
     pub fn see(&mut self, fact: &Fact<'_>, now: u64) {
-        for check in &mut self.checks {
-            if let Err(what) = check.see(fact, &self.roles) {
-                let violation = Violation { property: check.name(), what, at: now };
-                return self.violated(violation);
-            }
+        let seen = self.groups.iter_mut().try_for_each(|group| group.see(fact, &self.roles));
+        if let Err((property, what)) = seen {
+            self.report(property, what, now);
         }
     }
 
     /// Tells the checks that the run is over, and keeps the first violation.
     pub fn end(&mut self, now: u64) {
-        for check in &mut self.checks {
-            if let Err(what) = check.end(&self.roles) {
-                let violation = Violation { property: check.name(), what, at: now };
-                return self.violated(violation);
-            }
+        let ended = self.groups.iter_mut().try_for_each(|group| group.end(&self.roles));
+        if let Err((property, what)) = ended {
+            self.report(property, what, now);
         }
     }
 
-    fn violated(&mut self, violation: Violation) {
-        self.violation.get_or_insert(violation);
-    }
-
-    /// Records that a property which is judged elsewhere did not hold.
+    /// Records that a property did not hold, unless another one was broken before.
     pub fn report(&mut self, property: &'static str, what: String, now: u64) {
-        self.violated(Violation { property, what, at: now });
+        self.violation.get_or_insert(Violation { property, what, at: now });
     }
 
     /// The first property that did not hold.
