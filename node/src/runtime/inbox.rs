@@ -19,8 +19,9 @@
 //!   earlier step asked for, so it cannot overtake its cause; messages of peers may come in any order and be lost. A
 //!   stop overtakes what peers and clients sent, as if it had come a little earlier.
 //! - To the executor, everything but look-ups is Internal: commits, certificates, installations and the stop keep their
-//!   order, so that all that was decided before a stop is executed. Look-ups answer clients, who are disconnected
-//!   before a stop; a look-up that a commit overtakes finds more, never less.
+//!   order, so that every batch that was handed over before a stop is executed. A batch that still waited for the
+//!   journal is handed over after the next start. Look-ups answer clients, who are disconnected before a stop; a
+//!   look-up that a commit overtakes finds more, never less.
 //! - To the state transfer, a peer's frames may come after the news that it is gone. They are
 //!   answers or questions, each of which is judged by itself.
 
