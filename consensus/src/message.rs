@@ -546,6 +546,17 @@ pub struct EpochEnd {
     pub batch: Arc<Batch>,
 }
 
+/// An epoch that starts because a change in a block took effect.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NextEpoch {
+    /// The header of the last block of the previous epoch.
+    pub header: BlockHeader,
+    /// Members and first primary of the new epoch.
+    pub membership: Membership,
+    /// The batch of that block: it carries the change and no requests.
+    pub batch: Arc<Batch>,
+}
+
 /// The state of the ledger from which an engine starts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LedgerTip {
@@ -565,7 +576,7 @@ pub struct LedgerTip {
     /// The newest checkpoint that this ledger executed and synced. This replica's own CHECKPOINT is for it.
     pub checkpoint: Option<Checkpoint>,
     /// The change that took effect at the tip, when the tip ends an epoch whose end is not yet stable.
-    pub pending_epoch: Option<crate::engine::NextEpoch>,
+    pub pending_epoch: Option<NextEpoch>,
     /// The ends of earlier epochs.
     pub epoch_ends: EpochEnds,
 }

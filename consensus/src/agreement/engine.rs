@@ -10,7 +10,7 @@ pub use crate::evidence::Evidence;
 
 use crate::generations::Generations;
 use crate::membership::Membership;
-use crate::message::{Batch, BlockHeader, CheckpointCertificate, EpochEnd, SignedRequest};
+use crate::message::{Batch, CheckpointCertificate, EpochEnd, SignedRequest};
 use crate::types::{ClientId, Epoch, ReadToken, ReplicaId, Sequence, Timestamp};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::KeyCache;
@@ -20,6 +20,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
+
+pub use crate::message::NextEpoch;
 
 /// The most decided batches that a replica sends at a time to a peer that is behind.
 pub const RUN_BLOCKS: usize = 64;
@@ -102,17 +104,6 @@ pub struct Checkpointed {
     pub state_root: Digest,
     /// The epoch that starts after the checkpoint, if its block carries a change that took effect.
     pub next: Option<NextEpoch>,
-}
-
-/// An epoch that starts because a change in a block took effect.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NextEpoch {
-    /// The header of the last block of the previous epoch.
-    pub header: BlockHeader,
-    /// Members and first primary of the new epoch.
-    pub membership: Membership,
-    /// The batch of that block: it carries the change and no requests.
-    pub batch: Arc<Batch>,
 }
 
 /// Something that an engine asks its host to do.
