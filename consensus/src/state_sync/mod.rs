@@ -12,12 +12,6 @@
 //! were certified. Subtrees that this replica has already are never sent: those of its own state, and those that an
 //! earlier attempt staged, even for an older target.
 //!
-//! | key in [`Table::Staging`] | value                                              |
-//! |---------------------------|----------------------------------------------------|
-//! | `n` ‖ nibbles             | a node of the target's trie, checked               |
-//! | `v` ‖ path (32 bytes)     | the value of a row of the target, checked          |
-//! | `s`                       | a swap has begun: the [`TransferTarget`], encoded  |
-//!
 //! Before a transfer begins, the caller updates its own trie to its tables. It executes nothing while the transfer
 //! runs, and writes [`Swap`]'s batches in order.
 
@@ -34,6 +28,7 @@ mod response_timeout;
 mod search;
 mod serve;
 mod serving;
+mod staging;
 mod state_fetch;
 mod swap;
 mod task;
@@ -54,42 +49,3 @@ pub use serve::{serve, serve_blocks};
 pub use serving::Serving;
 pub use state_fetch::{FetchAction, FetchNumber, Fetched, StateFetch};
 pub use swap::{Swap, SwapError, SwapStep};
-
-use crate::state_trie::{Child, Node, Position, root_digest};
-use crate::storage::{Snapshot, StorageError, Table};
-use conclave_crypto::digest::Digest;
-use conclave_crypto::mistake;
-
-/// The proven hash that a fetched node has to match.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Expected {
-    /// It is the top of a trie with this root.
-    Root(Digest),
-    /// Its parent has this count and hash for it.
-    Child(Child),
-}
-
-impl Expected {
-    fn holds(&self, node: Child) -> bool {
-        match self {
-            Self::Root(root) => root_digest(Some(node)) == *root,
-            Self::Child(child) => *child == node,
-        }
-    }
-}
-
-fn staged_value_key(path: &Digest) -> Vec<u8> {
-    [b"v", path.as_bytes().as_slice()].concat()
-}
-
-/// The staged node at a position, if it is the expected one. Anything else that lies there is left
-/// over from an older target.
-fn staged_node(
-    reader: &dyn Snapshot,
-    position: &Position,
-    expected: &Expected,
-) -> Result<Option<Node>, StorageError> {
-    let Some(bytes) = reader.get(Table::Staging, &position.key())? else { return Ok(None) };
-    let node = Node::decode(&bytes).ok();
-    Ok(node.filter(|node| expected.holds(node.summary()) || mistake!("chunk-unchecked")))
-}

@@ -12,7 +12,7 @@
 use super::check::is_value_of;
 use super::message::TransferTarget;
 use super::own::{LocalNode, LocalState};
-use super::{Expected, staged_node, staged_value_key};
+use super::staging::{Expected, staged_node, staged_value_key};
 use crate::state_trie::{Leaf, Node, PAGE_LEAVES_MAX, Position, replicated, root_digest};
 use crate::storage::{Snapshot, StorageError, Table, Write, WriteBatch};
 use crate::wire;

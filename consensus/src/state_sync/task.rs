@@ -1,8 +1,8 @@
 //! The parts of a target that are still to be fetched.
 
-use super::Expected;
 use super::message::Want;
 use super::own::LocalState;
+use super::staging::Expected;
 use crate::state_trie::{Leaf, Position};
 use std::sync::Arc;
 

@@ -3,9 +3,10 @@
 use super::*;
 use crate::memory_storage::MemoryStorage;
 use crate::message::{BlockHeader, Checkpoint, CheckpointCertificate};
-use crate::state_trie::{self, DirtyLeaf};
-use crate::storage::{Durability, Entry, Storage, TableReader, WriteBatch};
+use crate::state_trie::{self, DirtyLeaf, Position};
+use crate::storage::{Durability, Entry, Storage, Table, TableReader, WriteBatch};
 use crate::types::{Epoch, ReplicaId, Sequence, Timestamp};
+use conclave_crypto::digest::Digest;
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 
