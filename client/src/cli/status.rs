@@ -3,7 +3,7 @@
 use clap::Args;
 use conclave_config::{ExitCode, Protocol};
 use conclave_consensus::client_wire::{LastSuspicion, NodeStatus};
-use conclave_consensus::engine::role;
+use conclave_consensus::engine::ReplicaRole;
 use conclave_consensus::quorum::Quorums;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -19,7 +19,7 @@ use crate::text::shown;
 pub(super) const STATUS_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// Roles of replicas that lost their journals and cast no votes until a quorum of the others lets them.
-const FORGOT: [&str; 2] = [role::REJOINING, role::ROLLED_BACK];
+const FORGOT: [ReplicaRole; 2] = [ReplicaRole::Rejoining, ReplicaRole::RolledBack];
 
 /// Characters shown of a reason that a replica gives. It takes one or two sentences, but a replica that lies may send
 /// more.
@@ -78,7 +78,8 @@ pub(super) fn verdict(rows: &[DetailedStatus], quorum: usize) -> Result<(), Fail
             ),
         ));
     }
-    let forgot = answers().filter(|status| FORGOT.contains(&status.engine.role.as_str())).count();
+    let forgot =
+        answers().filter(|status| FORGOT.iter().any(|role| status.engine.has_role(*role))).count();
     let working = answers().filter(|status| status.engine.normal).count();
     let message = if all - forgot < quorum {
         format!(

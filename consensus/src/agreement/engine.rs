@@ -580,12 +580,52 @@ fn verified_name(request: &SignedRequest) -> Digest {
     )
 }
 
-/// The roles that programs test for. All other roles are only shown to people.
+/// The part that a replica plays in its protocol.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ReplicaRole {
+    /// PBFT: it proposes the batches of its view.
+    Primary,
+    /// PBFT: it votes on the primary's proposals.
+    Backup,
+    /// PBFT: it lost its journal, and with it the record of its votes. It signs nothing but its Rejoin.
+    Rejoining,
+    /// PBFT: its journal is proven to be an old copy. It is about to start again and rejoin.
+    RolledBack,
+    /// PBFT: it is no member of the epoch in force.
+    Removed,
+    /// Raft: it replicates its log.
+    Leader,
+    /// Raft: it takes entries from a leader, or waits for one.
+    Follower,
+    /// Raft: it asks for votes or pre-votes.
+    Candidate,
+}
+
+impl ReplicaRole {
+    /// The text that stands for the role in [`EngineStatus::role`].
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Primary => "primary",
+            Self::Backup => "backup",
+            Self::Rejoining => "rejoining",
+            Self::RolledBack => "rolled back",
+            Self::Removed => "removed",
+            Self::Leader => "leader",
+            Self::Follower => "follower",
+            Self::Candidate => "candidate",
+        }
+    }
+}
+
+/// The names of two roles, for programs that compare [`EngineStatus::role`] themselves.
 pub mod role {
-    /// The replica lost its journal, and with it the record of its votes. It signs nothing but its Rejoin.
-    pub const REJOINING: &str = "rejoining";
-    /// The replica's journal is proven to be an old copy. The replica is about to start again and rejoin.
-    pub const ROLLED_BACK: &str = "rolled back";
+    use super::ReplicaRole;
+
+    /// The name of [`ReplicaRole::Rejoining`].
+    pub const REJOINING: &str = ReplicaRole::Rejoining.name();
+    /// The name of [`ReplicaRole::RolledBack`].
+    pub const ROLLED_BACK: &str = ReplicaRole::RolledBack.name();
 }
 
 /// The state of an engine, for people and metrics.
@@ -595,8 +635,8 @@ pub struct EngineStatus {
     pub epoch: Epoch,
     /// View or term.
     pub view: u64,
-    /// With PBFT `primary`, `backup`, `removed`, `rejoining` or `rolled back`; with Raft `leader`, `follower` or
-    /// `candidate`.
+    /// The name of a [`ReplicaRole`]. It is text because a replica of a later release may report a role that this one
+    /// does not know; code asks [`Self::has_role`].
     pub role: String,
     /// The primary or leader, when known.
     pub primary: Option<ReplicaId>,
@@ -620,10 +660,16 @@ pub struct EngineStatus {
 }
 
 impl EngineStatus {
+    /// Whether the replica has this role.
+    #[must_use]
+    pub fn has_role(&self, role: ReplicaRole) -> bool {
+        self.role == role.name()
+    }
+
     /// Whether this replica lost its journal, and signs nothing but its Rejoin until that is ordered.
     #[must_use]
     pub fn is_rejoining(&self) -> bool {
-        self.role == role::REJOINING
+        self.has_role(ReplicaRole::Rejoining)
     }
 }
 

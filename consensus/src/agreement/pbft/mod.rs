@@ -67,7 +67,7 @@ use self::suspect::Suspecting;
 use self::view_change::ViewChanges;
 use crate::engine::{
     After, Committed, DecodeContext, Effect, Engine, EngineStatus, Input, JournalKey, Record,
-    Reject, SlotStep, StepKind, To, Verifier, role,
+    Reject, ReplicaRole, SlotStep, StepKind, To, Verifier,
 };
 use crate::epoch_ends::EpochEnds;
 use crate::evidence::Subject;
@@ -436,20 +436,20 @@ impl Engine for Pbft {
 
     fn status(&self) -> EngineStatus {
         let role = if !self.membership.contains(self.id()) {
-            "removed"
+            ReplicaRole::Removed
         } else if self.rolled_back {
-            role::ROLLED_BACK
+            ReplicaRole::RolledBack
         } else if self.rejoining() {
-            role::REJOINING
+            ReplicaRole::Rejoining
         } else if self.is_primary() {
-            "primary"
+            ReplicaRole::Primary
         } else {
-            "backup"
+            ReplicaRole::Backup
         };
         EngineStatus {
             epoch: self.epoch(),
             view: self.view.0,
-            role: role.to_owned(),
+            role: role.name().to_owned(),
             primary: Some(self.primary()),
             normal: self.active && self.can_sign() && !self.halted,
             decided: self.decided_through.min(self.delivered.max(self.low)),

@@ -59,7 +59,7 @@ use self::log::Log;
 use self::message::{Append, Entry, Message};
 use crate::engine::{
     After, Committed, DecodeContext, Effect, Engine, EngineStatus, Input, JournalKey, Record,
-    Reject, SlotStep, StepKind, To, Verifier,
+    Reject, ReplicaRole, SlotStep, StepKind, To, Verifier,
 };
 use crate::membership::{Genesis, Limits, Membership};
 use crate::quorum::Faults;
@@ -334,14 +334,14 @@ impl Engine for Raft {
 
     fn status(&self) -> EngineStatus {
         let role = match self.role {
-            Role::Leader(_) => "leader",
-            Role::Follower => "follower",
-            Role::PreCandidate(_) | Role::Candidate { .. } => "candidate",
+            Role::Leader(_) => ReplicaRole::Leader,
+            Role::Follower => ReplicaRole::Follower,
+            Role::PreCandidate(_) | Role::Candidate { .. } => ReplicaRole::Candidate,
         };
         EngineStatus {
             epoch: self.membership.epoch,
             view: self.term.0,
-            role: role.to_owned(),
+            role: role.name().to_owned(),
             primary: self.leader,
             normal: self.leader.is_some(),
             decided: self.decided,

@@ -8,6 +8,7 @@ use crate::sim::check::raft::Log;
 use crate::sim::node::Node;
 use crate::sim::plan::Fault;
 use crate::sim::story::{Next, Story};
+use conclave_consensus::engine::ReplicaRole;
 use conclave_consensus::raft::Raft;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -39,7 +40,7 @@ impl ClusterView<'_> {
     /// The newest term that has a leader, and that leader.
     pub(super) fn leader(&self) -> Option<(u64, u16)> {
         let leads = |node: &Node<Raft>| {
-            node.status().filter(|it| it.role == "leader").map(|it| (it.view, node.id))
+            node.status().filter(|it| it.has_role(ReplicaRole::Leader)).map(|it| (it.view, node.id))
         };
         self.nodes.iter().filter_map(leads).max()
     }
@@ -171,7 +172,7 @@ pub(super) struct Script {
 
 impl Script {
     pub(super) fn new(steps: &'static [Step], replicas: u16, diagram: Arc<Mutex<Diagram>>) -> Self {
-        let roles = vec![(0, "follower".to_owned()); usize::from(replicas)];
+        let roles = vec![(0, ReplicaRole::Follower.name().to_owned()); usize::from(replicas)];
         Self { steps, diagram, since: 0, told: false, roles }
     }
 
@@ -184,8 +185,8 @@ impl Script {
                 continue;
             }
             let (term, role) = std::mem::replace(known, (status.view, status.role.clone()));
-            let asks =
-                status.role == "candidate" || role == "candidate" && status.role == "follower";
+            let asks = status.has_role(ReplicaRole::Candidate)
+                || role == ReplicaRole::Candidate.name() && status.has_role(ReplicaRole::Follower);
             if term != status.view || !asks {
                 let text = format!("{}, term {}", status.role, status.view);
                 lock(&self.diagram).happened(now, node.id.into(), text);

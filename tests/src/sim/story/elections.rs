@@ -6,6 +6,7 @@ use super::{Next, Story, StoryEntry, Tell, ask};
 use crate::sim::node::Node;
 use crate::sim::plan::Fault;
 use crate::sim::random::Random;
+use conclave_consensus::engine::ReplicaRole;
 use conclave_consensus::raft::Raft;
 
 pub(super) const TALE: StoryEntry = StoryEntry {
@@ -120,8 +121,8 @@ fn others(nodes: &[Node<Raft>], id: u16) -> Vec<u16> {
 }
 
 /// The replica that has this role in the newest term.
-fn newest(nodes: &[Node<Raft>], role: &str) -> Option<u16> {
-    let status = |node: &Node<Raft>| node.status().map(|it| (it.view, it.role == role));
+fn newest(nodes: &[Node<Raft>], role: ReplicaRole) -> Option<u16> {
+    let status = |node: &Node<Raft>| node.status().map(|it| (it.view, it.has_role(role)));
     let known = nodes.iter().filter_map(|node| status(node).map(|(view, is)| (view, is, node.id)));
     known.filter(|(_, is, _)| *is).max().map(|(.., id)| id)
 }
@@ -138,7 +139,7 @@ impl Story<Raft> for Elections {
                 Next::Strike(mends.into_iter().chain([ask(2)]).collect())
             }
             Stage::Led => {
-                let Some(leader) = newest(nodes, "leader") else { return Next::Wait };
+                let Some(leader) = newest(nodes, ReplicaRole::Leader) else { return Next::Wait };
                 self.left -= 1;
                 if self.random.chance(LATE_PERMILLE) {
                     self.at = Stage::Late(leader, now + 2 * LATE);
@@ -158,7 +159,7 @@ impl Story<Raft> for Elections {
                 Next::Strike(others(nodes, leader).into_iter().map(cut).collect())
             }
             Stage::Struck(leader, until) => {
-                let candidate = newest(nodes, "candidate");
+                let candidate = newest(nodes, ReplicaRole::Candidate);
                 if candidate.is_none() && now < until {
                     return Next::Wait;
                 }

@@ -5,6 +5,7 @@
 use super::{Next, Story, StoryEntry, Tell, ask};
 use crate::sim::node::Node;
 use crate::sim::plan::Fault;
+use conclave_consensus::engine::ReplicaRole;
 use conclave_consensus::raft::{Position, Raft};
 use conclave_consensus::types::Sequence;
 
@@ -64,7 +65,7 @@ fn crash(id: u16) -> Fault {
 /// The newest term that has a leader, and that leader.
 fn leader(nodes: &[Node<Raft>]) -> Option<(u64, u16)> {
     let leads = |node: &Node<Raft>| {
-        node.status().filter(|it| it.role == "leader").map(|it| (it.view, node.id))
+        node.status().filter(|it| it.has_role(ReplicaRole::Leader)).map(|it| (it.view, node.id))
     };
     nodes.iter().filter_map(leads).max()
 }
@@ -110,7 +111,10 @@ impl Figure8 {
                 let stands = three().into_iter().find(|node| {
                     let asked = three().iter().all(|other| term(other) == term(node));
                     let status = node.status();
-                    asked && status.is_some_and(|it| it.role == "candidate" && it.view > end.term.0)
+                    asked
+                        && status.is_some_and(|it| {
+                            it.has_role(ReplicaRole::Candidate) && it.view > end.term.0
+                        })
                 });
                 let Some(node) = stands else { return Next::Wait };
                 self.next(Stage::Elected(node.id, id, end), now, cut(node.id, 0..5))

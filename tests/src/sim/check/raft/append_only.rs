@@ -4,6 +4,7 @@
 use super::super::{Check, Fact, Roles};
 use super::{LAST, Logs};
 use conclave_consensus::engine::JournalKey;
+use conclave_consensus::engine::ReplicaRole;
 use conclave_consensus::types::Sequence;
 use conclave_consensus::wire;
 use std::collections::BTreeMap;
@@ -26,7 +27,7 @@ impl Check for AppendOnly {
             Fact::Started { replica, .. } => {
                 self.leading.remove(replica);
             }
-            Fact::Stepped { replica, status, .. } if status.role == "leader" => {
+            Fact::Stepped { replica, status, .. } if status.has_role(ReplicaRole::Leader) => {
                 let before =
                     self.leading.get(replica).is_some_and(|(term, _)| *term == status.view);
                 self.leading.insert(*replica, (status.view, before));
@@ -65,10 +66,10 @@ mod tests {
 
     #[test]
     fn only_a_follower_replaces_entries() {
-        for (role, refused) in [("leader", true), ("follower", false)] {
+        for (role, refused) in [(ReplicaRole::Leader, true), (ReplicaRole::Follower, false)] {
             let mut check = AppendOnly::default();
             let mut status = status(0, 1);
-            status.role = role.to_owned();
+            status.role = role.name().to_owned();
             let stepped = Fact::Stepped {
                 replica: 0,
                 boot: 1,
