@@ -10,9 +10,10 @@ use super::certificate::{
     view_changes_needed,
 };
 use super::evidence::{forged_request, two_values};
+use super::frame::Large;
 use super::message::{Decided, Message, NewView, OwnVotes, PrePrepare, Sealed, ViewChange, Vote};
 use super::progress::{Phase, Progress};
-use super::{BODIES_AHEAD, frame, rules, vouching};
+use super::{BODIES_AHEAD, rules, vouching};
 use crate::engine::{DecodeContext, Reject};
 use crate::membership::{Limits, Membership};
 use crate::message::{
@@ -68,25 +69,26 @@ pub(super) fn decode(
     bytes: &[u8],
 ) -> Result<Message, Reject> {
     let (message, rest) = bytes.split_at_checked(4).ok_or(Reject::Malformed("frame"))?;
-    let variant = u32::from_le_bytes(message.try_into().expect("split at four bytes"));
-    let limit = frame::bytes_max(variant);
+    let large =
+        Large::numbered(u32::from_le_bytes(message.try_into().expect("split at four bytes")));
+    let limit = if large.is_some() { wire::FRAME_BYTES_MAX } else { wire::CONTROL_BYTES_MAX };
     if bytes.len() > limit {
         return Err(Reject::Malformed("larger than its kind allows"));
     }
     let key = context.progress.keys.get(&from).ok_or(Reject::Sender)?;
     let decoder = Decoder { context, from, key };
     // Of PRE-PREPARE and DECIDED, the part before the batch is checked first.
-    if variant == frame::PRE_PREPARE {
+    if large == Some(Large::PrePrepare) {
         let head = rest.get(..VOTE_BYTES - 4).ok_or(Reject::Malformed("PRE-PREPARE"))?;
         decoder.pre_prepare_head(&parse(head)?)?;
     }
-    if variant == frame::DECIDED {
+    if large == Some(Large::Decided) {
         let head = rest.get(..56).ok_or(Reject::Malformed("DECIDED"))?;
         decoder.decided_head(&parse(head)?)?;
     }
     // A FORWARD for another primary is refused before it is parsed. It is no fault: its sender may be a view ahead or
     // behind.
-    if variant == frame::FORWARD && decoder.primary(context.progress.view) != context.me {
+    if large == Some(Large::Forward) && decoder.primary(context.progress.view) != context.me {
         return Err(Reject::View);
     }
     let mut message: Message = parse(bytes)?;

@@ -1,19 +1,21 @@
 //! The numbers with which the frames of peers begin. They tell which message a frame claims to hold, before it is
 //! decoded.
 
-use crate::wire;
+/// The messages that carry batches, or votes for a whole window, each with its number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Large {
+    PrePrepare = 0,
+    Forward = 8,
+    Body = 10,
+    Decided = 13,
+    OwnVotes = 18,
+}
 
-pub(super) const PRE_PREPARE: u32 = 0;
-pub(super) const FORWARD: u32 = 8;
-const BODY: u32 = 10;
-pub(super) const DECIDED: u32 = 13;
-const OWN_VOTES: u32 = 18;
-
-/// The longest frame that starts with this number, bytes. Few messages carry batches, or votes for a whole window.
-pub(super) fn bytes_max(number: u32) -> usize {
-    match number {
-        PRE_PREPARE | FORWARD | BODY | DECIDED | OWN_VOTES => wire::FRAME_BYTES_MAX,
-        _ => wire::CONTROL_BYTES_MAX,
+impl Large {
+    /// The large message of this number; `None` for the number of any other message.
+    pub(super) fn numbered(number: u32) -> Option<Self> {
+        let all = [Self::PrePrepare, Self::Forward, Self::Body, Self::Decided, Self::OwnVotes];
+        all.into_iter().find(|large| *large as u32 == number)
     }
 }
 
@@ -24,6 +26,7 @@ mod tests {
     use super::*;
     use crate::message::Batch;
     use crate::types::{Epoch, Sequence, View};
+    use crate::wire;
     use conclave_crypto::signature::Signature;
     use std::sync::Arc;
 
@@ -38,14 +41,15 @@ mod tests {
         let (token, votes) = (0, Vec::new());
         let own = OwnVotes { token, votes, view_change: None, new_view: None, checkpoint: None };
         let messages = [
-            (PRE_PREPARE, Message::PrePrepare(PrePrepare::new(vote, Arc::clone(&batch)))),
-            (FORWARD, Message::Forward(Vec::new())),
-            (BODY, Message::Body { sequence, batch }),
-            (DECIDED, Message::Decided(Arc::new(decided))),
-            (OWN_VOTES, Message::OwnVotes(Arc::new(own))),
+            (Large::PrePrepare, Message::PrePrepare(PrePrepare::new(vote, Arc::clone(&batch)))),
+            (Large::Forward, Message::Forward(Vec::new())),
+            (Large::Body, Message::Body { sequence, batch }),
+            (Large::Decided, Message::Decided(Arc::new(decided))),
+            (Large::OwnVotes, Message::OwnVotes(Arc::new(own))),
         ];
-        for (number, message) in messages {
-            assert!(wire::encode(&message).starts_with(&number.to_le_bytes()), "{message}");
+        for (large, message) in messages {
+            let number = wire::decode(&wire::encode(&message)[..4], 4).unwrap();
+            assert_eq!(Large::numbered(number), Some(large), "{message}");
         }
     }
 }
