@@ -11,6 +11,7 @@ use crate::types::{Epoch, ReplicaId, Sequence, View};
 use crate::wire;
 use conclave_crypto::digest::{Digest, digest};
 use conclave_crypto::signature::{Signable, Signature, Signed};
+use data_encoding::HEXLOWER;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt;
 use std::sync::Arc;
@@ -298,10 +299,7 @@ struct Short(Digest);
 
 impl fmt::Display for Short {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for byte in &self.0.as_bytes()[..4] {
-            write!(f, "{byte:02x}")?;
-        }
-        Ok(())
+        HEXLOWER.encode_write(&self.0.as_bytes()[..4], f)
     }
 }
 

@@ -187,30 +187,23 @@ fn first_difference(json: &str, given: &Value, written: &Value) -> usize {
 
 /// Bytes as lower-case hexadecimal text.
 mod hex_bytes {
+    use data_encoding::{DecodeKind, HEXLOWER};
     use serde::{Deserialize, Deserializer, Serializer, de::Error};
-    use std::fmt::Write;
 
     pub(super) fn serialize<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
-        let mut text = String::with_capacity(2 * bytes.len());
-        for byte in bytes {
-            // Writing into a String cannot fail.
-            let _ = write!(text, "{byte:02x}");
-        }
-        serializer.serialize_str(&text)
+        serializer.serialize_str(&HEXLOWER.encode(bytes))
     }
 
     pub(super) fn deserialize<'de, D: Deserializer<'de>>(
         deserializer: D,
     ) -> Result<Vec<u8>, D::Error> {
         let text = String::deserialize(deserializer)?;
-        let digit = |byte: u8| match byte {
-            b'0'..=b'9' => Ok(byte - b'0'),
-            b'a'..=b'f' => Ok(byte - b'a' + 10),
-            _ => Err(D::Error::custom("expected lower-case hexadecimal digits")),
-        };
-        if text.len() % 2 != 0 {
-            return Err(D::Error::custom("expected an even number of hexadecimal digits"));
-        }
-        text.as_bytes().chunks(2).map(|pair| Ok(digit(pair[0])? << 4 | digit(pair[1])?)).collect()
+        HEXLOWER.decode(text.as_bytes()).map_err(|error| {
+            D::Error::custom(if error.kind == DecodeKind::Length {
+                "expected an even number of hexadecimal digits"
+            } else {
+                "expected lower-case hexadecimal digits"
+            })
+        })
     }
 }

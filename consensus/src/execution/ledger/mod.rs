@@ -54,6 +54,7 @@ use crate::wire;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::merkle::{MerklePath, MerkleTree};
 use conclave_crypto::signature::Signature;
+use data_encoding::HEXLOWER;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -218,12 +219,7 @@ pub(crate) fn parse<T: DeserializeOwned>(
 }
 
 pub(crate) fn damaged(table: Table, key: &[u8], reason: &str) -> StorageError {
-    use std::fmt::Write as _;
-    let mut location = format!("{}/", table.name());
-    for byte in key {
-        // Writing to a string cannot fail.
-        let _ = write!(location, "{byte:02x}");
-    }
+    let location = format!("{}/{}", table.name(), HEXLOWER.encode_display(key));
     StorageError { operation: "decode", location, reason: reason.to_owned() }
 }
 

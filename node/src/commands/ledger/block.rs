@@ -17,7 +17,7 @@ use conclave_consensus::message::{
 use conclave_consensus::storage::{Table, TableReader as _};
 use conclave_consensus::types::Sequence;
 use conclave_consensus::wire;
-use data_encoding::BASE64;
+use data_encoding::{BASE64, HEXLOWER};
 use serde_json::{Value, json};
 use std::io::Write;
 use std::sync::Arc;
@@ -250,7 +250,7 @@ fn request((signed, result): (&Arc<SignedRequest>, &BlockResult)) -> Value {
             "open_session": {
                 "opened": opened,
                 "close": close.map(|session| session.0),
-                "nonce": nonce.map(|byte| format!("{byte:02x}")).concat(),
+                "nonce": HEXLOWER.encode(&nonce),
             },
         }),
         RequestBody::Submit { session, number, acknowledged, operations } => json!({
