@@ -402,3 +402,64 @@ fn read(key: &[u8], row: &[u8], budget: &mut usize) -> Result<KeyValue, Stop> {
         version,
     })
 }
+
+/// The matches here have no wildcard, so a new variant does not compile until its borrowed twin is compared with it.
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kv;
+
+    fn is_same_target(owned: &kv::Target, borrowed: &Target<'_>) -> bool {
+        match owned {
+            kv::Target::Value(value) => matches!(borrowed, Target::Value(it) if it[..] == *value),
+            kv::Target::CreateRevision(n) => {
+                matches!(borrowed, Target::CreateRevision(it) if it == n)
+            }
+            kv::Target::ModRevision(n) => matches!(borrowed, Target::ModRevision(it) if it == n),
+            kv::Target::Version(n) => matches!(borrowed, Target::Version(it) if it == n),
+        }
+    }
+
+    fn is_same_operation(owned: &kv::Operation, borrowed: &Operation<'_>) -> bool {
+        match owned {
+            kv::Operation::Put { key: k, value: v } => {
+                matches!(borrowed, Operation::Put { key, value } if key[..] == *k && value[..] == *v)
+            }
+            kv::Operation::Get { key: k } => {
+                matches!(borrowed, Operation::Get { key } if key[..] == *k)
+            }
+            kv::Operation::Delete { key: k } => {
+                matches!(borrowed, Operation::Delete { key } if key[..] == *k)
+            }
+            kv::Operation::Range { from: f, to: t, limit: l } => matches!(
+                borrowed,
+                Operation::Range { from, to, limit }
+                    if from[..] == *f && to.map(|it| &it[..]) == t.as_ref().map(|it| &it[..]) && limit == l
+            ),
+        }
+    }
+
+    #[test]
+    fn every_target_decodes_as_its_borrowed_twin() {
+        use kv::Target::{CreateRevision, ModRevision, Value, Version};
+        for owned in [Value(vec![1]), CreateRevision(2), ModRevision(3), Version(4)] {
+            let bytes = wire::encode(&owned);
+            let borrowed = wire::decode_borrowed(&bytes, bytes.len()).unwrap();
+            assert!(is_same_target(&owned, &borrowed), "{owned:?}");
+        }
+    }
+
+    #[test]
+    fn every_operation_decodes_as_its_borrowed_twin() {
+        for owned in [
+            kv::Operation::Put { key: vec![1], value: vec![2] },
+            kv::Operation::Get { key: vec![3] },
+            kv::Operation::Delete { key: vec![4] },
+            kv::Operation::Range { from: vec![5], to: Some(vec![6].into()), limit: 7 },
+        ] {
+            let bytes = wire::encode(&owned);
+            let borrowed = wire::decode_borrowed(&bytes, bytes.len()).unwrap();
+            assert!(is_same_operation(&owned, &borrowed), "{owned:?}");
+        }
+    }
+}
