@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use conclave_consensus::allowance::Allowance;
 use conclave_crypto::transport_limits::TransportLimits;
 use conclave_crypto::{SecretKey, digest};
 use quinn::EndpointConfig;
@@ -249,20 +250,24 @@ impl HmacKey for ResetKey {
 /// Lets one line a second into the log about what strangers can cause at will.
 #[derive(Debug, Default)]
 pub(super) struct Throttle {
-    state: Mutex<(Option<Instant>, u64)>,
+    /// The allowance of lines, and how many were left out since the last one.
+    state: Mutex<(Allowance<Instant>, u64)>,
 }
 
 impl Throttle {
+    const INTERVAL: Duration = Duration::from_secs(1);
+
     /// How many lines were left out before this one, or `None` to leave this one out too.
     pub(super) fn pass(&self) -> Option<u64> {
         let now = Instant::now();
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        if state.0.is_some_and(|last| now.duration_since(last) < Duration::from_secs(1)) {
-            state.1 += 1;
+        let (allowance, left_out) = &mut *state;
+        if !allowance.spent(now).is_zero() {
+            *left_out += 1;
             return None;
         }
-        state.0 = Some(now);
-        Some(std::mem::take(&mut state.1))
+        allowance.spend(Self::INTERVAL, Self::INTERVAL, now);
+        Some(std::mem::take(left_out))
     }
 }
 
