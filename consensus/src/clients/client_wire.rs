@@ -271,7 +271,7 @@ pub enum Refusal {
     /// Larger than the genesis allows.
     #[error("the {what} has {bytes} bytes, more than the {limit} the genesis allows")]
     TooLarge {
-        /// `key`, `value`, `request`, `range`.
+        /// `key`, `value`, `request` or `answer`.
         what: String,
         /// The size found.
         bytes: u64,
