@@ -35,12 +35,15 @@ pub fn signing_bytes(cluster: &Digest, epoch: u64, kind: u8, body: &[u8]) -> Vec
 pub fn signing_prefix(cluster: &Digest, epoch: u64, kind: u8, room: usize) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(PREFIX.len() + 32 + 8 + 1 + room);
     bytes.extend_from_slice(PREFIX);
-    if !mistake!("cluster-not-signed") {
-        bytes.extend_from_slice(cluster.as_bytes());
-    }
+    bytes.extend_from_slice(signed_cluster(cluster));
     bytes.extend_from_slice(&epoch.to_le_bytes());
     bytes.push(kind);
     bytes
+}
+
+/// A signature covers the cluster id, so that it counts in no other cluster.
+fn signed_cluster(cluster: &Digest) -> &[u8] {
+    if mistake!("cluster-not-signed") { &[] } else { cluster.as_bytes() }
 }
 
 /// A value that is signed as one kind of message.

@@ -202,9 +202,14 @@ impl<E: Engine> Replica<E> {
 /// Whether an effect may leave at once, whatever waits: questions to other threads, answers to reads, reports of refused
 /// messages, and evidence, which a power failure could take back while it waits.
 fn rests_on_no_record<M>(effect: &Effect<M>) -> bool {
-    use Effect::{Check, Commit, Evidence, ReadReady, ReadRefused, Reject, Send};
+    use Effect::{Check, Evidence, ReadReady, ReadRefused, Reject};
     matches!(effect, Check(_) | ReadReady { .. } | ReadRefused(_) | Reject { .. } | Evidence(_))
-        || (matches!(effect, Send { .. }) && mistake!("send-overtakes-sync"))
-        || (matches!(effect, Commit { after: After::All, .. })
+        || overtakes_by_mistake(effect)
+}
+
+/// Only a planted mistake lets a Send or a Commit leave before its records are durable.
+fn overtakes_by_mistake<M>(effect: &Effect<M>) -> bool {
+    (matches!(effect, Effect::Send { .. }) && mistake!("send-overtakes-sync"))
+        || (matches!(effect, Effect::Commit { after: After::All, .. })
             && mistake!("commit-overtakes-own-sync"))
 }

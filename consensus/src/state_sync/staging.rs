@@ -42,5 +42,9 @@ pub(super) fn staged_node(
 ) -> Result<Option<Node>, StorageError> {
     let Some(bytes) = reader.get(Table::Staging, &position.key())? else { return Ok(None) };
     let node = Node::decode(&bytes).ok();
-    Ok(node.filter(|node| expected.holds(node.summary()) || mistake!("chunk-unchecked")))
+    Ok(node.filter(|node| is_proven(node, expected)))
+}
+
+fn is_proven(node: &Node, expected: &Expected) -> bool {
+    expected.holds(node.summary()) || mistake!("chunk-unchecked")
 }
