@@ -38,21 +38,27 @@ impl Installation {
     ) -> bool {
         let behind = stable.0.saturating_sub(delivered.0);
         let empty = executed == Sequence(0) && behind > interval;
-        (behind > INSTALL_BEHIND || empty) && self.begin_at(stable, now_ms)
+        // If no peer served this state or a newer one lately, the blocks are fetched, however many.
+        let may_be_served = self.lately_unserved(now_ms).is_none_or(|height| stable > height);
+        (behind > INSTALL_BEHIND || empty) && may_be_served && self.start(stable)
     }
 
-    /// Whether a state of this height or above it is to be fetched now, however few blocks lead to it. If so, the fetch
-    /// counts as begun.
-    pub fn begin_at(&mut self, stable: Sequence, now_ms: u64) -> bool {
-        // If no peer served it lately, the blocks are fetched, however many.
-        let unserved = self.unserved.is_some_and(|(target, since)| {
-            stable <= target && now_ms.saturating_sub(since) < INSTALL_RETRY_MS
-        });
-        let fresh = self.fetching.is_none() && !unserved;
-        if fresh {
-            self.fetching = Some(stable);
-        }
-        fresh
+    /// Whether any state of height `least` or above it is to be fetched now, however few blocks lead to it. If so, the
+    /// fetch counts as begun. A peer may serve such a state although none served a higher one lately.
+    pub fn begin_at(&mut self, least: Sequence, now_ms: u64) -> bool {
+        self.lately_unserved(now_ms) != Some(least) && self.start(least)
+    }
+
+    fn lately_unserved(&self, now_ms: u64) -> Option<Sequence> {
+        let (height, since_ms) = self.unserved?;
+        (now_ms.saturating_sub(since_ms) < INSTALL_RETRY_MS).then_some(height)
+    }
+
+    /// Begins a fetch unless one is under way, and returns whether it did.
+    fn start(&mut self, height: Sequence) -> bool {
+        let is_idle = self.fetching.is_none();
+        self.fetching.get_or_insert(height);
+        is_idle
     }
 
     /// Records that no peer serves the state. Returns whether one was being fetched.

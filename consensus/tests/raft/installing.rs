@@ -118,3 +118,18 @@ fn a_follower_gets_the_state_where_nobody_has_the_blocks_any_more() {
     let header = |id| cluster.nodes[&id].ledger.header;
     assert_eq!(header(follower), header((follower + 1) % 3));
 }
+
+/// The leader may lack the older blocks, and serve only a state below the checkpoint that a majority holds.
+#[test]
+fn a_follower_that_gets_neither_the_newest_state_nor_blocks_asks_for_any_state() {
+    let mut lone = Lone::new(3);
+    lone.hear(1, agreed(3, 32));
+    lone.input(Input::Unserved);
+    let mut lines = Vec::new();
+    for _ in 0..200 {
+        lines.extend(lone.hear(1, agreed(3, 32)));
+        lines.extend(lone.pass(50));
+    }
+    lines.retain(|line| line.starts_with("wants"));
+    assert_eq!(lines, ["wants the state of 1"]);
+}
