@@ -135,6 +135,23 @@ fn the_leader_repeats_unacknowledged_entries_after_ever_longer_pauses() {
 }
 
 #[test]
+fn the_leader_does_not_take_an_outage_for_a_slow_link() {
+    let mut lone = leader();
+    lone.ask(1, 1);
+    for _ in 0..400 {
+        lone.hear(1, appended(1, 2));
+        lone.pass(50);
+    }
+    lone.hear(2, appended(1, 2));
+    lone.ask(1, 2);
+    lone.pass(300);
+    let (received, decided) = (Sequence(2), Sequence(2));
+    let alive = Message::Alive { term: Term(1), round: 0, received, decided, checkpoint: None };
+    let lines = lone.hear(2, alive);
+    assert!(lines.iter().any(|line| line.starts_with("-> r2: APPEND t1 after 2@t1")), "{lines:?}");
+}
+
+#[test]
 fn a_lost_acknowledgement_is_asked_for() {
     let mut lone = leader();
     lone.ask(1, 1);

@@ -92,6 +92,13 @@ impl Follower {
         self.slowest_ms = ms.max(self.slowest_ms - self.slowest_ms / 8);
     }
 
+    /// Notes that the answer came for which the leader waited. It counts as no slower than `longest_ms`, after which the
+    /// leader sends again to a follower that it hears: a longer wait was an outage, and says nothing about the link.
+    fn answered(&mut self, now_ms: u64, longest_ms: u64) {
+        self.waited(now_ms.saturating_sub(self.awaited_ms).min(longest_ms));
+        self.awaited_ms = now_ms;
+    }
+
     /// Sends entries again from this one on, since none was acknowledged for `patience_ms`. The next wait is twice as
     /// long.
     fn send_again(&mut self, next: Sequence, patience_ms: u64) {
@@ -102,8 +109,7 @@ impl Follower {
     /// Notes up to where the follower knows the log to be decided.
     fn reported(&mut self, decided: Sequence, now_ms: u64) {
         if self.flow == Flow::Fetching && decided > self.decided {
-            self.waited(now_ms.saturating_sub(self.awaited_ms));
-            self.awaited_ms = now_ms;
+            self.answered(now_ms, SUPPLY_AGAIN_MS);
         }
         self.decided = decided;
     }
@@ -129,12 +135,11 @@ impl Follower {
         self.in_flight_bytes += bytes;
     }
 
-    /// Notes that the follower's disk holds the log up to here.
-    fn appended(&mut self, through: Sequence, now_ms: u64) {
+    /// Notes that the follower's disk holds the log up to here. `again_ms` is the leader's shortest patience.
+    fn appended(&mut self, through: Sequence, now_ms: u64, again_ms: u64) {
         if through > self.matched {
             self.matched = through;
-            self.waited(now_ms.saturating_sub(self.awaited_ms));
-            self.awaited_ms = now_ms;
+            self.answered(now_ms, self.patience_ms(again_ms));
         }
         while let Some((last, bytes)) = self.in_flight.front().copied()
             && last <= through
@@ -286,6 +291,11 @@ impl Raft {
         false
     }
 
+    /// The shortest wait for an acknowledgement before entries are sent again.
+    fn send_again_ms(&self) -> u64 {
+        2 * self.heartbeat_ms()
+    }
+
     fn follower_mut(&mut self, id: ReplicaId) -> Option<&mut Follower> {
         let Role::Leader(leadership) = &mut self.role else { return None };
         leadership.followers.get_mut(&id)
@@ -298,9 +308,9 @@ impl Raft {
         if through > self.log.last().index {
             return self.reject(from, Reject::Protocol("it holds more than it was sent"));
         }
-        let now_ms = self.now_ms;
+        let (now_ms, again_ms) = (self.now_ms, self.send_again_ms());
         if let Some(follower) = self.follower_mut(from) {
-            follower.appended(through, now_ms);
+            follower.appended(through, now_ms, again_ms);
         }
         self.count_matches();
         self.continue_transfer();
@@ -349,7 +359,7 @@ impl Raft {
         if !self.is_answer(from, term) {
             return;
         }
-        let (now_ms, again_ms) = (self.now_ms, 2 * self.heartbeat_ms());
+        let (now_ms, again_ms) = (self.now_ms, self.send_again_ms());
         let (timeout_ms, last) = (self.election_timeout_ms(), self.log.last().index);
         let kept = self.log.entries(decided.next(), 0).is_some();
         let Some(follower) = self.follower_mut(from) else { return };
