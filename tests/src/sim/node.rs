@@ -585,20 +585,9 @@ impl<E: Simulated> Node<E> {
         self.ledger.crash(keep);
     }
 
-    /// Stops the process in order: it executes what was decided, and its last write narrows the reservation.
+    /// Stops the process in order, as a node does: all writes reach the journal, and the last one narrows the
+    /// reservation. Effects that wait for these writes are dropped, and the batches that were handed over are executed.
     pub fn stop(&mut self, fabric: &mut Fabric) {
-        if self.process.is_none() {
-            return;
-        }
-        while let Some(process) = &mut self.process {
-            if process.ended.is_some() {
-                return self.crash(fabric);
-            }
-            if process.syncing.is_empty() && process.writes.is_empty() {
-                break;
-            }
-            self.synced(fabric);
-        }
         self.step(fabric, true);
         let Some(process) = &mut self.process else { return };
         if process.ended.is_some() {
