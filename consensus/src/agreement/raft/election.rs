@@ -226,12 +226,12 @@ impl Raft {
         }
     }
 
-    /// Ends this replica's pre-vote in favour of a rival with the same log and a lower id. Otherwise each would grant the
-    /// other's pre-vote, as when a partition heals, and they would split the votes.
+    /// Ends this replica's pre-vote in favour of a rival with the same log and a lower id. Otherwise each would grant
+    /// the other's pre-vote, as when a partition heals, and they would split the votes.
     ///
-    /// The rival may be unable to win, for instance because no answer reaches it. So a replica gives way once in a term,
-    /// for a plain wait, and only if a split vote would cost more than that. A replica that lacks decided entries does
-    /// not give way: as a follower it might ask for a state, and could not lead until that fetch ends.
+    /// The rival may be unable to win, for instance because no answer reaches it. So a replica gives way once in a
+    /// term, for a plain wait, and only if a split vote would cost more than that. A replica that lacks decided entries
+    /// does not give way: as a follower it might ask for a state, and could not lead until that fetch ends.
     fn give_way(&mut self) {
         if matches!(self.role, Role::PreCandidate(_))
             && self.backed_off_timeout_ms() > self.election_timeout_ms()

@@ -92,8 +92,8 @@ impl Follower {
         self.slowest_ms = ms.max(self.slowest_ms - self.slowest_ms / 8);
     }
 
-    /// Notes that the answer came for which the leader waited. It counts as no slower than `longest_ms`, after which the
-    /// leader sends again to a follower that it hears: a longer wait was an outage, and says nothing about the link.
+    /// Notes that the answer came for which the leader waited. It counts as no slower than `longest_ms`, after which
+    /// the leader sends again to a follower that it hears: a longer wait was an outage, and says nothing of the link.
     fn answered(&mut self, now_ms: u64, longest_ms: u64) {
         self.waited(now_ms.saturating_sub(self.awaited_ms).min(longest_ms));
         self.awaited_ms = now_ms;

@@ -10,8 +10,8 @@
 //! when the primary marked the batch ([`Batch::checkpoint`]) and its header's time lies a second or more after the last
 //! checkpoint's. A mark that comes earlier is ignored, so that a primary cannot force a sync for every batch.
 //!
-//! An installed state counts as a checkpoint. Where replicas do not lie it may be that of any block, and its receiver may
-//! then honour other marks than its peers, until the next multiple of K. Headers and states do not depend on that.
+//! An installed state counts as a checkpoint. Where replicas do not lie it may be that of any block, and its receiver
+//! may then honour other marks than its peers, until the next multiple of K. Headers and states do not depend on that.
 
 #[cfg(test)]
 mod crash_tests;
