@@ -137,7 +137,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
             epoch: header.epoch,
             height: header.height,
             header: self.tip.header,
-            state_root: self.state_root_at_tip()?,
+            state_root: self.write_trie_at_tip()?,
         };
         let certificate = CheckpointCertificate { checkpoint, signatures: Vec::new() };
         let now = self.storage.snapshot()?;

@@ -72,7 +72,7 @@ impl<S: Storage, M: StateMachine> Replay<S, M> {
                 return Ok(Some("the certified block is no checkpoint".to_owned()));
             }
             // The replica installed a state that a peer served between two checkpoints.
-            None => self.executor.state_root_at_tip()?,
+            None => self.executor.write_trie_at_tip()?,
         };
         let differs = certificate.checkpoint.state_root != root;
         Ok(differs

@@ -23,11 +23,11 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
     /// # Errors
     /// When the storage fails.
     pub fn update_trie_to_tip(&mut self) -> Result<(), StorageError> {
-        self.state_root_at_tip().map(drop)
+        self.write_trie_at_tip().map(drop)
     }
 
     /// Updates the trie as [`Self::update_trie_to_tip`] does, and returns its root.
-    pub(super) fn state_root_at_tip(&mut self) -> Result<Digest, StorageError> {
+    pub(super) fn write_trie_at_tip(&mut self) -> Result<Digest, StorageError> {
         for job in self.pending_checkpoints()? {
             job.run(&*self.storage)?;
         }
