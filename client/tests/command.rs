@@ -68,6 +68,23 @@ fn a_bench_prints_every_agreed_field() {
 }
 
 #[test]
+fn a_bench_that_overwrites_leaves_that_many_keys_and_lists_its_intervals() {
+    let cluster = Sequencer::start(CORRECT);
+    let bench = "bench --duration 1s --warm-up 0s --clients 2 --ops-per-transaction 10 --keys-order random \
+                 --overwrite 7 -w json";
+    let output = run(&cluster, &bench.split(' ').collect::<Vec<_>>());
+    assert_eq!((output.status.code(), &*stderr(&output)), (Some(0), ""));
+    let report = json(&output);
+    assert_eq!((&report["keys_order"], &report["overwrite"]), (&"random".into(), &7.into()));
+    let [interval] = &report["intervals"].as_array().expect("a list")[..] else {
+        panic!("a short run has one interval: {report}")
+    };
+    assert_eq!(interval["total_operations"], report["operations"]);
+    assert_eq!(interval["view_changes"], 0);
+    assert_eq!(run(&cluster, &["get", "bench/", "--prefix", "--count-only"]).stdout, b"7\n");
+}
+
+#[test]
 fn a_history_has_a_line_for_every_operation_of_every_kind() {
     let cluster = Sequencer::start(CORRECT);
     let directory = tempfile::tempdir().expect("a directory");

@@ -193,6 +193,9 @@ mod tests {
             "conclave bench --compare pbft,pbft --rounds 0",
             "conclave bench --compare pbft,pbft --rate 5",
             "conclave bench --out report",
+            "conclave bench --overwrite 0",
+            "conclave bench --keys-order descending",
+            "conclave bench --keys-order random --reads stale",
         ] {
             assert_eq!(exit_code(line), ExitCode::Usage, "{line}");
         }

@@ -8,6 +8,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use super::history::History;
+use super::progress::Progress;
 use super::recorder::{Ended, Recorder, Window};
 use super::schedule::{Schedule, pace_while};
 use super::workload::Workload;
@@ -35,6 +36,7 @@ struct Shared {
     window: Window,
     keys: u32,
     recorder: Mutex<Recorder>,
+    progress: Mutex<Progress>,
     history: Option<Mutex<History>>,
     failures: Mutex<Failures>,
     /// Set to end the load early, because every transaction would be refused or the history cannot
@@ -70,6 +72,7 @@ impl Load {
             window,
             keys,
             recorder: Mutex::new(Recorder::new(window)),
+            progress: Mutex::default(),
             history: history.map(Mutex::new),
             failures: Mutex::default(),
             stop: AtomicBool::new(false),
@@ -125,6 +128,11 @@ impl Load {
         let _ = pacer.await;
     }
 
+    /// Returns the progress so far, and begins a new interval.
+    pub(super) fn next_interval(&self) -> Progress {
+        lock(&self.0.progress).next_interval()
+    }
+
     /// Returns the measurements, or the error that ended the load early.
     pub(super) fn finish(&self) -> Result<Measured, Failure> {
         if let Some(history) = &self.0.history
@@ -167,7 +175,9 @@ impl Shared {
         };
         let ended = if outcome.is_ok() { Ended::Committed } else { Ended::Failed };
         let operations = self.workload.operations();
-        lock(&self.recorder).record(intended, Instant::now(), operations, ended);
+        let now = Instant::now();
+        lock(&self.recorder).record(intended, now, operations, ended);
+        lock(&self.progress).record(now.saturating_duration_since(intended), operations, ended);
         if let Err(error) = outcome {
             let mut failures = lock(&self.failures);
             failures.first.get_or_insert_with(|| error.to_string());

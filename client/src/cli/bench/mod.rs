@@ -3,10 +3,13 @@
 mod compare;
 pub mod histogram;
 pub mod history;
+mod intervals;
 mod load;
+mod progress;
 pub mod recorder;
 mod report;
 pub mod schedule;
+mod usage;
 mod workload;
 
 use clap::Args;
@@ -23,8 +26,9 @@ use crate::text::parse_duration;
 use compare::plan::{Pair, parse_faults};
 use load::Load;
 use recorder::Window;
-use report::{Report, Usage};
-use workload::Workload;
+use report::Report;
+use usage::Usage;
+use workload::{Keys, Workload};
 
 /// Arguments of `bench`.
 #[derive(Debug, Args)]
@@ -35,9 +39,13 @@ this home's identity, one session and one connection per replica.
 Open loop (--rate): transactions start by a schedule, whatever the cluster does, and latency counts
 from the scheduled start; --clients then only bounds how many are on their way.
 
-Every put writes a new key with random bytes, and counts when it is final. With --reads the clients
-instead read keys that were written before, one at a time. With --history they put, get, delete and
-swap a few shared keys, for a checker of linearizability.
+Every put writes random bytes, under a new key unless --overwrite is given, and counts when it is
+final. With --reads the clients instead read keys that were written before, one at a time. With
+--history they put, get, delete and swap a few shared keys, for a checker of linearizability.
+
+A run of more than ten seconds prints a line to stderr for each ten: the puts and view changes so
+far, warm-up included; the interval's puts per second, longest wait, and CPU time of all replicas
+per put; and the resident memory of the largest replica. -w json lists them as \"intervals\".
 
 With --compare no home is needed: for each protocol in turn, it starts a new cluster on this machine,
 puts it under the load, kills its leader, and throws it away. The table has the medians of all
@@ -61,6 +69,8 @@ pub(super) struct Bench {
     /// Puts in each transaction, under one signature
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=10_000), value_name = "N")]
     ops_per_transaction: u32,
+    #[command(flatten)]
+    written: Keys,
     /// Has every answer signed, as receipts need it
     #[arg(long, conflicts_with = "compare")]
     receipts: bool,
@@ -140,7 +150,8 @@ impl Bench {
         client.get(&[client.prefix(), b"bench"].concat()).await?;
         let workload = match self.reads {
             Some(_) => Workload::reads(client, self.size).await?,
-            None => Workload::new(client.prefix(), self.size, self.ops_per_transaction),
+            None => Workload::new(client.prefix(), self.size, self.ops_per_transaction)
+                .with_keys(self.written),
         };
         let now = Instant::now();
         let window = Window::new(now, self.warm_up, self.duration);
@@ -156,14 +167,21 @@ impl Bench {
         };
         let load = Load::new(client.clone(), workload, window, history, self.keys);
         let usage = tokio::spawn(usage_at(client.clone(), window.start));
-        match self.rate {
-            None => load.closed(self.clients).await,
-            Some(rate) => load.open(self.clients, rate).await,
-        }
-        let after = Usage::read(client).await;
+        let (running, ended) = tokio::sync::oneshot::channel();
+        let run = async {
+            match self.rate {
+                None => load.closed(self.clients).await,
+                Some(rate) => load.open(self.clients, rate).await,
+            }
+            drop(running);
+            Usage::read(client).await
+        };
+        let unit = if self.reads.is_none() && self.history.is_none() { "put" } else { "op" };
+        let (after, intervals) =
+            tokio::join!(run, intervals::watch(client, &load, window, unit, ended));
         let before = usage.await.unwrap_or_default();
         let ended = load.finish()?;
-        Ok(Report::new(self, client, ended, &before, &after))
+        Ok(Report::new(self, client, ended, &before, &after, intervals))
     }
 }
 

@@ -3,80 +3,17 @@
 use clap::ValueEnum as _;
 use conclave_config::ExitCode;
 use conclave_consensus::quorum::Faults;
-use conclave_consensus::types::ReplicaId;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
-use std::time::Duration;
 
 use super::Bench;
+use super::intervals::Interval;
 use super::load::Measured;
 use super::recorder::Recorder;
+use super::usage::{Counters, Usage};
+use super::workload::Keys;
 use crate::cli::output::{Failure, Table, print, print_json};
 use crate::client::Client;
 use crate::text::thousands;
-
-/// The longest wait for the replicas' status. They answer within milliseconds, and under load
-/// within the time of a batch.
-const PATIENCE: Duration = Duration::from_secs(2);
-
-/// The resources that the replicas and this client had used at one moment.
-#[derive(Debug, Default, Clone)]
-pub(super) struct Usage {
-    replicas: BTreeMap<ReplicaId, Counters>,
-    client_cpu_ns: Option<u64>,
-}
-
-#[derive(Debug, Default, Clone, Copy)]
-struct Counters {
-    cpu_us: u64,
-    fsyncs: u64,
-    bytes_sent: u64,
-}
-
-impl Usage {
-    /// Asks every replica; those that do not answer are left out.
-    pub(super) async fn read(client: &Client) -> Self {
-        let rows = client.status(PATIENCE).await.unwrap_or_default();
-        let replicas = rows.into_iter().filter_map(|row| {
-            let status = row.status.ok()?;
-            let counters = Counters {
-                cpu_us: status.cpu_us,
-                fsyncs: status.fsyncs,
-                bytes_sent: status.bytes_sent,
-            };
-            Some((row.member.id, counters))
-        });
-        Self { replicas: replicas.collect(), client_cpu_ns: own_cpu_ns() }
-    }
-
-    /// The sum of what the replicas used between `self` and `after`; `None` if one is missing or
-    /// was restarted in between.
-    fn used(&self, after: &Self) -> Option<Counters> {
-        if self.replicas.is_empty() || !self.replicas.keys().eq(after.replicas.keys()) {
-            return None;
-        }
-        let mut sum = Counters::default();
-        for (before, after) in self.replicas.values().zip(after.replicas.values()) {
-            // A replica that lies may claim any number.
-            let add = |sum: u64, after: u64, before| sum.checked_add(after.checked_sub(before)?);
-            sum.cpu_us = add(sum.cpu_us, after.cpu_us, before.cpu_us)?;
-            sum.fsyncs = add(sum.fsyncs, after.fsyncs, before.fsyncs)?;
-            sum.bytes_sent = add(sum.bytes_sent, after.bytes_sent, before.bytes_sent)?;
-        }
-        Some(sum)
-    }
-}
-
-/// CPU time of this process as the system's scheduler counts it; `None` if `/proc` does not have
-/// it.
-pub(super) fn own_cpu_ns() -> Option<u64> {
-    let mut sum = 0;
-    for task in std::fs::read_dir("/proc/self/task").ok()? {
-        let text = std::fs::read_to_string(task.ok()?.path().join("schedstat")).ok()?;
-        sum += text.split_whitespace().next()?.parse::<u64>().ok()?;
-    }
-    Some(sum)
-}
 
 /// A finished measurement.
 pub(super) struct Report {
@@ -88,12 +25,14 @@ pub(super) struct Report {
     clients: u32,
     size: usize,
     per_transaction: u32,
+    keys: Keys,
     rate: Option<f64>,
     receipts: bool,
     /// The consistency level of a load of reads.
     reads: Option<String>,
     used: Option<Counters>,
     client_cpu_ns: Option<u64>,
+    intervals: Vec<Interval>,
 }
 
 impl Report {
@@ -103,6 +42,7 @@ impl Report {
         measured: Measured,
         before: &Usage,
         after: &Usage,
+        intervals: Vec<Interval>,
     ) -> Self {
         let genesis = client.genesis();
         let own = after.client_cpu_ns.zip(before.client_cpu_ns);
@@ -115,6 +55,8 @@ impl Report {
             clients: bench.clients,
             size: bench.size,
             per_transaction: bench.ops_per_transaction,
+            keys: bench.written,
+            intervals,
             rate: bench.rate,
             receipts: bench.receipts,
             reads: bench
@@ -149,6 +91,15 @@ impl Report {
             "{} on {} replicas, f = {}; {load}; {operations}",
             self.protocol, self.replicas, self.f
         )];
+        if self.keys != Keys::default() {
+            let order = self.keys.order.name();
+            lines.push(match self.keys.overwrite {
+                Some(keys) => {
+                    format!("keys: the same {} again and again, in {order} order", thousands(keys))
+                }
+                None => format!("keys: a new one for each put, in {order} order"),
+            });
+        }
         lines.extend(self.reads.is_none().then(|| durability.to_owned()));
         lines.push(
             match Faults::tolerated_by(&self.protocol) {
@@ -182,6 +133,8 @@ impl Report {
             "clients": self.clients,
             "size_bytes": self.size,
             "ops_per_transaction": self.per_transaction,
+            "keys_order": self.keys.order.name(),
+            "overwrite": self.keys.overwrite,
             "rate": self.rate,
             "reads": self.reads,
             "duration_s": rounded(recorder.elapsed().as_secs_f64()),
@@ -199,6 +152,7 @@ impl Report {
             "bytes_per_op": self.per_operation(used.map(|used| used.bytes_sent)).map(rounded),
             "client_cpu_us_per_op":
                 self.per_operation(self.client_cpu_ns).map(|ns| rounded(ns / 1000.0)),
+            "intervals": self.intervals,
             "conditions": self.conditions(),
         })
     }
@@ -296,22 +250,5 @@ impl Report {
                 "no transaction was answered within the measurement; give it a longer --duration",
             ),
         })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_sum_of_cpu_times_that_overflows_is_left_out() {
-        let usage = |cpu_us: [u64; 2]| {
-            let counters = |cpu_us| Counters { cpu_us, ..Counters::default() };
-            let replicas = (0..).map(ReplicaId).zip(cpu_us.map(counters)).collect();
-            Usage { replicas, client_cpu_ns: None }
-        };
-        let used = |after| usage([1, 2]).used(&usage(after)).map(|sum| sum.cpu_us);
-        assert_eq!(used([4, 7]), Some(8));
-        assert_eq!(used([u64::MAX, u64::MAX]), None);
     }
 }

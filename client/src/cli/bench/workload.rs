@@ -1,5 +1,6 @@
 //! The transactions of a load.
 
+use clap::{Args, ValueEnum};
 use conclave_consensus::kv::{Operation, Transaction};
 use rand::{Rng as _, RngExt as _};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,6 +15,47 @@ const READ_KEYS: u64 = 256;
 /// The most bytes of values in each transaction that writes those keys, unless a single value is longer.
 const FILL_BYTES: usize = 128 << 10;
 
+/// Which keys a load of puts writes.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq, Args)]
+pub(super) struct Keys {
+    /// The order in which keys are written; a store has more work with random keys
+    #[arg(long = "keys-order", value_enum, default_value_t, conflicts_with_all = ["reads", "history"], value_name = "ORDER")]
+    pub(super) order: KeysOrder,
+    /// Writes the same N keys again and again, so that the state stops growing
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..), conflicts_with_all = ["reads", "history"], value_name = "N")]
+    pub(super) overwrite: Option<u64>,
+}
+
+impl Keys {
+    /// The options that select these keys, each after a space; defaults are left out.
+    pub(super) fn options(self) -> String {
+        let order = Some(self.order).filter(|order| *order != KeysOrder::default());
+        let order = order.map(|order| format!(" --keys-order {}", order.name()));
+        let overwrite = self.overwrite.map(|keys| format!(" --overwrite {keys}"));
+        order.into_iter().chain(overwrite).collect()
+    }
+}
+
+/// The values of `--keys-order`.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(super) enum KeysOrder {
+    /// Each key sorts after the one before it
+    #[default]
+    Ascending,
+    /// Each key sorts anywhere among the others
+    Random,
+}
+
+impl KeysOrder {
+    /// The name on the command line.
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Ascending => "ascending",
+            Self::Random => "random",
+        }
+    }
+}
+
 /// Makes the transactions of one run, whose keys no other run uses.
 #[derive(Debug)]
 pub(super) struct Workload {
@@ -22,6 +64,7 @@ pub(super) struct Workload {
     run: u64,
     size: usize,
     per_transaction: u32,
+    keys: Keys,
     next: AtomicU64,
     /// Whether the load reads keys that were written before, and writes none.
     reads: bool,
@@ -31,7 +74,12 @@ impl Workload {
     pub(super) fn new(prefix: &[u8], size: usize, per_transaction: u32) -> Self {
         let run = rand::rng().next_u64();
         let (prefix, next) = (prefix.to_vec(), AtomicU64::new(0));
-        Self { prefix, run, size, per_transaction, next, reads: false }
+        Self { prefix, run, size, per_transaction, keys: Keys::default(), next, reads: false }
+    }
+
+    /// The same load on these keys.
+    pub(super) fn with_keys(self, keys: Keys) -> Self {
+        Self { keys, ..self }
     }
 
     /// A load of reads. This writes the keys, and each transaction then reads one of them.
@@ -55,7 +103,7 @@ impl Workload {
         u64::from(self.per_transaction)
     }
 
-    /// Puts of random bytes under new keys.
+    /// Puts of random bytes under the next keys.
     pub(super) fn puts(&self) -> Transaction {
         let first = self.next.fetch_add(self.operations(), Ordering::Relaxed);
         let then = (first..first + self.operations()).map(|number| {
@@ -67,7 +115,12 @@ impl Workload {
     }
 
     fn key(&self, number: u64) -> Vec<u8> {
-        let name = format!("bench/{:016x}/{number:010}", self.run);
+        let number = self.keys.overwrite.map_or(number, |keys| number % keys);
+        // Keys have the same length in both orders, so that only the order differs between two runs.
+        let name = match self.keys.order {
+            KeysOrder::Ascending => format!("bench/{:016x}/{number:010}", self.run),
+            KeysOrder::Random => format!("bench/{:016x}/{:010x}", self.run, scatter(number)),
+        };
         [self.prefix.as_slice(), name.as_bytes()].concat()
     }
 
@@ -98,6 +151,16 @@ impl Workload {
         };
         Entry { client, op, key, value, expected, ..Entry::default() }
     }
+}
+
+/// Permutes the numbers of 40 bits, which is ten hexadecimal digits. Each step can be undone, so no two puts get the
+/// same key, as they would with random numbers.
+fn scatter(number: u64) -> u64 {
+    const MASK: u64 = (1 << 40) - 1;
+    [0x9e_3779_b97f, 0xbf_5847_6d1d, 0x94_d049_bb13].into_iter().fold(number, |number, odd| {
+        let product = number.wrapping_mul(odd) & MASK;
+        product ^ (product >> 20)
+    })
 }
 
 #[cfg(test)]
@@ -132,5 +195,34 @@ mod tests {
             assert!(steps.iter().any(|step| step.op == op), "{op}");
         }
         assert!(steps.iter().all(|step| (step.op == "cas") == step.expected.is_some()));
+    }
+
+    fn written(order: KeysOrder, overwrite: Option<u64>) -> Vec<Vec<u8>> {
+        let workload = Workload::new(b"", 0, 100).with_keys(Keys { order, overwrite });
+        let key = |operation| {
+            let Operation::Put { key, .. } = operation else { panic!("only puts") };
+            key
+        };
+        (0..100).flat_map(|_| workload.puts().then).map(key).collect()
+    }
+
+    #[test]
+    fn random_keys_are_distinct_unordered_and_as_long_as_ascending_ones() {
+        let ascending = written(KeysOrder::Ascending, None);
+        assert!(ascending.is_sorted());
+        let random = written(KeysOrder::Random, None);
+        assert!(random.iter().all(|key| key.len() == ascending[0].len()));
+        let rises = random.windows(2).filter(|pair| pair[0] < pair[1]).count();
+        assert!((4800..5200).contains(&rises), "{rises}");
+        assert_eq!(std::collections::BTreeSet::from_iter(random).len(), 10_000);
+    }
+
+    #[test]
+    fn overwriting_cycles_over_the_same_keys_in_either_order() {
+        for order in [KeysOrder::Ascending, KeysOrder::Random] {
+            let keys = written(order, Some(37));
+            assert_eq!(keys[..10_000 - 37], keys[37..]);
+            assert_eq!(std::collections::BTreeSet::from_iter(keys).len(), 37);
+        }
     }
 }

@@ -8,7 +8,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
-use super::super::report::own_cpu_ns;
+use super::super::usage::own_cpu_ns;
 use super::result::PerOperation;
 
 /// The longest wait for a replica's metrics. Even under load it answers within the time of a batch.

@@ -120,9 +120,10 @@ fn sides(Pair(pair): Pair, faults: usize) -> [Side; 2] {
 fn command(bench: &Bench, Pair([first, second]): Pair) -> String {
     let out =
         bench.out.as_ref().map_or_else(String::new, |out| format!(" --out {}", shell_word(out)));
+    let keys = bench.written.options();
     format!(
         "conclave bench --compare {first},{second} --faults {} --rounds {} --clients {} --size {} \
-         --ops-per-transaction {} --warm-up {}s --duration {}s{out}",
+         --ops-per-transaction {}{keys} --warm-up {}s --duration {}s{out}",
         bench.faults,
         bench.rounds,
         bench.clients,

@@ -82,7 +82,8 @@ async fn step(
     clients: u32,
 ) -> Result<Step, Failure> {
     let window = Window::new(Instant::now(), bench.warm_up, bench.duration);
-    let workload = Workload::new(client.prefix(), bench.size, bench.ops_per_transaction);
+    let workload = Workload::new(client.prefix(), bench.size, bench.ops_per_transaction)
+        .with_keys(bench.written);
     let load = Load::new(client.clone(), workload, window, None, bench.keys);
     let before = tokio::spawn({
         let replicas = replicas.to_vec();
