@@ -100,10 +100,13 @@ fn the_ledger_of_a_running_replica_cannot_be_opened_from_another_container() {
         let options = ["--map-root-user", "--pid", "--fork", "--mount-proc"];
         conclave_tests::command::run(Path::new("unshare"), options.iter().chain(words))
     };
-    if apart(&["true"]).code != 0 {
-        eprintln!("this system gives no namespace, so nothing is tested");
-        return;
-    }
+    let probe = apart(&["true"]);
+    assert_eq!(
+        probe.code, 0,
+        "this test needs user and PID namespaces; allow them (on Ubuntu: \
+         sysctl kernel.apparmor_restrict_unprivileged_userns=0), or leave the test out with --skip: {}",
+        probe.stderr
+    );
     apart(&[&node, "ledger", "verify", "--home", &home]).exits(6).says(&["another container"]);
 }
 
