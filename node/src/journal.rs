@@ -7,6 +7,7 @@
 //! | `journal` | `01`, name (1)                 | the record in [`JournalKey::Named`]                |
 //! | `journal` | `02`, sequence (8 BE), part (1)| the record in [`JournalKey::Sequenced`]            |
 //! | `meta`    | `log`                          | the random id of its write-ahead log, 8 bytes|
+//! | `meta`    | `log_bytes`                    | that log's least length, u64 big endian; optional |
 //!
 //! The number lies in the records' own table and changes with each write, in the same batch. It counts for the
 //! journal's whole life, unlike the [`WriteNumber`]s, which name the writes of one process. The ledger records the last
@@ -21,11 +22,13 @@
 //! write is one synced batch.
 
 mod disk;
+mod inspect;
 mod log;
 mod set_aside;
 mod thread;
 
 pub use disk::JournalDisk;
+pub(crate) use inspect::{Inspected, inspect};
 pub use log::Layout;
 pub(crate) use set_aside::{remove_surplus, set_aside};
 pub(crate) use thread::JournalHelp;
@@ -39,7 +42,7 @@ use conclave_consensus::storage::{
 };
 use conclave_consensus::types::Sequence;
 use conclave_crypto::digest::Digest;
-use log::{Log, Replay};
+use log::{Expected, Log, Replay};
 use rand::RngExt as _;
 use std::io::ErrorKind;
 use std::path::Path;
@@ -51,6 +54,7 @@ use std::thread::JoinHandle;
 pub const LOG_FILE: &str = "write-ahead";
 
 const KEY_LOG: &[u8] = b"log";
+const KEY_LOG_BYTES: &[u8] = b"log_bytes";
 const KEY_NUMBER: &[u8] = &[0];
 const KEY_TRUNCATED: &[u8] = &[0, 1];
 const KEY_NAMED: u8 = 1;
@@ -93,6 +97,15 @@ pub enum JournalError {
 }
 
 impl JournalError {
+    /// The message for a replica that has run before. The advice of [`OpenError::Missing`] to create a journal is left
+    /// out: it is for new replicas.
+    pub(crate) fn without_advice(&self) -> String {
+        if let JournalError::Open(OpenError::Missing { path, .. }) = self {
+            return format!("there is no journal at {}", path.display());
+        }
+        self.to_string()
+    }
+
     /// Whether the journal cannot be trusted any more: the replica may vote again only after its ordered Rejoin. The
     /// operator has to resolve the other errors.
     #[must_use]
@@ -160,6 +173,7 @@ impl Journal {
                 Log::create(&file, id, layout).map_err(|error| log_failed(&file, &error))?;
                 let mut batch = batch(number, records.iter().cloned());
                 batch.put(Table::Meta, KEY_LOG, id);
+                batch.put(Table::Meta, KEY_LOG_BYTES, log::NEW_BYTES.to_be_bytes());
                 storage.write(batch, Durability::Synced)
             })?;
         Self::with_log(storage, path, number)
@@ -185,6 +199,7 @@ impl Journal {
         resources: &SharedResources,
         recorded: u64,
     ) -> Result<Self, JournalError> {
+        inspect::refuse_if_lost(path, cluster, resources, recorded)?;
         let storage = RocksStorage::open(Kind::Journal, path, cluster, resources)?;
         Self::with_log(storage, path, recorded)
     }
@@ -217,7 +232,10 @@ impl Journal {
 
     fn with_log(storage: RocksStorage, path: &Path, recorded: u64) -> Result<Self, JournalError> {
         let storage = Arc::new(storage);
-        let (log, Replay { writes, damaged }) = read_log(&storage, path)?;
+        let expected = expected_log(&storage)?;
+        let opened = Log::open(&path.join(LOG_FILE), expected);
+        let (log, Replay { writes, damaged }) =
+            opened.map_err(|error| log_refused(path, &error))?;
         if !writes.is_empty() {
             for (number, payload) in writes {
                 storage.write(decode_payload(number, &payload)?, Durability::Buffered)?;
@@ -226,7 +244,12 @@ impl Journal {
             storage.flush()?;
         }
         let mut journal = Self::over(Arc::<RocksStorage>::clone(&storage), recorded)?;
-        journal.ahead = Some(WriteAhead { log, storage, flushing: None });
+        let mut ahead = WriteAhead { log, storage, flushing: None };
+        // An earlier release wrote the log, or the process ended while the log grew.
+        if expected.bytes != Some(ahead.log.bytes()) {
+            ahead.grow_for(0)?;
+        }
+        journal.ahead = Some(ahead);
         journal.damaged = damaged;
         Ok(journal)
     }
@@ -299,6 +322,7 @@ impl Journal {
             }
         } else {
             self.storage.write(batch, Durability::Synced)?;
+            self.log_empty_write()?;
             self.durable.store(self.number, Ordering::Release);
             report(last);
         }
@@ -306,9 +330,20 @@ impl Journal {
         Ok(())
     }
 
+    /// Follows a write that bypassed the log with an empty one in the log. Should RocksDB's files ever lose the large
+    /// write, the gap in the numbers shows it.
+    fn log_empty_write(&mut self) -> Result<(), StorageError> {
+        let Some(ahead) = &mut self.ahead else { return Ok(()) };
+        self.number += 1;
+        ahead.append(self.number, 0, &[])?;
+        self.behind.writes.extend(batch(self.number, std::iter::empty()).writes);
+        Ok(())
+    }
+
     /// Whether one sync of the log makes these writes durable, without any other work.
     fn takes_at_once(&self, writes: &[JournalWrite]) -> bool {
-        self.ahead.as_ref().is_some_and(|ahead| ahead.log.has_room(payload_bytes(writes)))
+        let bytes = payload_bytes(writes);
+        self.ahead.as_ref().is_some_and(|it| it.log.has_room(bytes) && it.log.is_grown_for(bytes))
     }
 
     /// Writes to the storage the changes that it does not have yet. One write of many records costs little more than a
@@ -385,9 +420,23 @@ impl WriteAhead {
         if !self.log.has_room(payload_bytes) {
             self.switch_halves()?;
         }
+        if !self.log.is_grown_for(payload_bytes) {
+            self.grow_for(payload_bytes)?;
+        }
         let appended = self.log.append(number, |buffer| encode_payload(buffer, writes));
         appended.map_err(|error| log_failed(self.storage.path(), &error))?;
         Ok(true)
+    }
+
+    /// Makes the log long enough for such a payload, and records its length durably, so that a cut is found out. A log
+    /// grows some sixteen times in its life.
+    fn grow_for(&mut self, payload_bytes: usize) -> Result<(), StorageError> {
+        let grown = self.log.grow_for(payload_bytes);
+        let bytes = grown.map_err(|error| log_failed(self.storage.path(), &error))?;
+        let mut batch = WriteBatch::default();
+        batch.put(Table::Meta, KEY_LOG_BYTES, bytes.to_be_bytes());
+        self.storage.write(batch, Durability::Buffered)?;
+        self.storage.flush_table(Table::Meta)
     }
 
     /// Waits until the other half is flushed, and has this one flushed while the other fills.
@@ -439,40 +488,42 @@ pub fn truncated(path: &Path, resources: &SharedResources) -> Result<Sequence, J
 }
 
 fn number_of(storage: &dyn Storage) -> Result<u64, JournalError> {
-    stored_u64(storage, KEY_NUMBER)
+    Ok(stored_u64(storage, Table::Journal, KEY_NUMBER)?.unwrap_or(0))
 }
 
 fn truncated_of(storage: &dyn Storage) -> Result<Sequence, JournalError> {
-    stored_u64(storage, KEY_TRUNCATED).map(Sequence)
+    Ok(Sequence(stored_u64(storage, Table::Journal, KEY_TRUNCATED)?.unwrap_or(0)))
 }
 
-fn stored_u64(storage: &dyn Storage, key: &[u8]) -> Result<u64, JournalError> {
-    match storage.get(Table::Journal, key)? {
-        None => Ok(0),
-        Some(bytes) => <[u8; 8]>::try_from(bytes.as_slice())
-            .map(u64::from_be_bytes)
-            .map_err(|_| JournalError::Malformed("a number that is not 8 bytes".to_owned())),
-    }
+fn stored_u64(
+    storage: &dyn Storage,
+    table: Table,
+    key: &[u8],
+) -> Result<Option<u64>, JournalError> {
+    let Some(bytes) = storage.get(table, key)? else { return Ok(None) };
+    <[u8; 8]>::try_from(bytes.as_slice())
+        .map(|bytes| Some(u64::from_be_bytes(bytes)))
+        .map_err(|_| JournalError::Malformed("a number that is not 8 bytes".to_owned()))
 }
 
-/// Opens the log, and turns its errors into those of a journal.
-fn read_log(storage: &RocksStorage, path: &Path) -> Result<(Log, Replay), JournalError> {
-    let kind = Kind::Journal.name();
-    let file = path.join(LOG_FILE);
+fn expected_log(storage: &RocksStorage) -> Result<Expected, JournalError> {
     let id = storage.get(Table::Meta, KEY_LOG)?;
     let id = id.and_then(|id| <[u8; 8]>::try_from(id.as_slice()).ok());
     let id = id.ok_or_else(|| JournalError::Malformed("no id of its log".to_owned()))?;
-    let opened = Log::open(&file, id, number_of(storage)?);
-    opened.map_err(|error| {
-        let (path, reason) = (path.to_owned(), error.to_string());
-        let what = error.kind();
-        JournalError::Open(if what == ErrorKind::NotFound || what == ErrorKind::InvalidData {
-            OpenError::Corrupt { kind, path, reason: format!("{LOG_FILE}: {reason}") }
-        } else if what == ErrorKind::Unsupported {
-            OpenError::NewerFormat { kind, path, found: reason }
-        } else {
-            OpenError::Io { kind, path, reason }
-        })
+    let bytes = stored_u64(storage, Table::Meta, KEY_LOG_BYTES)?;
+    Ok(Expected { id, flushed: number_of(storage)?, bytes })
+}
+
+/// Turns an error in reading the log into that of the journal at `path`.
+fn log_refused(path: &Path, error: &std::io::Error) -> JournalError {
+    let (kind, path, reason) = (Kind::Journal.name(), path.to_owned(), error.to_string());
+    let what = error.kind();
+    JournalError::Open(if what == ErrorKind::NotFound || what == ErrorKind::InvalidData {
+        OpenError::Corrupt { kind, path, reason: format!("{LOG_FILE}: {reason}") }
+    } else if what == ErrorKind::Unsupported {
+        OpenError::NewerFormat { kind, path, found: reason }
+    } else {
+        OpenError::Io { kind, path, reason }
     })
 }
 

@@ -29,6 +29,9 @@
 //! write is under way at a time, so only the very last record can be torn. If an intact record with a higher number
 //! exists, the missing one was damaged after it was reported. For the very last record only stamps show the difference:
 //! a sector that a power failure kept from being written does not have the record's number.
+//!
+//! A file that was cut short looks like one whose later records were never written. So the file's length is durable,
+//! and recorded outside the file, before a record goes into a new step ([`Expected::bytes`]).
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -50,6 +53,8 @@ const STAMP_BYTES: usize = 8;
 const STEP_BYTES: u64 = 4 << 20;
 /// Half of the file. Bytes.
 const HALF_BYTES: u64 = 32 << 20;
+/// The length of a new file. Bytes.
+pub(super) const NEW_BYTES: u64 = HEADER_BYTES + STEP_BYTES;
 
 /// How a record lies in its sectors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -136,6 +141,17 @@ pub(super) struct Log {
     buffer: Vec<u8>,
 }
 
+/// What the journal's storage says about its log.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Expected {
+    /// The log's id.
+    pub(super) id: [u8; 8],
+    /// The last record that the storage holds without the log.
+    pub(super) flushed: u64,
+    /// The least length of the file. Earlier releases recorded none.
+    pub(super) bytes: Option<u64>,
+}
+
 /// The records that were read back from a log.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Replay {
@@ -143,6 +159,16 @@ pub(super) struct Replay {
     pub(super) writes: Vec<(u64, Vec<u8>)>,
     /// The number of the write after them, if all of it is there but damaged. Only the stamped layout can tell.
     pub(super) damaged: Option<u64>,
+}
+
+impl Replay {
+    /// Reads back what follows the flushed records, and changes nothing in the file.
+    ///
+    /// # Errors
+    /// As [`Log::open`].
+    pub(super) fn read(path: &Path, expected: Expected) -> Result<Self> {
+        parse(&std::fs::read(path)?, expected).map(|(_, _, replay)| replay)
+    }
 }
 
 impl Log {
@@ -161,16 +187,16 @@ impl Log {
         file.sync_all()
     }
 
-    /// Opens the file and reads back what follows the record `flushed`.
+    /// Opens the file and reads back what follows the flushed records.
     ///
     /// # Errors
-    /// `InvalidData` where the file is not this log or a reported record is damaged, `Unsupported`
+    /// `InvalidData` where the file is not this log, was cut, or a reported record is damaged, `Unsupported`
     /// where a later build wrote it; else what the file system says.
-    pub(super) fn open(path: &Path, id: [u8; 8], flushed: u64) -> Result<(Self, Replay)> {
+    pub(super) fn open(path: &Path, expected: Expected) -> Result<(Self, Replay)> {
+        let Expected { id, flushed, .. } = expected;
         let file = File::options().read(true).write(true).open(path)?;
         let bytes = std::fs::read(path)?;
-        let (layout, half_bytes) = check_header(&bytes, id)?;
-        let replay = follow(records(&bytes, id, layout, flushed), flushed)?;
+        let (layout, half_bytes, replay) = parse(&bytes, expected)?;
         if layout == Layout::Stamped && replay.damaged.is_none() {
             let next = replay.writes.last().map_or(flushed, |(number, _)| *number) + 1;
             erase(&file, &bytes, next)?;
@@ -204,6 +230,27 @@ impl Log {
         self.position + self.taken(payload_bytes) <= end
     }
 
+    /// Whether the file is long enough for such a payload.
+    pub(super) fn is_grown_for(&self, payload_bytes: usize) -> bool {
+        self.position + self.taken(payload_bytes) <= self.grown
+    }
+
+    /// Writes zeros, by whole steps, until the file is long enough for such a payload. Returns its length, which is
+    /// durable.
+    pub(super) fn grow_for(&mut self, payload_bytes: usize) -> Result<u64> {
+        while !self.is_grown_for(payload_bytes) {
+            self.file.write_all_at(&vec![0; STEP_BYTES as usize], self.grown)?;
+            self.grown += STEP_BYTES;
+        }
+        self.file.sync_data()?;
+        Ok(self.grown)
+    }
+
+    /// The file's length. Bytes.
+    pub(super) fn bytes(&self) -> u64 {
+        self.grown
+    }
+
     /// Goes on at the start of the other half. All records that the other half made durable must have been flushed.
     pub(super) fn switch_halves(&mut self) {
         self.second_half = !self.second_half;
@@ -213,13 +260,14 @@ impl Log {
     /// Writes one record and syncs it. `fill` appends the payload.
     ///
     /// # Panics
-    /// If the half has no room for it; see [`Self::has_room`].
+    /// If the half or the file is too short for it; see [`Self::has_room`] and [`Self::is_grown_for`].
     pub(super) fn append(&mut self, number: u64, fill: impl FnOnce(&mut Vec<u8>)) -> Result<()> {
         self.buffer.clear();
         self.buffer.resize(RECORD_HEADER_BYTES, 0);
         fill(&mut self.buffer);
         let payload_bytes = self.buffer.len() - RECORD_HEADER_BYTES;
         assert!(self.has_room(payload_bytes), "the caller turns the halves first");
+        assert!(self.is_grown_for(payload_bytes), "the caller grows the file first");
         let length = u32::try_from(payload_bytes).expect("less than a half, which is 32 MiB");
         self.buffer[..4].copy_from_slice(&RECORD_MAGIC);
         self.buffer[8..12].copy_from_slice(&length.to_le_bytes());
@@ -229,7 +277,6 @@ impl Log {
         self.buffer[4..8].copy_from_slice(&checksum.to_le_bytes());
         self.layout.lay_out(&mut self.buffer, number);
         self.buffer.resize(self.buffer.len().next_multiple_of(BLOCK_BYTES), 0);
-        self.grow(self.position + self.buffer.len() as u64)?;
         self.file.write_all_at(&self.buffer, self.position)?;
         self.file.sync_data()?;
         self.position += self.buffer.len() as u64;
@@ -237,15 +284,31 @@ impl Log {
         self.buffer.shrink_to(STEP_BYTES as usize);
         Ok(())
     }
+}
 
-    /// Writes zeros up to `end` and beyond, by whole steps; the next sync makes them durable.
-    fn grow(&mut self, end: u64) -> Result<()> {
-        while self.grown < end {
-            self.file.write_all_at(&vec![0; STEP_BYTES as usize], self.grown)?;
-            self.grown += STEP_BYTES;
-        }
-        Ok(())
+/// Checks a file's content, and returns its layout, the size of a half, and the records after the flushed ones.
+fn parse(bytes: &[u8], expected: Expected) -> Result<(Layout, u64, Replay)> {
+    let Expected { id, flushed, bytes: recorded } = expected;
+    let (layout, half_bytes) = check_header(bytes, id)?;
+    check_length(bytes, recorded)?;
+    let replay = follow(records(bytes, id, layout, flushed), flushed)?;
+    Ok((layout, half_bytes, replay))
+}
+
+/// Refuses a file that was cut short. It may be longer than recorded, if the process ended while the file grew.
+fn check_length(bytes: &[u8], recorded: Option<u64>) -> Result<()> {
+    let length = bytes.len() as u64;
+    let least = recorded.unwrap_or(NEW_BYTES);
+    if length < least {
+        return Err(invalid(format!("the log was cut from at least {least} to {length} bytes")));
     }
+    // Without a recorded length only the file's end shows a cut: a step that was not finished ends in zeros.
+    let ends_in_zeros = || bytes.iter().rev().take(BLOCK_BYTES).all(|byte| *byte == 0);
+    if recorded.is_none() && !(length - HEADER_BYTES).is_multiple_of(STEP_BYTES) && !ends_in_zeros()
+    {
+        return Err(invalid(format!("the log was cut to {length} bytes, among its records")));
+    }
+    Ok(())
 }
 
 /// Erases the sectors that a power failure left of a write that was never reported. The next write has the same number,

@@ -32,7 +32,8 @@ pub enum NodeError {
     /// The journal is lost or cannot be trusted, and the protocol has no way to let this replica vote again.
     #[error(
         "{0}; this replica may have forgotten votes and writes that it acknowledged, so it does not start and leaves its \
-         files as they are: see whether its disk is mounted, and never make its home again"
+         files as they are: see whether its disk is mounted, and never make its home again; if the other replicas \
+         are no majority, see `conclave-node recover --help`"
     )]
     Forgotten(String),
     /// The storage failed.

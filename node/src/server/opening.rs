@@ -2,7 +2,7 @@
 
 use super::{LostJournal, Node, NodeError};
 use crate::http;
-use crate::journal::{self, Journal, JournalError, Layout, Records};
+use crate::journal::{self, Journal, Layout, Records};
 use crate::storage::place::is_vacant;
 use crate::storage::{Kind, OpenError, RocksStorage};
 use crate::transport::Port;
@@ -57,7 +57,7 @@ impl Node {
         let loaded = |mut journal: Journal| journal.load().map(|_| journal);
         match (Journal::open(&path, &self.cluster, &self.resources, 0).and_then(loaded), lost) {
             (Err(error), _) if !error.lost() => Err(NodeError::Journal(error)),
-            (Err(error), LostJournal::Refuse) => Err(NodeError::Forgotten(why_lost(&error))),
+            (Err(error), LostJournal::Refuse) => Err(NodeError::Forgotten(error.without_advice())),
             (Ok(journal), LostJournal::Refuse) => match journal.damaged() {
                 Some(number) => Err(NodeError::Forgotten(why_damaged(number))),
                 None => Ok(()),
@@ -87,7 +87,7 @@ impl Node {
                         return Ok((journal, records));
                     }
                 },
-                Err(error) if error.lost() => why_lost(&error),
+                Err(error) if error.lost() => error.without_advice(),
                 Err(error) => return Err(NodeError::Journal(error)),
             },
         };
@@ -97,7 +97,7 @@ impl Node {
         tracing::warn!(%reason, "the journal cannot be trusted; this replica asks to rejoin and casts no votes until then");
         if !is_vacant(&path)? {
             let aside = journal::set_aside(&path)?;
-            tracing::warn!(path = %aside.display(), "the old journal is kept there; remove it once this replica votes again");
+            tracing::warn!(path = %aside.display(), "the old journal was moved there; keep it at least until this replica votes again");
         }
         let nonce = Digest::from_bytes(rand::random());
         let number = Journal::next_life(recorded);
@@ -120,15 +120,6 @@ impl Node {
 
 fn why_damaged(number: u64) -> String {
     format!("the journal's last write, number {number}, is damaged")
-}
-
-/// Says why a journal is lost. The advice of [`OpenError::Missing`] to create a journal is left out: it is for new
-/// replicas.
-fn why_lost(error: &JournalError) -> String {
-    if let JournalError::Open(OpenError::Missing { path, .. }) = error {
-        return format!("there is no journal at {}", path.display());
-    }
-    error.to_string()
 }
 
 /// Returns the end of the ledger, after a check that no block is missing below it.

@@ -28,6 +28,8 @@
 
 mod cause;
 mod disk;
+mod layered;
+mod lengths;
 mod open;
 mod options;
 pub(crate) mod place;
@@ -39,6 +41,7 @@ mod write_buffer;
 pub(crate) use cause::Cause;
 pub use disk::LedgerDisk;
 pub(crate) use disk::does_not_answer;
+pub(crate) use layered::Layered;
 pub use open::{OpenError, holder};
 pub use options::SharedResources;
 
@@ -222,6 +225,15 @@ impl RocksStorage {
         }
         let options = rocksdb::FlushOptions::default();
         self.db.flush_cfs_opt(&handles, &options).map_err(|e| self.failed("flush", &e))
+    }
+
+    /// Moves one table into a table file and syncs it.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub(crate) fn flush_table(&self, table: Table) -> Result<(), StorageError> {
+        self.drain_buffer()?;
+        self.db.flush_cf(table_handle(&self.db, table)?).map_err(|e| self.failed("flush", &e))
     }
 
     /// Memory and disk in use, for metrics.

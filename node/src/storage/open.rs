@@ -101,7 +101,9 @@ fn creator(kind: &str) -> &'static str {
 /// Returns advice for a damaged instance. There is none for a journal, since the node itself decides how it goes on.
 fn next_step(kind: &str) -> &'static str {
     if kind == Kind::Ledger.name() {
-        "; move that directory away, leave the journal in place, and start the node, which then fetches the ledger from the others"
+        "; if `conclave status` shows that the other replicas hold the ledger, move that directory aside and keep it, leave the \
+         journal in place, and start the node, which then fetches the ledger from them; otherwise this may be the last copy: \
+         see `conclave-node recover --help`"
     } else {
         ""
     }
@@ -183,7 +185,11 @@ impl RocksStorage {
                 expected: *cluster,
             });
         }
-        Ok(Self::over(db, kind, path.to_owned(), true))
+        let storage = Self::over(db, kind, path.to_owned(), true);
+        match storage.cut_file().map_err(|e| named.io(&e.reason))? {
+            Some(reason) => Err(named.corrupt(&reason)),
+            None => Ok(storage),
+        }
     }
 
     /// Opens an instance that no node has open, changes nothing in it, and returns the cluster that it belongs to.
@@ -281,7 +287,7 @@ struct Named<'a> {
 }
 
 impl Named<'_> {
-    /// Refuses an instance that is not there, and one with tables that this build does not know.
+    /// Refuses an instance that is not there, one with tables that this build does not know, and one that lacks a table.
     fn check_names(&self, resources: &SharedResources) -> Result<(), OpenError> {
         if is_vacant(self.path).map_err(|e| self.io(&e.to_string()))? {
             return Err(OpenError::Missing { kind: self.kind.name(), path: self.path.to_owned() });
@@ -295,8 +301,12 @@ impl Named<'_> {
         let known = |name: &str| {
             name == FACTS || self.kind.tables().iter().any(|table| table.name() == name)
         };
-        match names.iter().find(|name| !known(name)) {
-            Some(name) => Err(self.newer(format!("a table {name:?}"))),
+        if let Some(name) = names.iter().find(|name| !known(name)) {
+            return Err(self.newer(format!("a table {name:?}")));
+        }
+        // A manifest that was cut short lists only some of the tables.
+        match self.kind.tables().iter().find(|table| !names.iter().any(|it| it == table.name())) {
+            Some(table) => Err(self.corrupt(&format!("its table {} is missing", table.name()))),
             None => Ok(()),
         }
     }
