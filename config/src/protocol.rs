@@ -3,9 +3,11 @@
 use crate::error::ConfigError;
 use crate::genesis::REPLICAS_MAX;
 use crate::nearest::nearest;
-use conclave_consensus::engine::{Committed, Record};
+use conclave_consensus::engine::{Committed, JournalKey, Record};
+use conclave_consensus::journaled::{Journaled, JournaledBatch, Standing};
 use conclave_consensus::membership::Membership;
-use conclave_consensus::pbft::certificate::CommitCertificate;
+use conclave_consensus::message::LedgerTip;
+use conclave_consensus::pbft::certificate::{CommitCertificate, verify_prepared_certificate};
 use conclave_consensus::pbft::{Pbft, verify_commit_certificate};
 use conclave_consensus::raft::{Raft, verify_proof};
 use conclave_consensus::types::Term;
@@ -92,6 +94,44 @@ impl Protocol {
         match self {
             Self::Pbft => Pbft::initial_records(),
             Self::Raft => Raft::initial_records(),
+        }
+    }
+
+    /// Reads what the journal of a stopped replica holds beyond a ledger, which may be another replica's.
+    ///
+    /// # Errors
+    /// Which record is damaged.
+    pub fn journaled(
+        self,
+        records: Vec<(JournalKey, Vec<u8>)>,
+        tip: &LedgerTip,
+    ) -> Result<Journaled, String> {
+        match self {
+            Self::Pbft => Pbft::journaled(records, tip.height).map_err(|error| error.to_string()),
+            Self::Raft => Raft::journaled(records, tip).map_err(|error| error.to_string()),
+        }
+    }
+
+    /// Checks the proof that a batch from a journal came as far among these members as the journal says.
+    ///
+    /// # Errors
+    /// Why it proves nothing.
+    pub fn verify_journaled(
+        self,
+        cluster: &Digest,
+        membership: &Membership,
+        journaled: &JournaledBatch,
+    ) -> Result<(), String> {
+        let JournaledBatch { committed, standing } = journaled;
+        let Committed { sequence, batch, proof, .. } = committed;
+        match (self, standing) {
+            (Self::Pbft, Standing::Accepted(_)) => {
+                verify_prepared_certificate(cluster, membership, proof, *sequence, &batch.digest())
+                    .map_err(|error| error.to_string())
+            }
+            (Self::Pbft, Standing::Decided) | (Self::Raft, _) => {
+                self.verify_certificate(cluster, membership, committed)
+            }
         }
     }
 

@@ -31,7 +31,9 @@ pub mod state_sync;
 pub mod types;
 pub mod wire;
 
-pub use agreement::{engine, epoch_chain, epoch_ends, evidence, pbft, raft, replica, requests};
+pub use agreement::{
+    engine, epoch_chain, epoch_ends, evidence, journaled, pbft, raft, replica, requests,
+};
 pub use clients::{client_session, client_wire, read_wire, reads, receipt};
 pub use execution::{
     executor, kv, ledger, memory_storage, overlay, registry, sessions, state_machine, state_trie,

@@ -79,6 +79,12 @@ impl Quorums {
         }
     }
 
+    /// The size of the smallest set that has a replica in common with every quorum.
+    #[must_use]
+    pub const fn blocking(self) -> usize {
+        self.n + 1 - self.quorum()
+    }
+
     /// The size of the smallest set in which a replica tells the truth. A client believes an answer that so many
     /// replicas give.
     #[must_use]

@@ -8,7 +8,9 @@ use conclave_config::node_config::{LogFormat, NodeHome};
 use conclave_config::{ExitCode, Protocol};
 use conclave_consensus::pbft::{Pbft, PbftConfig};
 use conclave_consensus::raft::{Raft, RaftConfig};
-use conclave_node::commands::{CommandError, init, keygen, ledger, testnet, transfer_leadership};
+use conclave_node::commands::{
+    CommandError, init, keygen, ledger, recover, testnet, transfer_leadership,
+};
 use conclave_node::log::{self, LineFormat};
 use conclave_node::process;
 use conclave_node::server::{
@@ -58,6 +60,11 @@ enum Command {
     TransferLeadership(transfer_leadership::TransferLeadershipArgs),
     /// Look at the ledger of a stopped node.
     Ledger(ledger::LedgerArgs),
+    /// Save the keys of a cluster that cannot go on, for a new cluster.
+    ///
+    /// Compares the ledgers and journals that are left, says whether an acknowledged write can be missing, and writes
+    /// the file that `conclave import` reads. It changes nothing in the homes.
+    Recover(recover::RecoverArgs),
     /// Print a script with which a shell completes these commands.
     Completions(CompletionsArgs),
     /// Write the manual pages of these commands.
@@ -115,6 +122,7 @@ fn run(command: Command) -> Result<ExitCode, CommandError> {
         Command::ShowKey(args) => keygen::show(args).map(|()| ExitCode::Ok),
         Command::TransferLeadership(args) => transfer_leadership::run(args).map(|()| ExitCode::Ok),
         Command::Ledger(args) => ledger::run(args),
+        Command::Recover(args) => recover::run(args, &mut std::io::stdout()).map(|()| ExitCode::Ok),
         Command::Completions(args) => {
             std::io::stdout().write_all(&args.script(Arguments::command()))?;
             Ok(ExitCode::Ok)

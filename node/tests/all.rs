@@ -4,7 +4,9 @@
 mod commands;
 mod interleavings;
 mod ledger_commands;
+mod recovery;
 mod slow_client;
+mod storage_cuts;
 mod storage_journal;
 mod storage_rocks;
 mod support;

@@ -5,9 +5,9 @@
 use crate::support;
 
 use clap::Parser as _;
-use conclave_config::ExitCode;
 use conclave_config::client_config::ClientHome;
 use conclave_config::node_config::NodeHome;
+use conclave_config::{ExitCode, Protocol};
 use conclave_consensus::engine::Committed;
 use conclave_consensus::executor::Executor;
 use conclave_consensus::kv::{KeyValueStore, Transaction};
@@ -15,10 +15,10 @@ use conclave_consensus::message::{Batch, Request, RequestBody, SignedRequest, ki
 use conclave_consensus::pbft::Pbft;
 use conclave_consensus::pbft::certificate::{CommitCertificate, Statement};
 use conclave_consensus::storage::{Durability, Storage as _, Table, TableReader, WriteBatch};
-use conclave_consensus::types::{Epoch, RequestNumber, Sequence, SessionId, Timestamp, View};
+use conclave_consensus::types::{Epoch, RequestNumber, Sequence, SessionId, Term, Timestamp, View};
 use conclave_consensus::wire;
 use conclave_crypto::SecretKey;
-use conclave_node::commands::{CommandError, ledger, testnet};
+use conclave_node::commands::{CommandError, ledger, recover, testnet};
 use conclave_node::journal::{Journal, JournalError, LOG_FILE};
 use conclave_node::server::{
     self, EngineStart, LostJournal, NodeError, Recovered, Recovery, Shutdown, Unrecoverable,
@@ -34,14 +34,20 @@ use support::{copy_directory, files, flip, live_log};
 enum Line {
     Testnet(testnet::TestnetArgs),
     Ledger(ledger::LedgerArgs),
+    Recover(recover::RecoverArgs),
 }
 
 /// Runs a command line in which `@` stands for the directory.
-fn run(directory: &Path, line: &str) -> Result<(ExitCode, String), CommandError> {
+pub(crate) fn run(directory: &Path, line: &str) -> Result<(ExitCode, String), CommandError> {
     let line = line.replace('@', directory.to_str().unwrap());
     let words = std::iter::once("conclave-node").chain(line.split_whitespace());
     match Line::parse_from(words) {
         Line::Testnet(args) => testnet::run(args).map(|()| (ExitCode::Ok, String::new())),
+        Line::Recover(args) => {
+            let mut out = Vec::new();
+            recover::run(args, &mut out)?;
+            Ok((ExitCode::Ok, String::from_utf8(out).unwrap()))
+        }
         Line::Ledger(args) => {
             let mut out = Vec::new();
             let code = ledger::run_to(args, &mut out)?;
@@ -50,23 +56,30 @@ fn run(directory: &Path, line: &str) -> Result<(ExitCode, String), CommandError>
     }
 }
 
-fn json(directory: &Path, line: &str) -> (ExitCode, Value) {
+pub(crate) fn json(directory: &Path, line: &str) -> (ExitCode, Value) {
     let (code, out) = run(directory, line).unwrap();
     (code, serde_json::from_str(&out).unwrap())
 }
 
 pub(crate) struct Cluster {
     directory: tempfile::TempDir,
-    nodes: Vec<NodeHome>,
+    pub(crate) nodes: Vec<NodeHome>,
     pub(crate) client: ClientHome,
 }
 
 impl Cluster {
     pub(crate) fn new() -> Self {
+        Self::of("pbft", 4)
+    }
+
+    pub(crate) fn of(protocol: &str, replicas: usize) -> Self {
         let directory = tempfile::tempdir().unwrap();
-        run(directory.path(), "testnet --replicas 4 --clients 1 --out @/net").unwrap();
+        let line =
+            format!("testnet --protocol {protocol} --replicas {replicas} --clients 1 --out @/net");
+        run(directory.path(), &line).unwrap();
         let home = |name: String| directory.path().join("net").join(name);
-        let nodes = (0..4).map(|id| NodeHome::load(home(format!("node{id}"))).unwrap()).collect();
+        let nodes =
+            (0..replicas).map(|id| NodeHome::load(home(format!("node{id}"))).unwrap()).collect();
         let client = ClientHome::load(home("client0".to_owned())).unwrap();
         Self { directory, nodes, client }
     }
@@ -75,7 +88,7 @@ impl Cluster {
         self.directory.path()
     }
 
-    fn ledger_path(&self, node: usize) -> PathBuf {
+    pub(crate) fn ledger_path(&self, node: usize) -> PathBuf {
         Kind::Ledger.directory(&self.nodes[node].config.data)
     }
 
@@ -85,7 +98,7 @@ impl Cluster {
     }
 
     /// The decision of slot `height`: a session first, then puts; every fifth block asks for a checkpoint.
-    fn committed(&self, height: u64, flavour: &str) -> Committed {
+    pub(crate) fn committed(&self, height: u64, flavour: &str) -> Committed {
         let body = if height == 1 {
             RequestBody::OpenSession { opened: 0, close: None, nonce: [7; 16] }
         } else {
@@ -101,6 +114,10 @@ impl Cluster {
         let time = Timestamp(1_000 * height);
         let batch = Batch::new(time, height.is_multiple_of(5), None, vec![self.sign(body)]);
         let sequence = Sequence(height);
+        if self.nodes[0].protocol == Protocol::Raft {
+            let proof = wire::encode(&Term(1));
+            return Committed { sequence, epoch: Epoch(0), batch: Arc::new(batch), proof };
+        }
         let digest = batch.digest();
         let statement = Statement { epoch: Epoch(0), view: View(0), sequence, digest };
         let covered = statement.covered(&self.nodes[0].cluster, kind::COMMIT);
@@ -122,7 +139,7 @@ impl Cluster {
     }
 
     /// Executes blocks on a node's ledger, and returns it open, for a test that needs the files of a killed node.
-    fn fill(&self, node: usize, blocks: u64, flavour: &str) -> Arc<RocksStorage> {
+    pub(crate) fn fill(&self, node: usize, blocks: u64, flavour: &str) -> Arc<RocksStorage> {
         let home = &self.nodes[node];
         let storage = self.create(node);
         let key = Arc::new(SecretKey::read_pem(&home.config.key).unwrap());
@@ -146,7 +163,7 @@ impl Cluster {
     }
 }
 
-const VERIFY: &str = "ledger verify --home @/net/node0 -w json";
+pub(crate) const VERIFY: &str = "ledger verify --home @/net/node0 -w json";
 
 #[test]
 fn a_whole_ledger_is_verified_and_its_blocks_are_counted() {
@@ -357,7 +374,7 @@ fn a_ledger_that_ends_below_what_its_journal_dropped_is_not_whole() {
 }
 
 /// Starts a node on this data with an engine that refuses to start, and returns the error.
-fn start(cluster: &Cluster, node: usize) -> NodeError {
+pub(crate) fn start(cluster: &Cluster, node: usize) -> NodeError {
     start_with(cluster, node, |from| Err(format!("started at {}", from.tip.height).into()))
 }
 

@@ -18,6 +18,7 @@ mod normal_load;
 mod permissions;
 mod processes;
 mod raft;
+mod recovery;
 mod released;
 mod request_window;
 mod steady_views;

@@ -7,6 +7,7 @@
 pub mod init;
 pub mod keygen;
 pub mod ledger;
+pub mod recover;
 pub mod testnet;
 pub mod transfer_leadership;
 

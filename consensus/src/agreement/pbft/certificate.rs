@@ -230,6 +230,25 @@ pub fn verify_commit_certificate(
     certificate.verify(cluster, membership, &keys_of(membership)?)
 }
 
+/// Checks a prepared certificate as the journal keeps it, without an engine.
+///
+/// # Errors
+/// [`CertificateError`] when it does not prove that this batch prepared there among `membership`.
+pub fn verify_prepared_certificate(
+    cluster: &Digest,
+    membership: &Membership,
+    bytes: &[u8],
+    sequence: Sequence,
+    batch: &Digest,
+) -> Result<(), CertificateError> {
+    let certificate: PreparedCertificate =
+        wire::decode(bytes, wire::CONTROL_BYTES_MAX).map_err(|_| CertificateError::Malformed)?;
+    if certificate.statement.sequence != sequence || certificate.statement.digest != *batch {
+        return Err(CertificateError::Subject);
+    }
+    certificate.verify(cluster, membership, &keys_of(membership)?)
+}
+
 /// Checks that a quorum of this membership vouches for the checkpoint (OSDI'99 §4.3).
 ///
 /// # Errors

@@ -16,6 +16,7 @@
 //! | `epoch`                      | how an epoch ends and the next begins; Rejoin                             |
 //! | `own_votes`                  | after a start: asking peers for this replica's earlier votes              |
 //! | `recovery`, `record`         | restoring this state from journal and ledger; the journal's records       |
+//! | `inspection`                 | what the journal of a stopped replica holds beyond a ledger               |
 //! | `decode`, `message`, `frame` | from bytes to a verified message                                          |
 //! | `certificate`, `evidence`    | proofs of decisions; proofs of faults                                     |
 //! | `log`, `signer`              | the slots in memory; this replica's signatures                            |
@@ -39,6 +40,7 @@ mod epoch;
 pub(crate) mod evidence;
 mod fetching;
 mod frame;
+mod inspection;
 mod invariants;
 mod log;
 pub mod message;

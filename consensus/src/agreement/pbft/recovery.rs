@@ -61,10 +61,10 @@ impl RecoverError {
 }
 
 /// The journal as read, by slot.
-struct Journal(BTreeMap<JournalKey, Vec<u8>>);
+pub(super) struct Journal(pub(super) BTreeMap<JournalKey, Vec<u8>>);
 
 impl Journal {
-    fn read<T: serde::de::DeserializeOwned>(
+    pub(super) fn read<T: serde::de::DeserializeOwned>(
         &self,
         slot: JournalKey,
     ) -> Result<Option<T>, RecoverError> {
@@ -73,14 +73,14 @@ impl Journal {
         wire::decode_stored(bytes).map(Some).map_err(|_| RecoverError::Damaged(slot))
     }
 
-    fn batch(&self, sequence: Sequence) -> Result<Option<Arc<Batch>>, RecoverError> {
+    pub(super) fn batch(&self, sequence: Sequence) -> Result<Option<Arc<Batch>>, RecoverError> {
         let slot = record::body(sequence);
         let Some(bytes) = self.0.get(&slot) else { return Ok(None) };
         let batch = Batch::decode(bytes, wire::FRAME_BYTES_MAX);
         batch.map(|batch| Some(Arc::new(batch))).map_err(|_| RecoverError::Damaged(slot))
     }
 
-    fn sequences(&self) -> BTreeSet<Sequence> {
+    pub(super) fn sequences(&self) -> BTreeSet<Sequence> {
         let sequence = |slot: &JournalKey| match slot {
             JournalKey::Named(_) => None,
             JournalKey::Sequenced(sequence, _) => Some(*sequence),

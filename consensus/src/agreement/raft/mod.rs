@@ -16,6 +16,7 @@
 //! | `reading`     | §8 linearizable reads without an entry, and the leader's lease            |
 //! | `transfer`    | thesis §3.10 handing leadership over before a leader stops                |
 //! | `log`, `record`, `recovery` | the log in memory, on disk, and back                        |
+//! | `inspection`  | what the journal of a stopped replica holds beyond a ledger               |
 //! | `rules`       | the conditions of all these, in which the simulator can plant mistakes   |
 //!
 //! | Figure 2      | here                                                                     |
@@ -40,6 +41,7 @@ mod checkpoint;
 mod election;
 mod fetching;
 mod following;
+mod inspection;
 mod installing;
 mod leading;
 mod log;

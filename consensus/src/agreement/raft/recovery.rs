@@ -64,7 +64,7 @@ impl RecoverError {
 }
 
 /// The journal as read, by slot.
-struct Journal(BTreeMap<JournalKey, Vec<u8>>);
+pub(super) struct Journal(pub(super) BTreeMap<JournalKey, Vec<u8>>);
 
 impl Journal {
     fn read<T: serde::de::DeserializeOwned>(
@@ -76,7 +76,7 @@ impl Journal {
     }
 
     /// Entries above the base, up to the end that is recorded.
-    fn log(&self) -> Result<Log, RecoverError> {
+    pub(super) fn log(&self) -> Result<Log, RecoverError> {
         let base = self.read::<Position>(record::BASE)?.unwrap_or_default();
         let last = self.read::<Sequence>(record::LAST)?.unwrap_or(base.index);
         let mut log = Log::new(base);
@@ -93,7 +93,7 @@ impl Journal {
 }
 
 /// The entry that the ledger executed last, or at which its state was installed.
-fn position_of(tip: &LedgerTip) -> Result<Position, RecoverError> {
+pub(super) fn position_of(tip: &LedgerTip) -> Result<Position, RecoverError> {
     if tip.height == Sequence(0) {
         return Ok(Position::default());
     }

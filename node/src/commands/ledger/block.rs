@@ -1,8 +1,8 @@
 //! `ledger show` and `ledger export`: blocks in a form to be read and processed.
 
+use super::extended::Ledger;
 use super::{Home, Output, height, print, unreadable};
 use crate::commands::CommandError;
-use crate::storage::RocksStorage;
 use conclave_config::{CommitCertificateText, ExitCode, Protocol, date};
 use conclave_consensus::client_wire::Outcome;
 use conclave_consensus::kv::{Answer, Compare, KeyValue, Operation, OperationResult, Relation};
@@ -36,10 +36,10 @@ pub(super) fn show(
     output: Output,
     out: &mut impl Write,
 ) -> Result<ExitCode, CommandError> {
-    let storage = home.ledger()?;
-    let tip = height(&storage).map_err(unreadable)?;
+    let storage = home.decided_ledger()?;
+    let tip = height(&*storage).map_err(unreadable)?;
     let asked = asked.unwrap_or(tip);
-    let stable = stable_certificate(&storage, tip).map_err(unreadable)?;
+    let stable = stable_certificate(&*storage, tip).map_err(unreadable)?;
     let Some(block) = Block::read(&storage, asked, stable.as_ref(), home.protocol)? else {
         let message = format!("the ledger has no block {asked}; it ends at {tip}");
         return Err(CommandError::new(ExitCode::InvalidInput, message));
@@ -66,8 +66,8 @@ pub(super) fn export(
     to: Option<Sequence>,
     out: &mut impl Write,
 ) -> Result<ExitCode, CommandError> {
-    let storage = home.ledger()?;
-    let tip = height(&storage).map_err(unreadable)?;
+    let storage = home.decided_ledger()?;
+    let tip = height(&*storage).map_err(unreadable)?;
     let refused = |message| Err(CommandError::new(ExitCode::InvalidInput, message));
     if let Some(to) = to.filter(|to| *to < from) {
         return refused(format!(
@@ -86,7 +86,7 @@ pub(super) fn export(
     if to.is_some_and(|to| to > tip) {
         note(&format!("the ledger ends at block {tip}"));
     }
-    let stable = stable_certificate(&storage, tip).map_err(unreadable)?;
+    let stable = stable_certificate(&*storage, tip).map_err(unreadable)?;
     while next <= to.unwrap_or(tip).min(tip) {
         let Some(block) = Block::read(&storage, next, stable.as_ref(), home.protocol)? else {
             let message = format!("block {next} is missing; the lines before it are whole");
@@ -107,14 +107,22 @@ fn note(text: &str) {
     let _ = writeln!(std::io::stderr(), "note: {text}");
 }
 
-/// Prints the present keys and values, in the order of keys. It leaves out the rows in which `conclave import` notes
-/// its progress: in another cluster they would tell of imports that never ran there.
+/// Prints the present keys and values.
 pub(super) fn export_state(home: &Home, out: &mut impl Write) -> Result<ExitCode, CommandError> {
-    let storage = home.ledger()?;
-    if awaits_certified_state(&storage).map_err(unreadable)? {
+    let storage = home.decided_ledger()?;
+    if awaits_certified_state(&*storage).map_err(unreadable)? {
         return Err(CommandError::new(ExitCode::Error, AWAITS_CERTIFIED_STATE));
     }
-    let mut from = Vec::new();
+    write_state(&storage, out).map(|_| ExitCode::Ok)
+}
+
+/// Writes keys and values in the order of keys, and returns their number. It leaves out the rows in which `conclave
+/// import` notes its progress: in another cluster they would tell of imports that never ran there.
+pub(in crate::commands) fn write_state(
+    storage: &Ledger,
+    out: &mut impl Write,
+) -> Result<u64, CommandError> {
+    let (mut from, mut keys) = (Vec::new(), 0);
     loop {
         let rows = storage.scan(Table::Store, &from, None, ROWS_PER_READ).map_err(unreadable)?;
         for (key, row) in &rows {
@@ -128,9 +136,10 @@ pub(super) fn export_state(home: &Home, out: &mut impl Write) -> Result<ExitCode
                 line.extend(value);
             }
             writeln!(out, "{line}")?;
+            keys += 1;
         }
         let Some((last, _)) = rows.last().filter(|_| rows.len() == ROWS_PER_READ) else {
-            return Ok(ExitCode::Ok);
+            return Ok(keys);
         };
         // The least key above the last one read.
         from = [last.as_slice(), &[0]].concat();
@@ -149,7 +158,7 @@ fn is_import_progress(key: &[u8], value: &[u8]) -> bool {
 }
 
 /// The lowest block: after a state transfer older ones may be missing.
-fn first(storage: &RocksStorage) -> Result<Sequence, CommandError> {
+fn first(storage: &Ledger) -> Result<Sequence, CommandError> {
     let rows = storage.scan(Table::Blocks, b"", None, 1).map_err(unreadable)?;
     let height = rows.first().and_then(|(key, _)| key.first_chunk().copied());
     Ok(Sequence(height.map_or(1, u64::from_be_bytes)))
@@ -174,7 +183,7 @@ impl Block {
     }
 
     fn read(
-        storage: &RocksStorage,
+        storage: &Ledger,
         at: Sequence,
         stable: Option<&CheckpointCertificate>,
         protocol: Protocol,

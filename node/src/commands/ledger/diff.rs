@@ -1,8 +1,8 @@
 //! `ledger diff`: the first block or key in which two ledgers of one cluster differ.
 
+use super::extended::Ledger;
 use super::{Home, Output, height, print, unreadable};
 use crate::commands::CommandError;
-use crate::storage::RocksStorage;
 use conclave_config::ExitCode;
 use conclave_consensus::storage::{StorageError, Table, TableReader as _, first_difference};
 use conclave_consensus::types::Sequence;
@@ -26,8 +26,8 @@ pub(super) fn run(
         let message = "the two homes belong to different clusters";
         return Err(CommandError::new(ExitCode::InvalidInput, message));
     }
-    let (ours, theirs) = (home.ledger()?, other.ledger()?);
-    let heights = (height(&ours).map_err(unreadable)?, height(&theirs).map_err(unreadable)?);
+    let (ours, theirs) = (home.decided_ledger()?, other.decided_ledger()?);
+    let heights = (height(&*ours).map_err(unreadable)?, height(&*theirs).map_err(unreadable)?);
     let found = compare(&ours, &theirs, heights).map_err(unreadable)?;
     let (block, table, key, reason) = match &found {
         None => (Value::Null, Value::Null, Value::Null, Value::Null),
@@ -57,8 +57,8 @@ pub(super) fn run(
 }
 
 fn compare(
-    ours: &RocksStorage,
-    theirs: &RocksStorage,
+    ours: &Ledger,
+    theirs: &Ledger,
     heights: (Sequence, Sequence),
 ) -> Result<Option<Difference>, StorageError> {
     let common = heights.0.min(heights.1);

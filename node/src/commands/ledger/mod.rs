@@ -1,18 +1,24 @@
-//! `conclave-node ledger`: looks at the ledger of a stopped node, and changes nothing in it.
+//! `conclave-node ledger`: looks at the ledger of a stopped node, and changes nothing in it. After a crash the last
+//! decided blocks are only in the journal, and the commands take them from there (`extended`).
 
 mod audit;
 mod block;
 mod diff;
+mod extended;
 mod scratch;
 mod verify;
+
+pub(super) use block::write_state;
+pub(super) use extended::Extension;
+pub(super) use verify::fault_of;
 
 use super::CommandError;
 use crate::storage::{Kind, OpenError, RocksStorage, SharedResources, holder};
 use conclave_config::node_config::NodeConfig;
 use conclave_config::{ConfigError, ExitCode, Protocol, genesis};
 use conclave_consensus::membership::Genesis;
-use conclave_consensus::storage::{Storage as _, StorageError, Table};
-use conclave_consensus::types::Sequence;
+use conclave_consensus::storage::{Storage, StorageError, Table};
+use conclave_consensus::types::{ReplicaId, Sequence};
 use conclave_crypto::digest::Digest;
 use serde_json::Value;
 use std::io::{ErrorKind, Write};
@@ -137,15 +143,16 @@ pub fn run_to(args: LedgerArgs, out: &mut impl Write) -> Result<ExitCode, Comman
 }
 
 /// A replica's home, without its key, which an auditor of the ledger need not have.
-struct Home {
+pub(super) struct Home {
+    pub(super) replica: ReplicaId,
     data: PathBuf,
-    genesis: Genesis,
-    protocol: Protocol,
+    pub(super) genesis: Genesis,
+    pub(super) protocol: Protocol,
     resources: SharedResources,
 }
 
 impl Home {
-    fn load(home: &Path) -> Result<Self, CommandError> {
+    pub(super) fn load(home: &Path) -> Result<Self, CommandError> {
         let config = NodeConfig::load(home)?;
         let genesis = genesis::load(&config.genesis)?;
         let cluster = genesis.cluster();
@@ -160,6 +167,7 @@ impl Home {
             }));
         }
         Ok(Self {
+            replica: config.replica,
             data: config.data,
             protocol: genesis.protocol.parse()?,
             resources: SharedResources::new(config.block_cache_mb, config.write_buffer_mb),
@@ -178,6 +186,14 @@ impl Home {
         self.accept(storage, found)
     }
 
+    /// As [`Self::ledger`], but as a start finds it: a write-ahead log that a power failure garbled is read up to the
+    /// damage.
+    pub(super) fn salvaged_ledger(&self) -> Result<RocksStorage, CommandError> {
+        let (storage, found) =
+            RocksStorage::open_damaged(Kind::Ledger, &self.path(Kind::Ledger), &self.resources)?;
+        self.accept(storage, found)
+    }
+
     fn accept(&self, storage: RocksStorage, found: Digest) -> Result<RocksStorage, CommandError> {
         let expected = self.genesis.cluster();
         if found == expected {
@@ -189,13 +205,13 @@ impl Home {
 }
 
 /// The height of a ledger; 0 where it holds no block.
-fn height(storage: &RocksStorage) -> Result<Sequence, StorageError> {
+pub(super) fn height(storage: &impl Storage) -> Result<Sequence, StorageError> {
     let last = storage.last(Table::Blocks, None)?;
     let height = last.and_then(|(key, _)| key.first_chunk().copied().map(u64::from_be_bytes));
     Ok(Sequence(height.unwrap_or(0)))
 }
 
-fn unreadable(error: StorageError) -> CommandError {
+pub(super) fn unreadable(error: StorageError) -> CommandError {
     in_use(Path::new(&error.location)).unwrap_or_else(|| {
         CommandError::new(
             ExitCode::Error,

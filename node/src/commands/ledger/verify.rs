@@ -1,16 +1,18 @@
 //! `ledger verify`: checks everything in a ledger against what the genesis proves.
 
 use super::block::AWAITS_CERTIFIED_STATE;
+use super::extended::Reach;
 use super::{Home, Output, height, in_use, print, scratch};
-use crate::commands::{CommandError, tell};
+use crate::commands::CommandError;
 use crate::journal;
-use crate::storage::{Kind, OpenError, RocksStorage};
+use crate::storage::{Kind, Layered, OpenError, RocksStorage};
 use conclave_config::ExitCode;
 use conclave_consensus::ledger::{Verified, awaits_certified_state, execute_again, verify};
 use conclave_consensus::storage::{Storage as _, StorageError, Table, TableReader};
 use conclave_consensus::types::Sequence;
 use serde_json::json;
 use std::io::Write;
+use std::sync::Arc;
 
 /// Rows read at once while every table is read through.
 const ROWS_PER_READ: usize = 512;
@@ -42,6 +44,7 @@ pub(super) fn run(
     if let Some(first) = found.certified_first {
         facts.push(("certified_first_block", json!(first.0)));
     }
+    facts.extend(Reach::facts(found.reach));
     print(out, output, facts)?;
     Ok(if ok { ExitCode::Ok } else { ExitCode::Error })
 }
@@ -55,6 +58,7 @@ struct Found {
     certified: Sequence,
     executed_again: Sequence,
     only_stored: u64,
+    reach: Option<Reach>,
     /// The first fault that was found, with its height if that is known.
     bad: Option<(Option<Sequence>, String)>,
 }
@@ -68,6 +72,7 @@ impl From<Verified> for Found {
             height: verified.height,
             blocks_checked: verified.blocks_checked,
             certified_first: verified.certified_first,
+            reach: None,
             bad: verified.bad.map(|(height, reason)| (Some(height), reason)),
         }
     }
@@ -80,7 +85,26 @@ fn check(home: &Home) -> Result<Found, CommandError> {
         }
         opened => opened?,
     };
-    let held = height(&storage);
+    let mut found = check_ledger(home, &storage)?;
+    if found.bad.is_none() {
+        found.bad = behind_journal(home, found.height)?;
+    }
+    if found.bad.is_none() {
+        found.reach = home.extend(&Arc::new(Layered::over(storage)));
+    }
+    Ok(found)
+}
+
+/// The first fault of a ledger by itself, whatever its journal says.
+pub(in crate::commands) fn fault_of(
+    home: &Home,
+    storage: &RocksStorage,
+) -> Result<Option<String>, CommandError> {
+    Ok(check_ledger(home, storage)?.bad.map(|(_, reason)| reason))
+}
+
+fn check_ledger(home: &Home, storage: &RocksStorage) -> Result<Found, CommandError> {
+    let held = height(storage);
     // A ledger that was never started holds nothing, and nothing in it can be wrong.
     if matches!(held, Ok(Sequence(0)))
         && storage.last(Table::Meta, None).is_ok_and(|row| row.is_none())
@@ -88,7 +112,7 @@ fn check(home: &Home) -> Result<Found, CommandError> {
         return Ok(Found::default());
     }
     // Until the next start has finished the replacement, the state does not follow from the blocks.
-    if awaits_certified_state(&storage).is_ok_and(|awaits| awaits) {
+    if awaits_certified_state(storage).is_ok_and(|awaits| awaits) {
         return Ok(Found {
             height: held.unwrap_or_default(),
             bad: Some((None, AWAITS_CERTIFIED_STATE.to_owned())),
@@ -98,14 +122,14 @@ fn check(home: &Home) -> Result<Found, CommandError> {
     let certificate = |membership: &_, committed: &_| {
         home.protocol.verify_certificate(&home.genesis.cluster(), membership, committed)
     };
-    let mut verified = verify(&storage, &home.genesis, &certificate);
+    let mut verified = verify(storage, &home.genesis, &certificate);
     if let Ok(found) = &mut verified
         && found.ok()
         && found.only_stored() > 0
         && found.first == Sequence(1)
     {
         let (_directory, replay) = scratch::create(&home.genesis, &home.resources)?;
-        if let Err(error) = execute_again(&storage, found, replay) {
+        if let Err(error) = execute_again(storage, found, replay) {
             verified = Err(error);
         }
     }
@@ -118,10 +142,7 @@ fn check(home: &Home) -> Result<Found, CommandError> {
         },
     };
     if found.bad.is_none() {
-        found.bad = behind_journal(home, found.height)?;
-    }
-    if found.bad.is_none() {
-        let damage = read_through(&storage).err();
+        let damage = read_through(storage).err();
         found.bad = damage.map(|error| (Some(found.height), error.to_string()));
     }
     Ok(found)
@@ -149,11 +170,8 @@ fn behind_journal(
 ) -> Result<Option<(Option<Sequence>, String)>, CommandError> {
     let promised = match journal::truncated(&home.path(Kind::Journal), &home.resources) {
         Ok(promised) => promised,
-        // A lost journal is another problem, and says nothing of the ledger.
-        Err(error) if error.lost() => {
-            tell(&format!("warning: the ledger is not compared with its journal: {error}"));
-            return Ok(None);
-        }
+        // A lost journal says nothing of the ledger. The warning comes when its batches are looked for.
+        Err(error) if error.lost() => return Ok(None),
         Err(error) => return Err(error.into()),
     };
     Ok((height < promised).then(|| {

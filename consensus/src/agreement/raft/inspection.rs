@@ -1,0 +1,54 @@
+//! Reads the journal of a stopped replica without starting an engine.
+
+use super::Raft;
+use super::record;
+use super::recovery::{Journal, RecoverError, position_of};
+use crate::engine::{Committed, JournalKey};
+use crate::journaled::{Journaled, JournaledBatch, Standing};
+use crate::message::LedgerTip;
+use crate::types::View;
+use crate::wire;
+
+impl Raft {
+    /// The entries of a journal that follow a ledger's last block. The ledger may be another replica's.
+    ///
+    /// The commit index is not journaled (Figure 2), so an entry is known to be decided only if its replica is the
+    /// whole cluster.
+    ///
+    /// # Errors
+    /// [`RecoverError`].
+    pub fn journaled(
+        journal: Vec<(JournalKey, Vec<u8>)>,
+        tip: &LedgerTip,
+    ) -> Result<Journaled, RecoverError> {
+        let journal = Journal(journal.into_iter().collect());
+        let log = journal.log()?;
+        let mut found = Journaled {
+            has_all_votes: journal.0.contains_key(&record::INITIAL),
+            decided_through: log.base().index,
+            ..Journaled::default()
+        };
+        // §5.3: a log that lacks the ledger's last entry has no decided entry after it.
+        let Some((_, entries)) = log
+            .holds(position_of(tip)?)
+            .then(|| log.entries(tip.height.next(), usize::MAX))
+            .flatten()
+        else {
+            return Ok(found);
+        };
+        found.log_end = Some((log.last().term, log.last().index));
+        let alone = tip.membership.members.len() == 1;
+        for (count, entry) in (1..).zip(entries) {
+            let standing =
+                if alone { Standing::Decided } else { Standing::Accepted(View(entry.term.0)) };
+            let committed = Committed {
+                sequence: tip.height.plus(count),
+                epoch: tip.membership.epoch,
+                batch: entry.batch,
+                proof: wire::encode(&entry.term),
+            };
+            found.batches.push(JournaledBatch { committed, standing });
+        }
+        Ok(found)
+    }
+}

@@ -1,0 +1,172 @@
+//! A ledger with the blocks that follow it in journals, executed in memory.
+
+use super::{Home, unreadable};
+use crate::commands::{CommandError, tell};
+use crate::journal::{self, Inspected, JournalError};
+use crate::storage::{Kind, Layered, RocksStorage};
+use conclave_config::ExitCode;
+use conclave_consensus::executor::Executor;
+use conclave_consensus::journaled::{Journaled, JournaledBatch, Standing, candidates};
+use conclave_consensus::kv::KeyValueStore;
+use conclave_consensus::ledger::awaits_certified_state;
+use conclave_consensus::message::LedgerTip;
+use conclave_consensus::types::{ReplicaId, Sequence};
+use conclave_crypto::SecretKey;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// A ledger whose further blocks stay in memory.
+pub(in crate::commands) type Ledger = Layered<RocksStorage>;
+
+/// Executes the batches of journals on a ledger.
+pub(in crate::commands) struct Extension<'a> {
+    home: &'a Home,
+    executor: Executor<Ledger, KeyValueStore>,
+    /// The batches that have not been executed, by slot, the best first.
+    slots: BTreeMap<Sequence, Vec<JournaledBatch>>,
+}
+
+impl<'a> Extension<'a> {
+    /// Begins at the end of the ledger, which must not [await a certified state](awaits_certified_state).
+    pub(in crate::commands) fn of(
+        home: &'a Home,
+        ledger: Arc<Ledger>,
+    ) -> Result<Self, CommandError> {
+        // This executor signs nothing, so any key will do.
+        let key = Arc::new(SecretKey::from_seed([0; 32]));
+        let executor = Executor::open(ledger, KeyValueStore, &home.genesis, ReplicaId(0), key)
+            .map_err(|error| CommandError::new(ExitCode::Error, error.to_string()))?;
+        Ok(Self { home, executor, slots: BTreeMap::new() })
+    }
+
+    /// The last block, with what an engine has to know of it.
+    pub(in crate::commands) fn tip(&self) -> Result<LedgerTip, CommandError> {
+        self.executor.tip().map_err(unreadable)
+    }
+
+    /// The last executed height.
+    pub(in crate::commands) fn height(&self) -> Sequence {
+        self.executor.height()
+    }
+
+    /// Takes the batches to execute from these journals.
+    pub(in crate::commands) fn take(&mut self, journals: Vec<Journaled>) {
+        self.slots = candidates(journals);
+    }
+
+    /// Executes slot after slot, as long as the next one has a valid batch that is decided, or with `undecided` any
+    /// valid batch. Returns the number of requests in them.
+    pub(in crate::commands) fn execute(&mut self, undecided: bool) -> Result<usize, CommandError> {
+        let mut requests = 0;
+        while let Some(next) =
+            self.next().filter(|it| undecided || it.standing == Standing::Decided)
+        {
+            let committed = next.committed.clone();
+            let sequence = committed.sequence;
+            requests += committed.batch.requests.len();
+            self.executor.execute(committed).map_err(unreadable)?;
+            self.slots.remove(&sequence);
+        }
+        Ok(requests)
+    }
+
+    /// The highest slot above the executed ones for which a journal has a batch. Batches of an epoch that has ended are
+    /// void.
+    pub(in crate::commands) fn last_left(&self) -> Option<Sequence> {
+        let epoch = self.executor.registry().membership().epoch;
+        let counts = |batch: &JournaledBatch| batch.committed.epoch >= epoch;
+        let mut slots = self.slots.iter().rev();
+        slots.find(|(_, batches)| batches.iter().any(counts)).map(|(sequence, _)| *sequence)
+    }
+
+    /// The best batch of the next slot whose certificate is valid. Another organization may have written the journal.
+    fn next(&self) -> Option<&JournaledBatch> {
+        let (cluster, members) =
+            (self.home.genesis.cluster(), self.executor.registry().membership());
+        self.slots.get(&self.height().next())?.iter().find(|batch| {
+            batch.committed.epoch == members.epoch
+                && self.home.protocol.verify_journaled(&cluster, members, batch).is_ok()
+        })
+    }
+}
+
+/// How far a replica's own journal reaches beyond its ledger.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Reach {
+    /// The ledger's last block.
+    stored: Sequence,
+    /// The last block that follows from the journal's decisions.
+    pub(super) decided: Sequence,
+    /// The last slot that may have been decided, as far as this journal knows.
+    pub(super) possible: Sequence,
+}
+
+impl Reach {
+    /// The fields with which a report says this.
+    pub(super) fn facts(reach: Option<Self>) -> [(&'static str, serde_json::Value); 2] {
+        [
+            ("decided_height", reach.map(|it| it.decided.0).into()),
+            ("possibly_decided_height", reach.map(|it| it.possible.0).into()),
+        ]
+    }
+
+    fn tell(self, home: &Home) {
+        let Self { stored, decided, possible } = self;
+        let replica = home.replica;
+        if decided > stored {
+            tell(&format!(
+                "note: the ledger of replica {replica} ends at block {stored}; the blocks up to {decided} were decided, \
+                 and are taken from its journal"
+            ));
+        }
+        if possible > decided {
+            tell(&format!(
+                "warning: this ends at block {decided}, but the journal of replica {replica} knows of blocks up to \
+                 {possible}, which may have been decided and acknowledged; if the cluster cannot start again, \
+                 `conclave-node recover` takes them in"
+            ));
+        }
+    }
+}
+
+impl Home {
+    /// The ledger with the blocks that its journal has decided beyond it. Says on stderr what was added, and what else
+    /// may have been decided.
+    pub(super) fn decided_ledger(&self) -> Result<Arc<Ledger>, CommandError> {
+        let ledger = Arc::new(Layered::over(self.ledger()?));
+        self.extend(&ledger);
+        Ok(ledger)
+    }
+
+    /// Executes on an open ledger what the journal has decided beyond it. If that fails there is a warning and no reach,
+    /// so that the ledger can be examined all the same.
+    pub(super) fn extend(&self, ledger: &Arc<Ledger>) -> Option<Reach> {
+        let reach = self.try_extend(ledger).unwrap_or_else(|reason| {
+            tell(&format!("warning: blocks that were decided after this ledger's last one may be missing: {reason}"));
+            None
+        });
+        reach.inspect(|reach| reach.tell(self))
+    }
+
+    fn try_extend(&self, ledger: &Arc<Ledger>) -> Result<Option<Reach>, String> {
+        let text = |error: CommandError| error.to_string();
+        if awaits_certified_state(&**ledger).map_err(|error| error.to_string())? {
+            return Ok(None);
+        }
+        let records = self.journal().map_err(|error| error.without_advice())?.records;
+        let mut extension = Extension::of(self, Arc::clone(ledger)).map_err(text)?;
+        let tip = extension.tip().map_err(text)?;
+        let journal = self.protocol.journaled(records, &tip)?;
+        let dropped = journal.decided_through;
+        extension.take(vec![journal]);
+        extension.execute(false).map_err(text)?;
+        let decided = extension.height();
+        let possible = extension.last_left().unwrap_or(decided).max(dropped);
+        Ok(Some(Reach { stored: tip.height, decided, possible }))
+    }
+
+    /// The content of the journal.
+    pub(in crate::commands) fn journal(&self) -> Result<Inspected, JournalError> {
+        journal::inspect(&self.path(Kind::Journal), &self.genesis.cluster(), &self.resources)
+    }
+}

@@ -1,0 +1,175 @@
+//! What a recovery found, what is certain about its result, and what the operators do next.
+
+use super::survivor::Survivor;
+use conclave_consensus::quorum::Quorums;
+use conclave_consensus::types::{ReplicaId, Sequence};
+use serde_json::{Value, json};
+use std::io::{self, Write};
+use std::path::Path;
+
+/// The findings of one recovery.
+pub(super) struct Report<'a> {
+    pub(super) survivors: &'a [Survivor<'a>],
+    pub(super) quorums: Quorums,
+    /// The replica whose ledger was used, and its height.
+    pub(super) base: (ReplicaId, Sequence),
+    /// The result's blocks up to here are known to be decided.
+    pub(super) decided: Sequence,
+    /// The result's last block.
+    pub(super) height: Sequence,
+    /// Requests in the result's blocks above `decided`.
+    pub(super) undecided_requests: usize,
+    /// The highest slot that a journal holds and the result does not.
+    pub(super) left_out: Option<Sequence>,
+    pub(super) decided_only: bool,
+    pub(super) keys: u64,
+    pub(super) file: Option<&'a Path>,
+}
+
+impl Report<'_> {
+    /// Prints the report for people.
+    pub(super) fn print(&self, out: &mut impl Write) -> io::Result<()> {
+        for survivor in self.survivors {
+            writeln!(out, "replica {} ({})", survivor.home.replica, survivor.path.display())?;
+            match &survivor.ledger_fault {
+                None => writeln!(out, "  ledger:  verified up to block {}", survivor.height)?,
+                Some(fault) => writeln!(out, "  ledger:  not used; {fault}")?,
+            }
+            match &survivor.journal_fault {
+                None => writeln!(out, "  journal: intact")?,
+                Some(fault) => writeln!(out, "  journal: not intact; {fault}")?,
+            }
+        }
+        writeln!(out)?;
+        self.print_blocks(out)?;
+        match self.doubt() {
+            None => writeln!(out, "Certain: the result has every write that was acknowledged.")?,
+            Some(doubt) => writeln!(out, "Acknowledged writes may be missing: {doubt}.")?,
+        }
+        if self.intact_journals() >= self.quorums.quorum() {
+            writeln!(
+                out,
+                "A quorum of journals is intact, so the old cluster may still start: try that first."
+            )?;
+        }
+        writeln!(out)?;
+        self.print_next_steps(out)
+    }
+
+    /// The report for programs.
+    pub(super) fn json(&self) -> Value {
+        let replica = |survivor: &Survivor<'_>| {
+            json!({
+                "replica": survivor.home.replica,
+                "home": survivor.path.to_string_lossy(),
+                "height": survivor.height.0,
+                "ledger_fault": survivor.ledger_fault,
+                "journal_fault": survivor.journal_fault,
+            })
+        };
+        json!({
+            "replicas": self.survivors.iter().map(replica).collect::<Value>(),
+            "ledger_replica": self.base.0,
+            "ledger_height": self.base.1.0,
+            "decided_height": self.decided.0,
+            "height": self.height.0,
+            "possibly_decided_requests": self.undecided_requests,
+            "left_out_height": self.left_out.map(|height| height.0),
+            "intact_journals": self.intact_journals(),
+            "journals_needed": self.quorums.blocking(),
+            "complete": self.doubt().is_none(),
+            "reason": self.doubt(),
+            "keys": self.keys,
+            "file": self.file.map(Path::to_string_lossy),
+        })
+    }
+
+    fn print_blocks(&self, out: &mut impl Write) -> io::Result<()> {
+        let Self { base: (replica, stored), decided, height, undecided_requests, .. } = *self;
+        writeln!(
+            out,
+            "The result begins with the ledger of replica {replica}, which ends at block {stored}."
+        )?;
+        if decided > stored {
+            writeln!(out, "From the journals, decided: {}.", blocks(stored, decided))?;
+        }
+        if height > decided {
+            let blocks = blocks(decided, height);
+            writeln!(
+                out,
+                "From the journals, possibly decided: {blocks} (requests: {undecided_requests})."
+            )?;
+            writeln!(
+                out,
+                "  These writes were either acknowledged or never answered, so it is safe to keep them."
+            )?;
+        }
+        if let Some(last) = self.left_out {
+            let why = if self.decided_only {
+                "by --decided-only"
+            } else {
+                "since no journal has a valid batch for the first"
+            };
+            writeln!(out, "Left out {why}: {}.", blocks(height, last))?;
+        }
+        Ok(())
+    }
+
+    fn print_next_steps(&self, out: &mut impl Write) -> io::Result<()> {
+        let keys = self.keys;
+        let Some(file) = self.file.map(Path::display) else {
+            return writeln!(out, "Keys in the result: {keys}. Add --out FILE to write them.");
+        };
+        writeln!(out, "Keys written to {file}: {keys}. Next:")?;
+        writeln!(
+            out,
+            "  1. Make a genesis with another name, and a new home for each replica and client."
+        )?;
+        writeln!(out, "  2. Start the new cluster, and run as a client that may write all keys:")?;
+        writeln!(out, "     conclave import --prefix '' --layout jsonl {file}")?;
+        writeln!(
+            out,
+            "  3. Keep the old homes and the old genesis, and never start the old replicas again."
+        )
+    }
+
+    fn intact_journals(&self) -> usize {
+        self.survivors.iter().filter(|survivor| survivor.journal_fault.is_none()).count()
+    }
+
+    /// Why the result may lack a write that was acknowledged.
+    fn doubt(&self) -> Option<String> {
+        let reached = |survivor: &Survivor<'_>| survivor.height.max(survivor.decided_through);
+        let furthest = self.survivors.iter().max_by_key(|survivor| reached(survivor));
+        let (intact, needed) = (self.intact_journals(), self.quorums.blocking());
+        if self.decided_only && self.left_out.is_some() {
+            Some("--decided-only leaves out blocks that may have been decided".to_owned())
+        } else if let Some(survivor) = furthest.filter(|survivor| reached(survivor) > self.height) {
+            Some(format!(
+                "replica {} had reached block {}, and the result ends at block {}",
+                survivor.home.replica,
+                reached(survivor),
+                self.height
+            ))
+        } else if let Some(last) = self.left_out {
+            Some(format!(
+                "the journals hold batches up to slot {last}, and the result ends at block {}",
+                self.height
+            ))
+        } else if intact < needed {
+            Some(format!(
+                "ruling that out takes intact journals of {needed} of the {} replicas, and these homes have {intact}; \
+                 add other homes if there are any, and ask the clients for their last writes",
+                self.quorums.n()
+            ))
+        } else {
+            None
+        }
+    }
+}
+
+/// Names the blocks above one height and up to another.
+fn blocks(above: Sequence, through: Sequence) -> String {
+    let first = above.next();
+    if first == through { format!("block {first}") } else { format!("blocks {first} to {through}") }
+}
