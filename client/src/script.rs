@@ -6,17 +6,18 @@
 //! | part     | lines                                                                      |
 //! |----------|----------------------------------------------------------------------------|
 //! | compares | `create("k") = "0"`, `mod("k") > "7"`, `version("k") != "2"`, `value("k") < "v"` |
-//! | then     | `put KEY VALUE`, `get KEY [END] [--prefix] [--limit=N]`, `del KEY`          |
+//! | then     | `put KEY VALUE`, `get KEY [END] [--prefix] [--from-key] [--limit=N]`, `del KEY` |
 //! | else     | the same                                                                   |
 //!
-//! Words may stand in double quotes with the escapes of a C string, or in single quotes as they are.
+//! Words may stand in double quotes with the escapes of a C string, or in single quotes as they are. A key or a value
+//! that looks like an option needs quotes. As in etcd, the END `"\x00"` means all keys from KEY on.
 //!
 //! An extra blank line moves all operations after it into the next part. [`parse`] refuses a script where this has
 //! certainly happened, and [`doubt`] warns of one where it has probably happened.
 
 use conclave_consensus::kv::{Compare, Operation, Relation, Target, Transaction, prefix_end};
 
-use crate::text::unescape;
+use crate::text::{looks_like_option, unescape};
 
 /// A line of a script that cannot be read.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -92,6 +93,9 @@ fn compare(text: &str) -> Result<Compare, String> {
     } else {
         return Err(malformed());
     };
+    if rest.starts_with(['=', '<', '>']) {
+        return Err(format!("expected =, !=, < or > in a compare, found: {text}"));
+    }
     let (right, rest) = word(rest.trim_start(), &[])?.ok_or_else(malformed)?;
     if !rest.trim().is_empty() {
         return Err(format!("nothing may follow a compare, found: {}", rest.trim()));
@@ -111,48 +115,89 @@ fn compare(text: &str) -> Result<Compare, String> {
 }
 
 fn operation(text: &str) -> Result<Operation, String> {
-    let mut words = Vec::new();
-    let mut rest = text;
-    while let Some((found, after)) = word(rest.trim_start(), &[])? {
-        words.push(found);
-        rest = after;
-    }
-    let mut words = words.into_iter();
-    let verb = words.next().unwrap_or_default();
-    let arguments: Vec<Vec<u8>> = words.collect();
-    match (verb.as_slice(), arguments.as_slice()) {
-        (b"put", [key, value]) => Ok(Operation::Put { key: key.clone(), value: value.clone() }),
-        (b"put", _) => Err("expected: put KEY VALUE".into()),
-        (b"del" | b"delete", [key]) => Ok(Operation::Delete { key: key.clone() }),
-        (b"del" | b"delete", _) => {
+    let (verb, rest) = word(text, &[])?.unwrap_or_default();
+    let Arguments { words, options } = Arguments::of(rest)?;
+    match (verb.as_slice(), words.as_slice(), options.first()) {
+        // Whatever is written to a ledger stays in its history, so an option must not become a key or a value.
+        (b"put" | b"del" | b"delete", _, Some(option)) => Err(format!(
+            "{} takes no options, found: {}; if this is a key or a value, put it in quotes",
+            String::from_utf8_lossy(&verb),
+            String::from_utf8_lossy(option)
+        )),
+        (b"put", [key, value], None) => {
+            Ok(Operation::Put { key: key.clone(), value: value.clone() })
+        }
+        (b"put", _, None) => Err("expected: put KEY VALUE".into()),
+        (b"del" | b"delete", [key], None) => Ok(Operation::Delete { key: key.clone() }),
+        (b"del" | b"delete", _, None) => {
             Err("expected: del KEY (a range cannot be deleted in one step)".into())
         }
-        (b"get", arguments) => get(arguments),
+        (b"get", _, _) => get(words, options),
         _ => Err(format!("expected put, get or del, found: {text}")),
     }
 }
 
-fn get(arguments: &[Vec<u8>]) -> Result<Operation, String> {
-    const EXPECTED: &str = "expected: get KEY [END] [--prefix] [--limit=N]";
-    let (mut keys, mut prefix, mut limit) = (Vec::new(), false, None);
-    for argument in arguments {
+/// The words that follow an operation's verb.
+#[derive(Default)]
+struct Arguments {
+    words: Vec<Vec<u8>>,
+    /// The words that look like options, unless they are in quotes or follow `--`.
+    options: Vec<Vec<u8>>,
+}
+
+impl Arguments {
+    fn of(text: &str) -> Result<Self, String> {
+        let (mut arguments, mut separated) = (Self::default(), false);
+        let mut rest = text.trim_start();
+        while let Some((found, after)) = word(rest, &[])? {
+            let bare = !separated && rest.starts_with('-');
+            rest = after.trim_start();
+            // `--` is a key or a value, unless an option that it protects follows it.
+            let protects =
+                || rest.split_whitespace().any(|word| looks_like_option(word.as_bytes()));
+            if bare && found == b"--" && protects() {
+                separated = true;
+            } else if bare && looks_like_option(&found) {
+                arguments.options.push(found);
+            } else {
+                arguments.words.push(found);
+            }
+        }
+        Ok(arguments)
+    }
+}
+
+fn get(words: Vec<Vec<u8>>, options: Vec<Vec<u8>>) -> Result<Operation, String> {
+    const EXPECTED: &str = "expected: get KEY [END | --prefix | --from-key] [--limit=N]";
+    let (mut keys, mut prefix, mut from_key, mut limit) = (Vec::new(), false, false, None);
+    // A program that quotes every word also quotes the options of `get`, and etcdctl reads them.
+    for argument in words.into_iter().chain(options) {
         if argument == b"--prefix" {
             prefix = true;
+        } else if argument == b"--from-key" {
+            from_key = true;
         } else if let Some(number) = argument.strip_prefix(b"--limit=") {
             let number = std::str::from_utf8(number).ok().and_then(|text| text.parse().ok());
             limit = Some(number.ok_or("--limit= takes a whole number")?);
         } else if argument.starts_with(b"--") {
             return Err(EXPECTED.into());
         } else {
-            keys.push(argument.clone());
+            keys.push(argument);
         }
     }
-    match (keys.as_slice(), prefix, limit) {
-        ([key], false, None) => Ok(Operation::Get { key: key.clone() }),
-        ([from], true, limit) => Ok(range(from, prefix_end(from), limit)),
-        ([from, to], false, limit) => Ok(range(from, Some(to.clone()), limit)),
+    match (keys.as_slice(), prefix, from_key) {
+        ([key], false, false) if limit.is_none() => Ok(Operation::Get { key: key.clone() }),
+        ([key, end], false, false) if end.is_empty() => Ok(Operation::Get { key: key.clone() }),
+        ([from, end], false, false) => Ok(range(from, range_end(end.clone()), limit)),
+        ([from], true, false) => Ok(range(from, prefix_end(from), limit)),
+        ([from], false, true) => Ok(range(from, None, limit)),
         _ => Err(EXPECTED.into()),
     }
+}
+
+/// The bound that a typed END stands for. As in etcd, a single zero byte means that the range has no end.
+pub(crate) fn range_end(end: Vec<u8>) -> Option<Vec<u8>> {
+    (end != [0]).then_some(end)
 }
 
 fn range(from: &[u8], to: Option<Vec<u8>>, limit: Option<u32>) -> Operation {
@@ -281,6 +326,9 @@ mod tests {
             (r"put k C:\new", br"C:\new"),
             (r#"put k "\\""#, br"\"),
             ("put k -5", b"-5"),
+            ("put k --", b"--"),
+            ("put k '--ignore-value'", b"--ignore-value"),
+            ("put -- k --ignore-value", b"--ignore-value"),
         ] {
             let found = parse(&format!("\n{line}\n")).unwrap().then;
             assert_eq!(
@@ -305,6 +353,12 @@ mod tests {
             ("\nput k \"\\q\"", 2, "unknown escape"),
             ("\nput k \"\\x9\"", 2, "two hexadecimal digits"),
             ("\ndel a b", 2, "del KEY"),
+            ("\nput a --ignore-value", 2, "put takes no options, found: --ignore-value"),
+            ("\nput --lease=7 a", 2, "put takes no options"),
+            ("\ndel --prefix", 2, "del takes no options"),
+            ("\nget a --prefix --from-key", 2, "get KEY"),
+            ("value(k)==v", 1, "expected =, !=, < or >"),
+            ("value(k) >=\"v\"", 1, "expected =, !=, < or >"),
             ("\nget a --frob", 2, "get KEY"),
             ("\nget a --limit=x", 2, "whole number"),
             ("\n\n\nput a b", 4, "three parts"),
@@ -316,5 +370,15 @@ mod tests {
             assert_eq!(error.line, line, "{script:?}: {error}");
             assert!(error.reason.contains(reason), "{script:?}: {error}");
         }
+    }
+
+    #[test]
+    fn the_end_of_a_range_is_read_as_etcd_reads_it() {
+        let read = |line: &str| parse(&format!("\n{line}\n")).unwrap().then.remove(0);
+        for line in [r#"get a "\x00""#, "get a --from-key", "get a '--from-key'"] {
+            assert_eq!(read(line), range(b"a", None, None), "{line}");
+        }
+        assert_eq!(read(r#"get a "\x00\x00""#), range(b"a", Some(vec![0, 0]), None));
+        assert_eq!(read(r#"get a """#), Operation::Get { key: b"a".to_vec() });
     }
 }

@@ -55,6 +55,23 @@ pub fn printable(text: &str) -> String {
     out
 }
 
+/// Output that may contain what others wrote, made safe for a terminal. Line feeds and tabs stay. Other control characters
+/// become escapes that both JSON and [`unescape`] read, so that JSON keeps its meaning; bytes that are not UTF-8 become `\xff`.
+pub(crate) fn for_terminal(bytes: &[u8]) -> String {
+    let mut out = String::with_capacity(bytes.len());
+    for chunk in bytes.utf8_chunks() {
+        for character in chunk.valid().chars() {
+            if rearranges(character) && !matches!(character, '\n' | '\t') {
+                out.push_str(&format!("\\u{:04x}", u32::from(character)));
+            } else {
+                out.push(character);
+            }
+        }
+        out.extend(chunk.invalid().escape_ascii().map(char::from));
+    }
+    out
+}
+
 /// An untrusted text for a message: in quotes, escaped as by [`printable`], and cut to `characters_max` characters.
 #[must_use]
 pub fn shown(text: &str, characters_max: usize) -> String {
@@ -157,6 +174,14 @@ fn escape<'a>(text: &'a str, bytes: &mut Vec<u8>) -> Result<&'a str, String> {
     };
     bytes.push(byte);
     Ok(&text[1..])
+}
+
+/// `--word` or `--word=…`, but neither `-5` nor `-----BEGIN CERTIFICATE-----`.
+pub(crate) fn looks_like_option(typed: &[u8]) -> bool {
+    let Some(name) = typed.strip_prefix(b"--") else { return false };
+    let name = name.split(|byte| *byte == b'=').next().unwrap_or_default();
+    name.first().is_some_and(u8::is_ascii_lowercase)
+        && name.iter().all(|byte| byte.is_ascii_lowercase() || *byte == b'-')
 }
 
 /// The longest time that a command or a call waits.
@@ -280,5 +305,26 @@ mod tests {
         for (number, text) in [(0, "0"), (999, "999"), (1000, "1,000"), (1_234_567, "1,234,567")] {
             assert_eq!(thousands(number), text);
         }
+    }
+
+    #[test]
+    fn only_a_word_behind_two_dashes_looks_like_an_option() {
+        for typed in ["--stdn", "--limit=5", "--key-only"] {
+            assert!(looks_like_option(typed.as_bytes()), "{typed}");
+        }
+        for typed in ["-5", "-x", "--", "---", "--5", "-----BEGIN KEY-----", "-- so", "--a b", ""] {
+            assert!(!looks_like_option(typed.as_bytes()), "{typed}");
+        }
+    }
+
+    #[test]
+    fn output_for_a_terminal_keeps_its_lines_and_its_meaning_but_cannot_control_the_terminal() {
+        let bytes = ["é\t\x1b[2J\r\u{9b}\u{202e}\x7f\n".as_bytes(), b"\x9b\xff"].concat();
+        let shown = for_terminal(&bytes);
+        assert_eq!(shown, "é\t\\u001b[2J\\u000d\\u009b\\u202e\\u007f\n\\x9b\\xff");
+        assert_eq!(unescape(&shown), Ok(bytes));
+        let value = Value::from("\\\u{9b}\u{202e}\x1b");
+        let shown = for_terminal(value.to_string().as_bytes());
+        assert_eq!(serde_json::from_str::<Value>(&shown).unwrap(), value);
     }
 }

@@ -7,3 +7,4 @@ mod command;
 mod demo;
 mod importing;
 mod sequencer;
+mod terminals;

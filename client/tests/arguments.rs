@@ -101,6 +101,9 @@ fn ranges_are_cut_ordered_and_counted_as_etcdctl_does() {
         (&["get", "a", "b/2"], "a\n3\nb/1\n2\n"),
         (&["get", "", "--prefix", "--count-only"], "4\n"),
         (&["get", "", "--prefix", "--limit", "1"], "a\n3\n"),
+        (&["get", "", "--prefix", "--count-only", "--limit", "1"], "4\n"),
+        (&["get", "b/2", r"\x00", "--escapes"], "b/2\n1\nc\n0\n"),
+        (&["get", "a", ""], "a\n3\n"),
         (&["get", "", "--prefix", "--order", "DESCEND", "--limit", "2", "--keys-only"], "c\nb/2\n"),
         (&["get", "", "--prefix", "--sort-by", "VALUE", "--keys-only"], "c\nb/2\nb/1\na\n"),
         (&["get", "x", "--prefix"], ""),
@@ -113,6 +116,45 @@ fn ranges_are_cut_ordered_and_counted_as_etcdctl_does() {
     let all = json(&run(&cluster, &["get", "", "--prefix", "-w", "json", "--limit", "1"]));
     assert_eq!((&all["count"], &all["more"]), (&1.into(), &true.into()));
     assert_eq!(all["entries"][0]["value"], "3");
+    fails(&run(&cluster, &["get", "a", r"\x00"]), 0, "the range is empty");
+}
+
+#[test]
+fn a_table_of_keys_only_has_no_values() {
+    let cluster = Sequencer::start(CORRECT);
+    prints(&run(&cluster, &["put", "k", "secret"]), "OK\n");
+    for more in [&[][..], &["--prefix"]] {
+        let table = |keys_only: &[&str]| {
+            let output = run(&cluster, &[&["get", "k", "-w", "table"], more, keys_only].concat());
+            String::from_utf8_lossy(&output.stdout).into_owned()
+        };
+        assert!(table(&[]).contains("secret"));
+        let keys = table(&["--keys-only"]);
+        assert!(
+            keys.starts_with("key  created") && keys.contains("\nk ") && !keys.contains("secret"),
+            "{keys}"
+        );
+    }
+}
+
+#[test]
+fn a_listing_says_when_its_pages_come_from_several_heights() {
+    let cluster = Sequencer::start(CORRECT);
+    for key in ["a", "b"] {
+        prints(&fed(&cluster, &["put", key, "--stdin"], &vec![b'v'; 600 << 10]), "OK\n");
+    }
+    // Each linearizable read is ordered here, so each page has a height of its own.
+    for more in ["--keys-only", "--count-only", "--order=descend"] {
+        let output = run(&cluster, &["get", "", "--prefix", "-w", "json", more]);
+        let listing = json(&output);
+        let (lowest, highest) = (&listing["heights"]["lowest"], &listing["heights"]["highest"]);
+        assert!(lowest.as_u64() < highest.as_u64() && *highest == listing["height"], "{more}");
+        fails(&output, 0, &format!("read at heights {lowest} to {highest}"));
+    }
+    fails(&run(&cluster, &["get", "", "--prefix", "--keys-only"]), 0, "may show in part");
+    let one_page = run(&cluster, &["get", "a", "--prefix", "--keys-only", "-w", "json"]);
+    assert_eq!(json(&one_page)["heights"]["lowest"], json(&one_page)["height"]);
+    assert_eq!(stderr(&one_page), "");
 }
 
 #[test]

@@ -7,12 +7,12 @@ use conclave_consensus::kv::KeyValue;
 use conclave_consensus::membership::Genesis;
 use serde_json::{Map, Value};
 use std::future::Future;
-use std::io::{Read as _, Write as _};
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use super::output::{Failure, Format, print_page};
+use super::output::{Failure, Format, print_page, warn};
 use super::receipt_file::ReceiptTo;
 use crate::client::Client;
 use crate::text::{insert_bytes, parse_duration};
@@ -231,8 +231,7 @@ pub(super) async fn closing<T, E: Into<Failure>>(
 pub(super) async fn close(client: &Client) {
     client.close().await;
     if let Some(went_back) = client.ledger_went_back() {
-        // If stderr is closed, nobody can read the warning.
-        let _ = writeln!(std::io::stderr(), "warning: {went_back}");
+        warn(&went_back.to_string());
     }
 }
 

@@ -5,32 +5,36 @@ use conclave_config::ExitCode;
 use conclave_consensus::kv::{KeyValue, prefix_end};
 use conclave_consensus::membership::Genesis;
 use conclave_consensus::read_wire::Consistency;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::ffi::OsString;
+use std::ops::RangeInclusive;
 
 use super::common::{
     Common, ENTRY_HEADER, closing, entry_json, entry_row, found_json, print_aside,
 };
-use super::output::{Failure, Format, Table, json_line};
+use super::output::{Failure, Format, Table, json_line, warn};
 use super::pages::Pages;
 use super::receipt_file::{ReceiptFile, ReceiptTo};
 use super::typed::Typed;
 use crate::client::{Client, Committed};
+use crate::script::range_end;
 use crate::text::one_line;
 
 /// Arguments of `get`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 In simple form a key and its value take a line each: line breaks in them are shown as \\n. A single
-value is printed as it is with --print-value-only, and exactly with -w json.")]
+value is printed as it is with --print-value-only, and exactly with -w json. On a terminal, control
+characters are shown as escapes such as \\u001b.")]
 pub(super) struct Get {
     /// Which key
     key: OsString,
-    /// Reads all keys from KEY up to this one, which is not read
+    /// Reads all keys from KEY up to this one, which is not read. As in etcd, a zero byte ('\x00' with
+    /// --escapes) means all keys from KEY on, and an empty END means KEY alone
     #[arg(conflicts_with_all = ["prefix", "from_key"])]
     end: Option<OsString>,
-    /// All keys that start with KEY, in order. An answer carries at most 1 MiB; what follows is read
-    /// at a later height, and a receipt proves one answer
+    /// All keys that start with KEY, in order. A reply carries at most 1 MiB; what follows is read
+    /// at another height, with a warning, and a receipt proves one reply
     #[arg(long)]
     prefix: bool,
     /// All keys from KEY on
@@ -48,7 +52,7 @@ pub(super) struct Get {
     /// Prints keys without their values
     #[arg(long, conflicts_with = "print_value_only")]
     keys_only: bool,
-    /// Prints how many keys there are, and none of them
+    /// Prints how many keys there are, whatever --limit says, and none of them
     #[arg(long, conflicts_with_all = ["print_value_only", "keys_only"])]
     count_only: bool,
     /// Prints values without their keys, in simple form
@@ -116,6 +120,8 @@ impl Level {
 struct Read {
     count: usize,
     more: bool,
+    /// The lowest and the highest height at which a page was read.
+    heights: RangeInclusive<u64>,
     last: Committed,
 }
 
@@ -135,12 +141,17 @@ impl Get {
         } else if self.from_key {
             Some(None)
         } else {
-            end.map(Some)
+            end.filter(|end| !end.is_empty()).map(range_end)
         };
+        if range.as_ref().and_then(Option::as_ref).is_some_and(|end| *end <= key) {
+            warn(
+                "the range is empty, because END does not sort after KEY; --from-key reads all keys from KEY on",
+            );
+        }
         let format = common.format(Format::Simple);
         let count = match range {
             Some(to) => {
-                let limit = self.limit.filter(|limit| *limit > 0);
+                let limit = self.limit.filter(|limit| *limit > 0 && !self.count_only);
                 self.run_range(format, &client, receipt, (key.clone(), to), limit).await?
             }
             None => self.run_key(format, &client, receipt, &key).await?,
@@ -163,22 +174,22 @@ impl Get {
         let printed = !receipt.takes_stdout();
         let (found, committed) = closing(client, client.get(key)).await?;
         receipt.write(&committed).await?;
-        let count = usize::from(found.is_some());
+        let (count, height) = (usize::from(found.is_some()), committed.height.0);
         let text = match format {
             _ if !printed => Vec::new(),
-            _ if self.count_only => count_text(format, count, false, &committed),
+            _ if self.count_only => count_text(format, count, &(height..=height), height),
             Format::Simple if self.print_value_only => match found {
                 Some(entry) => [entry.value.as_slice(), b"\n"].concat(),
                 None => Vec::new(),
             },
             Format::Simple => self.lines(found.as_slice()),
-            Format::Table => table(found.as_slice()),
+            Format::Table => self.table(found.as_slice()),
             Format::Json => {
                 let mut object = found_json(key, found.as_ref());
                 if self.keys_only {
                     without_value(&mut object);
                 }
-                object.insert("height".into(), committed.height.0.into());
+                object.insert("height".into(), height.into());
                 json_line(&Value::from(object))
             }
         };
@@ -201,10 +212,11 @@ impl Get {
         // If the keys are sorted, the limit is applied afterwards.
         let mut pages = Pages::new(client, from, to, limit.filter(|_| !sorted));
         pages.in_one_answer = !matches!(receipt, ReceiptFile::None);
-        let Read { count, last, .. } = if self.count_only || !printed {
+        let Read { count, heights, last, .. } = if self.count_only || !printed {
             let read = closing(client, read(pages, |_| None)).await?;
             if printed {
-                print_aside(count_text(format, read.count, read.more, &read.last)).await?;
+                print_aside(count_text(format, read.count, &read.heights, read.last.height.0))
+                    .await?;
             }
             read
         } else if whole {
@@ -219,7 +231,7 @@ impl Get {
             }
             let text = match format {
                 Format::Simple => self.lines(&entries),
-                Format::Table => table(&entries),
+                Format::Table => self.table(&entries),
                 Format::Json => {
                     let listed = self.json(&entries, true);
                     [START_JSON, &listed, &end_json(entries.len(), &read)].concat()
@@ -230,6 +242,13 @@ impl Get {
         } else {
             self.stream(format, client, pages).await?
         };
+        if heights.start() != heights.end() {
+            warn(&format!(
+                "these keys took several replies, which were read at heights {} to {}: a transaction between those heights may show in part",
+                heights.start(),
+                heights.end()
+            ));
+        }
         receipt.write(&last).await?;
         Ok(count)
     }
@@ -291,6 +310,16 @@ impl Get {
         text
     }
 
+    fn table(&self, entries: &[KeyValue]) -> Vec<u8> {
+        let is_shown = |column: &&str| !(self.keys_only && *column == "value");
+        let mut table = Table::new(&Vec::from_iter(ENTRY_HEADER.into_iter().filter(is_shown)));
+        for entry in entries {
+            let cells = ENTRY_HEADER.into_iter().zip(entry_row(entry));
+            table.row(cells.filter(|(column, _)| is_shown(column)).map(|(_, cell)| cell));
+        }
+        table.render().into_bytes()
+    }
+
     /// The entries as part of a JSON list; `start` says whether the list begins with them.
     fn json(&self, entries: &[KeyValue], start: bool) -> Vec<u8> {
         let mut text = String::new();
@@ -315,8 +344,12 @@ async fn read(
 ) -> Result<Read, Failure> {
     let mut count = 0;
     let mut last = None;
+    let (mut lowest, mut highest) = (u64::MAX, 0);
     while let Some(page) = pages.next().await? {
         count += page.entries.len();
+        // A stale read may return a later page from an earlier height.
+        let height = page.committed.height.0;
+        (lowest, highest) = (lowest.min(height), highest.max(height));
         last = Some((page.more, page.committed));
         if let Some(text) = show(page.entries)
             && !print_aside(text).await?
@@ -325,7 +358,7 @@ async fn read(
         }
     }
     let (more, last) = last.ok_or_else(|| Failure::new(ExitCode::Error, "nothing was answered"))?;
-    Ok(Read { count, more, last })
+    Ok(Read { count, more, heights: lowest..=highest, last })
 }
 
 /// The start of the JSON document, before the entries of a range.
@@ -333,25 +366,27 @@ const START_JSON: &[u8] = b"{\"entries\":[";
 
 /// The end of the JSON document, after the entries of a range.
 fn end_json(count: usize, read: &Read) -> Vec<u8> {
-    let height = read.last.height;
-    format!("],\"count\":{count},\"more\":{},\"height\":{height}}}\n", read.more).into_bytes()
+    let (more, height, heights) = (read.more, read.last.height, heights_json(&read.heights));
+    format!("],\"count\":{count},\"more\":{more},\"height\":{height},\"heights\":{heights}}}\n")
+        .into_bytes()
+}
+
+/// The field `heights`. Only if both are equal does the output show the ledger as it was at one moment.
+fn heights_json(heights: &RangeInclusive<u64>) -> Value {
+    json!({ "lowest": heights.start(), "highest": heights.end() })
 }
 
 /// The output of `--count-only`.
-fn count_text(format: Format, count: usize, more: bool, last: &Committed) -> Vec<u8> {
+fn count_text(format: Format, count: usize, heights: &RangeInclusive<u64>, height: u64) -> Vec<u8> {
     if format != Format::Json {
         return format!("{count}\n").into_bytes();
     }
-    json_line(&serde_json::json!({ "count": count, "more": more, "height": last.height.0 }))
+    json_line(
+        &json!({ "count": count, "more": false, "height": height, "heights": heights_json(heights) }),
+    )
 }
 
 fn without_value(object: &mut serde_json::Map<String, Value>) {
     object.remove("value");
     object.remove("value_base64");
-}
-
-fn table(entries: &[KeyValue]) -> Vec<u8> {
-    let mut table = Table::new(&ENTRY_HEADER);
-    entries.iter().for_each(|entry| table.row(entry_row(entry)));
-    table.render().into_bytes()
 }

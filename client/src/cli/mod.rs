@@ -32,6 +32,7 @@ use conclave_config::command_line::{CompletionsArgs, ManualArgs, without_empty_v
 use std::ffi::OsString;
 use std::io::Write as _;
 
+use crate::text::for_terminal;
 use common::Common;
 use output::Failure;
 
@@ -101,7 +102,7 @@ fn run_parsed<T>(
             // clap also returns help and version as errors, but those exit with 0.
             let code = if error.use_stderr() { ExitCode::Usage } else { ExitCode::Ok };
             // If the stream cannot be written, there is nowhere to report that.
-            let _ = error.print();
+            let _ = print_usage(&error);
             return code;
         }
     };
@@ -111,10 +112,21 @@ fn run_parsed<T>(
         Err(failure) => {
             let name = if output::coloured() { "\x1b[31;1merror:\x1b[0m" } else { "error:" };
             // If stderr cannot be written, there is nowhere to report that.
-            let _ = writeln!(std::io::stderr(), "{name} {}", failure.message);
+            let _ =
+                writeln!(std::io::stderr(), "{name} {}", for_terminal(failure.message.as_bytes()));
             failure.code
         }
     }
+}
+
+/// Prints help or a usage error. An error quotes arguments, which may be the names of other people's files; if one has
+/// control characters, the message does without clap's colours, because those are escape sequences too.
+fn print_usage(error: &clap::Error) -> std::io::Result<()> {
+    let is_plain = |text: String| for_terminal(text.as_bytes()) == text;
+    if error.context().all(|(_, quoted)| is_plain(quoted.to_string())) {
+        return error.print();
+    }
+    write!(std::io::stderr(), "{}", for_terminal(error.to_string().as_bytes()))
 }
 
 fn parse(arguments: Vec<OsString>) -> Result<Arguments, clap::Error> {

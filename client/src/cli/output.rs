@@ -4,6 +4,7 @@ use conclave_config::{ConfigError, ExitCode};
 use std::io::{self, IsTerminal as _, Write as _};
 
 use crate::error::ClientError;
+use crate::text::for_terminal;
 pub use crate::text::{printable, printable_start};
 
 /// The shape of a command's output.
@@ -56,7 +57,8 @@ impl From<ConfigError> for Failure {
     }
 }
 
-/// Prints text to stdout as it is. It is no error if the reader has closed the pipe.
+/// Prints text to stdout. A file or a pipe gets it as it is; on a terminal, control characters other than line feeds and
+/// tabs are escaped. It is not an error if the reader has closed the pipe.
 ///
 /// # Errors
 /// When stdout cannot be written for another reason.
@@ -70,11 +72,19 @@ pub fn print(text: &[u8]) -> Result<(), Failure> {
 /// As [`print()`].
 pub fn print_page(text: &[u8]) -> Result<bool, Failure> {
     let mut stdout = io::stdout().lock();
+    let escaped = stdout.is_terminal().then(|| for_terminal(text));
+    let text = escaped.as_ref().map_or(text, String::as_bytes);
     match stdout.write_all(text).and_then(|()| stdout.flush()) {
         Ok(()) => Ok(true),
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),
         Err(error) => Err(Failure::new(ExitCode::Io, format!("cannot write to stdout: {error}"))),
     }
+}
+
+/// Prints a warning to stderr, with control characters escaped, because it may quote what others wrote.
+pub(super) fn warn(text: &str) {
+    // The command continues even if the warning cannot be shown.
+    let _ = writeln!(io::stderr(), "warning: {}", for_terminal(text.as_bytes()));
 }
 
 /// Whether messages on stderr may have colours: on a terminal, unless the user wants none anywhere (no-color.org).

@@ -4,10 +4,9 @@ use clap::Args;
 use conclave_config::ExitCode;
 use conclave_consensus::kv::{Operation, OperationResult};
 use serde_json::{Map, Value, json};
-use std::io::Write as _;
 
 use super::common::{Common, closing, entry_json, found_json, print_aside, read_stdin};
-use super::output::{Failure, Format, Table, json_line};
+use super::output::{Failure, Format, Table, json_line, warn};
 use super::receipt_file::ReceiptTo;
 use crate::client::writes;
 use crate::script;
@@ -29,10 +28,18 @@ them hold, and what runs otherwise. A part may be empty. For example:
 
 Compares: value, create, mod and version, each with =, !=, < or >.
 
-Operations: put KEY VALUE, get KEY [END] [--prefix] [--limit=N], del KEY.
+Operations: put KEY VALUE, get KEY [END | --prefix | --from-key] [--limit=N], del KEY. The END
+\"\\x00\" means all keys from KEY on.
 
 A word with spaces stands in quotes. In 'single quotes' everything is as it is; in \"double quotes\" a
-backslash escapes as in C: \\\" \\\\ \\n \\t \\x00 \\101 \\u00e9. Without quotes a backslash is a backslash.")]
+backslash escapes as in C: \\\" \\\\ \\n \\t \\x00 \\101 \\u00e9. Without quotes a backslash is a backslash.
+
+Different from etcd on purpose:
+  - value(KEY) != \"text\" holds if the key is absent; in etcd every compare of its value then fails.
+  - create and mod are heights of blocks. Transactions in one block share a height, so a key can
+    change while its mod stays the same; compare version as well to notice every put.
+  - put and del take no options, and del removes one key. A key or value that looks like an option,
+    such as --ignore-value, is refused unless it is in quotes.")]
 pub(super) struct Txn {
     #[command(flatten)]
     receipt: ReceiptTo,
@@ -45,8 +52,7 @@ impl Txn {
         let transaction =
             script::parse(&script).map_err(|error| Failure::invalid(error.to_string()))?;
         if let Some(doubt) = script::doubt(&transaction) {
-            // The transaction runs even if the warning cannot be shown.
-            let _ = writeln!(std::io::stderr(), "warning: {doubt}");
+            warn(doubt);
         }
         let client = common.connect_for(&self.receipt)?;
         let receipt = self.receipt.open(client.genesis()).await?;
@@ -64,12 +70,10 @@ impl Txn {
         receipt.write(&committed).await?;
         for (operation, result) in ran.iter().zip(&committed.results) {
             if is_cut(operation, result) {
-                // The result is shown even if the warning cannot be.
-                let _ = writeln!(
-                    std::io::stderr(),
-                    "warning: {} has more keys than one answer holds; `conclave get --prefix` prints them all",
+                warn(&format!(
+                    "{} has more keys than one answer holds; `conclave get --prefix` prints them all",
                     printable(&describe(operation))
-                );
+                ));
             }
         }
         let outcome = if committed.succeeded { "SUCCESS" } else { "FAILURE" };

@@ -7,7 +7,7 @@ use std::os::unix::ffi::OsStrExt as _;
 
 use super::common::Common;
 use super::output::Failure;
-use crate::text::{from_base64, unescape};
+use crate::text::{from_base64, looks_like_option, unescape};
 
 /// How keys and values are typed.
 #[derive(Debug, Args)]
@@ -52,14 +52,6 @@ impl Typed {
     }
 }
 
-/// `--word` or `--word=…`, but neither `-5` nor `-----BEGIN CERTIFICATE-----`.
-fn looks_like_option(typed: &[u8]) -> bool {
-    let Some(name) = typed.strip_prefix(b"--") else { return false };
-    let name = name.split(|byte| *byte == b'=').next().unwrap_or_default();
-    name.first().is_some_and(u8::is_ascii_lowercase)
-        && name.iter().all(|byte| byte.is_ascii_lowercase() || *byte == b'-')
-}
-
 /// Splits `-wjson` into `-w json`, and returns whether a `--` is among the arguments.
 ///
 /// A value may begin with a dash, so the parser takes an option that it does not know for a value. It would do so with
@@ -98,16 +90,6 @@ mod tests {
         assert_eq!(base64.key(OsStr::new("/wA=")).unwrap(), [0xff, 0]);
         assert_eq!(base64.key(text).unwrap_err().code, ExitCode::Usage);
         assert_eq!(TEXT.key(OsStr::from_bytes(&[0xff])).unwrap(), [0xff]);
-    }
-
-    #[test]
-    fn only_a_word_behind_two_dashes_looks_like_an_option() {
-        for typed in ["--stdn", "--limit=5", "--key-only"] {
-            assert!(looks_like_option(typed.as_bytes()), "{typed}");
-        }
-        for typed in ["-5", "-x", "--", "---", "--5", "-----BEGIN KEY-----", "-- so", "--a b", ""] {
-            assert!(!looks_like_option(typed.as_bytes()), "{typed}");
-        }
     }
 
     #[test]

@@ -11,7 +11,7 @@ use super::load::Measured;
 use super::recorder::Recorder;
 use super::usage::{Counters, Usage};
 use super::workload::Keys;
-use crate::cli::output::{Failure, Table, print, print_json};
+use crate::cli::output::{Failure, Table, print, print_json, warn};
 use crate::client::Client;
 use crate::text::thousands;
 
@@ -227,13 +227,8 @@ impl Report {
 
     fn warn(&self) {
         if let Some(failure) = &self.first_failure {
-            use std::io::Write as _;
-            // The report is printed even if the warning cannot be shown.
-            let _ = writeln!(
-                std::io::stderr(),
-                "warning: {} transactions failed, the first with: {failure}",
-                self.recorder.errors().max(1)
-            );
+            let errors = self.recorder.errors().max(1);
+            warn(&format!("{errors} transactions failed, the first with: {failure}"));
         }
     }
 
