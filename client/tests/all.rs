@@ -6,5 +6,6 @@ mod client;
 mod command;
 mod demo;
 mod importing;
+mod receipts;
 mod sequencer;
 mod terminals;

@@ -3,9 +3,11 @@
 use clap::{Args, Subcommand};
 use conclave_config::{ExitCode, date, genesis};
 use conclave_consensus::client_wire::Outcome;
-use conclave_consensus::kv::{Answer, Transaction};
+use conclave_consensus::kv::{
+    Answer, Compare, Operation, OperationResult, Relation, Target, Transaction,
+};
 use conclave_consensus::membership::Genesis;
-use conclave_consensus::message::{BlockHeader, RequestBody};
+use conclave_consensus::message::RequestBody;
 use conclave_consensus::receipt::{RECEIPT_BYTES_MAX, Receipt, VerifiedReceipt};
 use conclave_consensus::wire;
 use serde_json::{Value, json};
@@ -15,8 +17,9 @@ use std::path::{Path, PathBuf};
 
 use super::common::{Common, require_proofs};
 use super::import::decode;
-use super::output::{Failure, Format, Table, print_json, printable};
+use super::output::{Failure, Format, Table, print_json};
 use super::txn::{describe, result_json};
+use crate::text::insert_bytes;
 
 /// Arguments of `receipt`.
 #[derive(Debug, Args)]
@@ -38,7 +41,7 @@ struct Verify {
     /// The cluster's genesis file, from somebody you trust
     #[arg(long, value_name = "FILE")]
     genesis: PathBuf,
-    /// Another receipt of the same cluster that you trust: one that contradicts it is refused
+    /// Another receipt of the same cluster that you trust: one that contradicts it about blocks or members is refused
     #[arg(long, value_name = "RECEIPT")]
     pin: Vec<PathBuf>,
 }
@@ -48,14 +51,13 @@ impl ReceiptCommand {
         let Action::Verify(verify) = self.action;
         let genesis = genesis::load(&verify.genesis)?;
         require_proofs(&genesis, "receipts")?;
-        let pins: Result<Vec<BlockHeader>, Failure> =
-            verify.pin.iter().map(|path| Ok(read(path)?.header)).collect();
-        let pins = pins?;
-        let proven = check(&verify.receipt, &genesis, &pins);
+        let pins: Result<Vec<Receipt>, Failure> =
+            verify.pin.iter().map(|path| read_pin(path, &genesis)).collect();
+        let proven = pins.and_then(|pins| check(&verify.receipt, &genesis, &pins));
         let format = common.format(Format::Simple);
         match (proven, format) {
-            (Ok(receipt), Format::Json) => print_json(&as_json(&receipt))?,
-            (Ok(receipt), Format::Simple | Format::Table) => table(&receipt).print()?,
+            (Ok(receipt), Format::Json) => print_json(&as_json(&receipt, &genesis))?,
+            (Ok(receipt), Format::Simple | Format::Table) => table(&receipt, &genesis).print()?,
             (Err(failure), Format::Json) if failure.code == ExitCode::Error => {
                 print_json(&json!({"proven": false, "reason": failure.message}))?;
                 return Err(failure);
@@ -66,17 +68,20 @@ impl ReceiptCommand {
     }
 }
 
-/// Reads a receipt and checks all of it.
-pub fn check(
-    path: &Path,
-    genesis: &Genesis,
-    pins: &[BlockHeader],
-) -> Result<VerifiedReceipt, Failure> {
-    let not_proven = |reason: String| {
-        Failure::new(ExitCode::Error, format!("{} proves nothing: {reason}", path.display()))
-    };
-    let receipt = read(path)?;
-    receipt.verify(genesis, pins).map_err(|error| not_proven(error.to_string()))
+/// Reads a receipt and checks all of it, also against the receipts in `pins`.
+pub fn check(path: &Path, genesis: &Genesis, pins: &[Receipt]) -> Result<VerifiedReceipt, Failure> {
+    read(path)?.verify_against(genesis, pins).map_err(|error| not_proven(path, error))
+}
+
+/// Reads a pin and verifies it, because a damaged pin could let a forged receipt pass.
+fn read_pin(path: &Path, genesis: &Genesis) -> Result<Receipt, Failure> {
+    let pin = read(path)?;
+    pin.verify(genesis, &[]).map_err(|error| not_proven(path, error))?;
+    Ok(pin)
+}
+
+fn not_proven(path: &Path, reason: impl std::fmt::Display) -> Failure {
+    Failure::new(ExitCode::Error, format!("{} proves nothing: {reason}", path.display()))
 }
 
 fn read(path: &Path) -> Result<Receipt, Failure> {
@@ -84,44 +89,96 @@ fn read(path: &Path) -> Result<Receipt, Failure> {
     let mut bytes = Vec::new();
     let file = File::open(path).map_err(failed)?;
     file.take(RECEIPT_BYTES_MAX as u64 + 1).read_to_end(&mut bytes).map_err(failed)?;
-    let not_proven = |reason: String| {
-        Failure::new(ExitCode::Error, format!("{} proves nothing: {reason}", path.display()))
-    };
-    let text = decode(&bytes).map_err(|_| not_proven("it is not text".into()))?;
-    Receipt::from_json(&text).map_err(|error| not_proven(error.to_string()))
+    let text = decode(&bytes).map_err(|_| not_proven(path, "it is not text"))?;
+    Receipt::from_json(&text).map_err(|error| not_proven(path, error))
 }
 
-/// The operations of the request and their results, in pairs.
-fn lines(receipt: &VerifiedReceipt) -> Vec<(String, Value)> {
-    let transaction = match &receipt.request.body {
-        RequestBody::Submit { operations, .. } => {
-            wire::decode::<Transaction>(operations, wire::FRAME_BYTES_MAX).ok()
+/// What a receipt says about its transaction.
+#[derive(Default)]
+struct Contents {
+    /// The compares, as a script writes them.
+    compares: Vec<String>,
+    /// Whether all compares held; `None` if no transaction ran.
+    succeeded: Option<bool>,
+    /// The operations that ran and their results, in pairs.
+    results: Vec<(String, Value)>,
+}
+
+impl Contents {
+    fn of(receipt: &VerifiedReceipt) -> Self {
+        let only = |what: &str, result| Self {
+            results: vec![(what.to_owned(), result)],
+            ..Self::default()
+        };
+        let transaction = match &receipt.request.body {
+            RequestBody::Submit { operations, .. } => {
+                wire::decode::<Transaction>(operations, wire::FRAME_BYTES_MAX).ok()
+            }
+            RequestBody::OpenSession { .. } => return only("open a session", Value::Null),
+        };
+        let Some(transaction) = transaction else {
+            return only("operations that this version does not know", Value::Null);
+        };
+        let answer = match &receipt.outcome {
+            Outcome::Executed(bytes) => Answer::decode(bytes).ok(),
+            Outcome::Refused(refusal) => Some(Answer::Refused(refusal.clone())),
+            Outcome::Opened { .. } | Outcome::Duplicate { .. } => None,
+        };
+        match answer {
+            Some(Answer::Done { succeeded, results }) => {
+                let ran = if succeeded { &transaction.then } else { &transaction.otherwise };
+                let pair =
+                    |(operation, result)| (describe(operation), with_value(operation, result));
+                Self {
+                    compares: transaction.compares.iter().map(compare_text).collect(),
+                    succeeded: Some(succeeded),
+                    results: ran.iter().zip(&results).map(pair).collect(),
+                }
+            }
+            Some(Answer::Refused(refusal)) => only("refused", refusal.to_string().into()),
+            None => only("no answer of the key-value store", Value::Null),
         }
-        RequestBody::OpenSession { .. } => return vec![("open a session".into(), Value::Null)],
-    };
-    let Some(transaction) = transaction else {
-        return vec![("operations that this version does not know".into(), Value::Null)];
-    };
-    let answer = match &receipt.outcome {
-        Outcome::Executed(bytes) => Answer::decode(bytes).ok(),
-        Outcome::Refused(refusal) => Some(Answer::Refused(refusal.clone())),
-        Outcome::Opened { .. } | Outcome::Duplicate { .. } => None,
-    };
-    match answer {
-        Some(Answer::Done { succeeded, results }) => {
-            let ran = if succeeded { &transaction.then } else { &transaction.otherwise };
-            ran.iter()
-                .zip(&results)
-                .map(|(operation, result)| (describe(operation), result_json(operation, result)))
-                .collect()
-        }
-        Some(Answer::Refused(refusal)) => vec![("refused".into(), refusal.to_string().into())],
-        None => vec![("no answer of the key-value store".into(), Value::Null)],
     }
 }
 
-fn as_json(receipt: &VerifiedReceipt) -> Value {
-    let results: Vec<Value> = lines(receipt)
+/// A result as `txn` prints it, and for a put also the value, which the reader of a receipt did not type.
+fn with_value(operation: &Operation, result: &OperationResult) -> Value {
+    let mut json = result_json(operation, result);
+    if let (Operation::Put { value, .. }, Some(object)) = (operation, json.as_object_mut()) {
+        insert_bytes(object, "value", value);
+    }
+    json
+}
+
+fn compare_text(Compare { key, relation, target }: &Compare) -> String {
+    let quoted = |bytes: &[u8]| match std::str::from_utf8(bytes) {
+        Ok(text) => Value::from(text).to_string(),
+        Err(_) => format!("\"{}\"", bytes.escape_ascii()),
+    };
+    let (property, right) = match target {
+        Target::Value(value) => ("value", quoted(value)),
+        Target::CreateRevision(height) => ("create", height.to_string()),
+        Target::ModRevision(height) => ("mod", height.to_string()),
+        Target::Version(version) => ("version", version.to_string()),
+    };
+    let relation = match relation {
+        Relation::Equal => "=",
+        Relation::NotEqual => "!=",
+        Relation::Less => "<",
+        Relation::Greater => ">",
+    };
+    format!("{property}({}) {relation} {right}", quoted(key))
+}
+
+/// The organization of the client that signed the request; `None` if the genesis does not list that client.
+fn organization<'a>(receipt: &VerifiedReceipt, genesis: &'a Genesis) -> Option<&'a str> {
+    let entry = genesis.clients.iter().find(|entry| entry.key == receipt.request.client)?;
+    Some(&entry.organization)
+}
+
+fn as_json(receipt: &VerifiedReceipt, genesis: &Genesis) -> Value {
+    let Contents { compares, succeeded, results } = Contents::of(receipt);
+    let results: Vec<Value> = results
         .into_iter()
         .map(|(operation, result)| json!({"operation": operation, "result": result}))
         .collect();
@@ -133,6 +190,9 @@ fn as_json(receipt: &VerifiedReceipt) -> Value {
     json!({
         "proven": true,
         "client": receipt.request.client.to_string(),
+        "organization": organization(receipt, genesis),
+        "compares": compares,
+        "succeeded": succeeded,
         "results": results,
         "height": receipt.height.0,
         "block": receipt.block.to_string(),
@@ -143,11 +203,20 @@ fn as_json(receipt: &VerifiedReceipt) -> Value {
     })
 }
 
-fn table(receipt: &VerifiedReceipt) -> Table {
+fn table(receipt: &VerifiedReceipt, genesis: &Genesis) -> Table {
+    let Contents { compares, succeeded, results } = Contents::of(receipt);
     let mut table = Table::new(&["proven", "by this receipt"]);
     table.row(["client".to_owned(), receipt.request.client.to_string()]);
-    for (operation, result) in lines(receipt) {
-        table.row([printable(&operation), result.to_string()]);
+    let organization =
+        organization(receipt, genesis).unwrap_or("- (the genesis does not list this client)");
+    table.row(["organization", organization].map(str::to_owned));
+    if !compares.is_empty() {
+        compares.into_iter().for_each(|compare| table.row(["compare".to_owned(), compare]));
+        let outcome = if succeeded == Some(true) { "all held" } else { "not all held" };
+        table.row(["compares", outcome].map(str::to_owned));
+    }
+    for (operation, result) in results {
+        table.row([operation, result.to_string()]);
     }
     table.row(["height".to_owned(), receipt.height.to_string()]);
     table.row(["block".to_owned(), receipt.block.to_string()]);

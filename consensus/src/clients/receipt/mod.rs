@@ -10,8 +10,8 @@
 //! No part of a receipt can be changed unnoticed: every field is covered by a signature or by a signed hash, lists have
 //! one length and one order, and the text form is refused unless each of its values is what [`Receipt::to_json`]
 //! writes, or wrote in an earlier release. A receipt is only as good as the keys of its epoch: replicas that left long
-//! ago could sign a second history. A verifier that knows a later header can pin it, and then refuses receipts that
-//! contradict it.
+//! ago could sign a second history. A verifier that trusts another receipt can pin it ([`Receipt::verify_against`]), and
+//! then refuses receipts that contradict it about blocks, epochs or members.
 
 mod json;
 mod reading;
@@ -193,7 +193,9 @@ impl Receipt {
         }
         let outcome =
             wire::decode(&self.result, wire::FRAME_BYTES_MAX).map_err(|_| ReceiptError::Outcome)?;
-        pins.iter().try_for_each(|pin| self.verify_pin(pin))?;
+        if let Some(pin) = pins.iter().find(|pin| !self.agrees_with(genesis, pin)) {
+            return Err(self.contradicts(pin));
+        }
         Ok(VerifiedReceipt {
             request: self.request.request(),
             outcome,
@@ -203,6 +205,24 @@ impl Receipt {
             timestamp: header.timestamp,
             attested_by,
         })
+    }
+
+    /// As [`Self::verify`], with whole receipts as pins, which the caller has verified and trusts. A later header alone
+    /// does not tell when earlier members left; its receipt does, and so refuses what they signed after that.
+    ///
+    /// # Errors
+    /// As [`Self::verify`].
+    pub fn verify_against(
+        &self,
+        genesis: &Genesis,
+        pins: &[Self],
+    ) -> Result<VerifiedReceipt, ReceiptError> {
+        let headers: Vec<BlockHeader> = pins.iter().flat_map(Self::headers).cloned().collect();
+        let verified = self.verify(genesis, &headers)?;
+        match pins.iter().find(|pin| !self.headers().all(|own| pin.agrees_with(genesis, own))) {
+            Some(pin) => Err(self.contradicts(&pin.header)),
+            None => Ok(verified),
+        }
     }
 
     /// The members of the block's epoch, by the changes in the receipt.
@@ -261,18 +281,41 @@ impl Receipt {
         Ok(())
     }
 
-    /// Checks the block against a pinned one. Up to the pinned block no epoch is later than its own; above it none is
-    /// earlier than the next.
-    fn verify_pin(&self, pin: &BlockHeader) -> Result<(), ReceiptError> {
-        let (height, epoch) = (self.header.height, self.header.epoch);
-        let agrees = self.header.cluster == pin.cluster
-            && match height.cmp(&pin.height) {
-                std::cmp::Ordering::Less => epoch <= pin.epoch,
-                std::cmp::Ordering::Equal => self.header == *pin,
-                std::cmp::Ordering::Greater => epoch >= pin.next_epoch,
-            };
-        if agrees { Ok(()) } else { Err(ReceiptError::Pin { height, epoch, pinned: pin.height }) }
+    /// The headers in this receipt, in order: those that changed the members, and that of its block.
+    fn headers(&self) -> impl Iterator<Item = &BlockHeader> {
+        self.epochs.iter().map(|link| &link.header).chain([&self.header])
     }
+
+    /// Whether this receipt and a header can both be true. A receipt lists every change of members below its block, so
+    /// it tells the members of each lower height, and a header of that height must name the same.
+    fn agrees_with(&self, genesis: &Genesis, other: &BlockHeader) -> bool {
+        let last_change = self.epochs.iter().rfind(|link| link.header.height <= other.height);
+        let members =
+            last_change.map_or_else(|| genesis.membership.digest(), |link| link.header.membership);
+        (other.height >= self.header.height || other.membership == members)
+            && self.headers().all(|header| can_share_a_chain(header, other))
+    }
+
+    fn contradicts(&self, pin: &BlockHeader) -> ReceiptError {
+        ReceiptError::Pin {
+            height: self.header.height,
+            epoch: self.header.epoch,
+            pinned: pin.height,
+        }
+    }
+}
+
+/// Whether two headers can be in one chain: it has one block at each height, its epochs never go back, and its members
+/// change only at the end of an epoch.
+fn can_share_a_chain(one: &BlockHeader, other: &BlockHeader) -> bool {
+    if one.height == other.height {
+        return one == other;
+    }
+    let (lower, higher) = if one.height < other.height { (one, other) } else { (other, one) };
+    lower.cluster == higher.cluster
+        && lower.next_epoch <= higher.epoch
+        && (lower.next_epoch != higher.next_epoch || lower.membership == higher.membership)
+        && (lower.height.next() != higher.height || lower.hash() == higher.parent)
 }
 
 /// Whether a receipt has exactly f+1 attestations, so that a correct replica made one of them.

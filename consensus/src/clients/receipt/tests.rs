@@ -349,6 +349,56 @@ fn former_members_cannot_sign_above_the_end_of_their_epoch_once_that_end_is_pinn
 }
 
 #[test]
+fn former_members_cannot_pass_a_pin_by_claiming_a_later_epoch() {
+    let old = [1, 2, 3, 4];
+    let pin = after_two_changes();
+    for (epoch, height) in [(7, 950), (8, 950), (7, 850)] {
+        let forged = receipt_of(header(epoch, height, &old), &old, &[0, 1]);
+        assert!(forged.verify(&genesis(), &[]).is_ok());
+        let pinned = forged.verify(&genesis(), std::slice::from_ref(&pin.header));
+        assert!(matches!(pinned, Err(ReceiptError::Pin { .. })), "{epoch}, {height}");
+    }
+}
+
+#[test]
+fn a_pinned_receipt_tells_the_members_of_every_height_below_it() {
+    let old = [1, 2, 3, 4];
+    let pins = [after_two_changes()];
+    let against = |receipt: &Receipt| receipt.verify_against(&genesis(), &pins).map(drop);
+    // The first members left at height 200.
+    for (epoch, height) in [(2, 250), (4, 250), (6, 600)] {
+        let forged = receipt_of(header(epoch, height, &old), &old, &[0, 1]);
+        assert!(matches!(against(&forged), Err(ReceiptError::Pin { .. })), "{epoch}, {height}");
+    }
+    // Before they left, they sign a change of members that never happened.
+    let strangers = [11, 12, 13, 14];
+    let membership = digest_after(&[&old, &strangers]);
+    let mut forged =
+        receipt_of(BlockHeader { membership, ..header(1, 150, &old) }, &strangers, &[0, 1]);
+    forged.epochs = vec![link(0, 100, &[&old], &strangers)];
+    assert!(forged.verify(&genesis(), &[]).is_ok());
+    assert!(matches!(against(&forged), Err(ReceiptError::Pin { .. })));
+
+    let second = [1, 7, 8, 5];
+    let membership = digest_after(&[&old, &second]);
+    let mut between =
+        receipt_of(BlockHeader { membership, ..header(4, 250, &old) }, &second, &[0, 1]);
+    between.epochs = pins[0].epochs[..1].to_vec();
+    for honest in [plain(), between, after_two_changes()] {
+        assert_eq!(against(&honest), Ok(()));
+        assert!(pins[0].verify_against(&genesis(), &[honest]).is_ok());
+    }
+}
+
+#[test]
+fn a_block_next_to_a_pinned_one_must_be_its_parent_or_its_child() {
+    let mut child = header(0, 43, &[1, 2, 3, 4]);
+    assert!(plain().verify(&genesis(), std::slice::from_ref(&child)).is_err());
+    child.parent = plain().header.hash();
+    assert!(plain().verify(&genesis(), &[child]).is_ok());
+}
+
+#[test]
 fn a_receipt_of_an_opened_session_reads_back() {
     let mut receipt = plain();
     let body = RequestBody::OpenSession { opened: 4, close: Some(SessionId(4)), nonce: [3; 16] };
