@@ -9,3 +9,4 @@ mod importing;
 mod receipts;
 mod sequencer;
 mod terminals;
+mod view;

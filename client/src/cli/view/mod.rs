@@ -23,12 +23,16 @@ pub use server::Page;
 #[derive(Debug, Args)]
 #[command(after_help = "\
 This client asks every replica and compares the answers, so that you see when one of them lies. Only this machine can open the \
-page. Anybody on it who knows the printed address can read the page, and write with this client's key.")]
+page. Anybody on it who knows the printed address can read the page, and write with this client's key.
+
+From another machine, forward the port (ssh -L 9000:127.0.0.1:8080 HOST), and open the printed address with localhost:9000 in \
+place of its host and port.")]
 pub(super) struct View {
     /// Where to serve the page; port 0 takes any that is free
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:8080")]
     listen: SocketAddr,
-    /// Opens the page in your browser
+    /// Opens the page in your browser, through a temporary file that only you can read. If a sandboxed browser cannot
+    /// find that file, open the printed address yourself
     #[arg(long)]
     open: bool,
 }

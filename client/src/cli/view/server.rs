@@ -1,9 +1,9 @@
 //! Serves the page over HTTP, only to browsers on this machine.
 //!
 //! Other pages in the same browser can reach this port too, so there are three guards. Every path begins with a token
-//! that only the printed address has. The `Host` header must be the address itself, because another page could
-//! otherwise read this one through a name that resolves to the address. A write must come from the page itself, as its
-//! `Origin` header shows.
+//! that only the printed address has. The `Host` header must be `localhost` or a loopback address, because another
+//! page could otherwise read this one through a name that resolves to the address. A write must come from the page
+//! itself, as its `Origin` header shows.
 
 use axum::body::Body;
 use axum::extract::{Request, State};
@@ -21,9 +21,11 @@ use futures_util::stream::{self, Stream};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::convert::Infallible;
+use std::io::{self, Write as _};
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
+use tempfile::NamedTempFile;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 
@@ -43,12 +45,12 @@ pub struct Page {
     listener: TcpListener,
     address: SocketAddr,
     token: String,
+    /// The file that leads a browser to the page. It is removed when the page ends.
+    redirect: OnceLock<NamedTempFile>,
 }
 
 #[derive(Clone)]
 struct Site {
-    /// `http://` and the address that this server listens on.
-    origin: Arc<str>,
     client: Arc<Client>,
     pictures: Arc<watch::Sender<Arc<str>>>,
     asked: Option<mpsc::Sender<Ask>>,
@@ -68,7 +70,12 @@ impl Page {
             |error| Failure::new(ExitCode::Io, format!("cannot listen on {address}: {error}"));
         let listener = TcpListener::bind(address).await.map_err(failed)?;
         let address = listener.local_addr().map_err(failed)?;
-        Ok(Self { listener, address, token: format!("{:032x}", rand::random::<u128>()) })
+        Ok(Self {
+            listener,
+            address,
+            token: format!("{:032x}", rand::random::<u128>()),
+            redirect: OnceLock::new(),
+        })
     }
 
     /// The page's address, with its token.
@@ -78,7 +85,7 @@ impl Page {
 
     /// Opens the page in this machine's browser.
     pub fn open(&self) -> Result<(), Failure> {
-        open::that_detached(self.url()).map_err(|error| {
+        self.start_browser().map_err(|error| {
             Failure::new(
                 ExitCode::Io,
                 format!(
@@ -87,6 +94,20 @@ impl Page {
                 ),
             )
         })
+    }
+
+    /// Every user of this machine can read the command line of a process, so the token must not be on the browser's. The
+    /// browser gets a file that only this user can read, and that redirects it to the page.
+    fn start_browser(&self) -> io::Result<()> {
+        let url = self.url();
+        let mut file =
+            tempfile::Builder::new().prefix("conclave-view-").suffix(".html").tempfile()?;
+        writeln!(
+            file,
+            "<!doctype html><meta charset=\"utf-8\"><meta http-equiv=\"refresh\" content=\"0; url={url}\">\
+             <title>Conclave</title><a href=\"{url}\">Open the page of Conclave</a>"
+        )?;
+        open::that_detached(self.redirect.get_or_init(|| file).path())
     }
 
     /// Serves until the process is interrupted.
@@ -100,7 +121,6 @@ impl Page {
             None => (None, None),
         };
         let site = Site {
-            origin: origin(self.address).into(),
             client: Arc::new(client),
             pictures: Arc::new(watch::channel(Arc::from("")).0),
             asked,
@@ -111,7 +131,7 @@ impl Page {
             .route(&format!("/{token}/events"), get(events))
             .route(&format!("/{token}/put"), post(put))
             .route(&format!("/{token}/ask"), post(ask))
-            .layer(middleware::from_fn_with_state(site.clone(), guard))
+            .layer(middleware::from_fn(guard))
             .with_state(site.clone());
         tokio::select! {
             ended = async { axum::serve(self.listener, router).await } => {
@@ -122,24 +142,26 @@ impl Page {
     }
 }
 
-/// The origin of the page, as browsers name it: without the port if that is HTTP's own.
-fn origin(address: SocketAddr) -> String {
-    let text = format!("http://{address}");
-    if address.port() == 80 { text.trim_end_matches(":80").to_owned() } else { text }
-}
-
 /// Whether a request comes from the page itself, or from a user who opens it.
-fn is_own(site: &Site, request: &Request<Body>) -> bool {
-    let is = |name, expected: &str| {
-        request.headers().get(name).is_some_and(|value| value.as_bytes() == expected.as_bytes())
-    };
-    let host = site.origin.trim_start_matches("http://");
-    is(HOST, host) && (request.method().is_safe() || is(ORIGIN, &site.origin))
+fn is_own(request: &Request<Body>) -> bool {
+    let header = |name| request.headers().get(name).and_then(|value| value.to_str().ok());
+    let Some(host) = header(HOST).filter(|host| is_loopback(host)) else { return false };
+    let origin = header(ORIGIN).and_then(|origin| origin.strip_prefix("http://"));
+    request.method().is_safe() || origin == Some(host)
 }
 
-async fn guard(State(site): State<Site>, request: Request<Body>, next: Next) -> Response {
-    if !is_own(&site, &request) {
-        let advice = "use the address that `conclave view` printed\n";
+/// Whether a `Host` header names the browser's own machine, in a way that no DNS server can change. The port may be any,
+/// because behind SSH forwarding the browser uses another one than this server.
+fn is_loopback(host: &str) -> bool {
+    let with_port = host.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok());
+    let name = with_port.map_or(host, |(name, _)| name);
+    name.eq_ignore_ascii_case("localhost")
+        || format!("{name}:0").parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback())
+}
+
+async fn guard(request: Request<Body>, next: Next) -> Response {
+    if !is_own(&request) {
+        let advice = "use the address that `conclave view` printed; behind SSH forwarding, use localhost and the forwarded port\n";
         return (StatusCode::FORBIDDEN, advice).into_response();
     }
     let mut response = next.run(request).await;
@@ -198,14 +220,47 @@ async fn ask(State(site): State<Site>, Json(ask): Json<Ask>) -> StatusCode {
 mod tests {
     use super::*;
 
+    fn allows(method: &str, host: &str, origin: &str) -> bool {
+        let request = Request::builder().method(method).header(HOST, host).header(ORIGIN, origin);
+        is_own(&request.body(Body::empty()).unwrap())
+    }
+
     #[test]
-    fn the_origin_names_the_port_unless_it_is_that_of_http() {
-        for (address, expected) in [
-            ("127.0.0.1:8080", "http://127.0.0.1:8080"),
-            ("127.0.0.1:80", "http://127.0.0.1"),
-            ("[::1]:80", "http://[::1]"),
+    fn the_page_opens_under_every_loopback_name_and_any_forwarded_port() {
+        for host in [
+            "127.0.0.1:8080",
+            "127.0.0.1:9000",
+            "localhost:9000",
+            "localhost",
+            "[::1]:9000",
+            "[::1]",
         ] {
-            assert_eq!(origin(address.parse().unwrap()), expected);
+            assert!(
+                allows("GET", host, "") && allows("POST", host, &format!("http://{host}")),
+                "{host}"
+            );
+        }
+    }
+
+    #[test]
+    fn other_names_are_refused_and_so_are_writes_from_other_pages_of_this_machine() {
+        for host in [
+            "",
+            "example.com",
+            "localhost.example.com:80",
+            "127.0.0.1.example.com",
+            "192.0.2.1:80",
+            "a@localhost",
+        ] {
+            assert!(
+                !allows("GET", host, "") && !allows("POST", host, &format!("http://{host}")),
+                "{host}"
+            );
+        }
+        for origin in
+            ["http://localhost:3000", "http://localhost", "http://127.0.0.1:9000", "null", ""]
+        {
+            assert!(!allows("POST", "localhost:9000", origin), "{origin}");
         }
     }
 }
