@@ -41,7 +41,10 @@ fn nothing_of_a_file_with_a_mistake_is_written() {
     assert_eq!(state(&cluster, ""), []);
     let path = file(&cluster, "a.csv", format!("id,v\n{rows}").as_bytes());
     let checked = run(&cluster, &["import", &path, "--dry-run"]);
-    assert_eq!(String::from_utf8_lossy(&checked.stdout), "900 records can be imported\n");
+    assert_eq!(
+        String::from_utf8_lossy(&checked.stdout),
+        "900 records can be imported\nthe keys are from the column 'id'; the first line is the header\n"
+    );
     assert_eq!(state(&cluster, ""), []);
     // From a pipe, everything before the mistake is written.
     let piped = fed(&cluster, &["import", "-", "--batch", "2"], b"id,v\na,1\nb,2\nc,3\nd\n");
@@ -173,4 +176,88 @@ fn an_interrupted_import_from_a_pipe_names_the_command_that_goes_on() {
     let resumed = fed(&cluster, &["import", "-", "--resume", "--name", name, "-w", "json"], whole);
     let counts = json(&resumed);
     assert_eq!((&counts["skipped"], &counts["imported"]), (&2.into(), &1.into()), "{counts}");
+}
+
+/// Imports a file with its name as the prefix, and returns the records as `key=value`, without that prefix.
+#[track_caller]
+fn imported(cluster: &Sequencer, name: &str, text: &str, options: &[&str]) -> Vec<String> {
+    let path = file(cluster, name, text.as_bytes());
+    let output = run(cluster, &[&["import", &path, "--prefix", name], options].concat());
+    assert!(output.status.success(), "{}", stderr(&output));
+    state(cluster, name)
+        .iter()
+        .map(|(key, value)| format!("{}={value}", &key[name.len()..]))
+        .collect()
+}
+
+#[track_caller]
+fn refused(cluster: &Sequencer, name: &str, text: &str, options: &[&str], words: &str) {
+    let path = file(cluster, name, text.as_bytes());
+    let output = run(cluster, &[&["import", &path], options].concat());
+    assert_eq!(output.status.code(), Some(3), "{text:?}");
+    assert!(stderr(&output).contains(words), "{}", stderr(&output));
+}
+
+#[test]
+fn ditto_marks_do_not_silently_join_rows() {
+    let cluster = Sequencer::start(CORRECT);
+    let text = "id\tport\n1\tOslo\n2\t\"\n3\t\"\n4\tBergen\n";
+    refused(&cluster, "a.tsv", text, &[], "line 3: quotes join this line and the next");
+    refused(&cluster, "a.csv", &text.replace('\t', ","), &[], "--quotes none");
+    refused(&cluster, "a.tsv", "id\tport\n1\t\"\n", &[], "--quotes none");
+    assert_eq!(state(&cluster, ""), []);
+    let literal = imported(&cluster, "b.tsv", text, &["--quotes", "none"]);
+    assert_eq!((literal.len(), &*literal[2]), (4, r#"3={"id":"3","port":"\""}"#));
+    assert_eq!(imported(&cluster, "c.tsv", text, &["--quotes", "csv"]).len(), 3);
+    assert_eq!(
+        imported(&cluster, "d.csv", "id,address\n1,\"Quay 1\nOslo, Norway\"\n", &[]).len(),
+        1
+    );
+}
+
+#[test]
+fn a_file_without_a_header_keeps_its_first_row() {
+    let cluster = Sequencer::start(CORRECT);
+    let text = "S1,Oslo\nS2,Bergen\n";
+    refused(&cluster, "a.csv", text, &[], "line 1: 'S1' looks like a key");
+    refused(&cluster, "a.csv", text, &["--columns", "id"], "--columns has to name each column");
+    assert_eq!(state(&cluster, ""), []);
+    assert_eq!(
+        imported(&cluster, "b.csv", text, &["--columns", "id,port", "--key", "port"]),
+        [r#"Bergen={"id":"S2","port":"Bergen"}"#, r#"Oslo={"id":"S1","port":"Oslo"}"#]
+    );
+    for (name, options) in [("c.csv", &["--header"][..]), ("d.csv", &["--key", "S1"])] {
+        assert_eq!(imported(&cluster, name, text, options), [r#"S2={"S1":"S2","Oslo":"Bergen"}"#]);
+    }
+    let doubted = fed(&cluster, &["import", "-"], b"Oslo,5\nBergen,7\n");
+    assert!(stderr(&doubted).contains("line 1 resembles this record"), "{}", stderr(&doubted));
+    assert!(
+        String::from_utf8_lossy(&doubted.stdout).contains("the keys are from the column 'Oslo'")
+    );
+}
+
+#[test]
+fn json_objects_are_stored_whole_under_the_field_that_is_named() {
+    let cluster = Sequencer::start(CORRECT);
+    let (one, other) = (r#"{"id":7,"entries":[1.10]}"#, r#"{"port":"Rotterdam", "id":"S\u0031"}"#);
+    let key = ["--key", "id"];
+    for (name, text) in [
+        ("a.jsonl", format!("{one}\r\n{other}\n")),
+        ("b.txt", format!("{one}\n{other}\n")),
+        ("c.txt", format!("[\n{one},\n{other}]")),
+    ] {
+        assert_eq!(
+            imported(&cluster, name, &text, &key),
+            [format!("7={one}"), format!("S1={other}")]
+        );
+    }
+    assert_eq!(imported(&cluster, "d.txt", "[n],id\n1,a\n", &key), [r#"a={"[n]":"1","id":"a"}"#]);
+    refused(&cluster, "e.jsonl", other, &[], "--key FIELD");
+    refused(&cluster, "e.jsonl", &format!("{one}\n{one}"), &key, "stood on line 1 already");
+    refused(&cluster, "e.jsonl", &format!("{one}\n{{}}"), &key, "line 2: there is no field 'id'");
+    refused(&cluster, "e.jsonl", r#"{"id":null}"#, &key, "a string or a number");
+    for more in [&[][..], &["--dry-run"]] {
+        let arguments = [&["import", "-", "--key", "id", "-w", "json"], more].concat();
+        assert_eq!(json(&fed(&cluster, &arguments, other.as_bytes()))["key_column"], "id");
+    }
 }

@@ -21,6 +21,5 @@ use crate::client::Client;
 
 /// Imports a CSV file as `conclave import` does; `key` is the column with the key.
 pub async fn import_csv(client: &Client, file: PathBuf, key: &str) -> Result<Imported, Failure> {
-    let (_, imported) = Import::of(file, key).import(client, |_| {}).await?;
-    Ok(imported)
+    Ok(Import::of(file, key).import(client, |_| {}).await?.imported)
 }

@@ -21,22 +21,28 @@ pub(super) struct Dialect {
     pub(super) spaced: bool,
 }
 
-/// The dialect of a CSV text; `named` is the separator that the user chose.
-pub(super) fn dialect(text: &mut Sample, named: Option<u8>) -> Result<Dialect, RecordError> {
+/// The dialect of a CSV text; `named` is the separator that the user chose, and `quoting` says whether quotes enclose
+/// fields.
+pub(super) fn dialect(
+    text: &mut Sample,
+    named: Option<u8>,
+    quoting: bool,
+) -> Result<Dialect, RecordError> {
     text.look(1)?;
     let separator = match named {
         Some(separator) => separator,
-        None => separator(text)?,
+        None => separator(text, quoting)?,
     };
-    let names = rows(text, separator).into_iter().next().unwrap_or_default();
+    let names = rows(text, separator, quoting).into_iter().next().unwrap_or_default();
     let names = &names[..width(&names)];
     let spaced = names.len() > 1 && names[1..].iter().all(|name| name.starts_with(' '));
     Ok(Dialect { separator, spaced })
 }
 
-fn separator(text: &mut Sample) -> Result<u8, RecordError> {
-    let divides =
-        |separator: &u8| rows(text, *separator).first().is_some_and(|header| width(header) > 1);
+fn separator(text: &mut Sample, quoting: bool) -> Result<u8, RecordError> {
+    let divides = |separator: &u8| {
+        rows(text, *separator, quoting).first().is_some_and(|header| width(header) > 1)
+    };
     let found: Vec<u8> = SEPARATORS.into_iter().filter(divides).collect();
     if let [separator] = found.as_slice() {
         return Ok(*separator);
@@ -46,10 +52,10 @@ fn separator(text: &mut Sample) -> Result<u8, RecordError> {
     }
     text.look(ROWS_MAX)?;
     if found.is_empty() {
-        return single_column(text);
+        return single_column(text, quoting);
     }
     let mut fitting = found.iter().filter(|separator| {
-        let rows = rows(text, **separator);
+        let rows = rows(text, **separator, quoting);
         let columns = rows.first().map_or(0, |header| width(header));
         rows.iter().all(|row| width(row) <= columns && row.len() >= columns)
     });
@@ -69,9 +75,9 @@ fn separator(text: &mut Sample) -> Result<u8, RecordError> {
 
 /// Decides on a file whose first line has one column. That line may be the whole header, or a title above the real one,
 /// which is refused.
-fn single_column(text: &Sample) -> Result<u8, RecordError> {
+fn single_column(text: &Sample, quoting: bool) -> Result<u8, RecordError> {
     for separator in SEPARATORS {
-        let rows = rows(text, separator);
+        let rows = rows(text, separator, quoting);
         let mut pairs = rows.windows(2).map(|pair| (width(&pair[0]), width(&pair[1])));
         if let Some((columns, _)) = pairs.find(|(above, below)| above == below && *above > 1) {
             let reason = format!(
@@ -92,9 +98,10 @@ fn width(row: &[String]) -> usize {
 }
 
 /// The rows of a sample that are not blank; the last one only if it is complete.
-fn rows(sample: &Sample, separator: u8) -> Vec<Vec<String>> {
+fn rows(sample: &Sample, separator: u8, quoting: bool) -> Vec<Vec<String>> {
     let mut reader = csv::ReaderBuilder::new()
         .delimiter(separator)
+        .quoting(quoting)
         .flexible(true)
         .has_headers(false)
         .from_reader(sample.start());
@@ -151,7 +158,7 @@ mod tests {
 
     fn dialect(text: &str) -> Result<Dialect, RecordError> {
         let input = Box::new(std::io::Cursor::new(text.as_bytes().to_vec()));
-        super::dialect(&mut Sample::new(Utf8Text::new(input, None).unwrap()), None)
+        super::dialect(&mut Sample::new(Utf8Text::new(input, None).unwrap()), None, true)
     }
 
     fn separator(text: &str) -> char {

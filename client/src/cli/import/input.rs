@@ -7,13 +7,16 @@ use std::fs::File;
 use std::io::{self, Seek as _, SeekFrom, Write as _};
 use std::os::fd::AsFd as _;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use tokio::sync::mpsc;
 
 use super::meter::Counted;
 use super::pipeline::Progress;
-use super::records::{self, Layout, Options, ParsedRecord, Record, RecordError, Records, Repeats};
+use super::records::{
+    self, KeySource, Layout, Options, ParsedRecord, Record, RecordError, Records, Repeats,
+};
+use super::syntax::Syntax;
 use crate::cli::output::{Failure, printable};
 
 /// Records that are read before the import takes them.
@@ -32,7 +35,10 @@ pub(super) struct Reading {
     pub(super) key: Option<String>,
     pub(super) separator: Option<u8>,
     pub(super) encoding: Option<&'static Encoding>,
+    pub(super) syntax: Syntax,
     pub(super) repeats: Option<Repeats>,
+    /// Set when the file is opened, so that the summary can tell where the keys came from.
+    pub(super) key_source: Arc<OnceLock<KeySource>>,
     /// The prefix to put before every key.
     pub(super) prefix: Vec<u8>,
     /// Whether an entry that `get` printed keeps its key if that begins with `prefix` already.
@@ -151,7 +157,11 @@ impl Reading {
             separator: self.separator,
             encoding: self.encoding,
         };
-        let records = records::open(Counted::new(file, bytes), options, self.repeats)?;
+        let records =
+            records::open_with(Counted::new(file, bytes), options, &self.syntax, self.repeats)?;
+        if let Some(source) = records.key_source() {
+            self.key_source.get_or_init(|| source);
+        }
         Ok(Pass { records, keeps_keys: None })
     }
 

@@ -6,6 +6,7 @@
 use serde::Deserialize;
 use serde::de::{Deserializer, IgnoredAny};
 use serde_json::value::RawValue;
+use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read};
 
 use super::records::{
@@ -41,11 +42,13 @@ pub(super) struct JsonRecords {
     line: u64,
     /// Whether the last line ended in a carriage return: a line feed that follows is part of the same line end.
     returned: bool,
+    /// The field with the key, if each object is stored whole.
+    key_field: Option<String>,
 }
 
 impl JsonRecords {
     /// Finds out from the start of the text how its records are arranged.
-    pub(super) fn new(mut text: Sample) -> Result<Self, RecordError> {
+    pub(super) fn new(mut text: Sample, key_field: Option<String>) -> Result<Self, RecordError> {
         let opens = |start: &[u8]| {
             let mut lines =
                 start.split(|byte| matches!(byte, b'\r' | b'\n')).map(<[u8]>::trim_ascii);
@@ -56,13 +59,24 @@ impl JsonRecords {
         let blank = start.iter().take_while(|byte| byte.is_ascii_whitespace()).count();
         let (used, form) = match (start.get(blank), entries_start(&start[blank..])) {
             (Some(b'['), _) => (blank + 1, Form::Array),
-            (_, Some(bytes)) => (blank + bytes, Form::Entries),
+            (_, Some(bytes)) if key_field.is_none() => (blank + bytes, Form::Entries),
             _ if opens_only => (blank, Form::Objects),
             _ => (0, Form::Lines),
         };
         let line = 1 + start[..used].iter().filter(|byte| **byte == b'\n').count() as u64;
         text.skip(used);
-        Ok(Self { reader: BufReader::new(text.into_text()), form, line, returned: false })
+        Ok(Self {
+            reader: BufReader::new(text.into_text()),
+            form,
+            line,
+            returned: false,
+            key_field,
+        })
+    }
+
+    /// The field with the key, if each object is stored whole.
+    pub(super) fn key_field(&self) -> Option<&str> {
+        self.key_field.as_deref()
     }
 
     /// The next record.
@@ -73,7 +87,11 @@ impl JsonRecords {
             Form::Ended => None,
         };
         let Some((line, bytes)) = read else { return Ok(None) };
-        found(line, &bytes).map(Some).map_err(|reason| RecordError::new(line, reason))
+        let record = text(&bytes).and_then(|text| match self.key_field() {
+            Some(field) => whole_object(line, text, field),
+            None => found(line, text),
+        });
+        record.map(Some).map_err(|reason| RecordError::new(line, reason))
     }
 
     /// The next line that is not blank, with its number.
@@ -125,7 +143,7 @@ impl JsonRecords {
             }
             None => return Ok(None),
             Some(b'{') => {}
-            Some(_) => return Err(RecordError::new(line, expected("it is no object"))),
+            Some(_) => return Err(RecordError::new(line, "expected a JSON object")),
         }
         let (mut object, mut depth, mut quoted, mut escaped) = (Vec::new(), 0u32, false, false);
         loop {
@@ -258,14 +276,47 @@ fn expected(reason: &str) -> String {
     format!("expected {{\"key\":\"…\",\"value\":…}}: {reason}")
 }
 
-fn found(line: u64, bytes: &[u8]) -> Result<ParsedRecord, String> {
-    let text = std::str::from_utf8(bytes).map_err(|_| {
+fn text(bytes: &[u8]) -> Result<&str, String> {
+    std::str::from_utf8(bytes).map_err(|_| {
         "this line is not UTF-8; name the encoding, for instance --encoding windows-1252".to_owned()
-    })?;
+    })
+}
+
+fn syntax_error(error: &serde_json::Error, text: &str) -> String {
+    // The parser counts lines from the start of the record, which is mostly a single line.
+    let reason = error.to_string().replace(" at line 1 column", " at column");
+    format!("{reason}, in {}", shown(text.trim(), 60))
+}
+
+/// An object as it is in the file, under the value of one of its fields.
+fn whole_object(line: u64, text: &str, field: &str) -> Result<ParsedRecord, String> {
+    let fields: BTreeMap<String, &RawValue> = serde_json::from_str(text)
+        .map_err(|error| format!("expected a JSON object: {}", syntax_error(&error, text)))?;
+    let Some(key) = fields.get(field).map(|key| key.get()) else {
+        return Err(format!("there is no field '{field}' in {}", shown(text.trim(), 60)));
+    };
+    let key = match key.as_bytes().first() {
+        Some(b'"') => serde_json::from_str(key).map_err(|error| syntax_error(&error, key))?,
+        Some(b'-' | b'0'..=b'9') => key.to_owned(),
+        _ => {
+            return Err(format!(
+                "the field '{field}' is {}, but a key has to be a string or a number",
+                shown(key, 60)
+            ));
+        }
+    };
+    Ok(ParsedRecord::new(Record { line, key: key.into_bytes(), value: text.trim().into() }))
+}
+
+/// An object with the fields `key` and `value`.
+fn found(line: u64, text: &str) -> Result<ParsedRecord, String> {
     let parsed: JsonRecord<'_> = serde_json::from_str(text).map_err(|error| {
-        // The parser counts lines from the start of the record, which is mostly a single line.
-        let reason = error.to_string().replace(" at line 1 column", " at column");
-        expected(&format!("{reason}, in {}", shown(text.trim(), 60)))
+        let advice = if error.is_data() {
+            "; to store each object whole, name the field with its key: --key FIELD"
+        } else {
+            ""
+        };
+        expected(&format!("{}{advice}", syntax_error(&error, text)))
     })?;
     let decode = |name: &str, text: String| {
         from_base64(&text).ok_or_else(|| format!("{name} is not padded base64"))

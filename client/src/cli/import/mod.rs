@@ -2,6 +2,7 @@
 
 mod decode;
 mod dialect;
+mod guesses;
 mod input;
 mod json;
 pub mod meter;
@@ -10,6 +11,7 @@ mod quoting;
 pub mod records;
 mod rows;
 mod sample;
+mod syntax;
 
 pub(super) use decode::decode;
 
@@ -18,7 +20,7 @@ use conclave_config::ExitCode;
 use conclave_consensus::kv::Transaction;
 use conclave_consensus::membership::Limits;
 use encoding_rs::Encoding;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -30,11 +32,12 @@ use super::common::{Common, close, run_blocking};
 use super::output::{Failure, Format, print, print_json, printable};
 use crate::client::{Client, Committed, transaction_bytes_max};
 use crate::error::ClientError;
-use crate::text::thousands;
+use crate::text::{shown, thousands};
 use input::{Input, PROGRESS, Reading};
 use meter::Meter;
 use pipeline::{Imported, Pipeline, Progress, Shape, Stopped, overhead_of_one};
-use records::{Layout, ParsedRecord, RecordError, Repeats};
+use records::{KeySource, Layout, ParsedRecord, RecordError, Repeats};
+use syntax::{Header, Quotes, Syntax};
 
 /// Transactions on their way at once.
 const WINDOW: usize = 8;
@@ -62,8 +65,9 @@ const PIPES_MAX: u32 = 10_000;
 #[command(after_help = "\
 CSV has a header line; each row is stored under its key column as a JSON object. JSON lines are
 {\"key\":\"…\",\"value\":…} each, or key_base64 and value_base64 for bytes that are no text. A value that
-is no string is stored as it stands there. What `get --prefix -w json` and `ledger export --state`
-print can be imported as well.
+is no string is stored as it stands there. With --key FIELD, any JSON objects are stored whole, each
+under the value of that field. What `get --prefix -w json` and `ledger export --state` print can be
+imported as well.
 
 A file is checked to its end before its first record is written. Records are written in the order of
 the file, many in one atomic transaction, and each transaction advances a progress key. So after any
@@ -78,9 +82,18 @@ pub(super) struct Import {
     /// Checks the file and writes nothing
     #[arg(long)]
     dry_run: bool,
-    /// The CSV column with the key [default: the first]
+    /// The CSV column with the key [default: the first], or the field with the key of each JSON object
     #[arg(long, value_name = "COLUMN")]
     key: Option<String>,
+    /// Names the columns of a CSV file that has no header, so that its first line is a record
+    #[arg(long, value_delimiter = ',', value_name = "NAME,…")]
+    columns: Vec<String>,
+    /// The first line of the CSV file names its columns, even if it looks like a record
+    #[arg(long, conflicts_with = "columns")]
+    header: bool,
+    /// What quotes mean in CSV [default: csv, but a file whose quotes probably join several rows is refused]
+    #[arg(long, value_name = "MEANING")]
+    quotes: Option<Quotes>,
     /// Appends #2, #3 … to a key that stood in the file before
     #[arg(long)]
     number_repeats: bool,
@@ -104,6 +117,14 @@ pub(super) struct Import {
     name: Option<String>,
 }
 
+/// The result of an import that ran to its end.
+pub(in crate::cli) struct Finished {
+    /// Records of the file that were in the ledger before.
+    skipped: u64,
+    pub(in crate::cli) imported: Imported,
+    key_source: Option<KeySource>,
+}
+
 /// The progress key of one import.
 #[derive(Debug, PartialEq, Eq)]
 struct Checkpoint {
@@ -121,6 +142,9 @@ impl Import {
             resume: false,
             dry_run: false,
             key: Some(key.to_owned()),
+            columns: Vec::new(),
+            header: false,
+            quotes: None,
             number_repeats: true,
             layout: Some(Layout::Csv),
             delimiter: None,
@@ -139,14 +163,16 @@ impl Import {
         let started = Instant::now();
         let imported = self.import(&client, |advice| common.if_interrupted(advice)).await;
         close(&client).await;
-        let (skipped, imported) = imported?;
+        let Finished { skipped, imported, key_source } = imported?;
         if imported.transactions > 0 {
             common.written(imported.height);
         }
         let elapsed = started.elapsed();
         match common.format(Format::Simple) {
             Format::Simple | Format::Table => {
-                print(summary(skipped, imported, elapsed).as_bytes())?;
+                let text =
+                    summary(skipped, imported, elapsed) + &self.key_line(key_source.as_ref());
+                print(text.as_bytes())?;
             }
             Format::Json => print_json(&json!({
                 "records": skipped + imported.records,
@@ -154,6 +180,7 @@ impl Import {
                 "skipped": skipped,
                 "transactions": imported.transactions,
                 "height": imported.height,
+                "key_column": key_column(key_source.as_ref()),
                 "seconds": elapsed.as_secs_f64(),
             }))?,
         }
@@ -166,25 +193,44 @@ impl Import {
         let transaction_bytes_max = transaction_bytes_max(&home);
         let prefix = home.entry.map(|entry| entry.prefix).unwrap_or_default();
         let reading = self.reading(&prefix, home.genesis.limits, transaction_bytes_max)?;
-        let file = self.file.clone();
+        let (file, key_source) = (self.file.clone(), Arc::clone(&reading.key_source));
         let records = run_blocking(move || Input::open(&file)?.check(&reading)).await?;
         match common.format(Format::Simple) {
             Format::Simple | Format::Table => {
-                let text = format!("{} records can be imported\n", thousands(records));
+                let keys = self.key_line(key_source.get());
+                let text = format!("{} records can be imported\n{keys}", thousands(records));
                 print(text.as_bytes())?;
             }
-            Format::Json => print_json(&json!({ "records": records, "imported": 0 }))?,
+            Format::Json => print_json(
+                &json!({ "records": records, "imported": 0, "key_column": key_column(key_source.get()) }),
+            )?,
         }
         Ok(ExitCode::Ok)
     }
 
-    /// Imports the file. Returns how many of its records were in the ledger before, and what was written. Before the
-    /// first record is written, `begun` is called with advice for the case that the import ends early.
+    /// The line of a summary that says where the keys come from. A wrong column, or a record that was taken for the
+    /// header, shows here.
+    fn key_line(&self, source: Option<&KeySource>) -> String {
+        match source {
+            None => String::new(),
+            Some(KeySource::Field(name)) => {
+                format!("the keys are from the field {}\n", shown(name, 100))
+            }
+            Some(KeySource::Column(name)) => {
+                let header =
+                    if self.columns.is_empty() { "; the first line is the header" } else { "" };
+                format!("the keys are from the column {}{header}\n", shown(name, 100))
+            }
+        }
+    }
+
+    /// Imports the file. Before the first record is written, `begun` is called with advice for the case that the import
+    /// ends early.
     pub(in crate::cli) async fn import(
         &self,
         client: &Client,
         begun: impl FnOnce(String),
-    ) -> Result<(u64, Imported), Failure> {
+    ) -> Result<Finished, Failure> {
         let limits = client.genesis().limits.clone();
         let reading = self.reading(client.prefix(), limits, client.transaction_bytes_max())?;
         let input = open_checked(self.file.clone(), reading.clone()).await?;
@@ -196,12 +242,17 @@ impl Import {
             self.tell_nothing_found(client, &checkpoint).await?;
         }
         let meter = Meter::new(input.length());
-        let mixed = Arc::clone(&reading.mixed);
+        let (mixed, key_source) = (Arc::clone(&reading.mixed), Arc::clone(&reading.key_source));
+        let finished = |imported| Finished {
+            skipped: start.records,
+            imported,
+            key_source: key_source.get().cloned(),
+        };
         let mut records = input.stream(reading, meter.bytes());
         let progress = skip(&mut records, &start, &self.file).await?;
         let first = records.recv().await;
         if first.is_none() && start.finished {
-            return Ok((start.records, Imported::default()));
+            return Ok(finished(Imported::default()));
         }
         let shape = Shape {
             records_max: usize::from(self.batch),
@@ -228,7 +279,7 @@ impl Import {
             // All records are written. A key that cannot be deleted takes a few bytes and does no harm.
             let _ = client.delete(&checkpoint.key).await;
         }
-        Ok((start.records, imported))
+        Ok(finished(imported))
     }
 
     /// The options for reading the records; `own` is the prefix that this client may write.
@@ -239,10 +290,15 @@ impl Import {
         transaction_bytes_max: usize,
     ) -> Result<Reading, Failure> {
         let named = self.layout.or_else(|| Layout::named(&self.file));
-        let csv = self.key.is_some() || self.delimiter.is_some();
+        let header = match self.columns.as_slice() {
+            [] if self.header => Header::FirstLine,
+            [] => Header::Assumed,
+            names => Header::Given(names.to_vec()),
+        };
+        let csv = self.delimiter.is_some() || self.quotes.is_some() || header != Header::Assumed;
         if named == Some(Layout::Jsonl) && csv {
             return Err(Failure::invalid(
-                "--key and --delimiter are for CSV; JSON lines say \"key\" themselves",
+                "--delimiter, --quotes, --columns and --header are for CSV, and this file is read as JSON",
             ));
         }
         let layout = named.or(csv.then_some(Layout::Csv));
@@ -256,6 +312,8 @@ impl Import {
             repeats: self.number_repeats.then_some(Repeats::Number),
             prefix: self.prefix.as_ref().map_or(own, |prefix| prefix.as_bytes()).to_vec(),
             keeps_prefix: self.prefix.is_none(),
+            syntax: Syntax { quotes: self.quotes, header, key_field: self.key.clone() },
+            key_source: Arc::default(),
             mixed: Arc::default(),
             limits,
             record_bytes_max: transaction_bytes_max.saturating_sub(overhead),
@@ -480,6 +538,11 @@ fn failure(file: &Path, checkpoint: &Checkpoint, stopped: &Stopped, mixed: bool)
         }
     };
     Failure::new(code, format!("{}: {stopped}\n  {advice}", file.display()))
+}
+
+/// The field `key_column` of the JSON output.
+fn key_column(source: Option<&KeySource>) -> Value {
+    source.map(|(KeySource::Column(name) | KeySource::Field(name))| name.as_str()).into()
 }
 
 fn summary(skipped: u64, imported: Imported, elapsed: Duration) -> String {

@@ -38,6 +38,8 @@ pub(super) struct StrictQuotes {
     separator: u8,
     /// Whether spaces after a separator do not belong to the field.
     spaced: bool,
+    /// Whether a quote at the start of a field opens it; otherwise quotes are text.
+    quoting: bool,
     at: CsvState,
     line: u64,
     row_line: u64,
@@ -59,6 +61,7 @@ impl StrictQuotes {
             input,
             separator,
             spaced,
+            quoting: true,
             at: CsvState::RowStart,
             line,
             row_line: line,
@@ -70,6 +73,11 @@ impl StrictQuotes {
             failed: None,
             ended: false,
         }
+    }
+
+    /// Takes quotes for text unless `quoting` is set.
+    pub(super) fn quoting(self, quoting: bool) -> Self {
+        Self { quoting, ..self }
     }
 
     /// The line numbers of the rows that were passed on. The code that reads a row removes its number.
@@ -106,7 +114,9 @@ impl StrictQuotes {
                     continue;
                 }
                 (_, byte) if byte == self.separator => CsvState::FieldStart,
-                (CsvState::RowStart | CsvState::FieldStart, b'"') => CsvState::Quoted,
+                (CsvState::RowStart | CsvState::FieldStart, b'"') if self.quoting => {
+                    CsvState::Quoted
+                }
                 (CsvState::FieldStart, b' ') if self.spaced => continue,
                 (CsvState::RowStart | CsvState::FieldStart | CsvState::Plain, _) => CsvState::Plain,
                 (CsvState::Quote | CsvState::Closed, b' ') => {
@@ -115,7 +125,7 @@ impl StrictQuotes {
                 }
                 (CsvState::Quote | CsvState::Closed, _) => {
                     let reason = "a field goes on behind its closing quote; a quote inside a quoted \
-                                  field is written twice: \"\"";
+                                  field is written twice: \"\"; if quotes are text in this file, add --quotes none";
                     return Err(RecordError::new(self.line, reason));
                 }
             };
@@ -134,9 +144,10 @@ impl StrictQuotes {
             self.ended = read == 0;
             let open = self.ended && self.at == CsvState::Quoted;
             self.failed = match self.check(&chunk[..read]) {
-                Ok(()) if open => {
-                    Some(RecordError::new(self.row_line, "a quoted field is never closed"))
-                }
+                Ok(()) if open => Some(RecordError::new(
+                    self.row_line,
+                    "a quoted field is never closed; if quotes are text in this file, add --quotes none",
+                )),
                 checked => checked.err(),
             };
         }

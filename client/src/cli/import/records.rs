@@ -10,6 +10,8 @@ use super::decode::Utf8Text;
 use super::json::JsonRecords;
 use super::rows::Rows;
 use super::sample::Sample;
+use super::syntax::{Header, Quotes, Syntax};
+use crate::text::printable;
 
 /// The longest record read, bytes; longer than any that a cluster accepts.
 pub const RECORD_BYTES_MAX: usize = 16 << 20;
@@ -39,8 +41,9 @@ pub struct RecordError {
 }
 
 impl RecordError {
+    /// A reason may quote the file, which somebody else may have written, so its control characters are escaped.
     pub(super) fn new(line: u64, reason: impl Into<String>) -> Self {
-        Self { line, reason: reason.into() }
+        Self { line, reason: printable(&reason.into()) }
     }
 }
 
@@ -154,17 +157,35 @@ pub fn open(
     options: Options<'_>,
     repeats: Option<Repeats>,
 ) -> Result<Records, RecordError> {
+    // A caller of this function has no way to settle a doubt, so the file is read by the rules of RFC 4180.
+    let syntax = Syntax { quotes: Some(Quotes::Csv), header: Header::FirstLine, key_field: None };
+    open_with(input, options, &syntax, repeats)
+}
+
+/// As [`open`], with the further options of the command line. JSON objects that are stored whole are like rows of CSV: a
+/// repeated key is refused by default.
+pub(super) fn open_with(
+    input: impl Read + 'static,
+    options: Options<'_>,
+    syntax: &Syntax,
+    repeats: Option<Repeats>,
+) -> Result<Records, RecordError> {
     let mut text = Sample::new(Utf8Text::new(Box::new(input), options.encoding)?);
     let layout = match options.layout {
         Some(layout) => layout,
+        None if syntax.key_field.is_some() => layout_with_key(text.look(1)?),
         None => layout(text.look(1)?),
     };
     let (source, usual) = match layout {
         Layout::Csv => {
-            let rows = Rows::open(text, options.key, options.separator)?;
+            let rows = Rows::open(text, options.key, options.separator, syntax)?;
             (Source::Csv(Box::new(rows)), Repeats::Refuse)
         }
-        Layout::Jsonl => (Source::Json(JsonRecords::new(text)?), Repeats::Overwrite),
+        Layout::Jsonl => {
+            let usual =
+                if syntax.key_field.is_some() { Repeats::Refuse } else { Repeats::Overwrite };
+            (Source::Json(JsonRecords::new(text, syntax.key_field.clone())?), usual)
+        }
     };
     Ok(Records::new(source, repeats.unwrap_or(usual)))
 }
@@ -180,6 +201,26 @@ fn layout(start: &[u8]) -> Layout {
     } else {
         Layout::Jsonl
     }
+}
+
+/// The layout of a text whose key the user has named. It is CSV, even with one column or a header such as `[id],[port]`,
+/// unless it starts with an object or an array of objects.
+fn layout_with_key(start: &[u8]) -> Layout {
+    let start = start.trim_ascii_start();
+    let is_json = match start.strip_prefix(b"[") {
+        Some(list) => matches!(list.trim_ascii_start().first(), None | Some(b'{' | b']')),
+        None => start.starts_with(b"{"),
+    };
+    if is_json { Layout::Jsonl } else { Layout::Csv }
+}
+
+/// The place in each record from which its key is taken.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum KeySource {
+    /// A column of CSV.
+    Column(String),
+    /// A field of JSON objects that are stored whole.
+    Field(String),
 }
 
 /// The records of one file in order; ends after the first error.
@@ -198,6 +239,17 @@ enum Source {
 impl Records {
     fn new(source: Source, repeats: Repeats) -> Self {
         Self { source, keys: Keys::new(repeats), failed: false }
+    }
+
+    /// Where the keys come from; `None` for JSON records of the form `{"key":…,"value":…}`.
+    pub(super) fn key_source(&self) -> Option<KeySource> {
+        match &self.source {
+            Source::Csv(rows) => Some(KeySource::Column(rows.key_column().to_owned())),
+            Source::Json(records) => {
+                records.key_field().map(|field| KeySource::Field(field.to_owned()))
+            }
+            Source::Unreadable(_) => None,
+        }
     }
 
     /// The next record, with the details that an import needs.

@@ -7,9 +7,12 @@
 use serde::ser::{SerializeMap as _, Serializer as _};
 
 use super::dialect::{Dialect, dialect};
+use super::guesses::{Doubt, header_is_record, quotes_join_rows};
 use super::quoting::{RowLines, StrictQuotes};
 use super::records::{FirstReleaseForm, ParsedRecord, Record, RecordError};
 use super::sample::Sample;
+use super::syntax::{Header, Quotes, Syntax};
+use crate::text::shown;
 
 /// Texts in the key column of a row of sums, in the languages that users' spreadsheets have had so far.
 const SUMS: [&str; 10] = [
@@ -29,7 +32,9 @@ const SUMS: [&str; 10] = [
 pub(super) struct Rows {
     reader: csv::Reader<StrictQuotes>,
     lines: RowLines,
+    separator: u8,
     spaced: bool,
+    syntax: Syntax,
     columns: Vec<String>,
     /// The column names exactly as they stand in the file; `None` if earlier releases read the rows in the same way.
     columns_as_written: Option<Vec<String>>,
@@ -45,29 +50,39 @@ impl Rows {
         mut text: Sample,
         key: Option<&str>,
         separator: Option<u8>,
+        syntax: &Syntax,
     ) -> Result<Self, RecordError> {
         let (named, bytes) = separator_line(text.look(1)?);
         text.skip(bytes);
-        let Dialect { separator, spaced } = dialect(&mut text, separator.or(named))?;
+        let quoting = syntax.quotes != Some(Quotes::None);
+        let Dialect { separator, spaced } = dialect(&mut text, separator.or(named), quoting)?;
         let first_line = if bytes > 0 { 2 } else { 1 };
-        let input = StrictQuotes::new(text.into_text(), separator, spaced, first_line);
+        let input =
+            StrictQuotes::new(text.into_text(), separator, spaced, first_line).quoting(quoting);
         let lines = input.rows();
         let reader = csv::ReaderBuilder::new()
             .delimiter(separator)
+            .quoting(quoting)
             .flexible(true)
             .has_headers(false)
             .from_reader(input);
         let mut rows = Self {
             reader,
             lines,
+            separator,
             spaced,
+            syntax: syntax.clone(),
             columns: Vec::new(),
             columns_as_written: None,
             header_line: 0,
             key_column: 0,
             first: true,
         };
-        let Some((line, header)) = rows.next_row()? else {
+        let header = match &syntax.header {
+            Header::Given(names) => Some((first_line, names.iter().collect())),
+            Header::Assumed | Header::FirstLine => rows.next_row()?,
+        };
+        let Some((line, header)) = header else {
             return Err(RecordError::new(1, "expected a header line, found an empty file"));
         };
         rows.header_line = line;
@@ -76,7 +91,16 @@ impl Rows {
             None => 0,
             Some(name) => rows.column(name)?,
         };
+        // Whoever names a column of the first line has said that it is a header.
+        if key.is_some() && syntax.header == Header::Assumed {
+            rows.syntax.header = Header::FirstLine;
+        }
         Ok(rows)
+    }
+
+    /// The name of the column with the key.
+    pub(super) fn key_column(&self) -> &str {
+        &self.columns[self.key_column]
     }
 
     fn take_header(&mut self, header: &csv::ByteRecord) -> Result<(), RecordError> {
@@ -92,7 +116,7 @@ impl Rows {
             if columns[..index].contains(column) {
                 let reason = format!(
                     "the header names '{column}' twice; if this is a line of titles, remove what stands above \
-                     the column names"
+                     the column names; if the file has no header, name its columns with --columns"
                 );
                 return Err(RecordError::new(self.header_line, reason));
             }
@@ -140,12 +164,13 @@ impl Rows {
                 RecordError::new(line, not_utf8(&format!("the column '{column}'")))
             })?;
             self.check(line, &row)?;
+            let doubt = self.check_header(&row)?.or(self.check_quotes(line, &row)?);
             let key = row[self.key_column].as_bytes().to_vec();
             let value = row_as_json(&self.columns, row.iter());
             let mut found = ParsedRecord::new(Record { line, key, value });
             found.earlier = self.earlier(&row);
             found.is_data = !rule;
-            found.note = self.note(&row, rule);
+            found.note = doubt.or_else(|| self.note(&row, rule));
             self.first = false;
             return Ok(Some(found));
         }
@@ -157,7 +182,9 @@ impl Rows {
         let beyond = row.iter().skip(columns).any(|field| !field.trim().is_empty());
         if row.len() < columns || beyond {
             let mut reason = format!("expected {columns} columns, found {}", row.len());
-            if self.first {
+            if matches!(self.syntax.header, Header::Given(_)) {
+                reason.push_str("; --columns has to name each column of the file");
+            } else if self.first {
                 reason.push_str(&format!(
                     "; the column names are taken from line {}: remove what stands above the real ones, or name \
                      the separator with --delimiter",
@@ -175,6 +202,45 @@ impl Rows {
             return Err(RecordError::new(line, reason));
         }
         Ok(())
+    }
+
+    /// Refuses a file whose first line is probably a record, or returns a note if it may be one.
+    fn check_header(&self, row: &csv::StringRecord) -> Result<Option<String>, RecordError> {
+        if !self.first || self.syntax.header != Header::Assumed {
+            return Ok(None);
+        }
+        let advice = "if the file has no header, name its columns with --columns; if it has one, add --header";
+        match header_is_record(&self.columns, row) {
+            None => Ok(None),
+            Some(Doubt::Slight) => Ok(Some(format!(
+                "line {} resembles this record, but is taken for the header and not imported; {advice}",
+                self.header_line
+            ))),
+            Some(Doubt::Strong) => {
+                let name = shown(self.key_column(), 60);
+                let reason =
+                    format!("{name} looks like a key and not like the name of a column; {advice}");
+                Err(RecordError::new(self.header_line, reason))
+            }
+        }
+    }
+
+    /// Refuses a row that is probably several rows joined by quotes, or returns a note if it may be.
+    fn check_quotes(
+        &self,
+        line: u64,
+        row: &csv::StringRecord,
+    ) -> Result<Option<String>, RecordError> {
+        if self.syntax.quotes.is_some() {
+            return Ok(None);
+        }
+        let text = "quotes join this line and the next into one record, although each line could be a record of its own; \
+                    add --quotes none if quotes are text in this file, or --quotes csv if they enclose fields";
+        match quotes_join_rows(row, self.separator) {
+            None => Ok(None),
+            Some(Doubt::Slight) => Ok(Some(text.to_owned())),
+            Some(Doubt::Strong) => Err(RecordError::new(line, text)),
+        }
     }
 
     /// The row as earlier releases read it, with every space and every unnamed column.

@@ -1,0 +1,32 @@
+//! What a user can say about a file where its text leaves room for doubt.
+
+/// The options that settle how a file is read, beyond those in `records::Options`.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Syntax {
+    /// What quotes mean in CSV. With `None` they are read as in RFC 4180, unless that probably loses records.
+    pub(super) quotes: Option<Quotes>,
+    pub(super) header: Header,
+    /// The field with the key, if JSON objects are stored whole.
+    pub(super) key_field: Option<String>,
+}
+
+/// The values of `--quotes`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub(super) enum Quotes {
+    /// Quotes enclose a field, which may then contain separators and line breaks (RFC 4180)
+    Csv,
+    /// A quote is a character like any other, and each line is a row
+    None,
+}
+
+/// Where the names of a CSV file's columns are.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) enum Header {
+    /// In the first line, unless that looks like a record.
+    #[default]
+    Assumed,
+    /// In the first line.
+    FirstLine,
+    /// The file has no header, and these are the names.
+    Given(Vec<String>),
+}
