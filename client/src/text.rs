@@ -3,6 +3,7 @@
 //! Keys and values are bytes; most are text. JSON carries text as a string and anything else under
 //! a second name, `…_base64`, so that a script never mistakes one for the other (RFC 4648 §4).
 
+use conclave_config::terminal::rearranges;
 use data_encoding::BASE64;
 use serde_json::{Map, Value};
 use std::borrow::Cow;
@@ -35,12 +36,6 @@ pub fn printable_start(text: &str, characters_max: usize) -> String {
     printable(&text.chars().take(characters_max).collect::<String>())
 }
 
-/// Whether a character of an untrusted text could move the cursor of a terminal, or change the order in which the text
-/// around it is shown.
-fn rearranges(character: char) -> bool {
-    character.is_control() || matches!(character, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
-}
-
 /// Escapes the characters with which a text could move the cursor of a terminal or reverse the direction of writing.
 #[must_use]
 pub fn printable(text: &str) -> String {
@@ -51,23 +46,6 @@ pub fn printable(text: &str) -> String {
         } else {
             out.push(character);
         }
-    }
-    out
-}
-
-/// Output that may contain what others wrote, made safe for a terminal. Line feeds and tabs stay. Other control characters
-/// become escapes that both JSON and [`unescape`] read, so that JSON keeps its meaning; bytes that are not UTF-8 become `\xff`.
-pub(crate) fn for_terminal(bytes: &[u8]) -> String {
-    let mut out = String::with_capacity(bytes.len());
-    for chunk in bytes.utf8_chunks() {
-        for character in chunk.valid().chars() {
-            if rearranges(character) && !matches!(character, '\n' | '\t') {
-                out.push_str(&format!("\\u{:04x}", u32::from(character)));
-            } else {
-                out.push(character);
-            }
-        }
-        out.extend(chunk.invalid().escape_ascii().map(char::from));
     }
     out
 }
@@ -226,6 +204,7 @@ pub fn thousands(number: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use conclave_config::terminal::for_terminal;
 
     #[test]
     fn base64_matches_the_vectors_of_rfc_4648() {

@@ -36,6 +36,7 @@ mod nearest;
 pub mod node_config;
 pub mod protocol;
 mod shell;
+pub mod terminal;
 pub mod testnet;
 
 pub use address::{Address, AddressError, Addresses};

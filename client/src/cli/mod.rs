@@ -29,10 +29,10 @@ mod view;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use conclave_config::ExitCode;
 use conclave_config::command_line::{CompletionsArgs, ManualArgs, without_empty_variables};
+use conclave_config::terminal::for_terminal;
 use std::ffi::OsString;
 use std::io::Write as _;
 
-use crate::text::for_terminal;
 use common::Common;
 use output::Failure;
 

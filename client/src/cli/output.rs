@@ -1,10 +1,10 @@
 //! The output of commands: plain lines, tables or JSON.
 
+use conclave_config::terminal::for_terminal;
 use conclave_config::{ConfigError, ExitCode};
 use std::io::{self, IsTerminal as _, Write as _};
 
 use crate::error::ClientError;
-use crate::text::for_terminal;
 pub use crate::text::{printable, printable_start};
 
 /// The shape of a command's output.

@@ -67,9 +67,10 @@ impl CommandError {
     }
 }
 
-/// Writes a line to stderr. Where that is closed or full, nobody reads it, and the command goes on.
+/// Writes a line to stderr, with control characters escaped because it may quote other people's files.
+/// Where that is closed or full, nobody reads it, and the command goes on.
 pub fn tell(line: &str) {
-    let _ = writeln!(io::stderr(), "{line}");
+    let _ = writeln!(io::stderr(), "{}", conclave_config::terminal::for_terminal(line.as_bytes()));
 }
 
 /// Returns the exit code for an instance that cannot be opened or created: that of invalid input, unless the data is

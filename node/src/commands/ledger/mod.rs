@@ -21,7 +21,7 @@ use conclave_consensus::storage::{Storage, StorageError, Table};
 use conclave_consensus::types::{ReplicaId, Sequence};
 use conclave_crypto::digest::Digest;
 use serde_json::Value;
-use std::io::{ErrorKind, Write};
+use std::io::{ErrorKind, IsTerminal as _, Write};
 use std::path::{Path, PathBuf};
 
 /// Looks at a ledger offline.
@@ -108,7 +108,12 @@ enum Output {
 /// # Errors
 /// When a home cannot be read, its node runs, or there is no such block.
 pub fn run(args: LedgerArgs) -> Result<ExitCode, CommandError> {
-    let mut out = std::io::BufWriter::new(std::io::stdout().lock());
+    let stdout = std::io::stdout().lock();
+    let mut out: Box<dyn Write> = if stdout.is_terminal() {
+        Box::new(conclave_config::terminal::Escaping::new(stdout))
+    } else {
+        Box::new(std::io::BufWriter::new(stdout))
+    };
     let code = run_to(args, &mut out)?;
     match out.flush() {
         // The reader closed the pipe early, as `head` does. The exit code still tells what the command found.
