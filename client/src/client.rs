@@ -21,6 +21,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot};
 
+use crate::crowded_out::{ATTEMPTS_MAX, may_be_crowded_out};
 use crate::driver::{Command, Driver, Proven, Read, Transact};
 use crate::error::ClientError;
 use crate::proven_height::LedgerWentBack;
@@ -246,6 +247,8 @@ impl Client {
     /// A transaction that only reads is not ordered, and so has no proof, if the client's
     /// [consistency](Self::with_consistency) is [`Consistency::Stale`] or if the replicas are trusted not to lie.
     ///
+    /// A transaction is submitted again if it was refused because others' reads used up the capacity of its block.
+    ///
     /// # Errors
     /// [`ClientError::Unreachable`] when no proof came in time; [`ClientError::is_unknown`] then says
     /// whether it may have run. [`ClientError::Refused`] when the cluster said no.
@@ -264,12 +267,28 @@ impl Client {
         {
             return Ok(found);
         }
+        let mut proven = self.order(operations, writes, called).await?;
+        for _ in 1..ATTEMPTS_MAX {
+            if !may_be_crowded_out(&proven.completion) {
+                break;
+            }
+            proven = self.order(wire::encode(transaction), writes, called).await?;
+        }
+        Committed::new(proven, self.about.receipts)
+    }
+
+    /// Has the replicas order and execute a transaction.
+    async fn order(
+        &self,
+        operations: Vec<u8>,
+        writes: bool,
+        called: Instant,
+    ) -> Result<Proven, ClientError> {
         let (reply, answer) = oneshot::channel();
         let command =
             Transact { operations, writes, called, deadline: called + self.timeout, reply };
         self.commands.send(Command::Transact(command)).await.map_err(|_| ClientError::Stopped)?;
-        let proven = answer.await.map_err(|_| ClientError::Stopped)??;
-        Committed::new(proven, self.about.receipts)
+        answer.await.map_err(|_| ClientError::Stopped)?
     }
 
     /// Returns an error that names the longest value if that value alone exceeds the limit, so that splitting the

@@ -24,6 +24,7 @@
 pub mod cli;
 pub mod client;
 mod connection;
+mod crowded_out;
 mod driver;
 pub mod error;
 pub mod home;

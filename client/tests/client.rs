@@ -51,6 +51,35 @@ fn a_client_puts_reads_swaps_lists_and_deletes_keys() {
 }
 
 #[test]
+fn a_read_that_large_reads_crowd_out_of_its_block_is_repeated() {
+    let cluster = Sequencer::start([Mode::Correct, Mode::Correct, Mode::Absent, Mode::Absent]);
+    run(async {
+        let client = Client::connect(cluster.home(0)).unwrap();
+        let client = client.with_timeout(Duration::from_secs(300));
+        client.put(b"large", &vec![7; 1_000_000]).await.unwrap();
+        let reading = |times| Transaction {
+            then: vec![Operation::Get { key: b"large".to_vec() }; times],
+            ..Transaction::get("large")
+        };
+        let before = cluster.ordered().len();
+        let refused = client.transact(&reading(5)).await.unwrap_err();
+        assert!(matches!(refused, ClientError::Refused(_)), "{refused}");
+        assert_eq!(cluster.ordered().len(), before + 1, "it is too large in any block");
+
+        // A block has capacity for the results of sixteen of these.
+        cluster.gather(18);
+        let mut callers = tokio::task::JoinSet::new();
+        for _ in 0..18 {
+            let (client, transaction) = (client.clone(), reading(4));
+            callers.spawn(async move { client.transact(&transaction).await.unwrap().height });
+        }
+        let heights = callers.join_all().await;
+        let first = heights.iter().min().unwrap();
+        assert_eq!(heights.iter().filter(|height| *height > first).count(), 2);
+    });
+}
+
+#[test]
 fn many_callers_share_one_session_and_all_are_answered_once() {
     let cluster = Sequencer::start(CORRECT);
     run(async {

@@ -66,6 +66,9 @@ struct Shared {
     height: u64,
     /// Every request that was ordered, in order.
     ordered: Vec<Arc<SignedRequest>>,
+    /// Requests that wait until the next block has `block_min` of them.
+    held: Vec<Arc<SignedRequest>>,
+    block_min: usize,
 }
 
 /// The replicas on a thread of their own; dropping it ends them.
@@ -103,7 +106,9 @@ impl Sequencer {
             });
             endpoints.push((id, key, mode));
         }
-        let shared = Arc::new(Mutex::new(Shared { replicas, height: 0, ordered: Vec::new() }));
+        let (ordered, held) = (Vec::new(), Vec::new());
+        let shared = Shared { replicas, height: 0, ordered, held, block_min: 1 };
+        let shared = Arc::new(Mutex::new(shared));
         let (stop, stopped) = tokio::sync::oneshot::channel();
         let (genesis, state) = (testnet.genesis.clone(), Arc::clone(&shared));
         let (ready, is_ready) = std::sync::mpsc::channel();
@@ -151,6 +156,11 @@ impl Sequencer {
 
     pub(crate) fn set_mode(&self, replica: usize, mode: Mode) {
         self.shared.lock().unwrap().replicas[replica].mode = mode;
+    }
+
+    /// Lets the next block wait until it has this many requests.
+    pub(crate) fn gather(&self, requests: usize) {
+        self.shared.lock().unwrap().block_min = requests;
     }
 
     /// Whether every replica received this request without its being marked as resent.
@@ -243,7 +253,7 @@ impl Shared {
         if !self.replicas[usize::from(id.0)].mode.answers() {
             return;
         }
-        let mut batch: Vec<Arc<SignedRequest>> = Vec::new();
+        let mut batch = std::mem::take(&mut self.held);
         for frame in frames {
             match frame {
                 ClientFrame::Submit { request, resent } => {
@@ -271,8 +281,11 @@ impl Shared {
                 | ClientFrame::EpochEnds { .. } => {}
             }
         }
-        if !batch.is_empty() {
+        if batch.len() >= self.block_min {
+            self.block_min = 1;
             self.order(batch);
+        } else {
+            self.held = batch;
         }
     }
 

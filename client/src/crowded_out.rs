@@ -1,0 +1,30 @@
+//! Recognizes a transaction that was refused because of the reads before it in its block.
+//!
+//! The results of a block share [`BLOCK_ANSWER_BYTES_MAX`]. Once large reads have used that up, every further read in
+//! the block is refused as too large. A refused transaction has no effect, so it is safe to submit it again.
+
+use conclave_consensus::client_session::Completion;
+use conclave_consensus::client_wire::{Outcome, Refusal};
+use conclave_consensus::executor::BLOCK_ANSWER_BYTES_MAX;
+use conclave_consensus::kv::{ANSWER_BYTES_MAX, Answer};
+
+/// How often a transaction is submitted at most. A refusal does not say whose reads used up the capacity, so one that
+/// reads too much by itself may be repeated too.
+pub(crate) const ATTEMPTS_MAX: usize = 16;
+
+/// Fewer transactions than this leave the next one its whole share of a block, even with the overhead of their encoding.
+const CROWD_MIN: usize = BLOCK_ANSWER_BYTES_MAX / ANSWER_BYTES_MAX - 2;
+
+/// Such a refusal has a shorter encoding than this, so longer results need not be decoded.
+const REFUSAL_BYTES_MAX: usize = 256;
+
+/// Whether this transaction may succeed in another block.
+pub(crate) fn may_be_crowded_out(completion: &Completion) -> bool {
+    let Outcome::Executed(result) = &completion.outcome else { return false };
+    completion.proof.path.index as usize >= CROWD_MIN
+        && result.len() <= REFUSAL_BYTES_MAX
+        && matches!(
+            Answer::decode(result),
+            Ok(Answer::Refused(Refusal::TooLarge { what, .. })) if what == "answer"
+        )
+}
