@@ -5,13 +5,15 @@
 //! happens to good clients once in a while. So each kind costs some time. A client regains a second of it each second,
 //! and has a few seconds in reserve. While it has none left, its connections are not read.
 //!
-//! Correct requests cost nothing here; their number is bounded by what is ordered.
+//! Correct requests cost nothing here; their number is bounded by what is ordered. Reads that are not ordered have no
+//! such bound and run on the thread that executes blocks, so they cost by their size.
 //!
 //! The same holds for peers: a correct one sends nothing that does not decode or verify. A peer that floods the others
 //! with such messages is treated like one that is down, which costs the others less.
 
 use crate::allowance::Allowance;
 use crate::engine::Reject;
+use crate::read_wire::{Found, Question};
 use crate::types::ReplicaId;
 use conclave_crypto::PublicKey;
 use std::collections::BTreeMap;
@@ -47,6 +49,13 @@ pub enum Offence {
     Broken,
     /// Sent a frame that does not decode, a request of another client, or a signature that does not verify.
     Forged,
+    /// Had a read run that is not ordered.
+    Read {
+        /// The bytes of its operations.
+        operations: usize,
+        /// The bytes of its result.
+        result: usize,
+    },
 }
 
 impl Offence {
@@ -59,6 +68,16 @@ impl Offence {
             .then_some(Self::Broken)
     }
 
+    /// The charge for a read that ran without being ordered.
+    #[must_use]
+    pub fn of_read(question: &Question, found: &Found) -> Self {
+        let result = match found {
+            Found::State(state) => state.answer.len(),
+            Found::Elsewhere { .. } | Found::NotReadOnly => 0,
+        };
+        Self::Read { operations: question.operations.len(), result }
+    }
+
     /// The time that the offence takes from a budget.
     #[must_use]
     pub fn cost(self) -> Duration {
@@ -66,6 +85,11 @@ impl Offence {
             // A second for the largest block, several times what reading it takes, since other clients want answers as
             // well.
             Self::Reread(bytes) => bytes as u64 >> 16,
+            // A client may read 128 MB a second. A few bytes of operations name a row that has to be looked up, so they
+            // count eightfold.
+            Self::Read { operations, result } => {
+                return Duration::from_micros((8 * operations as u64 + result as u64) / 128);
+            }
             Self::Attached => 1,
             Self::Resent | Self::Excess => 2,
             Self::Asked => 5,
@@ -164,6 +188,22 @@ mod tests {
     fn answers_that_are_read_again_cost_by_their_size() {
         assert_eq!(Offence::Reread(20_000).cost(), Duration::ZERO);
         assert_eq!(Offence::Reread(64 << 20).cost(), Duration::from_millis(1024));
+    }
+
+    #[test]
+    fn large_unordered_reads_exhaust_the_budget_and_a_steady_load_of_small_ones_does_not() {
+        let throttled = |result, per_second: u32| {
+            let mut debts = Debts::default();
+            (0..5 * per_second).any(|count| {
+                let now = Duration::from_secs(100) + Duration::from_secs(1) * count / per_second;
+                let key = PublicKey::from_bytes([1; 32]);
+                debts.charge(&key, Offence::Read { operations: 50, result }, now);
+                debts.throttled_until(&key, now).is_some()
+            })
+        };
+        assert!(throttled(4 << 20, 100));
+        assert!(throttled(60 << 10, 5_000));
+        assert!(!throttled(600, 100_000));
     }
 
     #[test]

@@ -11,8 +11,8 @@ use conclave_consensus::client_wire::{NodeFrame, Outcome};
 use conclave_consensus::engine::Input;
 use conclave_consensus::executor::Executed;
 use conclave_consensus::host::{
-    BackgroundTask, GatewayHost, LedgerHost, LedgerNews, LedgerOutput, LedgerTask, ReadOutput,
-    ReadPermission, Recorded, ReplicaEvent, TransferTask,
+    BackgroundTask, GatewayHost, LedgerHost, LedgerNews, LedgerOutput, LedgerTask, Offence,
+    ReadOutput, ReadPermission, Recorded, ReplicaEvent, TransferTask,
 };
 use conclave_consensus::kv::KeyValueStore;
 use conclave_consensus::message::{BlockReplies, SignedRequest};
@@ -278,6 +278,10 @@ impl<M: Send + 'static> ExecutorThread<M> {
         let mut more = self.waiting_reads.resume(|connection| self.clients.has_room(connection));
         let mut began = None;
         while let Some(output) = self.ledger.read(permission)? {
+            if let ReadOutput::Found(read, found) = &output {
+                let offence = Offence::of_read(&read.question, found);
+                self.shared.abuse_budget.spend(&read.client, offence);
+            }
             match output {
                 ReadOutput::Found(read, _)
                     if self.clients.has_room(read.connection) == Some(false) =>

@@ -9,8 +9,8 @@ use conclave_consensus::engine::{Input, To};
 use conclave_consensus::epoch_chain::EpochChain;
 use conclave_consensus::executor::Executed;
 use conclave_consensus::host::{
-    BackgroundTask, EvidenceKeeper, Examined, LedgerNews, LedgerOutput, LedgerTask, ReadOutput,
-    ReadPermission, Recorded, ReplicaEvent,
+    BackgroundTask, EvidenceKeeper, Examined, LedgerNews, LedgerOutput, LedgerTask, Offence,
+    ReadOutput, ReadPermission, Recorded, ReplicaEvent,
 };
 use conclave_consensus::message::{BlockReplies, SignedRequest};
 use conclave_consensus::read_wire::{self, Answer, Found};
@@ -173,7 +173,10 @@ impl<E: Simulated> Node<E> {
             };
             match process.ledger.read(permission)? {
                 None => break,
-                Some(ReadOutput::Found(read, found)) => self.answer_read_with(fabric, &read, found),
+                Some(ReadOutput::Found(read, found)) => {
+                    self.charge(fabric, &read.client, Offence::of_read(&read.question, &found));
+                    self.answer_read_with(fabric, &read, found);
+                }
                 Some(ReadOutput::Ask(token)) => {
                     self.queue(fabric, ReplicaEvent::Input(Input::Read(token)));
                 }
