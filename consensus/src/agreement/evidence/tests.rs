@@ -7,6 +7,7 @@ use crate::message::SignedRequest;
 use crate::message::{
     Attestation, Batch, Checkpoint, CheckpointVote, Rejoin, Request, RequestBody,
 };
+use crate::pbft::SLOTS_COMPUTED;
 use crate::pbft::certificate::{PreparedCertificate, Statement};
 use crate::pbft::message::{NewView, Sealed, ViewChange, Vote};
 use crate::types::{RequestNumber, SessionId, Timestamp};
@@ -302,9 +303,17 @@ fn changes_of_members_that_the_evidence_does_not_need_are_refused() {
 }
 
 #[test]
-fn evidence_with_extreme_sequence_numbers_is_verified_in_bounded_time_and_memory() {
-    for (stable, sequence) in [(u64::MAX, 1), (0, 1 << 40), (0, u64::MAX), (u64::MAX - 1, u64::MAX)]
-    {
+fn evidence_with_extreme_sequence_numbers_takes_no_more_work_than_it_has_proposals() {
+    // The first case with a gap is small enough to fail the test without exhausting the memory.
+    for (stable, sequence, proposals, is_evidence) in [
+        (0, 1, 1, false),
+        (0, 10_000, 1, true),
+        (0, 1 << 40, 1, true),
+        (0, u64::MAX, 0, true),
+        (u64::MAX, 1, 0, false),
+        (u64::MAX - 1, u64::MAX, 0, true),
+        (u64::MAX - 1, u64::MAX, 1, false),
+    ] {
         let statement = vote(1, kind::PRE_PREPARE, sequence, name(1));
         let certificate = PreparedCertificate {
             statement: statement.statement,
@@ -321,11 +330,14 @@ fn evidence_with_extreme_sequence_numbers_is_verified_in_bounded_time_and_memory
         };
         let basis = vec![change.body()];
         let named = vec![(ReplicaId(1), Sealed::<ViewChange>::name_of(&basis[0]))];
+        let (epoch, view) = (Epoch(0), View(5));
         let new_view =
-            NewView { epoch: Epoch(0), view: View(5), changes: named, proposals: Vec::new() };
+            NewView { epoch, view, changes: named, proposals: vec![statement; proposals] };
         let words = signed(1, &new_view);
-        let evidence = Evidence::unfounded(ReplicaId(1), Epoch(0), kind::NEW_VIEW, words, basis);
-        // Whatever this evidence claims to prove, its verification ends.
-        let _ = verify(evidence);
+        let evidence = Evidence::unfounded(ReplicaId(1), epoch, kind::NEW_VIEW, words, basis);
+        SLOTS_COMPUTED.set(0);
+        assert_eq!(verify(evidence).is_ok(), is_evidence, "from {stable} to {sequence}");
+        let expected = if is_evidence { 0 } else { proposals };
+        assert_eq!(SLOTS_COMPUTED.get(), expected, "from {stable} to {sequence}");
     }
 }

@@ -87,6 +87,8 @@ use std::sync::Arc;
 
 pub use self::certificate::verify_commit_certificate;
 pub use self::progress::{PastEpoch, Phase, Progress};
+#[cfg(test)]
+pub(crate) use self::proposals::SLOTS_COMPUTED;
 pub use self::recovery::RecoverError;
 
 /// The configuration with which a replica recovers.

@@ -42,8 +42,16 @@ pub(super) fn proposals_of<'a>(
     };
     let all = (start.0..end.0).map(|n| Sequence(n).next());
     let slots = all.filter(|n| rules::is_proposed_again(best.contains_key(n)));
+    #[cfg(test)]
+    let slots = slots.inspect(|_| SLOTS_COMPUTED.set(SLOTS_COMPUTED.get() + 1));
     let digests = slots.map(|n| (n, digest_at(n))).collect();
     Ok(Proposals { start, digests })
+}
+
+#[cfg(test)]
+thread_local! {
+    /// The slots of O that this thread has computed. Each takes time and memory.
+    pub(crate) static SLOTS_COMPUTED: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
 }
 
 #[cfg(test)]
