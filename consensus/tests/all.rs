@@ -14,6 +14,7 @@ mod pbft_random;
 mod pbft_requests;
 mod pbft_rules;
 mod pbft_slow;
+mod pbft_stale;
 mod pbft_statements;
 mod pbft_thresholds;
 mod pbft_vouching;
