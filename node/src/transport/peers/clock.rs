@@ -4,9 +4,8 @@
 //! milliseconds since 1970, least significant first, as a QUIC datagram every second. Earlier releases say in their
 //! transport parameters that they accept no datagrams, and are sent none.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
-use std::time::Duration;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant, SystemTime};
 
 use bytes::Bytes;
 use quinn::Connection;
@@ -17,26 +16,40 @@ use super::{Member, Mesh};
 /// Interval between clock datagrams.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Stands for a difference that is not known.
-const UNKNOWN: i64 = i64::MIN;
-
 /// By how much a peer's clock is ahead of this one's, milliseconds.
-#[derive(Debug)]
-pub(super) struct ClockDifference(AtomicI64);
+#[derive(Debug, Default)]
+pub(super) struct ClockDifference(Mutex<Option<Measurement>>);
 
-impl Default for ClockDifference {
-    fn default() -> Self {
-        Self(AtomicI64::new(UNKNOWN))
-    }
+/// A difference, and when it was measured by each clock of this machine.
+#[derive(Clone, Copy, Debug)]
+struct Measurement {
+    ahead_ms: i64,
+    wall: SystemTime,
+    monotonic: Instant,
 }
 
 impl ClockDifference {
     pub(super) fn get(&self) -> Option<i64> {
-        Some(self.0.load(Ordering::Relaxed)).filter(|ahead| *ahead != UNKNOWN)
+        let measured = (*self.0.lock().unwrap_or_else(PoisonError::into_inner))?;
+        Some(measured.ahead_ms_at(SystemTime::now(), Instant::now()))
     }
 
-    fn set(&self, ahead: i64) {
-        self.0.store(ahead, Ordering::Relaxed);
+    fn set(&self, ahead_ms: Option<i64>) {
+        let (wall, monotonic) = (SystemTime::now(), Instant::now());
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) =
+            ahead_ms.map(|ahead_ms| Measurement { ahead_ms, wall, monotonic });
+    }
+}
+
+impl Measurement {
+    /// The difference at a later time. If this machine's clock was set meanwhile, that shows at once: a leader must not
+    /// propose a wrong time until the next datagram comes.
+    fn ahead_ms_at(self, wall: SystemTime, monotonic: Instant) -> i64 {
+        let millis = |span: Duration| i64::try_from(span.as_millis()).unwrap_or(i64::MAX);
+        let expected = self.wall + monotonic.duration_since(self.monotonic);
+        let set_by_ms =
+            wall.duration_since(expected).map_or_else(|back| -millis(back.duration()), millis);
+        self.ahead_ms.saturating_sub(set_by_ms)
     }
 }
 
@@ -67,10 +80,26 @@ pub(super) async fn compare(mesh: Arc<Mesh>, member: Arc<Member>, connection: Co
                     let theirs = u64::from_le_bytes(time).saturating_add(travelled);
                     let ours = (mesh.clock)().0;
                     let apart = i64::try_from(theirs.abs_diff(ours)).unwrap_or(i64::MAX);
-                    member.clock.set(if theirs < ours { -apart } else { apart });
+                    member.clock.set(Some(if theirs < ours { -apart } else { apart }));
                 }
             }
         }
     }
-    member.clock.set(UNKNOWN);
+    member.clock.set(None);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn setting_this_machines_clock_changes_the_difference_at_once() {
+        let (wall, monotonic) = (SystemTime::now(), Instant::now());
+        let measured = Measurement { ahead_ms: 5, wall, monotonic };
+        let (wall, monotonic) = (wall + INTERVAL, monotonic + INTERVAL);
+        let minute = Duration::from_secs(60);
+        assert_eq!(measured.ahead_ms_at(wall, monotonic), 5);
+        assert_eq!(measured.ahead_ms_at(wall + minute, monotonic), -59_995);
+        assert_eq!(measured.ahead_ms_at(wall - minute, monotonic), 60_005);
+    }
 }
