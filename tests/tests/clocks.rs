@@ -2,7 +2,8 @@
 
 use conclave_tests::cluster::Setup;
 use conclave_tests::machine::Machine;
-use conclave_tests::{Cluster, wait};
+use conclave_tests::{Cluster, binaries, command, wait};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Starts these replicas an hour ahead of everybody else.
 fn start_ahead(cluster: &mut Cluster, nodes: &[usize]) {
@@ -43,6 +44,27 @@ fn wrong_clocks_that_prevent_a_quorum_are_named_with_their_differences() {
     cluster.start_all();
     cluster.wait_ready();
     cluster.conclave(0, &["put", "time", "agreed"]).succeeds();
+}
+
+#[test]
+fn a_raft_leader_whose_clock_is_ahead_does_not_move_the_ledgers_time() {
+    let mut cluster = Cluster::generate(&Setup::raft());
+    start_ahead(&mut cluster, &[0]);
+    // Replica 2 stays down, so that replica 1 can hand over to no other.
+    cluster.nodes[1].start();
+    wait::until("replica 0 to lead", || {
+        if cluster.nodes[0].status()?["role"] == "leader" {
+            return Ok(());
+        }
+        let home = cluster.nodes[1].home.to_string_lossy();
+        let order = ["transfer-leadership", "--home", &home];
+        Err(command::run(&binaries::conclave_node(), order).stdout)
+    });
+    cluster.conclave(0, &["put", "time", "right"]).succeeds();
+    let ledger_ms = cluster.nodes[0].status_number("ledger_time_ms");
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("a time after 1970");
+    let apart_ms = now.as_millis().abs_diff(ledger_ms.expect("a number").into());
+    assert!(apart_ms < 600_000, "the ledger's time is {apart_ms} ms from the true time");
 }
 
 #[test]

@@ -98,6 +98,7 @@ pub(super) fn examine(cluster: &Cluster<'_>) -> Vec<Finding> {
     findings.extend(uncertified(cluster));
     findings.extend(machines::clocks(cluster));
     findings.extend(machines::disks(cluster));
+    findings.extend(machines::lost_entries(cluster));
     findings.extend(machines::socket_buffers(cluster));
     findings.extend(versions(cluster));
     findings.sort_by_key(|finding| finding.severity);

@@ -722,6 +722,11 @@ pub trait Engine: Send + fmt::Display {
     /// The engine's state, for people and metrics.
     fn status(&self) -> EngineStatus;
 
+    /// The peers that this replica has found to hold less than they acknowledged, since it started.
+    fn peers_that_lost_entries(&self) -> BTreeSet<ReplicaId> {
+        BTreeSet::new()
+    }
+
     /// The time until which this replica is sure that no other leads, on the clock of [`Input::Tick`]; 0 if it is not
     /// sure. The caller publishes the value after each step, before it carries out any effect of that step.
     fn lease_until_ms(&self) -> u64 {

@@ -125,6 +125,8 @@ pub struct StatusDetails {
     pub clock_ahead_ms: BTreeMap<ReplicaId, i64>,
     /// Peers that it has no connection with.
     pub disconnected: Option<BTreeSet<ReplicaId>>,
+    /// Followers that had less than they acknowledged while it led, since it started.
+    pub lost_entries: BTreeSet<ReplicaId>,
     /// Whether the disk that holds its data is nearly full.
     pub disk_low: bool,
     /// The size of its UDP socket buffers as the kernel granted it, bytes, if that is too small under load.

@@ -501,5 +501,12 @@ impl Cluster {
             cluster.nodes.values().all(reached) && cluster.leader().is_some()
         });
         assert!(self.nodes.values().all(|node| node.halted.is_none()), "{}", self.describe());
+        assert!(self.suspects().is_empty(), "no replica lost entries");
+    }
+
+    /// The replicas of which some leader says that they lost entries.
+    pub fn suspects(&self) -> BTreeSet<u16> {
+        let engines = self.nodes.values().map(|node| node.replica.engine());
+        engines.flat_map(Engine::peers_that_lost_entries).map(|id| id.0).collect()
     }
 }

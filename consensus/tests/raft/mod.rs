@@ -16,5 +16,7 @@ mod installing;
 mod lone;
 mod random;
 mod replication;
+mod restored;
 mod rules;
 mod slow;
+mod stale;

@@ -159,7 +159,7 @@ fn a_follower_executes_no_entry_that_its_leader_has_not_confirmed() {
 #[test]
 fn entries_that_contradict_decided_ones_are_rejected() {
     let mut lone = Lone::with_log(3, 5, &[5, 5], 2);
-    let lines = lone.hear(1, append(5, at(0, 0), &[1, 1, 1], 3));
+    let lines = lone.hear(1, append(5, at(0, 0), &[1, 1, 1], 0));
     assert!(lines.len() == 1 && lines[0].starts_with("rejects r1"), "{lines:?}");
     let lines = lone.hear(1, Message::Decided { index: Sequence(3), entry: entry(1, 3) });
     assert!(lines.len() == 1 && lines[0].starts_with("rejects r1"), "{lines:?}");

@@ -2,6 +2,7 @@
 //!
 //! Safety rests on no clock. But a backup refuses a proposal whose time is too far from its own, so that nothing is
 //! decided where fewer than a quorum agree on the time; and a Rejoin is accepted by ledger time, which never goes back.
+//! Where no replica checks the time of a proposal, the proposer checks its own clock against those of its peers.
 
 use conclave_config::date;
 use conclave_consensus::message::{Change, EpochEnd};
@@ -15,6 +16,8 @@ pub(crate) struct Clocks {
     pub(crate) replica: ReplicaId,
     /// By how much each peer's clock is ahead, milliseconds, where it says so.
     pub(crate) peers: Box<dyn Fn() -> BTreeMap<ReplicaId, i64> + Send + Sync>,
+    /// The size of a quorum.
+    pub(crate) quorum: usize,
     /// The most by which two clocks may differ, milliseconds.
     pub(crate) window_ms: u64,
     /// Whether backups refuse a proposal whose time differs by more from their own.
@@ -30,6 +33,33 @@ pub(crate) struct Clocks {
 }
 
 impl Clocks {
+    /// The time for the blocks that this replica proposes.
+    pub(crate) fn for_blocks(&self) -> Timestamp {
+        if self.proposals_are_checked || self.quorum == 1 {
+            return wall();
+        }
+        // The clock may be set while the differences are read.
+        let (before, peers, after) = (wall(), (self.peers)(), wall());
+        self.confirmed(before.min(after), &peers)
+    }
+
+    /// Returns `own` if it is near the time that the clocks of a quorum have reached, and that time otherwise. In doubt
+    /// the earlier time wins: a block that is too early keeps its parent's time, but one that is too late moves the
+    /// ledger's time for good.
+    fn confirmed(&self, own: Timestamp, peers: &BTreeMap<ReplicaId, i64>) -> Timestamp {
+        if peers.is_empty() {
+            return own.min(Timestamp(self.ledger.load(Ordering::Relaxed)));
+        }
+        let mut ahead: Vec<i64> = peers.values().copied().chain([0]).collect();
+        ahead.sort_unstable();
+        let reached_ms = ahead[ahead.len().saturating_sub(self.quorum)];
+        if reached_ms.unsigned_abs() <= self.window_ms {
+            own
+        } else {
+            Timestamp(own.0.saturating_add_signed(reached_ms))
+        }
+    }
+
     /// Explains why nothing may be decided, if too few of the connected replicas agree on the time. `connected`
     /// includes this replica.
     pub(crate) fn trouble(&self, connected: usize, quorum: usize) -> Option<String> {
@@ -77,8 +107,7 @@ impl Clocks {
             .then(|| format!("; the ledger accepts its request to rejoin from {}", date(from)))
     }
 
-    /// Notes the time of an executed block. It is in the future if the clocks of a quorum were, or the one of a leader
-    /// whose proposals are not checked.
+    /// Notes the time of an executed block. It is in the future if the clocks of a quorum were.
     pub(crate) fn executed(&self, time: Timestamp) {
         self.ledger.store(time.0, Ordering::Relaxed);
         let ahead_ms = time.0.saturating_sub(wall().0);
@@ -119,6 +148,7 @@ mod tests {
         Clocks {
             replica: ReplicaId(0),
             peers: Box::new(move || peers.clone()),
+            quorum: 2,
             window_ms: 10_000,
             proposals_are_checked: true,
             rejoin_interval_ms: 600_000,
@@ -146,6 +176,28 @@ mod tests {
             let trouble = clocks(&ahead).trouble(connected, 3);
             assert_eq!(trouble.is_some(), named.is_some(), "{ahead:?}: {trouble:?}");
             assert!(trouble.is_none_or(|it| it.contains(named.unwrap_or_default())), "{ahead:?}");
+        }
+    }
+
+    #[test]
+    fn blocks_get_a_time_that_the_clocks_of_a_quorum_have_reached() {
+        let (own, hour) = (100_000_000_i64, 3_600_000);
+        for (ahead, expected) in [
+            (vec![(1, -9_000), (2, -9_000)], own),
+            (vec![(1, -hour), (2, -hour - 5)], own - hour),
+            (vec![(1, hour), (2, hour + 5)], own + hour),
+            (vec![(1, hour), (2, 0)], own),
+            (vec![(1, -hour), (2, 0)], own),
+            // Of two clocks either may be the wrong one.
+            (vec![(1, -hour)], own - hour),
+            (vec![(1, hour)], own),
+            // Until a peer tells its time, the ledger's time stays as it is.
+            (vec![], 7),
+        ] {
+            let clocks = clocks(&ahead);
+            clocks.ledger.store(7, Ordering::Relaxed);
+            let time = clocks.confirmed(Timestamp(own.unsigned_abs()), &(clocks.peers)());
+            assert_eq!(time.0, expected.unsigned_abs(), "{ahead:?}");
         }
     }
 

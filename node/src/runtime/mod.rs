@@ -52,7 +52,7 @@ use conclave_consensus::storage::StorageError;
 use conclave_consensus::types::{ReplicaId, Sequence};
 use lease::Lease;
 use slots::Slots;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -217,6 +217,8 @@ pub struct Shared {
     pub(crate) slots: Arc<Slots>,
     /// The comparison of clocks.
     pub(crate) clocks: Arc<Clocks>,
+    /// The peers that had less than they acknowledged, as of the last tick.
+    pub(crate) lost_entries: Arc<Mutex<BTreeSet<ReplicaId>>>,
 }
 
 /// Blocks that a replica may be behind and still call itself ready.
@@ -364,6 +366,8 @@ impl Shared {
         let connections = (self.peers)().into_iter();
         let disconnected = connections.filter(|(_, peer)| !peer.up).map(|(id, _)| id);
         details.disconnected = Some(disconnected.collect());
+        details.lost_entries =
+            self.lost_entries.lock().unwrap_or_else(PoisonError::into_inner).clone();
         details.disk_low = self.metrics.disk.is_low();
         details.small_socket_buffers = self.small_socket_buffers;
         details.requests = Some(self.metrics.requests.get());

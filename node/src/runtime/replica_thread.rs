@@ -5,7 +5,7 @@
 
 use super::Failure;
 use super::block_times::BlockTimes;
-use super::clocks::{Clocks, wall};
+use super::clocks::Clocks;
 use super::executor_thread::Task;
 use super::inbox::{Inbox, Source};
 use super::lease::Lease;
@@ -21,6 +21,7 @@ use conclave_consensus::host::{
 };
 use conclave_consensus::types::ReplicaId;
 use conclave_crypto::cpu_time::Purpose;
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -47,6 +48,7 @@ pub(crate) struct ReplicaThread<E: Engine> {
     /// How long blocks take.
     pub(crate) times: BlockTimes,
     pub clocks: Arc<Clocks>,
+    pub lost_entries: Arc<Mutex<BTreeSet<ReplicaId>>>,
     /// Whether the present step runs on a thread that delivered an event. That thread wakes the executor's and the
     /// journal's threads afterwards.
     pub helped: bool,
@@ -103,7 +105,7 @@ impl<E: Engine + 'static> ReplicaThread<E> {
             self.show();
         }
         let clock = self.lease.clock;
-        self.host.step(tick.then_some(|| (clock.now_ms(), wall())));
+        self.host.step(tick.then_some(|| (clock.now_ms(), self.clocks.for_blocks())));
         self.lease.set(self.host.engine().lease_until_ms());
         self.verify.publish(self.host.engine().decode_context());
         self.carry_out();
@@ -129,6 +131,7 @@ impl<E: Engine + 'static> ReplicaThread<E> {
     /// Publishes metrics and the engine's status.
     fn show(&self) {
         self.slots.tick();
+        self.show_lost_entries();
         let status = self.host.engine().status();
         self.metrics.view.set(gauge(status.view));
         self.metrics.stable.set(gauge(status.stable.0));
@@ -140,6 +143,19 @@ impl<E: Engine + 'static> ReplicaThread<E> {
             tracing::info!(view = status.view, epoch = status.epoch.0, primary = ?status.primary, "entered a view");
         }
         *shown = status;
+    }
+
+    /// Publishes and logs the peers that the engine has found to hold less than they acknowledged.
+    fn show_lost_entries(&self) {
+        for peer in self.host.engine().peers_that_lost_entries() {
+            if self.lost_entries.lock().unwrap_or_else(PoisonError::into_inner).insert(peer) {
+                tracing::error!(
+                    %peer,
+                    "a follower lost entries that it had acknowledged, and is sent them again; find out whether its \
+                     data was restored from a copy or its disk ignores fsync"
+                );
+            }
+        }
     }
 
     fn carry_out(&mut self) {

@@ -160,6 +160,7 @@ pub(super) fn replica_thread<E: Engine + 'static>(
         slots: shared.slots.clone(),
         times: BlockTimes::default(),
         clocks: shared.clocks.clone(),
+        lost_entries: shared.lost_entries.clone(),
         helped: false,
         taken: Vec::new(),
     }
@@ -270,6 +271,7 @@ pub(super) fn share(
         lease: Arc::new(Lease::none()),
         slots: Arc::new(Slots::new(node.id)),
         clocks,
+        lost_entries: Arc::default(),
     })
 }
 
@@ -310,6 +312,7 @@ fn clocks(
     Clocks {
         replica: node.id,
         peers: Box::new(peers),
+        quorum: node.genesis.sizes().quorum(),
         window_ms: limits.clock_window_ms,
         proposals_are_checked: node.genesis.faults().replicas_may_lie(),
         rejoin_interval_ms: limits.rejoin_interval_ms,

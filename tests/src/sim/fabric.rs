@@ -2,6 +2,7 @@
 
 use super::check::{Checks, Fact};
 use super::observed;
+use super::old_frames::OldFrames;
 use super::random::Random;
 use super::trace::Trace;
 use conclave_consensus::membership::Genesis;
@@ -233,6 +234,8 @@ pub struct Fabric {
     pub random: Random,
     /// The links.
     pub links: Links,
+    /// Copies of frames between replicas, if a story delivers them again.
+    pub old_frames: OldFrames,
     /// The trace of the run.
     pub trace: Trace,
     /// The checks of all properties.
@@ -269,6 +272,7 @@ impl Fabric {
             queue: BinaryHeap::new(),
             random,
             links: Links::new(n + clients),
+            old_frames: OldFrames::default(),
             trace: Trace::default(),
             checks,
             cluster: genesis.cluster(),
@@ -349,7 +353,18 @@ impl Fabric {
         if lost || bulk && unheard {
             return;
         }
+        if !bulk && !self.links.is_cut(one, other) {
+            self.old_frames.keep(from, to, bytes);
+        }
         self.travel(from.into(), to.into(), bytes, |bytes| Event::Peer { from, to, bulk, bytes });
+    }
+
+    /// Delivers the old frames once more, whatever has happened to their senders and links since.
+    pub fn deliver_old_frames(&mut self) {
+        for (from, to, bytes) in self.old_frames.all() {
+            let after = self.random.below(Conditions::GOOD.delay.1);
+            self.schedule(after, Event::Peer { from, to, bulk: false, bytes });
+        }
     }
 
     /// Sends a client's frame to a replica.

@@ -125,6 +125,14 @@ const ELECTIONS: Shape =
 const FIGURE_8: &[Shape] =
     &[Shape { story: StoryChoice::Story("figure-8"), calm: true, replicas: Some(5), ..ELECTIONS }];
 
+/// Raft, whose leader gets replies from an earlier term in which it led.
+const OLD_REPLIES: &[Shape] = &[Shape {
+    story: StoryChoice::Story("old-replies"),
+    calm: true,
+    replicas: Some(5),
+    ..ELECTIONS
+}];
+
 /// Raft with faults of all kinds, and with faults of elections only.
 const RAFT: &[Shape] = &[
     ELECTIONS,
@@ -631,6 +639,12 @@ pub const ALL: &[Mistake] = &[
         "a follower listens to the leader of an earlier term",
         &["election safety", "log matching", "monotonic view and height", "state machine safety"],
         RAFT,
+    ),
+    mistake(
+        "raft-earlier-reply-counted",
+        "a leader counts a follower's reply of an earlier term",
+        &["leader completeness"],
+        OLD_REPLIES,
     ),
     mistake(
         "raft-votes-while-a-leader-is-heard",

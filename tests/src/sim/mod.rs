@@ -45,6 +45,7 @@ pub mod mistakes;
 pub mod mutants;
 pub mod node;
 mod observed;
+pub mod old_frames;
 mod order;
 pub mod plan;
 pub mod random;

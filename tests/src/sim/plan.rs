@@ -139,6 +139,10 @@ pub enum Fault {
     SlowLink { from: End, to: End, by: u64 },
     /// All links behave like this.
     Weather(Conditions),
+    /// From now on the network keeps copies of frames between replicas.
+    KeepFrames,
+    /// The network delivers the copies that it has kept.
+    OldFrames,
     /// All links are repaired.
     Mend,
     /// The disks are slow, microseconds.

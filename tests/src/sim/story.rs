@@ -10,6 +10,7 @@ mod elections;
 mod figure_8;
 mod forgets_twice;
 mod liar_leads;
+mod old_replies;
 mod two_certificates;
 
 use super::engine::Simulated;
@@ -62,7 +63,7 @@ pub const ALL: &[StoryEntry] =
     &[forgets_twice::TALE, two_certificates::TALE, claimed_state::TALE, liar_leads::TALE];
 
 /// All stories of Raft. Seeds draw the first only.
-pub const OF_RAFT: &[StoryEntry] = &[elections::TALE, figure_8::TALE];
+pub const OF_RAFT: &[StoryEntry] = &[elections::TALE, figure_8::TALE, old_replies::TALE];
 
 /// Blocks between two checkpoints, in a story about state transfer.
 pub const INTERVAL: u64 = 4;

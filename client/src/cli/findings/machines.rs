@@ -49,6 +49,25 @@ pub(super) fn disks(cluster: &Cluster<'_>) -> Option<Finding> {
     })
 }
 
+/// Reports followers that had less than they acknowledged to a leader.
+pub(super) fn lost_entries(cluster: &Cluster<'_>) -> Option<Finding> {
+    let is_reported = |row: &&DetailedStatus| {
+        let details = cluster.rows.iter().filter_map(|other| other.details.as_ref());
+        let reports = details.filter(|it| it.lost_entries.contains(&row.replica.member.id));
+        reports.count() >= cluster.sizes.f_plus_one()
+    };
+    let reported: Vec<_> = cluster.rows.iter().filter(is_reported).collect();
+    (!reported.is_empty()).then(|| Finding {
+        severity: Severity::Notice,
+        condition: "lost-entries",
+        problem: format!(
+            "{} lost acknowledged entries, which the leader had to send again.",
+            names(reported)
+        ),
+        advice: "Find out whether data was restored from a copy there, or the disk ignores fsync: either can lose acknowledged writes.".into(),
+    })
+}
+
 /// Reports replicas whose kernels give sockets too small buffers.
 pub(super) fn socket_buffers(cluster: &Cluster<'_>) -> Option<Finding> {
     let small = |row| {

@@ -27,7 +27,6 @@ pub(super) struct Checkpoints {
     /// The checkpoints that followers reported to this leader, by height.
     others: BTreeMap<Sequence, BTreeMap<ReplicaId, Digest>>,
     agreed: Option<CheckpointDigest>,
-    halted: bool,
 }
 
 impl Checkpoints {
@@ -56,11 +55,6 @@ impl Checkpoints {
 
     pub(super) fn agreed(&self) -> Option<CheckpointDigest> {
         self.agreed
-    }
-
-    /// Whether this replica stopped because its ledger differs.
-    pub(super) fn halted(&self) -> bool {
-        self.halted
     }
 }
 
@@ -126,13 +120,12 @@ impl Raft {
     /// Stops this replica if its ledger differs from a checkpoint that a majority holds.
     pub(super) fn compare_agreed(&mut self, (height, digest): CheckpointDigest) {
         if self.checkpoints.own.get(&height).is_some_and(|own| *own != digest) {
-            self.checkpoints.halted = true;
-            let reason = format!(
-                "at height {height} this ledger differs from that of a majority: the disk or the memory of \
-                 this machine changed it; remove the directory data/ledger, and the others send the \
-                 blocks again"
-            );
-            self.out.push(Effect::Halt { reason });
+            self.halt(format!(
+                "at height {height} this ledger differs from that of a majority: either this machine damaged it, or \
+                 a replica's data was restored from a copy. In the second case this replica may hold the only copy of \
+                 acknowledged writes, so keep its data directory. `conclave-node ledger verify` and `ledger diff` tell \
+                 the cases apart; see \"Two histories\" in docs/raft.md"
+            ));
         }
     }
 }

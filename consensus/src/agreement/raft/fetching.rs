@@ -148,6 +148,9 @@ impl Raft {
 
     /// Entries of a run may pass each other on their way: those that come early wait for the others.
     pub(super) fn on_decided(&mut self, from: ReplicaId, index: Sequence, entry: Entry) {
+        if !self.accepts_executed(from, index, &entry) {
+            return;
+        }
         let known = self.decided_without_gap();
         let bytes = entry.batch.bytes().len();
         if self.fetching.from.is_some() && index <= known {
@@ -198,14 +201,27 @@ impl Raft {
         if self.lacks_blocks() {
             self.hand_over(index, entry);
             self.deliver();
+        } else if self.needs_comparison(&entry) {
+            // The reply brings this entry again, and the last decided one before it.
+            self.following.compared = true;
+            self.send(To::One(from), Message::Fetch { after: self.decided.minus(1) });
         } else if self.log.position(self.decided).is_some_and(|last| entry.term < last.term) {
             self.reject(from, Reject::Protocol("its term is below that of the entry before"));
         } else {
             // A log holds no entry of a later term than its replica is in.
             self.adopt_term(entry.term);
+            self.following.compared = true;
             self.replace_from(index, vec![entry]);
             self.decide(index);
         }
+    }
+
+    /// Whether nothing shows yet that this entry continues this replica's history and not another. DECIDED does not
+    /// name the entry before it, but one of the same term as the last decided entry follows on that one (§5.3).
+    fn needs_comparison(&self, next: &Entry) -> bool {
+        !self.following.compared
+            && self.decided > Sequence(0)
+            && self.log.position(self.decided).is_some_and(|last| last.term != next.term)
     }
 
     /// Ends the fetching, since the leader's entries follow this log again. The largest that came now has so many

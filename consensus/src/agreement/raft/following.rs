@@ -24,6 +24,8 @@ const WAITING_MAX: usize = 64;
 pub(super) struct Following {
     /// Up to here the log is the same as the leader's; `None` until an APPEND of this term was accepted.
     received: Option<Sequence>,
+    /// Whether the decided entries were compared with another replica's in this term, or that was tried.
+    pub(super) compared: bool,
     /// The leader executed the log up to here.
     executed: Sequence,
     /// Whether a connection was established and no heartbeat came since. A heartbeat tells of the newest checkpoint
@@ -38,6 +40,7 @@ pub(super) struct Following {
 impl Following {
     pub(super) fn start_term(&mut self) {
         self.received = None;
+        self.compared = false;
         self.waiting.clear();
     }
 
@@ -152,7 +155,8 @@ impl Raft {
 
     /// Takes the APPENDs that waited and now follow on the log, as long as it has room.
     pub(super) fn take_waiting(&mut self) {
-        while !self.has_enough_to_execute()
+        while !self.halted
+            && !self.has_enough_to_execute()
             && let Some(leader) = self.leader
             && let Some(first) = self.following.waiting.first_entry()
             && *first.key() <= self.log.last().index
@@ -179,6 +183,9 @@ impl Raft {
 
     /// §5.3: "the AppendEntries consistency check".
     fn take_entries(&mut self, from: ReplicaId, append: Append) {
+        if !self.accepts_history(from, &append) {
+            return;
+        }
         let Append { mut previous, mut entries, executed, .. } = append;
         let end = previous.index.plus(entries.len() as u64);
         // Decided entries are the same in the log of every later leader (§5.4), and this log may have dropped them.
@@ -193,6 +200,7 @@ impl Raft {
         if entries.first().is_some_and(|entry| entry.term < previous.term) {
             return self.reject(from, Reject::Protocol("it replaces decided entries"));
         }
+        self.following.compared = true;
         let largest = entries.iter().map(|entry| entry.batch.bytes().len()).max();
         self.replace_from(previous.index.next(), entries);
         self.fetched_enough(largest);

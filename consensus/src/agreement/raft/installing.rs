@@ -47,10 +47,10 @@ impl Raft {
         let height = certificate.checkpoint.height;
         let Ok(term) = super::verify_proof(proof) else {
             let reason = format!(
-                "the state that another replica sent does not say in which term block {height} was decided; remove the \
-                 directory data/ledger, and start this replica again"
+                "the state that another replica sent does not say in which term block {height} was decided; move \
+                 data/ledger away and keep it, then start this replica again"
             );
-            return self.out.push(Effect::Halt { reason });
+            return self.halt(reason);
         };
         self.installation.installed();
         // The state may contain the pending requests already; clients without an answer send theirs again.

@@ -4,6 +4,7 @@
 //! several APPENDs at a time. A follower that needs entries which the leader's log no longer has gets them from the
 //! ledger (`fetching`).
 
+use super::lost_entries::LogQuery;
 use super::message::{Append, CheckpointDigest, Message, Position};
 use super::reading::Reads;
 use super::rules::{bytes, sends_again};
@@ -62,6 +63,7 @@ pub(super) struct Follower {
     slowest_ms: u64,
     /// Up to here the follower knows the log to be decided, as it last reported. It falls if the follower restarts.
     pub(super) decided: Sequence,
+    pub(super) query: LogQuery,
 }
 
 impl Follower {
@@ -77,6 +79,7 @@ impl Follower {
             awaited_ms: now_ms,
             slowest_ms: 0,
             decided: Sequence(0),
+            query: LogQuery::default(),
         }
     }
 
@@ -280,10 +283,10 @@ impl Raft {
     /// Whether a message of this term answers this replica as the leader of its current term.
     fn is_answer(&mut self, from: ReplicaId, term: Term) -> bool {
         self.adopt_term(term);
-        let now_ms = self.now_ms;
+        let (now_ms, is_current) = (self.now_ms, self.is_reply_of_this_term(term));
         if let Role::Leader(leadership) = &mut self.role
             && let Some(follower) = leadership.followers.get_mut(&from)
-            && term == self.term
+            && is_current
         {
             follower.heard_ms = now_ms;
             return true;
@@ -296,7 +299,7 @@ impl Raft {
         2 * self.heartbeat_ms()
     }
 
-    fn follower_mut(&mut self, id: ReplicaId) -> Option<&mut Follower> {
+    pub(super) fn follower_mut(&mut self, id: ReplicaId) -> Option<&mut Follower> {
         let Role::Leader(leadership) = &mut self.role else { return None };
         leadership.followers.get_mut(&id)
     }
@@ -331,6 +334,7 @@ impl Raft {
             return;
         }
         let possible = self.log.last_possible(hint).index.min(previous.minus(1));
+        let lost = self.notices_lost_entries(from, previous, hint.index);
         let Some(follower) = self.follower_mut(from) else { return };
         follower.decided = decided;
         let expected = match follower.flow {
@@ -338,9 +342,9 @@ impl Raft {
             Flow::Replicating => true,
             Flow::Fetching => false,
         };
-        // A follower that refuses entries which it had acknowledged has lost them. The leader asks it again after a
-        // later heartbeat and not at once: the answer would be the same.
-        if expected && previous > follower.matched {
+        if previous <= follower.matched {
+            self.ask_for_log_end(from);
+        } else if expected || lost {
             follower.probe(possible.next());
             self.replicate();
         }
@@ -388,6 +392,9 @@ impl Raft {
             Flow::Replicating | Flow::Probing { .. } | Flow::Fetching => {}
         }
         self.replicate();
+        if received == Sequence(0) {
+            self.compare_idle_follower(from);
+        }
         self.read_heard(from, round);
         if let Some(checkpoint) = checkpoint {
             self.compare_checkpoint(from, checkpoint);

@@ -13,6 +13,7 @@
 //! | `installing`  | §7 the ledger's state for a follower that lacks too many blocks           |
 //! | `proposing`   | requests, batches, handing decided batches to the ledger                  |
 //! | `checkpoint`  | §7 where the log begins; ledgers that differ                              |
+//! | `contradiction`, `lost_entries` | what follows when a replica forgot what it acknowledged  |
 //! | `reading`     | §8 linearizable reads without an entry, and the leader's lease            |
 //! | `transfer`    | thesis §3.10 handing leadership over before a leader stops                |
 //! | `log`, `record`, `recovery` | the log in memory, on disk, and back                        |
@@ -38,6 +39,7 @@
 //! vote again; see [`RecoverError`].
 
 mod checkpoint;
+mod contradiction;
 mod election;
 mod fetching;
 mod following;
@@ -45,6 +47,7 @@ mod inspection;
 mod installing;
 mod leading;
 mod log;
+mod lost_entries;
 pub mod message;
 mod proposing;
 mod reading;
@@ -116,6 +119,10 @@ pub struct Raft {
     checkpoints: Checkpoints,
     installation: Installation,
     queue: RequestQueue,
+    /// Followers that had less than they acknowledged while this replica led.
+    lost_entries: BTreeSet<ReplicaId>,
+    /// Whether this replica stopped because its ledger differs from another's.
+    halted: bool,
 
     // Time: monotonic. Of a long pause only a part counts, see `on_tick`.
     now_ms: u64,
@@ -267,7 +274,7 @@ impl Engine for Raft {
     type Progress = ();
 
     fn handle(&mut self, input: Input<Message>) -> Vec<Effect<Message>> {
-        if self.checkpoints.halted() {
+        if self.halted {
             return Vec::new();
         }
         match input {
@@ -353,6 +360,10 @@ impl Engine for Raft {
             view_changes: self.elections,
             suspicion: None,
         }
+    }
+
+    fn peers_that_lost_entries(&self) -> BTreeSet<ReplicaId> {
+        self.lost_entries.clone()
     }
 
     fn lease_until_ms(&self) -> u64 {

@@ -123,7 +123,7 @@ impl Raft {
         // ask for their votes late.
         if self.executed < leadership.first
             || !keeps_its_lease(leadership.transferred)
-            || self.checkpoints.halted()
+            || self.halted
         {
             return 0;
         }

@@ -15,7 +15,7 @@ use crate::requests::RequestQueue;
 use crate::state_sync::Installation;
 use crate::types::{Sequence, Timestamp};
 use crate::wire;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Why a replica cannot start. A replica that lost its journal, or has an old copy, forgot votes or entries that it
@@ -40,12 +40,12 @@ pub enum RecoverError {
     },
     /// The ledger lacks the term of its last block.
     #[error(
-        "the ledger does not say in which term block {0} was decided; remove the directory data/ledger, and the others send the blocks again"
+        "the ledger does not say in which term block {0} was decided; move data/ledger away and keep it, since it may be the only copy of some blocks; the other replicas send the blocks that they have"
     )]
     TermLost(Sequence),
     /// The ledger was lost, and there is no other replica that could send its blocks.
     #[error(
-        "the ledger ends at block {ledger}, the journal begins above {journal}, and no other replica has what lies between; put back a copy of the directory data/ledger that is newer"
+        "the ledger ends at block {ledger}, the journal begins above {journal}, and no other replica has what lies between; move data/ledger away, keep it, and put a newer copy in its place"
     )]
     LedgerLost {
         /// Where the log begins.
@@ -181,6 +181,8 @@ impl Raft {
             checkpoints: Checkpoints::recovered(base, tip.checkpoint.as_ref()),
             installation: Installation::default(),
             queue: RequestQueue::new(),
+            lost_entries: BTreeSet::new(),
+            halted: false,
             now_ms: 0,
             tick_ms: None,
             wall: now,

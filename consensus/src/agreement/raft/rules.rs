@@ -90,6 +90,11 @@ impl Raft {
         term < self.term && !mistake!("raft-earlier-leader-heard")
     }
 
+    /// Whether a follower's reply counts. One of an earlier term is about a log that may have been replaced since.
+    pub(super) fn is_reply_of_this_term(&self, term: Term) -> bool {
+        term == self.term || mistake!("raft-earlier-reply-counted")
+    }
+
     /// Until when this replica votes for nobody after a start: before the start it may have promised a leader to vote
     /// for no other.
     pub(super) fn no_votes_after_start_ms(&self) -> u64 {

@@ -1,6 +1,6 @@
 //! Raft: the story disturbs each leader, and then the election that follows: voters lose their power as they vote,
 //! candidates are cut off as they win, leaders that were paused go on as if they still led. Clients write all the
-//! while.
+//! while, and the network delivers frames of earlier terms again.
 
 use super::{Next, Story, StoryEntry, Tell, ask};
 use crate::sim::node::Node;
@@ -135,8 +135,10 @@ impl Story<Raft> for Elections {
             Stage::Rests(_) if self.left == 0 => Next::Over(vec![Fault::Mend]),
             Stage::Rests(_) => {
                 self.at = Stage::Led;
+                let old =
+                    if self.gentle { vec![] } else { vec![Fault::KeepFrames, Fault::OldFrames] };
                 let mends = self.random.chance(600).then_some(Fault::Mend);
-                Next::Strike(mends.into_iter().chain([ask(2)]).collect())
+                Next::Strike(mends.into_iter().chain([ask(2)]).chain(old).collect())
             }
             Stage::Led => {
                 let Some(leader) = newest(nodes, ReplicaRole::Leader) else { return Next::Wait };

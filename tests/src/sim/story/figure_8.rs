@@ -16,14 +16,14 @@ pub(super) const TALE: StoryEntry = StoryEntry {
 };
 
 /// Longest time of one stage, microseconds. If it takes longer, the story is over.
-const LONGEST: u64 = 1_500_000;
+pub(super) const LONGEST: u64 = 1_500_000;
 
 /// Entries that only the first leader and one follower have. They fill one APPEND, so that the next leader's first
 /// entry comes later than they do.
 const ENTRIES: u64 = 2;
 
 /// How long a message takes to be answered, microseconds.
-const ANSWERED: u64 = 12_000;
+pub(super) const ANSWERED: u64 = 12_000;
 
 /// Longer than the story, microseconds.
 const DOWN: u64 = 5_000_000;
@@ -53,17 +53,17 @@ enum Stage {
     Returns,
 }
 
-fn cut(from: u16, to: impl IntoIterator<Item = u16>) -> Vec<Fault> {
+pub(super) fn cut(from: u16, to: impl IntoIterator<Item = u16>) -> Vec<Fault> {
     let cut = |to: u16| Fault::Cut { from: from.into(), to: to.into() };
     to.into_iter().filter(|to| *to != from).map(cut).collect()
 }
 
-fn crash(id: u16) -> Fault {
+pub(super) fn crash(id: u16) -> Fault {
     Fault::Crash { id, boundary: None, down: DOWN }
 }
 
 /// The newest term that has a leader, and that leader.
-fn leader(nodes: &[Node<Raft>]) -> Option<(u64, u16)> {
+pub(super) fn leader(nodes: &[Node<Raft>]) -> Option<(u64, u16)> {
     let leads = |node: &Node<Raft>| {
         node.status().filter(|it| it.has_role(ReplicaRole::Leader)).map(|it| (it.view, node.id))
     };

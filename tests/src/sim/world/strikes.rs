@@ -55,6 +55,8 @@ impl<E: Simulated> World<E> {
                 let client = &mut self.clients[usize::from(client)];
                 client.restart(&mut self.fabric, &mut self.history);
             }
+            Fault::KeepFrames => self.fabric.old_frames.start_keeping(),
+            Fault::OldFrames => self.fabric.deliver_old_frames(),
             Fault::Ask { more } => self.ask_for(more),
             Fault::Cut { .. }
             | Fault::TransferOnlyFrom { .. }
