@@ -13,7 +13,9 @@
 //!   congestion, RFC 9002 §7.6).
 //!
 //! A busy machine delays packets and acknowledgements as a queue does, and at the least window of RFC 9002, two packets, a
-//! batch of 50 KB would then take longer than replicas wait for it. So the window never shrinks below 32 packets.
+//! batch of 50 KB would then take longer than replicas wait for it. So the first sign alone never shrinks the window below
+//! a floor of 32 packets. The other signs leave no doubt, and lower the floor as well: a policer or a slow link may
+//! carry far fewer packets in a round trip.
 //!
 //! On a shared link others therefore meet one more Cubic connection. Only where a link has next to no queue can they lose
 //! up to one byte in [`TOLERATED`] to this one.
@@ -31,10 +33,13 @@ pub const TOLERATED: u64 = 32;
 /// Packets that may be lost at once if few were lost before.
 const BURST: u64 = 16;
 
-/// The least window, packets.
-const LEAST: u64 = 32;
+/// The floor of the window on a path without certain signs of congestion, packets.
+const FLOOR_MAX: u64 = 32;
 
-/// How long the shortest round trip is remembered at least; then it is measured anew, because routes change.
+/// The minimum window of RFC 9002 §7.2, packets.
+const FLOOR_MIN: u64 = 2;
+
+/// How long the shortest round trip is remembered at least; then it is measured again, because routes change.
 const ROUTE: Duration = Duration::from_secs(60);
 
 /// A round trip that is longer than the shortest one by less than this was delayed by a busy thread or a late
@@ -62,6 +67,7 @@ impl ControllerFactory for LossTolerantConfig {
             cubic: Arc::clone(&self.cubic).build(now, current_mtu),
             mtu: u64::from(current_mtu),
             allowance: BURST * u64::from(current_mtu),
+            floor: Floor { packets: FLOOR_MAX, acknowledged: 0, lowered: None },
             shortest: Shortest::new(now),
             recent: Shortest::new(now),
         })
@@ -74,6 +80,7 @@ struct LossTolerant {
     mtu: u64,
     /// Bytes that may be lost without being a sign of congestion. It grows with what arrives.
     allowance: u64,
+    floor: Floor,
     /// The shortest round trip of the last one to two [`ROUTE`]s.
     shortest: Shortest,
     /// The shortest round trip of the last one to two round-trip times.
@@ -105,6 +112,9 @@ impl Controller for LossTolerant {
         self.shortest.update(now, round_trip, ROUTE);
         self.recent.update(now, round_trip, rtt.get());
         self.allowance = (self.allowance + bytes / TOLERATED).min(BURST * self.mtu);
+        if !app_limited {
+            self.floor.on_ack(sent, bytes, self.mtu);
+        }
         self.cubic.on_ack(now, sent, bytes, app_limited, rtt);
     }
 
@@ -126,9 +136,12 @@ impl Controller for LossTolerant {
         lost_bytes: u64,
     ) {
         let marked = lost_bytes == 0;
-        let tolerated = lost_bytes <= self.allowance && !self.queues();
+        let certain = marked || is_persistent_congestion || lost_bytes > self.allowance;
         self.allowance = self.allowance.saturating_sub(lost_bytes);
-        if marked || is_persistent_congestion || !tolerated {
+        if certain {
+            self.floor.lower(now, sent, is_persistent_congestion);
+        }
+        if certain || self.queues() {
             self.cubic.on_congestion_event(now, sent, is_persistent_congestion, lost_bytes);
         }
     }
@@ -139,7 +152,7 @@ impl Controller for LossTolerant {
     }
 
     fn window(&self) -> u64 {
-        self.cubic.window().max(LEAST * self.mtu)
+        self.cubic.window().max(self.floor.packets * self.mtu)
     }
 
     fn metrics(&self) -> ControllerMetrics {
@@ -156,6 +169,42 @@ impl Controller for LossTolerant {
 
     fn into_any(self: Box<Self>) -> Box<dyn Any> {
         self
+    }
+}
+
+/// The size below which the window does not shrink. It moves as the window of NewReno does (RFC 9002 §7.3), between
+/// [`FLOOR_MIN`] and [`FLOOR_MAX`], but only certain signs of congestion lower it.
+#[derive(Clone, Copy, Debug)]
+struct Floor {
+    packets: u64,
+    /// Bytes acknowledged since it last changed.
+    acknowledged: u64,
+    /// When it was last lowered. Packets sent before that say nothing about the present floor.
+    lowered: Option<Instant>,
+}
+
+impl Floor {
+    /// Rises by one packet for each floor's worth of acknowledged bytes.
+    fn on_ack(&mut self, sent: Instant, bytes: u64, mtu: u64) {
+        if self.is_in_recovery(sent) {
+            return;
+        }
+        self.acknowledged += bytes;
+        if self.acknowledged >= self.packets * mtu {
+            (self.packets, self.acknowledged) = ((self.packets + 1).min(FLOOR_MAX), 0);
+        }
+    }
+
+    /// Halves, at most once in a round trip; after persistent congestion it falls to the minimum.
+    fn lower(&mut self, now: Instant, sent: Instant, is_persistent_congestion: bool) {
+        if is_persistent_congestion || !self.is_in_recovery(sent) {
+            let packets = if is_persistent_congestion { FLOOR_MIN } else { self.packets / 2 };
+            *self = Self { packets: packets.max(FLOOR_MIN), acknowledged: 0, lowered: Some(now) };
+        }
+    }
+
+    fn is_in_recovery(&self, sent: Instant) -> bool {
+        self.lowered.is_some_and(|lowered| sent <= lowered)
     }
 }
 
@@ -192,17 +241,54 @@ mod tests {
 
     const MTU: u16 = 1200;
 
+    const PACKET: u64 = MTU as u64;
+    const INITIAL: u64 = 400 * PACKET;
+
+    fn path(now: Instant) -> LossTolerant {
+        let built = Arc::new(LossTolerantConfig::new(INITIAL)).build(now, MTU);
+        *built.into_any().downcast().expect("the controller of this module")
+    }
+
+    /// Reports the same loss in each of 30 round trips, between which enough arrives to make up for one lost packet.
+    fn window_after(mut path: LossTolerant, start: Instant, lost_bytes: u64) -> u64 {
+        for second in 1..=30 {
+            let now = start + Duration::from_secs(second);
+            path.allowance = BURST * PACKET;
+            path.on_congestion_event(now, now, false, lost_bytes);
+        }
+        path.window()
+    }
+
     #[test]
-    fn congestion_shrinks_the_window_and_never_to_less_than_a_batch_needs() {
+    fn light_loss_shrinks_the_window_only_behind_a_queue_and_leaves_enough_for_a_batch() {
         let now = Instant::now();
-        let initial = 400 * u64::from(MTU);
-        let mut path = Arc::new(LossTolerantConfig::new(initial)).build(now, MTU);
-        assert_eq!(path.window(), initial);
-        path.on_congestion_event(now, now, false, u64::from(MTU));
-        assert_eq!(path.window(), initial, "one packet is no congestion");
-        path.on_congestion_event(now, now, false, 40 * u64::from(MTU));
-        assert!(path.window() < initial);
-        path.on_congestion_event(now, now + Duration::from_secs(1), true, 40 * u64::from(MTU));
-        assert_eq!(path.window(), LEAST * u64::from(MTU));
+        assert_eq!(window_after(path(now), now, PACKET), INITIAL);
+        let mut queued = path(now);
+        queued.shortest.update(now, Duration::from_millis(20), ROUTE);
+        queued.recent.update(now, Duration::from_millis(200), ROUTE);
+        assert_eq!(window_after(queued, now, PACKET), FLOOR_MAX * PACKET);
+    }
+
+    #[test]
+    fn heavy_loss_marks_and_persistent_congestion_shrink_the_window_to_two_packets() {
+        let now = Instant::now();
+        assert_eq!(window_after(path(now), now, 40 * PACKET), 2 * PACKET, "heavy loss");
+        assert_eq!(window_after(path(now), now, 0), 2 * PACKET, "ECN marks");
+        let mut path = path(now);
+        path.on_congestion_event(now, now, true, PACKET);
+        assert_eq!(path.window(), 2 * PACKET, "persistent congestion");
+    }
+
+    #[test]
+    fn the_floor_halves_once_in_a_round_trip_and_rises_again_as_packets_arrive() {
+        let before = Instant::now();
+        let [now, later] = [1, 2].map(|seconds| before + Duration::from_secs(seconds));
+        let mut floor = path(before).floor;
+        floor.lower(now, before, false);
+        floor.lower(later, before, false);
+        floor.on_ack(before, 100 * PACKET, PACKET);
+        assert_eq!(floor.packets, FLOOR_MAX / 2);
+        (0..1000).for_each(|_| floor.on_ack(later, PACKET, PACKET));
+        assert_eq!(floor.packets, FLOOR_MAX);
     }
 }

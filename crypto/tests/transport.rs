@@ -14,8 +14,13 @@ const VOTES: i32 = 2;
 const BODIES: i32 = 1;
 
 /// A line without a limit on its rate, 10 ms from one end to the other.
-const FAST: Line =
-    Line { rate: None, queue: Duration::ZERO, delay: Duration::from_millis(10), loss: 0.0 };
+const FAST: Line = Line {
+    rate: None,
+    queue: Duration::ZERO,
+    polices: false,
+    delay: Duration::from_millis(10),
+    loss: 0.0,
+};
 
 /// 50 Mbit/s behind a queue that takes 100 ms to pass when it is full.
 const SLOW: Line = Line { rate: Some(6.25e6), queue: Duration::from_millis(100), ..FAST };
@@ -83,6 +88,20 @@ fn votes_for_batches(loss: f64) -> u64 {
 fn a_path_that_loses_one_packet_in_a_hundred_still_carries_most_of_the_batches() {
     let (clean, lossy) = (votes_for_batches(0.0), votes_for_batches(0.01));
     assert!(lossy * 10 >= clean * 5, "{lossy} batches instead of {clean}");
+}
+
+#[test]
+fn a_policer_drops_few_packets_and_its_rate_is_used() {
+    // 5 Mbit/s, with bursts of 31 KB.
+    let policer =
+        Line { rate: Some(625e3), queue: Duration::from_millis(50), polices: true, ..FAST };
+    let mut network = Network::new(1, &[policer, FAST]);
+    let end = network.connect(&TransportLimits::peer().with_mtu(1452).config(), 0, 1);
+    let sender = (end, network.ends[end].open(BODIES));
+    let received = saturate(&mut network, &[sender], Duration::from_secs(20))[0];
+    let (offered, dropped) = network.offered_and_dropped(0);
+    assert!(dropped * 100 <= offered * 15, "{dropped} of {offered} bytes were dropped");
+    assert!(received >= 10_000_000, "{received} of 12.5 million bytes arrived");
 }
 
 /// Runs a connection of ours and one with Cubic on a line that both keep full. Returns what each received in ten

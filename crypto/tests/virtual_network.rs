@@ -29,6 +29,8 @@ pub(crate) struct Line {
     pub(crate) rate: Option<f64>,
     /// The longest wait in front of the line; what would wait longer is dropped.
     pub(crate) queue: Duration,
+    /// Whether the line is a policer: it drops the same packets as a queue would, and delays none.
+    pub(crate) polices: bool,
     /// The delay from one end to the other.
     pub(crate) delay: Duration,
     /// The part of the packets that is lost at random.
@@ -38,21 +40,27 @@ pub(crate) struct Line {
 struct Wire {
     line: Line,
     free_at: Instant,
+    /// Bytes that were sent into the line.
+    offered: u64,
+    /// Bytes of those that exceeded its rate.
+    dropped: u64,
 }
 
 impl Wire {
     /// When a packet of this size that is sent now arrives, if it does.
     fn carry(&mut self, now: Instant, size: usize, random: &mut StdRng) -> Option<Instant> {
+        self.offered += size as u64;
         if random.random_bool(self.line.loss) {
             return None;
         }
         let Some(rate) = self.line.rate else { return Some(now + self.line.delay) };
         let begins = self.free_at.max(now);
         if begins - now > self.line.queue {
+            self.dropped += size as u64;
             return None;
         }
         self.free_at = begins + Duration::from_secs_f64(size as f64 / rate);
-        Some(self.free_at + self.line.delay)
+        Some(if self.line.polices { now } else { self.free_at } + self.line.delay)
     }
 }
 
@@ -151,7 +159,10 @@ impl Network {
         let now = Instant::now();
         Self {
             now,
-            wires: lines.iter().map(|line| Wire { line: *line, free_at: now }).collect(),
+            wires: lines
+                .iter()
+                .map(|line| Wire { line: *line, free_at: now, offered: 0, dropped: 0 })
+                .collect(),
             ends: Vec::new(),
             order: BinaryHeap::new(),
             packets: BTreeMap::new(),
@@ -159,6 +170,11 @@ impl Network {
             random: StdRng::seed_from_u64(seed),
             start: now,
         }
+    }
+
+    /// The bytes that were sent into this line so far, and those of them that it dropped for exceeding its rate.
+    pub(crate) fn offered_and_dropped(&self, line: usize) -> (u64, u64) {
+        (self.wires[line].offered, self.wires[line].dropped)
     }
 
     /// Connects two ends, the first of which sends over the line `forth` and the second over `back`. Returns the
