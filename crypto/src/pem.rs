@@ -21,7 +21,7 @@ use ed25519_dalek::pkcs8::spki::der::pem::LineEnding;
 use ed25519_dalek::pkcs8::{PrivateKeyInfoRef, SecretDocument};
 use zeroize::Zeroizing;
 
-use crate::keys::{KeyError, SecretKey};
+use crate::keys::{KeyError, PublicKey, SecretKey};
 
 const DER_PREFIX: [u8; 16] =
     [0x30, 0x2e, 0x02, 0x01, 0, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x04, 0x22, 0x04, 0x20];
@@ -42,15 +42,11 @@ impl SecretKey {
         let malformed = |reason: String| KeyError::Malformed { path: path.to_path_buf(), reason };
         let read = |source: io::Error| KeyError::Read { path: path.to_path_buf(), source };
 
-        let mut file = File::open(path).map_err(read)?;
+        let mut file = File::open(path).map_err(|error| read(explained(path, error)))?;
         // The mode is asked of the open file, so that nobody can swap the file after the check.
         let metadata = file.metadata().map_err(read)?;
         if !metadata.is_file() {
             return Err(malformed("it is not a regular file".to_owned()));
-        }
-        let mode = metadata.permissions().mode() & 0o7777;
-        if is_exposed(mode, metadata.uid(), rustix::process::geteuid().as_raw()) {
-            return Err(KeyError::Permissions { path: path.to_path_buf(), mode });
         }
         // One buffer of full size from the start: growing it would leave copies of the key in freed memory.
         let mut text = Zeroizing::new(vec![0; FILE_BYTES_MAX + 1]);
@@ -60,7 +56,13 @@ impl SecretKey {
         }
         let text = std::str::from_utf8(&text[..length])
             .map_err(|_| malformed("it is not text".to_owned()))?;
-        parse(text).map_err(|reason| malformed(reason.to_owned()))
+        let key = parse(text).map_err(|reason| malformed(reason.to_owned()))?;
+        // The mode is checked last: no `chmod` helps a file that holds no private key.
+        let mode = metadata.permissions().mode() & 0o7777;
+        if is_exposed(mode, metadata.uid(), rustix::process::geteuid().as_raw()) {
+            return Err(KeyError::Permissions { path: path.to_path_buf(), mode });
+        }
+        Ok(key)
     }
 
     /// Writes a new key file with mode 0600, and returns once it is on disk.
@@ -106,6 +108,11 @@ impl SecretKey {
 /// The document is taken apart here, and not by the ready-made conversion, since that one leaves copies of the seed in
 /// memory that nobody zeroes.
 fn parse(text: &str) -> Result<SecretKey, &'static str> {
+    // Editors and secret stores add empty lines, and some add a byte order mark.
+    let text = text.trim_start_matches('\u{feff}').trim();
+    if let Some(reason) = mistaken_for_a_key(text) {
+        return Err(reason);
+    }
     let (label, document) =
         SecretDocument::from_pem(text).map_err(|_| "it is not one PEM document")?;
     if label != LABEL {
@@ -130,6 +137,35 @@ fn parse(text: &str) -> Result<SecretKey, &'static str> {
         }
         _ => Ok(key),
     }
+}
+
+/// Recognizes what people give in place of a private key.
+fn mistaken_for_a_key(text: &str) -> Option<&'static str> {
+    let begins = |start| text.starts_with(start);
+    if text.is_empty() {
+        Some("it is empty")
+    } else if text.parse::<PublicKey>().is_ok() || begins("-----BEGIN PUBLIC KEY-----") {
+        Some(
+            "it looks like a public key, which belongs in the genesis; use the file that `conclave-node keygen --out` wrote",
+        )
+    } else if begins("ssh-") || begins("-----BEGIN OPENSSH") {
+        Some("it is an SSH key; make a key with `conclave-node keygen --out FILE`")
+    } else if begins("-----BEGIN ENCRYPTED") {
+        Some("it is encrypted; decrypt it with `openssl pkey`")
+    } else {
+        None
+    }
+}
+
+/// Explains a file that is not found because a public key was typed in place of its path.
+fn explained(path: &Path, error: io::Error) -> io::Error {
+    let is_key = path.to_str().is_some_and(|text| text.parse::<PublicKey>().is_ok());
+    if is_key && error.kind() == io::ErrorKind::NotFound {
+        let reason =
+            "this looks like a public key, but the path of the private key's file is needed";
+        return io::Error::new(error.kind(), reason);
+    }
+    error
 }
 
 /// Whether a key file lets others reach the key. Orchestrators mount secrets as files of root which the process may read

@@ -90,6 +90,45 @@ fn a_file_that_others_can_reach_is_refused_and_the_error_says_what_to_do() {
 }
 
 #[test]
+fn empty_lines_and_line_endings_around_a_key_do_not_matter() {
+    let home = tempfile::tempdir().unwrap();
+    let path = home.path().join("node.pem");
+    let key = SecretKey::from_seed([1; 32]);
+    key.write_pem(&path).unwrap();
+    let good = fs::read_to_string(&path).unwrap();
+    for text in [
+        format!("{good}\n"),
+        format!("\n{good} \n\n"),
+        good.trim_end().to_owned(),
+        format!("\u{feff}{good}\n").replace('\n', "\r\n"),
+    ] {
+        write(&path, &text, 0o600);
+        assert_eq!(SecretKey::read_pem(&path).unwrap().public(), key.public(), "{text:?}");
+    }
+}
+
+#[test]
+fn a_file_that_holds_something_else_is_named_for_what_it_is_whatever_its_mode() {
+    let home = tempfile::tempdir().unwrap();
+    let path = home.path().join("key.pub");
+    let public = SecretKey::from_seed([1; 32]).public().to_string();
+    for (content, said) in [
+        (format!("{public}\n").as_str(), "looks like a public key"),
+        ("-----BEGIN PUBLIC KEY-----\nMCow\n-----END PUBLIC KEY-----\n", "looks like a public key"),
+        ("ssh-ed25519 AAAA me@here\n", "an SSH key"),
+        ("-----BEGIN ENCRYPTED PRIVATE KEY-----\n", "is encrypted"),
+        ("\n", "is empty"),
+        ("[cluster]\n", "not one PEM document"),
+    ] {
+        write(&path, content, 0o644);
+        let text = SecretKey::read_pem(&path).unwrap_err().to_string();
+        assert!(text.contains(said) && !text.contains("chmod"), "{text}");
+    }
+    let text = SecretKey::read_pem(&public).unwrap_err().to_string();
+    assert!(text.contains("looks like a public key"), "{text}");
+}
+
+#[test]
 fn a_key_is_never_overwritten() {
     let home = tempfile::tempdir().unwrap();
     let path = home.path().join("node.pem");
