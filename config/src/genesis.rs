@@ -41,14 +41,14 @@ use conclave_crypto::{PublicKey, VerifyingKey};
 use std::collections::BTreeMap;
 use std::path::Path;
 
+pub use crate::name::NAME_CHARACTERS_MAX;
+
 /// The most replicas of a cluster.
 pub const REPLICAS_MAX: usize = 1_000;
 /// The most organizations of a cluster.
 pub const ORGANIZATIONS_MAX: usize = 1_000;
 /// The most clients that a genesis may register.
 pub const CLIENTS_MAX: usize = 10_000;
-/// The most characters in the name of a cluster or an organization.
-pub const NAME_CHARACTERS_MAX: usize = 64;
 
 /// Bytes of a request beside its operations: client, session, numbers, signature, lengths. Rounded up.
 const REQUEST_OVERHEAD_BYTES: u64 = 1024;
@@ -348,8 +348,9 @@ pub(crate) fn role_name(role: Role) -> &'static str {
 
 fn organization(section: &Section<'_>, organizations: &[String]) -> Result<String, ConfigError> {
     let name = section.string("organization", "the name of one of the [[organizations]]")?;
-    if organizations.iter().any(|known| known == name) {
-        return Ok(name.to_owned());
+    let canonical = crate::name::canonical(name);
+    if organizations.contains(&canonical) {
+        return Ok(canonical);
     }
     let meant = did_you_mean(name, organizations.iter().map(String::as_str));
     Err(section.error_at(
@@ -408,27 +409,9 @@ fn unique_address(
 /// The name of a cluster or an organization.
 fn name(section: &Section<'_>, key: &str) -> Result<String, ConfigError> {
     let name = section.string(key, "a name in quotes")?;
-    check_name(name).map_err(|expected| {
+    crate::name::checked(name).map_err(|expected| {
         section.error_at(key, format!("`{key}` is {}; expected {expected}", shown(name)))
-    })?;
-    Ok(name.to_owned())
-}
-
-/// Names are shown in tables and typed in comma-separated lists, so they hold nothing that disturbs either.
-pub(crate) fn check_name(name: &str) -> Result<(), String> {
-    let allowed = |c: char| c.is_alphanumeric() || " ._-&".contains(c);
-    let characters = name.chars().count();
-    if (1..=NAME_CHARACTERS_MAX).contains(&characters)
-        && name.trim() == name
-        && name.chars().all(allowed)
-    {
-        return Ok(());
-    }
-    // Some programs save é as e and an accent of its own. It looks the same and would give another cluster id.
-    if name.chars().any(|c| ('\u{300}'..='\u{36f}').contains(&c)) {
-        return Err("each letter with its accent as one character; type the name anew".to_owned());
-    }
-    Err(format!("1 to {NAME_CHARACTERS_MAX} letters, digits, inner spaces and . _ - &"))
+    })
 }
 
 fn did_you_mean<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) -> String {

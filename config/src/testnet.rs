@@ -12,9 +12,10 @@
 use crate::address::{Address, AddressError};
 use crate::document::shown;
 use crate::error::ConfigError;
-use crate::genesis::{CLIENTS_MAX, ORGANIZATIONS_MAX, check_limits, check_name};
+use crate::genesis::{CLIENTS_MAX, ORGANIZATIONS_MAX, check_limits};
 use crate::genesis_text;
 use crate::home::{self, HomePaths, NewReplica};
+use crate::name;
 use crate::protocol::Protocol;
 use conclave_consensus::membership::{ClientEntry, Genesis, Limits, Member, Membership, Role};
 use conclave_consensus::quorum::Faults;
@@ -174,7 +175,7 @@ fn check(options: &TestnetOptions) -> Result<Vec<String>, ConfigError> {
             options.replicas
         ));
     }
-    if let Err(expected) = check_name(&options.name) {
+    if let Err(expected) = name::checked(&options.name) {
         return refuse(format!("--name is {:?}; expected {expected}", options.name));
     }
     if let Err((_, message)) = check_limits(&options.limits, options.replicas) {
@@ -199,19 +200,21 @@ fn organizations(options: &TestnetOptions) -> Result<Vec<String>, ConfigError> {
             options.organizations.len()
         )));
     }
-    for (i, name) in options.organizations.iter().enumerate() {
-        if let Err(expected) = check_name(name) {
-            return Err(ConfigError::Option(format!(
-                "--organizations has {name:?}; expected names of {expected}, separated by commas"
-            )));
-        }
-        if options.organizations[..i].contains(name) {
+    let mut names = Vec::new();
+    for name in &options.organizations {
+        let name = name::checked(name).map_err(|expected| {
+            ConfigError::Option(format!(
+                "--organizations has {name:?}; expected names of {expected}; commas separate them"
+            ))
+        })?;
+        if names.contains(&name) {
             return Err(ConfigError::Option(format!(
                 "--organizations names {name:?} twice; name each once, replicas are dealt to them in turn"
             )));
         }
+        names.push(name);
     }
-    Ok(options.organizations.clone())
+    Ok(names)
 }
 
 fn genesis(
@@ -249,7 +252,7 @@ fn genesis(
     let mut organizations = organizations.to_vec();
     organizations.sort();
     Ok(Genesis {
-        name: options.name.clone(),
+        name: name::canonical(&options.name),
         protocol: options.protocol.name().to_owned(),
         limits: options.limits.clone(),
         organizations,

@@ -1,6 +1,7 @@
 //! Tests of valid genesis files, and a table of invalid ones.
 #![allow(clippy::unwrap_used, reason = "a test that cannot set its stage fails")]
 
+use conclave_config::genesis_warnings::warnings;
 use conclave_config::{ConfigError, ExitCode, genesis, genesis_text};
 use conclave_consensus::membership::{Genesis, Limits, Role};
 use conclave_consensus::types::ReplicaId;
@@ -72,6 +73,68 @@ fn a_rendered_genesis_parses_to_itself() {
     let again = parse(&genesis_text::render(&genesis)).unwrap();
     assert_eq!(again, genesis);
     assert_eq!(again.cluster(), genesis.cluster());
+}
+
+#[test]
+fn organizations_may_have_the_names_that_companies_have() {
+    for name in [
+        "Lloyd's Register",
+        "Lloyd’s",
+        "Maersk A/S",
+        "Kuehne + Nagel",
+        "Harbor (UK) Ltd.",
+        "Acme, Inc.",
+        "ท่าเรือ",
+        "इस्पात",
+    ] {
+        let genesis = parse(&good().replace("acme", name)).unwrap();
+        assert_eq!(genesis.membership.members[0].organization, name);
+        assert_eq!(parse(&genesis_text::render(&genesis)).unwrap(), genesis);
+    }
+    for name in ["a\u{202e}b", "a\u{200b}b", "a\u{fe0f}", "a\u{a0}b", "<b>", " a", "a\\tb"] {
+        let error = parse(&good().replace("acme", name)).unwrap_err().to_string();
+        assert!(error.contains("expected 1 to 64 letters"), "{name:?}: {error}");
+    }
+}
+
+#[test]
+fn an_accent_gives_the_same_cluster_id_however_it_is_saved() {
+    let (composed, decomposed) = ("Soci\u{e9}t\u{e9}", "Socie\u{301}te\u{301}");
+    let text = good().replace("acme", composed).replace("trade", composed);
+    let id = parse(&text).unwrap().cluster();
+    // The name of the cluster, then that of the organization, then each reference to it.
+    for count in 1..=5 {
+        assert_eq!(parse(&text.replacen(composed, decomposed, count)).unwrap().cluster(), id);
+    }
+}
+
+#[test]
+fn names_that_earlier_releases_accept_are_not_normalized() {
+    // The Angstrom sign, a compatibility ideograph and Hangul letters, all of which NFC would change.
+    for name in ["\u{212b}land", "\u{f900}", "\u{1112}\u{1161}\u{11ab}"] {
+        let genesis = parse(&good().replace("acme", name)).unwrap();
+        assert_eq!(genesis.membership.members[0].organization, name);
+    }
+}
+
+#[test]
+fn a_valid_genesis_with_a_probable_mistake_gets_one_warning() {
+    let text = good();
+    assert_eq!(warnings(&parse(&text).unwrap()), Vec::<String>::new());
+    let readers = text.replace("admin", "reader").replace("writer", "reader");
+    for (text, said) in [
+        (text[..text.find("[[clients]]").unwrap()].to_owned(), "no [[clients]]"),
+        (readers.replace("a/", ""), "nobody can write"),
+        (text.replace("writer", "reader"), "a reader may read every key"),
+        (text.replace("a/", "shipment/*"), "did you mean \"shipment/\"?"),
+        (text.replace("a/", "a/ "), "white space"),
+        (text.replace("127.0.0.1:27300", "192.0.2.7:27300"), "only its own machine"),
+        (text.replace("globex", "ACME"), "differ only in case"),
+        (text.replace("organization = \"globex", "organization = \"acme"), "acme runs more"),
+    ] {
+        let warnings = warnings(&parse(&text).unwrap());
+        assert!(matches!(&warnings[..], [one] if one.contains(said)), "{said}: {warnings:?}");
+    }
 }
 
 #[test]
