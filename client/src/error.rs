@@ -24,7 +24,7 @@ pub enum ClientError {
         needed: usize,
         /// Whether the request may have taken effect or may still do so.
         unknown: bool,
-        /// More lines for the message: why replicas are not connected, and a hint if enough of them are. Empty, or
+        /// More lines for the message: what to do, and why replicas are not connected. Empty, or
         /// begins with a line break.
         why: String,
     },
@@ -36,7 +36,7 @@ pub enum ClientError {
     )]
     SessionClosed,
     /// The cluster refused the request, and f+1 replicas prove it.
-    #[error("the cluster refused: {0}")]
+    #[error("the cluster refused: {}{}", .0, refusal_advice(.0))]
     Refused(Refusal),
     /// So many replicas reject this client that the others cannot prove a result. Another attempt is unlikely to help.
     #[error("the replicas refuse this client: {reason}")]
@@ -118,8 +118,36 @@ impl ClientError {
     }
 }
 
+/// The line of [`ClientError::Unreachable`] that says what to do.
+pub(crate) fn unreachable_advice(answered: usize, quorum: usize) -> String {
+    let advice = if answered == 0 {
+        "start the replicas; if they run, let UDP packets reach their client addresses (see `conclave members`)"
+            .to_owned()
+    } else if answered < quorum {
+        format!("a quorum is {quorum} replicas; `conclave doctor` names those that are missing")
+    } else {
+        "fewer than a quorum work together (see `conclave doctor`), or the cluster is busy (wait longer with --timeout)"
+            .to_owned()
+    };
+    format!("\n  {advice}")
+}
+
+/// Says where the rule is that a request broke, if the refusal does not.
+fn refusal_advice(refusal: &Refusal) -> &'static str {
+    if matches!(refusal, Refusal::Prefix) {
+        "; a key has to begin with exactly the `prefix` of this client in the genesis"
+    } else if matches!(refusal, Refusal::Role { .. }) {
+        "; use the home of a client with another `role` in the genesis"
+    } else {
+        ""
+    }
+}
+
 /// Says whether too few replicas answered, or enough did and no result came.
 fn no_answer(answered: usize, of: usize, needed: usize) -> String {
+    if answered == 0 {
+        return format!("cannot reach enough replicas: 0 of {of} answered");
+    }
     if answered < needed {
         return format!(
             "cannot reach enough replicas: {answered} of {of} answered, {needed} equal answers are needed"
@@ -148,6 +176,22 @@ mod tests {
         assert!(unreachable(true).is_unknown() && !unreachable(false).is_unknown());
         assert_eq!(no_answer(4, 4, 2), "no proven answer in time; 4 of 4 replicas are connected");
         assert_eq!(no_answer(2, 3, 1), "no answer in time; 2 of 3 replicas are connected");
+    }
+
+    #[test]
+    fn a_longer_timeout_is_advised_only_where_a_quorum_answered() {
+        assert!(unreachable_advice(0, 1).contains("start the replicas"));
+        assert!(unreachable_advice(2, 3).contains("a quorum is 3"));
+        for answered in 0..=4 {
+            assert_eq!(unreachable_advice(answered, 3).contains("--timeout"), answered >= 3);
+        }
+    }
+
+    #[test]
+    fn a_refusal_for_the_prefix_says_where_the_prefix_is() {
+        let text = ClientError::Refused(Refusal::Prefix).to_string();
+        assert!(text.starts_with("the cluster refused: the key lies outside"), "{text}");
+        assert!(text.ends_with("in the genesis"), "{text}");
     }
 
     #[test]

@@ -71,7 +71,7 @@ fn a_browser_shows_writes_and_failures_and_escapes_html_that_visitors_type() {
     cluster.wait_ready();
     let page = open(&cluster);
     browser.open(&page.url());
-    browser.until_text("#sentence", "Working: 4 of 4 replicas vote, 3 are needed.");
+    browser.until_text("#sentence", "takes writes: 4 of 4 replicas vote, and a quorum is 3.");
     // By keyboard alone: to the first field, a key, to the second, a value, and the form is sent.
     browser.run("document.querySelector('[name=key]').select()");
     browser.press("<b>key</b>\u{e004}<img src=x onerror=alert(1)>\u{e006}");
@@ -85,9 +85,10 @@ fn a_browser_shows_writes_and_failures_and_escapes_html_that_visitors_type() {
 
     cluster.nodes[2].kill();
     browser.until_text("#sentence", "no other may fail");
+    browser.until_text("#sentence", "The cluster takes writes. No answer from");
     browser.until_text("#news", "is unreachable");
     cluster.nodes[3].kill();
-    browser.until_text("#sentence", "of 4 replicas");
+    browser.until_text("#sentence", "Nothing can be written: 2 of 4 replicas");
     browser.screenshot("no-quorum");
     assert_eq!(browser.complaints(), Vec::<String>::new());
 }
@@ -100,7 +101,7 @@ fn a_narrow_screen_shows_all_replicas_and_that_raft_would_not_notice_a_lie() {
     cluster.wait_ready();
     let page = open(&cluster);
     browser.open(&page.url());
-    browser.until_text("#sentence", "Working: 7 of 7 replicas vote, 4 are needed.");
+    browser.until_text("#sentence", "takes writes: 7 of 7 replicas vote, and a quorum is 4.");
     browser.until_text("#trust", "a lie would go unnoticed");
     assert_eq!(browser.value("document.querySelectorAll('#replicas tr').length"), 7);
     let wider = "document.documentElement.scrollWidth > document.documentElement.clientWidth";
@@ -114,7 +115,8 @@ fn a_page_with_31_replicas_stays_smooth() {
     for (width, name) in [(1100, "crowd"), (400, "narrow-crowd")] {
         let Some(browser) = Browser::start(width, 1200) else { return };
         browser.open(&crowd::serve(31));
-        browser.until_text("#sentence", "Working: 31 of 31 replicas vote, 21 are needed.");
+        browser
+            .until_text("#sentence", "takes writes: 31 of 31 replicas vote, and a quorum is 21.");
         let pictures = || browser.value("rates.length").as_u64().unwrap_or(0);
         let (busy, before) = (browser.busy_seconds(), pictures());
         let shown = wait::until("fifty more pictures", || match pictures() - before {

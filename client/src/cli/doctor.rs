@@ -7,13 +7,14 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use super::common::Common;
-use super::findings::{Cluster, Finding, Severity, examine};
+use super::findings::{Cluster, Diagnosis, Finding, Severity, examine};
 use super::output::{Failure, Format, print, print_json};
 use super::status::{STATUS_TIMEOUT, json_rows};
 
 /// Arguments of `doctor`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
+The first sentence says whether the cluster takes writes. \
 Exits 0 when nothing is wrong, 2 when too few replicas answer to decide anything, and 5 for everything else \
 that somebody has to look after. The report has no keys and no values; organizations, versions and messages \
 of the replicas are in it.")]
@@ -31,11 +32,12 @@ impl Doctor {
         let rows = rows?;
         let genesis = client.genesis();
         let cluster = Cluster::now(genesis, &rows);
-        let findings = examine(&cluster);
+        let Diagnosis { takes_writes, findings } = examine(&cluster);
 
         let healthy = findings.iter().all(|finding| finding.severity == Severity::Notice);
         let report = json!({
             "healthy": healthy,
+            "takes_writes": takes_writes,
             "findings": findings.iter().map(Finding::to_json).collect::<Vec<Value>>(),
         });
         if let Some(path) = &self.bundle {
@@ -50,24 +52,31 @@ impl Doctor {
         }
         match common.format(Format::Simple) {
             Format::Json => print_json(&report)?,
-            Format::Simple | Format::Table => print(text(&findings, rows.len()).as_bytes())?,
+            Format::Simple | Format::Table => {
+                print(text(&findings, takes_writes, rows.len()).as_bytes())?
+            }
         }
         Ok(exit_code(&findings))
     }
 }
 
-/// The report as text, with the worst finding first.
-fn text(findings: &[Finding], replicas: usize) -> String {
+/// The report as text. It begins with whether the cluster takes writes, and goes on with the worst finding.
+fn text(findings: &[Finding], takes_writes: Option<bool>, replicas: usize) -> String {
     let lines = findings.iter().map(|finding| {
         format!("{} {}", finding.problem, finding.advice).trim_end().to_owned() + "\n"
     });
-    match findings.first().map(|finding| finding.severity) {
+    let beginning = match findings.first().map(|finding| finding.severity) {
         None | Some(Severity::Notice) => {
-            let well = format!("Nothing is wrong: all {replicas} replicas answer and vote.\n");
-            std::iter::once(well).chain(lines).collect()
+            let who = match replicas {
+                1 => "the only replica answers and votes".to_owned(),
+                _ => format!("all {replicas} replicas answer and vote"),
+            };
+            format!("Nothing is wrong: {who}, and the cluster takes writes.\n")
         }
-        Some(_) => lines.collect(),
-    }
+        Some(_) if takes_writes == Some(true) => "The cluster takes writes. ".to_owned(),
+        Some(_) => String::new(),
+    };
+    std::iter::once(beginning).chain(lines).collect()
 }
 
 fn exit_code(findings: &[Finding]) -> ExitCode {

@@ -4,18 +4,20 @@
 //! counts as reached if f+1 replicas report it, and texts from replicas are cut.
 
 mod machines;
+mod writes;
 
 use conclave_config::Protocol;
 use conclave_consensus::client_wire::NodeStatus;
 use conclave_consensus::membership::Genesis;
-use conclave_consensus::quorum::Quorums;
+use conclave_consensus::quorum::{Faults, Quorums};
 use conclave_consensus::types::ReplicaId;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use crate::cli::connectivity::Connectivity;
 use crate::cli::output::printable_start;
-use crate::cli::status::{reached_by_enough, verdict};
+use crate::cli::status::reached_by_enough;
 use crate::client::DetailedStatus;
 
 /// The number of blocks that a replica may be behind without a finding: a short burst of load can cause that much.
@@ -24,6 +26,8 @@ const BEHIND: u64 = 512;
 const RECENT_MS: u64 = 60_000;
 /// Characters shown of a text that a replica sent.
 const WORDS_MAX: usize = 300;
+/// Replicas that do not answer whose reasons are shown. `conclave status -w json` has all of them.
+const REASONS_MAX: usize = 3;
 
 /// A cluster, as its replicas report it.
 pub(super) struct Cluster<'a> {
@@ -38,6 +42,15 @@ pub(super) struct Cluster<'a> {
     pub window: Option<u64>,
     /// The time by this machine's clock. Milliseconds since 1970.
     pub now_ms: u64,
+}
+
+/// The state of a cluster.
+pub(super) struct Diagnosis {
+    /// Whether the cluster takes writes; `None` if the replicas' status does not show it. Unless it is true, the first
+    /// finding says so.
+    pub takes_writes: Option<bool>,
+    /// All findings, the worst first.
+    pub findings: Vec<Finding>,
 }
 
 /// The severity of a finding, in order from the worst.
@@ -84,10 +97,12 @@ impl Finding {
     }
 }
 
-/// Returns all findings, the worst first.
-pub(super) fn examine(cluster: &Cluster<'_>) -> Vec<Finding> {
-    let mut findings = vec![];
-    findings.extend(quorum(cluster));
+/// Finds out whether the cluster takes writes, and all that is wrong with it.
+pub(super) fn examine(cluster: &Cluster<'_>) -> Diagnosis {
+    let (takes_writes, mut findings) = match writes::obstacle(cluster) {
+        None => (Some(true), Vec::new()),
+        Some(obstacle) => (obstacle.is_certain.then_some(false), vec![obstacle.finding]),
+    };
     findings.extend(silent(cluster));
     findings.extend(mismatched(cluster));
     findings.extend(not_voting(cluster));
@@ -102,7 +117,7 @@ pub(super) fn examine(cluster: &Cluster<'_>) -> Vec<Finding> {
     findings.extend(machines::socket_buffers(cluster));
     findings.extend(versions(cluster));
     findings.sort_by_key(|finding| finding.severity);
-    findings
+    Diagnosis { takes_writes, findings }
 }
 
 /// A replica's name for people, such as `acme (0)`.
@@ -113,6 +128,17 @@ fn name(row: &DetailedStatus) -> String {
 
 fn names<'a>(rows: impl IntoIterator<Item = &'a DetailedStatus>) -> String {
     rows.into_iter().map(name).collect::<Vec<_>>().join(", ")
+}
+
+/// The names of replicas that do not answer, each run of the same reason followed by it.
+fn names_and_reasons(rows: &[&DetailedStatus]) -> String {
+    let reason = |row: &DetailedStatus| row.replica.status.as_ref().err().map(|it| words(it));
+    let runs = rows.chunk_by(|one, next| reason(one) == reason(next)).enumerate();
+    let runs = runs.map(|(index, run)| match reason(run[0]).filter(|_| index < REASONS_MAX) {
+        Some(reason) => format!("{} ({reason})", names(run.iter().copied())),
+        None => names(run.iter().copied()),
+    });
+    runs.collect::<Vec<_>>().join(", ")
 }
 
 /// A text from a replica, cut and escaped so that it cannot move the cursor of a terminal.
@@ -139,21 +165,26 @@ impl<'a> Cluster<'a> {
         self.rows.iter().filter_map(answer)
     }
 
-    fn missing(&self) -> Vec<&'a DetailedStatus> {
-        self.rows.iter().filter(|row| row.replica.status.is_err()).collect()
+    /// The replicas that neither answer nor refuse this client.
+    fn silent(&self) -> Vec<&'a DetailedStatus> {
+        self.rows.iter().filter(|row| row.replica.status.is_err() && !row.mismatched).collect()
+    }
+
+    /// Whether the client is more likely to have the wrong key or genesis than the replicas that refuse it.
+    fn refuses_this_client(&self) -> bool {
+        self.rows.iter().filter(|row| row.mismatched).count() > self.answers().count()
     }
 
     fn row(&self, id: ReplicaId) -> Option<&'a DetailedStatus> {
         self.rows.iter().find(|row| row.replica.member.id == id)
     }
 
-    /// Whether f+1 replicas report that they have a connection with this one.
-    fn is_reached_by_others(&self, id: ReplicaId) -> bool {
-        let connected = |(row, _): &(&DetailedStatus, _)| {
-            let cut = row.details.as_ref().and_then(|details| details.disconnected.as_ref());
-            cut.is_some_and(|cut| !cut.contains(&id))
-        };
-        self.answers().filter(connected).count() >= self.sizes.f_plus_one()
+    fn faults(&self) -> Faults {
+        Faults::tolerated_by(self.protocol.name())
+    }
+
+    fn connectivity(&self) -> Connectivity<'a> {
+        Connectivity::new(self.rows, self.faults())
     }
 
     /// The height that the cluster has reached.
@@ -167,88 +198,32 @@ impl<'a> Cluster<'a> {
     }
 }
 
-/// Reports that nothing can be decided.
-fn quorum(cluster: &Cluster<'_>) -> Option<Finding> {
-    let (n, needed) = (cluster.sizes.n(), cluster.sizes.quorum());
-    let answered = cluster.answers().count();
-    if answered < needed {
-        let missing = cluster.missing();
-        let refusing: Vec<_> = missing.iter().filter(|row| row.mismatched).collect();
-        if let Some(Err(reason)) = refusing.first().map(|row| &row.replica.status)
-            && answered + refusing.len() >= needed
-        {
-            return Some(Finding {
-                severity: Severity::Unreachable,
-                condition: "client-refused",
-                problem: format!(
-                    "This client and {} of {n} replicas refuse each other: {}.",
-                    refusing.len(),
-                    words(reason)
-                ),
-                advice: String::new(),
-            });
-        }
-        let missing = names(missing);
-        let together = |status: &NodeStatus| {
-            status.engine.normal
-                && usize::try_from(status.peers_up).is_ok_and(|up| up.saturating_add(1) >= needed)
-        };
-        // Up to f replicas may lie about their connections.
-        let works = cluster.answers().filter(|(_, status)| together(status)).count();
-        let finding = if works >= cluster.sizes.f_plus_one() {
-            Finding {
-                severity: Severity::Unreachable,
-                condition: "unreachable-from-here",
-                problem: format!(
-                    "Only {answered} of {n} replicas answer this machine: {missing} do not, and the others are connected to them."
-                ),
-                advice:
-                    "If that stays so, let this machine reach their client addresses: those of `conclave members`, unless \
-                     [addresses] in client.toml names others."
-                        .into(),
-            }
-        } else {
-            Finding {
-                severity: Severity::Unreachable,
-                condition: "no-quorum",
-                problem: format!(
-                    "Nothing can be written: {answered} of {n} replicas answer, and {needed} are needed; no answer from {missing}."
-                ),
-                advice: "Start these replicas, or mend the network to them.".into(),
-            }
-        };
-        return Some(finding);
-    }
-    let failure = verdict(cluster.rows, needed).err()?;
-    Some(Finding {
-        severity: Severity::Stopped,
-        condition: "nothing-decided",
-        problem: format!("Nothing can be written: {}.", failure.message),
-        advice: String::new(),
-    })
-}
-
-/// Reports replicas that do not answer while a quorum of others does.
+/// Reports replicas that do not answer, unless the finding about writes has named them all.
 fn silent(cluster: &Cluster<'_>) -> Option<Finding> {
-    let spare = cluster.answers().count().checked_sub(cluster.sizes.quorum())?;
-    let missing: Vec<_> = cluster.missing().into_iter().filter(|row| !row.mismatched).collect();
-    let reason = words(missing.first()?.replica.status.as_ref().err()?);
-    let reached = missing.iter().all(|row| cluster.is_reached_by_others(row.replica.member.id));
-    let spare = match spare {
-        0 => "no other may fail".to_owned(),
-        1 => "one more may fail".to_owned(),
-        more => format!("{more} more may fail"),
+    let missing = cluster.silent();
+    if missing.is_empty() || cluster.answers().count() < cluster.sizes.quorum() {
+        return None;
+    }
+    let connectivity = cluster.connectivity();
+    let reached = missing.iter().all(|row| connectivity.is_reached_by_others(row));
+    // A replica that is cut off or casts no votes cannot stand in for another.
+    let group = connectivity.group(|_, status| status.engine.normal).filter(|_| !reached);
+    let spare = match group.map(|size| size - cluster.sizes.quorum()) {
+        None => String::new(),
+        Some(0) => "; no other may fail".to_owned(),
+        Some(1) => "; one more may fail".to_owned(),
+        Some(more) => format!("; {more} more may fail"),
     };
     Some(Finding {
         severity: Severity::Impaired,
         condition: "replica-unreachable",
-        problem: format!("No answer from {} ({reason}); {spare}.", names(missing)),
+        problem: format!("No answer from {}{spare}.", names_and_reasons(&missing)),
         // While its disk hangs, a replica answers no client, but its `/readyz` still answers.
         advice: if reached {
             "Others are connected to it: if that stays so, let this machine reach its client address (that of `conclave \
              members`, unless [addresses] in client.toml names another), or see what `/readyz` on its machine says."
         } else {
-            "Start it, or mend the network to it; if it runs, see what `/readyz` on its machine says."
+            "Start it, or fix the network to it; if it runs, see what `/readyz` on its machine says."
         }
         .into(),
     })
@@ -256,18 +231,27 @@ fn silent(cluster: &Cluster<'_>) -> Option<Finding> {
 
 /// Reports replicas that do not fit this client, because they have another key, genesis or release.
 fn mismatched(cluster: &Cluster<'_>) -> Vec<Finding> {
-    if cluster.answers().count() < cluster.sizes.quorum() {
+    if cluster.refuses_this_client() {
         return Vec::new();
     }
+    let connectivity = cluster.connectivity();
     let finding = |row: &DetailedStatus| {
-        let reason = row.replica.status.as_ref().err()?;
-        Some(Finding {
-            severity: Severity::Impaired,
-            condition: "replica-differs",
-            problem: format!("{} does not fit the others: {}.", name(row), words(reason)),
-            advice: "Give it the key, the genesis and the release that belong to this cluster."
-                .into(),
-        })
+        let reason = words(row.replica.status.as_ref().err()?);
+        // Replicas connect only to peers with the right key and genesis.
+        let (problem, advice) = if connectivity.is_reached_by_others(row) {
+            (
+                format!("This client cannot use its address for {}: {reason}.", name(row)),
+                "The other replicas accept that replica: correct its entry under [addresses] in client.toml, or the port \
+                 forwarding to it.",
+            )
+        } else {
+            (
+                format!("{} does not fit the others: {reason}.", name(row)),
+                "Give it the key, the genesis and the release that belong to this cluster.",
+            )
+        };
+        let (severity, condition) = (Severity::Impaired, "replica-differs");
+        Some(Finding { severity, condition, problem, advice: advice.into() })
     };
     cluster.rows.iter().filter(|row| row.mismatched).filter_map(finding).collect()
 }
@@ -455,7 +439,6 @@ pub(super) mod tests {
     use crate::cli::status::tests::row;
     use conclave_consensus::client_wire::StatusDetails;
     use conclave_consensus::evidence::{Accusation, Subject};
-    use conclave_consensus::quorum::Faults;
     use conclave_consensus::types::{Epoch, ReplicaId, Sequence, View};
 
     /// Four replicas that work together.
@@ -467,7 +450,7 @@ pub(super) mod tests {
         rows
     }
 
-    fn said(row: &mut DetailedStatus) -> &mut NodeStatus {
+    pub(super) fn said(row: &mut DetailedStatus) -> &mut NodeStatus {
         row.replica.status.as_mut().expect("the replica answers")
     }
 
@@ -480,7 +463,7 @@ pub(super) mod tests {
         let sizes = Faults::Byzantine.of(rows.len());
         let protocol = Protocol::Pbft;
         let cluster = Cluster { rows, sizes, protocol, window: Some(256), now_ms: 100_000 };
-        let findings = examine(&cluster);
+        let findings = examine(&cluster).findings;
         let text = findings.iter().map(|it| format!("{} {}\n", it.problem, it.advice)).collect();
         (findings.iter().map(|it| it.condition).collect(), text)
     }
@@ -596,6 +579,8 @@ pub(super) mod tests {
         let mut rows = healthy(1000);
         rows[2] = row(2, None);
         (rows[2].replica.status, rows[2].mismatched) = (Err("it has another key".into()), true);
+        assert!(found(&rows).1.contains("[addresses] in client.toml"), "the others reach it");
+        [0, 1, 3].into_iter().for_each(|id| said(&mut rows[id]).peers_up = 2);
         let (conditions, text) = found(&rows);
         assert_eq!(conditions, ["replica-differs"]);
         assert!(

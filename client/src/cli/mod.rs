@@ -5,6 +5,7 @@ pub mod bench;
 mod cas;
 mod cluster;
 mod common;
+mod connectivity;
 mod delete;
 mod demo;
 mod doctor;

@@ -4,13 +4,14 @@ use clap::Args;
 use conclave_config::{ExitCode, Protocol};
 use conclave_consensus::client_wire::{LastSuspicion, NodeStatus};
 use conclave_consensus::engine::ReplicaRole;
-use conclave_consensus::quorum::Quorums;
+use conclave_consensus::quorum::{Faults, Quorums};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::io::Write as _;
 use std::time::Duration;
 
 use super::common::Common;
+use super::connectivity::Connectivity;
 use super::output::{Failure, Format, Table, print_json, printable_start};
 use crate::client::DetailedStatus;
 use crate::text::shown;
@@ -32,7 +33,8 @@ const WORD_CHARACTERS_MAX: usize = 100;
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Exits 0 when a quorum works together, 2 when too few replicas answer to reach one, and 5 when they
-answer but are looking for a leader, rejoining, or do not agree on the time.")]
+answer but are cut off from each other, looking for a leader, rejoining, or do not agree on
+the time.")]
 pub(super) struct Status {}
 
 impl Status {
@@ -49,7 +51,7 @@ impl Status {
             }
             Format::Json => print_json(&Value::from(json_rows(&rows, sizes)))?,
         }
-        verdict(&rows, sizes.quorum()).map(|()| ExitCode::Ok)
+        verdict(&rows, client.genesis().faults()).map(|()| ExitCode::Ok)
     }
 }
 
@@ -66,8 +68,8 @@ fn tell_reasons(rows: &[DetailedStatus]) {
 }
 
 /// Returns an error that says what to do, unless a quorum works together.
-pub(super) fn verdict(rows: &[DetailedStatus], quorum: usize) -> Result<(), Failure> {
-    let all = rows.len();
+pub(super) fn verdict(rows: &[DetailedStatus], faults: Faults) -> Result<(), Failure> {
+    let (all, quorum) = (rows.len(), faults.of(rows.len()).quorum());
     let answers = || rows.iter().filter_map(|row| row.replica.status.as_ref().ok());
     let answered = answers().count();
     if answered < quorum {
@@ -81,16 +83,34 @@ pub(super) fn verdict(rows: &[DetailedStatus], quorum: usize) -> Result<(), Fail
     let forgot =
         answers().filter(|status| FORGOT.iter().any(|role| status.engine.has_role(*role))).count();
     let working = answers().filter(|status| status.engine.normal).count();
+    let connectivity = Connectivity::new(rows, faults);
+    // Replicas that only this client cannot reach may complete the quorum.
+    let cut_off = |among: fn(&DetailedStatus, &NodeStatus) -> bool| {
+        connectivity.group(among).is_none() && !connectivity.has_quorum_out_of_reach()
+    };
     let message = if all - forgot < quorum {
         format!(
             "{forgot} of {all} replicas lost their journals, and {quorum} that did not are needed to let them vote again: \
              waiting does not help; the operators have to start a new cluster from the highest ledger, see \"More \
              journals are lost than replicas may fail\" in docs/operations.md"
         )
+    } else if cut_off(|_, _| true) {
+        format!(
+            "{answered} of {all} replicas answer, but no {quorum} of them are connected to each other"
+        )
+    } else if answered - forgot < quorum {
+        format!(
+            "{working} of {all} replicas vote, {quorum} make a quorum; those that lost their journals can rejoin only when \
+             a quorum of the others runs: start the replicas that do not answer"
+        )
     } else if working < quorum {
         format!(
             "{working} of {all} replicas vote, {quorum} make a quorum; the others look for a leader or rejoin: wait, and \
              ask /readyz of those that do not come back"
+        )
+    } else if cut_off(|_, status| status.engine.normal) {
+        format!(
+            "{working} of {all} replicas vote, but no {quorum} of them are connected to each other"
         )
     } else {
         // One replica's word is not enough: it may lie, or be the one whose clock is wrong.
@@ -261,7 +281,6 @@ pub(super) mod tests {
     use conclave_consensus::engine::EngineStatus;
     use conclave_consensus::evidence::{Accusation, Subject};
     use conclave_consensus::membership::Member;
-    use conclave_consensus::quorum::Faults;
     use conclave_consensus::types::{Epoch, ReplicaId, Sequence, View};
     use conclave_crypto::keys::SecretKey;
 
@@ -354,7 +373,7 @@ pub(super) mod tests {
     fn waiting_is_advised_only_where_it_helps() {
         let told = |roles: [&str; 4]| {
             let rows: Vec<_> = (0..).zip(roles).map(|(id, role)| of_role(id, role)).collect();
-            verdict(&rows, 3).map_err(|failure| (failure.code, failure.message))
+            verdict(&rows, Faults::Byzantine).map_err(|failure| (failure.code, failure.message))
         };
         assert_eq!(told(["backup", "backup", "rejoining", "backup"]), Ok(()));
         let (code, message) = told(["backup", "backup", "rejoining", "probing"]).unwrap_err();

@@ -19,7 +19,7 @@ use tracing::warn;
 use super::Driver;
 use crate::client::{DetailedStatus, ReplicaStatus};
 use crate::connection::{Down, Link, Target};
-use crate::error::ClientError;
+use crate::error::{ClientError, unreachable_advice};
 
 /// One replica.
 pub(super) struct Replica {
@@ -131,14 +131,8 @@ impl Driver {
             .filter_map(|(id, replica)| Some((id, replica.down.as_ref()?)))
             .map(|(id, down)| format!("\n  replica {id}: {}", down.reason()))
             .collect();
-        if answered >= self.needed {
-            why.insert_str(
-                0,
-                "\n  fewer than a quorum work together (see `conclave status`), or the cluster is busy (wait longer with \
-                 --timeout)",
-            );
-        }
         let of = self.replicas.len();
+        why.insert_str(0, &unreachable_advice(answered, self.faults.of(of).quorum()));
         ClientError::Unreachable { answered, of, needed: self.needed, unknown, why }
     }
 

@@ -14,12 +14,14 @@ pub(super) fn clocks(cluster: &Cluster<'_>) -> Vec<Finding> {
     let finding = |row: &DetailedStatus| {
         let id = row.replica.member.id;
         let mut told: Vec<(i64, &DetailedStatus)> = Vec::new();
+        let mut compared = 0;
         for (other, _) in cluster.answers() {
             let ahead = other.details.as_ref().and_then(|it| it.clock_ahead_ms.get(&id).copied());
+            compared += usize::from(ahead.is_some());
             told.extend(ahead.filter(|ms| ms.unsigned_abs() > CLOCK_MS).map(|ms| (ms, other)));
         }
-        // A single replica may lie, or its own clock may be the wrong one.
-        if told.len() < cluster.sizes.f_plus_one() {
+        // A single replica may lie, or its own clock may be the wrong one. In a large cluster several may be wrong.
+        if told.len() < cluster.sizes.f_plus_one() || told.len() * 2 <= compared {
             return None;
         }
         told.sort_by_key(|(ms, _)| *ms);
@@ -92,7 +94,8 @@ pub(super) fn socket_buffers(cluster: &Cluster<'_>) -> Option<Finding> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::{details, found, healthy};
+    use super::super::tests::{details, found, healthy, said};
+    use crate::cli::status::tests::row;
 
     #[test]
     fn a_clock_is_wrong_when_more_than_one_replica_says_so() {
@@ -106,6 +109,23 @@ mod tests {
         let (conditions, text) = found(&rows);
         assert_eq!(conditions, ["clock"]);
         assert!(text.starts_with("The clock of acme (2) is 3600 s behind, say acme"), "{text}");
+    }
+
+    #[test]
+    fn two_wrong_clocks_do_not_put_the_blame_on_three_right_ones() {
+        let ahead = |id: u16| if id < 2 { 60_000 } else { 0 };
+        let replica = |id| {
+            let peers = (0..5).filter(|peer| *peer != id);
+            let clocks: Vec<_> =
+                peers.map(|peer| format!(r#""{peer}":{}"#, ahead(peer) - ahead(id))).collect();
+            let mut row = row(id, Some(128));
+            said(&mut row).peers_up = 4;
+            row.details = details(&format!(r#"{{"clock_ahead_ms":{{{}}}}}"#, clocks.join(",")));
+            row
+        };
+        let (conditions, text) = found(&(0..5).map(replica).collect::<Vec<_>>());
+        assert_eq!(conditions, ["clock", "clock"], "{text}");
+        assert!(!text.contains("behind"), "{text}");
     }
 
     #[test]

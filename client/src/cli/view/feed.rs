@@ -45,7 +45,8 @@ pub(super) async fn run(
 fn picture(client: &Client, rows: &[DetailedStatus]) -> Value {
     let genesis = client.genesis();
     let cluster = Cluster::now(genesis, rows);
-    let findings: Vec<Value> = examine(&cluster).iter().map(Finding::to_json).collect();
+    let diagnosis = examine(&cluster);
+    let findings: Vec<Value> = diagnosis.findings.iter().map(Finding::to_json).collect();
     let mut replicas = json_rows(rows, cluster.sizes);
     for (shown, row) in replicas.iter_mut().zip(rows) {
         if let Some(details) = &row.details {
@@ -62,6 +63,7 @@ fn picture(client: &Client, rows: &[DetailedStatus]) -> Value {
         "height": cluster.height(),
         "blocks": blocks(&cluster),
         "time_ms": cluster.now_ms,
+        "takes_writes": diagnosis.takes_writes,
         "findings": findings,
         "replicas": replicas,
     })
