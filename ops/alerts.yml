@@ -9,7 +9,9 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} does not answer"
-          action: Start the replica again. It catches up by itself.
+          action: >-
+            If the process has ended, the last line of its log says why; start it again, and it catches up by itself. If it
+            runs, check that Prometheus can reach its `http_address`.
 
       - alert: ConclaveQuorumLost
         expr: conclave_peers_up + 1 < conclave_quorum

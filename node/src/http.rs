@@ -5,6 +5,7 @@ mod exposition;
 pub(crate) mod leadership;
 mod listener;
 
+use crate::metrics::text_while_starting;
 use crate::runtime::Shared;
 use axum::extract::State;
 use axum::http::header::{CONNECTION, CONTENT_TYPE};
@@ -26,6 +27,9 @@ const CONNECTIONS_MAX: usize = 64;
 /// time at most.
 const CONNECTION_TIME_MAX: Duration = Duration::from_secs(10);
 
+/// Why the node is not ready while there is no run.
+const STARTING: &str = "the node is starting";
+
 /// The run that HTTP reports on; there is none while the node starts.
 #[derive(Clone, Default)]
 pub struct CurrentRun(Arc<Mutex<Option<Arc<Shared>>>>);
@@ -38,7 +42,7 @@ impl CurrentRun {
 
     fn get(&self) -> Result<Arc<Shared>, (StatusCode, String)> {
         let current_run = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        current_run.ok_or((StatusCode::SERVICE_UNAVAILABLE, "the node is starting\n".into()))
+        current_run.ok_or((StatusCode::SERVICE_UNAVAILABLE, format!("{STARTING}\n")))
     }
 }
 
@@ -90,15 +94,22 @@ async fn ready(State(current_run): State<CurrentRun>) -> Result<&'static str, Re
     }
 }
 
-async fn metrics(
-    State(current_run): State<CurrentRun>,
-    headers: HeaderMap,
-) -> Result<impl IntoResponse, Refused> {
+/// Responds with 200 also while the node starts, which may take minutes: Prometheus takes any other status for a process
+/// that is down.
+async fn metrics(State(current_run): State<CurrentRun>, headers: HeaderMap) -> impl IntoResponse {
     let format = Format::accepted(&headers);
-    let text = format.write(current_run.get()?.metrics_text());
-    Ok(([(CONTENT_TYPE, format.media_type())], text))
+    let text = current_run.get().map_or_else(|_| text_while_starting(), |run| run.metrics_text());
+    ([(CONTENT_TYPE, format.media_type())], format.write(text))
 }
 
-async fn status(State(current_run): State<CurrentRun>) -> Result<Json<serde_json::Value>, Refused> {
-    Ok(Json(current_run.get()?.status_json()))
+async fn status(State(current_run): State<CurrentRun>) -> (StatusCode, Json<serde_json::Value>) {
+    match current_run.get() {
+        Ok(run) => (StatusCode::OK, Json(run.status_json())),
+        Err((code, _)) => {
+            let version = env!("CARGO_PKG_VERSION");
+            let status =
+                serde_json::json!({ "ready": false, "not_ready": STARTING, "version": version });
+            (code, Json(status))
+        }
+    }
 }

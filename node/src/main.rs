@@ -4,12 +4,12 @@
 
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use conclave_config::command_line::{CompletionsArgs, ManualArgs, without_empty_variables};
-use conclave_config::node_config::{LogFormat, NodeHome};
+use conclave_config::node_config::{LogFormat, NodeConfig, NodeHome};
 use conclave_config::{ExitCode, Protocol};
 use conclave_consensus::pbft::{Pbft, PbftConfig};
 use conclave_consensus::raft::{Raft, RaftConfig};
 use conclave_node::commands::{
-    CommandError, init, keygen, ledger, recover, testnet, transfer_leadership,
+    CommandError, check_genesis, init, keygen, ledger, recover, testnet, transfer_leadership,
 };
 use conclave_node::log::{self, LineFormat};
 use conclave_node::process;
@@ -48,6 +48,8 @@ struct Arguments {
 enum Command {
     /// Make the homes of a whole cluster and of clients, for one machine.
     Testnet(testnet::TestnetArgs),
+    /// Check a genesis file and print its cluster id; needs no key.
+    CheckGenesis(check_genesis::CheckGenesisArgs),
     /// Make the home of one replica or client from a genesis file and a key.
     Init(init::InitArgs),
     /// Run the replica of a home.
@@ -117,6 +119,7 @@ fn main() -> std::process::ExitCode {
 fn run(command: Command) -> Result<ExitCode, CommandError> {
     match command {
         Command::Testnet(args) => testnet::run(args).map(|()| ExitCode::Ok),
+        Command::CheckGenesis(args) => check_genesis::run(args).map(|()| ExitCode::Ok),
         Command::Init(args) => init::run(args).map(|()| ExitCode::Ok),
         Command::Keygen(args) => keygen::run(args).map(|()| ExitCode::Ok),
         Command::ShowKey(args) => keygen::show(args).map(|()| ExitCode::Ok),
@@ -138,6 +141,9 @@ fn run(command: Command) -> Result<ExitCode, CommandError> {
 }
 
 fn start(args: StartArgs) -> Result<(), CommandError> {
+    if asks_for_json(&args) {
+        log::report_failures_as_json();
+    }
     let home = NodeHome::load(&args.home)?;
     let _log = log_to_stderr(args.log_format, &home)?;
     let files = process::raise_open_files_max();
@@ -195,6 +201,15 @@ fn recover_raft(from: Recovery) -> Recovered<Raft> {
             Unrecoverable::Ledger(reason)
         }
     })
+}
+
+/// Whether the flag or `node.toml` asks for JSON. This is known before the genesis and the key are read, either of which
+/// may be the reason for a failure.
+fn asks_for_json(args: &StartArgs) -> bool {
+    match args.log_format {
+        Some(format) => matches!(format, Format::Json),
+        None => NodeConfig::load(&args.home).is_ok_and(|it| it.log_format == LogFormat::Json),
+    }
 }
 
 fn log_to_stderr(asked: Option<Format>, home: &NodeHome) -> Result<WorkerGuard, CommandError> {

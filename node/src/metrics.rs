@@ -2,6 +2,7 @@
 
 mod disk;
 mod endpoints;
+mod labels;
 mod peers;
 
 use crate::journal::JournalMetrics;
@@ -65,6 +66,15 @@ pub enum BlockPhase {
     Agreement,
     /// From its decision until it is executed.
     Execution,
+}
+
+impl BlockPhase {
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Agreement => "agreement",
+            Self::Execution => "execution",
+        }
+    }
 }
 
 /// Labels of the times of blocks.
@@ -197,6 +207,7 @@ impl Default for Metrics {
         metrics.endpoints.register(conclave);
         metrics.disk.register(conclave);
         metrics.register_process(&mut registry);
+        metrics.start_at_zero();
         Self { registry, ..metrics }
     }
 }
@@ -257,18 +268,13 @@ impl Metrics {
             "Requests that the ledger answered, by what became of them",
             m.outcomes.clone(),
         );
-        conclave.register("ready", "1 while /readyz answers 200, else 0", m.ready.clone());
+        register_identity(conclave, m.ready.clone());
         conclave.register("view_changes", "View changes since start", m.view_changes.clone());
         conclave.register("bytes_sent", "Bytes sent to peers and clients", m.bytes_sent.clone());
         conclave.register(
             "log_lines_lost",
             "Log lines that were not written because standard error took none",
             m.log_lines_lost.clone(),
-        );
-        conclave.register(
-            "build",
-            "The release that runs",
-            Info::new([("version", env!("CARGO_PKG_VERSION"))]),
         );
     }
 
@@ -337,20 +343,31 @@ impl Metrics {
         }
     }
 
+    /// Creates each labelled series at 0. Prometheus computes increases between samples, so it would miss the event with
+    /// which a series appears.
+    fn start_at_zero(&self) {
+        for reason in labels::SUSPICIONS {
+            drop(self.suspicions.get_or_create(&SuspicionReason { reason: reason.name() }));
+        }
+        for consistency in labels::CONSISTENCIES.map(labels::consistency) {
+            drop(self.reads.get_or_create(&ReadKind { consistency }));
+        }
+        for phase in [BlockPhase::Agreement, BlockPhase::Execution] {
+            drop(self.phases.get_or_create(&PhaseName { phase: phase.name() }));
+        }
+        self.answered(0, 0);
+    }
+
+    /// Creates the counters of this peer's refused messages at 0, so that Prometheus sees their first increase.
+    pub(crate) fn add_peer(&self, peer: ReplicaId) {
+        for reason in labels::REFUSALS {
+            drop(self.rejected.get_or_create(&PeerReason { peer: u32::from(peer.0), reason }));
+        }
+    }
+
     /// Counts a refused message of this peer.
     pub fn peer_rejected(&self, from: ReplicaId, reason: &Reject) {
-        let reason = match reason {
-            Reject::Malformed(_) => "malformed",
-            Reject::Signature(_) => "signature",
-            Reject::Sender => "sender",
-            Reject::EpochPast(_) => "epoch_past",
-            Reject::EpochFuture(_) => "epoch_future",
-            Reject::View => "view",
-            Reject::Window => "window",
-            Reject::Known => "known",
-            Reject::Protocol(_) | Reject::Proven(..) => "protocol",
-            Reject::Cap(_) => "cap",
-        };
+        let reason = labels::refusal(reason);
         self.rejected.get_or_create(&PeerReason { peer: u32::from(from.0), reason }).inc();
     }
 
@@ -361,11 +378,7 @@ impl Metrics {
 
     /// Counts an answered read. One that found no lease counts as linearizable, because the other replicas were asked.
     pub fn read(&self, consistency: Consistency) {
-        let consistency = match consistency {
-            Consistency::Linearizable => "linearizable",
-            Consistency::Stale => "stale",
-            Consistency::Lease => "lease",
-        };
+        let consistency = labels::consistency(consistency);
         self.reads.get_or_create(&ReadKind { consistency }).inc();
     }
 
@@ -379,16 +392,15 @@ impl Metrics {
 
     /// Counts the time that a block took in one phase.
     pub fn took(&self, phase: BlockPhase, time: Duration) {
-        let phase = match phase {
-            BlockPhase::Agreement => "agreement",
-            BlockPhase::Execution => "execution",
-        };
+        let phase = phase.name();
         self.phases.get_or_create(&PhaseName { phase }).observe(time.as_secs_f64());
     }
 
     /// Counts a message of this peer that found the peer's share of a queue full.
     pub fn peer_dropped(&self, from: ReplicaId) {
-        self.rejected.get_or_create(&PeerReason { peer: u32::from(from.0), reason: "queue" }).inc();
+        self.rejected
+            .get_or_create(&PeerReason { peer: u32::from(from.0), reason: labels::QUEUE })
+            .inc();
     }
 
     /// Updates the CPU time by purpose, and the numbers of signatures, which take a large part of it.
@@ -422,11 +434,30 @@ impl Metrics {
         set_total(&self.frames_sent, sent.frames);
         set_total(&self.log_lines_lost, log::lines_lost());
         self.show_purposes();
-        let mut text = String::new();
-        // Writing to a String cannot fail.
-        let _ = prometheus_client::encoding::text::encode(&mut text, &self.registry);
-        text
+        encode(&self.registry)
     }
+}
+
+/// The metrics of a node that is still opening its ledger and journal. The others are left out, because a height or a
+/// number of peers of 0 would be false.
+pub(crate) fn text_while_starting() -> String {
+    let mut registry = Registry::default();
+    register_identity(registry.sub_registry_with_prefix("conclave"), Gauge::default());
+    encode(&registry)
+}
+
+/// Registers the metrics that a node has from its first moment.
+fn register_identity(conclave: &mut Registry, ready: Gauge) {
+    conclave.register("ready", "1 while /readyz answers 200, else 0", ready);
+    let build = Info::new([("version", env!("CARGO_PKG_VERSION"))]);
+    conclave.register("build", "The release that runs", build);
+}
+
+fn encode(registry: &Registry) -> String {
+    let mut text = String::new();
+    // Writing to a String cannot fail.
+    let _ = prometheus_client::encoding::text::encode(&mut text, registry);
+    text
 }
 
 /// CPU time of RocksDB's own threads, which flush and compact; zero where there is no /proc.

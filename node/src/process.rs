@@ -1,7 +1,7 @@
 //! Resources that this process uses, read from `/proc` (0 on systems without it), and [`abort`], which ends the
 //! process.
 
-use crate::commands::tell;
+use crate::log;
 use conclave_config::ExitCode;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::fs;
@@ -27,7 +27,7 @@ pub fn abort(reason: &str, code: ExitCode) -> ! {
         // Linux ignores this signal if the first process of a container sends it to itself.
         std::process::abort();
     });
-    tell(&format!("conclave-node: {reason}"));
+    log::fatal(reason, code);
     std::process::exit(code as i32);
 }
 

@@ -63,6 +63,44 @@ fn an_unknown_key_of_any_file_is_named_with_the_nearest_valid_one() {
 }
 
 #[test]
+fn a_fatal_error_is_a_json_line_where_json_was_asked_for() {
+    let cluster = Cluster::generate(&Setup::default());
+    let home = &cluster.nodes[0].home;
+    fs::remove_file(home.join("key")).expect("our own file");
+    let by_flag = node(&["start", "--log-format", "json", "--home", &home.to_string_lossy()]);
+    edit(&home.join("node.toml"), |text| text.replace("format = \"auto\"", "format = \"json\""));
+    for outcome in [by_flag, start(home)] {
+        let outcome = outcome.exits(6);
+        assert_eq!(outcome.complaint(), "", "every line has the shape of the log");
+        let line: serde_json::Value = serde_json::from_str(&outcome.stderr).expect("one line");
+        assert_eq!((&line["level"], &line["fields"]["exit_code"]), (&"ERROR".into(), &6.into()));
+        assert!(line["fields"]["message"].to_string().contains("the key file"), "{line}");
+    }
+}
+
+#[test]
+fn a_genesis_is_checked_without_a_key_and_init_gives_the_same_id_and_warnings() {
+    let cluster = Cluster::generate(&Setup::default());
+    let path = cluster.genesis();
+    let file = path.to_string_lossy();
+    assert_eq!(node(&["check-genesis", &file]).succeeds().stderr, "");
+    edit(&path, |text| text.replacen("prefix = \"\"", "prefix = \"shipment/*\"", 1));
+    let summary = node(&["check-genesis", &file, "-w", "json"]).succeeds().json();
+    assert_eq!(summary["warnings"].as_array().map(Vec::len), Some(1), "{summary}");
+    let id = conclave_config::genesis::load(&path).expect("a valid genesis").cluster().to_string();
+    assert_eq!(summary["cluster"], id);
+    let (key, home) = (cluster.client_home(0).join("key"), cluster.scratch("own"));
+    let (key, home) = (key.to_string_lossy(), home.to_string_lossy());
+    let init = ["init", "--genesis", &file, "--key", &key, "--home", &home];
+    for words in [&["check-genesis", &file][..], &init] {
+        let told = node(words).succeeds().says(&["warning:", "is not a pattern"]);
+        assert!(told.stdout.contains(&id), "{}", told.stdout);
+    }
+    edit(&path, |text| text.replace("role = ", "rol = "));
+    one_error(node(&["check-genesis", &file]), 3, &["genesis.toml:", "`role`"]);
+}
+
+#[test]
 fn an_invalid_log_filter_is_named() {
     let cluster = Cluster::generate(&Setup::default());
     let home = &cluster.nodes[0].home;

@@ -1,8 +1,7 @@
 //! `conclave-node init`: an organization joins with a key of its own.
 
-use super::{CommandError, create_journal, warn_of_overweight};
+use super::{CommandError, create_journal, warn_of};
 use conclave_config::home::{InitOptions, Owner, init};
-use conclave_config::testnet::overweight;
 use conclave_config::{ExitCode, Protocol, genesis, shell_word};
 use conclave_crypto::SecretKey;
 use std::io::Write as _;
@@ -49,7 +48,7 @@ fn refuse_to_return(options: &InitOptions) -> Result<(), CommandError> {
     })
 }
 
-/// Makes the home and says whose it is.
+/// Makes the home and says whose it is, and of which cluster.
 ///
 /// # Errors
 /// When the key is not in the genesis, the place is taken, or something cannot be written.
@@ -64,11 +63,12 @@ pub fn run(args: InitArgs) -> Result<(), CommandError> {
         refuse_to_return(&options)?;
     }
     let owner = init(&options, create_journal)?;
+    let genesis = genesis::load(&options.genesis)?;
+    warn_of(&genesis);
     let home = shell_word(&options.home);
     let mut out = std::io::stdout().lock();
     match owner {
         Owner::Replica(member) => {
-            warn_of_overweight(&overweight(&genesis::load(&options.genesis)?));
             writeln!(
                 out,
                 "replica {} of {}: conclave-node start --home {home}",
@@ -79,5 +79,6 @@ pub fn run(args: InitArgs) -> Result<(), CommandError> {
             writeln!(out, "client of {organization}: conclave --home {home} status")?;
         }
     }
+    writeln!(out, "cluster {}; every member must have this id", genesis.cluster())?;
     Ok(())
 }

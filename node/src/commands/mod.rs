@@ -4,6 +4,7 @@
 //! Only a command's result goes to stdout. A failure is one [`CommandError`], which main prints to stderr and turns
 //! into the process's exit code.
 
+pub mod check_genesis;
 pub mod init;
 pub mod keygen;
 pub mod ledger;
@@ -13,8 +14,10 @@ pub mod transfer_leadership;
 
 use crate::journal::{Journal, JournalError, Layout};
 use crate::storage::{Kind, OpenError, SharedResources};
+use conclave_config::genesis_warnings::warnings;
 use conclave_config::home::NewReplica;
 use conclave_config::{ConfigError, ExitCode, key_exit_code};
+use conclave_consensus::membership::Genesis;
 use conclave_consensus::quorum::Faults;
 use conclave_crypto::KeyError;
 use std::io::{self, Write as _};
@@ -101,11 +104,9 @@ fn create_journal(replica: &NewReplica<'_>) -> Result<(), CommandError> {
     Ok(())
 }
 
-/// Warns on stderr of organizations that run more replicas than may lie, which is legal and probably not wanted.
-fn warn_of_overweight(organizations: &[String]) {
-    for name in organizations {
-        tell(&format!(
-            "warning: {name} runs more replicas than may lie, so the other organizations have to trust it"
-        ));
+/// Warns on stderr of what is valid in a genesis and probably not wanted.
+fn warn_of(genesis: &Genesis) {
+    for warning in warnings(genesis) {
+        tell(&format!("warning: {warning}"));
     }
 }

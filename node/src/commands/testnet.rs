@@ -1,6 +1,6 @@
 //! `conclave-node testnet`: a whole cluster in one directory.
 
-use super::{CommandError, create_journal, warn_of_overweight};
+use super::{CommandError, create_journal, warn_of};
 use conclave_config::testnet::{TestnetOptions, testnet};
 use conclave_config::{Address, AddressError, Protocol, shell_word};
 use std::io::Write as _;
@@ -68,7 +68,7 @@ pub fn run(args: TestnetArgs) -> Result<(), CommandError> {
     limits.rejoin_interval_ms = args.rejoin_interval_ms.unwrap_or(limits.rejoin_interval_ms);
 
     let net = testnet(&options, create_journal)?;
-    warn_of_overweight(&net.overweight);
+    warn_of(&net.genesis);
     let mut out = std::io::stdout().lock();
     writeln!(out, "cluster {} in {}", net.cluster, options.out.display())?;
     for (home, member) in net.nodes.iter().zip(&net.genesis.membership.members) {

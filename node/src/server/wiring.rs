@@ -248,6 +248,9 @@ pub(super) fn share(
     node.metrics.quorum.set(gauge(node.genesis.sizes().quorum() as u64));
     node.metrics.evidence.set(i64::try_from(accusations.len()).unwrap_or(i64::MAX));
     let members = node.genesis.membership.members.iter();
+    for peer in members.clone().filter(|member| member.id != node.id) {
+        node.metrics.add_peer(peer.id);
+    }
     Arc::new(Shared {
         replica: node.id,
         organization: node.organization.clone(),
