@@ -158,10 +158,8 @@ impl Browser {
     }
 }
 
-/// Reports a skipped test on standard error. It does not use `eprintln!`, whose output the test harness hides where a
-/// test passes.
 fn skip(reason: &str) -> Option<Browser> {
-    let _ = writeln!(std::io::stderr(), "skipped: a page in a browser, because {reason}");
+    crate::skipped("a page in a browser", reason);
     None
 }
 

@@ -37,10 +37,12 @@ pub mod recorder;
 pub mod siege;
 #[cfg(feature = "simulation")]
 pub mod sim;
+mod skip;
 pub mod wait;
 pub mod workload;
 
 pub use cluster::{Cluster, Setup};
 pub use command::Outcome;
 pub use conclave_node::traitor;
+pub use skip::skipped;
 pub use workload::Workload;

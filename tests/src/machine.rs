@@ -23,6 +23,9 @@ pub struct Machine {
     pub disk_mib: Option<u32>,
 }
 
+/// Why a test is skipped where [`has_small_disks`] does not hold.
+pub const NO_SMALL_DISKS: &str = "this system allows no mount namespace";
+
 /// Whether a process here may mount a small disk that it alone sees.
 #[must_use]
 pub fn has_small_disks() -> bool {

@@ -1,7 +1,7 @@
 //! Debian's Prometheus, which scrapes replicas and evaluates alerts each second.
 
 use serde_json::Value;
-use std::io::{BufRead as _, BufReader, Write as _};
+use std::io::{BufRead as _, BufReader};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -56,7 +56,7 @@ impl Prometheus {
             .spawn();
         let mut process = match started {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                let _ = writeln!(io::stderr(), "skipped: alerts, because there is no prometheus");
+                crate::skipped("alerts", "there is no prometheus");
                 return None;
             }
             started => started.expect("it runs"),

@@ -1,10 +1,11 @@
 //! `conclave doctor` on clusters that have one fault after the other.
 
+use conclave_config::Protocol;
 use conclave_tests::cluster::Cluster;
-use conclave_tests::machine::{Machine, has_small_disks};
+use conclave_tests::machine::{Machine, NO_SMALL_DISKS, has_small_disks};
 use conclave_tests::node::Node;
 use conclave_tests::proxy::{self, Link};
-use conclave_tests::{Setup, binaries, command, wait};
+use conclave_tests::{Setup, binaries, command, skipped, wait};
 use serde_json::Value;
 use std::fs;
 use std::time::{Duration, Instant};
@@ -28,12 +29,14 @@ fn one_sentence_says_what_is_wrong_with_a_cluster() {
     let mut cluster = Cluster::start();
     cluster.wait_ready();
     let well = cluster.conclave(0, &["doctor"]).succeeds();
-    assert!(well.stdout.starts_with("Nothing is wrong: all 4 replicas answer and vote.\n"));
+    let first = "Nothing is wrong: all 4 replicas answer and vote, and the cluster takes writes.\n";
+    assert!(well.stdout.starts_with(first), "{}", well.stdout);
 
     cluster.nodes[2].kill();
     let impaired = cluster.conclave(0, &["doctor"]).exits(5);
     let first = impaired.stdout.lines().next().unwrap_or_default();
-    assert!(first.starts_with("No answer from") && first.contains("(2)"), "{first}");
+    assert!(first.starts_with("The cluster takes writes. No answer from"), "{first}");
+    assert!(first.contains("(2)"), "{first}");
 
     cluster.nodes[1].kill();
     // The others notice only after a moment that a connection is gone.
@@ -77,7 +80,7 @@ fn the_faults_of_machines_are_named_while_the_cluster_works() {
     if small {
         until_found(&cluster, 0, "disk-low", &["(3)"]);
     } else {
-        eprintln!("this system gives no namespace, so no disk was nearly full");
+        skipped("the doctor on a nearly full disk", NO_SMALL_DISKS);
     }
     cluster.conclave(0, &["doctor"]).exits(5);
 }
@@ -100,6 +103,37 @@ fn a_replica_that_only_some_reach_is_named() {
     fs::write(&settings, format!("{text}\n[addresses]\n2 = \"{nowhere}:27101\"\n"))
         .expect("a client's home");
     until_found(&cluster, 1, "replica-unreachable", &["(2)", "let this machine reach"]);
+}
+
+#[test]
+fn nothing_can_be_written_with_one_replica_dead_and_another_cut_off() {
+    for (protocol, replicas) in [(Protocol::Pbft, 4), (Protocol::Raft, 3)] {
+        let mut cluster = Cluster::generate(&Setup { protocol, replicas, ..Setup::default() });
+        let proxies = proxy::before(&cluster);
+        cluster.start_all();
+        cluster.wait_ready();
+        cluster.nodes[2].kill();
+        for other in (0..replicas).filter(|other| *other != 1) {
+            proxies.set(1, other, Link::CUT);
+            proxies.set(other, 1, Link::CUT);
+        }
+        let told = wait::until("the doctor to notice both faults", || {
+            let told = cluster.conclave(0, &["doctor"]).stdout;
+            let noticed = told.starts_with("Nothing can be written")
+                && told.contains("are connected to each other");
+            if noticed { Ok(told) } else { Err(told) }
+        });
+        assert!(told.contains("No answer from") && told.contains("has no connection"), "{told}");
+        assert!(!told.contains("may fail"), "{told}");
+        cluster.conclave(0, &["status"]).exits(5).says(&["connected to each other"]);
+        cluster.conclave(0, &["--timeout", "2s", "put", "k", "v"]).exits(2).says(&["doctor"]);
+        proxies.set_all(Link::GOOD);
+        wait::until("the doctor to see that writes are possible again", || {
+            let report = cluster.conclave(0, &["doctor", "-w", "json"]).json();
+            (report["takes_writes"] == true).then_some(()).ok_or_else(|| report.to_string())
+        });
+        cluster.conclave(0, &["--timeout", "60s", "put", "k", "v"]).succeeds();
+    }
 }
 
 #[test]
@@ -143,5 +177,5 @@ fn a_replica_with_another_key_or_genesis_is_told_from_a_dead_one() {
     let stranger = base.join("client0");
     let words = ["--home", &stranger.to_string_lossy(), "doctor"];
     let told = command::run(&binaries::conclave(), words).exits(2).stdout;
-    assert!(told.starts_with("This client and"), "{told}");
+    assert!(told.starts_with("Nothing can be written from here: this client and"), "{told}");
 }

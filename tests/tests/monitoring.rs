@@ -1,11 +1,11 @@
 //! Alerts and the dashboard ask for metrics that replicas export, and each alert fires for its cause.
 
 use conclave_node::storage::Kind;
-use conclave_tests::machine::{Machine, has_small_disks};
+use conclave_tests::machine::{Machine, NO_SMALL_DISKS, has_small_disks};
 use conclave_tests::node::Node;
 use conclave_tests::prometheus::Prometheus;
 use conclave_tests::traitor::Attack;
-use conclave_tests::{Cluster, Setup, Workload, http, wait};
+use conclave_tests::{Cluster, Setup, Workload, http, skipped, wait};
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 
@@ -23,9 +23,6 @@ fn alerts_and_dashboard_use_only_metrics_that_replicas_export() {
     let asked = [include_str!("../../ops/alerts.yml"), include_str!("../../ops/dashboard.json")];
     wait::until("every sample that is asked for", || {
         let mut missing: BTreeSet<&str> = asked.iter().flat_map(|text| samples(text)).collect();
-        // Replicas export these only after the first event of their kind.
-        missing.remove("conclave_suspicions_total");
-        missing.remove("conclave_peer_messages_refused_total");
         for node in &cluster.nodes {
             let (_, shown) = http::get(node.http, "/metrics")?;
             for sample in samples(&shown) {
@@ -50,6 +47,29 @@ fn alerts_and_dashboard_use_only_metrics_that_replicas_export() {
         let count = cluster.nodes[0].metric(dropped)?;
         if count > 0.0 { Ok(()) } else { Err(count.to_string()) }
     });
+}
+
+#[test]
+fn a_node_that_is_still_starting_serves_metrics_and_a_status_in_json() {
+    let mut cluster = Cluster::generate(&Setup::default());
+    let hangs = cluster.scratch("hangs");
+    File::create(&hangs).expect("our own file");
+    let machine = Machine { hanging: Some(("/data/ledger", hangs.clone())), ..Machine::default() };
+    let node = &mut cluster.nodes[0];
+    machine.start(node);
+    let (code, metrics) =
+        wait::until("the node to serve HTTP", || http::get(node.http, "/metrics"));
+    assert!(code == 200 && metrics.contains("\nconclave_ready 0\n"), "{code}: {metrics}");
+    assert!(!metrics.contains("conclave_height"), "{metrics}");
+    let (code, status) = http::get(node.http, "/status").expect("a response");
+    let status: serde_json::Value = serde_json::from_str(&status).expect("JSON");
+    assert_eq!((code, &status["ready"]), (503, &false.into()), "{status}");
+    assert_eq!(status["not_ready"], "the node is starting");
+    fs::remove_file(&hangs).expect("our own file");
+    wait::until("the node to have started", || node.status());
+    let (_, metrics) = http::get(node.http, "/metrics").expect("a response");
+    let unused = "conclave_peer_messages_refused_total{peer=\"3\",reason=\"signature\"} 0\n";
+    assert!(metrics.contains(unused), "{metrics}");
 }
 
 /// Returns the alerts that users get, which here wait for a second instead of minutes and need no hours of samples.
@@ -112,6 +132,8 @@ fn each_alert_fires_for_its_cause() {
         for alert in ["ConclaveDiskLow", "ConclaveDiskFilling"] {
             until_fires(&prometheus, alert, || ());
         }
+    } else {
+        skipped("the alerts for a full disk", NO_SMALL_DISKS);
     }
     until_fires(&prometheus, "ConclaveFrequentViewChanges", || {
         let primary = cluster.primary();

@@ -6,7 +6,7 @@
 use conclave_config::Protocol;
 use conclave_tests::siege::{self, Flood, Order, Report, Station};
 use conclave_tests::traitor::Attack;
-use conclave_tests::{binaries, command, history, linearizable};
+use conclave_tests::{binaries, command, history, linearizable, skipped};
 use std::io::BufReader;
 use std::time::Duration;
 
@@ -65,7 +65,7 @@ fn no_write_is_lost_over_links_that_delay_lose_reorder_and_are_cut() {
 fn a_full_disk_stops_one_replica_and_it_comes_back() {
     match siege::disk_full(&Order { time: SECOND, ..Order::default() }) {
         Ok(report) => shown(&report),
-        Err(reason) => println!("skipped, for there is no small disk here: {reason}"),
+        Err(reason) => skipped("a siege with a full disk", reason.trim()),
     }
 }
 

@@ -460,7 +460,9 @@ fn a_peer_is_found_if_any_address_of_its_name_is_right() {
 fn replicas_of_different_address_families_reach_each_other() {
     let six = SocketAddr::from((std::net::Ipv6Addr::LOCALHOST, 0));
     let Ok(port) = Port::bind(six) else {
-        // A machine without IPv6 has one family only.
+        // The test harness would hide the output of `eprintln!`.
+        let line = b"skipped: replicas of two address families, because there is no IPv6\n";
+        std::io::Write::write_all(&mut std::io::stderr(), line).unwrap();
         return;
     };
     let nodes = [Node::start(0), Node::with(1, |config| config.port = port), Node::start(2)];
