@@ -1,8 +1,7 @@
 # Conclave. `make help` lists what can be asked for.
 #
-# Every cargo command here uses the one release profile: RocksDB is built once, and a second profile, other flags or
-# another target would build it again. CARGO_TARGET_DIR is respected. Nothing here writes to
-# the source tree.
+# Every cargo command here uses the one release profile, so that dependencies are compiled once. CARGO_TARGET_DIR is
+# respected. Nothing here writes to the source tree outside of `target`.
 
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
@@ -13,11 +12,10 @@ MAKEFLAGS += --no-print-directory
 
 TARGET := $(abspath $(or $(CARGO_TARGET_DIR),target))
 export CARGO_TARGET_DIR := $(TARGET)
-# Where ccache is installed, compilers are found there first, and RocksDB compiles once for all clones of this machine.
-# By PATH alone: with CC or CXX set, the next plain `cargo build` would compile everything again.
-export PATH := /usr/lib/ccache:/usr/lib64/ccache:$(PATH)
 BIN := $(TARGET)/release
 CARGO := cargo
+# Builds RocksDB unless it is built, and tells the cargo commands of this recipe where it is.
+ROCKSDB := ROCKSDB_LIB_DIR=$$(.ci/rocksdb); export ROCKSDB_LIB_DIR ROCKSDB_STATIC=1
 # Options for `conclave demo`, as in `make demo DEMO=--fast`.
 DEMO ?=
 # How long `make fuzz` runs, and its options, as in `make fuzz FOR=10m FUZZ='--only receipt'`.
@@ -45,12 +43,14 @@ help:
 ## build: all programs, optimized
 build:
 	.ci/tools build
+	$(ROCKSDB)
 	$(CARGO) build --release --locked --workspace
 	echo "built $(BIN)/conclave-node and $(BIN)/conclave"
 
 ## test: what CI runs: format, build, lints, tests, documentation, licences
 test:
 	.ci/tools test
+	$(ROCKSDB)
 	.ci/gate
 
 ## demo: four organizations, one story: faults, recovery and proofs, in about a minute
@@ -61,6 +61,7 @@ demo: build
 ## bench: micro-benchmarks (criterion); for a cluster's throughput see `conclave bench`
 bench:
 	.ci/tools build
+	$(ROCKSDB)
 	$(CARGO) bench --profile release --locked -p conclave-benches -- $(BENCH)
 
 ## compare: what Byzantine fault tolerance costs: PBFT against Raft, in five minutes, with plots
@@ -70,22 +71,27 @@ compare: build
 ## fuzz: broken inputs for every decoder, as long as FOR says (make fuzz FOR=10m)
 fuzz:
 	.ci/tools build
+	$(ROCKSDB)
 	$(CARGO) build --release --locked -p conclave-tests --bin conclave-fuzz
 	exec "$(BIN)/conclave-fuzz" --for $(FOR) --save "$(TARGET)/failing-input" $(FUZZ)
 
 ## sim: attacks a simulated cluster for ten minutes: liars, lost power, split networks
 sim:
 	.ci/tools build
+	$(ROCKSDB)
 	$(CARGO) build --release --locked -p conclave-tests --features simulation --bin conclave-sim
 	exec "$(BIN)/conclave-sim" $(SIM)
 
 ## siege: attacks a real cluster of this machine: kills, partitions, full disks, floods, liars
 siege:
 	.ci/tools build
+	$(ROCKSDB)
 	$(CARGO) build --release --locked --workspace
 	exec "$(BIN)/conclave-siege" $(SIEGE)
 
 ## dist: a Debian package, an archive for other systems, and their checksums, in target/dist
+# Programs that others install are worth the minutes of link-time optimization.
+dist: export CARGO_PROFILE_RELEASE_LTO ?= thin
 dist: build
 	.ci/tools dist
 	node/packaging/dist
