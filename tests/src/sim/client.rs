@@ -70,8 +70,8 @@ pub struct Client {
     lives_for: u64,
     /// When it asked for its session, microseconds.
     began: u64,
-    /// When it last had to wait for long, microseconds.
-    waited_at: Option<u64>,
+    /// When each long wait ended, and how long it was. Microseconds.
+    long_waits: Vec<(u64, u64)>,
     asked: BTreeMap<Ticket, PendingRequest>,
     /// Reads beside the session, where replicas do not lie and the answer of one is enough.
     reader: Option<Reader>,
@@ -104,7 +104,7 @@ impl Client {
             left: habit.requests,
             lives_for: habit.life,
             began: 0,
-            waited_at: None,
+            long_waits: Vec::new(),
             asked: BTreeMap::new(),
             reader,
             numbered: 0,
@@ -139,7 +139,7 @@ impl Client {
         let opening = self.session.session().is_none().then_some(self.began);
         let since = self.waits_since().into_iter().chain(opening).min();
         since.is_some_and(|since| now - since >= long)
-            || self.waited_at.is_some_and(|at| at >= lately)
+            || self.long_waits.iter().any(|(at, waited)| *at >= lately && *waited >= long)
     }
 
     /// Lets it make `more` further requests.
@@ -389,7 +389,7 @@ impl Client {
         let called = asked.called;
         let timeout = fabric.genesis.limits.view_change_timeout_ms * 1000;
         if fabric.now - called >= timeout / 2 {
-            self.waited_at = Some(fabric.now);
+            self.long_waits.push((fabric.now, fabric.now - called));
         }
         fabric.saw(&Fact::Answered { client, completion, called });
         let now = fabric.now;

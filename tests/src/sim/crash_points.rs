@@ -49,7 +49,8 @@ fn plan(scene: CrashScene) -> Plan {
     plan.limits.batch_requests_max = 1;
     plan.limits.view_change_timeout_ms = 100;
     plan.tick = 10_000;
-    plan.speeds = vec![Speed { sync: (200, 900), wake: 50, ledger: (200, 1_500) }; 4];
+    plan.speeds =
+        vec![Speed { sync: (200, 900), wake: 50, ledger: (200, 1_500), checkpoint: 0 }; 4];
     plan.conditions = Conditions::GOOD;
     plan.heal_at = if scene == CrashScene::StateTransfer { 900_000 } else { 300_000 };
     plan.faults = match scene {

@@ -292,6 +292,12 @@ pub const ALL: &[Mistake] = &[
         PEACE,
     ),
     mistake(
+        "full-window-blamed-on-primary",
+        "backups suspect a primary that cannot propose until a slow checkpoint is stable",
+        &["a healthy cluster keeps its primary"],
+        &[SEED],
+    ),
+    mistake(
         "request-clock-stands",
         "no request timer runs while anything decided is not executed, a change that is awaited among it",
         &["liveness"],

@@ -105,6 +105,8 @@ pub struct Speed {
     pub wake: u64,
     /// Shortest and longest time of a job of the background thread, such as a sync of the ledger.
     pub ledger: (u64, u64),
+    /// How much longer the job of a checkpoint takes, as it does in a large state.
+    pub checkpoint: u64,
 }
 
 /// A running replica.
@@ -317,7 +319,8 @@ impl<E: Simulated> Node<E> {
         self.paused_until = now;
         self.skew_ms = skew_ms;
         let (least, most) = self.rest;
-        self.speed = Speed { sync: self.rest, ledger: (least, most + 1_000), ..self.speed };
+        self.speed =
+            Speed { sync: self.rest, ledger: (least, most + 1_000), checkpoint: 0, ..self.speed };
     }
 
     /// Copies both disks, as a backup would, unnoticed damage included.
@@ -642,7 +645,11 @@ impl<E: Simulated> Node<E> {
 
     pub(super) fn wake_background(&mut self, fabric: &mut Fabric) {
         let (low, high) = self.speed.ledger;
-        let after = fabric.random.between(low, high);
+        let mut after = fabric.random.between(low, high);
+        let next = self.process.as_ref().and_then(|process| process.jobs.front());
+        if matches!(next, Some(BackgroundTask::Checkpoint(_))) {
+            after += self.speed.checkpoint;
+        }
         let (id, boot) = (self.id, self.boot);
         fabric.schedule(after, Event::Node { id, boot, wake: Wake::Background });
     }

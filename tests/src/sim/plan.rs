@@ -249,10 +249,13 @@ impl Plan {
         let n = if liars { drawn } else { crashes::replicas(seed) };
         let n = options.replicas.unwrap_or(n).max(if liars { 4 } else { 1 });
         let mut limits = limits(&mut random);
-        let speeds = (0..n).map(|_| speed(&mut random)).collect();
+        let mut speeds: Vec<Speed> = (0..n).map(|_| speed(&mut random)).collect();
         let skews = (0..n).map(|_| random.between(0, 400) as i64 - 200).collect();
         let mut clients = clients(&mut random);
         let Everyday { healthy, rests, far } = everyday::draw(seed, n, &mut clients, options);
+        if healthy && !options.hasty {
+            everyday::grow(seed, limits.view_change_timeout_ms * 1000, &mut speeds);
+        }
         let calm = options.calm || healthy;
         let mut heal_at = random.between(300, 2_000) * 1000;
         if !keyed {
@@ -360,7 +363,12 @@ fn limits(random: &mut Random) -> Limits {
 
 fn speed(random: &mut Random) -> Speed {
     let slowest = *random.pick(&[300, 1_000, 5_000]);
-    Speed { sync: (100, slowest), wake: *random.pick(&[0, 50, 300]), ledger: (100, slowest * 2) }
+    Speed {
+        sync: (100, slowest),
+        wake: *random.pick(&[0, 50, 300]),
+        ledger: (100, slowest * 2),
+        checkpoint: 0,
+    }
 }
 
 fn clients(random: &mut Random) -> Vec<Habit> {

@@ -112,7 +112,7 @@ fn plan(scenario: &Scenario, seed: u64) -> Plan {
     plan.limits.batch_requests_max = 8;
     plan.limits.view_change_timeout_ms = 150;
     plan.tick = 10_000;
-    plan.speeds = vec![Speed { sync: (100, 100), wake: 0, ledger: (100, 100) }; n];
+    plan.speeds = vec![Speed { sync: (100, 100), wake: 0, ledger: (100, 100), checkpoint: 0 }; n];
     plan.skews = vec![0; n];
     plan.paces = vec![1000; n];
     plan.conditions = Conditions { delay: (1_000, 1_000), ..Conditions::GOOD };

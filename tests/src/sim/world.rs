@@ -97,6 +97,8 @@ pub struct World<E: Simulated = Pbft> {
     patience: u64,
     /// Whether a view may change at present.
     stability: Stability,
+    /// A request that waits this long shows an overload. Microseconds.
+    overload_after: u64,
     /// The part of `fabric.views_left` that was checked already.
     judged: u64,
     healed_at: Option<u64>,
@@ -112,6 +114,7 @@ impl<E: Simulated> World<E> {
     #[must_use]
     pub fn new(plan: Plan) -> Self {
         let f = plan.f();
+        let overload_after = keeping::overload_after(&plan);
         let stability = Stability::of(&plan);
         let Plan { n, limits, tick, speeds, skews, paces, conditions, faults, .. } = plan;
         let connections = plan.clients.len() + plan.hostile.len();
@@ -171,6 +174,7 @@ impl<E: Simulated> World<E> {
             f,
             patience: 1,
             stability,
+            overload_after,
             judged: 0,
             healed_at: None,
             settles_from: 0,
@@ -223,7 +227,7 @@ impl<E: Simulated> World<E> {
         let (now, timeout) = (self.fabric.now, self.timeout());
         let lately = now.saturating_sub(2 * timeout);
         let mut clients = self.clients.iter();
-        let overload = clients.any(|client| client.had_to_wait(now, timeout / 2, lately));
+        let overload = clients.any(|client| client.had_to_wait(now, self.overload_after, lately));
         if let Err(what) = self.stability.broken(overload) {
             self.report(keeping::NAME, what);
         }

@@ -67,6 +67,7 @@ use self::own_votes::Probe;
 use self::signer::Signer;
 use self::suspect::Suspecting;
 use self::view_change::ViewChanges;
+use crate::agreement::checkpoint_lag::CheckpointLag;
 use crate::engine::{
     After, Committed, DecodeContext, Effect, Engine, EngineStatus, Input, JournalKey, Record,
     Reject, ReplicaRole, SlotStep, StepKind, To, Verifier,
@@ -176,6 +177,8 @@ pub struct Pbft {
     queue: RequestQueue,
     /// How many bytes of batches this replica may have under way as the primary.
     pace: Pace,
+    /// How far the stable checkpoint is behind the log.
+    checkpoint_lag: CheckpointLag,
     checkpoints: Checkpoints,
     catch_up: CatchUp,
     suspicion: Suspecting,
@@ -381,6 +384,7 @@ impl Engine for Pbft {
             Input::Checked { batch, valid } => self.on_checked(&batch, valid),
             Input::Proven(culprit) => self.on_proven(culprit),
         }
+        self.checkpoint_lag.on_checkpoint(self.low, self.now_ms);
         self.do_what_is_due();
         if !self.halted {
             self.assert_order();

@@ -80,6 +80,7 @@ impl Pbft {
             let Some(batch) = self.next_batch() else { break };
             let sequence = self.next;
             self.next = self.next.next();
+            self.checkpoint_lag.on_proposed(sequence, self.now_ms);
             let reserved = self.reserve(sequence);
             let statement = self.statement(sequence, batch.digest());
             let vote = self.signer.vote(kind::PRE_PREPARE, statement);
@@ -104,6 +105,7 @@ impl Pbft {
             && self.awaiting_change.is_none()
             && !self.change_in_flight()
             && self.next <= self.high()
+            && self.checkpoint_lag.allows_batch(self.now_ms)
             && last.0.saturating_sub(self.decided_through.0) < self.limits.in_flight_max
             && self.decided_through.0.saturating_sub(self.executed.max(self.low).0) < UNEXECUTED_MAX
     }
@@ -270,7 +272,7 @@ impl Pbft {
                 let instance = self.log.entry(sequence).or_default();
                 instance.proposal = Some(vote);
                 instance.check = check;
-                self.sample_delays(&batch);
+                self.sample_delays(sequence, &batch);
                 if sequence == self.decided_through.next() && !batch.requests.is_empty() {
                     self.moved();
                 }

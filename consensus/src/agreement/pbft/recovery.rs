@@ -16,6 +16,7 @@ use super::signer::Signer;
 use super::suspect::Suspecting;
 use super::view_change::ViewChanges;
 use super::{Due, Pbft, PbftConfig};
+use crate::agreement::checkpoint_lag::CheckpointLag;
 use crate::engine::{Effect, JournalKey, Record, Verifier};
 use crate::epoch_ends::EpochEnds;
 use crate::message::{Batch, Checkpoint, CheckpointCertificate, EpochEnd, LedgerTip};
@@ -167,6 +168,7 @@ impl Pbft {
             awaiting_change: None,
             reserved: VecDeque::new(),
             queue: RequestQueue::new(),
+            checkpoint_lag: CheckpointLag::new(&genesis.limits, genesis.limits.window),
             pace: Pace::new(genesis.limits.batch_bytes_max, genesis.limits.in_flight_max),
             checkpoints: Checkpoints::recovered(tip.checkpoint.clone()),
             catch_up: CatchUp::default(),

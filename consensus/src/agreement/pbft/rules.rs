@@ -125,6 +125,12 @@ impl Pbft {
         }
     }
 
+    /// Whether every slot of the window is decided, so that no primary can propose. A decided last slot alone would not
+    /// do: a liar could leave a gap below it and never be replaced.
+    pub(super) fn awaits_stable_checkpoint(&self) -> bool {
+        self.decided_through >= self.high() && !mistake!("full-window-blamed-on-primary")
+    }
+
     /// Whether the request clock counts a tick. It does whenever the view can order requests, even while decided
     /// batches wait for the ledger.
     pub(super) fn request_clock_runs(&self, can_order: bool) -> bool {

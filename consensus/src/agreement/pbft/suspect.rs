@@ -17,7 +17,8 @@
 //! batch takes time on the network. So there are two timers. Neither runs while this replica changes views or waits for
 //! an epoch to end. The first starts again whenever the log moves: when a batch with requests is decided, and when the
 //! next one is accepted or prepared here. It stands still while this replica's ledger is busy, because the primary's
-//! ledger is busy then too, and a correct primary waits for it. The second runs on each client's oldest request and is
+//! ledger is busy then too, and a correct primary waits for it. It is also paused while the whole window is decided: no
+//! primary may propose until the next checkpoint is stable. The second runs on each client's oldest request and is
 //! longer: a primary that serves others may not leave out one client, nor one request of a client. Before the second
 //! timer expires, this replica reminds the primary, which may never have got the request.
 //!
@@ -196,7 +197,8 @@ impl Pbft {
         let (decided_through, delivered) = (self.decided_through, self.delivered);
         let ledger_waits = decided_through == delivered
             && self.executed >= delivered
-            && self.awaiting_change.is_none();
+            && self.awaiting_change.is_none()
+            && !self.awaits_stable_checkpoint();
         let suspicion = &mut self.suspicion;
         suspicion.lag_ms += step_ms;
         let known = match suspicion.clock_target {
@@ -437,14 +439,18 @@ impl Pbft {
     }
 
     /// Measures how long the primary took to propose the requests that this backup forwarded. See Clement et al.
-    /// (NSDI'09) for primaries that are slow on purpose.
-    pub(super) fn sample_delays(&mut self, batch: &Batch) {
+    /// (NSDI'09) for primaries that are slow on purpose. While checkpoints lag, a correct primary delays batches too, so
+    /// those give no samples.
+    pub(super) fn sample_delays(&mut self, sequence: Sequence, batch: &Batch) {
         if self.is_primary() {
             return;
         }
         let of_each = SAMPLES.div_ceil(self.clients.len().clamp(1, SAMPLED_CLIENTS));
         for request in &batch.requests {
             let Some(delay) = self.queue.seen_proposed(request, self.now_ms) else { continue };
+            if self.checkpoint_lag.lags_at(sequence) {
+                continue;
+            }
             let client = request.key().client;
             let samples = &mut self.suspicion.samples;
             if samples.iter().filter(|(of, _)| *of == client).count() >= of_each

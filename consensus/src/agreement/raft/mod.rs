@@ -62,6 +62,7 @@ use self::fetching::Fetching;
 use self::following::Following;
 use self::log::Log;
 use self::message::{Append, Entry, Message};
+use crate::agreement::checkpoint_lag::CheckpointLag;
 use crate::engine::{
     After, Committed, DecodeContext, Effect, Engine, EngineStatus, Input, JournalKey, Record,
     Reject, ReplicaRole, SlotStep, StepKind, To, Verifier,
@@ -117,6 +118,7 @@ pub struct Raft {
     following: Following,
     fetching: Fetching,
     checkpoints: Checkpoints,
+    checkpoint_lag: CheckpointLag,
     installation: Installation,
     queue: RequestQueue,
     /// Followers that had less than they acknowledged while this replica led.

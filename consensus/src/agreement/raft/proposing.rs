@@ -13,7 +13,7 @@ use std::sync::Arc;
 /// The most batches that the ledger was given and has not executed yet.
 pub(super) const UNEXECUTED_MAX: u64 = 64;
 /// The ledger executes no more windows of the genesis than this beyond its newest durable checkpoint.
-const CHECKPOINTS_BEHIND_MAX: u64 = 4;
+pub(super) const CHECKPOINTS_BEHIND_MAX: u64 = 4;
 /// Bytes of batches that are kept after they were executed, for followers a little behind.
 pub(super) const KEPT_BYTES_MAX: usize = bytes(16 << 20);
 /// Bytes of batches in memory beyond which a replica takes in no more before it has executed some.
@@ -114,6 +114,7 @@ impl Raft {
         if !self.is_leader() {
             return;
         }
+        self.checkpoint_lag.on_checkpoint(self.checkpointed(), self.now_ms);
         while self.may_propose() {
             let items = self.limits.batch_requests_max as usize;
             let bytes = self.limits.batch_bytes_max as usize;
@@ -122,6 +123,7 @@ impl Raft {
                 break;
             }
             self.append_batch(Arc::new(Batch::new(self.wall, false, None, requests)));
+            self.checkpoint_lag.on_proposed(self.log.last().index, self.now_ms);
         }
         if self.mark_due() {
             self.marked_ms = self.now_ms;
@@ -154,6 +156,7 @@ impl Raft {
         leadership.transfer.is_none()
             && last.0 - self.decided.0 < self.limits.in_flight_max
             && self.decided.0.saturating_sub(self.executed.0) < UNEXECUTED_MAX
+            && self.checkpoint_lag.allows_batch(self.now_ms)
             && self.worth_a_batch(last)
     }
 

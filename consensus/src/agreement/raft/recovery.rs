@@ -6,9 +6,11 @@ use super::fetching::Fetching;
 use super::following::Following;
 use super::log::Log;
 use super::message::{Entry, Message, Position};
+use super::proposing::CHECKPOINTS_BEHIND_MAX;
 use super::proposing::KEPT_BYTES_MAX;
 use super::record::{self, Initial, TermAndVote};
 use super::{Raft, RaftConfig};
+use crate::agreement::checkpoint_lag::CheckpointLag;
 use crate::engine::{Effect, JournalKey, Record, Verifier};
 use crate::message::LedgerTip;
 use crate::requests::RequestQueue;
@@ -192,6 +194,10 @@ impl Raft {
             forward_again_ms: 0,
             executed_ms: 0,
             marked_ms: 0,
+            checkpoint_lag: CheckpointLag::new(
+                &genesis.limits,
+                CHECKPOINTS_BEHIND_MAX * genesis.limits.window,
+            ),
             marks: 0,
             random: Random::new(seed, id),
             elections: 0,

@@ -14,6 +14,14 @@ pub const NAME: &str = "a healthy cluster keeps its primary";
 /// Hostile clients that ask for no more than others do: their requests must not lead to a view change either.
 const MODEST: [&str; 1] = ["backup-replayer"];
 
+/// How long a request has to wait to show an overload, microseconds. Waiting for a slow checkpoint is no reason for a view
+/// change, because the next primary would wait for it too.
+#[must_use]
+pub fn overload_after(plan: &Plan) -> u64 {
+    let checkpoint = plan.speeds.iter().map(|speed| speed.checkpoint).max().unwrap_or(0);
+    plan.limits.view_change_timeout_ms * 1000 / 2 + checkpoint
+}
+
 /// Whether a view may change at a time of the run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stability {

@@ -4,10 +4,14 @@
 
 use super::{Attackers, Options, StoryChoice};
 use crate::sim::client::Habit;
+use crate::sim::node::Speed;
 use crate::sim::random::Random;
 
 /// Seeds of a thousand without faults and attackers, since some properties are about a healthy cluster.
 const HEALTHY_PERMILLE: u64 = 80;
+
+/// Healthy seeds of a thousand whose ledgers are large.
+const GROWN_PERMILLE: u64 = 500;
 
 /// Other seeds of a thousand that go on for a while after the cluster has recovered.
 const RESTS_PERMILLE: u64 = 250;
@@ -46,4 +50,14 @@ pub(super) fn draw(seed: u64, n: u16, clients: &mut [Habit], options: &Options) 
         }
     }
     Everyday { healthy, rests, far }
+}
+
+/// Gives some seeds the checkpoint jobs of a large ledger, which take longer than the timeout. Microseconds.
+pub(super) fn grow(seed: u64, timeout: u64, speeds: &mut [Speed]) {
+    let mut random = Random::new(seed ^ u64::from_le_bytes(*b"grown up"));
+    if random.chance(GROWN_PERMILLE) {
+        for speed in speeds {
+            speed.checkpoint = random.between(timeout * 3 / 2, timeout * 5 / 2);
+        }
+    }
 }

@@ -158,7 +158,7 @@ impl Stage {
             let mut fabric =
                 Fabric::new(Arc::clone(&genesis), usize::from(clients), random, checks);
             fabric.links.conditions = Conditions { delay: (300, 300), ..Conditions::GOOD };
-            let speed = Speed { sync: (100, 100), wake: 0, ledger: (100, 100) };
+            let speed = Speed { sync: (100, 100), wake: 0, ledger: (100, 100), checkpoint: 0 };
             Process { node: Node::new(id, speed, 5_000), fabric, side: false }
         };
         let processes = (0..n + twins).map(process).collect();
