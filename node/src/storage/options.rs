@@ -14,25 +14,30 @@ use std::path::Path;
 const JOURNAL_BUFFER_BYTES: usize = 48 << 20;
 /// One memtable of a busy ledger table. Bytes.
 const LEDGER_BUFFER_BYTES: usize = 16 << 20;
-/// Values from this size on live in blob files, so that compactions do not copy them. Bytes.
-const BLOB_BYTES_MIN: u64 = 1 << 10;
+/// Batches from this size on live in blob files, so that compactions do not copy them. Bytes.
+const BODY_BLOB_BYTES_MIN: u64 = 1 << 10;
+/// The same for values of the store. They are written at random places, so that compactions would copy each of them more
+/// often the larger the state is. All nodes of the trie are in blob files for that reason. Bytes.
+const VALUE_BLOB_BYTES_MIN: u64 = 256;
+/// A compaction moves the live values out of this share of the store's blob files, the oldest. It is small because most
+/// values are never overwritten, and moving them gains nothing.
+const OLDEST_VALUE_FILES: f64 = 0.05;
+/// The same for the trie, whose nodes are all overwritten in time. It then takes about three times its size on the disk.
+const OLDEST_NODE_FILES: f64 = 0.15;
 /// One table file: small, so that one compaction does not hold up the next for long. Bytes.
 const TABLE_FILE_BYTES: u64 = 16 << 20;
 /// Flushed files that one compaction merges into the level below. A compaction rewrites that level, so the fewer
 /// compactions the better; filters make the files that wait for one cheap to read. The journal keeps RocksDB's own
 /// number, because there a compaction mostly drops truncated records.
 const LEVEL_ZERO_FILES: i32 = 16;
-/// Numbers of such files at which RocksDB slows writes down, and at which it stops them. They are well above
-/// [`LEVEL_ZERO_FILES`], because agreement goes on and hands over further blocks meanwhile.
-const LEVEL_ZERO_SLOW: (i32, i32) = (5 * LEVEL_ZERO_FILES / 2, 4 * LEVEL_ZERO_FILES);
 /// RocksDB compacts a table file early if, among this many consecutive entries (first number), at least this many are
 /// deletions (second number), or if half of all its entries are.
 const REMOVED_ROWS: (usize, usize) = (4096, 3072);
 /// The version of RocksDB's table format. Every release reads this one. RocksDB's own choice rises over time, and then
 /// the release before could not read the files of a new one.
 const TABLE_FORMAT_VERSION: i32 = 7;
-/// Open files per instance; the default keeps every table file open for ever.
-const OPEN_FILES_MAX: i32 = 256;
+/// The fewest and the most files that an instance keeps open; the default keeps every file open for ever.
+const OPEN_FILES: (u64, u64) = (256, 32_768);
 
 /// The resources that the journal and the ledger of one process share: the block cache and the memory of unflushed
 /// writes. Clones share them, too.
@@ -111,7 +116,7 @@ pub(super) fn database(
     // One flush and one compaction at a time: two cores carry the whole replica.
     options.set_max_background_jobs(2);
     options.set_max_file_opening_threads(1);
-    options.set_max_open_files(OPEN_FILES_MAX);
+    options.set_max_open_files(open_files(kind, crate::process::open_files_max()));
     // Flushes and compactions reach the disk in small steps, between which the journal's syncs go.
     options.set_bytes_per_sync(512 << 10);
     options.set_wal_bytes_per_sync(512 << 10);
@@ -126,6 +131,17 @@ pub(super) fn database(
     options.set_stats_dump_period_sec(0);
     options.set_stats_persist_period_sec(0);
     options
+}
+
+/// How many files an instance keeps open, in a process that may open `limit`. A ledger has a file for each 16 MiB, and
+/// a read takes ten times as long if its file has to be opened again.
+fn open_files(kind: Kind, limit: u64) -> i32 {
+    let (least, most) = OPEN_FILES;
+    let files = match kind {
+        Kind::Journal => least,
+        Kind::Ledger => (limit / 2).clamp(least, most),
+    };
+    i32::try_from(files).expect("the most is far below 2^31")
 }
 
 /// Settings with which each write-ahead log records where the one before it ended.
@@ -190,21 +206,32 @@ pub(super) fn column_family(table: Option<Table>, resources: &SharedResources) -
     let mut blocks = BlockBasedOptions::default();
     blocks.set_format_version(TABLE_FORMAT_VERSION);
     blocks.set_block_cache(&resources.cache);
-    // Indexes and filters count against the cache, or they would grow with the ledger. They are cut
-    // into blocks: whole ones are as large as a shard of the cache and would be read for each key.
+    // Indexes and filters count against the cache, or they would grow with the ledger.
     blocks.set_cache_index_and_filter_blocks(true);
     blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
-    blocks.set_pin_top_level_index_and_filter(true);
-    blocks.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
-    blocks.set_partition_filters(true);
+    if table == Some(Table::Trie) {
+        // Only nodes that exist are read, so the last level needs no filters. The others are small, and quicker whole.
+        options.set_optimize_filters_for_hits(true);
+    } else {
+        // They are cut into blocks: whole ones are as large as a shard of the cache and would be read for each key.
+        blocks.set_pin_top_level_index_and_filter(true);
+        blocks.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
+        blocks.set_partition_filters(true);
+    }
     blocks.set_bloom_filter(10.0, false);
     blocks.set_optimize_filters_for_memory(true);
     options.set_block_based_table_factory(&blocks);
     options.set_compression_per_level(&compression(table));
     if table != Some(Table::Journal) {
-        options.set_level_zero_file_num_compaction_trigger(LEVEL_ZERO_FILES);
-        options.set_level_zero_slowdown_writes_trigger(LEVEL_ZERO_SLOW.0);
-        options.set_level_zero_stop_writes_trigger(LEVEL_ZERO_SLOW.1);
+        // A checkpoint writes the trie in order, so that few of its files overlap.
+        let files =
+            if table == Some(Table::Trie) { 2 * LEVEL_ZERO_FILES } else { LEVEL_ZERO_FILES };
+        options.set_level_zero_file_num_compaction_trigger(files);
+        // Writes slow down and stop only well above that, because agreement goes on and hands over further blocks.
+        options.set_level_zero_slowdown_writes_trigger(5 * files / 2);
+        options.set_level_zero_stop_writes_trigger(4 * files);
+        // With two memtables, every write to the ledger would wait whenever one fills before the other is flushed.
+        options.set_max_write_buffer_number(3);
     }
     options.set_target_file_size_base(TABLE_FILE_BYTES);
     options.set_write_buffer_size(match table {
@@ -228,14 +255,28 @@ pub(super) fn column_family(table: Option<Table>, resources: &SharedResources) -
         // Reading a range passes each removed row until a compaction drops it, and a queue that is kept in the store
         // removes every row that it ever held.
         options.add_compact_on_deletion_collector_factory(REMOVED_ROWS.0, REMOVED_ROWS.1, 0.5);
+        use_collected_blob_files(&mut options, VALUE_BLOB_BYTES_MIN, OLDEST_VALUE_FILES);
+        options.set_blob_compression_type(DBCompressionType::Lz4);
+    }
+    if table == Some(Table::Trie) {
+        use_collected_blob_files(&mut options, 0, OLDEST_NODE_FILES);
     }
     if table == Some(Table::Bodies) {
         options.set_enable_blob_files(true);
-        options.set_min_blob_size(BLOB_BYTES_MIN);
+        options.set_min_blob_size(BODY_BLOB_BYTES_MIN);
         options.set_blob_file_size(64 << 20);
         options.set_blob_compression_type(DBCompressionType::Lz4);
     }
     options
+}
+
+/// Puts values of at least `bytes_min` into blob files, and lets compactions empty the `oldest` share of those.
+fn use_collected_blob_files(options: &mut Options, bytes_min: u64, oldest: f64) {
+    options.set_enable_blob_files(true);
+    options.set_min_blob_size(bytes_min);
+    options.set_blob_file_size(TABLE_FILE_BYTES);
+    options.set_enable_blob_gc(true);
+    options.set_blob_gc_age_cutoff(oldest);
 }
 
 /// How the levels of a table are compressed, from the first on. Files of the first two are merged away soon. Nodes of
@@ -272,6 +313,13 @@ pub(super) fn range(to: Option<&[u8]>) -> ReadOptions {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_ledger_keeps_half_of_the_files_open_that_the_process_may() {
+        let files = [100, 1_024, 20_000, u64::MAX].map(|limit| open_files(Kind::Ledger, limit));
+        assert_eq!(files, [256, 512, 10_000, 32_768]);
+        assert_eq!(open_files(Kind::Journal, u64::MAX), 256);
+    }
 
     #[test]
     fn the_probe_for_direct_io_leaves_no_file_and_is_false_for_an_absent_directory() {

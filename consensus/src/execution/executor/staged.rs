@@ -31,13 +31,13 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         for job in self.pending_checkpoints()? {
             job.run(&*self.storage)?;
         }
-        let _trie = self.trie.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cache = self.trie.lock().unwrap_or_else(PoisonError::into_inner);
         let (root, mut batch) = match self.diverged {
             Some(_) => {
                 let snapshot = self.storage.snapshot()?;
                 state_trie::update(&*snapshot, state_trie::differences(&*snapshot)?)?
             }
-            None => ledger::fold(&*self.storage, self.tip.interval_start)?,
+            None => ledger::fold(&*self.storage, &mut cache, self.tip.interval_start)?,
         };
         batch.put(Table::Meta, META_TRIE_AHEAD, ledger::height_key(self.tip.height));
         self.storage.write(batch, Durability::Synced)?;

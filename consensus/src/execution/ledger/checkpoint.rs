@@ -9,22 +9,35 @@
 use super::{META_CHECKPOINT, META_TRIE_AHEAD, dirty_key, parse, pending_key, read};
 use crate::engine::{Checkpointed, NextEpoch};
 use crate::message::Checkpoint;
-use crate::state_trie::{self, DirtyLeaf};
+use crate::state_trie::{self, DirtyLeaf, InnerCache};
 use crate::storage::{Durability, Snapshot, Storage, StorageError, Table, WriteBatch};
 use crate::types::{Epoch, Sequence};
 use conclave_crypto::digest::Digest;
-use conclave_crypto::mistake;
+use conclave_crypto::{mistake, simulation};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// The number of changed rows after which a run of updates to the trie ends; the last block of a run may exceed it. In
-/// a large state each row takes about a kilobyte of memory, for the nodes above it.
-const ROWS_PER_RUN: usize = if cfg!(test) { 2 } else { 1 << 17 };
+/// Tests and the simulator have few rows, and still need several runs and writes.
+const SMALL: bool = cfg!(test) || simulation::ENABLED;
 
-/// The lock that a checkpoint job or the executor holds while it changes the trie.
-pub(crate) type TrieLock = Arc<Mutex<()>>;
+/// The bytes of dirty rows that are read and sorted together; the last block of such a run may exceed them. They take
+/// about twice as much memory.
+const BYTES_PER_RUN: usize = if SMALL { 1 << 10 } else { 16 << 20 };
+
+/// The changed rows that one write applies to the trie. The executor's writes wait for it, and in a large state each row
+/// changes more than a kilobyte of nodes.
+const ROWS_PER_WRITE: usize = if cfg!(test) {
+    2
+} else if SMALL {
+    16
+} else {
+    4096
+};
+
+/// The lock that a checkpoint job or the executor holds while it changes the trie, and the nodes cached between jobs.
+pub(crate) type TrieLock = Arc<Mutex<InnerCache>>;
 
 /// A checkpoint to which the trie is not updated yet.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -95,14 +108,14 @@ impl CheckpointJob {
     /// # Panics
     /// If an earlier job has not run: the caller must run jobs in order.
     pub fn run<S: Storage>(&self, storage: &S) -> Result<Option<Checkpointed>, StorageError> {
-        let _trie = self.lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cache = self.lock.lock().unwrap_or_else(PoisonError::into_inner);
         let PendingCheckpoint { epoch, height, header, interval_start, next } = &self.pending;
         let done: Option<Checkpoint> = read(storage, Table::Meta, META_CHECKPOINT)?;
         let waiting: Option<PendingCheckpoint> = read(storage, Table::Meta, &pending_key(*height))?;
         let state_root = if waiting.as_ref() == Some(&self.pending) {
             let expected = done.map_or(Sequence(1), |done| done.height.next());
             assert_eq!(*interval_start, expected, "checkpoint jobs run in order");
-            let (state_root, mut batch) = fold(storage, *interval_start)?;
+            let (state_root, mut batch) = fold(storage, &mut cache, *interval_start)?;
             let checkpoint =
                 Checkpoint { epoch: *epoch, height: *height, header: *header, state_root };
             batch.put(Table::Meta, META_CHECKPOINT, crate::wire::encode(&checkpoint));
@@ -135,24 +148,37 @@ fn checkpoint_durability() -> Durability {
 /// Applies the rows that changed in an interval to the trie, in the order of its blocks. Returns the new root and the
 /// last write batch, which the caller completes and writes.
 ///
-/// An import may change millions of rows in one interval. So they are applied in several runs, which bounds the memory.
-/// A crash between two runs leaves a trie that belongs to no checkpoint, with all rows still dirty: applied again, they
-/// lead to the same trie as without the crash.
+/// An import may change millions of rows in one interval. So they are read in runs, which bounds the memory. A run is
+/// applied in the order of paths, so that its writes touch different parts of the trie, and each write leaves a whole
+/// trie. A crash between two writes leaves one that belongs to no checkpoint, with all rows still dirty: applied again,
+/// they lead to the same trie as without the crash.
 ///
 /// # Errors
 /// When the storage fails.
 pub(crate) fn fold<S: Storage>(
     storage: &S,
+    cache: &mut InnerCache,
     interval_start: Sequence,
 ) -> Result<(Digest, WriteBatch), StorageError> {
     let (mut from, to) = dirty_range(interval_start);
+    let mut run = Vec::new().into_iter();
+    let mut is_last_run = false;
     loop {
-        let (changes, next) = dirty_between(storage, &from, &to, ROWS_PER_RUN)?;
-        let (root, mut batch) = state_trie::update(&*storage.snapshot()?, changes)?;
-        let Some(next) = next else { return Ok((root, batch)) };
+        if run.len() == 0 {
+            let (mut changes, next) = dirty_between(storage, &from, &to, BYTES_PER_RUN)?;
+            // The sort is stable, so the changes of one row stay in the order of their blocks.
+            changes.sort_by_key(|(path, _)| *path);
+            run = changes.into_iter();
+            is_last_run = next.is_none();
+            from = next.unwrap_or_default();
+        }
+        let changes = run.by_ref().take(ROWS_PER_WRITE);
+        let (root, mut batch) = state_trie::update_cached(&*storage.snapshot()?, cache, changes)?;
+        if is_last_run && run.len() == 0 {
+            return Ok((root, batch));
+        }
         batch.put(Table::Meta, META_TRIE_AHEAD, super::height_key(interval_start));
         storage.write(batch, Durability::Buffered)?;
-        from = next;
     }
 }
 
@@ -165,21 +191,23 @@ pub(super) fn dirty_after<S: Storage>(
     Ok(dirty_between(storage, &from, &[u8::MAX; 17], usize::MAX)?.0)
 }
 
-/// The changed rows in `from..to`. Stops after the block with which there are `least` rows; if further blocks follow,
+/// The changed rows in `from..to`. Stops after the block with which they have `bytes_max` bytes; if further blocks follow,
 /// also returns the key of the next one.
 #[allow(clippy::type_complexity, reason = "each part is named above")]
 fn dirty_between<S: Storage>(
     storage: &S,
     from: &[u8],
     to: &[u8],
-    least: usize,
+    bytes_max: usize,
 ) -> Result<(Vec<(Digest, DirtyLeaf)>, Option<Vec<u8>>), StorageError> {
     let (mut changes, mut next, mut failed) = (Vec::new(), None, None);
+    let mut bytes = 0;
     storage.visit(Table::Dirty, from, Some(to), &mut |key, value| {
-        if changes.len() >= least {
+        if bytes >= bytes_max {
             next = Some(key.to_vec());
             return ControlFlow::Break(());
         }
+        bytes += value.len();
         match dirty_leaves(key, value) {
             Ok(leaves) => changes.extend(leaves),
             Err(error) => failed = Some(error),

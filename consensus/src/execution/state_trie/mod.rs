@@ -34,6 +34,7 @@
 //! stale ones per changed row, and this trie 1.8 nodes. Times were measured in two separate
 //! programs, and show only that this trie is not the slower one.
 
+mod cache;
 mod node;
 mod proof;
 mod rebuild;
@@ -41,10 +42,12 @@ mod rebuild;
 mod tests;
 mod update;
 
+pub(crate) use cache::InnerCache;
 pub use node::{Child, Inner, Leaf, Node, NodeError, PAGE_LEAVES_MAX, Position};
 pub use proof::{ProofError, TrieProof, prove};
 pub use rebuild::{differences, first_difference, root_of_tables};
 pub use update::update;
+pub(crate) use update::update_cached;
 
 use crate::storage::{Snapshot, StorageError, Table};
 use conclave_crypto::digest::{Digest, Hasher, digest};

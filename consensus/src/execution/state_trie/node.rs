@@ -37,6 +37,10 @@ impl Position {
         self.0.len()
     }
 
+    pub(super) fn nibbles(&self) -> &[u8] {
+        &self.0
+    }
+
     /// The position of the child at a nibble.
     #[must_use]
     pub fn child(&self, nibble: u8) -> Self {

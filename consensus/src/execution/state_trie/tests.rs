@@ -231,3 +231,25 @@ fn a_missing_or_garbled_node_is_a_storage_error() {
     storage.write(batch, Durability::Buffered).unwrap();
     assert!(update(&*storage.snapshot().unwrap(), touch_all()).is_err());
 }
+
+#[test]
+fn a_cached_node_is_not_used_once_the_stored_trie_has_changed_without_the_cache() {
+    let (cached, plain) = (MemoryStorage::new(), MemoryStorage::new());
+    let mut cache = InnerCache::default();
+    for round in 0..6u8 {
+        let changes = || {
+            (0..1_000).step_by(usize::from(round) + 1).map(move |number| {
+                let key = key(number);
+                (path(Table::Store, &key), DirtyLeaf::new(Table::Store, &key, Some(&[round])))
+            })
+        };
+        let (expected, batch) = update(&*plain.snapshot().unwrap(), changes()).unwrap();
+        plain.write(batch.clone(), Durability::Buffered).unwrap();
+        // Every third round goes past the cache, as a state transfer does.
+        if round % 3 != 2 {
+            let found = update_cached(&*cached.snapshot().unwrap(), &mut cache, changes()).unwrap();
+            assert_eq!(found, (expected, batch.clone()), "round {round}");
+        }
+        cached.write(batch, Durability::Buffered).unwrap();
+    }
+}

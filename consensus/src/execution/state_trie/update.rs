@@ -1,7 +1,7 @@
 //! Applying changes: one pass down the changed paths and up again.
 
 use super::node::nibble_of;
-use super::{Child, DirtyLeaf, Inner, Leaf, Node, PAGE_LEAVES_MAX, Position};
+use super::{Child, DirtyLeaf, Inner, InnerCache, Leaf, Node, PAGE_LEAVES_MAX, Position};
 use super::{leaf_digest, load, load_child, root_digest};
 use crate::storage::{Snapshot, StorageError, Table, WriteBatch};
 use conclave_crypto::digest::Digest;
@@ -17,6 +17,15 @@ pub fn update(
     reader: &dyn Snapshot,
     changes: impl IntoIterator<Item = (Digest, DirtyLeaf)>,
 ) -> Result<(Digest, WriteBatch), StorageError> {
+    update_cached(reader, &mut InnerCache::default(), changes)
+}
+
+/// As [`update`], but takes inner nodes from the cache where it can, and leaves those that it passed there.
+pub(crate) fn update_cached(
+    reader: &dyn Snapshot,
+    cache: &mut InnerCache,
+    changes: impl IntoIterator<Item = (Digest, DirtyLeaf)>,
+) -> Result<(Digest, WriteBatch), StorageError> {
     let mut changes: Vec<Change> = changes.into_iter().map(Change::from).collect();
     changes.sort_by_key(|change| change.path);
     // The sort is stable, so the last of several changes of one path is the newest. It replaces the others.
@@ -27,12 +36,13 @@ pub fn update(
         }
         equal
     });
-    let mut update = Update { reader, batch: WriteBatch::default() };
+    let mut update = Update { reader, cache, batch: WriteBatch::default() };
     let top = Position::default();
     let old = load(reader, &top)?;
     let before = old.as_ref().map(Node::summary);
     let new = update.apply(&top, old, &mut changes)?;
-    let after = update.write(&top, before, new.as_ref());
+    let after = new.as_ref().map(Node::summary);
+    update.write(&top, before, after.zip(new));
     Ok((root_digest(after), update.batch))
 }
 
@@ -54,6 +64,7 @@ impl From<(Digest, DirtyLeaf)> for Change {
 
 struct Update<'a> {
     reader: &'a dyn Snapshot,
+    cache: &'a mut InnerCache,
     batch: WriteBatch,
 }
 
@@ -87,10 +98,7 @@ impl Update<'_> {
             let nibble = nibble_of(&group[0].path, depth);
             let place = position.child(nibble);
             let before = inner.children[usize::from(nibble)];
-            let old = match before {
-                Some(_) => Some(load_child(self.reader, &place)?),
-                None => None,
-            };
+            let old = before.map(|summary| self.load(&place, summary)).transpose()?;
             let new = self.apply(&place, old, group)?;
             inner.children[usize::from(nibble)] = new.as_ref().map(Node::summary);
             touched.push((nibble, before, new));
@@ -99,7 +107,8 @@ impl Update<'_> {
             return self.collapse(position, &inner, touched);
         }
         for (nibble, before, new) in touched {
-            self.write(&position.child(nibble), before, new.as_ref());
+            let after = inner.children[usize::from(nibble)];
+            self.write(&position.child(nibble), before, after.zip(new));
         }
         Ok(Some(Node::Inner(inner)))
     }
@@ -155,27 +164,35 @@ impl Update<'_> {
             }
             let place = position.child(nibble);
             let node = self.build(&place, group);
-            inner.children[usize::from(nibble)] = self.write(&place, None, node.as_ref());
+            let summary = node.as_ref().map(Node::summary);
+            inner.children[usize::from(nibble)] = summary;
+            self.write(&place, None, summary.zip(node));
         }
         Some(Node::Inner(Box::new(inner)))
     }
 
-    /// Writes the node at a position if it changed, and returns the summary for its parent.
-    fn write(
-        &mut self,
-        position: &Position,
-        before: Option<Child>,
-        node: Option<&Node>,
-    ) -> Option<Child> {
-        let after = node.map(Node::summary);
-        match node {
-            Some(node) if before != after => {
-                self.batch.put(Table::Trie, position.key(), node.encode());
-            }
-            None if before.is_some() => self.batch.delete(Table::Trie, position.key()),
-            Some(_) | None => {}
+    /// The node that its parent knows by this summary.
+    fn load(&mut self, position: &Position, summary: Child) -> Result<Node, StorageError> {
+        match self.cache.take(position, summary) {
+            Some(inner) => Ok(Node::Inner(inner)),
+            None => load_child(self.reader, position),
         }
-        after
+    }
+
+    /// Writes the node at a position if its summary changed.
+    fn write(&mut self, position: &Position, before: Option<Child>, new: Option<(Child, Node)>) {
+        let Some((after, node)) = new else {
+            if before.is_some() {
+                self.batch.delete(Table::Trie, position.key());
+            }
+            return;
+        };
+        if before != Some(after) {
+            self.batch.put(Table::Trie, position.key(), node.encode());
+        }
+        if let Node::Inner(inner) = node {
+            self.cache.keep(position, after, inner);
+        }
     }
 }
 
