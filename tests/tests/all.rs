@@ -12,6 +12,7 @@ mod frames;
 mod help;
 mod ledger_commands;
 mod lost_disks;
+mod manual;
 mod monitoring;
 mod moved_replicas;
 mod normal_load;
