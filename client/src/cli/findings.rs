@@ -170,9 +170,11 @@ impl<'a> Cluster<'a> {
         self.rows.iter().filter(|row| row.replica.status.is_err() && !row.mismatched).collect()
     }
 
-    /// Whether the client is more likely to have the wrong key or genesis than the replicas that refuse it.
+    /// Whether the client is more likely to have the wrong key or genesis than the replicas that refuse it. If those that
+    /// accept it are connected to a quorum, it has wrong addresses instead.
     fn refuses_this_client(&self) -> bool {
         self.rows.iter().filter(|row| row.mismatched).count() > self.answers().count()
+            && !self.connectivity().has_quorum_out_of_reach()
     }
 
     fn row(&self, id: ReplicaId) -> Option<&'a DetailedStatus> {

@@ -192,7 +192,11 @@ mod tests {
         (rows[0], rows[1]) = (row(0, None), row(1, None));
         let (takes_writes, text) = told(Protocol::Raft, &rows);
         assert!(takes_writes.is_none() && text.starts_with("The cluster probably takes"), "{text}");
-        rows[2] = row(2, None);
+        (rows[0].mismatched, rows[1].mismatched) = (true, true);
+        let (_, text) = told(Protocol::Raft, &rows);
+        assert!(text.starts_with("The cluster probably takes"), "{text}");
+        assert!(text.contains("cannot use its address for acme (1)"), "{text}");
+        let mut rows: Vec<_> = (0..3).map(|id| row(id, None)).collect();
         rows[2].replica.status = Err("host:2 is not found".into());
         let (takes_writes, text) = told(Protocol::Raft, &rows);
         assert!(
