@@ -8,7 +8,8 @@
 //! newest that both have. The first release offers version 1 alone.
 //!
 //! To add a feature: name it in [`Feature`], append it to its protocol's line in `Protocol::added`, and ask
-//! [`Version::has`] before sending what the feature is about.
+//! [`Version::has`] before sending what the feature is about. A message between replicas only has to name its feature:
+//! the mesh then drops it on connections that lack the feature.
 
 use quinn::crypto::rustls::HandshakeData;
 use std::fmt;
@@ -33,13 +34,15 @@ pub enum Feature {
     UnsignedAnswers,
     /// A leader answers reads by its lease.
     Leases,
+    /// A replica serves whole subtrees of a state's trie, and rows in the order of their keys.
+    BulkTransfer,
 }
 
 impl Protocol {
     /// The features that versions added, one for each version from the second on.
     const fn added(self) -> &'static [Feature] {
         match self {
-            Self::Peer => &[],
+            Self::Peer => &[Feature::BulkTransfer],
             Self::Client => {
                 &[Feature::StatusDetails, Feature::Reads, Feature::UnsignedAnswers, Feature::Leases]
             }
@@ -58,13 +61,23 @@ impl Protocol {
         (0..=self.added().len()).rev().map(move |added| Version { protocol: self, added })
     }
 
+    /// The version of the first release.
+    pub const fn first(self) -> Version {
+        Version { protocol: self, added: 0 }
+    }
+
+    /// The newest version that this build speaks.
+    pub const fn newest(self) -> Version {
+        Version { protocol: self, added: self.added().len() }
+    }
+
     /// The version that a connection speaks: the first, unless its handshake chose another.
     pub fn version(self, connection: &quinn::Connection) -> Version {
         let data = connection.handshake_data().and_then(|data| data.downcast().ok());
         let chosen = data.and_then(|data: Box<HandshakeData>| data.protocol);
         self.versions()
             .find(|version| Some(version.to_string().as_bytes()) == chosen.as_deref())
-            .unwrap_or(Version { protocol: self, added: 0 })
+            .unwrap_or(self.first())
     }
 }
 
@@ -80,6 +93,11 @@ impl Version {
     /// Whether the feature may be used.
     pub fn has(self, feature: Feature) -> bool {
         self.protocol.added()[..self.added].contains(&feature)
+    }
+
+    /// Whether a connection of this version may carry a message that needs this feature, or none.
+    pub fn carries(self, feature: Option<Feature>) -> bool {
+        feature.is_none_or(|feature| self.has(feature))
     }
 
     /// Its number, from 1 on.
@@ -107,6 +125,14 @@ mod tests {
             let numbers: Vec<usize> = protocol.versions().map(Version::number).collect();
             assert!(numbers.is_sorted_by(|newer, older| *newer == older + 1), "{numbers:?}");
         }
+    }
+
+    #[test]
+    fn the_first_version_between_replicas_carries_only_messages_without_a_feature() {
+        let (first, newest) = (Protocol::Peer.first(), Protocol::Peer.newest());
+        assert!(first.carries(None) && newest.carries(None));
+        assert!(!first.carries(Some(Feature::BulkTransfer)));
+        assert!(newest.carries(Some(Feature::BulkTransfer)));
     }
 
     #[test]

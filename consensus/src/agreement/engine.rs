@@ -15,6 +15,7 @@ use crate::types::{ClientId, Epoch, ReadToken, ReplicaId, Sequence, Timestamp};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::KeyCache;
 use conclave_crypto::strict::{Claim, verify_each};
+use conclave_crypto::versions::Feature;
 use conclave_crypto::{mistake, reached};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -111,7 +112,8 @@ pub struct Checkpointed {
 pub enum Effect<M> {
     /// Journal this record. Unless it is lazy, later effects wait until it is durable.
     Persist(Record),
-    /// Send a message, best effort: engines expect that messages are lost.
+    /// Send a message, best effort: engines expect that messages are lost. Peers that lack its [`Engine::feature`] do
+    /// not get it.
     Send {
         /// The receivers.
         to: To,
@@ -702,6 +704,12 @@ pub trait Engine: Send + fmt::Display {
 
     /// Whether a message may be so large that it would hold up votes. It goes on the lower-priority stream then.
     fn bulky(message: &Self::Message) -> bool;
+
+    /// The feature that a connection needs to carry this message; `None` if every release knows it. The message is not
+    /// sent to peers that lack the feature, so the protocol must work without it.
+    fn feature(_message: &Self::Message) -> Option<Feature> {
+        None
+    }
 
     /// The step that the sender takes by this message, for displays of the cluster's work.
     fn slot_step(_message: &Self::Message) -> Option<SlotStep> {

@@ -189,16 +189,16 @@ impl<E: Engine + 'static> ReplicaThread<E> {
 
     fn send(&mut self, to: To, message: &E::Message) {
         let class = if E::bulky(message) { Class::Body } else { Class::Vote };
-        let frame = Bytes::from(E::encode(message));
+        let (feature, frame) = (E::feature(message), Bytes::from(E::encode(message)));
         self.metrics.messages_sent.inc();
         self.note_step(None, message);
         match to {
             // A frame that is dropped is counted by the mesh; the engine sends again what matters.
             To::One(replica) => {
-                self.mesh.send(replica, class, frame);
+                self.mesh.send_if(replica, feature, class, frame);
             }
             To::Others => {
-                self.mesh.broadcast(class, &frame);
+                self.mesh.broadcast_if(feature, class, &frame);
             }
         }
     }

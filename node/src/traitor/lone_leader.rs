@@ -11,6 +11,7 @@ use conclave_consensus::membership::Membership;
 use conclave_consensus::raft::message::Message;
 use conclave_consensus::raft::{Raft, RaftConfig};
 use conclave_consensus::types::ReplicaId;
+use conclave_crypto::versions::Feature;
 use std::fmt;
 use std::sync::Arc;
 
@@ -62,6 +63,10 @@ impl Engine for LoneLeader {
 
     fn encode(message: &Message) -> Vec<u8> {
         Raft::encode(message)
+    }
+
+    fn feature(message: &Message) -> Option<Feature> {
+        Raft::feature(message)
     }
 
     fn bulky(message: &Message) -> bool {

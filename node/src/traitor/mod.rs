@@ -19,6 +19,7 @@ use conclave_consensus::pbft::message::Message;
 use conclave_consensus::pbft::{Pbft, PbftConfig, Progress};
 use conclave_consensus::types::ReplicaId;
 use conclave_crypto::digest::Digest;
+use conclave_crypto::versions::Feature;
 use std::collections::VecDeque;
 use std::fmt;
 use std::path::PathBuf;
@@ -221,6 +222,13 @@ impl Engine for Traitor {
         match message {
             TraitorMessage::Message(message) => Pbft::encode(message),
             TraitorMessage::Raw(bytes) => bytes.to_vec(),
+        }
+    }
+
+    fn feature(message: &TraitorMessage) -> Option<Feature> {
+        match message {
+            TraitorMessage::Message(message) => Pbft::feature(message),
+            TraitorMessage::Raw(_) => None,
         }
     }
 

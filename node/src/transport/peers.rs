@@ -28,7 +28,7 @@ use bytes::Bytes;
 use conclave_config::dial::Resolver;
 use conclave_consensus::types::{ReplicaId, Timestamp};
 use conclave_crypto::framing::{CloseCode, Hello, Role};
-use conclave_crypto::versions::Protocol;
+use conclave_crypto::versions::{Feature, Protocol, Version};
 use conclave_crypto::{Digest, PublicKey, SecretKey, tls};
 use dialling::Dialling;
 use tokio::sync::watch;
@@ -152,6 +152,7 @@ struct Member {
 struct Live {
     generation: u64,
     connection: quinn::Connection,
+    version: Version,
     lanes: [Arc<Lane>; 3],
     /// False once this connection is replaced or gone: then its readers deliver nothing more.
     current: Arc<AtomicBool>,
@@ -237,7 +238,19 @@ impl PeerMeshHandle {
     /// Queues a frame for one peer. False when it was dropped, which is also counted: no connection, a full queue, a
     /// frame that is empty or over the cap.
     pub fn send(&self, to: ReplicaId, class: Class, frame: Bytes) -> bool {
-        let pushed = self.0.push(to, class, frame);
+        self.send_if(to, None, class, frame)
+    }
+
+    /// Like [`Self::send`] for a frame that may need a feature. False, and not counted as a drop, if the connection's
+    /// version lacks the feature.
+    pub fn send_if(
+        &self,
+        to: ReplicaId,
+        feature: Option<Feature>,
+        class: Class,
+        frame: Bytes,
+    ) -> bool {
+        let pushed = self.0.push(to, feature, class, frame);
         if pushed == Some(Pushed::Listed) {
             self.0.thread.lane_waker.wake();
         }
@@ -249,7 +262,7 @@ impl PeerMeshHandle {
         let mut queued = 0;
         let mut wake = false;
         for (to, class, frame) in frames {
-            let pushed = self.0.push(to, class, frame);
+            let pushed = self.0.push(to, None, class, frame);
             wake |= pushed == Some(Pushed::Listed);
             queued += usize::from(matches!(pushed, Some(Pushed::Listed | Pushed::Queued)));
         }
@@ -261,11 +274,16 @@ impl PeerMeshHandle {
 
     /// Queues one frame for all peers; they share its memory. Returns how many of them it was queued for.
     pub fn broadcast(&self, class: Class, frame: &Bytes) -> usize {
+        self.broadcast_if(None, class, frame)
+    }
+
+    /// Like [`Self::broadcast`] for a frame that may need a feature: peers whose version lacks it are left out.
+    pub fn broadcast_if(&self, feature: Option<Feature>, class: Class, frame: &Bytes) -> usize {
         let members = self.0.members.read().unwrap_or_else(PoisonError::into_inner);
         let mut queued = 0;
         let mut wake = false;
         for member in members.values() {
-            let pushed = member.push(class, frame.clone());
+            let pushed = member.push(feature, class, frame.clone());
             wake |= pushed == Some(Pushed::Listed);
             queued += usize::from(matches!(pushed, Some(Pushed::Listed | Pushed::Queued)));
         }
@@ -274,6 +292,13 @@ impl PeerMeshHandle {
             self.0.thread.lane_waker.wake();
         }
         queued
+    }
+
+    /// The version that the connection to a peer speaks; `None` if there is no connection.
+    pub fn version(&self, peer: ReplicaId) -> Option<Version> {
+        let members = self.0.members.read().unwrap_or_else(PoisonError::into_inner);
+        let live = members.get(&peer)?.live.lock().unwrap_or_else(PoisonError::into_inner);
+        live.as_ref().map(|live| live.version)
     }
 
     /// The peers with a connection now, in the order of their ids.
@@ -339,9 +364,15 @@ impl PeerMeshHandle {
 }
 
 impl Mesh {
-    fn push(&self, to: ReplicaId, class: Class, frame: Bytes) -> Option<Pushed> {
+    fn push(
+        &self,
+        to: ReplicaId,
+        feature: Option<Feature>,
+        class: Class,
+        frame: Bytes,
+    ) -> Option<Pushed> {
         let members = self.members.read().unwrap_or_else(PoisonError::into_inner);
-        members.get(&to)?.push(class, frame)
+        members.get(&to)?.push(feature, class, frame)
     }
 
     fn hello(&self, from: ReplicaId, to: ReplicaId) -> Hello {
@@ -382,14 +413,15 @@ impl Member {
         }
     }
 
-    /// `None` when there is no connection, which counts as a drop.
-    fn push(&self, class: Class, frame: Bytes) -> Option<Pushed> {
+    /// `None` when there is no connection, which counts as a drop, or when it lacks the feature. The version is checked
+    /// here, under the lock, because the peer may come back with an older release at any time.
+    fn push(&self, feature: Option<Feature>, class: Class, frame: Bytes) -> Option<Pushed> {
         let live = self.live.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(live) = live.as_ref() else {
             self.traffic.absent.add(1);
             return None;
         };
-        Some(live.lanes[class.index()].push(frame))
+        live.version.carries(feature).then(|| live.lanes[class.index()].push(frame))
     }
 
     fn is_up(&self) -> bool {

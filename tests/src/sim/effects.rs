@@ -314,10 +314,16 @@ impl<E: Simulated> Node<E> {
             To::One(target) => target.0..target.0 + 1,
             To::Others => 0..fabric.n,
         };
+        let feature = E::feature(message);
+        let targets: Vec<u16> = targets
+            .filter(|target| {
+                *target != replica && fabric.version(replica, *target).carries(feature)
+            })
+            .collect();
         let now = fabric.now;
         fabric.trace.line(now, format_args!("r{replica} -> {to:?} {message}"));
         if self.traitor.is_some() {
-            for target in targets.filter(|target| *target != replica) {
+            for target in targets {
                 self.send_as_traitor(fabric, target, message);
             }
             return;
@@ -329,7 +335,7 @@ impl<E: Simulated> Node<E> {
             AnyMessage::Raft(message) => self.leads_or_stands(fabric, message),
         }
         let bytes = Arc::new(E::encode(message));
-        for target in targets.filter(|target| *target != replica) {
+        for target in targets {
             fabric.send_peer(replica, target, false, &bytes);
         }
     }

@@ -8,6 +8,7 @@ use super::trace::Trace;
 use conclave_consensus::membership::Genesis;
 use conclave_consensus::types::Timestamp;
 use conclave_crypto::digest::Digest;
+use conclave_crypto::versions::{Protocol, Version};
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BinaryHeap};
 use std::sync::Arc;
@@ -246,6 +247,8 @@ pub struct Fabric {
     pub cluster: Digest,
     /// The number of replicas.
     pub n: u16,
+    /// The newest version of the protocol between replicas that each of them speaks.
+    versions: Vec<Version>,
     /// The number of clients, hostile ones included.
     pub clients: u16,
     /// Frames sent.
@@ -278,6 +281,7 @@ impl Fabric {
             cluster: genesis.cluster(),
             genesis,
             n: n as u16,
+            versions: vec![Protocol::Peer.newest(); n],
             clients: clients as u16,
             frames: 0,
             views_left: 0,
@@ -285,6 +289,23 @@ impl Fabric {
             blackout_at: None,
             power_went: false,
         }
+    }
+
+    /// In a third of the seeds, lets each replica run any release. The choice has a generator of its own, so that it
+    /// changes nothing else that follows from the seed.
+    pub fn mix_versions(&mut self, seed: u64) {
+        let mut random = Random::new(seed ^ u64::from_be_bytes(*b"versions"));
+        if random.chance(333) {
+            let known: Vec<Version> = Protocol::Peer.versions().collect();
+            self.versions.fill_with(|| *random.pick(&known));
+        }
+    }
+
+    /// The version that the connection between two replicas speaks: the newest that both have.
+    #[must_use]
+    pub fn version(&self, one: u16, other: u16) -> Version {
+        let [one, other] = [one, other].map(|id| self.versions[usize::from(id)]);
+        std::cmp::min_by_key(one, other, |version| version.number())
     }
 
     /// Schedules an event `after` microseconds from the present time.
@@ -438,6 +459,21 @@ mod tests {
             );
         }
         assert_eq!(fabric.now, 5);
+    }
+
+    #[test]
+    fn some_seeds_mix_versions_and_a_connection_speaks_the_older_one() {
+        let (first, newest) = (Protocol::Peer.first(), Protocol::Peer.newest());
+        let mut mixed = 0;
+        for seed in 0..100 {
+            let mut fabric = fabric();
+            fabric.mix_versions(seed);
+            if fabric.versions[..2] == [newest, first] {
+                mixed += 1;
+                assert_eq!([fabric.version(0, 1), fabric.version(1, 0)], [first; 2]);
+            }
+        }
+        assert!((1..30).contains(&mixed), "{mixed}");
     }
 
     #[test]

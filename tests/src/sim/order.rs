@@ -10,6 +10,7 @@ use conclave_consensus::engine::{
 use conclave_consensus::membership::Membership;
 use conclave_consensus::replica::JournalWrite;
 use conclave_consensus::types::ReplicaId;
+use conclave_crypto::versions::Feature;
 use std::collections::VecDeque;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -115,6 +116,10 @@ impl<E: Engine> Engine for Counted<E> {
 
     fn encode(message: &E::Message) -> Vec<u8> {
         E::encode(message)
+    }
+
+    fn feature(message: &E::Message) -> Option<Feature> {
+        E::feature(message)
     }
 
     fn bulky(message: &E::Message) -> bool {

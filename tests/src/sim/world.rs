@@ -131,6 +131,7 @@ impl<E: Simulated> World<E> {
         };
         let mut fabric = Fabric::new(genesis, connections, random.fork(), Checks::all(roles));
         fabric.links.conditions = conditions;
+        fabric.mix_versions(plan.seed);
         for (client, replica, by) in &plan.far {
             let end = fabric.client_end(*client);
             fabric.links.move_apart(end, (*replica).into(), *by);

@@ -197,7 +197,9 @@ impl<'a> LiveConnection<'a> {
             lanes: member.lanes(mesh),
             current: Arc::new(AtomicBool::new(true)),
         };
+        let (address, version) = (connection.remote_address(), Protocol::Peer.version(connection));
         let live = Live {
+            version,
             generation: up.generation,
             connection: up.connection.clone(),
             lanes: up.lanes.clone(),
@@ -211,7 +213,6 @@ impl<'a> LiveConnection<'a> {
             (mesh.sink)(PeerEvent::Down(member.id));
         }
         member.traffic.connections.add(1);
-        let (address, version) = (connection.remote_address(), Protocol::Peer.version(connection));
         tracing::info!(peer = %member.id, %address, %version, "a peer is up");
         (mesh.sink)(PeerEvent::Up(member.id));
         // Asked only now: a removal of the member either finds this connection and closes it, or shows in this answer.

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use conclave_config::dial::{Resolver, system_resolver};
 use conclave_consensus::types::{ReplicaId, Timestamp};
 use conclave_crypto::framing::{ALPN_PEER, Role};
+use conclave_crypto::versions::{Feature, Protocol};
 
 use super::*;
 
@@ -132,6 +133,26 @@ fn greet(rogue: &Rogue, node: &Node) -> (Connection, SendStream) {
     let votes = rogue.open_uni(&connection, &opening(&hello()));
     node.up(0);
     (connection, votes)
+}
+
+#[test]
+fn a_frame_that_needs_a_feature_goes_only_to_peers_whose_version_has_it() {
+    let (node, released) = victim(|_| {});
+    let newer = Node::start(2);
+    let unreachable = peer(0, SocketAddr::from(([127, 0, 0, 1], 9)));
+    newer.mesh.update_peers([node.peer()].into());
+    node.mesh.update_peers([unreachable, newer.peer()].into());
+    node.up(2);
+    let _connection = greet(&released, &node);
+    assert_eq!(node.mesh.version(ReplicaId(0)), Some(Protocol::Peer.first()));
+    assert_eq!(node.mesh.version(ReplicaId(2)), Some(Protocol::Peer.newest()));
+    let (feature, frame) = (Some(Feature::BulkTransfer), Bytes::from_static(b"new"));
+    assert!(!node.mesh.send_if(ReplicaId(0), feature, Class::Bulk, frame.clone()));
+    assert!(node.mesh.send_if(ReplicaId(2), feature, Class::Bulk, frame.clone()));
+    assert_eq!(newer.frames(1, Class::Bulk), std::slice::from_ref(&frame));
+    assert_eq!(node.mesh.broadcast_if(feature, Class::Vote, &frame), 1);
+    assert_eq!(node.mesh.broadcast_if(None, Class::Vote, &frame), 2);
+    stop([node, newer]);
 }
 
 #[test]
