@@ -15,7 +15,7 @@ use conclave_consensus::engine::Reject;
 use conclave_consensus::host::{TransferHost, TransferNote, TransferOutput, TransferTask};
 use conclave_consensus::state_sync::TransferMessage;
 use conclave_consensus::storage::StorageError;
-use conclave_consensus::types::ReplicaId;
+use conclave_consensus::types::{ReplicaId, Sequence};
 use conclave_consensus::wire::WireError;
 use conclave_crypto::PublicKey;
 use std::collections::BTreeMap;
@@ -98,6 +98,7 @@ impl Transfer {
             metrics,
             host,
             started: Instant::now(),
+            rows_of: None,
         };
         let thread = std::thread::Builder::new().name("transfer".into()).spawn(move || {
             let _watch = failure.watch("transfer");
@@ -133,6 +134,8 @@ struct Worker {
     metrics: Arc<Metrics>,
     host: TransferHost<RocksStorage>,
     started: Instant,
+    /// The height of the last state whose rows were asked for by key.
+    rows_of: Option<Sequence>,
 }
 
 impl Worker {
@@ -157,13 +160,18 @@ impl Worker {
 
     fn take(&mut self, event: Event) -> Result<(), StorageError> {
         match event {
-            Event::Up(peer) => self.host.add_peer(peer),
+            Event::Up(peer) => {
+                self.host.add_peer(peer);
+                self.learn_version(peer);
+            }
             Event::Down(peer) => self.host.remove_peer(peer),
             Event::Task(task) => {
                 self.host.handle(task, self.now_ms());
                 self.carry_out()?;
             }
             Event::Frames(from, delivery) => {
+                // The peer may have connected before the mesh was attached.
+                self.learn_version(from);
                 for frame in &delivery.frames {
                     match TransferMessage::decode(frame) {
                         Ok(message) => {
@@ -176,6 +184,12 @@ impl Worker {
             }
         }
         Ok(())
+    }
+
+    fn learn_version(&mut self, peer: ReplicaId) {
+        if let Some(version) = self.mesh.get().and_then(|mesh| mesh.version(peer)) {
+            self.host.set_version(peer, version);
+        }
     }
 
     /// Counts a frame that is no message against the peer that sent it. If the peer goes on like that, its connection
@@ -191,10 +205,15 @@ impl Worker {
     fn carry_out(&mut self) -> Result<(), StorageError> {
         while let Some(output) = self.host.poll()? {
             match output {
-                TransferOutput::Send { to, frame, .. } => {
+                TransferOutput::Send { to, message, frame } => {
+                    if let TransferMessage::AskRows { height, .. } = message
+                        && self.rows_of.replace(height) != Some(height)
+                    {
+                        tracing::info!(height = height.0, "fetching the rows in key order");
+                    }
                     if let Some(mesh) = self.mesh.get() {
                         // A frame that is dropped is asked for again.
-                        mesh.send(to, Class::Bulk, Bytes::from(frame));
+                        mesh.send_if(to, message.feature(), Class::Bulk, Bytes::from(frame));
                     }
                 }
                 // The queue refuses this only when the process is stopping.

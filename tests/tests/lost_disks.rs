@@ -41,6 +41,25 @@ fn a_wiped_replica_fetches_the_state_rejoins_and_votes_again() {
 }
 
 #[test]
+fn a_wiped_replica_fetches_the_rows_of_the_state_in_key_order() {
+    let setup = Setup::default().limit("checkpoint_interval", 16).limit("window", 32);
+    let mut cluster = Cluster::start_with(&setup);
+    let load = Workload::start(cluster.client_home(0), "load", 4);
+    load.wait_for_more(400);
+    let acknowledged = load.finish();
+    let index = (cluster.primary() + 1) % 4;
+    cluster.nodes[index].kill();
+    cluster.nodes[index].wipe();
+    cluster.nodes[index].start();
+    rejoined(&cluster, index);
+    let log = cluster.nodes[index].log_text();
+    assert!(log.contains("fetching the rows in key order"), "{log}");
+    assert!(log.contains("the certified state is in place"), "{log}");
+    assert!(!log.contains("not certified"), "{log}");
+    audit::every_replica_has(&mut cluster, &acknowledged);
+}
+
+#[test]
 fn a_wiped_primary_rejoins_and_votes_again() {
     let mut cluster = Cluster::start();
     let load = Workload::start(cluster.client_home(1), "load", 16);

@@ -229,6 +229,11 @@ pub trait Storage: TableReader + Send + Sync + 'static {
         0
     }
 
+    /// About how many bytes a table takes on the disk; 0 if the storage cannot tell. No result depends on it.
+    fn approximate_bytes(&self, _table: Table) -> u64 {
+        0
+    }
+
     /// Returns a view of the tables as they are now.
     ///
     /// # Errors

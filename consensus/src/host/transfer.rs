@@ -16,6 +16,7 @@ use crate::state_sync::{
 use crate::storage::{Durability, Storage, StorageError, Table};
 use crate::types::{ReplicaId, Sequence};
 use conclave_crypto::digest::Digest;
+use conclave_crypto::versions::Version;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -46,7 +47,8 @@ pub enum TransferTask {
 /// An action that the caller of [`TransferHost`] carries out.
 #[derive(Debug)]
 pub enum TransferOutput {
-    /// Send a message. Best effort: if it is lost, the transfer asks again.
+    /// Send a message, if the connection has its [feature](TransferMessage::feature). Best effort: if it is lost, the
+    /// transfer asks again.
     Send {
         /// The destination.
         to: ReplicaId,
@@ -137,9 +139,9 @@ impl<S: Storage> TransferHost<S> {
         check: CertificateCheck,
     ) -> Self {
         Self {
-            storage,
             serving: Serving::new(reader.clone(), keys.sizes()),
-            fetch: StateFetch::new(keys, cluster),
+            fetch: StateFetch::new(keys, cluster).with_storage(storage.clone()),
+            storage,
             filling: Filling::new(reader, members, check),
             actions: VecDeque::new(),
             outputs: VecDeque::new(),
@@ -150,6 +152,12 @@ impl<S: Storage> TransferHost<S> {
     pub fn add_peer(&mut self, peer: ReplicaId) {
         self.filling.add_peer(peer);
         self.fetch.add_peer(peer);
+    }
+
+    /// Records the version that the connection to a peer speaks. Until then the peer is asked only by messages that
+    /// every release knows.
+    pub fn set_version(&mut self, peer: ReplicaId, version: Version) {
+        self.fetch.set_version(peer, version);
     }
 
     /// Removes a peer that cannot be asked any more.
@@ -185,7 +193,12 @@ impl<S: Storage> TransferHost<S> {
                 }
             }
             TransferTask::EndFetch => self.fetch.cancel(),
-            TransferTask::Serve(offer) => self.serving.offer(offer.0, offer.1),
+            TransferTask::Serve(offer) => {
+                let tables = Table::REPLICATED.into_iter().chain([Table::Trie]);
+                let bytes = tables.map(|table| self.storage.approximate_bytes(table)).sum();
+                self.serving.set_state_bytes(bytes);
+                self.serving.offer(offer.0, offer.1);
+            }
             TransferTask::Missing { highest, proven } => {
                 if self.fetch.is_idle() {
                     self.missing(highest, proven, now_ms);

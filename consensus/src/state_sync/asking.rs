@@ -8,10 +8,11 @@
 
 use super::fetch::{StateSync, SyncAction};
 use super::flights::{FLIGHTS_MAX, LATE_MAX, Peer, PendingRequest};
-use super::message::{TransferMessage, TransferRequest, WANTS_MAX};
-use super::task::Task;
+use super::request::next_request;
+use super::task::Part;
 use crate::types::ReplicaId;
 use conclave_crypto::reached;
+use std::collections::BTreeSet;
 
 /// The most unanswered requests to one peer. A slow one has one at a time.
 const FLIGHTS_PER_PEER: usize = 2;
@@ -43,6 +44,7 @@ impl StateSync {
             self.requeue(id);
         }
         self.late.retain(|_, request| request.peer != peer);
+        self.bulk_peers.remove(&peer);
         // A faulty peer stays known, or it could come back as a new one.
         self.peers.retain(|id, known| *id != peer || known.faulty);
     }
@@ -95,12 +97,18 @@ impl StateSync {
         }
     }
 
-    /// Removes a part that has arrived from the queue and from all other requests.
-    pub(super) fn settle(&mut self, task: &Task) {
-        self.remote.retain(|other| !other.is_same(task));
+    /// Removes parts that have arrived from the queue and from all other requests. `shared` tells whether their own
+    /// request was shared.
+    pub(super) fn settle<'a>(&mut self, shared: bool, parts: impl Iterator<Item = &'a Part>) {
+        // Of all copies of a part, only the newest is not in a shared request.
+        if !shared && !self.flights.values().chain(self.late.values()).any(|it| it.shared) {
+            return;
+        }
+        let arrived: BTreeSet<_> = parts.map(Part::id).collect();
+        self.remote.retain(|other| !arrived.contains(&other.id()));
         for request in self.flights.values_mut().chain(self.late.values_mut()) {
             for slot in &mut request.tasks {
-                slot.take_if(|other| other.is_same(task));
+                slot.take_if(|other| arrived.contains(&other.id()));
             }
         }
     }
@@ -152,14 +160,13 @@ impl StateSync {
             peer.flights += 1;
             peer.last_asked = id;
             let due_ms = now_ms.saturating_add(wait_ms);
-            let tasks = self.remote.split_off(self.remote.len().saturating_sub(WANTS_MAX));
-            let wants = tasks.iter().map(Task::want).collect();
-            let request = TransferRequest { id, height: self.target().height(), wants };
+            let (height, bulk) = (self.target().height(), self.bulk_peers.contains(&to));
+            let (tasks, message) = next_request(&mut self.remote, id, height, bulk);
             let tasks = tasks.into_iter().map(Some).collect();
             let pending =
                 PendingRequest { peer: to, sent_ms: now_ms, due_ms, tasks, shared: false };
             self.flights.insert(id, pending);
-            actions.push(SyncAction::Send { to, message: TransferMessage::Request(request) });
+            actions.push(SyncAction::Send { to, message });
         }
     }
 

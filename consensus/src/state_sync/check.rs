@@ -1,8 +1,10 @@
 //! Checking that an answer fits the request and is proven.
 
 use super::message::Item;
+use super::row_list::ListedRow;
+use super::staging::has_digest;
 use super::task::Task;
-use crate::state_trie::{Leaf, Node, NodeError, PAGE_LEAVES_MAX, leaf_digest, value_digest};
+use crate::state_trie::{Leaf, Node, NodeError, PAGE_LEAVES_MAX};
 use conclave_crypto::mistake;
 
 /// The fault in an answer that no correct peer sends.
@@ -26,14 +28,7 @@ pub enum Blame {
 /// if one was asked for.
 pub(super) fn check(task: &Task, item: &Item) -> Result<Option<Node>, Blame> {
     let node = match (&task.page, &item.node) {
-        (None, Some(bytes)) => {
-            let node = Node::decode(bytes)?;
-            if !is_node_of(task, &node) {
-                return Err(Blame::Hash);
-            }
-            node.belongs_at(&task.position)?;
-            Some(node)
-        }
+        (None, Some(bytes)) => Some(check_node(task, bytes)?),
         (Some(_), None) if !item.values.is_empty() => None,
         (None, None) | (Some(_), _) => return Err(Blame::Answer),
     };
@@ -59,6 +54,24 @@ pub(super) fn check(task: &Task, item: &Item) -> Result<Option<Node>, Blame> {
     Ok(node)
 }
 
+/// Decodes the node that a task asks for, and checks it against its parent.
+pub(super) fn check_node(task: &Task, bytes: &[u8]) -> Result<Node, Blame> {
+    let node = Node::decode(bytes)?;
+    if !is_node_of(task, &node) {
+        return Err(Blame::Hash);
+    }
+    node.belongs_at(&task.position)?;
+    Ok(node)
+}
+
+/// Checks that an item holds the value of a listed row, and nothing else.
+pub(super) fn check_row(row: &ListedRow, item: &Item) -> Result<(), Blame> {
+    let (None, [(_, value)]) = (&item.node, item.values.as_slice()) else {
+        return Err(Blame::Answer);
+    };
+    if row.has_value(value) { Ok(()) } else { Err(Blame::Value) }
+}
+
 /// Whether a node has the proven hash that the task expects.
 fn is_node_of(task: &Task, node: &Node) -> bool {
     task.expected.holds(node.summary()) || mistake!("chunk-unchecked")
@@ -66,6 +79,5 @@ fn is_node_of(task: &Task, node: &Node) -> bool {
 
 /// Whether a value has the hash that its leaf proves.
 pub(super) fn is_value_of(leaf: &Leaf, value: &[u8]) -> bool {
-    leaf_digest(leaf.table, &leaf.key, &value_digest(value)) == leaf.digest
-        || mistake!("chunk-unchecked")
+    has_digest(leaf.table, &leaf.key, value, &leaf.digest)
 }

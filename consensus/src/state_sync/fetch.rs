@@ -1,17 +1,19 @@
 //! Fetching a state: finding out which parts are missing, and staging the parts that were checked.
 
-use super::check::{Blame, check, is_value_of};
+use super::check::{Blame, is_value_of};
 use super::flights::{FLIGHTS_MAX, Peer, PendingRequest};
-use super::message::{Item, TransferMessage, TransferTarget, WANTS_MAX};
+use super::key_order::KeyOrder;
+use super::message::{TransferMessage, TransferTarget, WANTS_MAX};
 use super::own::{LocalNode, LocalState};
+use super::received::Received;
 use super::response_timeout::ResponseTimeout;
-use super::staging::{Expected, staged_node, staged_value_key};
-use super::task::Task;
+use super::staging::{Expected, proven_node, staged_value_key};
+use super::task::{Along, MissingValues, Part, Task};
 use crate::state_trie::{Leaf, Node, Position, replicated, root_digest};
 use crate::storage::{Snapshot, StorageError, Table, WriteBatch};
 use crate::types::ReplicaId;
 use conclave_crypto::reached;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The most nodes that one call looks at without waiting for an answer, which bounds the time of the call.
@@ -59,19 +61,24 @@ pub struct Progress {
 ///
 /// Memory: at most `FLIGHTS_MAX` × `WANTS_MAX` parts on their way, `LATE_MAX` × `WANTS_MAX` whose answers are late and,
 /// since the newest part is always looked at first, 15 siblings for each of the levels above each of them. A peer's
-/// answer is at most one frame.
+/// answer is at most one frame. Where rows are fetched by key, a request has up to `ROWS_MAX` parts.
 pub struct StateSync {
     target: TransferTarget,
-    reader: Arc<dyn Snapshot>,
-    tasks: Vec<Task>,
-    /// Tasks for which a peer has to be asked.
-    pub(super) remote: Vec<Task>,
+    pub(super) reader: Arc<dyn Snapshot>,
+    pub(super) tasks: Vec<Task>,
+    /// Parts for which a peer has to be asked.
+    pub(super) remote: Vec<Part>,
+    key_order: KeyOrder,
+    /// The peers that serve whole subtrees, and rows by key.
+    pub(super) bulk_peers: BTreeSet<ReplicaId>,
+    /// Whether a peer has sent a part since this was last reset. Unlike changes to the list, that shows progress.
+    pub(super) received: bool,
     pub(super) flights: BTreeMap<u64, PendingRequest>,
     /// Requests that were not answered in time. Their answers are still accepted.
     pub(super) late: BTreeMap<u64, PendingRequest>,
     pub(super) peers: BTreeMap<ReplicaId, Peer>,
     pub(super) next_id: u64,
-    progress: Progress,
+    pub(super) progress: Progress,
     difference: Option<(Table, Vec<u8>)>,
     finished: bool,
     /// Whether nothing is asked, because no peer is known to serve the target.
@@ -92,6 +99,9 @@ impl StateSync {
         let mut sync = Self {
             tasks: Vec::new(),
             remote: Vec::new(),
+            key_order: KeyOrder::default(),
+            bulk_peers: BTreeSet::new(),
+            received: false,
             target,
             reader,
             flights: BTreeMap::new(),
@@ -113,6 +123,14 @@ impl StateSync {
     #[must_use]
     pub fn numbered_from(mut self, id: u64) -> Self {
         self.next_id = id;
+        self
+    }
+
+    /// Lets the transfer fetch rows in key order, given the storage to which its batches are written. The caller has to
+    /// write each batch before its next call.
+    #[must_use]
+    pub(super) fn with_storage(mut self, storage: Option<Arc<dyn Snapshot>>) -> Self {
+        self.key_order.storage = storage;
         self
     }
 
@@ -151,6 +169,7 @@ impl StateSync {
 
     fn restart(&mut self) {
         self.remote.clear();
+        self.key_order.restart();
         // Late answers no longer bring parts, but still tell how long the peers need.
         self.late.append(&mut self.flights);
         self.late.values_mut().for_each(|request| request.tasks.fill_with(|| None));
@@ -160,12 +179,7 @@ impl StateSync {
             (peer.flights, peer.served) = (0, false);
         }
         let root = self.target.state_root();
-        let top = Task {
-            position: Position::default(),
-            expected: Expected::Root(root),
-            own: LocalState::Stored,
-            page: None,
-        };
+        let top = Task::node(Position::default(), Expected::Root(root), LocalState::Stored);
         // The trie of an empty state has no top node.
         self.tasks = if root == root_digest(None) { Vec::new() } else { vec![top] };
     }
@@ -191,7 +205,8 @@ impl StateSync {
     /// Whether [`Self::poll`] has more to look at right now, without any answer.
     #[must_use]
     pub fn is_busy(&self) -> bool {
-        !self.tasks.is_empty() && self.remote.len() < WANTS_MAX * FLIGHTS_MAX
+        (!self.tasks.is_empty() && self.remote.len() < WANTS_MAX * FLIGHTS_MAX)
+            || self.key_order.can_refill(&self.remote)
     }
 
     /// Whether the transfer stands still until a peer serves the target or there is another one.
@@ -227,18 +242,23 @@ impl StateSync {
         if self.finished {
             return Ok(actions);
         }
+        self.key_order.begin(&*self.reader)?;
         self.time_out(now_ms);
         for _ in 0..LOCAL_NODES_MAX {
-            if self.remote.len() >= WANTS_MAX * FLIGHTS_MAX {
+            if self.remote.len() >= WANTS_MAX * FLIGHTS_MAX || self.key_order.is_full() {
                 break;
             }
             let Some(task) = self.tasks.pop() else { break };
             self.look(task)?;
         }
+        self.progress.skipped += self.key_order.refill(&mut self.remote)?;
         self.ask(now_ms, &mut actions);
         let waits = self.flights.values().any(PendingRequest::is_useful);
         if self.tasks.is_empty() && self.remote.is_empty() && !waits {
-            self.finished = true;
+            self.finished = self.key_order.advance(&*self.reader, &self.target.state_root())?;
+        }
+        actions.extend(self.key_order.take_writes().map(SyncAction::Stage));
+        if self.finished {
             actions.push(SyncAction::Complete);
         } else if self.starves(now_ms) {
             reached!("no peer serves the target any more");
@@ -267,7 +287,14 @@ impl StateSync {
         let mut actions = Vec::new();
         match message {
             TransferMessage::Chunk { id, items } if self.is_open(id, from) => {
-                self.on_chunk(id, items, now_ms, &mut actions)?;
+                self.on_reply(id, items.into_iter().map(Received::item), now_ms, &mut actions)?;
+            }
+            TransferMessage::Subtrees { id, subtrees } if self.is_open(id, from) => {
+                let reply = subtrees.into_iter().map(Received::subtree);
+                self.on_reply(id, reply, now_ms, &mut actions)?;
+            }
+            TransferMessage::Rows { id, values } if self.is_open(id, from) => {
+                self.on_reply(id, values.into_iter().map(Received::row), now_ms, &mut actions)?;
             }
             TransferMessage::Unavailable { id } if self.is_open(id, from) => {
                 self.unavailable(id, from, now_ms);
@@ -281,95 +308,97 @@ impl StateSync {
             | TransferMessage::Request(_)
             | TransferMessage::AskBlocks { .. }
             | TransferMessage::Blocks { .. }
-            | TransferMessage::Part { .. } => return Ok(actions),
+            | TransferMessage::Part { .. }
+            | TransferMessage::AskSubtrees { .. }
+            | TransferMessage::Subtrees { .. }
+            | TransferMessage::AskRows { .. }
+            | TransferMessage::Rows { .. } => return Ok(actions),
         }
         actions.append(&mut self.poll(now_ms)?);
         Ok(actions)
     }
 
     /// Settles a part without a peer, if it is equal in this replica's state or was staged before.
-    fn look(&mut self, task: Task) -> Result<(), StorageError> {
-        let Task { position, expected, own, page } = task;
-        if page.is_some() {
-            self.remote.push(Task { position, expected, own, page });
-            return Ok(());
-        }
-        let reader = self.reader.clone();
-        let own_node = own.clone().look(&*reader, &position)?;
-        if let Some(summary) = own_node.summary()
-            && expected.holds(summary)
+    fn look(&mut self, mut task: Task) -> Result<(), StorageError> {
+        let own = task.own.clone().look(&*self.reader, &task.position)?;
+        if let Some(summary) = own.summary()
+            && task.expected.holds(summary)
         {
-            if position.depth() == 0 {
+            if task.position.depth() == 0 {
                 self.progress.rows = summary.count;
             }
             self.progress.skipped += summary.count;
             return Ok(());
         }
-        match staged_node(&*reader, &position, &expected)? {
-            Some(node) => self.expand(position, expected, node, &own_node),
-            None => {
-                self.remote.push(Task { position, expected, own, page: None });
-                Ok(())
+        let staged = self.reader.get(Table::Staging, &task.position.key())?;
+        if let Some(node) = staged.as_ref().and_then(|bytes| proven_node(bytes, &task.expected)) {
+            let Some(page) = self.expand(&task.position, node, &own)? else { return Ok(()) };
+            task.page = Some(page);
+        } else if matches!(task.own, LocalState::Nothing) {
+            if !self.key_order.is_listing() {
+                task.along = Along::Values;
+            } else if staged.is_none() {
+                // Below a node of an older target, most nodes would be staged already.
+                task.along = Along::Subtree;
             }
         }
+        self.remote.push(Part::Trie(task));
+        Ok(())
     }
 
-    /// Adds the tasks that follow from a known node of the target.
-    fn expand(
+    /// Adds the tasks that follow from a known node of the target. Returns the values that are to be fetched with it,
+    /// if it is a page.
+    pub(super) fn expand(
         &mut self,
-        position: Position,
-        expected: Expected,
+        position: &Position,
         node: Node,
         own: &LocalNode,
-    ) -> Result<(), StorageError> {
+    ) -> Result<Option<MissingValues>, StorageError> {
         if position.depth() == 0 {
             self.progress.rows = node.summary().count;
+            let lacks_most = own.summary().map_or(0, |own| own.count) <= self.progress.rows / 2;
+            self.key_order.choose(&*self.reader, lacks_most && !self.bulk_peers.is_empty())?;
         }
         let leaves = match node {
             Node::Inner(inner) => {
                 for (nibble, child) in (0u8..).zip(inner.children) {
                     let Some(child) = child else { continue };
-                    let (below, summary) = own.child(&position, nibble);
+                    let (below, summary) = own.child(position, nibble);
                     if summary == Some(child) {
                         reached!("an equal subtree is skipped");
                         self.progress.skipped += child.count;
                         continue;
                     }
-                    self.tasks.push(Task {
-                        position: position.child(nibble),
-                        expected: Expected::Child(child),
-                        own: below,
-                        page: None,
-                    });
+                    let expected = Expected::Child(child);
+                    self.tasks.push(Task::node(position.child(nibble), expected, below));
                 }
-                return Ok(());
+                return Ok(None);
             }
             Node::Page(leaves) => leaves,
         };
         let mut missing = 0;
-        for (index, leaf) in leaves.iter().enumerate() {
-            if self.has(&position, leaf, own)? {
+        for (index, leaf) in (0u8..).zip(&leaves) {
+            if self.is_own(position, leaf, own)? {
+                self.progress.skipped += 1;
+            } else if self.key_order.is_listing() {
+                self.key_order.list(position, index, leaf);
+            } else if self.is_staged(leaf)? {
                 self.progress.skipped += 1;
             } else {
                 missing |= 1 << index;
             }
         }
-        if missing != 0 {
-            let page = Some((Arc::new(leaves), missing));
-            self.remote.push(Task { position, expected, own: LocalState::Nothing, page });
-        }
-        Ok(())
+        Ok((missing != 0).then(|| (Arc::new(leaves), missing)))
     }
 
-    /// Whether the value of a leaf is in this replica's table or staged.
-    fn has(
+    /// Whether the value of a leaf is in this replica's table. If not, the row may be the first difference.
+    fn is_own(
         &mut self,
         position: &Position,
         leaf: &Leaf,
         own: &LocalNode,
     ) -> Result<bool, StorageError> {
-        let reader = self.reader.clone();
-        let mine = own.leaf(&*reader, position, &leaf.path)?;
+        let mine = own.leaf(&*self.reader, position, &leaf.path)?;
         if mine.is_some_and(|mine| mine.digest == leaf.digest) {
             return Ok(true);
         }
@@ -378,105 +407,12 @@ impl StateSync {
         {
             self.difference = Some((table, leaf.key.clone()));
         }
-        let staged = reader.get(Table::Staging, &staged_value_key(&leaf.path))?;
+        Ok(false)
+    }
+
+    /// Whether the value of a leaf is staged under its path.
+    fn is_staged(&self, leaf: &Leaf) -> Result<bool, StorageError> {
+        let staged = self.reader.get(Table::Staging, &staged_value_key(&leaf.path))?;
         Ok(staged.is_some_and(|value| is_value_of(leaf, &value)))
-    }
-
-    fn on_chunk(
-        &mut self,
-        id: u64,
-        items: Vec<Item>,
-        now_ms: u64,
-        actions: &mut Vec<SyncAction>,
-    ) -> Result<(), StorageError> {
-        let Some(mut request) = self.close(id) else { return Ok(()) };
-        let from = request.peer;
-        let mut batch = WriteBatch::default();
-        let answered = items.len();
-        let fits = answered > 0 && answered <= request.tasks.len();
-        let mut missing = request.tasks.split_off(if fits { answered } else { 0 });
-        let mut what = (!fits).then_some(Blame::Answer);
-        for (task, item) in request.tasks.into_iter().zip(items) {
-            // Another peer has sent this part meanwhile, or it belongs to an earlier target.
-            let Some(task) = task else { continue };
-            match check(&task, &item) {
-                // The parts before the first bad one are proven, so they are kept although their sender is faulty.
-                Ok(node) if what.is_none() => {
-                    self.settle(&task);
-                    self.accept(task, node, item, &mut batch)?;
-                }
-                Ok(_) => missing.push(Some(task)),
-                Err(error) => {
-                    what = what.or(Some(error));
-                    missing.push(Some(task));
-                }
-            }
-        }
-        if !request.shared {
-            self.remote.extend(missing.into_iter().flatten());
-        }
-        let peer = self.peers.entry(from).or_default();
-        match what {
-            Some(what) => {
-                reached!("a peer is blamed for a chunk");
-                peer.faulty = true;
-                actions.push(SyncAction::Blame { peer: from, what });
-            }
-            None => {
-                peer.timeout.answered(now_ms.saturating_sub(request.sent_ms));
-                (peer.unavailable, peer.busy_since_ms, peer.rest_until_ms) = (false, None, 0);
-            }
-        }
-        if !batch.writes.is_empty() {
-            // If the answer was late, the peer does serve the target, only slowly.
-            peer.served = true;
-            self.hope_again();
-            actions.push(SyncAction::Stage(batch));
-        }
-        Ok(())
-    }
-
-    /// Stages a checked part and adds the tasks that follow from it.
-    fn accept(
-        &mut self,
-        task: Task,
-        node: Option<Node>,
-        item: Item,
-        batch: &mut WriteBatch,
-    ) -> Result<(), StorageError> {
-        let Task { position, expected, own, page } = task;
-        let (leaves, missing) = match (node, page) {
-            (Some(node), _) => {
-                let bytes = item.node.unwrap_or_default().into_vec();
-                self.progress.bytes += bytes.len() as u64;
-                batch.put(Table::Staging, position.key(), bytes);
-                let own = own.look(&*self.reader.clone(), &position)?;
-                self.expand(position.clone(), expected, node, &own)?;
-                // If the node is a page with missing values, `expand` has just added a task for them. The values that
-                // came with the node are taken off that task.
-                match self.remote.pop_if(|task| task.position == position && task.page.is_some()) {
-                    Some(Task { page: Some(page), .. }) => page,
-                    Some(_) | None => return Ok(()),
-                }
-            }
-            (None, Some(page)) => page,
-            (None, None) => return Ok(()),
-        };
-        let mut missing = missing;
-        for (index, value) in item.values {
-            if missing & 1 << index == 0 {
-                continue;
-            }
-            missing &= !(1 << index);
-            self.progress.fetched += 1;
-            self.progress.bytes += value.len() as u64;
-            let leaf = &leaves[usize::from(index)];
-            batch.put(Table::Staging, staged_value_key(&leaf.path), value.into_vec());
-        }
-        if missing != 0 {
-            let page = Some((leaves, missing));
-            self.remote.push(Task { position, expected, own: LocalState::Nothing, page });
-        }
-        Ok(())
     }
 }

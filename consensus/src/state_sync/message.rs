@@ -7,11 +7,15 @@ use crate::types::Sequence;
 use crate::wire::{self, WireError};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::mistake;
+use conclave_crypto::versions::Feature;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
 /// Nodes or pages in one request.
 pub const WANTS_MAX: usize = 64;
+
+/// Rows in one [`TransferMessage::AskRows`].
+pub const ROWS_MAX: usize = 1024;
 
 /// A reply stops growing once it holds this many bytes; one row may follow.
 pub const TRANSFER_BYTES_MAX: usize = 1 << 20;
@@ -80,6 +84,15 @@ pub struct Want {
     pub node: bool,
     /// If it is a page: the leaves whose values are wanted, bit i for the i-th.
     pub values: u16,
+}
+
+/// A request for one row by its key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RowWant {
+    /// The row's key.
+    pub key: ByteBuf,
+    /// The digest of its leaf, by which the server notices that its own row is damaged.
+    pub leaf: Digest,
 }
 
 /// Asks for parts of a certified state.
@@ -154,6 +167,40 @@ pub enum TransferMessage {
         /// The bytes from the requested offset on; at least one.
         bytes: ByteBuf,
     },
+    /// Asks for all nodes at and below some positions of a state's trie.
+    AskSubtrees {
+        /// The request's number, which comes back in the reply.
+        id: u64,
+        /// The height of the state.
+        height: Sequence,
+        /// 1 to [`WANTS_MAX`] positions.
+        positions: Vec<Position>,
+    },
+    /// The subtrees at the first positions of a request.
+    Subtrees {
+        /// The request's number.
+        id: u64,
+        /// For each, the encodings of its nodes in the order of their positions. The last subtree may be cut short.
+        subtrees: Vec<Vec<ByteBuf>>,
+    },
+    /// Asks for rows of a state by their keys.
+    AskRows {
+        /// The request's number, which comes back in the reply.
+        id: u64,
+        /// The height of the state.
+        height: Sequence,
+        /// The number of the rows' table.
+        table: u8,
+        /// 1 to [`ROWS_MAX`] rows, in strictly ascending order of their keys.
+        rows: Vec<RowWant>,
+    },
+    /// The values of the first rows of a request.
+    Rows {
+        /// The request's number.
+        id: u64,
+        /// At least one, at most as many as were asked for.
+        values: Vec<ByteBuf>,
+    },
 }
 
 impl TransferMessage {
@@ -166,23 +213,31 @@ impl TransferMessage {
     /// Decodes and checks the caps.
     ///
     /// # Errors
-    /// [`WireError`] when the bytes are no message or a list is longer than allowed.
+    /// [`WireError`] when the bytes are not a message, or a list is too long or out of order.
     pub fn decode(bytes: &[u8]) -> Result<Self, WireError> {
         let message: Self = wire::decode(bytes, wire::FRAME_BYTES_MAX)?;
-        let length = match &message {
-            Self::Request(request) => request.wants.len(),
-            Self::Chunk { items, .. } => items.len(),
-            Self::Blocks { blocks, .. } => blocks.len(),
-            Self::Part { bytes, .. } => bytes.len().min(1),
+        let (length, most) = match &message {
+            Self::Request(request) => (request.wants.len(), WANTS_MAX),
+            Self::Chunk { items, .. } => (items.len(), WANTS_MAX),
+            Self::Blocks { blocks, .. } => (blocks.len(), BLOCKS_MAX),
+            Self::Part { bytes, .. } => (bytes.len().min(1), WANTS_MAX),
+            Self::AskSubtrees { positions, .. } => (positions.len(), WANTS_MAX),
+            Self::Subtrees { subtrees, .. } => (subtrees.len(), WANTS_MAX),
+            Self::AskRows { rows, .. } => (rows.len(), ROWS_MAX),
+            Self::Rows { values, .. } => (values.len(), ROWS_MAX),
             Self::AskTarget
             | Self::Target(_)
             | Self::Unavailable { .. }
             | Self::Busy { .. }
-            | Self::AskBlocks { .. } => 1,
+            | Self::AskBlocks { .. } => (1, 1),
         };
-        let most = if matches!(message, Self::Blocks { .. }) { BLOCKS_MAX } else { WANTS_MAX };
         if length == 0 || length > most {
             return Err(WireError::Malformed(format!("the list has 1 to {most} entries")));
+        }
+        if let Self::AskRows { rows, .. } = &message
+            && !rows.is_sorted_by(|one, next| one.key < next.key)
+        {
+            return Err(WireError::Malformed("the keys are not in ascending order".to_owned()));
         }
         Ok(message)
     }
@@ -190,6 +245,31 @@ impl TransferMessage {
     /// Whether it carries state or blocks, and belongs on the lower-priority stream.
     #[must_use]
     pub fn bulky(&self) -> bool {
-        matches!(self, Self::Chunk { .. } | Self::Blocks { .. } | Self::Part { .. })
+        self.carries_state() || matches!(self, Self::Blocks { .. } | Self::Part { .. })
+    }
+
+    /// Whether it carries nodes or rows of a state.
+    pub(super) fn carries_state(&self) -> bool {
+        matches!(self, Self::Chunk { .. } | Self::Subtrees { .. } | Self::Rows { .. })
+    }
+
+    /// The feature that a connection needs to carry this message; `None` if every release knows it.
+    #[must_use]
+    pub fn feature(&self) -> Option<Feature> {
+        match self {
+            Self::AskTarget
+            | Self::Target(_)
+            | Self::Request(_)
+            | Self::Chunk { .. }
+            | Self::Unavailable { .. }
+            | Self::Busy { .. }
+            | Self::AskBlocks { .. }
+            | Self::Blocks { .. }
+            | Self::Part { .. } => None,
+            Self::AskSubtrees { .. }
+            | Self::Subtrees { .. }
+            | Self::AskRows { .. }
+            | Self::Rows { .. } => Some(Feature::BulkTransfer),
+        }
     }
 }

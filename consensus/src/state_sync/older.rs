@@ -254,6 +254,10 @@ impl OlderBlocks {
             TransferMessage::AskTarget
             | TransferMessage::Target(_)
             | TransferMessage::Request(_)
+            | TransferMessage::AskSubtrees { .. }
+            | TransferMessage::Subtrees { .. }
+            | TransferMessage::AskRows { .. }
+            | TransferMessage::Rows { .. }
             | TransferMessage::Chunk { .. }
             | TransferMessage::AskBlocks { .. } => return OlderAnswer::Nothing,
         };

@@ -2,8 +2,8 @@
 //!
 //! The state at the newest stable checkpoint is always kept, until the next one replaces it. A peer that fetches a state
 //! needs it for longer. So the state that a peer reads, or was told of, is pinned for it, which makes the storage keep
-//! old data: for at most ten minutes, and only so many states at once that f faulty peers cannot take all places.
-//! Each peer has one state: that which it read last.
+//! old data: for at most ten minutes and a second for each 8 MB of the state, and only so many states at once that f
+//! faulty peers cannot take all places. Each peer has one state: that which it read last.
 //!
 //! While all places are taken, peers are still told of the newest state: only that is certainly as new as they need,
 //! and if it is replaced before they have read it, the parts that they staged count for the next.
@@ -14,8 +14,12 @@ use crate::types::{ReplicaId, Sequence};
 use conclave_crypto::reached;
 use std::collections::BTreeMap;
 
-/// A state is pinned for at most this long. Milliseconds.
+/// A small state is pinned for at most this long, and a large one a second longer for each 8 MB. Milliseconds.
 pub const PIN_MS_MAX: u64 = 600_000;
+
+/// A pin lasts a millisecond longer for this many bytes of the state. The bytes that a peer has read do not count, or a
+/// faulty one could keep a pin for ever.
+const BYTES_PER_MS: u64 = 8_000;
 
 /// A peer that has read nothing for this long makes room for another one. Milliseconds.
 const PIN_IDLE_MS: u64 = 10_000;
@@ -23,7 +27,7 @@ const PIN_IDLE_MS: u64 = 10_000;
 struct Pin<S> {
     target: TransferTarget,
     snapshot: S,
-    since_ms: u64,
+    until_ms: u64,
     /// The peers for which it is kept, and the time at which each of them last read from it.
     readers: BTreeMap<ReplicaId, u64>,
 }
@@ -34,13 +38,15 @@ pub struct Pins<S> {
     pins: Vec<Pin<S>>,
     /// The most states that are pinned at once.
     places: usize,
+    /// About how large the newest state is.
+    state_bytes: u64,
 }
 
 impl<S: Clone> Pins<S> {
     /// Keeps states for the replicas of a cluster with these quorum sizes.
     #[must_use]
     pub fn new(members: Quorums) -> Self {
-        Self { newest: None, pins: Vec::new(), places: members.f_plus_one().max(2) }
+        Self { newest: None, pins: Vec::new(), places: members.f_plus_one().max(2), state_bytes: 0 }
     }
 
     /// Keeps the state at a checkpoint that became stable; `snapshot` shows the state and the trie at it.
@@ -50,10 +56,15 @@ impl<S: Clone> Pins<S> {
         }
     }
 
-    /// Drops the pins that are older than [`PIN_MS_MAX`].
+    /// Records about how large the newest state is. Pins that exist keep their time.
+    pub fn set_state_bytes(&mut self, bytes: u64) {
+        self.state_bytes = bytes;
+    }
+
+    /// Drops the pins whose time is over; see [`PIN_MS_MAX`].
     pub fn expire(&mut self, now_ms: u64) {
         self.pins.retain(|pin| {
-            let kept = now_ms.saturating_sub(pin.since_ms) < PIN_MS_MAX;
+            let kept = now_ms < pin.until_ms;
             if !kept {
                 reached!("a state was kept for as long as it may be");
             }
@@ -111,7 +122,7 @@ impl<S: Clone> Pins<S> {
             self.pins.push(Pin {
                 target: target.clone(),
                 snapshot: snapshot.clone(),
-                since_ms: now_ms,
+                until_ms: now_ms.saturating_add(PIN_MS_MAX + self.state_bytes / BYTES_PER_MS),
                 readers: BTreeMap::from([(from, now_ms)]),
             });
         }
@@ -160,6 +171,18 @@ mod tests {
         assert_eq!(pins.get(PEER, Sequence(9), 21), Some(9));
         assert_eq!(pins.get(PEER, Sequence(1), 21), None, "a peer has one state");
         assert_eq!(pins.pinned(), 1);
+    }
+
+    #[test]
+    fn a_large_state_is_pinned_a_second_longer_for_each_8_mb() {
+        let mut pins = pins();
+        offer(&mut pins, 1);
+        pins.set_state_bytes(8_000_000_000);
+        pins.ask(PEER, 0);
+        offer(&mut pins, 2);
+        pins.set_state_bytes(16_000_000_000);
+        assert_eq!(pins.get(PEER, Sequence(1), PIN_MS_MAX + 999_999), Some(1));
+        assert_eq!(pins.get(PEER, Sequence(1), PIN_MS_MAX + 1_000_000), None);
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use super::message::{TransferMessage, TransferTarget};
 use super::pins::Pins;
 use super::serve::{serve, serve_blocks};
+use super::serve_bulk::{serve_rows, serve_subtrees};
 use crate::allowance::ByteRate;
 use crate::ledger::{LedgerHandle, StateAt};
 use crate::quorum::Quorums;
@@ -13,6 +14,9 @@ use std::collections::BTreeMap;
 /// Bytes of state and blocks served to all peers together in a second. Each peer has an equal share, so that catching
 /// up does not starve agreement, and a peer that asks again and again does not starve the others.
 const SERVED_PER_SECOND_MAX: usize = 64 << 20;
+
+/// Subtrees and rows that are read in sequence cost a server far less, so it serves this many times as much of them.
+const SEQUENTIAL_FACTOR: usize = 2;
 
 /// Serves state and blocks to peers, each at a limited rate.
 pub struct Serving<S> {
@@ -36,6 +40,11 @@ impl<S: Storage> Serving<S> {
     /// Offers the state at a checkpoint that became stable.
     pub fn offer(&mut self, target: TransferTarget, state: StateAt) {
         self.pins.offer(target, state);
+    }
+
+    /// Records about how large the state is, which decides how long it may be pinned.
+    pub fn set_state_bytes(&mut self, bytes: u64) {
+        self.pins.set_state_bytes(bytes);
     }
 
     /// Drops the snapshots that were kept for too long.
@@ -68,17 +77,36 @@ impl<S: Storage> Serving<S> {
             TransferMessage::AskBlocks { id, at, offset } if rate.is_open(now_ms) => {
                 serve_blocks(&self.ledger, *id, *at, *offset)?
             }
+            TransferMessage::AskSubtrees { id, height, positions } if rate.is_open(now_ms) => {
+                match self.pins.get(from, *height, now_ms) {
+                    Some(state) => serve_subtrees(&*state.trie, *id, positions)?,
+                    None => (TransferMessage::Unavailable { id: *id }, 0),
+                }
+            }
+            TransferMessage::AskRows { id, height, table, rows } if rate.is_open(now_ms) => {
+                match self.pins.get(from, *height, now_ms) {
+                    Some(state) => serve_rows(&*state.tables, *id, *table, rows)?,
+                    None => (TransferMessage::Unavailable { id: *id }, 0),
+                }
+            }
             TransferMessage::Request(request) => (TransferMessage::Busy { id: request.id }, 0),
-            TransferMessage::AskBlocks { id, .. } => (TransferMessage::Busy { id: *id }, 0),
+            TransferMessage::AskBlocks { id, .. }
+            | TransferMessage::AskSubtrees { id, .. }
+            | TransferMessage::AskRows { id, .. } => (TransferMessage::Busy { id: *id }, 0),
             TransferMessage::Target(_)
             | TransferMessage::Chunk { .. }
             | TransferMessage::Unavailable { .. }
             | TransferMessage::Busy { .. }
             | TransferMessage::Blocks { .. }
-            | TransferMessage::Part { .. } => return Ok(None),
+            | TransferMessage::Part { .. }
+            | TransferMessage::Subtrees { .. }
+            | TransferMessage::Rows { .. } => return Ok(None),
         };
         let frame = answer.encode();
-        rate.spend(frame.len().max(read), self.peer_bytes_per_second, now_ms);
+        let is_sequential =
+            matches!(answer, TransferMessage::Subtrees { .. } | TransferMessage::Rows { .. });
+        let cost = frame.len().max(read) / if is_sequential { SEQUENTIAL_FACTOR } else { 1 };
+        rate.spend(cost, self.peer_bytes_per_second, now_ms);
         Ok(Some((answer, frame)))
     }
 }

@@ -1,12 +1,15 @@
 //! The table in which checked parts of a state wait until the state is complete.
 //!
-//! | key in [`Table::Staging`] | value                                              |
-//! |---------------------------|----------------------------------------------------|
-//! | `n` ‖ nibbles             | a node of the target's trie, checked               |
-//! | `v` ‖ path (32 bytes)     | the value of a row of the target, checked          |
-//! | `s`                       | a swap has begun: its target, encoded              |
+//! | key in [`Table::Staging`] | value |
+//! |---|---|
+//! | `n` ‖ nibbles | a node of the target's trie, checked |
+//! | `v` ‖ path (32 bytes) | the value of a row of the target that came with its page, checked |
+//! | `l` ‖ table u8 ‖ key | a missing row: its leaf's digest (32 bytes), its page's depth u8, its index in the page u8 |
+//! | `r` ‖ table u8 ‖ key | the value of a row that was listed under `l`, checked |
+//! | `k` | all listed rows are staged: this replica's root, the target's root, their number (u64 little endian) |
+//! | `s` | a swap has begun: its target, encoded |
 
-use crate::state_trie::{Child, Node, Position, root_digest};
+use crate::state_trie::{Child, Node, leaf_digest, root_digest, value_digest};
 use crate::storage::{Snapshot, StorageError, Table};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::mistake;
@@ -33,18 +36,21 @@ pub(super) fn staged_value_key(path: &Digest) -> Vec<u8> {
     [b"v", path.as_bytes().as_slice()].concat()
 }
 
-/// The staged node at a position, if it is the expected one. Anything else that lies there is left
-/// over from an older target.
-pub(super) fn staged_node(
-    reader: &dyn Snapshot,
-    position: &Position,
-    expected: &Expected,
-) -> Result<Option<Node>, StorageError> {
-    let Some(bytes) = reader.get(Table::Staging, &position.key())? else { return Ok(None) };
-    let node = Node::decode(&bytes).ok();
-    Ok(node.filter(|node| is_proven(node, expected)))
+/// Whether a value is staged under its path.
+pub(super) fn has_values(reader: &dyn Snapshot) -> Result<bool, StorageError> {
+    Ok(!reader.scan(Table::Staging, b"v", Some(b"w"), 1)?.is_empty())
+}
+
+/// Decodes a staged node, if it is the expected one. Anything else is left over from an older target.
+pub(super) fn proven_node(staged: &[u8], expected: &Expected) -> Option<Node> {
+    Node::decode(staged).ok().filter(|node| is_proven(node, expected))
 }
 
 fn is_proven(node: &Node, expected: &Expected) -> bool {
     expected.holds(node.summary()) || mistake!("chunk-unchecked")
+}
+
+/// Whether a row has this proven digest of a leaf.
+pub(super) fn has_digest(table: u8, key: &[u8], value: &[u8], digest: &Digest) -> bool {
+    leaf_digest(table, key, &value_digest(value)) == *digest || mistake!("chunk-unchecked")
 }

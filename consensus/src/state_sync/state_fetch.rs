@@ -19,7 +19,8 @@ use crate::types::{ReplicaId, Sequence};
 use crate::wire;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::reached;
-use std::collections::BTreeMap;
+use conclave_crypto::versions::{Feature, Version};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The number of a fetch, by which a ledger tells its fetches apart. A fetch begins when execution stops and ends when
@@ -95,6 +96,9 @@ pub struct StateFetch {
     members: Arc<MemberKeys>,
     cluster: Digest,
     peers: Vec<ReplicaId>,
+    /// The peers that serve whole subtrees, and rows by key.
+    bulk_peers: BTreeSet<ReplicaId>,
+    storage: Option<Arc<dyn Snapshot>>,
     step: Step,
     /// The number of the fetch under way, or of the last one.
     number: FetchNumber,
@@ -112,10 +116,33 @@ impl StateFetch {
             members,
             cluster,
             peers: Vec::new(),
+            bulk_peers: BTreeSet::new(),
+            storage: None,
             step: Step::Idle,
             number: FetchNumber::default(),
             ended: FetchNumber::default(),
             timeouts: BTreeMap::new(),
+        }
+    }
+
+    /// Lets it fetch rows in key order, which is faster for a large state. `storage` is not a snapshot but the storage
+    /// itself, to which the caller has to write each [`FetchAction::Stage`] before its next call.
+    #[must_use]
+    pub fn with_storage(mut self, storage: Arc<dyn Snapshot>) -> Self {
+        self.storage = Some(storage);
+        self
+    }
+
+    /// Records the version that the connection to a peer speaks. Until then the peer gets only messages that every
+    /// release knows.
+    pub fn set_version(&mut self, peer: ReplicaId, version: Version) {
+        if version.has(Feature::BulkTransfer) {
+            self.bulk_peers.insert(peer);
+        } else {
+            self.bulk_peers.remove(&peer);
+        }
+        if let Step::Running(_, sync) | Step::Asking(_, Some(sync)) = &mut self.step {
+            sync.bulk_peers.clone_from(&self.bulk_peers);
         }
     }
 
@@ -153,6 +180,7 @@ impl StateFetch {
     pub fn remove_peer(&mut self, peer: ReplicaId) {
         self.peers.retain(|other| *other != peer);
         self.timeouts.remove(&peer);
+        self.bulk_peers.remove(&peer);
         match &mut self.step {
             Step::Running(_, sync) | Step::Asking(_, Some(sync)) => sync.remove_peer(peer),
             Step::Proving(_, _, block) => block.remove_peer(peer),
@@ -250,8 +278,8 @@ impl StateFetch {
                 search.denies(from);
                 self.give_up_if_hopeless(&mut actions);
             }
-            (Step::Asking(search, Some(sync)), message @ TransferMessage::Chunk { .. })
-                if sync.target().height() >= search.least() =>
+            (Step::Asking(search, Some(sync)), message)
+                if message.carries_state() && sync.target().height() >= search.least() =>
             {
                 let done = sync.on_message(from, message, now_ms)?;
                 self.resume_if_served();
@@ -328,7 +356,9 @@ impl StateFetch {
                 // fewer than a million requests in a millisecond. So two transfers of one process do not use the same
                 // numbers.
                 None => {
-                    let sync = StateSync::begin(target, reader, self.peers.clone());
+                    let mut sync = StateSync::begin(target, reader, self.peers.clone())
+                        .with_storage(self.storage.clone());
+                    sync.bulk_peers.clone_from(&self.bulk_peers);
                     Box::new(sync.numbered_from(now_ms << 20).with_timeouts(&self.timeouts))
                 }
             };
@@ -346,7 +376,9 @@ impl StateFetch {
                     actions.push(FetchAction::Blame { peer, what });
                 }
                 SyncAction::Stage(batch) => {
-                    if let Step::Running(search, _) = &mut self.step {
+                    if let Step::Running(search, sync) = &mut self.step
+                        && std::mem::take(&mut sync.received)
+                    {
                         search.progressed();
                     }
                     actions.push(FetchAction::Stage(batch));

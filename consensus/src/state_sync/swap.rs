@@ -8,11 +8,16 @@
 //! before the node above them. So a stored node of the expected hash proves that everything below it is in place, and a
 //! node of another hash is simply processed again. Batches are never applied out of order, and all staged data is
 //! checked again when it is read.
+//!
+//! Rows that were fetched in key order are written in that order, all of them before the first node. A swap that is
+//! resumed writes them again.
 
 use super::check::is_value_of;
 use super::message::TransferTarget;
 use super::own::{LocalNode, LocalState};
-use super::staging::{Expected, staged_node, staged_value_key};
+use super::read_ahead::StagedNodes;
+use super::row_list::ListCursor;
+use super::staging::{Expected, staged_value_key};
 use crate::state_trie::{Leaf, Node, PAGE_LEAVES_MAX, Position, replicated, root_digest};
 use crate::storage::{Snapshot, StorageError, Table, Write, WriteBatch};
 use crate::wire;
@@ -50,6 +55,10 @@ pub enum SwapStep {
 }
 
 enum Task {
+    /// Find out whether the rows were fetched in key order.
+    Begin,
+    /// Write the listed rows from here on.
+    Copy(ListCursor),
     /// Make the subtree at a position equal to the target's, or remove it if the target has none there (`expected` is
     /// `None`). Rows in `keep` are not removed.
     Visit {
@@ -66,7 +75,7 @@ enum Task {
 
 /// A swap under way.
 ///
-/// Memory: one batch, and the siblings along one path of the trie.
+/// Memory: one batch, the nodes that are read ahead, and the siblings along one path of the trie.
 pub struct Swap {
     target: TransferTarget,
     reader: Arc<dyn Snapshot>,
@@ -74,6 +83,9 @@ pub struct Swap {
     batch: WriteBatch,
     bytes: usize,
     marked: bool,
+    nodes: StagedNodes,
+    /// Whether the missing rows are written from their list, and not with their pages.
+    listed: bool,
 }
 
 impl Swap {
@@ -108,7 +120,8 @@ impl Swap {
             keep: Arc::default(),
         };
         let batch = WriteBatch::default();
-        Self { target, reader, tasks: vec![top], batch, bytes: 0, marked }
+        let (tasks, nodes) = (vec![top, Task::Begin], StagedNodes::default());
+        Self { target, reader, tasks, batch, bytes: 0, marked, nodes, listed: false }
     }
 
     /// The state that is being installed.
@@ -124,6 +137,13 @@ impl Swap {
     pub fn next_step(&mut self, bytes_max: usize) -> Result<SwapStep, SwapError> {
         while let Some(task) = self.tasks.pop() {
             match task {
+                Task::Begin => {
+                    let list = ListCursor::sealed(&*self.reader, &self.target.state_root())?;
+                    self.listed = list.is_some();
+                    self.tasks.extend(list.map(Task::Copy));
+                    continue;
+                }
+                Task::Copy(cursor) => self.copy(cursor, bytes_max)?,
                 Task::Visit { position, expected: Some(expected), own, keep: _ } => {
                     self.place(position, expected, own)?;
                 }
@@ -149,6 +169,23 @@ impl Swap {
         Ok(SwapStep::Last(batch))
     }
 
+    /// Writes the next listed rows, about `bytes_max` bytes at most.
+    fn copy(&mut self, mut cursor: ListCursor, bytes_max: usize) -> Result<(), SwapError> {
+        if cursor.is_at_end() {
+            return Ok(());
+        }
+        for (row, value) in cursor.advance(&*self.reader, bytes_max)? {
+            let value = value.ok_or_else(|| SwapError::Incomplete {
+                what: "a row",
+                position: row.want().position.to_string(),
+            })?;
+            self.bytes += row.key.len() + value.len();
+            self.batch.put(row.table, row.key, value);
+        }
+        self.tasks.push(Task::Copy(cursor));
+        Ok(())
+    }
+
     /// Makes the subtree at a position the expected one.
     fn place(
         &mut self,
@@ -164,13 +201,13 @@ impl Swap {
             }
             return Ok(());
         }
-        let node = staged_node(&*self.reader, &position, &expected)?.ok_or_else(|| {
+        let node = self.nodes.get(&*self.reader, &position, &expected)?.ok_or_else(|| {
             SwapError::Incomplete { what: "a node", position: position.to_string() }
         })?;
         match &node {
             Node::Page(leaves) => {
                 let keep = Arc::new(leaves.iter().map(|leaf| leaf.path).collect::<Vec<_>>());
-                self.tasks.push(Task::Put { position: position.clone(), node, rows: true });
+                self.tasks.push(Task::Put { position: position.clone(), node, rows: !self.listed });
                 match own {
                     LocalNode::Nothing => {}
                     LocalNode::Leaves { leaves, .. } => self.delete_rows(&leaves, &keep),

@@ -2,34 +2,97 @@
 
 use super::message::Want;
 use super::own::LocalState;
+use super::row_list::ListedRow;
 use super::staging::Expected;
 use crate::state_trie::{Leaf, Position};
+use conclave_crypto::digest::Digest;
 use std::sync::Arc;
 
-/// A part of the target that is still to be looked at or fetched.
+/// The leaves of a page, and a bit for each one whose value is missing.
+pub(super) type MissingValues = (Arc<Vec<Leaf>>, u16);
+
+/// A node of the target's trie that is still to be looked at or fetched, or values of a page.
 #[derive(Clone)]
 pub(super) struct Task {
     pub(super) position: Position,
     pub(super) expected: Expected,
     pub(super) own: LocalState,
-    /// The leaves of the page, once it is known, and a bit for each one whose value is missing.
-    pub(super) page: Option<(Arc<Vec<Leaf>>, u16)>,
+    /// The page, once it is known.
+    pub(super) page: Option<MissingValues>,
+    pub(super) along: Along,
+}
+
+/// What a peer may send along with a node.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Along {
+    Nothing,
+    /// All values, if it is a page.
+    Values,
+    /// All nodes below it.
+    Subtree,
 }
 
 impl Task {
-    /// Whether both ask for the same part.
-    pub(super) fn is_same(&self, other: &Self) -> bool {
-        let values = |task: &Self| task.page.as_ref().map(|(_, missing)| *missing);
-        self.position == other.position && values(self) == values(other)
+    /// The task for a node alone.
+    pub(super) fn node(position: Position, expected: Expected, own: LocalState) -> Self {
+        Self { position, expected, own, page: None, along: Along::Nothing }
     }
 
     pub(super) fn want(&self) -> Want {
         let values = match &self.page {
             Some((_, missing)) => *missing,
-            // If this replica has nothing under this position, every row of a page is missing.
-            None if matches!(self.own, LocalState::Nothing) => u16::MAX,
+            None if self.along == Along::Values => u16::MAX,
             None => 0,
         };
         Want { position: self.position.clone(), node: self.page.is_none(), values }
+    }
+}
+
+/// Something for which a peer has to be asked.
+#[derive(Clone)]
+pub(super) enum Part {
+    Trie(Task),
+    Row(ListedRow),
+}
+
+/// Equal for two copies of the same part.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum PartId<'a> {
+    Trie(&'a Position, Option<u16>),
+    Row(&'a Digest),
+}
+
+impl Part {
+    pub(super) fn id(&self) -> PartId<'_> {
+        match self {
+            Self::Trie(task) => {
+                PartId::Trie(&task.position, task.page.as_ref().map(|(_, missing)| *missing))
+            }
+            Self::Row(row) => PartId::Row(&row.digest),
+        }
+    }
+
+    pub(super) fn want(&self) -> Want {
+        match self {
+            Self::Trie(task) => task.want(),
+            Self::Row(row) => row.want(),
+        }
+    }
+
+    pub(super) fn row(&self) -> Option<&ListedRow> {
+        match self {
+            Self::Trie(_) => None,
+            Self::Row(row) => Some(row),
+        }
+    }
+
+    /// The number of rows below a node whose whole subtree is missing; `None` for any other part.
+    pub(super) fn subtree_rows(&self) -> Option<u64> {
+        match self {
+            Self::Trie(Task {
+                along: Along::Subtree, expected: Expected::Child(child), ..
+            }) => Some(child.count),
+            Self::Trie(_) | Self::Row(_) => None,
+        }
     }
 }

@@ -45,7 +45,7 @@ pub(super) fn target_of(storage: &MemoryStorage, height: u64) -> TransferTarget 
 }
 
 /// Everything that must be equal in the end.
-fn content(storage: &MemoryStorage) -> Vec<(Table, Entry)> {
+pub(super) fn content(storage: &MemoryStorage) -> Vec<(Table, Entry)> {
     let tables = [Table::Store, Table::Sessions, Table::Registry, Table::Trie, Table::Staging];
     tables
         .into_iter()
@@ -214,7 +214,7 @@ fn rows(count: std::ops::Range<usize>) -> impl Strategy<Value = Rows> {
 }
 
 /// Two states with much in common.
-fn pair() -> impl Strategy<Value = (Rows, Rows)> {
+pub(super) fn pair() -> impl Strategy<Value = (Rows, Rows)> {
     (rows(0..250), rows(0..40), any::<bool>(), any::<u8>()).prop_map(|(base, extra, swap, cut)| {
         let mut other: Rows = base
             .iter()

@@ -395,6 +395,15 @@ impl Storage for RocksStorage {
         u64::try_from(self.opened.elapsed().as_nanos()).unwrap_or(u64::MAX)
     }
 
+    fn approximate_bytes(&self, table: Table) -> u64 {
+        let Ok(handle) = table_handle(&self.db, table) else { return 0 };
+        let size = |property: &str| self.db.property_int_value_cf(handle, property).ok().flatten();
+        ["rocksdb.live-sst-files-size", "rocksdb.live-blob-file-size"]
+            .into_iter()
+            .filter_map(size)
+            .sum()
+    }
+
     fn snapshot(&self) -> Result<Arc<dyn Snapshot>, StorageError> {
         self.drain_buffer()?;
         Ok(Arc::new(snapshot::RocksSnapshot::new(Arc::clone(&self.db))))

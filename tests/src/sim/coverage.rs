@@ -97,6 +97,7 @@ pub const MARKS: &[Mark] = &[
     required("a vote overtakes what waits for another record", "Effects and durability"),
     required("a vote waits for its reservation", "Durable before what"),
     required("a state is kept for who asked for it", "Catching up"),
+    required("rows are fetched in key order", "Catching up"),
     required("an OpenSession that comes again gets its session again", "Clients: exactly once"),
     required("a client closes a session with a new one", "Clients: exactly once"),
     required("a request in a session that is not open is refused", "Clients: exactly once"),

@@ -505,7 +505,6 @@ impl<E: Simulated> Node<E> {
         let (id, boot) = (self.id, self.boot);
         let jobs = executor.pending_checkpoints().expect("memory can be read");
         let diverged = executor.diverged().cloned();
-        let peers = (0..fabric.n).filter(|peer| *peer != id).map(ReplicaId).collect();
         let order = Shared::default();
         order.lock().emitted(&effects);
         let reads = Arc::new(Reads::new(boot << 32));
@@ -522,7 +521,7 @@ impl<E: Simulated> Node<E> {
             tick_due: false,
             syncing: Vec::new(),
             writes: VecDeque::new(),
-            transfer: transfer_of::<E>(fabric, peers, Arc::clone(&self.ledger), executor.reader()),
+            transfer: transfer_of::<E>(fabric, id, Arc::clone(&self.ledger), executor.reader()),
             background: BackgroundHost::new(Arc::clone(&self.ledger), executor.reader()),
             accusations: executor.reader().accusations().expect("memory can be read"),
             reader: executor.reader(),

@@ -16,10 +16,10 @@ use std::sync::Arc;
 /// Most steps in a row that a transfer takes without waiting for a peer.
 const BUSY_MAX: usize = 64;
 
-/// Makes the state transfer of a process, with these peers.
+/// Makes the state transfer of a process of this replica.
 pub(super) fn transfer_of<E: Simulated>(
     fabric: &Fabric,
-    peers: Vec<ReplicaId>,
+    id: u16,
     storage: Arc<LedgerDisk>,
     reader: LedgerHandle<LedgerDisk>,
 ) -> TransferHost<LedgerDisk> {
@@ -29,8 +29,9 @@ pub(super) fn transfer_of<E: Simulated>(
         E::PROTOCOL.verify_certificate(&cluster, members, committed)
     });
     let mut host = TransferHost::new(storage, reader, members, cluster, check);
-    for peer in peers {
-        host.add_peer(peer);
+    for peer in (0..fabric.n).filter(|peer| *peer != id) {
+        host.add_peer(ReplicaId(peer));
+        host.set_version(ReplicaId(peer), fabric.version(id, peer));
     }
     host
 }
@@ -38,7 +39,9 @@ pub(super) fn transfer_of<E: Simulated>(
 impl<E: Simulated> Node<E> {
     /// Handles a frame on the channel of state transfer.
     pub fn transfer_frame(&mut self, fabric: &mut Fabric, from: u16, bytes: &[u8]) {
-        let Ok(message) = TransferMessage::decode(bytes) else {
+        // An older release cannot decode a newer message.
+        let known = |it: &TransferMessage| fabric.version(self.id, from).carries(it.feature());
+        let Some(message) = TransferMessage::decode(bytes).ok().filter(known) else {
             return self.charge(fabric, &keys::replica(from).public(), Offence::Broken);
         };
         let now_ms = fabric.now_ms();
@@ -108,6 +111,9 @@ impl<E: Simulated> Node<E> {
         frame: Vec<u8>,
     ) {
         let (now, from) = (fabric.now, self.id);
+        // The node's mesh would drop the message. Versions do not change in a run, so here it shows a bug.
+        let is_known = fabric.version(from, to.0).carries(message.feature());
+        assert!(is_known, "r{from} sends r{} a message that their connection lacks", to.0);
         if fabric.trace.is_read() {
             let what = format!("{message:?}");
             let what: String = what.chars().take(90).collect();

@@ -136,6 +136,49 @@ impl TransferPoisoner {
 }
 
 impl TransferPoisoner {
+    /// Spoils a reply with subtrees or rows.
+    fn bulk(
+        &mut self,
+        context: &mut TraitorContext<'_>,
+        id: u64,
+        message: &TransferMessage,
+    ) -> Verdict<TransferMessage> {
+        self.served += 1;
+        let before = self.last.replace(message.clone());
+        let mut reply = match (self.poison, before) {
+            (Poison::Mixed, Some(TransferMessage::Subtrees { subtrees, .. })) => {
+                TransferMessage::Subtrees { id, subtrees }
+            }
+            (Poison::Mixed, Some(TransferMessage::Rows { values, .. })) => {
+                TransferMessage::Rows { id, values }
+            }
+            _ => message.clone(),
+        };
+        let parts = match &mut reply {
+            TransferMessage::Subtrees { subtrees, .. } => {
+                let at = context.random.index(subtrees.len());
+                &mut subtrees[at]
+            }
+            TransferMessage::Rows { values, .. } => values,
+            _ => return Verdict::Pass,
+        };
+        match self.poison {
+            Poison::Byte => {
+                let at = context.random.index(parts.len());
+                match parts[at].last_mut() {
+                    Some(last) => *last ^= 1,
+                    None => parts[at].push(0),
+                }
+            }
+            Poison::Order => parts.reverse(),
+            Poison::Endless => parts.extend(parts.clone()),
+            Poison::Nothing => reply = TransferMessage::Unavailable { id },
+            Poison::Stalls if self.served > self.patience => return Verdict::Drop,
+            Poison::Stalls | Poison::Mixed | Poison::Old | Poison::Forged => {}
+        }
+        Verdict::Instead(vec![reply])
+    }
+
     fn blocks(
         &mut self,
         context: &mut TraitorContext<'_>,
@@ -175,6 +218,9 @@ impl Adversary for TransferPoisoner {
                 Verdict::Instead(vec![self.target(context, target.clone())])
             }
             TransferMessage::Chunk { .. } => self.chunk(message),
+            TransferMessage::Subtrees { id, .. } | TransferMessage::Rows { id, .. } => {
+                self.bulk(context, *id, message)
+            }
             TransferMessage::Blocks { .. } => self.blocks(context, message),
             _ => Verdict::Pass,
         }
