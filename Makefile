@@ -54,8 +54,11 @@ test:
 	.ci/gate
 
 ## demo: four organizations, one story: faults, recovery and proofs, in about a minute
-demo: build
+demo:
+	.ci/tools build
 	.ci/tools demo
+	$(ROCKSDB)
+	$(CARGO) build --release --locked --workspace $(addprefix --bin ,conclave conclave-node conclave-demo conclave-traitor)
 	exec "$(BIN)/conclave" demo $(DEMO)
 
 ## bench: micro-benchmarks (criterion); for a cluster's throughput see `conclave bench`

@@ -338,7 +338,7 @@ pub struct Usage {
     pub memtable_bytes: u64,
     /// Table files.
     pub table_file_bytes: u64,
-    /// Blob files, which hold batch bodies, large values and nodes of the trie.
+    /// Blob files, which hold batch bodies and large values.
     pub blob_file_bytes: u64,
 }
 

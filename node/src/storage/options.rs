@@ -17,13 +17,13 @@ const LEDGER_BUFFER_BYTES: usize = 16 << 20;
 /// Batches from this size on live in blob files, so that compactions do not copy them. Bytes.
 const BODY_BLOB_BYTES_MIN: u64 = 1 << 10;
 /// The same for values of the store. They are written at random places, so that compactions would copy each of them more
-/// often the larger the state is. All nodes of the trie are in blob files for that reason. Bytes.
+/// often the larger the state is. Bytes.
 const VALUE_BLOB_BYTES_MIN: u64 = 256;
 /// A compaction moves the live values out of this share of the store's blob files, the oldest. It is small because most
 /// values are never overwritten, and moving them gains nothing.
 const OLDEST_VALUE_FILES: f64 = 0.05;
-/// The same for the trie, whose nodes are all overwritten in time. It then takes about three times its size on the disk.
-const OLDEST_NODE_FILES: f64 = 0.15;
+/// Up to this size the trie has one level below the flushed files, so that a compaction copies each node once. Bytes.
+const TRIE_LEVEL_BYTES: u64 = 2 << 30;
 /// One table file: small, so that one compaction does not hold up the next for long. Bytes.
 const TABLE_FILE_BYTES: u64 = 16 << 20;
 /// Flushed files that one compaction merges into the level below. A compaction rewrites that level, so the fewer
@@ -117,6 +117,8 @@ pub(super) fn database(
     options.set_max_background_jobs(2);
     options.set_max_file_opening_threads(1);
     options.set_max_open_files(open_files(kind, crate::process::open_files_max()));
+    // Ranges, transfers and checkpoints read files in order, which the kernel speeds up only if it may read ahead.
+    options.set_advise_random_on_open(false);
     // Flushes and compactions reach the disk in small steps, between which the journal's syncs go.
     options.set_bytes_per_sync(512 << 10);
     options.set_wal_bytes_per_sync(512 << 10);
@@ -225,7 +227,7 @@ pub(super) fn column_family(table: Option<Table>, resources: &SharedResources) -
     if table != Some(Table::Journal) {
         // A checkpoint writes the trie in order, so that few of its files overlap.
         let files =
-            if table == Some(Table::Trie) { 2 * LEVEL_ZERO_FILES } else { LEVEL_ZERO_FILES };
+            if table == Some(Table::Trie) { 3 * LEVEL_ZERO_FILES } else { LEVEL_ZERO_FILES };
         options.set_level_zero_file_num_compaction_trigger(files);
         // Writes slow down and stop only well above that, because agreement goes on and hands over further blocks.
         options.set_level_zero_slowdown_writes_trigger(5 * files / 2);
@@ -255,11 +257,15 @@ pub(super) fn column_family(table: Option<Table>, resources: &SharedResources) -
         // Reading a range passes each removed row until a compaction drops it, and a queue that is kept in the store
         // removes every row that it ever held.
         options.add_compact_on_deletion_collector_factory(REMOVED_ROWS.0, REMOVED_ROWS.1, 0.5);
-        use_collected_blob_files(&mut options, VALUE_BLOB_BYTES_MIN, OLDEST_VALUE_FILES);
+        options.set_enable_blob_files(true);
+        options.set_min_blob_size(VALUE_BLOB_BYTES_MIN);
+        options.set_blob_file_size(TABLE_FILE_BYTES);
+        options.set_enable_blob_gc(true);
+        options.set_blob_gc_age_cutoff(OLDEST_VALUE_FILES);
         options.set_blob_compression_type(DBCompressionType::Lz4);
     }
     if table == Some(Table::Trie) {
-        use_collected_blob_files(&mut options, 0, OLDEST_NODE_FILES);
+        options.set_max_bytes_for_level_base(TRIE_LEVEL_BYTES);
     }
     if table == Some(Table::Bodies) {
         options.set_enable_blob_files(true);
@@ -268,15 +274,6 @@ pub(super) fn column_family(table: Option<Table>, resources: &SharedResources) -
         options.set_blob_compression_type(DBCompressionType::Lz4);
     }
     options
-}
-
-/// Puts values of at least `bytes_min` into blob files, and lets compactions empty the `oldest` share of those.
-fn use_collected_blob_files(options: &mut Options, bytes_min: u64, oldest: f64) {
-    options.set_enable_blob_files(true);
-    options.set_min_blob_size(bytes_min);
-    options.set_blob_file_size(TABLE_FILE_BYTES);
-    options.set_enable_blob_gc(true);
-    options.set_blob_gc_age_cutoff(oldest);
 }
 
 /// How the levels of a table are compressed, from the first on. Files of the first two are merged away soon. Nodes of
