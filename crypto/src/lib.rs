@@ -14,11 +14,9 @@
 //! 3. [`signature`]: what a signature covers. Every signed message binds the protocol version, the cluster, the epoch
 //!    and its own kind, so that no signature can be replayed in another place than the one it was made for.
 //! 4. [`merkle`]: a binary Merkle tree whose root binds the number of leaves (in the spirit of RFC 6962 §2.1).
-//! 5. [`tls`]: the same keys as TLS 1.3 identities, as raw public keys (RFC 7250): there is no certificate, no
-//!    authority and nothing that expires.
-//!    [`TlsRefusal`] says what its alerts mean.
-//! 6. [`framing`], [`versions`], [`transport_limits`] and [`congestion`]: the hello, the frames, what a connection may
-//!    carry beyond the first release, the QUIC limits and the congestion control that node and client share.
+//! 5. [`versions`]: what a connection may carry beyond the first release.
+//! 6. `quic`, behind the default feature of that name: the same keys as TLS 1.3 identities, as raw public keys (RFC 7250),
+//!    without certificates or authorities; and the frames, limits and congestion control that node and client share.
 //! 7. [`cpu_time`] says what a process's CPU time was spent for, and [`signature::made`] how many signatures it made.
 //!
 //! # One rule of acceptance
@@ -40,28 +38,26 @@
 //! Hexadecimal is written and read in lower case only, so that a value has one text and re-encoding gives it back.
 #![warn(missing_docs)]
 
-pub mod congestion;
 pub mod cpu_time;
 pub mod digest;
 mod ed25519;
-pub mod framing;
 mod hex;
 pub mod keys;
 pub mod merkle;
 mod pem;
+#[cfg(feature = "quic")]
+pub mod quic;
 mod raw_signature;
-mod refusal;
 mod sha256;
 pub mod signature;
 pub mod simulation;
 pub mod strict;
-pub mod tls;
-pub mod transport_limits;
 pub mod versions;
 
 pub use digest::{Digest, Hasher, digest};
 pub use hex::HexError;
 pub use keys::{KeyCache, KeyError, PublicKey, SecretKey, VerifyingKey};
 pub use merkle::{MerkleError, MerklePath, MerkleTree, merkle_leaf};
-pub use refusal::TlsRefusal;
+#[cfg(feature = "quic")]
+pub use quic::{TlsRefusal, congestion, framing, tls, transport_limits};
 pub use signature::{Signable, Signature, SignatureError, Signed, signing_bytes, signing_prefix};

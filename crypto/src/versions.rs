@@ -11,7 +11,6 @@
 //! [`Version::has`] before sending what the feature is about. A message between replicas only has to name its feature:
 //! the mesh then drops it on connections that lack the feature.
 
-use quinn::crypto::rustls::HandshakeData;
 use std::fmt;
 
 /// A protocol that connections speak.
@@ -70,15 +69,6 @@ impl Protocol {
     pub const fn newest(self) -> Version {
         Version { protocol: self, added: self.added().len() }
     }
-
-    /// The version that a connection speaks: the first, unless its handshake chose another.
-    pub fn version(self, connection: &quinn::Connection) -> Version {
-        let data = connection.handshake_data().and_then(|data| data.downcast().ok());
-        let chosen = data.and_then(|data: Box<HandshakeData>| data.protocol);
-        self.versions()
-            .find(|version| Some(version.to_string().as_bytes()) == chosen.as_deref())
-            .unwrap_or(self.first())
-    }
 }
 
 /// A version of a protocol. Its text is its name in ALPN.
@@ -112,10 +102,10 @@ impl fmt::Display for Version {
     }
 }
 
-#[cfg(test)]
+#[cfg(all(test, feature = "quic"))]
 mod tests {
     use super::*;
-    use crate::framing::{ALPN_CLIENT, ALPN_PEER};
+    use crate::quic::framing::{ALPN_CLIENT, ALPN_PEER};
 
     #[test]
     fn the_first_version_is_always_offered_last_under_the_name_that_the_first_release_knows() {

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 /// Paths in which the engines may be called by name. All other code uses the trait `Engine`.
 const ENGINE_NAMES_ALLOWED: [&str; 11] = [
@@ -60,13 +61,14 @@ const DEPENDENCIES_FORBIDDEN: [(&str, &[&str]); 4] = [
 ];
 
 /// Modules whose files import each other one way, and how code of the same crate names them beside `super`.
-const LAYERED: [(&str, &str); 7] = [
+const LAYERED: [(&str, &str); 8] = [
     ("client/src/driver", "crate::driver::"),
     ("consensus/src/agreement/pbft", "crate::pbft::"),
     ("consensus/src/agreement/raft", "crate::raft::"),
     ("consensus/src/host", "crate::host::"),
     ("consensus/src/state_sync", "crate::state_sync::"),
     ("crypto/src", "crate::"),
+    ("crypto/src/quic", "crate::quic::"),
     ("node/src/runtime", "crate::runtime::"),
 ];
 
@@ -201,19 +203,19 @@ fn names_an_engine(code: &str) -> bool {
 fn dependencies_run_one_way_and_the_core_does_no_io() {
     let mut found = String::new();
     for (package, forbidden) in DEPENDENCIES_FORBIDDEN {
-        let path = root().join(package).join("Cargo.toml");
-        // Dependencies of a crate's tests are not those of the crate.
-        let manifest = fs::read_to_string(path).unwrap();
-        let mut in_dependencies = false;
-        for line in manifest.lines() {
-            if line.starts_with('[') {
-                in_dependencies =
-                    line.contains("dependencies") && !line.contains("dev-dependencies");
-            }
-            let name = line.split(['.', ' ', '=']).next().unwrap_or_default();
-            if in_dependencies && forbidden.contains(&name) {
-                writeln!(found, "{package}/Cargo.toml: {name}").unwrap();
-            }
+        // Dependencies of a crate's tests are not those of the crate, and those of its dependencies are.
+        let tree = Command::new(env!("CARGO"))
+            .args(["tree", "--locked", "--offline", "--edges", "normal", "--prefix", "none"])
+            .args(["--no-default-features", "--package", &format!("conclave-{package}")])
+            .current_dir(root())
+            .output()
+            .unwrap();
+        assert!(tree.status.success(), "{}", String::from_utf8_lossy(&tree.stderr));
+        let tree = String::from_utf8(tree.stdout).unwrap();
+        let names: BTreeSet<&str> =
+            tree.lines().filter_map(|line| line.split(' ').next()).collect();
+        for name in forbidden.iter().filter(|name| names.contains(*name)) {
+            writeln!(found, "{package}/Cargo.toml: {name}").unwrap();
         }
     }
     fail_if_any("a crate depends on what it must not know", &found);

@@ -11,7 +11,7 @@
 //! In TLS 1.3 the client's handshake is complete before the server has looked at the client's key. A refused client
 //! therefore sees a connection that closes soon after it was made; nothing counts before the application's own hello.
 //!
-//! [`transport_limits`](crate::transport_limits) sets how many streams and bytes a peer may use.
+//! [`transport_limits`](crate::quic::transport_limits) sets how many streams and bytes a peer may use.
 //!
 //! A key travels as a SubjectPublicKeyInfo of 44 bytes (RFC 8410 §4):
 //!

@@ -14,7 +14,7 @@
 //! - The next packet is for the stream of the highest priority that has something to send. This needs quinn's send
 //!   fairness: without it a stream that is partly sent goes first whatever its priority, and votes wait for whole
 //!   batches.
-//! - Loss makes a connection slower only where it is a sign of congestion: see [`congestion`](crate::congestion).
+//! - Loss makes a connection slower only where it is a sign of congestion: see [`congestion`](crate::quic::congestion).
 //! - Acknowledgements are asked for every 16 packets or after 5 ms. Votes go both ways all the time, so nearly every
 //!   acknowledgement rides on a packet that leaves anyway, where quinn's default sends a packet of its own for every
 //!   second one received, each of which costs both sides a system call and a wake-up.
@@ -29,7 +29,7 @@ use std::time::Duration;
 
 use quinn::{AckFrequencyConfig, IdleTimeout, MtuDiscoveryConfig, TransportConfig, VarInt};
 
-use crate::congestion::LossTolerantConfig;
+use crate::quic::congestion::LossTolerantConfig;
 
 /// The largest packet payload that may be configured. quinn hands the kernel up to ten packets at once, and what does
 /// not fit into 64 KiB is lost, so that above about 6,500 bytes throughput collapses.
