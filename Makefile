@@ -80,9 +80,7 @@ fuzz:
 
 ## sim: attacks a simulated cluster for ten minutes: liars, lost power, split networks
 sim:
-	.ci/tools build
-	$(ROCKSDB)
-	$(CARGO) build --release --locked -p conclave-tests --features simulation --bin conclave-sim
+	$(CARGO) build --release --locked -p conclave-sim --features simulation
 	exec "$(BIN)/conclave-sim" $(SIM)
 
 ## siege: attacks a real cluster of this machine: kills, partitions, full disks, floods, liars

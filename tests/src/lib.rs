@@ -24,7 +24,6 @@ pub mod fuzz;
 pub mod history;
 pub mod hosts;
 pub mod http;
-pub mod linearizable;
 pub mod machine;
 pub mod node;
 pub mod output;
@@ -35,14 +34,15 @@ pub mod quic;
 pub mod raw_client;
 pub mod recorder;
 pub mod siege;
-#[cfg(feature = "simulation")]
-pub mod sim;
 mod skip;
 pub mod wait;
 pub mod workload;
 
 pub use cluster::{Cluster, Setup};
 pub use command::Outcome;
+pub use conclave_linearizability::linearizable;
 pub use conclave_node::traitor;
+#[cfg(feature = "simulation")]
+pub use conclave_sim as sim;
 pub use skip::skipped;
 pub use workload::Workload;

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Paths in which the engines may be called by name. All other code uses the trait `Engine`.
-const ENGINE_NAMES_ALLOWED: [&str; 11] = [
+const ENGINE_NAMES_ALLOWED: [&str; 12] = [
     "consensus/src/agreement/pbft",
     "consensus/src/agreement/raft",
     // States which faults each protocol tolerates.
@@ -24,12 +24,13 @@ const ENGINE_NAMES_ALLOWED: [&str; 11] = [
     // Replicas that lie, each around an engine that does not.
     "node/src/traitor",
     "node/src/bin/conclave-traitor.rs",
+    "sim",
     "tests",
     "benches",
 ];
 
 /// Crates that do IO, know the time or are another layer, by the crate that must not depend on them.
-const DEPENDENCIES_FORBIDDEN: [(&str, &[&str]); 4] = [
+const DEPENDENCIES_FORBIDDEN: [(&str, &[&str]); 5] = [
     (
         "crypto",
         &[
@@ -58,6 +59,7 @@ const DEPENDENCIES_FORBIDDEN: [(&str, &[&str]); 4] = [
     ),
     ("config", &["conclave-node", "conclave-client", "tokio", "quinn", "rocksdb"]),
     ("client", &["conclave-node", "rocksdb"]),
+    ("sim", &["conclave-node", "conclave-client", "tokio", "rocksdb"]),
 ];
 
 /// Modules whose files import each other one way, and how code of the same crate names them beside `super`.
@@ -135,7 +137,7 @@ fn root() -> PathBuf {
 fn sources() -> Vec<Source> {
     let root = root();
     let mut sources = Vec::new();
-    for package in ["crypto", "consensus", "config", "node", "client", "tests", "benches"] {
+    for package in ["crypto", "consensus", "config", "node", "client", "sim", "tests", "benches"] {
         collect(&root, &root.join(package), &mut sources);
     }
     assert!(sources.len() > 20, "the tree was not found at {}", root.display());

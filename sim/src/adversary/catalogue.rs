@@ -1,0 +1,107 @@
+//! The catalogue of attacks: each has a number, and an attack in this module or another place that tests it.
+
+/// One entry of the catalogue.
+#[derive(Clone, Copy, Debug)]
+pub struct Entry {
+    /// Its number.
+    pub number: u8,
+    /// The name of the attack.
+    pub what: &'static str,
+    /// The names of the attacks in [`super::all`] that play it.
+    pub attacks: &'static [&'static str],
+    /// The place that tests it where no seed plays it, as a path in the repository.
+    pub elsewhere: Option<&'static str>,
+}
+
+const fn run(number: u8, what: &'static str, attacks: &'static [&'static str]) -> Entry {
+    Entry { number, what, attacks, elsewhere: None }
+}
+
+const fn elsewhere(number: u8, what: &'static str, place: &'static str) -> Entry {
+    Entry { number, what, attacks: &[], elsewhere: Some(place) }
+}
+
+/// All entries, by number.
+pub const CATALOGUE: &[Entry] = &[
+    run(1, "equivocating primary", &["equivocating-primary"]),
+    run(2, "silent primary", &["silent-primary"]),
+    run(3, "slow primary", &["slow-primary"]),
+    run(4, "censor", &["censor"]),
+    run(5, "selective sender", &["selective-sender"]),
+    run(6, "vote equivocator", &["vote-equivocator"]),
+    run(7, "corrupt-signature flooder", &["signature-flooder"]),
+    run(8, "stale and future views", &["view-spammer"]),
+    run(9, "VIEW-CHANGE liar", &["view-change-liar"]),
+    run(10, "NEW-VIEW liar", &["new-view-liar"]),
+    run(11, "checkpoint liar", &["checkpoint-liar"]),
+    run(12, "state-transfer poisoner", &["transfer-poisoner", "lone-server"]),
+    run(13, "malformed and oversized frames", &["malformed-frames"]),
+    elsewhere(14, "QUIC slowloris", "tests/src/siege/slowloris.rs"),
+    run(
+        15,
+        "forged or dead client requests",
+        &["forging-client", "duplicating-client", "forged-batch"],
+    ),
+    run(16, "reply liar", &["reply-liar"]),
+    run(17, "client flood", &["flooding-client", "bursting-client"]),
+    run(18, "replay of captures", &["replayer"]),
+    elsewhere(19, "twin", "sim/src/twins/mod.rs"),
+    run(20, "amnesiac, and who makes others believe that they are", &["amnesiac", "vote-keeper"]),
+    run(21, "sequence exhauster", &["sequence-exhauster"]),
+    run(22, "small-scope mutator", &["mutator"]),
+    run(23, "asymmetric partitioner", &["asymmetric-partitioner"]),
+    run(24, "reconfigurer", &["reconfigurer"]),
+    run(25, "collusion", &["colluders"]),
+    run(26, "certificate for a batch that nobody else has", &["body-hoarder"]),
+    run(27, "fetch, Rejoin and SUSPECT spammer", &["fetch-spammer"]),
+    run(28, "VIEW-CHANGE kept and sent views later", &["kept-view-change"]),
+    run(29, "checkpoint withholder", &["checkpoint-withholder"]),
+    run(30, "clock liar", &["clock-liar"]),
+    run(31, "key grinder", &["key-grinder"]),
+    run(32, "session evicter and replayer", &["session-replayer"]),
+    run(33, "evidence forger", &["evidence-forger"]),
+    run(34, "attestations offered as CHECKPOINTs", &["attested-checkpoint"]),
+    elsewhere(35, "receipt tamperer", "sim/src/adversary/receipt_tamperer.rs"),
+    run(36, "SUSPECT to one replica only, then silence", &["lone-suspect"]),
+    run(37, "false epoch ends, void batches and old Rejoins", &["epoch-liar", "void-supplier"]),
+    run(38, "serial rejoiner", &["serial-rejoiner"]),
+    run(39, "backups first", &["backups-first"]),
+    run(40, "refused changes without end", &["change-pipeliner"]),
+    run(41, "old requests to backups alone", &["backup-replayer"]),
+];
+
+/// The number of an attack.
+#[must_use]
+pub fn number_of(attack: &str) -> Option<u8> {
+    CATALOGUE.iter().find(|entry| entry.attacks.contains(&attack)).map(|entry| entry.number)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::all;
+    use super::*;
+    use std::path::Path;
+
+    #[test]
+    fn each_catalogue_entry_names_known_attacks_or_an_existing_file() {
+        let numbers: Vec<u8> = CATALOGUE.iter().map(|entry| entry.number).collect();
+        assert_eq!(numbers, (1..=41).collect::<Vec<u8>>());
+        let known: Vec<&str> = all().iter().map(|attack| attack.name).collect();
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
+        for Entry { number, attacks, elsewhere, .. } in CATALOGUE {
+            assert!(
+                !attacks.is_empty() || elsewhere.is_some(),
+                "entry {number} names neither an attack nor a file"
+            );
+            assert!(attacks.iter().all(|name| known.contains(name)), "{number}: {attacks:?}");
+            assert!(elsewhere.is_none_or(|place| root.join(place).is_file()), "{elsewhere:?}");
+        }
+    }
+
+    #[test]
+    fn every_attack_is_in_the_catalogue() {
+        for attack in all() {
+            assert!(number_of(attack.name).is_some(), "{} has no number", attack.name);
+        }
+    }
+}

@@ -1,0 +1,452 @@
+//! The interface of a traitor, and the honest half with which it works.
+
+use super::forge;
+use crate::engine::{AnyMessage, Simulated};
+use crate::fabric::{Event, Fabric};
+use crate::keys;
+use crate::node::Node;
+use crate::random::Random;
+use conclave_consensus::client_wire::{ClientFrame, NodeFrame};
+use conclave_consensus::engine::Engine;
+use conclave_consensus::membership::{Genesis, Membership};
+use conclave_consensus::pbft::Pbft;
+use conclave_consensus::pbft::certificate::primary;
+use conclave_consensus::pbft::message::{Message, Vote};
+use conclave_consensus::raft::{self, Raft};
+use conclave_consensus::state_sync::TransferMessage;
+use conclave_consensus::types::{Epoch, ReplicaId, Sequence, Timestamp, View};
+use conclave_consensus::wire;
+use conclave_crypto::digest::Digest;
+use conclave_crypto::keys::SecretKey;
+use conclave_crypto::signature::{Signable, Signed};
+use std::sync::Arc;
+
+/// The fate of a message that the honest half wants to send.
+#[derive(Clone, Debug)]
+pub enum Verdict<T> {
+    /// It is sent.
+    Pass,
+    /// It is not sent.
+    Drop,
+    /// These are sent in its place.
+    Instead(Vec<T>),
+}
+
+/// A liar. It acts through its [`TraitorContext`]; by default each method does what the honest half would do.
+pub trait Adversary {
+    /// Called for each message that the honest half wants to send to a replica.
+    fn sending(
+        &mut self,
+        context: &mut TraitorContext<'_>,
+        to: ReplicaId,
+        message: &Message,
+    ) -> Verdict<Message> {
+        let _ = (context, to, message);
+        Verdict::Pass
+    }
+
+    /// Called for each message of Raft that the honest half wants to send to a replica.
+    fn sending_raft(
+        &mut self,
+        to: ReplicaId,
+        message: &raft::message::Message,
+    ) -> Verdict<raft::message::Message> {
+        let _ = (to, message);
+        Verdict::Pass
+    }
+
+    /// Called for each frame that arrives. Returns whether the honest half sees it. `message` is the decoded frame, if
+    /// it can be decoded; nothing in it was verified.
+    fn receiving(
+        &mut self,
+        context: &mut TraitorContext<'_>,
+        from: ReplicaId,
+        bytes: &[u8],
+        message: Option<&Message>,
+    ) -> bool {
+        let _ = (context, from, bytes, message);
+        true
+    }
+
+    /// Called for each message of a state transfer that the honest half wants to send.
+    fn transferring(
+        &mut self,
+        context: &mut TraitorContext<'_>,
+        to: ReplicaId,
+        message: &TransferMessage,
+    ) -> Verdict<TransferMessage> {
+        let _ = (context, to, message);
+        Verdict::Pass
+    }
+
+    /// Called for each frame that the honest half wants to send to a client.
+    fn answering(
+        &mut self,
+        context: &mut TraitorContext<'_>,
+        client: u16,
+        frame: &NodeFrame,
+    ) -> Verdict<NodeFrame> {
+        let _ = (context, client, frame);
+        Verdict::Pass
+    }
+
+    /// Called for each frame of a client. Returns whether the honest half sees it.
+    fn asked(
+        &mut self,
+        context: &mut TraitorContext<'_>,
+        client: u16,
+        frame: Option<&ClientFrame>,
+    ) -> bool {
+        let _ = (context, client, frame);
+        true
+    }
+
+    /// Called every ten milliseconds.
+    fn tick(&mut self, context: &mut TraitorContext<'_>) {
+        let _ = context;
+    }
+}
+
+/// The present knowledge of the honest half; while it is down, that of the genesis.
+#[derive(Clone, Debug)]
+pub struct Knowledge {
+    /// The epoch's members.
+    pub membership: Arc<Membership>,
+    /// The epoch in force.
+    pub epoch: Epoch,
+    /// The view.
+    pub view: View,
+    /// Its primary.
+    pub primary: ReplicaId,
+    /// The low water mark, h.
+    pub low: Sequence,
+    /// The high water mark, h + L.
+    pub high: Sequence,
+    /// The sequence up to which everything is decided.
+    pub decided: Sequence,
+}
+
+enum Deed {
+    Peer { to: u16, bulk: bool, bytes: Arc<Vec<u8>>, after: u64 },
+    Client { client: u16, bytes: Arc<Vec<u8>> },
+    CopyDisks,
+    RestoreDisks { both: bool },
+    Clock { skew_ms: i64 },
+}
+
+/// The means of a traitor: its own key, its knowledge, and the network.
+pub struct TraitorContext<'a> {
+    /// The id of its replica.
+    pub id: ReplicaId,
+    /// Milliseconds since the run began.
+    pub now_ms: u64,
+    /// Its wall clock.
+    pub wall: Timestamp,
+    /// The cluster's genesis.
+    pub genesis: &'a Genesis,
+    /// The cluster id.
+    pub cluster: Digest,
+    /// The knowledge of the honest half.
+    pub knows: Knowledge,
+    /// Its own source of random numbers.
+    pub random: &'a mut Random,
+    /// The number of clients, hostile ones included.
+    pub clients: u16,
+    key: Arc<SecretKey>,
+    deeds: Vec<Deed>,
+}
+
+impl TraitorContext<'_> {
+    /// Whether it leads the view.
+    #[must_use]
+    pub fn is_primary(&self) -> bool {
+        self.knows.primary == self.id
+    }
+
+    /// The other replicas.
+    pub fn others(&self) -> Vec<ReplicaId> {
+        self.genesis.membership.ids().filter(|id| *id != self.id).collect()
+    }
+
+    /// Sends a message now.
+    pub fn send(&mut self, to: ReplicaId, message: &Message) {
+        self.send_later(to, message, 0);
+    }
+
+    /// Sends a message after `after_ms` milliseconds.
+    pub fn send_later(&mut self, to: ReplicaId, message: &Message, after_ms: u64) {
+        let bytes = Arc::new(Pbft::encode(message));
+        self.deeds.push(Deed::Peer { to: to.0, bulk: false, bytes, after: after_ms * 1000 });
+    }
+
+    /// Sends a message to every other replica.
+    pub fn send_all(&mut self, message: &Message) {
+        for to in self.others() {
+            self.send(to, message);
+        }
+    }
+
+    /// Sends any bytes, on the channel of state transfer or on that of the protocol.
+    pub fn send_bytes(&mut self, to: ReplicaId, bulk: bool, bytes: Vec<u8>) {
+        self.deeds.push(Deed::Peer { to: to.0, bulk, bytes: Arc::new(bytes), after: 0 });
+    }
+
+    /// Sends a message of state transfer.
+    pub fn send_transfer(&mut self, to: ReplicaId, message: &TransferMessage) {
+        self.send_transfer_later(to, message, 0);
+    }
+
+    /// Sends a message of state transfer after `after_ms` milliseconds.
+    pub fn send_transfer_later(&mut self, to: ReplicaId, message: &TransferMessage, after_ms: u64) {
+        let bytes = Arc::new(message.encode());
+        self.deeds.push(Deed::Peer { to: to.0, bulk: true, bytes, after: after_ms * 1000 });
+    }
+
+    /// Sends a frame to a client.
+    pub fn answer(&mut self, client: u16, frame: &NodeFrame) {
+        self.answer_bytes(client, wire::encode(frame));
+    }
+
+    /// Sends any bytes to a client.
+    pub fn answer_bytes(&mut self, client: u16, bytes: Vec<u8>) {
+        self.deeds.push(Deed::Client { client, bytes: Arc::new(bytes) });
+    }
+
+    /// Signs a PRE-PREPARE, PREPARE or COMMIT as itself.
+    #[must_use]
+    pub fn vote(
+        &self,
+        kind: u8,
+        epoch: Epoch,
+        view: View,
+        sequence: Sequence,
+        digest: Digest,
+    ) -> Vote {
+        forge::vote(&self.key, &self.cluster, kind, epoch, view, sequence, digest)
+    }
+
+    /// Signs anything as itself.
+    #[must_use]
+    pub fn sign<T: Signable>(&self, value: T) -> Signed<T> {
+        Signed::sign(value, &self.key, &self.cluster)
+    }
+
+    /// Its own key.
+    #[must_use]
+    pub fn key(&self) -> &SecretKey {
+        &self.key
+    }
+
+    /// Keeps a copy of its disks as they are.
+    pub fn copy_disks(&mut self) {
+        self.deeds.push(Deed::CopyDisks);
+    }
+
+    /// Puts the copy back, of the journal alone or of both disks, and starts the replica from it. Only
+    /// [`Adversary::tick`] may call this: during every other call the honest half is in the middle of a step.
+    pub fn restore_disks(&mut self, both: bool) {
+        self.deeds.push(Deed::RestoreDisks { both });
+    }
+
+    /// Sets by how many milliseconds its wall clock is ahead of the true time.
+    pub fn set_clock(&mut self, skew_ms: i64) {
+        self.deeds.push(Deed::Clock { skew_ms });
+    }
+}
+
+/// The adversaries that share one replica's key.
+pub struct Traitor {
+    adversaries: Vec<Box<dyn Adversary>>,
+    random: Random,
+}
+
+impl Traitor {
+    /// A traitor of these adversaries, which see each message in this order.
+    #[must_use]
+    pub fn new(adversaries: Vec<Box<dyn Adversary>>, random: Random) -> Self {
+        Self { adversaries, random }
+    }
+}
+
+impl<E: Simulated> Node<E> {
+    /// Lets the traitor act, and carries out what it did.
+    fn as_traitor<R>(
+        &mut self,
+        fabric: &mut Fabric,
+        act: impl FnOnce(&mut [Box<dyn Adversary>], &mut TraitorContext<'_>) -> R,
+    ) -> Option<R> {
+        let mut traitor = self.traitor.take()?;
+        let genesis = Arc::clone(&fabric.genesis);
+        let mut context = TraitorContext {
+            id: ReplicaId(self.id),
+            now_ms: fabric.now_ms(),
+            wall: fabric.wall(self.skew_ms),
+            genesis: &genesis,
+            cluster: fabric.cluster,
+            knows: self.knowledge(&genesis),
+            random: &mut traitor.random,
+            clients: fabric.clients,
+            key: keys::replica(self.id),
+            deeds: Vec::new(),
+        };
+        let done = act(&mut traitor.adversaries, &mut context);
+        let deeds = context.deeds;
+        self.traitor = Some(traitor);
+        let from = self.id;
+        for deed in deeds {
+            match deed {
+                Deed::Peer { to, bulk, bytes, after: 0 } => {
+                    fabric.send_peer(from, to, bulk, &bytes);
+                }
+                Deed::Peer { to, bulk, bytes, after } => {
+                    fabric.schedule(after, Event::Held { from, to, bulk, bytes });
+                }
+                Deed::Client { client, bytes } => fabric.send_answer(from, client, &bytes),
+                Deed::CopyDisks => self.copy_disks(),
+                Deed::RestoreDisks { both } => self.forget(fabric, both),
+                Deed::Clock { skew_ms } => self.skew_ms = skew_ms,
+            }
+        }
+        Some(done)
+    }
+
+    /// Kills the replica's process, puts the copy back onto its disks, and starts it again.
+    fn forget(&mut self, fabric: &mut Fabric, both: bool) {
+        if !self.has_copy() {
+            return;
+        }
+        let epoch = self.status().map_or(0, |status| status.epoch.0);
+        self.crash(fabric);
+        self.restore(both, epoch);
+        fabric.schedule(5_000, Event::Start { id: self.id });
+    }
+
+    fn knowledge(&self, genesis: &Genesis) -> Knowledge {
+        let known = self
+            .process
+            .as_ref()
+            .and_then(|process| Some((process, E::progress(&process.decode_context)?)));
+        match known {
+            Some((process, progress)) => {
+                let membership = Arc::clone(&process.decode_context.membership);
+                Knowledge {
+                    epoch: progress.epoch,
+                    view: progress.view,
+                    primary: primary(&membership, progress.view),
+                    low: progress.low,
+                    high: progress.high,
+                    decided: process.status.decided,
+                    membership,
+                }
+            }
+            None => Knowledge {
+                membership: Arc::new(genesis.membership.clone()),
+                epoch: Epoch(0),
+                view: View(0),
+                primary: primary(&genesis.membership, View(0)),
+                low: Sequence(0),
+                high: Sequence(genesis.limits.window),
+                decided: Sequence(0),
+            },
+        }
+    }
+
+    /// Lets the traitor act. Called every ten milliseconds.
+    pub fn traitor_tick(&mut self, fabric: &mut Fabric) {
+        let _ = self.as_traitor(fabric, |adversaries, context| {
+            for mind in adversaries {
+                mind.tick(context);
+            }
+        });
+    }
+
+    /// Shows the traitor a peer's frame, and returns whether the honest half sees it.
+    pub fn traitor_receives(&mut self, fabric: &mut Fabric, from: u16, bytes: &[u8]) -> bool {
+        let message = wire::decode::<Message>(bytes, wire::FRAME_BYTES_MAX).ok();
+        let from = ReplicaId(from);
+        let sees = self.as_traitor(fabric, |adversaries, context| {
+            adversaries
+                .iter_mut()
+                .all(|mind| mind.receiving(context, from, bytes, message.as_ref()))
+        });
+        sees.unwrap_or(true)
+    }
+
+    /// Shows the traitor a client's frame, and returns whether the honest half sees it.
+    pub fn traitor_is_asked(&mut self, fabric: &mut Fabric, client: u16, bytes: &[u8]) -> bool {
+        let frame = wire::decode::<ClientFrame>(bytes, wire::FRAME_BYTES_MAX).ok();
+        let sees = self.as_traitor(fabric, |adversaries, context| {
+            adversaries.iter_mut().all(|mind| mind.asked(context, client, frame.as_ref()))
+        });
+        sees.unwrap_or(true)
+    }
+
+    pub(crate) fn send_as_traitor(&mut self, fabric: &mut Fabric, to: u16, message: &E::Message) {
+        let target = ReplicaId(to);
+        let frames: Option<Vec<Vec<u8>>> =
+            self.as_traitor(fabric, |adversaries, context| match E::said(message) {
+                AnyMessage::Pbft(message) => {
+                    let left =
+                        pass(adversaries, message, |mind, it| mind.sending(context, target, it));
+                    left.iter().map(Pbft::encode).collect()
+                }
+                AnyMessage::Raft(message) => {
+                    let left = pass(adversaries, message, |mind, it| mind.sending_raft(target, it));
+                    left.iter().map(Raft::encode).collect()
+                }
+            });
+        for bytes in frames.unwrap_or_default() {
+            fabric.send_peer(self.id, to, false, &Arc::new(bytes));
+        }
+    }
+
+    pub(crate) fn send_transfer_as_traitor(
+        &mut self,
+        fabric: &mut Fabric,
+        to: u16,
+        message: &TransferMessage,
+    ) {
+        let target = ReplicaId(to);
+        let left = self.as_traitor(fabric, |adversaries, context| {
+            pass(adversaries, message, |mind, message| mind.transferring(context, target, message))
+        });
+        for message in left.unwrap_or_default() {
+            fabric.send_peer(self.id, to, true, &Arc::new(message.encode()));
+        }
+    }
+
+    pub(crate) fn answer_as_traitor(
+        &mut self,
+        fabric: &mut Fabric,
+        client: u16,
+        frame: &NodeFrame,
+    ) {
+        let left = self.as_traitor(fabric, |adversaries, context| {
+            pass(adversaries, frame, |mind, frame| mind.answering(context, client, frame))
+        });
+        for frame in left.unwrap_or_default() {
+            fabric.send_answer(self.id, client, &Arc::new(wire::encode(&frame)));
+        }
+    }
+}
+
+/// Passes a message through all adversaries in turn, and returns the messages that are left.
+fn pass<T: Clone>(
+    adversaries: &mut [Box<dyn Adversary>],
+    first: &T,
+    mut say: impl FnMut(&mut dyn Adversary, &T) -> Verdict<T>,
+) -> Vec<T> {
+    let mut left = vec![first.clone()];
+    for mind in adversaries {
+        let mut next = Vec::with_capacity(left.len());
+        for thing in left {
+            match say(mind.as_mut(), &thing) {
+                Verdict::Pass => next.push(thing),
+                Verdict::Drop => {}
+                Verdict::Instead(others) => next.extend(others),
+            }
+        }
+        left = next;
+    }
+    left
+}

@@ -1,0 +1,344 @@
+//! The properties that must hold in every run, one file each, fed with facts.
+//!
+//! A [`Check`] sees [`Fact`]s in the order in which they happen and refuses the first that breaks its property. The
+//! checks know which replicas are traitors and whose disks were lost; all others have to keep to the protocol. Wherever
+//! they can, they judge what was signed, executed or answered, and not what a replica says about itself.
+
+mod accountability;
+mod acknowledged;
+mod agreement;
+mod caps;
+mod certificates;
+mod charges;
+mod checkpoints;
+mod durability;
+mod exactly_once;
+pub mod keeping;
+mod leaving;
+pub mod liveness;
+mod monotonic;
+pub(super) mod raft;
+mod receipts;
+mod rejoins;
+mod signatures;
+mod state;
+#[cfg(test)]
+pub(crate) mod testing;
+mod validity;
+
+pub use conclave_linearizability::linearizable;
+
+use super::engine::AnyMessage;
+use super::signatures::SignedSlot;
+use conclave_consensus::client_session::{Completion, Misbehaviour};
+use conclave_consensus::engine::{
+    Checkpointed, Committed, EngineStatus, Evidence, JournalKey, Reject,
+};
+use conclave_consensus::executor::Executed;
+use conclave_consensus::host::{NewFault, Offence};
+use conclave_consensus::membership::Genesis;
+use conclave_consensus::message::{BlockHeader, CheckpointCertificate, SignedRequest};
+use conclave_consensus::read_wire::Consistency;
+use conclave_consensus::replica::JournalWrite;
+use conclave_consensus::state_sync::TransferTarget;
+use conclave_consensus::types::{ClientId, Sequence, Term};
+use conclave_crypto::PublicKey;
+use conclave_crypto::digest::Digest;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::Arc;
+
+/// Something that happened in a run, for the checks.
+#[derive(Clone, Copy)]
+pub enum Fact<'a> {
+    /// A process started.
+    Started { replica: u16, boot: u64 },
+    /// A process took a step.
+    Stepped {
+        replica: u16,
+        boot: u64,
+        status: &'a EngineStatus,
+        height: Sequence,
+        /// Effects that wait for the journal.
+        waiting: usize,
+        /// Records in the journal.
+        journal: usize,
+    },
+    /// A replica that has its whole journal signed a message and sent it.
+    Signed { replica: u16, signed: SignedSlot },
+    /// A replica that is no traitor sends this.
+    Sent { replica: u16, message: AnyMessage<'a> },
+    /// An effect left before `records` of the records that it has to wait for were on the disk.
+    Overtook { replica: u16, records: u64 },
+    /// A replica's engine passed a decided batch to the ledger.
+    Decided { replica: u16, committed: &'a Committed },
+    /// A replica is about to store this block, which is older than the state that it was sent.
+    Filled { replica: u16, committed: &'a Committed },
+    /// A replica may drop what its journal holds at or below this checkpoint.
+    Stable { replica: u16, certificate: &'a CheckpointCertificate },
+    /// A replica executed a block.
+    Executed { replica: u16, executed: &'a Executed },
+    /// A replica's disk holds a checkpoint.
+    Checkpointed { replica: u16, flipped: bool, done: &'a Checkpointed },
+    /// A replica's engine writes these records to the journal, after all that it wrote before.
+    Journals { replica: u16, write: &'a JournalWrite },
+    /// A process found this in its journal.
+    Recovered { replica: u16, records: &'a [(JournalKey, Vec<u8>)] },
+    /// The leader of this term may answer reads alone until this time, microseconds; if the time is past, it has no
+    /// lease.
+    Leased { replica: u16, term: Term, until: u64 },
+    /// A correct client got the answer to a read that was not ordered, from the state at this height.
+    Read { client: u16, replica: u16, consistency: Consistency, height: Sequence },
+    /// A correct client asks for a read that is not ordered.
+    AsksToRead { client: u16 },
+    /// A replica sends a message as the leader of this term. `now` is in microseconds.
+    Leads { replica: u16, boot: u64, term: Term, now: u64 },
+    /// A replica put a transferred state in place.
+    Installed { replica: u16, target: &'a TransferTarget },
+    /// A replica attested this block to a client.
+    Attested { replica: u16, header: &'a BlockHeader },
+    /// A replica decoded a peer's frame.
+    Decoded { replica: u16, from: u16, bytes: usize, verifications: u64, accepted: bool },
+    /// A replica's engine refused a peer's message.
+    Rejected { replica: u16, from: u16, reason: &'a Reject },
+    /// A replica holds proof of misbehaviour.
+    Evidence { replica: u16, evidence: &'a Evidence },
+    /// A replica writes the file of a proof.
+    Kept { replica: u16, fault: &'a NewFault },
+    /// A replica charges a client or peer for useless work; `throttled` if a node would now stop reading from it.
+    Charged { replica: u16, key: &'a PublicKey, offence: Offence, throttled: bool },
+    /// A replica blames a peer for state that is not certified.
+    Blamed { replica: u16, peer: u16 },
+    /// A replica finds that its ledger differs from a certified state.
+    Diverged { replica: u16, flipped: bool },
+    /// A replica finds that its journal was rolled back.
+    RolledBack { replica: u16, lost: bool, reason: &'a str },
+    /// A replica stops because more than f faults are proven.
+    Halted { replica: u16, reason: &'a str },
+    /// A correct client sent a request.
+    Asked { client: u16, request: &'a SignedRequest },
+    /// A correct client believes an answer.
+    Answered { client: u16, completion: &'a Completion, called: u64 },
+    /// A correct client found a replica lying.
+    Caught { client: u16, replica: u16, what: &'a Misbehaviour },
+    /// The run is over, and this replica's ledger ends here. Blocks below a transferred state may be missing.
+    Final { replica: u16, height: Sequence, header: &'a dyn Fn(Sequence) -> Option<Digest> },
+    /// The rows of all replicated tables at the end.
+    Rows { replica: u16, height: Sequence, digest: u128 },
+}
+
+/// The roles of replicas and clients in a run.
+#[derive(Clone, Debug)]
+pub struct Roles {
+    /// The cluster's genesis.
+    pub genesis: Arc<Genesis>,
+    /// Replicas that may break the protocol.
+    pub traitors: BTreeSet<u16>,
+    /// Correct clients, by key.
+    pub clients: BTreeMap<ClientId, u16>,
+    /// Replicas whose disks were ever lost or replaced by an old copy.
+    pub forgetful: BTreeSet<u16>,
+    /// Replicas whose ledger a fault of the disk changed unnoticed, until certified state is in place again.
+    pub damaged: BTreeSet<u16>,
+}
+
+impl Roles {
+    /// Whether this replica keeps to the protocol.
+    #[must_use]
+    pub fn is_correct(&self, replica: u16) -> bool {
+        !self.traitors.contains(&replica)
+    }
+
+    /// How many replicas may be faulty, ⌊(n−1)/3⌋, computed without the product's code.
+    #[must_use]
+    pub fn f(&self) -> usize {
+        (self.genesis.membership.members.len() - 1) / 3
+    }
+
+    /// The size of a quorum, any two of which share a correct replica: ⌈(n+f+1)/2⌉, computed without the product's
+    /// code.
+    #[must_use]
+    pub fn quorum(&self) -> usize {
+        (self.genesis.membership.members.len() + self.f() + 1).div_ceil(2)
+    }
+
+    /// Replicas that lie, and those whose disks were ever lost.
+    pub fn unreliable(&self) -> impl Iterator<Item = u16> + '_ {
+        self.traitors.union(&self.forgetful).copied()
+    }
+
+    /// Whether this replica is correct and its ledger is undamaged.
+    #[must_use]
+    pub fn is_sound(&self, replica: u16) -> bool {
+        self.is_correct(replica) && !self.damaged.contains(&replica)
+    }
+}
+
+/// One property.
+pub trait Check {
+    /// Its name, as a violation shows it.
+    fn name(&self) -> &'static str;
+
+    /// Checks a fact.
+    ///
+    /// # Errors
+    /// If the fact breaks the property; says how.
+    fn see(&mut self, fact: &Fact<'_>, roles: &Roles) -> Result<(), String>;
+
+    /// Called when the run is over and all correct replicas have caught up.
+    ///
+    /// # Errors
+    /// If the property is broken; says how.
+    fn end(&mut self, roles: &Roles) -> Result<(), String> {
+        let _ = roles;
+        Ok(())
+    }
+}
+
+/// A property that did not hold.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Violation {
+    /// The name of the property.
+    pub property: &'static str,
+    /// A description of what broke it.
+    pub what: String,
+    /// The time at which it broke, microseconds.
+    pub at: u64,
+}
+
+impl fmt::Display for Violation {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "{} at {} ms: {}", self.property, self.at / 1000, self.what)
+    }
+}
+
+/// Several checks that see each fact together. An error names the first property that is broken, and says how.
+trait Group {
+    fn see(&mut self, fact: &Fact<'_>, roles: &Roles) -> Result<(), (&'static str, String)>;
+    fn end(&mut self, roles: &Roles) -> Result<(), (&'static str, String)>;
+}
+
+/// Defines a [`Group`] that calls its checks directly. Most checks ignore most facts, so a virtual call for each would
+/// cost more than the checking.
+macro_rules! group {
+    ($(#[$doc:meta])* $name:ident { $($field:ident: $check:ty,)+ }) => {
+        $(#[$doc])*
+        #[derive(Default)]
+        struct $name {
+            $($field: $check,)+
+        }
+
+        impl Group for $name {
+            fn see(&mut self, fact: &Fact<'_>, roles: &Roles) -> Result<(), (&'static str, String)> {
+                $(self.$field.see(fact, roles).map_err(|what| (self.$field.name(), what))?;)+
+                Ok(())
+            }
+
+            fn end(&mut self, roles: &Roles) -> Result<(), (&'static str, String)> {
+                $(self.$field.end(roles).map_err(|what| (self.$field.name(), what))?;)+
+                Ok(())
+            }
+        }
+    };
+}
+
+group! {
+    /// The properties of every protocol.
+    CommonChecks {
+        agreement: agreement::Agreement,
+        validity: validity::Validity,
+        exactly_once: exactly_once::ExactlyOnce,
+        durability: durability::Durability,
+        checkpoints: checkpoints::CheckpointAgreement,
+        monotonic: monotonic::Monotonic,
+        state: state::StateRoots,
+        order: durability::Order,
+        caps: caps::Caps,
+        charges: charges::FairCharges,
+    }
+}
+
+group! {
+    /// The further properties of PBFT.
+    PbftChecks {
+        certificates: certificates::Certificates,
+        leaving: leaving::Leaving,
+        rejoins: rejoins::Rejoins,
+        signatures: signatures::OneSignature,
+        acknowledged: acknowledged::Acknowledged,
+        receipts: receipts::Receipts,
+        accountability: accountability::Accountability,
+    }
+}
+
+group! {
+    /// The further properties of Raft.
+    RaftChecks {
+        election_safety: raft::election_safety::ElectionSafety,
+        pre_vote: raft::pre_vote::PreVote,
+        append_only: raft::append_only::AppendOnly,
+        log_matching: raft::log_matching::LogMatching,
+        leader_completeness: raft::leader_completeness::LeaderCompleteness,
+        state_machine_safety: raft::state_machine_safety::StateMachineSafety,
+        linearizable_reads: raft::linearizable_reads::LinearizableReads,
+        leases: raft::leases::Leases,
+    }
+}
+
+/// All properties of a run, and the first that did not hold.
+pub struct Checks {
+    roles: Roles,
+    groups: Vec<Box<dyn Group>>,
+    violation: Option<Violation>,
+}
+
+impl Checks {
+    /// The checks for every property of the cluster's protocol.
+    #[must_use]
+    pub fn all(roles: Roles) -> Self {
+        let further: Box<dyn Group> = if roles.genesis.faults().replicas_may_lie() {
+            Box::new(PbftChecks::default())
+        } else {
+            Box::new(RaftChecks::default())
+        };
+        Self { roles, groups: vec![Box::new(CommonChecks::default()), further], violation: None }
+    }
+
+    /// No checks at all.
+    #[must_use]
+    pub fn none(roles: Roles) -> Self {
+        Self { roles, groups: Vec::new(), violation: None }
+    }
+
+    /// The roles, some of which change during a run.
+    pub fn roles_mut(&mut self) -> &mut Roles {
+        &mut self.roles
+    }
+
+    /// Shows a fact to the checks, and keeps the first violation.
+    pub fn see(&mut self, fact: &Fact<'_>, now: u64) {
+        let seen = self.groups.iter_mut().try_for_each(|group| group.see(fact, &self.roles));
+        if let Err((property, what)) = seen {
+            self.report(property, what, now);
+        }
+    }
+
+    /// Tells the checks that the run is over, and keeps the first violation.
+    pub fn end(&mut self, now: u64) {
+        let ended = self.groups.iter_mut().try_for_each(|group| group.end(&self.roles));
+        if let Err((property, what)) = ended {
+            self.report(property, what, now);
+        }
+    }
+
+    /// Records that a property did not hold, unless another one was broken before.
+    pub fn report(&mut self, property: &'static str, what: String, now: u64) {
+        self.violation.get_or_insert(Violation { property, what, at: now });
+    }
+
+    /// The first property that did not hold.
+    #[must_use]
+    pub fn violation(&self) -> Option<&Violation> {
+        self.violation.as_ref()
+    }
+}

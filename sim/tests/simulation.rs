@@ -1,0 +1,232 @@
+//! The simulator's suite: every property over many seeds, a sample of which is run twice.
+#![allow(clippy::unwrap_used, reason = "a test stops at surprises")]
+
+use conclave_config::Protocol;
+use conclave_sim::coverage::RAFT;
+use conclave_sim::crash_points::{CrashScene, Victim, every};
+use conclave_sim::hunt::{Hunt, Until, hunt};
+use conclave_sim::plan::{Attackers, Options, StoryChoice};
+use conclave_sim::run;
+
+/// Seeds of the suite.
+const SEEDS: u64 = 2_000;
+
+#[test]
+fn every_property_holds_in_every_seed_of_the_suite() {
+    let jobs = std::thread::available_parallelism().map_or(1, usize::from);
+    let options = Options::default();
+    let order = Hunt { from: 0, until: Until::Seeds(SEEDS), jobs, options, stop_at_first: false };
+    let found = hunt(&order, &|_| ());
+    let lines: Vec<String> = found
+        .findings
+        .iter()
+        .map(|it| format!("conclave-sim run --seed {}: {}", it.seed, it.violation))
+        .collect();
+    assert!(lines.is_empty(), "{}", lines.join("\n"));
+    assert_eq!(found.seeds, SEEDS);
+    assert!(found.repeated >= SEEDS / 50);
+    let missing = found.coverage.required_missing();
+    assert!(missing.is_empty(), "no seed reaches {missing:?}");
+}
+
+/// Seeds of the suite for Raft.
+const RAFT_SEEDS: u64 = 1_000;
+
+#[test]
+fn raft_keeps_every_property_in_every_seed_of_its_suite() {
+    let jobs = std::thread::available_parallelism().map_or(1, usize::from);
+    let options = Options { protocol: Protocol::Raft, ..Options::default() };
+    let until = Until::Seeds(RAFT_SEEDS);
+    let found = hunt(&Hunt { from: 0, until, jobs, options, stop_at_first: false }, &|_| ());
+    let lines: Vec<String> = found
+        .findings
+        .iter()
+        .map(|it| format!("conclave-sim run --protocol raft --seed {}: {}", it.seed, it.violation))
+        .collect();
+    assert!(lines.is_empty(), "{}", lines.join("\n"));
+    let missing = found.coverage.missing();
+    let missing: Vec<_> = missing.iter().filter(|mark| mark.rule == RAFT).collect();
+    assert!(missing.is_empty(), "no seed reaches {missing:?}");
+}
+
+/// Seeds of each hunt for marks that only one attack or story reaches.
+const AIMED: u64 = 200;
+
+#[test]
+fn aimed_hunts_reach_the_marks_that_few_seeds_reach() {
+    let jobs = std::thread::available_parallelism().map_or(1, usize::from);
+    let lied_to = StoryChoice::Story("claimed-state");
+    let forgets = StoryChoice::Story("forgets-twice");
+    let named = |attack: &str| Attackers::Named(attack.to_owned());
+    let lost = [
+        "a peer is blamed for a chunk",
+        "no peer serves the target any more",
+        "a target that nobody serves is held against who named it",
+    ];
+    let aims: [(Attackers, Option<u16>, StoryChoice, &[&str]); 5] = [
+        (named("transfer-poisoner"), Some(7), lied_to, &lost),
+        (
+            named("lone-server"),
+            Some(7),
+            lied_to,
+            &["a state that at most f peers serve is given up"],
+        ),
+        (
+            named("new-view-liar"),
+            None,
+            StoryChoice::Nothing,
+            &["O of NEW-VIEW does not follow from V"],
+        ),
+        (
+            named("forged-batch"),
+            None,
+            StoryChoice::Nothing,
+            &["a request that nobody signed proves who proposed it"],
+        ),
+        (Attackers::None, None, forgets, &["the installed state ends the epoch or is beyond it"]),
+    ];
+    for (attackers, replicas, story, marks) in aims {
+        let aim = format!("{attackers:?} with {story:?}");
+        let options = Options { replicas, attackers, story, ..Options::default() };
+        let until = Until::Seeds(AIMED);
+        let found = hunt(&Hunt { from: 0, until, jobs, options, stop_at_first: false }, &|_| ());
+        assert!(found.findings.is_empty(), "{aim}: {:?}", found.findings);
+        for mark in marks {
+            assert!(found.coverage.reached().contains_key(mark), "{aim} never reaches: {mark}");
+        }
+    }
+}
+
+/// Seeds at which hunts found a property broken. The same seed leads to other runs when the simulator's clients or
+/// faults change, so none of them need meet the same fault again: they are a fixed sample of runs far from those of the
+/// suite.
+#[test]
+fn every_property_holds_in_seeds_at_which_hunts_found_a_violation() {
+    for seed in [
+        6_443,
+        9_051,
+        202_241,
+        214_674,
+        217_912,
+        349_117,
+        358_881,
+        1_008_399,
+        1_015_613,
+        7_033_343,
+        30_022_819,
+        40_003_533,
+        71_003_498,
+        800_001_383,
+        900_025_958,
+    ] {
+        let outcome = run::seed(seed, &Options::default());
+        assert_eq!(outcome.violation, None, "seed {seed}");
+    }
+    let four = Options { replicas: Some(4), ..Options::default() };
+    for seed in [
+        60_009_736, 61_239_839, 61_371_483, 60_761_237, 62_233_198, 61_561_494, 60_533_503,
+        60_560_390, 80_116_039,
+    ] {
+        assert_eq!(run::seed(seed, &four).violation, None, "seed {seed} of four replicas");
+    }
+    let raft = Options { protocol: Protocol::Raft, ..Options::default() };
+    let violations = [
+        (
+            1_022_864,
+            "two replicas waited sixteen election timeouts for votes that nobody could get",
+        ),
+        (
+            1_138_158,
+            "one of two replicas waited as long for votes that only the other one could get",
+        ),
+        (2_068_059, "a restarted follower was sent the entries behind those that it lacked"),
+        (
+            2_279_243,
+            "a candidate asked for a state that nobody had, and then led without executing",
+        ),
+        (3_130_575, "a replica waited for the proof of a state's block from one that was down"),
+        (3_165_109, "the proof was lost, and the replica waited as long again"),
+        (6_085_572, "an empty replica dropped what came before its leader's first heartbeat"),
+        (
+            6_100_918,
+            "a leader whose links had failed waited sixteen election timeouts to stand again",
+        ),
+        (
+            7_125_164,
+            "a leader executed entries before it could not lose the one that committed them",
+        ),
+        (
+            9_140_064,
+            "a follower waited long for blocks that no replica had, before it took a state",
+        ),
+        (9_459_748, "a leader waited longer each time that a link dropped an acknowledgement"),
+        (
+            8_207_517,
+            "a replica ignored the only peer alive for seconds, because a link had dropped a part",
+        ),
+        (11_132_429, "a restarted leader had neither a state nor the blocks for its only follower"),
+        (11_477_943, "two replicas with long timeouts granted each other's pre-votes twice"),
+    ];
+    for (seed, before) in violations {
+        assert_eq!(run::seed(seed, &raft).violation, None, "seed {seed} of Raft; before, {before}");
+    }
+}
+
+/// Seeds whose stories broke a property: a liar sent a Rejoin in each epoch, and the Rejoin of a correct replica was
+/// never ordered before it.
+#[test]
+fn every_property_holds_in_seeds_whose_stories_led_to_a_violation() {
+    for (seed, replicas, story) in [
+        (907, Some(7), "claimed-state"),
+        (970, None, "forgets-twice"),
+        (208, Some(7), "claimed-state"),
+    ] {
+        let options = Options { replicas, story: StoryChoice::Story(story), ..Options::default() };
+        let outcome = run::seed(seed, &options);
+        assert_eq!(outcome.violation, None, "seed {seed}, {story}");
+    }
+}
+
+#[test]
+fn one_seed_has_one_trace() {
+    for seed in [1, 2, 3] {
+        let (one, two) =
+            (run::seed(seed, &Options::default()), run::seed(seed, &Options::default()));
+        assert_eq!(one.hash, two.hash);
+        assert_eq!(one.frames, two.frames);
+    }
+}
+
+/// Runs a scene with a power failure at every `stride`-th boundary, and asserts that there were enough of them.
+fn every_boundary(scene: CrashScene, victim: Victim, stride: u64) {
+    let runs = every(scene, victim, stride).unwrap();
+    assert!(runs > 60, "only {runs} runs: the scene did not play");
+}
+
+#[test]
+fn the_normal_case_survives_a_power_failure_of_one_replica_between_its_effects() {
+    every_boundary(CrashScene::Normal, Victim::One(0), 1);
+    every_boundary(CrashScene::Normal, Victim::One(2), 2);
+}
+
+#[test]
+fn the_normal_case_survives_a_power_failure_of_all_replicas_between_effects() {
+    every_boundary(CrashScene::Normal, Victim::All, 3);
+}
+
+#[test]
+fn a_view_change_survives_power_failures_between_its_effects() {
+    every_boundary(CrashScene::ViewChange, Victim::One(1), 2);
+    every_boundary(CrashScene::ViewChange, Victim::All, 7);
+}
+
+#[test]
+fn a_checkpoint_survives_power_failures_between_its_effects() {
+    every_boundary(CrashScene::Checkpoint, Victim::One(1), 2);
+    every_boundary(CrashScene::Checkpoint, Victim::All, 7);
+}
+
+#[test]
+fn a_state_transfer_survives_power_failures_between_its_effects() {
+    every_boundary(CrashScene::StateTransfer, Victim::One(3), 1);
+}
