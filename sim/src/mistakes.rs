@@ -493,7 +493,7 @@ pub const ALL: &[Mistake] = &[
     mistake(
         "chunk-unchecked",
         "transferred state is staged as it comes",
-        &["state equality", "checkpoint agreement", "nothing panics", "catching up"],
+        &["agreement", "state equality", "checkpoint agreement", "nothing panics", "catching up"],
         POISON,
     ),
     mistake(
