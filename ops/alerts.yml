@@ -9,6 +9,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} does not answer"
+          runbook: docs/operations.md#a-replica-died
           action: >-
             If the process has ended, the last line of its log says why; start it again, and it catches up by itself. If it
             runs, check that Prometheus can reach its `http_address`.
@@ -19,6 +20,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} reaches too few replicas: nothing is decided where it is"
+          runbook: docs/operations.md#when-something-breaks
           action: Run `conclave doctor`, which names the replicas that are missing.
 
       - alert: ConclaveNoProgress
@@ -27,6 +29,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} holds requests and executes none"
+          runbook: docs/operations.md#when-something-breaks
           action: Run `conclave doctor`; look at clocks and at the last suspicion in `/status`.
 
       - alert: ConclaveNotReady
@@ -35,6 +38,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} is not ready"
+          runbook: docs/operations.md#health-checks
           action: "`/readyz` of the replica says why."
 
       - alert: ConclaveFrequentViewChanges
@@ -42,6 +46,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} changed its view {{ $value | humanize }} times in 15 minutes"
+          runbook: docs/operations.md#the-primary-changed
           action: conclave_suspicions_total has the reasons. An overloaded machine or network is the usual cause.
 
       - alert: ConclaveSlowSync
@@ -50,6 +55,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Synced writes take {{ $value | humanizeDuration }} on the disk of {{ $labels.instance }}"
+          runbook: docs/operations.md#move-the-journal
           action: >-
             Every write of the cluster waits for a quorum of disks. Move the journal to a faster disk of its own, with its
             content: "Move the journal" in docs/operations.md has the commands. With an empty disk the replica loses its votes.
@@ -60,18 +66,20 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $value | humanize1024 }}B are free on the disk of {{ $labels.instance }}"
-          action: Make room. A replica stops where its disk is full, and goes on when it is started again.
+          runbook: docs/operations.md#a-disk-is-full
+          action: Free disk space. A replica stops where its disk is full, and goes on when it is started again.
 
       - alert: ConclaveDiskFilling
         # In its first hours a replica's logs and buffers grow to their size, which says nothing of the next day.
         expr: predict_linear(conclave_disk_free_bytes[6h], 86400) < 0 and conclave_disk_free_bytes offset 6h
-        # An import or a compaction takes much room for some minutes.
+        # An import or a compaction takes much space for some minutes.
         for: 1h
         labels: { severity: warning }
         annotations:
           summary: "The disk of {{ $labels.instance }} will be full within a day"
+          runbook: docs/operations.md#a-disk-is-full
           action: >-
-            Make room, or move the data to a larger disk, as "Move the journal" in docs/operations.md says. With an empty disk
+            Free disk space, or move the data to a larger disk, as "Move the journal" in docs/operations.md says. With an empty disk
             the replica loses its votes.
 
       - alert: ConclaveClockApart
@@ -80,6 +88,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The clocks of {{ $labels.instance }} and of replica {{ $labels.peer }} are {{ $value }} s apart"
+          runbook: docs/operations.md#clocks-differ
           action: Synchronize them. Beyond `clock_window_ms` of the genesis the two refuse each other's blocks.
 
       - alert: ConclaveEvidence
@@ -87,12 +96,14 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} holds proof that a replica signed what no correct one signs"
+          runbook: docs/operations.md#a-replica-lies
           action: "`conclave evidence list` names the organization. Count that replica as failed until it is explained."
 
       - alert: ConclaveLedgerDiffers
-        # The replica mends it within seconds, which no scrape may see: so this lasts until it is started again.
+        # The replica repairs it within seconds, which no scrape may see: so this lasts until it is started again.
         expr: conclave_ledger_differences_total > 0
         labels: { severity: critical }
         annotations:
           summary: "The ledger of {{ $labels.instance }} differed from the certified state"
+          runbook: docs/operations.md#a-ledger-differs-from-the-certified-state
           action: The replica replaced it by itself. Test the machine's memory and disk, then start the replica again.
