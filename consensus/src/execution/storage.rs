@@ -166,6 +166,18 @@ pub trait TableReader {
     /// When the storage fails; the replica then stops.
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError>;
 
+    /// The values of many keys, which must be in ascending order. A storage may find them faster than one by one.
+    ///
+    /// # Errors
+    /// When the storage fails; the replica then stops.
+    fn get_sorted(
+        &self,
+        table: Table,
+        keys: &[Vec<u8>],
+    ) -> Result<Vec<Option<Vec<u8>>>, StorageError> {
+        keys.iter().map(|key| self.get(table, key)).collect()
+    }
+
     /// Passes entries to `visitor` in key order without copying them, and reads no entry after the one at which the
     /// visitor breaks off. The visitor must not use the storage.
     ///

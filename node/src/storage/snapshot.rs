@@ -5,6 +5,9 @@ use conclave_consensus::storage::{StorageError, Table, TableReader, Visitor};
 use rocksdb::DB;
 use std::sync::Arc;
 
+/// Keys that are looked up together. Each value pins a block of the cache until it is copied.
+const KEYS_PER_READ: usize = 256;
+
 type View<'a> = rocksdb::Snapshot<'a>;
 
 // RocksDB's snapshot borrows its database. This cell owns both, and drops the snapshot first.
@@ -30,11 +33,26 @@ impl RocksSnapshot {
 impl TableReader for RocksSnapshot {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError> {
         let handle = table_handle(self.pinned.borrow_owner(), table)?;
-        self.pinned.borrow_dependent().get_cf(handle, key).map_err(|error| StorageError {
-            operation: "read of a snapshot",
-            location: table.name().to_owned(),
-            reason: error.to_string(),
-        })
+        self.pinned.borrow_dependent().get_cf(handle, key).map_err(|error| failed(table, &error))
+    }
+
+    fn get_sorted(
+        &self,
+        table: Table,
+        keys: &[Vec<u8>],
+    ) -> Result<Vec<Option<Vec<u8>>>, StorageError> {
+        let db = self.pinned.borrow_owner();
+        let handle = table_handle(db, table)?;
+        let mut options = rocksdb::ReadOptions::default();
+        options.set_snapshot(self.pinned.borrow_dependent());
+        let mut values = Vec::with_capacity(keys.len());
+        for keys in keys.chunks(KEYS_PER_READ) {
+            for found in db.batched_multi_get_cf_opt(handle, keys, true, &options) {
+                let value = found.map_err(|error| failed(table, &error))?;
+                values.push(value.map(|value| value.to_vec()));
+            }
+        }
+        Ok(values)
     }
 
     fn visit(
@@ -48,5 +66,13 @@ impl TableReader for RocksSnapshot {
         let options = super::options::range(to);
         let iterator = self.pinned.borrow_dependent().raw_iterator_cf_opt(handle, options);
         visit_entries(iterator, table, from, to, visitor)
+    }
+}
+
+fn failed(table: Table, error: &rocksdb::Error) -> StorageError {
+    StorageError {
+        operation: "read of a snapshot",
+        location: table.name().to_owned(),
+        reason: error.to_string(),
     }
 }

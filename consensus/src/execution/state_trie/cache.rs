@@ -1,6 +1,7 @@
 //! The inner nodes near the top of the trie, kept in memory. A large update passes nearly all of them.
 
 use super::{Child, Inner, Position};
+use conclave_crypto::digest::Digest;
 use std::collections::BTreeMap;
 
 /// Nodes down to this depth are kept: at most 69,904 of them, some 60 MiB. In a state of up to ten million rows those are
@@ -15,6 +16,21 @@ const DEPTH_KEPT: usize = 4;
 pub(crate) struct InnerCache(BTreeMap<(usize, u16), (Child, Box<Inner>)>);
 
 impl InnerCache {
+    /// The first node on the way from the top node to a path that has to be read from the storage, if there is one.
+    pub(super) fn first_missing(&self, top: &Inner, path: &Digest) -> Option<Position> {
+        let (mut inner, mut position) = (top, Position::default());
+        // Ends below the deepest level that is kept.
+        loop {
+            let nibble = position.next_nibble(path);
+            let expected = inner.children[usize::from(nibble)]?;
+            position = position.child(nibble);
+            match key(&position).and_then(|key| self.0.get(&key)) {
+                Some((summary, child)) if *summary == expected => inner = child,
+                Some(_) | None => return Some(position),
+            }
+        }
+    }
+
     /// Removes the node at a position, and returns it if it is the expected one.
     pub(super) fn take(&mut self, position: &Position, expected: Child) -> Option<Box<Inner>> {
         let (summary, inner) = self.0.remove(&key(position)?)?;

@@ -131,7 +131,11 @@ pub fn replicated(table: u8) -> Option<Table> {
 /// When the storage fails or holds something that is no node.
 pub fn load(reader: &dyn Snapshot, position: &Position) -> Result<Option<Node>, StorageError> {
     let Some(bytes) = reader.get(Table::Trie, &position.key())? else { return Ok(None) };
-    Node::decode(&bytes).map(Some).map_err(|error| damaged(position, &error.to_string()))
+    decode(position, &bytes).map(Some)
+}
+
+fn decode(position: &Position, bytes: &[u8]) -> Result<Node, StorageError> {
+    Node::decode(bytes).map_err(|error| damaged(position, &error.to_string()))
 }
 
 /// The stored node at a position where its parent names a child; an error if it is missing.

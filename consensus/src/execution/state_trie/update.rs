@@ -5,6 +5,7 @@ use super::{Child, DirtyLeaf, Inner, InnerCache, Leaf, Node, PAGE_LEAVES_MAX, Po
 use super::{leaf_digest, load, load_child, root_digest};
 use crate::storage::{Snapshot, StorageError, Table, WriteBatch};
 use conclave_crypto::digest::Digest;
+use std::collections::VecDeque;
 
 /// Applies changes to the stored trie. Returns the new root and the write batch that updates the stored trie.
 ///
@@ -36,10 +37,14 @@ pub(crate) fn update_cached(
         }
         equal
     });
-    let mut update = Update { reader, cache, batch: WriteBatch::default() };
+    let mut update =
+        Update { reader, cache, fetched: VecDeque::new(), batch: WriteBatch::default() };
     let top = Position::default();
     let old = load(reader, &top)?;
     let before = old.as_ref().map(Node::summary);
+    if let Some(Node::Inner(inner)) = &old {
+        update.fetch(inner, &changes)?;
+    }
     let new = update.apply(&top, old, &mut changes)?;
     let after = new.as_ref().map(Node::summary);
     update.write(&top, before, after.zip(new));
@@ -65,10 +70,25 @@ impl From<(Digest, DirtyLeaf)> for Change {
 struct Update<'a> {
     reader: &'a dyn Snapshot,
     cache: &'a mut InnerCache,
+    /// Stored nodes that were read ahead, in the order in which the update reaches them.
+    fetched: VecDeque<(Position, Vec<u8>)>,
     batch: WriteBatch,
 }
 
 impl Update<'_> {
+    /// Reads the nodes just below the cached ones in one go. In a large state these are the pages, one for each change.
+    fn fetch(&mut self, top: &Inner, changes: &[Change]) -> Result<(), StorageError> {
+        let mut positions: Vec<Position> = changes
+            .iter()
+            .filter_map(|change| self.cache.first_missing(top, &change.path))
+            .collect();
+        positions.dedup();
+        let keys: Vec<Vec<u8>> = positions.iter().map(Position::key).collect();
+        let found = positions.into_iter().zip(self.reader.get_sorted(Table::Trie, &keys)?);
+        self.fetched = found.filter_map(|(position, bytes)| Some((position, bytes?))).collect();
+        Ok(())
+    }
+
     /// The node at `position` after these changes. All nodes below it are written; the node itself is not, because its
     /// parent may take its leaves into a page. Recursion: at most 64 deep.
     fn apply(
@@ -173,10 +193,14 @@ impl Update<'_> {
 
     /// The node that its parent knows by this summary.
     fn load(&mut self, position: &Position, summary: Child) -> Result<Node, StorageError> {
-        match self.cache.take(position, summary) {
-            Some(inner) => Ok(Node::Inner(inner)),
-            None => load_child(self.reader, position),
+        if let Some(inner) = self.cache.take(position, summary) {
+            return Ok(Node::Inner(inner));
         }
+        let is_fetched = self.fetched.front().is_some_and(|(next, _)| next == position);
+        if is_fetched && let Some((_, bytes)) = self.fetched.pop_front() {
+            return super::decode(position, &bytes);
+        }
+        load_child(self.reader, position)
     }
 
     /// Writes the node at a position if its summary changed.
