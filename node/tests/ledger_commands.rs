@@ -305,11 +305,14 @@ fn a_flipped_byte_anywhere_is_found_or_changes_nothing() {
 fn a_flipped_byte_in_a_body_names_its_block() {
     let cluster = Cluster::new();
     cluster.stopped(0, 23, "k");
-    let blob = files(&cluster.ledger_path(0), &[".blob"]).pop().unwrap();
-    // A value's own key stands before it in a blob file.
-    let bytes = std::fs::read(&blob).unwrap();
+    // A value's own key stands before it in a blob file. Other blob files hold values of the store.
     let key = 17u64.to_be_bytes();
-    let at = bytes.windows(8).position(|window| window == key).unwrap();
+    let place_in = |blob: PathBuf| {
+        let at = std::fs::read(&blob).unwrap().windows(8).position(|window| window == key)?;
+        Some((blob, at))
+    };
+    let (blob, at) =
+        files(&cluster.ledger_path(0), &[".blob"]).into_iter().find_map(place_in).unwrap();
     flip(&blob, at + 40);
     let (code, report) = json(cluster.path(), VERIFY);
     assert_eq!(code, ExitCode::Error);

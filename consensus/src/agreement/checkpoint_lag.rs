@@ -124,7 +124,8 @@ mod tests {
         for job_ms in [4_000, 8_000] {
             let (longest_ms, total_ms) = run(30, job_ms);
             assert!(longest_ms <= 250, "a stall of {longest_ms} ms with jobs of {job_ms} ms");
-            assert!(total_ms <= 11 * job_ms, "ten intervals took {total_ms} ms");
+            // The leader keeps slots in reserve for a job that takes longer, which costs up to a quarter of the time.
+            assert!(total_ms <= 10 * job_ms * 5 / 4, "ten intervals took {total_ms} ms");
         }
     }
 }
