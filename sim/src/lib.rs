@@ -1,3 +1,5 @@
+// This comes first, so that the documentation and its links are left out together with the modules.
+#![cfg(feature = "simulation")]
 //! A whole cluster from one number: real replicas, executors, state transfers and client sessions on simulated disks
 //! and wires, in virtual time.
 //!
@@ -23,7 +25,6 @@
 //! | [`twins`]     | two correct replicas with one key, partitions and leaders enumerated                |
 //! | [`run`]       | one seed from beginning to end; [`hunt`] many                                      |
 
-#![cfg(feature = "simulation")]
 #![allow(
     clippy::wildcard_enum_match_arm,
     reason = "checks and attackers name what they are about and let the rest pass"
