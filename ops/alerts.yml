@@ -8,7 +8,7 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
+          summary: "{{ $labels.instance }} does not respond"
           runbook: docs/operations.md#a-replica-died
           action: >-
             If the process has ended, the last line of its log says why; start it again, and it catches up by itself. If it
@@ -19,7 +19,7 @@ groups:
         for: 30s
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} reaches too few replicas: nothing is decided where it is"
+          summary: "{{ $labels.instance }} reaches fewer replicas than a quorum and cannot decide blocks"
           runbook: docs/operations.md#when-something-breaks
           action: Run `conclave doctor`, which names the replicas that are missing.
 
@@ -28,7 +28,7 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} holds requests and executes none"
+          summary: "{{ $labels.instance }} has pending requests but executes none"
           runbook: docs/operations.md#when-something-breaks
           action: Run `conclave doctor`; look at clocks and at the last suspicion in `/status`.
 

@@ -479,5 +479,5 @@ pub(crate) fn writes(operations: &[Operation]) -> bool {
 }
 
 fn unexpected(results: &[OperationResult]) -> ClientError {
-    ClientError::unreadable(format_args!("{} results that do not fit the question", results.len()))
+    ClientError::unreadable(format_args!("{} results that do not match the request", results.len()))
 }

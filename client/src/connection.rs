@@ -235,14 +235,14 @@ async fn open(target: &Target, sockets: &Sockets, host: &mut Host) -> Result<Str
     let who = &target.address;
     let found = timeout(CONNECT_TIME, host.addresses(sleep(ATTEMPT_DELAY)))
         .await
-        .map_err(|_| Down::Lost(format!("no name server answers for {who}")))?
+        .map_err(|_| Down::Lost(format!("no name server responds for {who}")))?
         .map_err(|error| Down::Lost(format!("{who} is not found: {error}")))?;
     let connect = |address| connect(target, sockets, address);
     let connection = connect_first(in_turn(&found, None), connect, || sleep(ATTEMPT_DELAY))
         .await
         .map_err(|downs| most_hopeful(who, downs))?;
     let greeted = timeout(CONNECT_TIME, hello(target, &connection)).await;
-    let greeted = greeted.map_err(|_| Down::Lost(format!("no answer from {who}")))?;
+    let greeted = greeted.map_err(|_| Down::Lost(format!("no reply from {who}")))?;
     greeted.map_err(|fault| match fault {
         // The reason for which the replica closed the connection explains more than the error of the stream.
         Some(down) => down,
@@ -274,9 +274,7 @@ async fn connect(
         let neither =
             answer.is_err_and(|error| TlsRefusal::of(&error) == Some(TlsRefusal::Protocol));
         let reason = if neither {
-            format!(
-                "{who} speaks no protocol that this client speaks; run releases that fit together"
-            )
+            format!("{who} speaks no protocol that this client speaks; run compatible releases")
         } else {
             format!(
                 "{who} is where replicas listen for each other, not for clients: its `address` and \
@@ -299,7 +297,7 @@ async fn handshake(
         .connect_with(config.clone(), address, SERVER_NAME)
         .map_err(|error| Down::Lost(format!("cannot connect to {who}: {error}")))?;
     let connected = timeout(CONNECT_TIME, connecting).await;
-    connected.map_err(|_| Down::Lost(format!("no answer from {who}")))
+    connected.map_err(|_| Down::Lost(format!("no reply from {who}")))
 }
 
 /// Chooses the error to report after all addresses of a replica failed: [`Down::Lost`] if there is one, because that
@@ -429,7 +427,8 @@ fn down(who: &str, error: &ConnectionError) -> Down {
         Some(TlsRefusal::OtherKey) => {
             let advice =
                 "another replica or another cluster is at this address; compare the genesis files";
-            let reason = format!("{who} has not the key that the genesis names for it: {advice}");
+            let reason =
+                format!("{who} does not have the key that the genesis names for it: {advice}");
             return rejected(reason, true);
         }
         Some(refusal @ (TlsRefusal::Protocol | TlsRefusal::Other(_))) => {

@@ -13,7 +13,7 @@ pub enum ClientError {
     #[error(
         "{}{}{why}",
         no_answer(*answered, *of, *needed),
-        if *unknown { "; the outcome is unknown: what was asked may have taken effect or may still" } else { "" }
+        if *unknown { "; the outcome is unknown: the request may have taken effect or may still" } else { "" }
     )]
     Unreachable {
         /// Replicas from which the client heard since the request was made.
@@ -32,7 +32,7 @@ pub enum ClientError {
     /// key, or its home was copied.
     #[error(
         "the session of this process was closed by another one with the same key, and the outcome is \
-         unknown: what was asked may have taken effect, and will not any more if it has not"
+         unknown: the request may have taken effect; if it has not, it never will"
     )]
     SessionClosed,
     /// The cluster refused the request, and f+1 replicas prove it.
@@ -66,7 +66,7 @@ pub enum ClientError {
     },
     /// The greatest number of processes that may use one home at once already use it.
     #[error(
-        "{0} processes use this home already, and none ended in time; nothing was sent: give this one longer with \
+        "{0} processes use this home already, and none ended in time; nothing was sent: give this one a longer \
          --timeout, or a key of its own"
     )]
     HomeBusy(usize),
@@ -82,14 +82,14 @@ impl ClientError {
     /// The answer cannot be decoded, or does not fit the question.
     pub(crate) fn unreadable(reason: impl std::fmt::Display) -> Self {
         Self::Answer(format!(
-            "the cluster's answer cannot be read: {reason}; run the same release on both sides"
+            "the cluster's reply cannot be read: {reason}; run the same release on both sides"
         ))
     }
 
     /// The request was executed, but its answer is lost: replicas keep answers only for a limited time.
     pub(crate) fn answer_gone(height: Sequence) -> Self {
         Self::Answer(format!(
-            "what was asked was executed at height {height}, and no replica has the answer any more"
+            "the request was executed at height {height}, but no replica has its reply any more"
         ))
     }
 
@@ -146,15 +146,15 @@ fn refusal_advice(refusal: &Refusal) -> &'static str {
 /// Says whether too few replicas answered, or enough did and no result came.
 fn no_answer(answered: usize, of: usize, needed: usize) -> String {
     if answered == 0 {
-        return format!("cannot reach enough replicas: 0 of {of} answered");
+        return format!("cannot reach enough replicas: 0 of {of} replied");
     }
     if answered < needed {
         return format!(
-            "cannot reach enough replicas: {answered} of {of} answered, {needed} equal answers are needed"
+            "cannot reach enough replicas: {answered} of {of} replied, {needed} matching replies are needed"
         );
     }
     let proven = if needed > 1 { "proven " } else { "" };
-    format!("no {proven}answer in time; {answered} of {of} replicas are connected")
+    format!("no {proven}reply in time; {answered} of {of} replicas are connected")
 }
 
 #[cfg(test)]
@@ -170,12 +170,12 @@ mod tests {
         let text = unreachable(false).to_string();
         assert_eq!(
             text,
-            "cannot reach enough replicas: 1 of 4 answered, 2 equal answers are needed"
+            "cannot reach enough replicas: 1 of 4 replied, 2 matching replies are needed"
         );
         assert!(unreachable(true).to_string().contains("the outcome is unknown"));
         assert!(unreachable(true).is_unknown() && !unreachable(false).is_unknown());
-        assert_eq!(no_answer(4, 4, 2), "no proven answer in time; 4 of 4 replicas are connected");
-        assert_eq!(no_answer(2, 3, 1), "no answer in time; 2 of 3 replicas are connected");
+        assert_eq!(no_answer(4, 4, 2), "no proven reply in time; 4 of 4 replicas are connected");
+        assert_eq!(no_answer(2, 3, 1), "no reply in time; 2 of 3 replicas are connected");
     }
 
     #[test]

@@ -57,7 +57,7 @@ pub fn parse(script: &str) -> Result<Transaction, ScriptError> {
             );
         }
         return refused(
-            "the operations stand in the third part, which never runs without a compare; remove a blank line above them",
+            "the operations are in the third part, which never runs without a compare; remove a blank line above them",
         );
     }
     Ok(transaction)

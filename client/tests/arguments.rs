@@ -248,7 +248,11 @@ fn variables_that_are_set_to_nothing_count_as_not_set() {
             .expect("the program of this package")
     };
     prints(&empty(&["put", "k", "v"]), "OK\n");
-    fails(&run(&cluster, &["get", "k", "--timeout", "0"]), 128, "no answer comes within no time");
+    fails(
+        &run(&cluster, &["get", "k", "--timeout", "0"]),
+        128,
+        "the timeout must be greater than 0",
+    );
     let of_a_replica = std::process::Command::new(env!("CARGO_BIN_EXE_conclave"))
         .env("CONCLAVE_HOME", &cluster.testnet.nodes[0])
         .args(["get", "k"])
@@ -302,7 +306,7 @@ fn a_receipt_proves_all_of_a_range_or_nothing_is_printed() {
             let range = ["get", "", "--prefix", "--timeout", "2m", "--receipt", to];
             let range = [&range[..], more].concat();
             let output = run(&cluster, &range);
-            fails(&output, 3, "a receipt proves one answer");
+            fails(&output, 3, "a receipt proves one reply");
             assert!(output.stdout.is_empty() && !file.exists(), "{range:?}");
         }
     }
@@ -322,5 +326,5 @@ fn the_letters_of_etcdctl_name_consistency_levels() {
     prints(&run(&cluster, &["put", "k", "v"]), "OK\n");
     prints(&run(&cluster, &["get", "k", "--consistency=l"]), "k\nv\n");
     let stale = run(&cluster, &["get", "k", "--consistency=s", "--receipt", "-"]);
-    fails(&stale, 3, "a stale answer has no receipt");
+    fails(&stale, 3, "a stale read has no receipt");
 }

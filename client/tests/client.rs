@@ -169,7 +169,7 @@ fn too_few_replicas_are_reported_with_who_answered_and_what_is_unknown() {
         assert!(!error.is_unknown(), "{error}");
         assert_eq!(error.exit_code(), ExitCode::Unreachable);
         let text = error.to_string();
-        assert!(text.starts_with("cannot reach enough replicas: 1 of 4 answered"), "{text}");
+        assert!(text.starts_with("cannot reach enough replicas: 1 of 4 replied"), "{text}");
     });
     let cluster = Sequencer::start(CORRECT);
     run(async {

@@ -114,7 +114,7 @@ fn a_command_that_reaches_no_replica_exits_2_and_says_so() {
     let output = run(&cluster, &["--timeout", "300ms", "put", "k", "v"]);
     assert_eq!(output.status.code(), Some(2));
     let text = stderr(&output);
-    assert!(text.contains("cannot reach enough replicas: 0 of 4 answered"), "{text}");
+    assert!(text.contains("cannot reach enough replicas: 0 of 4 replied"), "{text}");
 }
 
 #[test]
@@ -124,7 +124,7 @@ fn a_status_exits_by_how_many_replicas_answer_and_vote() {
         ([Correct, Correct, Correct, Absent], 0, ""),
         ([Correct, Correct, Correct, Changing], 0, ""),
         ([Correct, Correct, Changing, Changing], 5, "2 of 4 replicas vote, 3 make a quorum"),
-        ([Correct, Correct, Absent, Absent], 2, "2 of 4 answered, 3 make a quorum"),
+        ([Correct, Correct, Absent, Absent], 2, "2 of 4 replied, 3 make a quorum"),
     ] {
         let cluster = Sequencer::start(modes);
         // An absent replica never answers, so the timeout is short. On a slow machine the others
@@ -162,7 +162,7 @@ fn a_bench_without_an_answer_fails_and_says_what_to_do() {
     let bench = ["--timeout", "5s", "bench", "--warm-up", "0s", "--duration", "1s"];
     let output = run(&cluster, &bench);
     assert_eq!(output.status.code(), Some(2), "{}", stderr(&output));
-    assert!(stderr(&output).contains("no proven answer in time"), "{}", stderr(&output));
+    assert!(stderr(&output).contains("no proven reply in time"), "{}", stderr(&output));
 }
 
 #[test]

@@ -139,7 +139,7 @@ fn rows_that_may_be_no_records_are_imported_with_a_note() {
     assert_eq!(output.status.code(), Some(0), "{said}");
     for note in [
         "line 2: this looks like a row of units",
-        "line 3: the key ' Rotterdam ' begins or ends with a space, which stays",
+        "line 3: the key ' Rotterdam ' begins or ends with a space, which is kept",
         "line 5: 'Total' looks like a row of sums",
     ] {
         assert!(said.contains(note), "{said}");
@@ -253,7 +253,7 @@ fn json_objects_are_stored_whole_under_the_field_that_is_named() {
     }
     assert_eq!(imported(&cluster, "d.txt", "[n],id\n1,a\n", &key), [r#"a={"[n]":"1","id":"a"}"#]);
     refused(&cluster, "e.jsonl", other, &[], "--key FIELD");
-    refused(&cluster, "e.jsonl", &format!("{one}\n{one}"), &key, "stood on line 1 already");
+    refused(&cluster, "e.jsonl", &format!("{one}\n{one}"), &key, "appeared on line 1 already");
     refused(&cluster, "e.jsonl", &format!("{one}\n{{}}"), &key, "line 2: there is no field 'id'");
     refused(&cluster, "e.jsonl", r#"{"id":null}"#, &key, "a string or a number");
     for more in [&[][..], &["--dry-run"]] {

@@ -10,7 +10,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::str::FromStr;
 
-/// Why a text is no address.
+/// The reason why a string is not a valid address.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AddressError {
     /// Not of the form `host:port`.
@@ -103,8 +103,10 @@ pub(crate) fn addresses(file: &Section<'_>) -> Result<Addresses, ConfigError> {
     let mut addresses = Addresses::new();
     for (id, text, line) in file.texts("addresses", "[addresses]", expected)? {
         let replica = id.parse::<u16>().map(ReplicaId).map_err(|_| {
-            let message =
-                format!("{} in [addresses] is no replica's id; expected {expected}", shown(id));
+            let message = format!(
+                "{} in [addresses] is not a valid replica id; expected {expected}",
+                shown(id)
+            );
             file.error_in(line, message)
         })?;
         let address = text.parse::<Address>().map_err(|error| {

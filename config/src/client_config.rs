@@ -35,7 +35,7 @@ pub struct ClientConfig {
     pub key: PathBuf,
     /// Where the session of the last process is remembered.
     pub session: PathBuf,
-    /// How long a command waits for its answer, unless it says so itself.
+    /// How long a command waits for its reply, unless it says so itself.
     pub timeout: Duration,
     /// Where replicas serve clients, if not where the genesis says.
     pub addresses: Addresses,

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 /// Arguments of `completions`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct CompletionsArgs {
-    /// For which shell
+    /// The shell to print the script for
     #[arg(value_enum)]
     shell: Shell,
 }

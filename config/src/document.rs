@@ -27,7 +27,7 @@ pub(crate) fn read(path: &Path) -> Result<String, ConfigError> {
     file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes).map_err(failed)?;
     if bytes.len() as u64 > FILE_BYTES_MAX {
         return Err(invalid(format!(
-            "larger than {FILE_BYTES_MAX} bytes; this is no configuration file"
+            "larger than {FILE_BYTES_MAX} bytes; this is not a configuration file"
         )));
     }
     if bytes.starts_with(b"\xff\xfe") || bytes.starts_with(b"\xfe\xff") {
@@ -107,11 +107,11 @@ impl<'a> Source<'a> {
 /// Returns advice for a line with characters that web pages and word processors put in place of TOML's.
 fn not_typed(line: &str) -> Option<&'static str> {
     if line.trim_start().starts_with("```") {
-        return Some("this line frames code on a web page; remove it");
+        return Some("this line is a Markdown code fence; remove it");
     }
     line.chars().find_map(|character| match character {
         '\u{a0}' | '\u{2000}'..='\u{200b}' | '\u{202f}' | '\u{3000}' | '\u{feff}' => Some(
-            "this line has a space that TOML does not know, as web pages have it; type it anew",
+            "this line has a special space, as on web pages, that TOML does not allow; type it again",
         ),
         '“' | '”' | '„' | '‘' | '’' | '«' | '»' => {
             Some("this line has typographic quotes; put straight ones (\") in their place")

@@ -92,7 +92,7 @@ macro_rules! limit {
 /// Every limit, in the order in which generated files list them.
 pub(crate) const LIMIT_KEYS: [LimitKey; 11] = [
     limit!(checkpoint_interval: u64, 8, 4096, "Blocks between fixed checkpoints."),
-    limit!(window: u64, 16, 8192, "Blocks that may be under way at once: twice checkpoint_interval."),
+    limit!(window: u64, 16, 8192, "Blocks that may be in flight at once: twice checkpoint_interval."),
     limit!(in_flight_max: u64, 1, 16, "Proposals a primary keeps in flight."),
     limit!(batch_requests_max: u32, 1, 65_536, "Requests in a block."),
     limit!(batch_bytes_max: u32, 4096, FRAME_BYTES_MAX as u64 - BATCH_OVERHEAD_BYTES, "Bytes of the requests in a block."),
@@ -101,7 +101,7 @@ pub(crate) const LIMIT_KEYS: [LimitKey; 11] = [
     limit!(value_bytes_max: u32, 1, 4 << 20, "Bytes of a value."),
     limit!(view_change_timeout_ms: u64, 50, 600_000, "How long a request may wait before the primary is replaced; doubled while that fails."),
     limit!(clock_window_ms: u64, 100, 86_400_000, "How far a new block's time may differ from a replica's own clock."),
-    limit!(rejoin_interval_ms: u64, 0, 86_400_000, "How far apart one replica's returns after the loss of its journal must be."),
+    limit!(rejoin_interval_ms: u64, 0, 86_400_000, "The minimum time between two rejoins of a replica that lost its journal."),
 ];
 
 /// Reads and checks a genesis file.
@@ -295,7 +295,7 @@ pub(crate) fn check_limits(limits: &Limits, replicas: usize) -> Result<(), (&'st
         return Err((
             "request_bytes_max",
             format!(
-                "`request_bytes_max` is {request}; expected at most batch_bytes_max = {batch}, or the largest request fits no block"
+                "`request_bytes_max` is {request}; expected at most batch_bytes_max = {batch}, or the largest request does not fit in a block"
             ),
         ));
     }
@@ -304,7 +304,7 @@ pub(crate) fn check_limits(limits: &Limits, replicas: usize) -> Result<(), (&'st
         return Err((
             "request_bytes_max",
             format!(
-                "`request_bytes_max` is {request}; expected at least {}, or the largest key and value fit no request",
+                "`request_bytes_max` is {request}; expected at least {}, or the largest key and value do not fit in a request",
                 pair + REQUEST_OVERHEAD_BYTES
             ),
         ));
@@ -318,7 +318,7 @@ pub(crate) fn check_limits(limits: &Limits, replicas: usize) -> Result<(), (&'st
         return Err((
             "checkpoint_interval",
             format!(
-                "`checkpoint_interval` is {}; expected at most {most} with {replicas} replicas, or a view change fits no message",
+                "`checkpoint_interval` is {}; expected at most {most} with {replicas} replicas, or a view change does not fit in a message",
                 limits.checkpoint_interval
             ),
         ));
@@ -333,7 +333,7 @@ fn role(section: &Section<'_>) -> Result<Role, ConfigError> {
         section.error_at(
             "role",
             format!(
-                "{} is no role; expected \"admin\", \"writer\" or \"reader\"{}",
+                "{} is not a valid role; expected \"admin\", \"writer\" or \"reader\"{}",
                 shown(text),
                 did_you_mean(text, names)
             ),
@@ -371,7 +371,10 @@ fn unique_key(
         "the public key, 64 hexadecimal digits, as `conclave-node show-key FILE` prints it";
     let text = section.string("key", expected)?;
     let key: PublicKey = text.parse().map_err(|error| {
-        section.error_at("key", format!("{} is no key: {error}; expected {expected}", shown(text)))
+        section.error_at(
+            "key",
+            format!("{} is not a valid key: {error}; expected {expected}", shown(text)),
+        )
     })?;
     VerifyingKey::try_from(&key).map_err(|error| section.error_at("key", error.to_string()))?;
     match taken.keys.insert(key, whose.to_owned()) {

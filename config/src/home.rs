@@ -332,7 +332,7 @@ fn node_text(
          # The genesis that all members share, and the cluster id that it must have.\n\
          genesis = {genesis}\n\
          cluster = \"{cluster}\"\n\
-         # The private key; its public half stands in the genesis.\n\
+         # The private key; its public key is in the genesis.\n\
          key = {key}\n\
          # Journal and ledger.\n\
          data = \"data\"\n\n\
@@ -373,7 +373,7 @@ fn client_text(cluster: Digest, place: &HomePaths) -> String {
          key = {key}\n\
          # Where the session of the last process is remembered, so that the next one can close it.\n\
          session = \"session.json\"\n\
-         # How long a command waits for its answer, unless --timeout says otherwise.\n\
+         # How long a command waits for its reply, unless --timeout says otherwise.\n\
          timeout_ms = {timeout}\n\n\
          # Where replicas serve clients now, by id, if not where the genesis says.\n\
          # [addresses]\n\

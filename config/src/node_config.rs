@@ -43,7 +43,7 @@ pub enum LogFormat {
     /// Text on a terminal, JSON elsewhere.
     #[default]
     Auto,
-    /// Lines for people.
+    /// Human-readable text.
     Text,
     /// One JSON object per line.
     Json,
@@ -61,7 +61,7 @@ impl std::str::FromStr for LogFormat {
                 let meant = nearest(other, ["auto", "text", "json"])
                     .map_or_else(String::new, |meant| format!(" (did you mean \"{meant}\"?)"));
                 Err(ConfigError::Option(format!(
-                    "{} is no log format; expected \"auto\", \"text\" or \"json\"{meant}",
+                    "{} is not a valid log format; expected \"auto\", \"text\" or \"json\"{meant}",
                     shown(other)
                 )))
             }

@@ -42,7 +42,7 @@ pub struct TestnetOptions {
     pub replicas: usize,
     /// How many clients: the first an admin, the others writers, none bound to a prefix.
     pub clients: usize,
-    /// The organizations, to which replicas and clients are dealt in turn; if empty, one per replica.
+    /// The organizations, to which replicas and clients are assigned in turn; if empty, one per replica.
     pub organizations: Vec<String>,
     /// How the replicas agree.
     pub protocol: Protocol,
@@ -209,7 +209,7 @@ fn organizations(options: &TestnetOptions) -> Result<Vec<String>, ConfigError> {
         })?;
         if names.contains(&name) {
             return Err(ConfigError::Option(format!(
-                "--organizations names {name:?} twice; name each once, replicas are dealt to them in turn"
+                "--organizations names {name:?} twice; name each once, replicas are assigned to them in turn"
             )));
         }
         names.push(name);

@@ -300,7 +300,7 @@ const BAD: &[(&str, &str, usize, &str)] = &[
         "role = \"writer\"",
         "role = \"writter\"",
         57,
-        "\"writter\" is no role; expected \"admin\", \"writer\" or \"reader\" (did you mean \"writer\"?)",
+        "\"writter\" is not a valid role; expected \"admin\", \"writer\" or \"reader\" (did you mean \"writer\"?)",
     ),
     (
         "role = \"writer\"",
@@ -420,14 +420,14 @@ fn a_file_that_is_absent_huge_or_not_text_is_named() {
     }
     std::fs::write(&path, vec![b'#'; (16 << 20) + 1]).unwrap();
     let error = genesis::load(&path).unwrap_err();
-    assert!(error.to_string().contains("this is no configuration file"), "{error}");
+    assert!(error.to_string().contains("this is not a configuration file"), "{error}");
 }
 
 #[test]
 fn an_error_names_characters_that_were_pasted_from_a_web_page() {
-    assert_refused("[cluster]\nname =\u{a0}\"trade\"\n", 2, "a space that TOML does not know");
+    assert_refused("[cluster]\nname =\u{a0}\"trade\"\n", 2, "a special space");
     assert_refused("[cluster]\nname = “trade”\n", 2, "typographic quotes");
-    assert_refused("```toml\n[cluster]\n", 1, "frames code on a web page");
+    assert_refused("```toml\n[cluster]\n", 1, "is a Markdown code fence");
     assert_refused("[cluster]\nname = “trade\n", 2, "typographic quotes");
     assert_refused("[cluster]\nname = \"trade\n", 2, "expected TOML");
 }

@@ -115,7 +115,7 @@ fn a_bad_node_file_is_one_error_with_file_line_and_advice() {
         ),
         (
             "replica = 0\n[log]\nformat = \"jsn\"",
-            "node.toml:3: \"jsn\" is no log format; expected \"auto\", \"text\" or \"json\" (did you mean \"json\"?)",
+            "node.toml:3: \"jsn\" is not a valid log format; expected \"auto\", \"text\" or \"json\" (did you mean \"json\"?)",
         ),
         (
             "replica = 0\n[memory]\nblock_cache = 5",
@@ -128,7 +128,7 @@ fn a_bad_node_file_is_one_error_with_file_line_and_advice() {
         ("replica = 0\nreplica = 1", "node.toml:2: duplicate key; expected TOML"),
         (
             "replica = 0\n[addresses]\nglobex = \"127.0.0.1:5\"",
-            "node.toml:3: \"globex\" in [addresses] is no replica's id; expected an address, as 2 = ",
+            "node.toml:3: \"globex\" in [addresses] is not a valid replica id; expected an address, as 2 = ",
         ),
         (
             "replica = 0\n[addresses]\n1 = \"127.0.0.1\"",

@@ -37,7 +37,7 @@ pub enum KeyError {
     NonCanonical(PublicKey),
     /// The point has small order.
     #[error(
-        "public key {0} is weak (small order) and can vouch for nothing; its owner must make a new one"
+        "public key {0} is weak (small order), so its signatures prove nothing; its owner must make a new one"
     )]
     Weak(PublicKey),
     /// The file cannot be read.

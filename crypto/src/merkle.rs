@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use crate::cpu_time::Purpose;
 use crate::digest::{Digest, Hasher, digest};
 
-/// A path that cannot be one, whatever the leaf.
+/// A Merkle path whose shape is invalid for its tree, regardless of the leaf's content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MerkleError {
     /// The index lies beyond the leaves.

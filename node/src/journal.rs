@@ -89,7 +89,7 @@ pub enum JournalError {
         recorded: u64,
     },
     /// A key or number in the journal is not of this format.
-    #[error("the journal holds what this build never wrote: {0}")]
+    #[error("the journal holds data that this build does not write: {0}")]
     Malformed(String),
     /// The journal was opened, and then the storage failed.
     #[error(transparent)]

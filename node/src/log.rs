@@ -28,7 +28,7 @@ static FAILURES_AS_JSON: AtomicBool = AtomicBool::new(false);
 /// How lines look.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LineFormat {
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
     /// For people, with colours or without.
     Text {

@@ -60,7 +60,7 @@ enum Command {
     ShowKey(keygen::ShowKeyArgs),
     /// Let another replica lead.
     TransferLeadership(transfer_leadership::TransferLeadershipArgs),
-    /// Look at the ledger of a stopped node.
+    /// Inspect the ledger of a stopped node.
     Ledger(ledger::LedgerArgs),
     /// Save the keys of a cluster that cannot go on, for a new cluster.
     ///
@@ -81,16 +81,16 @@ struct StartArgs {
     /// Stop when standard input ends, so that the node never outlives what started it.
     #[arg(long)]
     stop_on_eof: bool,
-    /// How log lines look; without it node.toml decides.
+    /// The log format; by default node.toml decides.
     #[arg(long, value_enum)]
     log_format: Option<Format>,
 }
 
 #[derive(Clone, Copy, clap::ValueEnum)]
 enum Format {
-    /// Lines for people.
+    /// Human-readable text.
     Text,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
 }
 
@@ -257,7 +257,7 @@ fn stop_on_signal(shutdown: Shutdown) -> Result<(), std::io::Error> {
         runtime.block_on(any_of(&mut signals));
         shutdown.request();
         runtime.block_on(any_of(&mut signals));
-        process::abort("asked again to stop, and stops at once", ExitCode::Interrupted);
+        process::abort("asked to stop a second time; stopping immediately", ExitCode::Interrupted);
     })?;
     Ok(())
 }

@@ -228,7 +228,7 @@ impl Metrics {
         );
         conclave.register(
             "reads",
-            "Reads answered without ordering them, by what their answer promises",
+            "Reads served without ordering, by consistency level",
             m.reads.clone(),
         );
         conclave.register(
@@ -238,7 +238,7 @@ impl Metrics {
         );
         conclave.register(
             "batches_checked_late",
-            "Batches left to others and then checked here",
+            "Batches whose signatures were first left to other replicas and then verified here",
             m.checked_late.clone(),
         );
         conclave.register("blocks", "Blocks executed", m.blocks.clone());
@@ -251,11 +251,11 @@ impl Metrics {
         );
         conclave.register("evidence", "Proofs of misbehaviour held", m.evidence.clone());
         conclave.register("height", "Executed height", m.height.clone());
-        conclave.register("view", "View in force", m.view.clone());
+        conclave.register("view", "Current view", m.view.clone());
         conclave.register("stable_checkpoint", "Height of the stable checkpoint", m.stable.clone());
         conclave.register("pending_requests", "Requests waiting to be ordered", m.pending.clone());
         conclave.register("peers_up", "Peers with a live connection", m.peers_up.clone());
-        conclave.register("quorum", "Replicas that decide together", m.quorum.clone());
+        conclave.register("quorum", "Replicas in a quorum", m.quorum.clone());
         conclave.register(
             "ledger_differs",
             "1 while this ledger differs from the certified state, else 0",
@@ -265,7 +265,7 @@ impl Metrics {
         conclave.register("ledger_differences", help, m.differences.clone());
         conclave.register(
             "request_outcomes",
-            "Requests that the ledger answered, by what became of them",
+            "Requests that the ledger processed, by outcome",
             m.outcomes.clone(),
         );
         register_identity(conclave, m.ready.clone());
@@ -273,7 +273,7 @@ impl Metrics {
         conclave.register("bytes_sent", "Bytes sent to peers and clients", m.bytes_sent.clone());
         conclave.register(
             "log_lines_lost",
-            "Log lines that were not written because standard error took none",
+            "Log lines dropped because standard error was blocked",
             m.log_lines_lost.clone(),
         );
     }
@@ -283,7 +283,7 @@ impl Metrics {
         let m = self;
         conclave.register_with_unit(
             "block_phase",
-            "What blocks take here: from proposal to decision, and from there to execution",
+            "Latency of blocks at this replica: from proposal to decision, and from decision to execution",
             Unit::Seconds,
             m.phases.clone(),
         );
@@ -300,12 +300,12 @@ impl Metrics {
         );
         conclave.register(
             "signatures_made",
-            "Signatures made, those of TLS handshakes aside",
+            "Signatures made, excluding TLS handshakes",
             m.signatures_made.clone(),
         );
         conclave.register(
             "signatures_checked",
-            "Signatures checked, those of TLS handshakes aside",
+            "Signatures checked, excluding TLS handshakes",
             m.signatures_checked.clone(),
         );
     }
@@ -448,9 +448,9 @@ pub(crate) fn text_while_starting() -> String {
 
 /// Registers the metrics that a node has from its first moment.
 fn register_identity(conclave: &mut Registry, ready: Gauge) {
-    conclave.register("ready", "1 while /readyz answers 200, else 0", ready);
+    conclave.register("ready", "1 while /readyz returns 200, else 0", ready);
     let build = Info::new([("version", env!("CARGO_PKG_VERSION"))]);
-    conclave.register("build", "The release that runs", build);
+    conclave.register("build", "The running release", build);
 }
 
 fn encode(registry: &Registry) -> String {

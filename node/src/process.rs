@@ -68,7 +68,7 @@ pub fn open_files_max() -> u64 {
 pub fn raise_open_files_max() -> u64 {
     let maximum = getrlimit(Resource::Nofile).maximum;
     if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }) {
-        tracing::debug!(%error, "the limit of open files stays as it is");
+        tracing::debug!(%error, "could not raise the limit of open files");
     }
     open_files_max()
 }

@@ -258,7 +258,7 @@ fn log(note: TransferNote) {
         TransferNote::Filling(height) => {
             tracing::info!(height = height.0, "filling in the blocks from here down");
         }
-        TransferNote::Whole => tracing::info!("the ledger is whole from the first block on"),
+        TransferNote::Whole => tracing::info!("the ledger is complete from the first block on"),
         TransferNote::BlocksRefused { peer, reason } => {
             tracing::warn!(%peer, reason, "a peer sent older blocks that are not proven");
         }

@@ -29,13 +29,13 @@ fn one_sentence_says_what_is_wrong_with_a_cluster() {
     let mut cluster = Cluster::start();
     cluster.wait_ready();
     let well = cluster.conclave(0, &["doctor"]).succeeds();
-    let first = "Nothing is wrong: all 4 replicas answer and vote, and the cluster takes writes.\n";
+    let first = "Nothing is wrong: all 4 replicas reply and vote, and the cluster takes writes.\n";
     assert!(well.stdout.starts_with(first), "{}", well.stdout);
 
     cluster.nodes[2].kill();
     let impaired = cluster.conclave(0, &["doctor"]).exits(5);
     let first = impaired.stdout.lines().next().unwrap_or_default();
-    assert!(first.starts_with("The cluster takes writes. No answer from"), "{first}");
+    assert!(first.starts_with("The cluster takes writes. No reply from"), "{first}");
     assert!(first.contains("(2)"), "{first}");
 
     cluster.nodes[1].kill();
@@ -123,7 +123,7 @@ fn nothing_can_be_written_with_one_replica_dead_and_another_cut_off() {
                 && told.contains("are connected to each other");
             if noticed { Ok(told) } else { Err(told) }
         });
-        assert!(told.contains("No answer from") && told.contains("has no connection"), "{told}");
+        assert!(told.contains("No reply from") && told.contains("has no connection"), "{told}");
         assert!(!told.contains("may fail"), "{told}");
         cluster.conclave(0, &["status"]).exits(5).says(&["connected to each other"]);
         cluster.conclave(0, &["--timeout", "2s", "put", "k", "v"]).exits(2).says(&["doctor"]);
@@ -147,7 +147,7 @@ fn a_replica_with_another_key_or_genesis_is_told_from_a_dead_one() {
     command::run(&binaries::conclave_node(), words).succeeds();
     let mut foreign = Node::new(base.join("node3"), http);
     foreign.start();
-    until_found(&cluster, 0, "replica-differs", &["(3) does not fit", "has not the key"]);
+    until_found(&cluster, 0, "replica-differs", &["(3) does not match", "does not have the key"]);
     foreign.kill();
 
     // This replica has the right key, and a genesis that somebody changed.
@@ -172,7 +172,7 @@ fn a_replica_with_another_key_or_genesis_is_told_from_a_dead_one() {
     command::run(&binaries::conclave_node(), words).succeeds();
     let mut changed = Node::new(home, http);
     changed.start();
-    until_found(&cluster, 0, "replica-differs", &["(3) does not fit", "compare the genesis files"]);
+    until_found(&cluster, 0, "replica-differs", &["(3) does not match", "compare the genesis files"]);
     // A client that has another genesis than the replicas is told so.
     let stranger = base.join("client0");
     let words = ["--home", &stranger.to_string_lossy(), "doctor"];

@@ -159,7 +159,7 @@ fn each_alert_fires_for_its_cause() {
 fn a_replica_whose_disk_hangs_says_so_and_still_answers() {
     // With its journal's disk the replica answers HTTP requests only, so the doctor can only say where to look.
     hang("/data/", "disk", "`/readyz` on its machine");
-    let reason = "the ledger's disk has not answered";
+    let reason = "the ledger's disk has not responded";
     hang("/data/ledger/", "the ledger's disk", reason);
 }
 
@@ -176,7 +176,7 @@ fn hang(directory: &'static str, disk: &str, advice: &str) {
         // The other replicas decide writes, which this one has to store as well.
         cluster.conclave(0, &["put", "key", "value"]).succeeds();
         match cluster.nodes[2].ready() {
-            Err(reason) if reason.contains(&format!("{disk} has not answered")) => Ok(()),
+            Err(reason) if reason.contains(&format!("{disk} has not responded")) => Ok(()),
             other => Err(format!("{other:?}")),
         }
     });

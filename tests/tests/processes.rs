@@ -133,7 +133,7 @@ fn a_replica_whose_disk_is_full_says_what_to_do_and_goes_on_once_there_is_room()
     let log = cluster.nodes[2].log_text();
     // The last lines of the log may be lost with the process, so the error message on stderr has to say it.
     let told = log.lines().find(|line| line.starts_with("conclave-node: "));
-    assert!(told.is_some_and(|line| line.contains("make room for bytes (df -h)")), "{log}");
+    assert!(told.is_some_and(|line| line.contains("free up disk space (df -h)")), "{log}");
     cluster.conclave(0, &["put", "others", "go on"]).succeeds();
     fs::remove_file(&full).expect("our own file");
     cluster.nodes[2].start();

@@ -85,7 +85,7 @@ fn a_browser_shows_writes_and_failures_and_escapes_html_that_visitors_type() {
 
     cluster.nodes[2].kill();
     browser.until_text("#sentence", "no other may fail");
-    browser.until_text("#sentence", "The cluster takes writes. No answer from");
+    browser.until_text("#sentence", "The cluster takes writes. No reply from");
     browser.until_text("#news", "is unreachable");
     cluster.nodes[3].kill();
     browser.until_text("#sentence", "Nothing can be written: 2 of 4 replicas");

@@ -18,7 +18,7 @@ use crate::text::insert_bytes;
 /// Arguments of `cas`.
 #[derive(Debug, Args)]
 pub(super) struct Cas {
-    /// Which key
+    /// The key
     key: OsString,
     /// The value that the key must hold; left out with --absent or --expected-file
     #[arg(allow_hyphen_values = true)]
@@ -26,7 +26,7 @@ pub(super) struct Cas {
     /// The value to store; left out with --stdin
     #[arg(allow_hyphen_values = true)]
     new: Option<OsString>,
-    /// The key must not be there
+    /// The key must not exist
     #[arg(long)]
     absent: bool,
     /// The key must hold what this file holds, byte for byte

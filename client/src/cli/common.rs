@@ -27,11 +27,11 @@ pub(super) struct Common {
     /// The client's directory, with client.toml and key [default: the current directory, if it is one]
     #[arg(long, env = "CONCLAVE_HOME", global = true, value_name = "DIR")]
     home: Option<PathBuf>,
-    /// How long to wait for an answer: 500ms, 10s, 2m [default: client.toml's timeout_ms, or 10s; 1.5s for status, doctor
+    /// How long to wait for a reply: 500ms, 10s, 2m [default: client.toml's timeout_ms, or 10s; 1.5s for status, doctor
     /// and evidence list]
     #[arg(long, env = "CONCLAVE_TIMEOUT", global = true, value_parser = parse_timeout, value_name = "DURATION")]
     timeout: Option<Duration>,
-    /// The shape of the output
+    /// The output format
     #[arg(short = 'w', long = "write-out", global = true, value_name = "FORMAT")]
     write_out: Option<Format>,
     /// Whether the arguments contain a `--`. If they do, no value is taken for a mistyped option.
@@ -48,7 +48,7 @@ pub(super) struct Common {
 fn parse_timeout(text: &str) -> Result<Duration, String> {
     match parse_duration(text)? {
         Duration::ZERO => {
-            Err("no answer comes within no time; leave it out for the default".to_owned())
+            Err("the timeout must be greater than 0; leave it out for the default".to_owned())
         }
         timeout => Ok(timeout),
     }
@@ -110,7 +110,7 @@ impl Common {
     /// Makes the message that reports an interrupt say that the outcome of the write is unknown.
     pub(super) fn writes(&self) {
         self.if_interrupted(
-            "the outcome is unknown: what was asked may have taken effect or may still",
+            "the outcome is unknown: the request may have taken effect or may still",
         );
     }
 

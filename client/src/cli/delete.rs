@@ -21,9 +21,9 @@ const KEYS_MAX: usize = 1000;
 /// Arguments of `delete`.
 #[derive(Debug, Args)]
 pub(super) struct Delete {
-    /// Which key
+    /// The key
     key: OsString,
-    /// All keys that start with KEY, up to 1,000 in one transaction; keys that others add meanwhile may stay
+    /// All keys that start with KEY, up to 1,000 in one transaction; keys that others add meanwhile may remain
     #[arg(long, conflicts_with = "file")]
     prefix: bool,
     #[command(flatten)]

@@ -24,7 +24,7 @@ the loss of a disk, finds a flipped byte in a ledger, and proves who lied when a
 end it shows what that costs, and what a lie does where only crashes are tolerated. Takes about a
 minute, uses a directory of its own, and leaves nothing running.")]
 pub struct Demo {
-    /// Imports a part of the data only
+    /// Imports only part of the data
     #[arg(long)]
     pub fast: bool,
     /// Keeps the cluster's directory, with homes, keys, ledgers and logs

@@ -15,11 +15,11 @@ use super::status::{STATUS_TIMEOUT, json_rows};
 #[derive(Debug, Args)]
 #[command(after_help = "\
 The first sentence says whether the cluster takes writes. \
-Exits 0 when nothing is wrong, 2 when too few replicas answer to decide anything, and 5 for everything else \
-that somebody has to look after. The report has no keys and no values; organizations, versions and messages \
+Exits 0 when nothing is wrong, 2 when too few replicas reply to decide anything, and 5 for everything else \
+that needs attention. The report has no keys and no values; organizations, versions and messages \
 of the replicas are in it.")]
 pub(super) struct Doctor {
-    /// Writes all that was found to a new file, for those who help you
+    /// Writes all findings to a new file, to attach to a support request
     #[arg(long, value_name = "FILE")]
     bundle: Option<PathBuf>,
 }
@@ -68,8 +68,8 @@ fn text(findings: &[Finding], takes_writes: Option<bool>, replicas: usize) -> St
     let beginning = match findings.first().map(|finding| finding.severity) {
         None | Some(Severity::Notice) => {
             let who = match replicas {
-                1 => "the only replica answers and votes".to_owned(),
-                _ => format!("all {replicas} replicas answer and vote"),
+                1 => "the only replica replies and votes".to_owned(),
+                _ => format!("all {replicas} replicas reply and vote"),
             };
             format!("Nothing is wrong: {who}, and the cluster takes writes.\n")
         }

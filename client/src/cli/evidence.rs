@@ -178,7 +178,7 @@ async fn ask(common: &Common) -> Result<ExitCode, Failure> {
     Ok(ExitCode::Ok)
 }
 
-/// The directory with a node's evidence files, and its genesis file. A directory that is no node's home is taken for
+/// The directory with a node's evidence files, and its genesis file. A directory that is not a node's home is taken for
 /// one of evidence files, without a genesis.
 fn places(directory: &Path) -> Result<(PathBuf, Option<PathBuf>), Failure> {
     let file = directory.join(FILE_NAME);
@@ -197,7 +197,10 @@ fn list_files(
 ) -> Result<ExitCode, Failure> {
     let (files, named) = places(directory)?;
     let genesis = genesis.map(Path::to_owned).or(named).ok_or_else(|| {
-        Failure::invalid(format!("{} is no node's home; add --genesis FILE", directory.display()))
+        Failure::invalid(format!(
+            "{} is not a node's home; add --genesis FILE",
+            directory.display()
+        ))
     })?;
     let genesis = genesis::load(&genesis)?;
     require_proofs(&genesis, "evidence")?;

@@ -219,10 +219,10 @@ fn silent(cluster: &Cluster<'_>) -> Option<Finding> {
     Some(Finding {
         severity: Severity::Impaired,
         condition: "replica-unreachable",
-        problem: format!("No answer from {}{spare}.", names_and_reasons(&missing)),
+        problem: format!("No reply from {}{spare}.", names_and_reasons(&missing)),
         // While its disk hangs, a replica answers no client, but its `/readyz` still answers.
         advice: if reached {
-            "Others are connected to it: if that stays so, let this machine reach its client address (that of `conclave \
+            "Others are connected to it: if this persists, let this machine reach its client address (that of `conclave \
              members`, unless [addresses] in client.toml names another), or see what `/readyz` on its machine says."
         } else {
             "Start it, or fix the network to it; if it runs, see what `/readyz` on its machine says."
@@ -248,7 +248,7 @@ fn mismatched(cluster: &Cluster<'_>) -> Vec<Finding> {
             )
         } else {
             (
-                format!("{} does not fit the others: {reason}.", name(row)),
+                format!("{} does not match the others: {reason}.", name(row)),
                 "Give it the key, the genesis and the release that belong to this cluster.",
             )
         };
@@ -273,7 +273,7 @@ fn not_voting(cluster: &Cluster<'_>) -> Vec<Finding> {
             severity: Severity::Impaired,
             condition: "replica-not-ready",
             problem: format!("{} is not ready: {}.", name(row), reason(row, status)?),
-            advice: "If that stays, its log says more.".into(),
+            advice: "If this persists, see its log.".into(),
         })
     };
     cluster.answers().filter_map(finding).collect()
@@ -311,7 +311,7 @@ fn partly_connected(cluster: &Cluster<'_>) -> Vec<Finding> {
             }
             // Earlier releases report only how many peers they are connected to.
             None if (status.peers_up as usize) < others => problems.push(format!(
-                "{} is connected to {} of {others} others that run.",
+                "{} is connected to {} of {others} other running replicas.",
                 name(row),
                 status.peers_up
             )),
@@ -360,7 +360,7 @@ fn accused(cluster: &Cluster<'_>) -> Vec<Finding> {
             severity: Severity::Impaired,
             condition: "evidence",
             problem: format!(
-                "{} signed what no correct replica signs, say {}.",
+                "{} signed what no correct replica signs, according to {}.",
                 name(culprit),
                 names(held)
             ),
@@ -405,7 +405,7 @@ fn uncertified(cluster: &Cluster<'_>) -> Option<Finding> {
         severity: Severity::Impaired,
         condition: "checkpoints-late",
         problem: format!(
-            "The last certified checkpoint is {} blocks old, say {}; at {window} nothing more can be written.",
+            "The last certified checkpoint is {} blocks old, according to {}; at {window} nothing more can be written.",
             waiting(first),
             names(late.iter().map(|(row, _)| *row))
         ),
@@ -431,7 +431,9 @@ fn versions(cluster: &Cluster<'_>) -> Option<Finding> {
             "The replicas run different releases: {}.",
             each.collect::<Vec<_>>().join("; ")
         ),
-        advice: "That is safe during an upgrade; what is new is used once all have it.".into(),
+        advice:
+            "That is safe during an upgrade; new features are used once all replicas have them."
+                .into(),
     })
 }
 
@@ -482,7 +484,7 @@ pub(super) mod tests {
         rows.iter_mut().step_by(2).for_each(|row| said(row).peers_up = 1);
         let (conditions, text) = found(&rows);
         assert_eq!(conditions[0], "no-quorum");
-        assert!(text.starts_with("Nothing can be written: 2 of 4 replicas answer"), "{text}");
+        assert!(text.starts_with("Nothing can be written: 2 of 4 replicas reply"), "{text}");
         assert!(text.contains("acme (1), acme (3)"), "{text}");
     }
 
@@ -586,7 +588,7 @@ pub(super) mod tests {
         let (conditions, text) = found(&rows);
         assert_eq!(conditions, ["replica-differs"]);
         assert!(
-            text.starts_with("acme (2) does not fit the others: it has another key."),
+            text.starts_with("acme (2) does not match the others: it has another key."),
             "{text}"
         );
         // If most replicas do not fit the client, the client itself is reported.
@@ -630,7 +632,7 @@ pub(super) mod tests {
         let (conditions, text) = found(&rows);
         assert_eq!(conditions, ["evidence"]);
         assert!(
-            text.starts_with("acme (2) signed") && text.contains("say acme (0), acme (1)"),
+            text.starts_with("acme (2) signed") && text.contains("according to acme (0), acme (1)"),
             "{text}"
         );
     }

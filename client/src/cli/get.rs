@@ -27,7 +27,7 @@ In simple form a key and its value take a line each: line breaks in them are sho
 value is printed as it is with --print-value-only, and exactly with -w json. On a terminal, control
 characters are shown as escapes such as \\u001b.")]
 pub(super) struct Get {
-    /// Which key
+    /// The key
     key: OsString,
     /// Reads all keys from KEY up to this one, which is not read. As in etcd, a zero byte ('\x00' with
     /// --escapes) means all keys from KEY on, and an empty END means KEY alone
@@ -40,19 +40,19 @@ pub(super) struct Get {
     /// All keys from KEY on
     #[arg(long, conflicts_with = "prefix")]
     from_key: bool,
-    /// This many keys at most; 0 is no limit
+    /// The maximum number of keys; 0 means no limit
     #[arg(long, value_name = "N")]
     limit: Option<u32>,
     /// Orders the keys
     #[arg(long, ignore_case = true, value_name = "ORDER")]
     order: Option<Order>,
-    /// By what the keys are ordered
+    /// The field to sort the keys by
     #[arg(long, ignore_case = true, value_name = "FIELD")]
     sort_by: Option<SortBy>,
     /// Prints keys without their values
     #[arg(long, conflicts_with = "print_value_only")]
     keys_only: bool,
-    /// Prints how many keys there are, whatever --limit says, and none of them
+    /// Prints only the number of keys, ignoring --limit
     #[arg(long, conflicts_with_all = ["print_value_only", "keys_only"])]
     count_only: bool,
     /// Prints values without their keys, in simple form
@@ -61,7 +61,7 @@ pub(super) struct Get {
     /// Exits with 1 if there is no such key
     #[arg(long)]
     require: bool,
-    /// How fresh the answer must be
+    /// How fresh the result must be
     #[arg(long, value_name = "LEVEL", default_value = "linearizable")]
     consistency: Level,
     #[command(flatten)]
@@ -93,11 +93,11 @@ pub(super) enum Level {
     /// Sees every write that was acknowledged before, whichever replicas fail
     #[value(alias = "l")]
     Linearizable,
-    /// Sees the state of some height, which may be long past: any replica answers, also one that is cut off from the
-    /// others; where replicas may lie, f+1 have to say the same
+    /// Sees the state of some height, which may be old: any replica replies, even one that is cut off from the
+    /// others; where replicas may lie, f+1 replies have to match
     #[value(alias = "s")]
     Stale,
-    /// As linearizable, without asking the other replicas, while clocks run right: a leader whose virtual machine was paused
+    /// As linearizable, without asking the other replicas, as long as clocks are accurate: a leader whose virtual machine was paused
     /// may miss the newest writes. Only where replicas do not lie
     Lease,
 }
@@ -134,7 +134,9 @@ impl Get {
         let client = client.with_consistency(consistency);
         let receipt = self.receipt.open(client.genesis()).await?;
         if consistency == Consistency::Stale && !matches!(receipt, ReceiptFile::None) {
-            return Err(Failure::invalid("a stale answer has no receipt; leave out one of both"));
+            return Err(Failure::invalid(
+                "a stale read has no receipt; leave out one of the two options",
+            ));
         }
         let range = if self.prefix {
             Some(prefix_end(&key))
@@ -357,7 +359,7 @@ async fn read(
             break;
         }
     }
-    let (more, last) = last.ok_or_else(|| Failure::new(ExitCode::Error, "nothing was answered"))?;
+    let (more, last) = last.ok_or_else(|| Failure::new(ExitCode::Error, "no reply arrived"))?;
     Ok(Read { count, more, heights: lowest..=highest, last })
 }
 

@@ -51,7 +51,7 @@ impl<'a> Pages<'a> {
         }
         if self.in_one_answer && self.from.is_some() {
             return Err(ClientError::Invalid(
-                "a receipt proves one answer, which carries at most 1 MiB, and these keys take more than one: ask for \
+                "a receipt proves one reply, which carries at most 1 MiB, and these keys take more than one: ask for \
                  fewer keys"
                     .to_owned(),
             ));

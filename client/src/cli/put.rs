@@ -17,7 +17,7 @@ use crate::text::insert_bytes;
 #[command(after_help = "\
 Without VALUE the value comes from standard input, byte for byte: conclave put KEY < FILE")]
 pub(super) struct Put {
-    /// Which key
+    /// The key
     key: OsString,
     /// Its new value, which may begin with a dash
     #[arg(allow_hyphen_values = true)]

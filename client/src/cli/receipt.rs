@@ -93,7 +93,7 @@ fn read(path: &Path) -> Result<Receipt, Failure> {
     Receipt::from_json(&text).map_err(|error| not_proven(path, error))
 }
 
-/// What a receipt says about its transaction.
+/// The transaction as a receipt describes it.
 #[derive(Default)]
 struct Contents {
     /// The compares, as a script writes them.
@@ -136,7 +136,7 @@ impl Contents {
                 }
             }
             Some(Answer::Refused(refusal)) => only("refused", refusal.to_string().into()),
-            None => only("no answer of the key-value store", Value::Null),
+            None => only("not a reply of the key-value store", Value::Null),
         }
     }
 }

@@ -18,7 +18,7 @@ const STDOUT: [&str; 4] = ["-", "/dev/stdout", "/dev/fd/1", "/proc/self/fd/1"];
 /// Where a proof goes.
 #[derive(Debug, Args)]
 pub(super) struct ReceiptTo {
-    /// Writes the receipt of this transaction to a file: proof for whoever has the genesis. With - it
+    /// Writes the receipt of this transaction to a file: proof for anyone who has the genesis. With - it
     /// goes to standard output, in place of the result, which it contains
     #[arg(long = "receipt", value_name = "FILE")]
     file: Option<PathBuf>,
@@ -65,7 +65,7 @@ impl ReceiptFile {
     /// Writes the receipt, if one was asked for.
     pub(super) async fn write(self, committed: &Committed) -> Result<(), Failure> {
         let receipt = || {
-            let unproven = || Failure::new(ExitCode::Error, "the answer came without a proof");
+            let unproven = || Failure::new(ExitCode::Error, "the reply came without a proof");
             committed.receipt().ok_or_else(unproven)
         };
         match self {

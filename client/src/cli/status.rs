@@ -32,8 +32,8 @@ const WORD_CHARACTERS_MAX: usize = 100;
 /// Arguments of `status`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Exits 0 when a quorum works together, 2 when too few replicas answer to reach one, and 5 when they
-answer but are cut off from each other, looking for a leader, rejoining, or do not agree on
+Exits 0 when a quorum works together, 2 when too few replicas reply to reach one, and 5 when they
+reply but are cut off from each other, looking for a leader, rejoining, or do not agree on
 the time.")]
 pub(super) struct Status {}
 
@@ -76,7 +76,7 @@ pub(super) fn verdict(rows: &[DetailedStatus], faults: Faults) -> Result<(), Fai
         return Err(Failure::new(
             ExitCode::Unreachable,
             format!(
-                "cannot reach enough replicas: {answered} of {all} answered, {quorum} make a quorum"
+                "cannot reach enough replicas: {answered} of {all} replied, {quorum} make a quorum"
             ),
         ));
     }
@@ -96,12 +96,12 @@ pub(super) fn verdict(rows: &[DetailedStatus], faults: Faults) -> Result<(), Fai
         )
     } else if cut_off(|_, _| true) {
         format!(
-            "{answered} of {all} replicas answer, but no {quorum} of them are connected to each other"
+            "{answered} of {all} replicas reply, but no {quorum} of them are connected to each other"
         )
     } else if answered - forgot < quorum {
         format!(
             "{working} of {all} replicas vote, {quorum} make a quorum; those that lost their journals can rejoin only when \
-             a quorum of the others runs: start the replicas that do not answer"
+             a quorum of the others runs: start the replicas that do not reply"
         )
     } else if working < quorum {
         format!(

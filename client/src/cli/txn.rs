@@ -31,7 +31,7 @@ Compares: value, create, mod and version, each with =, !=, < or >.
 Operations: put KEY VALUE, get KEY [END | --prefix | --from-key] [--limit=N], del KEY. The END
 \"\\x00\" means all keys from KEY on.
 
-A word with spaces stands in quotes. In 'single quotes' everything is as it is; in \"double quotes\" a
+Put a word with spaces in quotes. In 'single quotes' everything is literal; in \"double quotes\" a
 backslash escapes as in C: \\\" \\\\ \\n \\t \\x00 \\101 \\u00e9. Without quotes a backslash is a backslash.
 
 Different from etcd on purpose:
@@ -71,7 +71,7 @@ impl Txn {
         for (operation, result) in ran.iter().zip(&committed.results) {
             if is_cut(operation, result) {
                 warn(&format!(
-                    "{} has more keys than one answer holds; `conclave get --prefix` prints them all",
+                    "{} has more keys than fit in one reply; `conclave get --prefix` prints them all",
                     printable(&describe(operation))
                 ));
             }

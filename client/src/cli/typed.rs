@@ -12,7 +12,7 @@ use crate::text::{from_base64, looks_like_option, unescape};
 /// How keys and values are typed.
 #[derive(Debug, Args)]
 pub(super) struct Typed {
-    /// KEY is base64, for a key that is no text
+    /// KEY is base64, for a key that is not text
     #[arg(long)]
     key_base64: bool,
     /// KEY and VALUE are typed with the escapes of a C string: \n, \x00, \\

@@ -252,7 +252,7 @@ impl Driver {
         self.proven.save();
         for caller in std::mem::take(&mut self.callers).into_values().filter(|it| it.writes) {
             let _ = caller.reply.send(Err(ClientError::Answer(
-                "the client was closed before the answer came; what was asked may have taken effect or may still"
+                "the client was closed before the reply arrived; the request may have taken effect or may still"
                     .to_owned(),
             )));
         }

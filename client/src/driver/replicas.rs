@@ -109,7 +109,7 @@ impl Driver {
         let rows = self.replicas.values().map(|replica| {
             let status = question.answers.remove(&replica.member.id).ok_or_else(|| {
                 let reason = replica.down.as_ref().map(Down::reason);
-                reason.unwrap_or("no answer in time").to_owned()
+                reason.unwrap_or("no reply in time").to_owned()
             });
             let details = replica.details.clone().filter(|_| status.is_ok());
             let rejected = matches!(replica.down, Some(Down::Rejected { .. }));

@@ -593,7 +593,7 @@ pub enum ReplicaRole {
     Rejoining,
     /// PBFT: its journal is proven to be an old copy. It is about to start again and rejoin.
     RolledBack,
-    /// PBFT: it is no member of the epoch in force.
+    /// PBFT: it is not a member of the epoch in force.
     Removed,
     /// Raft: it replicates its log.
     Leader,

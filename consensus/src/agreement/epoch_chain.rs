@@ -41,7 +41,7 @@ pub enum ChainError {
     #[error("the certificate of height {0} does not certify this header")]
     Header(crate::types::Sequence),
     /// Too few or too many signers.
-    #[error("the certificate has {found} signatures where exactly {expected} are asked")]
+    #[error("the certificate has {found} signatures where exactly {expected} are required")]
     Signers {
         /// A quorum of the members.
         expected: usize,
@@ -52,7 +52,7 @@ pub enum ChainError {
     #[error("the certificate's signers are not distinct and in id order")]
     Order,
     /// A signer that is no member.
-    #[error("replica {0} signed the certificate but was no member of its epoch")]
+    #[error("replica {0} signed the certificate but was not a member of its epoch")]
     Stranger(ReplicaId),
     /// A signature that does not verify.
     #[error("the signature of replica {0} on the certificate does not verify")]

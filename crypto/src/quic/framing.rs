@@ -271,7 +271,7 @@ pub enum HelloFault {
     /// The ids do not fit the keys or the address.
     #[error(
         "expected a hello from replica {expected_from} to replica {expected_to}, got one from \
-         {from} to {to} (65535 is no replica); check ids, keys and addresses"
+         {from} to {to} (65535 means none); check ids, keys and addresses"
     )]
     Identity {
         /// The sender that the hello names.

@@ -18,7 +18,7 @@ pub struct CheckGenesisArgs {
 
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
 enum Format {
-    /// Lines for people; warnings go to standard error.
+    /// Human-readable text; warnings go to standard error.
     #[value(alias = "table")]
     Simple,
     /// One JSON object, warnings included.

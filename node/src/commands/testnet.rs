@@ -15,7 +15,7 @@ pub struct TestnetArgs {
     /// How many clients: the first an admin, the others writers.
     #[arg(long, default_value_t = 4, value_name = "N")]
     clients: usize,
-    /// Organizations, to which replicas and clients are dealt in turn [default: one per replica].
+    /// Organizations, to which replicas and clients are assigned in turn [default: one per replica].
     #[arg(long, value_delimiter = ',', value_name = "NAME,…")]
     organizations: Vec<String>,
     /// How the replicas agree.
@@ -33,7 +33,7 @@ pub struct TestnetArgs {
     /// How long a request may wait before the primary is replaced [default: 1000].
     #[arg(long, value_name = "MS")]
     view_change_timeout_ms: Option<u64>,
-    /// How far apart one replica's returns after the loss of its journal must be [default: 600000].
+    /// The minimum time between two rejoins of a replica that lost its journal [default: 600000].
     #[arg(long, value_name = "MS")]
     rejoin_interval_ms: Option<u64>,
     /// The directory to make; absent or empty.

@@ -30,13 +30,13 @@ pub struct TransferLeadershipArgs {
 pub fn run(args: TransferLeadershipArgs) -> Result<(), CommandError> {
     let home = NodeHome::load(&args.home)?;
     let Some(address) = home.config.http_address else {
-        let message = "the replica takes this order over HTTP: set http_address in node.toml";
+        let message = "this command reaches the replica over HTTP: set http_address in node.toml";
         return Err(CommandError::new(ExitCode::InvalidInput, message));
     };
     let order = Order::new(&home.key, &home.cluster);
     let order = serde_json::to_string(&order).expect("a number and a signature");
     let answer = post(address, &order).map_err(|error| {
-        let message = format!("cannot reach the replica at {address}: {error}; does it run?");
+        let message = format!("cannot reach the replica at {address}: {error}; is it running?");
         CommandError::new(ExitCode::Unreachable, message)
     })?;
     let (head, body) = answer.split_once("\r\n\r\n").unwrap_or((&answer, ""));

@@ -63,7 +63,7 @@ mod tests {
         assert_eq!(after(100), None, "no write is under way");
         disk.begin();
         assert_eq!(after(1), None);
-        assert_eq!(after(4), Some("the journal's disk has not answered for 4 s".to_owned()));
+        assert_eq!(after(4), Some("the journal's disk has not responded for 4 s".to_owned()));
         disk.end();
         assert_eq!(after(100), None, "the write has ended");
         disk.fail("input/output error".to_owned());

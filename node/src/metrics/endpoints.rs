@@ -35,7 +35,7 @@ impl EndpointMetrics {
         conclave.register("connections_refused", help, self.refused.clone());
         let help = "Frames to peers and clients that were not sent, by endpoint and reason";
         conclave.register("frames_dropped", help, self.dropped.clone());
-        let help = "Times that a peer or client was not read for a while because of its offences";
+        let help = "Times that a peer or client was throttled because of its offences";
         conclave.register("connections_throttled", help, self.throttled.clone());
     }
 

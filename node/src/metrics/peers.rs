@@ -32,11 +32,11 @@ impl PeerMetrics {
         let help = "1 while there is a connection to this peer, else 0";
         conclave.register("peer_connected", help, self.connected.clone());
         for (name, help, seconds) in [
-            ("peer_round_trip", "Round trip to this peer", &self.round_trip),
-            ("peer_silent", "For how long this peer has sent nothing", &self.silent),
+            ("peer_round_trip", "Round-trip time to this peer", &self.round_trip),
+            ("peer_silent", "Time since this peer last sent anything", &self.silent),
             (
                 "peer_clock_ahead",
-                "By how much this peer's clock is ahead of this replica's",
+                "How far this peer's clock is ahead of this replica's",
                 &self.clock_ahead,
             ),
         ] {

@@ -36,7 +36,7 @@ impl EvidenceFiles {
                 tracing::warn!(%culprit, bytes, "a proof of misbehaviour is too large to be kept");
             }
             Examined::Unproven(error) => {
-                tracing::error!(%culprit, %error, "a proof of misbehaviour does not verify; this is a bug of this replica");
+                tracing::error!(%culprit, %error, "a proof of misbehaviour does not verify; this is a bug in this replica");
             }
         }
         if let Some(error) = self.keeper.damage() {

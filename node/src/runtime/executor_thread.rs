@@ -193,7 +193,7 @@ impl<M: Send + 'static> ExecutorThread<M> {
     fn transfer_task(&self, task: TransferTask) {
         match &task {
             TransferTask::EndFetch => {
-                tracing::info!("nobody serves a certified state; fetching blocks in its place");
+                tracing::info!("no peer serves a certified state; fetching blocks instead");
             }
             TransferTask::Missing { highest, .. } => {
                 let first = highest.map_or(1, |height| height.0 + 1);

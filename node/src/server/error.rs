@@ -58,7 +58,7 @@ pub enum NodeError {
     DiskFailed(String),
     /// The thread of this name panicked.
     #[error(
-        "the {0} thread panicked, which is a mistake in this program: report it with the log, and start the replica again"
+        "the {0} thread panicked, which is a bug in this program: report it with the log, and start the replica again"
     )]
     Panicked(String),
     /// The engine cannot go on.
@@ -128,10 +128,7 @@ mod tests {
         let (kind, path) = ("journal", "data/journal".into());
         let at_start = NodeError::from(OpenError::Io { kind, path, reason: reason.clone() });
         for error in [at_start, NodeError::DiskFailed(reason)] {
-            assert!(
-                error.to_string().contains("for bytes (df -h) and for files (df -i)"),
-                "{error}"
-            );
+            assert!(error.to_string().contains("disk space (df -h) and inodes (df -i)"), "{error}");
         }
     }
 }

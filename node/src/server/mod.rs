@@ -286,6 +286,6 @@ impl Node {
 /// other would wait for ever.
 fn tell_systemd(state: NotifyState<'_>) {
     if let Err(error) = sd_notify::notify(&[state]) {
-        tracing::warn!(%error, "the service manager was not told how the node is");
+        tracing::warn!(%error, "could not notify the service manager");
     }
 }

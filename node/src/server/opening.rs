@@ -149,7 +149,7 @@ fn check_chain(storage: &RocksStorage, tip: &LedgerTip) -> Result<(), NodeError>
             let (kind, path) = (Kind::Ledger.name(), storage.path().to_owned());
             let end = tip.height;
             let reason =
-                format!("it ends at block {end}, and block {height} is missing or another one");
+                format!("it ends at block {end}, and block {height} is missing or different");
             return Err(OpenError::Corrupt { kind, path, reason }.into());
         };
         hash = header.parent;

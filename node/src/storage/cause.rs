@@ -56,7 +56,7 @@ impl Cause {
             Self::TooManyFiles => Some(
                 "let the process open more files (LimitNOFILE in a systemd unit, or ulimit -n)",
             ),
-            Self::NoSpace => Some("make room for bytes (df -h) and for files (df -i)"),
+            Self::NoSpace => Some("free up disk space (df -h) and inodes (df -i)"),
             Self::NewerRocksDb | Self::Damage | Self::Locked | Self::MissingFile | Self::Other => {
                 None
             }

@@ -56,7 +56,7 @@ impl LedgerDisk {
 /// Says that the disk of this database does not answer, if a write has taken too long.
 pub(crate) fn does_not_answer(database: &str, took: Duration) -> Option<String> {
     (took > PATIENCE)
-        .then(|| format!("the {database}'s disk has not answered for {} s", took.as_secs()))
+        .then(|| format!("the {database}'s disk has not responded for {} s", took.as_secs()))
 }
 
 #[cfg(test)]
@@ -77,6 +77,6 @@ mod tests {
         assert!(disk.is_busy(), "the last write was slow");
         let since = Instant::now().checked_sub(2 * PATIENCE).expect("this machine ran for longer");
         disk.lock().begun.push(since);
-        assert_eq!(disk.trouble().as_deref(), Some("the ledger's disk has not answered for 6 s"));
+        assert_eq!(disk.trouble().as_deref(), Some("the ledger's disk has not responded for 6 s"));
     }
 }

@@ -355,7 +355,10 @@ impl Shared {
                 return Err(format!("clients have all {connections_max} connections already"));
             };
             if let Some((_, oldest)) = key.connections.pop_first() {
-                oldest.close(CloseCode::Quota.code(), b"closed to make room for another client");
+                oldest.close(
+                    CloseCode::Quota.code(),
+                    b"closed to admit another client: the connection limit is reached",
+                );
             }
             self.refusals.quota_refused.add(1);
             if let Some(others) = self.warnings.pass() {

@@ -109,7 +109,7 @@ pub struct PeerCounters {
 /// The counters of the mesh that belong to no single peer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MeshCounters {
-    /// Handshakes refused because the key is no member's.
+    /// Handshakes refused because the key does not belong to a member.
     pub unknown_keys: u64,
     /// Handshakes that failed or took too long.
     pub handshakes_failed: u64,

@@ -222,7 +222,7 @@ fn allow_members(
         if !known {
             refusals.unknown_keys.add(1);
             if let Some(others) = warnings.pass() {
-                tracing::warn!(%key, others, "refused a connection: the key is no member's");
+                tracing::warn!(%key, others, "refused a connection: the key does not belong to a member");
             }
         }
         known

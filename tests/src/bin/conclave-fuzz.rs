@@ -19,7 +19,7 @@ struct Arguments {
     /// How long in all, as in 30s, 10m or 2h
     #[arg(long = "for", value_name = "TIME", value_parser = duration, default_value = "20s")]
     time: Duration,
-    /// At most so many executions of each decoder
+    /// The maximum number of executions of each decoder
     #[arg(long, default_value_t = u64::MAX)]
     executions: u64,
     /// Seed of the inputs; a random one by default

@@ -51,7 +51,7 @@ struct Setting {
     /// Seed of the attack's random choices
     #[arg(long, value_name = "SEED", default_value_t = 1, global = true)]
     seed: u64,
-    /// Fail below so many percent of the undisturbed throughput
+    /// Fail below this percentage of the undisturbed throughput
     #[arg(long, value_name = "PERCENT", global = true)]
     at_least: Option<f64>,
 }
@@ -60,7 +60,7 @@ struct Setting {
 enum Command {
     /// SIGKILL of one random replica after the other, each started again at once
     Kill {
-        /// Between two kills
+        /// Time between two kills
         #[arg(long, value_name = "TIME", default_value = "2s", value_parser = parse_duration)]
         every: Duration,
     },
@@ -75,7 +75,7 @@ enum Command {
     },
     /// SIGSTOP of one random replica after the other, for up to seven seconds
     Pause {
-        /// Between two pauses
+        /// Time between two pauses
         #[arg(long, value_name = "TIME", default_value = "2s", value_parser = parse_duration)]
         every: Duration,
     },

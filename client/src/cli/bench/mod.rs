@@ -33,11 +33,11 @@ use workload::{Keys, Workload};
 /// Arguments of `bench`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Closed loop: each of N clients sends its next transaction when the last one was answered. All share
+Closed loop: each of N clients sends its next transaction when the last one has its reply. All share
 this home's identity, one session and one connection per replica.
 
 Open loop (--rate): transactions start by a schedule, whatever the cluster does, and latency counts
-from the scheduled start; --clients then only bounds how many are on their way.
+from the scheduled start; --clients then only bounds how many are in flight.
 
 Every put writes random bytes, under a new key unless --overwrite is given, and counts when it is
 final. With --reads the clients instead read keys that were written before, one at a time. With
@@ -51,7 +51,7 @@ With --compare no home is needed: for each protocol in turn, it starts a new clu
 puts it under the load, kills its leader, and throws it away. The table has the medians of all
 rounds, and the ratio of both protocols with its spread.")]
 pub(super) struct Bench {
-    /// Closed loops, or the most that are on their way in an open loop
+    /// Number of closed loops, or the most transactions in flight in an open loop
     #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u32).range(1..), value_name = "N")]
     clients: u32,
     /// Bytes of each value
@@ -60,7 +60,7 @@ pub(super) struct Bench {
     /// How long to measure
     #[arg(long, default_value = "10s", value_parser = parse_duration, value_name = "DURATION")]
     duration: Duration,
-    /// How long to run before that
+    /// How long to run before measuring
     #[arg(long, default_value = "2s", value_parser = parse_duration, value_name = "DURATION")]
     warm_up: Duration,
     /// Transactions per second, in an open loop
@@ -71,7 +71,7 @@ pub(super) struct Bench {
     ops_per_transaction: u32,
     #[command(flatten)]
     written: Keys,
-    /// Has every answer signed, as receipts need it
+    /// Has every reply signed, as for receipts
     #[arg(long, conflicts_with = "compare")]
     receipts: bool,
     /// Reads instead of writing, at this level: see `conclave get --help`
@@ -122,7 +122,7 @@ impl Bench {
     fn check(&self) -> Result<(), Failure> {
         if u64::from(self.clients) > REQUEST_WINDOW {
             return Err(Failure::invalid(format!(
-                "--clients {}: a session has at most {REQUEST_WINDOW} requests on their way, so more \
+                "--clients {}: a session has at most {REQUEST_WINDOW} requests in flight, so more \
                  loops than that would wait for each other; use up to {REQUEST_WINDOW}",
                 self.clients
             )));

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::recorder::Ended;
 
-/// What a load has done so far.
+/// The progress of a load so far.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Progress {
     /// Operations committed since the load began, which includes the warm-up.

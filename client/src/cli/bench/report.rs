@@ -78,7 +78,7 @@ impl Report {
         let load = match self.rate {
             None => format!("closed loop of {} clients, one session", self.clients),
             Some(rate) => format!(
-                "open loop of {rate} transactions/s, at most {} on their way, latency from the schedule",
+                "open loop of {rate} transactions/s, at most {} in flight, latency from the schedule",
                 self.clients
             ),
         };
@@ -86,7 +86,7 @@ impl Report {
             Some(level) => format!("{level} reads of {} bytes", self.size),
             None => format!("{} puts of {} bytes per transaction", self.per_transaction, self.size),
         };
-        let durability = "durability: an answer means that a quorum has synced it to disk (fsync before each vote or acknowledgement)";
+        let durability = "durability: a reply means that a quorum has synced it to disk (fsync before each vote or acknowledgement)";
         let mut lines = vec![format!(
             "{} on {} replicas, f = {}; {load}; {operations}",
             self.protocol, self.replicas, self.f
@@ -104,12 +104,12 @@ impl Report {
         lines.push(
             match Faults::tolerated_by(&self.protocol) {
                 Faults::Byzantine => format!(
-                    "authentication: ed25519 signature on every request, mutual TLS 1.3, and {} equal{} answers for each \
+                    "authentication: ed25519 signature on every request, mutual TLS 1.3, and {} matching{} replies for each \
                      result",
                     self.f + 1,
                     if self.receipts { ", signed" } else { "" }
                 ),
-                Faults::Crash => "authentication: mutual TLS 1.3; nothing is signed, and one replica's answer is believed"
+                Faults::Crash => "authentication: mutual TLS 1.3; nothing is signed, and one replica's reply is trusted"
                     .to_owned(),
             },
         );
@@ -169,7 +169,9 @@ impl Report {
         let ms = |value: f64| format!("{value:.2} ms");
         let used = self.used;
         let or_dash = |value: Option<f64>, unit: &str| {
-            value.map_or("- (a replica did not say)".into(), |value| format!("{value:.2} {unit}"))
+            value.map_or("- (a replica did not report it)".into(), |value| {
+                format!("{value:.2} {unit}")
+            })
         };
         let mut figures = vec![
             ("operations", thousands(recorder.operations())),
@@ -239,10 +241,10 @@ impl Report {
         }
         Err(match &self.first_failure {
             Some(why) => {
-                Failure::new(ExitCode::Unreachable, format!("no transaction was answered: {why}"))
+                Failure::new(ExitCode::Unreachable, format!("no transaction got a reply: {why}"))
             }
             None => Failure::invalid(
-                "no transaction was answered within the measurement; give it a longer --duration",
+                "no transaction got a reply within the measurement; give it a longer --duration",
             ),
         })
     }

@@ -136,7 +136,7 @@ mod tests {
         assert_eq!(answered.pause_after(at(2000)), Duration::ZERO);
         let interval = Duration::from_millis(100);
         assert_eq!(answered.in_intervals(at(950), interval, 6), [2, 0, 0, 0, 2, 0]);
-        answered.failed.push("no answer in time".to_owned());
+        answered.failed.push("no reply in time".to_owned());
         assert_eq!(
             answered.pause_after(at(1005)),
             Duration::from_secs(8),

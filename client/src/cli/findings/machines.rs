@@ -32,7 +32,10 @@ pub(super) fn clocks(cluster: &Cluster<'_>) -> Vec<Finding> {
         Some(Finding {
             severity: Severity::Impaired,
             condition: "clock",
-            problem: format!("The clock of {} is {seconds} s {way}, say {others}.", name(row)),
+            problem: format!(
+                "The clock of {} is {seconds} s {way}, according to {others}.",
+                name(row)
+            ),
             advice: "Synchronize it, as chrony does.".into(),
         })
     };
@@ -47,7 +50,7 @@ pub(super) fn disks(cluster: &Cluster<'_>) -> Option<Finding> {
         severity: Severity::Impaired,
         condition: "disk-low",
         problem: format!("The disk is nearly full where {} has its data.", names(low)),
-        advice: "Make room there: a replica stops when its disk is full.".into(),
+        advice: "Free some space there: a replica stops when its disk is full.".into(),
     })
 }
 
@@ -108,7 +111,10 @@ mod tests {
         rows[2].details = details(r#"{"clock_ahead_ms":{"0":3600000,"1":3600000}}"#);
         let (conditions, text) = found(&rows);
         assert_eq!(conditions, ["clock"]);
-        assert!(text.starts_with("The clock of acme (2) is 3600 s behind, say acme"), "{text}");
+        assert!(
+            text.starts_with("The clock of acme (2) is 3600 s behind, according to acme"),
+            "{text}"
+        );
     }
 
     #[test]

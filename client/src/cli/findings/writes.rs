@@ -31,7 +31,7 @@ pub(super) fn obstacle(cluster: &Cluster<'_>) -> Option<Obstacle> {
         return None;
     }
     let problem = format!(
-        "The cluster may not take writes: of the replicas that answer, no {} are ready and connected to each other.",
+        "The cluster may not take writes: of the replicas that reply, no {} are ready and connected to each other.",
         cluster.sizes.quorum()
     );
     Some(new(false, Severity::Impaired, "too-few-ready", problem, ""))
@@ -44,7 +44,7 @@ fn too_few_answer(cluster: &Cluster<'_>) -> Obstacle {
     let refusing: Vec<_> = cluster.rows.iter().filter(|row| row.mismatched).collect();
     let silent = match cluster.silent().as_slice() {
         [] => String::new(),
-        rows => format!("; no answer from {}", names_and_reasons(rows)),
+        rows => format!("; no reply from {}", names_and_reasons(rows)),
     };
     let unreachable = |is_certain, condition, problem, advice| {
         new(is_certain, Severity::Unreachable, condition, problem, advice)
@@ -71,12 +71,12 @@ fn too_few_answer(cluster: &Cluster<'_>) -> Obstacle {
             "The cluster probably takes writes, but this machine reaches only {answered} of {n} replicas, which report \
              connections to others{silent}."
         );
-        let advice = "Ask again in ten seconds, since replicas take a while to notice that a peer has died. If it stays so, \
+        let advice = "Ask again in ten seconds, since replicas take a while to notice that a peer has died. If this persists, \
                       let this machine reach the client addresses: those of `conclave members`, unless [addresses] in \
                       client.toml names others.";
         return unreachable(false, "unreachable-from-here", problem, advice);
     }
-    let verb = if answered == 1 { "answers" } else { "answer" };
+    let verb = if answered == 1 { "replies" } else { "reply" };
     let problem = format!(
         "Nothing can be written: {answered} of {n} replicas {verb}, and {needed} are needed{silent}."
     );
@@ -212,8 +212,8 @@ mod tests {
         (rows[1].replica.status, rows[1].mismatched) = (Err("another cluster".into()), true);
         let (takes_writes, text) = told(Protocol::Pbft, &rows);
         assert_eq!(takes_writes, Some(false));
-        assert!(text.contains("no answer from acme (0)"), "{text}");
-        assert!(text.contains("acme (1) does not fit the others: another cluster"), "{text}");
+        assert!(text.contains("no reply from acme (0)"), "{text}");
+        assert!(text.contains("acme (1) does not match the others: another cluster"), "{text}");
     }
 
     #[test]
@@ -223,7 +223,7 @@ mod tests {
         (engine.normal, engine.role) = (false, "rejoining".into());
         let (takes_writes, text) = told(Protocol::Pbft, &rows);
         assert_eq!(takes_writes, Some(false));
-        assert!(text.contains("start the replicas that do not answer"), "{text}");
+        assert!(text.contains("start the replicas that do not reply"), "{text}");
         assert!(!text.contains("wait") && !text.contains("may fail"), "{text}");
     }
 
@@ -231,7 +231,7 @@ mod tests {
     fn writes_are_not_promised_while_disks_hang_or_the_window_is_full() {
         let mut rows = cluster(4, 0, |_, _| false);
         for (id, takes_writes) in [(0, Some(true)), (1, None)] {
-            rows[id].details = details(r#"{"not_ready":"the ledger's disk has not answered"}"#);
+            rows[id].details = details(r#"{"not_ready":"the ledger's disk has not responded"}"#);
             assert_eq!(told(Protocol::Pbft, &rows).0, takes_writes);
         }
         let mut rows = cluster(4, 0, |_, _| false);

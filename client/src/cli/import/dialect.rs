@@ -81,8 +81,8 @@ fn single_column(text: &Sample, quoting: bool) -> Result<u8, RecordError> {
         let mut pairs = rows.windows(2).map(|pair| (width(&pair[0]), width(&pair[1])));
         if let Some((columns, _)) = pairs.find(|(above, below)| above == below && *above > 1) {
             let reason = format!(
-                "the first line has one column, and lines below it have {columns}, separated by {}: remove what \
-                 stands above the column names; or if each line is one value, name a character that no line contains \
+                "the first line has one column, and lines below it have {columns}, separated by {}: remove the \
+                 lines above the column names; or if each line is one value, name a character that no line contains \
                  with --delimiter",
                 name(separator)
             );

@@ -225,7 +225,7 @@ fn admit(
     if bytes > record_bytes_max {
         let reason = format!(
             "key and value have {bytes} bytes, more than the {record_bytes_max} that one transaction of this import can \
-             hold; a shorter --name makes room"
+             hold; a shorter --name raises this limit"
         );
         return Err(RecordError::new(record.line, reason));
     }
@@ -248,7 +248,7 @@ impl Notes {
         self.0 += 1;
         let text = match self.0 {
             ..=NOTES_MAX => format!("note: line {}: {}", found.record.line, printable(note)),
-            more if more == NOTES_MAX + 1 => "note: further lines are like these".to_owned(),
+            more if more == NOTES_MAX + 1 => "note: more lines have the same problem".to_owned(),
             _ => return,
         };
         // The import goes on even if the note cannot be shown.

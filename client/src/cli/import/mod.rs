@@ -64,14 +64,14 @@ const PIPES_MAX: u32 = 10_000;
 #[derive(Debug, Args)]
 #[command(after_help = "\
 CSV has a header line; each row is stored under its key column as a JSON object. JSON lines are
-{\"key\":\"…\",\"value\":…} each, or key_base64 and value_base64 for bytes that are no text. A value that
-is no string is stored as it stands there. With --key FIELD, any JSON objects are stored whole, each
+{\"key\":\"…\",\"value\":…} each, or key_base64 and value_base64 for bytes that are not text. A value that
+is not a string is stored as it is written. With --key FIELD, any JSON objects are stored whole, each
 under the value of that field. What `get --prefix -w json` and `ledger export --state` print can be
 imported as well.
 
 A file is checked to its end before its first record is written. Records are written in the order of
 the file, many in one atomic transaction, and each transaction advances a progress key. So after any
-interruption the ledger holds the first part of the file, and --resume continues behind it; nothing
+interruption the ledger holds the first part of the file, and --resume continues after it; nothing
 is written twice.")]
 pub(super) struct Import {
     /// A file of CSV or JSON lines; - is standard input
@@ -91,22 +91,22 @@ pub(super) struct Import {
     /// The first line of the CSV file names its columns, even if it looks like a record
     #[arg(long, conflicts_with = "columns")]
     header: bool,
-    /// What quotes mean in CSV [default: csv, but a file whose quotes probably join several rows is refused]
+    /// The meaning of quotes in CSV [default: csv, but a file whose quotes probably join several rows is refused]
     #[arg(long, value_name = "MEANING")]
     quotes: Option<Quotes>,
-    /// Appends #2, #3 … to a key that stood in the file before
+    /// Appends #2, #3 … to a key that appeared earlier in the file
     #[arg(long)]
     number_repeats: bool,
     /// The file's layout [default: by its name, or else by its first line]
     #[arg(long)]
     layout: Option<Layout>,
-    /// What separates the fields of CSV: a character, or comma, semicolon, tab, bar [default: as the header has it]
+    /// The separator of CSV fields: a character, or comma, semicolon, tab, bar [default: detected from the header]
     #[arg(long, value_name = "CHARACTER", value_parser = dialect::parse_separator)]
     delimiter: Option<u8>,
     /// The text's encoding, such as windows-1252 [default: by its byte-order mark, or else UTF-8]
     #[arg(long, value_name = "NAME", value_parser = decode::parse_encoding)]
     encoding: Option<&'static Encoding>,
-    /// Put before every key [default: the prefix that this client may write; keys that `get -w json` printed with it stay as they are]
+    /// A prefix for every key [default: the prefix that this client may write; keys that `get -w json` printed with it stay as they are]
     #[arg(long, value_name = "TEXT")]
     prefix: Option<String>,
     /// Records in one transaction
@@ -367,7 +367,7 @@ impl Import {
             });
             for (name, progress) in unfinished.take(UNFINISHED_MAX) {
                 text.push_str(&format!(
-                    "\n  to go on with a pipe that stopped after {} records, add --name {}",
+                    "\n  to resume a pipe that stopped after {} records, add --name {}",
                     thousands(progress.records),
                     printable(&String::from_utf8_lossy(name))
                 ));

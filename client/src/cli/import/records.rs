@@ -55,7 +55,7 @@ pub(super) fn invalid_data(error: RecordError) -> io::Error {
 impl From<io::Error> for RecordError {
     fn from(error: io::Error) -> Self {
         let found = error.get_ref().and_then(|inner| inner.downcast_ref::<Self>());
-        found.cloned().unwrap_or_else(|| Self::new(1, format!("cannot read on: {error}")))
+        found.cloned().unwrap_or_else(|| Self::new(1, format!("cannot read further: {error}")))
     }
 }
 
@@ -374,7 +374,7 @@ impl Keys {
         if self.repeats == Repeats::Refuse {
             let key = String::from_utf8_lossy(&record.key);
             let reason = format!(
-                "the key '{key}' stood on line {first} already; --number-repeats appends #2, #3 …"
+                "the key '{key}' appeared on line {first} already; --number-repeats appends #2, #3 …"
             );
             return Err(RecordError::new(record.line, reason));
         }
@@ -448,7 +448,7 @@ mod tests {
         let text = "k\na\nb\na\na#2\na\n";
         let (read, error) = csv_failure(text.as_bytes(), Repeats::Refuse);
         assert_eq!((read, error.line), (2, 4));
-        assert!(error.reason.contains("'a' stood on line 2"), "{error}");
+        assert!(error.reason.contains("'a' appeared on line 2"), "{error}");
         let keys: Vec<_> =
             rows(text, None, Repeats::Number).into_iter().map(|(_, key, _)| key).collect();
         assert_eq!(keys, ["a", "b", "a#2", "a#2#2", "a#3"]);

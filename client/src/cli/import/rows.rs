@@ -115,7 +115,7 @@ impl Rows {
         for (index, column) in columns.iter().enumerate() {
             if columns[..index].contains(column) {
                 let reason = format!(
-                    "the header names '{column}' twice; if this is a line of titles, remove what stands above \
+                    "the header names '{column}' twice; if this is a line of titles, remove the lines above \
                      the column names; if the file has no header, name its columns with --columns"
                 );
                 return Err(RecordError::new(self.header_line, reason));
@@ -186,7 +186,7 @@ impl Rows {
                 reason.push_str("; --columns has to name each column of the file");
             } else if self.first {
                 reason.push_str(&format!(
-                    "; the column names are taken from line {}: remove what stands above the real ones, or name \
+                    "; the column names are taken from line {}: remove the lines above the real ones, or name \
                      the separator with --delimiter",
                     self.header_line
                 ));
@@ -272,12 +272,12 @@ impl Rows {
         if rule {
             Some("a row of dashes is left out".to_owned())
         } else if SUMS.contains(&word.as_str()) {
-            Some(format!("'{key}' looks like a row of sums, and becomes a record as any other"))
+            Some(format!("'{key}' looks like a row of sums, and is imported like any other record"))
         } else if self.first && row.len() > 1 && row.iter().all(|field| bracketed(field.trim())) {
-            Some("this looks like a row of units, and becomes a record as any other".to_owned())
+            Some("this looks like a row of units, and is imported like any other record".to_owned())
         } else if row[self.key_column] != *row[self.key_column].trim() {
             Some(format!(
-                "the key '{}' begins or ends with a space, which stays",
+                "the key '{}' begins or ends with a space, which is kept",
                 &row[self.key_column]
             ))
         } else {

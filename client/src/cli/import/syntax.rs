@@ -1,9 +1,9 @@
-//! What a user can say about a file where its text leaves room for doubt.
+//! The options with which a user describes a file whose syntax is ambiguous.
 
 /// The options that settle how a file is read, beyond those in `records::Options`.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Syntax {
-    /// What quotes mean in CSV. With `None` they are read as in RFC 4180, unless that probably loses records.
+    /// The meaning of quotes in CSV. With `None` they are read as in RFC 4180, unless that probably loses records.
     pub(super) quotes: Option<Quotes>,
     pub(super) header: Header,
     /// The field with the key, if JSON objects are stored whole.

@@ -114,7 +114,13 @@ async fn each_refusal_is_told_with_its_cause() {
     let right = Replica::RIGHT;
     let cases = [
         (Replica { ..right }, STRANGER, REPLICA, "does not know this client's key", false),
-        (Replica { ..right }, CLIENT, STRANGER, "has not the key that the genesis names", true),
+        (
+            Replica { ..right },
+            CLIENT,
+            STRANGER,
+            "does not have the key that the genesis names",
+            true,
+        ),
         (
             Replica { alpn: ALPN_PEER, ..right },
             CLIENT,
@@ -126,7 +132,7 @@ async fn each_refusal_is_told_with_its_cause() {
             Replica { alpn: b"conclave-client/999", ..right },
             CLIENT,
             REPLICA,
-            "run releases that fit together",
+            "run compatible releases",
             true,
         ),
         (Replica { version: 999, ..right }, CLIENT, REPLICA, "protocol version 999", true),

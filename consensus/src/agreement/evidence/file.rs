@@ -62,7 +62,7 @@ impl EvidenceFile {
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, EvidenceError> {
         let format = |message: &str| EvidenceError::Format(message.to_owned());
         let rest = bytes.strip_prefix(MAGIC);
-        let rest = rest.ok_or_else(|| format("it does not begin as one of version 1 does"))?;
+        let rest = rest.ok_or_else(|| format("it does not begin with the header of version 1"))?;
         let file: Self = wire::decode(rest, EVIDENCE_BYTES_MAX - MAGIC.len())
             .map_err(|error| EvidenceError::Format(error.to_string()))?;
         if file.to_bytes() != bytes {

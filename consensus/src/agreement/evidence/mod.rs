@@ -86,7 +86,7 @@ pub struct Subject {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum EvidenceError {
     /// Not the encoding of evidence, or longer than any can be.
-    #[error("this is no evidence file: {0}")]
+    #[error("this is not a valid evidence file: {0}")]
     Format(String),
     /// The evidence is of another cluster.
     #[error("the evidence is of cluster {found}, but this genesis is of cluster {expected}")]
@@ -110,8 +110,8 @@ pub enum EvidenceError {
     /// A change of members that does not belong into this file.
     #[error("the end of epoch {0} changes no members, or does not lie before the evidence")]
     SpareEpoch(Epoch),
-    /// The accused replica is no member of the epoch.
-    #[error("replica {0} is no member of the epoch")]
+    /// The accused replica is not a member of the epoch.
+    #[error("replica {0} is not a member of the epoch")]
     Stranger(ReplicaId),
     /// A correct replica may have signed this.
     #[error("a correct replica may have signed this: {0}")]

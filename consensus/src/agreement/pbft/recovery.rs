@@ -34,7 +34,7 @@ pub enum RecoverError {
     /// No record says that this journal was made for this replica.
     #[error("the journal is not one that init made; this replica must rejoin")]
     Missing,
-    /// A record is no encoding of what its slot holds.
+    /// A journal record cannot be decoded as the type that its slot holds.
     #[error(
         "the journal's record {0:?} is damaged, or lacks what only the lost ledger told; this replica must rejoin"
     )]

@@ -27,7 +27,7 @@ pub enum RecoverError {
     /// No record says that this journal was made for this replica.
     #[error("the journal is not one that init made")]
     Missing,
-    /// A record is missing or no encoding of what its slot holds.
+    /// A journal record is missing, or cannot be decoded as the type that its slot holds.
     #[error("the journal's record {0:?} is damaged or missing")]
     Damaged(JournalKey),
     /// The ledger executed an entry that the journal does not hold.

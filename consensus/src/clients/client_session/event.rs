@@ -55,7 +55,7 @@ pub enum SubmitError {
     Closed(SessionId),
     /// The oldest outstanding request is 1,024 numbers back, or requests of
     /// [`OUTSTANDING_BYTES_MAX`](super::OUTSTANDING_BYTES_MAX) in all are outstanding.
-    #[error("too many requests are outstanding; wait for an answer")]
+    #[error("too many requests are in flight; wait for a reply")]
     WindowFull,
 }
 

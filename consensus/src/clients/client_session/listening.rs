@@ -86,7 +86,7 @@ impl ClientSession {
         self.listening.quiet = least.into_iter().collect();
     }
 
-    /// Tells the replicas that do not answer to answer again.
+    /// Tells the replicas that do not reply to answer again.
     pub(super) fn listen_to_all(&mut self) {
         let session = self.session().unwrap_or(SessionId(0));
         for replica in self.listening.all() {

@@ -123,7 +123,7 @@ impl PrimaryGuess {
         self.token
     }
 
-    /// Notes that a request that went to `replica` alone got no answer in time, or that its connection ended.
+    /// Notes that a request that went to `replica` alone got no reply in time, or that its connection ended.
     pub(super) fn on_timeout(&mut self, replica: ReplicaId, now_ms: u64) {
         if self.primary() != Some(replica) || self.doubt {
             return;

@@ -76,7 +76,7 @@ pub struct VerifiedReceipt {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ReceiptError {
     /// Not a receipt's text.
-    #[error("this is no receipt: {0}")]
+    #[error("this is not a valid receipt: {0}")]
     Text(String),
     /// A text that says something else than what follows from its signed parts.
     #[error("the text was altered at line {line}: it does not say what the signed parts say")]
@@ -113,7 +113,7 @@ pub enum ReceiptError {
     #[error("the block's header names other members than genesis and the receipt's changes prove")]
     Membership,
     /// The number of attestations is not f+1.
-    #[error("the receipt has {found} attestations where exactly {expected} are asked")]
+    #[error("the receipt has {found} attestations where exactly {expected} are required")]
     Attestations {
         /// f+1 of the members.
         expected: usize,
@@ -124,7 +124,7 @@ pub enum ReceiptError {
     #[error("the attestations are not of distinct replicas in id order")]
     Order,
     /// A replica that attests the block is not a member.
-    #[error("replica {0} attests the block but is no member of its epoch")]
+    #[error("replica {0} attests the block but is not a member of its epoch")]
     Stranger(ReplicaId),
     /// A signature that does not verify.
     #[error("the attestation of replica {0} does not verify")]

@@ -125,14 +125,14 @@ impl Audit<'_> {
         let version = line.get("export_version").and_then(Value::as_u64);
         if version != Some(EXPORT_VERSION) {
             return Err(format!(
-                "the line is of export version {}, and this program audits version {EXPORT_VERSION}; export the ledger anew",
+                "the line is of export version {}, and this program audits version {EXPORT_VERSION}; export the ledger again",
                 version.unwrap_or(1)
             ));
         }
         let next = self.height.next();
         if line.get("height").and_then(Value::as_u64) != Some(next.0) {
             return Err(format!(
-                "block {next} has to come here: an audit needs all from the first"
+                "expected block {next} here: an audit needs every block from the first"
             ));
         }
         let line = Line::deserialize(line).map_err(|error| error.to_string())?;
@@ -160,7 +160,7 @@ impl Audit<'_> {
 }
 
 fn decode(base64: &str) -> Result<Vec<u8>, String> {
-    BASE64.decode(base64.as_bytes()).map_err(|error| format!("bytes that are no base64: {error}"))
+    BASE64.decode(base64.as_bytes()).map_err(|error| format!("invalid base64: {error}"))
 }
 
 /// Returns the first field that only one of the two lines has, or that differs between them.

@@ -89,7 +89,7 @@ pub(super) fn export(
     let stable = stable_certificate(&*storage, tip).map_err(unreadable)?;
     while next <= to.unwrap_or(tip).min(tip) {
         let Some(block) = Block::read(&storage, next, stable.as_ref(), home.protocol)? else {
-            let message = format!("block {next} is missing; the lines before it are whole");
+            let message = format!("block {next} is missing; the lines before it are complete");
             return Err(CommandError::new(ExitCode::Error, message));
         };
         writeln!(out, "{}", block.json())?;

@@ -123,7 +123,7 @@ impl Reach {
             tell(&format!(
                 "warning: this ends at block {decided}, but the journal of replica {replica} knows of blocks up to \
                  {possible}, which may have been decided and acknowledged; if the cluster cannot start again, \
-                 `conclave-node recover` takes them in"
+                 `conclave-node recover` includes them"
             ));
         }
     }

@@ -45,7 +45,7 @@ enum LedgerCommand {
         /// Which block [default: the last].
         height: Option<u64>,
     },
-    /// Print blocks, or the keys they lead to, as JSON, one a line.
+    /// Print blocks, or the keys they lead to, as JSON, one per line.
     Export {
         /// The replica's home.
         #[arg(long, value_name = "DIR", env = "CONCLAVE_HOME")]
@@ -56,13 +56,13 @@ enum LedgerCommand {
         /// The last block [default: the ledger's last one].
         #[arg(long, value_name = "HEIGHT")]
         to: Option<u64>,
-        /// In place of blocks the keys and values as they stand, which `conclave import` reads.
+        /// Print the current keys and values instead of blocks, in the format that `conclave import` reads.
         #[arg(long, conflicts_with_all = ["from", "to"])]
         state: bool,
     },
     /// Check exported blocks from the genesis on: signatures, hashes, and what executing them leads to.
     Audit {
-        /// What `ledger export` printed, from the first block on.
+        /// The output of `ledger export`, from the first block on.
         export: PathBuf,
         /// The genesis file.
         #[arg(long, value_name = "FILE")]
@@ -94,7 +94,7 @@ struct Of {
 /// How a result is printed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 enum Output {
-    /// Lines for people.
+    /// Human-readable text.
     #[default]
     Simple,
     /// Names and values in columns.

@@ -26,7 +26,7 @@ pub(super) fn create(
 /// Returns the error for a failure of the temporary directory's disk, which is not the ledger's.
 pub(super) fn refused(error: impl Display) -> CommandError {
     let message = format!(
-        "the blocks cannot be executed again: {error}; set TMPDIR to a directory with as much room as the state takes"
+        "the blocks cannot be executed again: {error}; set TMPDIR to a directory with enough free space for the state"
     );
     CommandError::new(ExitCode::Io, message)
 }

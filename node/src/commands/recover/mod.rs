@@ -42,7 +42,7 @@ pub struct RecoverArgs {
 /// How the report is printed.
 #[derive(Clone, Copy, Debug, Default, clap::ValueEnum)]
 enum Output {
-    /// Sentences for people.
+    /// Human-readable text.
     #[default]
     Simple,
     /// One JSON object.

@@ -101,7 +101,7 @@ impl Report<'_> {
             )?;
             writeln!(
                 out,
-                "  These writes were either acknowledged or never answered, so it is safe to keep them."
+                "  These writes were either acknowledged or never got a reply, so it is safe to keep them."
             )?;
         }
         if let Some(last) = self.left_out {

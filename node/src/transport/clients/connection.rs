@@ -42,7 +42,7 @@ async fn serve(shared: Arc<Shared>, incoming: quinn::Incoming, slot: HalfOpenSlo
         greeted = greeted => greeted,
         () = slot.evicted() => {
             shared.refusals.quota_refused.add(1);
-            return log_failed_handshake(&shared, address, "evicted to make room before it said hello");
+            return log_failed_handshake(&shared, address, "evicted before its hello: too many handshakes are in flight");
         }
     };
     match greeted {
@@ -141,7 +141,7 @@ async fn run(shared: &Arc<Shared>, connection: Connection, welcomed: Welcomed) {
             connection.close(code.code(), reason.as_bytes());
             shared.traffic.misbehaved.add(1);
             if let Some(others) = shared.warnings.pass() {
-                tracing::warn!(%id, %client, ?code, reason, others, "a client broke the rules");
+                tracing::warn!(%id, %client, ?code, reason, others, "a client violated the protocol");
             }
         }
     }
@@ -218,7 +218,7 @@ impl Drop for Registered<'_> {
             self.shared.connections.write().unwrap_or_else(PoisonError::into_inner);
         connections.remove(&self.id);
         drop(connections);
-        tracing::debug!(id = %self.id, "a client is gone");
+        tracing::debug!(id = %self.id, "a client disconnected");
         (self.shared.sink)(ClientEvent::Disconnected { connection: self.id });
     }
 }

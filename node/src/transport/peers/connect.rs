@@ -49,7 +49,7 @@ async fn serve(mesh: Arc<Mesh>, incoming: quinn::Incoming, slot: HalfOpenSlot) {
         greeted = greeted => greeted,
         () = slot.evicted() => {
             mesh.refusals.quota_refused.add(1);
-            return log_failed_handshake(&mesh, address, "evicted to make room before it said hello");
+            return log_failed_handshake(&mesh, address, "evicted before its hello: too many handshakes are in flight");
         }
     };
     match greeted {
@@ -75,7 +75,7 @@ async fn welcome(
     let key = tls::peer_key(connection);
     let member = key.and_then(|key| mesh.member_with(&key)).ok_or_else(|| {
         // The membership has changed since TLS asked for it.
-        End::Fault(CloseCode::NotAllowed, "the key is no member's".to_owned())
+        End::Fault(CloseCode::NotAllowed, "the key does not belong to a member".to_owned())
     })?;
     if member.id >= mesh.id {
         let reason = format!("replica {} waits to be dialled by {}", member.id, mesh.id);
@@ -152,7 +152,7 @@ fn describe_failure(error: &ConnectionError) -> String {
             "it does not accept this replica's key: compare the genesis files of both"
         }
         Some(TlsRefusal::OtherKey) => {
-            "it has not the key that the genesis names: another replica or another cluster is at \
+            "it does not have the key that the genesis names: another replica or another cluster is at \
              this address"
         }
         Some(TlsRefusal::Protocol) => {
@@ -227,7 +227,7 @@ async fn call(
     let most = mesh.limits.hello_time;
     let found = timeout(most, host.addresses(sleep(ATTEMPT_DELAY)))
         .await
-        .map_err(|_| "no name server answers".to_owned())?
+        .map_err(|_| "no name server responds".to_owned())?
         .map_err(|error| format!("its host is not found: {error}"))?;
     let addresses = in_turn(&found, Some(mesh.endpoint.address.ip()));
     let connect = |address| connect(mesh, member, address);
@@ -270,7 +270,7 @@ async fn connect(
         .map_err(|error| error.to_string())?;
     match timeout(mesh.limits.hello_time, connecting).await {
         Ok(connected) => connected.map_err(|error| describe_failure(&error)),
-        Err(_) => Err("no answer".to_owned()),
+        Err(_) => Err("no reply".to_owned()),
     }
 }
 

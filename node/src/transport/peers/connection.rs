@@ -59,7 +59,7 @@ pub(super) async fn run(
     if let Some((code, reason)) = fault(end) {
         connection.close(code.code(), reason.as_bytes());
         member.traffic.misbehaved.add(1);
-        tracing::warn!(peer = %member.id, ?code, reason, "a peer broke the rules of its connection");
+        tracing::warn!(peer = %member.id, ?code, reason, "a peer violated the connection protocol");
     }
     // The readers end before the peer is reported as down, because nothing may be delivered afterwards.
     drop(tasks);

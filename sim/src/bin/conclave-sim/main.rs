@@ -42,13 +42,13 @@ enum Command {
         seed: u64,
         #[command(flatten)]
         setting: Setting,
-        /// Write what happens, a line each
+        /// Print the trace, one event per line
         #[arg(long, value_name = "FILE")]
         trace: Option<PathBuf>,
     },
     /// Run seed after seed, on every core
     Hunt {
-        /// For so long, as in 90s, 10m or 2h
+        /// How long to run, as in 90s, 10m or 2h
         #[arg(long = "for", value_name = "TIME", value_parser = duration, conflicts_with = "seeds")]
         time: Option<Duration>,
         /// Number of seeds
@@ -72,14 +72,14 @@ enum Command {
         /// This mistake only
         #[arg(long, value_name = "NAME", value_parser = mistake)]
         only: Option<&'static Mistake>,
-        /// So many seeds for each at most
+        /// The maximum number of seeds for each mistake
         #[arg(long, value_name = "MAX", default_value_t = 2000)]
         seeds: u64,
-        /// Mistakes that are searched for at one time; as many as cores by default
+        /// Mistakes to search for in parallel; one per core by default
         #[arg(long)]
         jobs: Option<usize>,
     },
-    /// Play a worked problem and draw what went over the wires
+    /// Play a worked problem and draw its messages
     Scenario {
         /// The problem's name
         #[arg(required_unless_present = "list")]
@@ -113,7 +113,7 @@ struct Twins {
     /// Play this scenario only, as in 4+1:2:6,17s,0
     #[arg(long, value_name = "ID", conflicts_with_all = ["sample", "replicas", "rounds", "twins"])]
     scenario: Option<Scenario>,
-    /// Write what happens in the scenario, a line each
+    /// Print the scenario's trace, one event per line
     #[arg(long, value_name = "FILE", requires = "scenario")]
     trace: Option<PathBuf>,
 }

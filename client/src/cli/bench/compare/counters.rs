@@ -113,7 +113,7 @@ async fn metrics(replica: SocketAddr) -> io::Result<String> {
     let answer = tokio::time::timeout(PATIENCE, answer).await??;
     match answer.split_once("\r\n\r\n") {
         Some((head, body)) if head.starts_with("HTTP/1.1 200 ") => Ok(body.to_owned()),
-        _ => Err(io::Error::other(format!("{replica} did not tell its metrics"))),
+        _ => Err(io::Error::other(format!("{replica} did not report its metrics"))),
     }
 }
 

@@ -100,7 +100,7 @@ async fn step(
     let latencies = recorder.latencies();
     if recorder.operations() == 0 {
         let why = measured.first_failure.unwrap_or_else(|| "give it a longer --duration".into());
-        return Err(Failure::new(ExitCode::Unreachable, format!("no write was answered: {why}")));
+        return Err(Failure::new(ExitCode::Unreachable, format!("no write got a reply: {why}")));
     }
     Ok(Step {
         clients,

@@ -31,7 +31,7 @@ pub(super) fn html(comparison: &Comparison) -> String {
     paragraph(
         &mut page,
         "soft",
-        "The medians of all rounds, and of the ratios in each round the median, the least and the greatest.",
+        "Medians of all rounds. The ratio is computed for each round and shown as median, minimum and maximum.",
     );
     page.push_str("<div class=\"plots\">\n");
     for plot in plots::all(comparison) {
@@ -63,7 +63,7 @@ fn result(comparison: &Comparison) -> String {
     let ratio = |index: usize| rows(comparison).get(index).and_then(|row| row.ratio);
     let (Some(rate), Some(p50)) = (ratio(0), ratio(1)) else { return String::new() };
     format!(
-        "With {} clients, {} answers {:.2} times as many writes per second as {}, and its median latency is {:.2} \
+        "With {} clients, {} completes {:.2} times as many writes per second as {}, and its median latency is {:.2} \
          times as long.",
         comparison.load.clients, b.label, rate.median, a.label, p50.median
     )
@@ -109,7 +109,7 @@ pub(super) fn conditions(comparison: &Comparison) -> Vec<String> {
         load.clients, load.ops_per_transaction, thousands(load.size_bytes as u64), load.duration_s, load.warm_up_s
     ));
     lines.push(
-        "durability: an answer means that a quorum has synced the write to disk, in both protocols"
+        "durability: a reply means that a quorum has synced the write to disk, in both protocols"
             .to_owned(),
     );
     let rounds = comparison.turns_of(0).count();

@@ -133,7 +133,7 @@ fn purposes(comparison: &Comparison) -> Option<Plot> {
         svg: bars("Microseconds of CPU time per write for each purpose", &groups),
         caption: format!(
             "Microseconds of all replicas together, {} against {} in sum, with {clients} clients. Each replica times \
-             a sample of what it does. Transport and the rest is what remains of its CPU time: QUIC, TLS, the \
+             a sample of what it does. Transport and the rest is the remaining CPU time: QUIC, TLS, the \
              system's network, queues.",
             sums[0], sums[1]
         ),
@@ -171,10 +171,10 @@ fn outage(comparison: &Comparison) -> Plot {
     let [a, b] = &comparison.sides;
     Plot {
         title: "Writes while the leader is killed",
-        svg: chart.finish("Answered writes per second before and after the leader is killed"),
+        svg: chart.finish("Acknowledged writes per second before and after the leader is killed"),
         caption: format!(
-            "Answered writes per second, for each side in its round with the median pause: {first} ms ({}) and {second} ms \
-             ({}) without an answer.",
+            "Acknowledged writes per second, for each side in its round with the median pause: {first} ms ({}) and {second} ms \
+             ({}) without a reply.",
             a.label, b.label
         ),
     }
