@@ -1,4 +1,4 @@
-# Alerts for Prometheus. Each replica's organization watches its own; scrape all of them where you may.
+# Alerts for Prometheus. Each replica's organization watches its own; scrape all of them if you have access.
 # Checked by `promtool test rules ops/alerts_test.yml`.
 groups:
   - name: conclave
@@ -67,10 +67,10 @@ groups:
         annotations:
           summary: "{{ $value | humanize1024 }}B are free on the disk of {{ $labels.instance }}"
           runbook: docs/operations.md#a-disk-is-full
-          action: Free disk space. A replica stops where its disk is full, and goes on when it is started again.
+          action: Free disk space. A replica stops when its disk is full, and continues when it is started again.
 
       - alert: ConclaveDiskFilling
-        # In its first hours a replica's logs and buffers grow to their size, which says nothing of the next day.
+        # In its first hours a replica's logs and buffers grow to their full size, which says nothing about the next day.
         expr: predict_linear(conclave_disk_free_bytes[6h], 86400) < 0 and conclave_disk_free_bytes offset 6h
         # An import or a compaction takes much space for some minutes.
         for: 1h
@@ -100,7 +100,7 @@ groups:
           action: "`conclave evidence list` names the organization. Count that replica as failed until it is explained."
 
       - alert: ConclaveLedgerDiffers
-        # The replica repairs it within seconds, which no scrape may see: so this lasts until it is started again.
+        # The replica repairs it within seconds, possibly between two scrapes, so this alert lasts until it is started again.
         expr: conclave_ledger_differences_total > 0
         labels: { severity: critical }
         annotations:
