@@ -172,7 +172,12 @@ fn a_replica_with_another_key_or_genesis_is_told_from_a_dead_one() {
     command::run(&binaries::conclave_node(), words).succeeds();
     let mut changed = Node::new(home, http);
     changed.start();
-    until_found(&cluster, 0, "replica-differs", &["(3) does not match", "compare the genesis files"]);
+    until_found(
+        &cluster,
+        0,
+        "replica-differs",
+        &["(3) does not match", "compare the genesis files"],
+    );
     // A client that has another genesis than the replicas is told so.
     let stranger = base.join("client0");
     let words = ["--home", &stranger.to_string_lossy(), "doctor"];
