@@ -3,12 +3,12 @@
 use conclave_config::client_config::ClientHome;
 use conclave_consensus::client_session::Completion;
 use conclave_consensus::client_session::Proof;
-use conclave_consensus::client_wire::{NodeStatus, Outcome, StatusDetails};
+use conclave_consensus::client_wire::Outcome;
 use conclave_consensus::epoch_chain::EpochLink;
 use conclave_consensus::kv::{
     Answer, KeyValue, Operation, OperationResult, Target, Transaction, prefix_end,
 };
-use conclave_consensus::membership::{ClientEntry, Genesis, Member};
+use conclave_consensus::membership::{ClientEntry, Genesis};
 use conclave_consensus::message::{Request, RequestBody, SignedRequest};
 use conclave_consensus::quorum::Faults;
 use conclave_consensus::read_wire::{Consistency, State};
@@ -26,6 +26,8 @@ use crate::driver::{Command, Driver, Proven, Read, Transact};
 use crate::error::ClientError;
 use crate::proven_height::LedgerWentBack;
 use crate::text::DURATION_MAX;
+
+pub use crate::status::{DetailedStatus, ReplicaStatus};
 
 /// Commands queued for the task that serves this client; more callers wait in line.
 const COMMANDS_MAX: usize = 1024;
@@ -125,28 +127,6 @@ impl Committed {
             }),
         }
     }
-}
-
-/// One replica's row in the result of [`Client::status`].
-#[derive(Debug, Clone)]
-pub struct ReplicaStatus {
-    /// The replica's entry in the newest proven membership.
-    pub member: Member,
-    /// The status that the replica reports of itself, unproven, or why there is none.
-    pub status: Result<Box<NodeStatus>, String>,
-}
-
-/// A [`ReplicaStatus`] with details that the first release does not report.
-#[derive(Debug, Clone)]
-#[non_exhaustive]
-pub struct DetailedStatus {
-    /// The status that every release reports.
-    pub replica: ReplicaStatus,
-    /// The details; `None` if the replica does not answer or runs the first release.
-    pub details: Option<StatusDetails>,
-    /// Whether a process answers at the replica's address, but does not fit this client: it has another key, genesis or
-    /// release, or does not know this client. The error in `replica.status` says which.
-    pub mismatched: bool,
 }
 
 /// The outcome of a compare-and-swap.

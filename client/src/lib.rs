@@ -31,6 +31,7 @@ pub mod home;
 mod proven_height;
 pub mod script;
 mod socket;
+mod status;
 pub mod text;
 
 pub use client::{Client, Committed, DetailedStatus, ReplicaStatus, Swapped};

@@ -14,6 +14,7 @@
 use crate::address::{Addresses, addresses, check_addresses};
 use crate::document::{self, Section, Source};
 use crate::error::ConfigError;
+use crate::file_names;
 use crate::genesis;
 use crate::node_config::{cluster, pinned};
 use conclave_consensus::membership::{ClientEntry, Genesis};
@@ -22,7 +23,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// The name of the file in a client's home.
-pub const FILE_NAME: &str = "client.toml";
+pub const FILE_NAME: &str = file_names::CLIENT;
 
 /// A client's file, each path already joined to the directory of the file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,7 +51,7 @@ impl ClientConfig {
     /// # Errors
     /// When the file cannot be read or its content is invalid.
     pub fn load(home: impl AsRef<Path>) -> Result<Self, ConfigError> {
-        let (home, other) = (home.as_ref(), crate::node_config::FILE_NAME);
+        let (home, other) = (home.as_ref(), file_names::NODE);
         let text = document::read_in_home(home, FILE_NAME, "client", other)?;
         Self::parse(&home.join(FILE_NAME), &text)
     }

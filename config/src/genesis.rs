@@ -42,9 +42,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 pub use crate::name::NAME_CHARACTERS_MAX;
-
-/// The most replicas of a cluster.
-pub const REPLICAS_MAX: usize = 1_000;
+pub use crate::protocol::REPLICAS_MAX;
 /// The most organizations of a cluster.
 pub const ORGANIZATIONS_MAX: usize = 1_000;
 /// The most clients that a genesis may register.

@@ -29,6 +29,7 @@ pub mod dial;
 mod document;
 mod error;
 mod exit_code;
+mod file_names;
 pub mod genesis;
 pub mod genesis_text;
 pub mod genesis_warnings;

@@ -25,9 +25,10 @@
 use crate::address::{Address, Addresses, addresses, check_addresses};
 use crate::document::{self, Section, Source, shown};
 use crate::error::ConfigError;
+use crate::file_names;
 use crate::genesis;
 use crate::nearest::nearest;
-use crate::protocol::Protocol;
+use crate::protocol::{Protocol, REPLICAS_MAX};
 use conclave_consensus::membership::{Genesis, Member};
 use conclave_consensus::types::ReplicaId;
 use conclave_crypto::{Digest, SecretKey};
@@ -35,7 +36,7 @@ use std::net::{Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 /// The name of the file in a node's home.
-pub const FILE_NAME: &str = "node.toml";
+pub const FILE_NAME: &str = file_names::NODE;
 
 /// The format of log lines.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -113,7 +114,7 @@ impl NodeConfig {
     /// # Errors
     /// When the file cannot be read or its content is invalid.
     pub fn load(home: impl AsRef<Path>) -> Result<Self, ConfigError> {
-        let (home, other) = (home.as_ref(), crate::client_config::FILE_NAME);
+        let (home, other) = (home.as_ref(), file_names::CLIENT);
         let text = document::read_in_home(home, FILE_NAME, "replica", other)?;
         Self::parse(&home.join(FILE_NAME), &text)
     }
@@ -139,7 +140,7 @@ impl NodeConfig {
             "memory",
         ];
         let file = Section::root(source, &table, &keys)?;
-        let replica = file.integer("replica", 0..=genesis::REPLICAS_MAX as u64 - 1)?;
+        let replica = file.integer("replica", 0..=REPLICAS_MAX as u64 - 1)?;
         let mut config = Self {
             replica: ReplicaId(u16::try_from(replica).expect("at most REPLICAS_MAX replicas")),
             genesis: file.path("genesis", "../genesis.toml")?,

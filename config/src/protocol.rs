@@ -1,7 +1,6 @@
 //! The protocols by name, and their requirements on a cluster.
 
 use crate::error::ConfigError;
-use crate::genesis::REPLICAS_MAX;
 use crate::nearest::nearest;
 use conclave_consensus::engine::{Committed, JournalKey, Record};
 use conclave_consensus::journaled::{Journaled, JournaledBatch, Standing};
@@ -17,6 +16,9 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::ops::RangeInclusive;
 use std::str::FromStr;
+
+/// The most replicas of a cluster.
+pub const REPLICAS_MAX: usize = 1_000;
 
 /// The protocol by which the replicas of a cluster agree.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

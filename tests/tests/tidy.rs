@@ -63,8 +63,11 @@ const DEPENDENCIES_FORBIDDEN: [(&str, &[&str]); 5] = [
 ];
 
 /// Modules whose files import each other one way, and how code of the same crate names them beside `super`.
-const LAYERED: [(&str, &str); 8] = [
+const LAYERED: [(&str, &str); 11] = [
+    ("client/src", "crate::"),
+    ("client/src/cli/import", "crate::cli::import::"),
     ("client/src/driver", "crate::driver::"),
+    ("config/src", "crate::"),
     ("consensus/src/agreement/pbft", "crate::pbft::"),
     ("consensus/src/agreement/raft", "crate::raft::"),
     ("consensus/src/host", "crate::host::"),
@@ -228,16 +231,7 @@ fn files_of_a_module_import_each_other_one_way() {
     let sources = sources();
     let mut found = String::new();
     for (module, path) in LAYERED {
-        let files: BTreeMap<&str, String> = sources
-            .iter()
-            .filter(|source| !source.is_test)
-            .filter_map(|source| {
-                let name =
-                    source.path.strip_prefix(module)?.strip_prefix('/')?.strip_suffix(".rs")?;
-                let is_file = !name.contains('/') && !["mod", "lib"].contains(&name);
-                is_file.then(|| (name, source.lines().map(|(_, line)| code(line)).collect()))
-            })
-            .collect();
+        let files = parts_of(module, &sources);
         assert!(files.len() > 1, "{module} was not found");
         let mut imports: BTreeMap<&str, BTreeSet<&str>> = files
             .iter()
@@ -258,6 +252,24 @@ fn files_of_a_module_import_each_other_one_way() {
         }
     }
     fail_if_any("these files import each other in a circle, or import such files", &found);
+}
+
+/// The code of each file of a module. A folder counts as one file, so that a circle through it is found too.
+fn parts_of<'a>(module: &str, sources: &'a [Source]) -> BTreeMap<&'a str, String> {
+    let mut parts: BTreeMap<&str, String> = BTreeMap::new();
+    for source in sources.iter().filter(|source| !source.is_test && is_in(&source.path, module)) {
+        let name = source.path[module.len() + 1..].trim_end_matches(".rs");
+        let text: String = source.lines().map(|(_, line)| code(line)).collect();
+        match name.split_once('/') {
+            // Inside a folder, `super` names the folder's own files.
+            Some((folder, _)) => {
+                parts.entry(folder).or_default().push_str(&text.replace("super::", ""))
+            }
+            None if ["mod", "lib"].contains(&name) => {}
+            None => parts.entry(name).or_default().push_str(&text),
+        }
+    }
+    parts
 }
 
 /// Whether code names a sibling file: by `super` or by the path of their module, alone or in a list.

@@ -33,12 +33,12 @@ use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot};
 use tracing::{debug, warn};
 
-use crate::client::DetailedStatus;
 use crate::connection::{Down, Inbound};
 use crate::error::ClientError;
 use crate::home::{Earlier, SLOTS_MAX, SessionFile, Turn};
 use crate::proven_height::{LedgerWentBack, ProvenHeight};
 use crate::socket::Sockets;
+use crate::status::DetailedStatus;
 pub(crate) use reads::Read;
 use reads::{READS_MAX, Reads};
 use replicas::{PendingStatus, Replica};

@@ -17,9 +17,9 @@ use tokio::sync::oneshot;
 use tracing::warn;
 
 use super::Driver;
-use crate::client::{DetailedStatus, ReplicaStatus};
 use crate::connection::{Down, Link, Target};
 use crate::error::{ClientError, unreachable_advice};
+use crate::status::{DetailedStatus, ReplicaStatus};
 
 /// One replica.
 pub(super) struct Replica {

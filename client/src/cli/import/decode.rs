@@ -7,7 +7,7 @@
 use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE};
 use std::io::{self, Read};
 
-use super::records::{RecordError, invalid_data};
+use super::record::{RecordError, invalid_data};
 
 /// Bytes read at once.
 const CHUNK_BYTES: usize = 64 << 10;

@@ -3,7 +3,7 @@
 //! The header tells, or the rows below it if the header allows several separators. If several fit the rows too, the
 //! file is refused with a hint at `--delimiter`, because a wrong guess would put half a row into the key.
 
-use super::records::RecordError;
+use super::record::RecordError;
 use super::sample::Sample;
 
 /// The usual separators. `|` is tried only if the header has none of them.

@@ -13,9 +13,8 @@ use tokio::sync::mpsc;
 
 use super::meter::Counted;
 use super::pipeline::Progress;
-use super::records::{
-    self, KeySource, Layout, Options, ParsedRecord, Record, RecordError, Records, Repeats,
-};
+use super::record::{ParsedRecord, Record, RecordError};
+use super::records::{self, KeySource, Layout, Options, Records, Repeats};
 use super::syntax::Syntax;
 use crate::cli::output::{Failure, printable};
 
@@ -258,7 +257,7 @@ impl Notes {
 
 #[cfg(test)]
 mod tests {
-    use super::super::records::Record;
+    use super::super::record::Record;
     use super::*;
 
     #[test]

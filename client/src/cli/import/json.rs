@@ -9,7 +9,7 @@ use serde_json::value::RawValue;
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read};
 
-use super::records::{
+use super::record::{
     FirstReleaseForm, ParsedRecord, RECORD_BYTES_MAX, Record, RecordError, too_long,
 };
 use super::sample::Sample;

@@ -8,6 +8,7 @@ mod json;
 pub mod meter;
 pub mod pipeline;
 mod quoting;
+mod record;
 pub mod records;
 mod rows;
 mod sample;
@@ -36,7 +37,8 @@ use crate::text::{shown, thousands};
 use input::{Input, PROGRESS, Reading};
 use meter::Meter;
 use pipeline::{Imported, Pipeline, Progress, Shape, Stopped, overhead_of_one};
-use records::{KeySource, Layout, ParsedRecord, RecordError, Repeats};
+use record::{ParsedRecord, RecordError};
+use records::{KeySource, Layout, Repeats};
 use syntax::{Header, Quotes, Syntax};
 
 /// Transactions on their way at once.
@@ -623,7 +625,7 @@ mod tests {
         let held = Some(progress.encode());
         let mut pipeline = Pipeline::new(submit, key, shape, held, progress);
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-        let record = records::Record { line: 1, key: b"k".to_vec(), value };
+        let record = record::Record { line: 1, key: b"k".to_vec(), value };
         runtime.block_on(async {
             pipeline.push(record).await.unwrap();
             pipeline.flush().await.unwrap_err();
@@ -650,7 +652,7 @@ mod tests {
 
     fn progress_of(records: &[(&str, &str)]) -> Progress {
         records.iter().fold(Progress::start(), |progress, (key, value)| {
-            progress.after(&records::Record { line: 0, key: (*key).into(), value: (*value).into() })
+            progress.after(&record::Record { line: 0, key: (*key).into(), value: (*value).into() })
         })
     }
 

@@ -18,7 +18,7 @@ use std::collections::VecDeque;
 use std::future::Future;
 use tokio::task::JoinHandle;
 
-use super::records::{ParsedRecord, Record, RecordError};
+use super::record::{ParsedRecord, Record, RecordError};
 use crate::client::Committed;
 use crate::error::ClientError;
 

@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 use std::io::{self, Read};
 use std::rc::Rc;
 
-use super::records::{RECORD_BYTES_MAX, RecordError, invalid_data, too_long};
+use super::record::{RECORD_BYTES_MAX, RecordError, invalid_data, too_long};
 
 /// Bytes read at once.
 const CHUNK_BYTES: usize = 32 << 10;

@@ -4,72 +4,19 @@
 
 use encoding_rs::Encoding;
 use std::collections::HashMap;
-use std::io::{self, Read};
+use std::io::Read;
 
 use super::decode::Utf8Text;
 use super::json::JsonRecords;
+use super::record::{FirstReleaseForm, ParsedRecord};
 use super::rows::Rows;
 use super::sample::Sample;
 use super::syntax::{Header, Quotes, Syntax};
-use crate::text::printable;
 
-/// The longest record read, bytes; longer than any that a cluster accepts.
-pub const RECORD_BYTES_MAX: usize = 16 << 20;
+pub use super::record::{RECORD_BYTES_MAX, Record, RecordError};
 
 /// Keys of one file that are remembered to notice a repeated one; 24 bytes each.
 pub const KEYS_MAX: usize = 100_000_000;
-
-/// One record to import.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Record {
-    /// The line it starts on, from 1.
-    pub line: u64,
-    /// Its key.
-    pub key: Vec<u8>,
-    /// Its value.
-    pub value: Vec<u8>,
-}
-
-/// A record that cannot be read.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("line {line}: {reason}")]
-pub struct RecordError {
-    /// The line it starts on, from 1.
-    pub line: u64,
-    /// The reason, for the user.
-    pub reason: String,
-}
-
-impl RecordError {
-    /// A reason may quote the file, which somebody else may have written, so its control characters are escaped.
-    pub(super) fn new(line: u64, reason: impl Into<String>) -> Self {
-        Self { line, reason: printable(&reason.into()) }
-    }
-}
-
-/// A mistake in a text, for readers that can only fail with an [`io::Error`].
-pub(super) fn invalid_data(error: RecordError) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, error)
-}
-
-impl From<io::Error> for RecordError {
-    fn from(error: io::Error) -> Self {
-        let found = error.get_ref().and_then(|inner| inner.downcast_ref::<Self>());
-        found.cloned().unwrap_or_else(|| Self::new(1, format!("cannot read further: {error}")))
-    }
-}
-
-impl From<csv::Error> for RecordError {
-    fn from(error: csv::Error) -> Self {
-        let line = error.position().map_or(1, csv::Position::line);
-        let reason = error.to_string();
-        if let csv::ErrorKind::Io(error) = error.into_kind() {
-            error.into()
-        } else {
-            Self::new(line, reason)
-        }
-    }
-}
 
 /// How a file is laid out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -291,63 +238,6 @@ impl Iterator for Records {
     }
 }
 
-/// A record with the details that an import needs.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct ParsedRecord {
-    pub(super) record: Record,
-    /// Whether the record is written. One that is left out still counts in the progress of the import, because earlier
-    /// releases wrote it.
-    pub(super) is_data: bool,
-    /// Whether the record is an entry that `get` or `ledger export` printed, with its revisions. Its key is then the
-    /// complete one.
-    pub(super) is_entry: bool,
-    /// A note about the record for the user.
-    pub(super) note: Option<String>,
-    pub(super) earlier: FirstReleaseForm,
-}
-
-/// The form in which release 0.1.0 read the same record, so that an import that it began can be continued.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum FirstReleaseForm {
-    /// The same form.
-    Same,
-    /// The value as a JSON parser prints it again.
-    Reprinted,
-    /// Another key and value.
-    Row { key: Vec<u8>, value: Vec<u8> },
-}
-
-impl ParsedRecord {
-    pub(super) fn new(record: Record) -> Self {
-        Self { record, is_data: true, is_entry: false, note: None, earlier: FirstReleaseForm::Same }
-    }
-
-    /// Puts `prefix` before the key.
-    pub(super) fn prefix(&mut self, prefix: &[u8]) {
-        self.record.key.splice(0..0, prefix.iter().copied());
-        if let FirstReleaseForm::Row { key, .. } = &mut self.earlier {
-            key.splice(0..0, prefix.iter().copied());
-        }
-    }
-
-    /// The record as release 0.1.0 read it.
-    pub(super) fn as_read_earlier(&self) -> Record {
-        let mut record = self.record.clone();
-        match &self.earlier {
-            FirstReleaseForm::Same => {}
-            FirstReleaseForm::Reprinted => {
-                if let Ok(value) = serde_json::from_slice::<serde_json::Value>(&record.value) {
-                    record.value = value.to_string().into_bytes();
-                }
-            }
-            FirstReleaseForm::Row { key, value } => {
-                (record.key, record.value) = (key.clone(), value.clone());
-            }
-        }
-        record
-    }
-}
-
 /// Notices repeated keys by a digest of 16 bytes each.
 struct Keys {
     repeats: Repeats,
@@ -395,10 +285,6 @@ fn short_digest(key: &[u8]) -> [u8; 16] {
     let mut short = [0; 16];
     short.copy_from_slice(&digest.as_bytes()[..16]);
     short
-}
-
-pub(super) fn too_long() -> String {
-    format!("a record is longer than {} MiB", RECORD_BYTES_MAX >> 20)
 }
 
 #[cfg(test)]
@@ -485,7 +371,7 @@ mod tests {
 
     #[test]
     fn an_endless_quoted_field_is_cut_at_the_limit() {
-        let endless = b"k\n\"".chain(io::repeat(b'x'));
+        let endless = b"k\n\"".chain(std::io::repeat(b'x'));
         let mut records = csv(endless, None, Repeats::Refuse).unwrap();
         let error = records.next().unwrap().unwrap_err();
         assert!(error.reason.contains("longer than 16 MiB"), "{error}");

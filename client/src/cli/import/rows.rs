@@ -9,7 +9,7 @@ use serde::ser::{SerializeMap as _, Serializer as _};
 use super::dialect::{Dialect, dialect};
 use super::guesses::{Doubt, header_is_record, quotes_join_rows};
 use super::quoting::{RowLines, StrictQuotes};
-use super::records::{FirstReleaseForm, ParsedRecord, Record, RecordError};
+use super::record::{FirstReleaseForm, ParsedRecord, Record, RecordError};
 use super::sample::Sample;
 use super::syntax::{Header, Quotes, Syntax};
 use crate::text::shown;

@@ -3,7 +3,7 @@
 use std::io::{self, Read};
 
 use super::decode::Utf8Text;
-use super::records::RecordError;
+use super::record::RecordError;
 
 /// The most bytes that are read ahead, unless the last read brings more; lines may be of any length.
 const SAMPLE_BYTES_MAX: usize = 64 << 10;
