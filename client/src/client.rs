@@ -81,7 +81,7 @@ impl Committed {
     }
 
     /// A result without a proof, for tests of code that processes results.
-    #[cfg(test)]
+    #[cfg(all(test, feature = "cli"))]
     pub(crate) fn unproven(
         succeeded: bool,
         results: Vec<OperationResult>,
@@ -199,6 +199,7 @@ impl Client {
     }
 
     /// The most bytes of an encoded transaction.
+    #[cfg(feature = "cli")]
     pub(crate) fn transaction_bytes_max(&self) -> usize {
         self.about.transaction_bytes_max
     }

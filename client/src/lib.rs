@@ -17,10 +17,22 @@
 //! ```
 //!
 //! Reading order: [`client`] (what callers see), `driver` (the task that owns the session),
-//! `connection` (QUIC to one replica), [`home`] (sessions across processes), [`cli`] (the command).
+//! `connection` (QUIC to one replica), [`home`] (sessions across processes), `cli` (the command).
+//!
+//! # Depending on the library
+//!
+//! The default feature `cli` builds the command, with its argument parser, web server and allocator. A program that only
+//! uses the library turns the feature off, here and in `conclave-config`:
+//!
+//! ```toml
+//! [dependencies]
+//! conclave-client = { path = "conclave/client", default-features = false }
+//! conclave-config = { path = "conclave/config", default-features = false }
+//! ```
 
 #![warn(missing_docs)]
 
+#[cfg(feature = "cli")]
 pub mod cli;
 pub mod client;
 mod connection;

@@ -23,6 +23,7 @@
 
 mod address;
 pub mod client_config;
+#[cfg(feature = "cli")]
 pub mod command_line;
 mod date;
 pub mod dial;

@@ -58,7 +58,18 @@ const DEPENDENCIES_FORBIDDEN: [(&str, &[&str]); 5] = [
         ],
     ),
     ("config", &["conclave-node", "conclave-client", "tokio", "quinn", "rocksdb"]),
-    ("client", &["conclave-node", "rocksdb"]),
+    (
+        "client",
+        &[
+            "conclave-node",
+            "rocksdb",
+            "axum",
+            "clap",
+            "indicatif",
+            "tikv-jemallocator",
+            "tracing-subscriber",
+        ],
+    ),
     ("sim", &["conclave-node", "conclave-client", "tokio", "rocksdb"]),
 ];
 
@@ -226,6 +237,45 @@ fn dependencies_run_one_way_and_the_core_does_no_io() {
     fail_if_any("a crate depends on what it must not know", &found);
 }
 
+/// A build without the feature would compile the dependencies a second time, so this test reads the code instead.
+#[test]
+fn the_libraries_use_nothing_that_only_the_feature_cli_brings() {
+    let sources = sources();
+    let mut found = String::new();
+    for (package, gated) in
+        [("client", &["cli", "bin", "main.rs"][..]), ("config", &["command_line.rs"][..])]
+    {
+        let manifest = fs::read_to_string(root().join(package).join("Cargo.toml")).unwrap();
+        let optional = manifest.lines().filter(|line| line.contains("optional = true"));
+        let mut names: Vec<String> =
+            optional.map(|line| line.split(' ').next().unwrap().replace('-', "_")).collect();
+        assert!(!names.is_empty(), "{package} has no optional dependencies");
+        names.extend(["cli", "command_line"].map(str::to_owned));
+        for source in sources.iter().filter(|source| !source.is_test) {
+            let Some(file) = source.path.strip_prefix(&format!("{package}/src/")) else { continue };
+            if gated.iter().any(|gated| is_in(file, gated)) {
+                continue;
+            }
+            for (number, line) in source.lines() {
+                let mut paths = code(line)
+                    .split(|c| !is_word(c) && c != ':')
+                    .filter(|path| path.contains("::"));
+                if paths.any(|path| starts_with_any(path, &names)) {
+                    writeln!(found, "{}:{number}: {}", source.path, line.trim()).unwrap();
+                }
+            }
+        }
+    }
+    fail_if_any("a library would not compile without the feature `cli`", &found);
+}
+
+/// Whether a path begins with one of these crates or top-level modules.
+fn starts_with_any(path: &str, names: &[String]) -> bool {
+    let first =
+        path.split("::").find(|part| !["", "crate", "super", "conclave_config"].contains(part));
+    names.iter().any(|name| Some(name.as_str()) == first)
+}
+
 #[test]
 fn files_of_a_module_import_each_other_one_way() {
     let sources = sources();
@@ -365,6 +415,9 @@ fn the_helpers_of_the_rules_recognise_good_and_bad_code() {
     assert_eq!(root.test_modules(), ["node/src/fixture"]);
     assert_eq!(source.lines().take(1).collect::<Vec<_>>(), [(1, "fn a() {}")]);
     assert_eq!(source.lines().count(), 3);
+    let names = ["cli", "open"].map(str::to_owned);
+    assert!(starts_with_any("crate::cli::run", &names) && starts_with_any("open::that", &names));
+    assert!(!starts_with_any("File::open", &names) && !starts_with_any("crate::client::", &names));
     assert!(is_in("config/src/lib.rs", "config") && !is_in("configs/lib.rs", "config"));
     for line in [
         "use super::cells::Cell;",
