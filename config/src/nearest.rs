@@ -9,40 +9,23 @@ const CHARACTERS_MAX: usize = 64;
 /// contained in the other, as where only the unit is missing: `view_change_timeout`.
 #[must_use]
 pub fn nearest<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
-    let word: Vec<char> = word.to_lowercase().chars().take(CHARACTERS_MAX).collect();
-    let text: String = word.iter().collect();
+    let word = comparable(word);
+    let length = word.chars().count();
     candidates
         .into_iter()
         .filter_map(|candidate| {
-            let letters: Vec<char> =
-                candidate.to_lowercase().chars().take(CHARACTERS_MAX).collect();
-            let edits = edits(&word, &letters);
-            let contained =
-                word.len() >= 3 && (candidate.contains(&text) || text.contains(candidate));
-            let near = edits <= 1.max(word.len().min(letters.len()) / 3);
+            let letters = comparable(candidate);
+            let edits = strsim::osa_distance(&word, &letters);
+            let contained = length >= 3 && (candidate.contains(&word) || word.contains(candidate));
+            let near = edits <= 1.max(length.min(letters.chars().count()) / 3);
             (contained || near).then_some((edits, candidate))
         })
         .min()
         .map(|(_, candidate)| candidate)
 }
 
-/// Edits between two words, a swap of neighbours counting as one (optimal string alignment).
-fn edits(left: &[char], right: &[char]) -> usize {
-    let mut before: Vec<usize> = Vec::new();
-    let mut above: Vec<usize> = (0..=right.len()).collect();
-    for i in 1..=left.len() {
-        let mut row = vec![i];
-        for j in 1..=right.len() {
-            let replaced = above[j - 1] + usize::from(left[i - 1] != right[j - 1]);
-            let mut best = replaced.min(above[j] + 1).min(row[j - 1] + 1);
-            if i > 1 && j > 1 && left[i - 1] == right[j - 2] && left[i - 2] == right[j - 1] {
-                best = best.min(before[j - 2] + 1);
-            }
-            row.push(best);
-        }
-        before = std::mem::replace(&mut above, row);
-    }
-    above[right.len()]
+fn comparable(word: &str) -> String {
+    word.to_lowercase().chars().take(CHARACTERS_MAX).collect()
 }
 
 #[cfg(test)]
@@ -80,18 +63,5 @@ mod tests {
     #[test]
     fn a_huge_word_costs_no_more_than_a_long_one() {
         assert_eq!(nearest(&"x".repeat(1 << 20), ["address"]), None);
-    }
-
-    #[test]
-    fn each_insertion_replacement_or_swap_of_letters_is_one_edit() {
-        let count = |a: &str, b: &str| {
-            edits(&a.chars().collect::<Vec<_>>(), &b.chars().collect::<Vec<_>>())
-        };
-        for (a, b, expected) in
-            [("", "", 0), ("ab", "", 2), ("ab", "ba", 1), ("abc", "axc", 1), ("abc", "abcd", 1)]
-        {
-            assert_eq!(count(a, b), expected, "{a} {b}");
-            assert_eq!(count(b, a), expected, "{b} {a}");
-        }
     }
 }
