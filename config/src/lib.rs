@@ -38,6 +38,7 @@ pub mod home;
 mod name;
 mod nearest;
 pub mod node_config;
+pub mod output;
 pub mod protocol;
 mod shell;
 pub mod terminal;

@@ -26,7 +26,6 @@ pub mod hosts;
 pub mod http;
 pub mod machine;
 pub mod node;
-pub mod output;
 pub mod page;
 pub mod prometheus;
 pub mod proxy;
@@ -37,6 +36,8 @@ pub mod siege;
 mod skip;
 pub mod wait;
 pub mod workload;
+
+pub use conclave_config::{output, print_line};
 
 pub use cluster::{Cluster, Setup};
 pub use command::Outcome;

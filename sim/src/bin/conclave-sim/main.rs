@@ -1,10 +1,8 @@
 //! `conclave-sim`: attacks a simulated cluster, one seed at a time or many.
 
-mod output;
-
-use self::output::print_line;
 use clap::{Parser, Subcommand};
 use conclave_config::Protocol;
+use conclave_config::{output, print_line};
 use conclave_sim::adversary::{self, catalogue};
 use conclave_sim::check::Violation;
 use conclave_sim::coverage;
