@@ -65,7 +65,7 @@ pub fn parse(script: &str) -> Result<Transaction, ScriptError> {
 
 /// A warning about a valid script that probably does not do what its author meant.
 #[must_use]
-pub fn doubt(transaction: &Transaction) -> Option<&'static str> {
+pub fn warning(transaction: &Transaction) -> Option<&'static str> {
     let writes = |operation: &Operation| {
         matches!(operation, Operation::Put { .. } | Operation::Delete { .. })
     };
@@ -74,6 +74,9 @@ pub fn doubt(transaction: &Transaction) -> Option<&'static str> {
          second blank line",
     )
 }
+
+/// The earlier name of [`warning`].
+pub use self::warning as doubt;
 
 fn compare(text: &str) -> Result<Compare, String> {
     const EXPECTED: &str =
@@ -310,11 +313,11 @@ mod tests {
 
     #[test]
     fn a_script_that_writes_only_if_a_compare_fails_causes_a_warning() {
-        let doubted = |script: &str| doubt(&parse(script).unwrap()).is_some();
-        assert!(doubted("value(k) = v\n\n\nput k w\n"));
-        assert!(doubted("value(k) = v\n\n\nget k\ndel k\n"));
+        let warns = |script: &str| warning(&parse(script).unwrap()).is_some();
+        assert!(warns("value(k) = v\n\n\nput k w\n"));
+        assert!(warns("value(k) = v\n\n\nget k\ndel k\n"));
         for script in ["value(k) = v\n\nput k w\n", "value(k) = v\n\n\nget k\n", "value(k) = v"] {
-            assert!(!doubted(script), "{script:?}");
+            assert!(!warns(script), "{script:?}");
         }
     }
 

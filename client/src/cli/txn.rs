@@ -51,8 +51,8 @@ impl Txn {
             .map_err(|_| Failure::invalid("the script on stdin is not UTF-8 text"))?;
         let transaction =
             script::parse(&script).map_err(|error| Failure::invalid(error.to_string()))?;
-        if let Some(doubt) = script::doubt(&transaction) {
-            warn(doubt);
+        if let Some(warning) = script::warning(&transaction) {
+            warn(warning);
         }
         let client = common.connect_for(&self.receipt)?;
         let receipt = self.receipt.open(client.genesis()).await?;
