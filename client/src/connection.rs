@@ -16,7 +16,7 @@ use conclave_crypto::framing::{
     CloseCode, FRAME_HEADER, FrameAssembler, Hello, PROTOCOL_VERSION, Role, frame_header,
 };
 use conclave_crypto::tls::SERVER_NAME;
-use conclave_crypto::versions::{Protocol, Version};
+use conclave_crypto::versions::{Version, WireProtocol};
 use quinn::{Connection, ConnectionError, RecvStream, SendStream};
 use rand::RngExt as _;
 use std::net::SocketAddr;
@@ -202,7 +202,7 @@ async fn run(
             Ok(streams) => {
                 backoff = BACKOFF_MIN;
                 *queue.lock() = Waiting { open: true, ..Waiting::default() };
-                let version = Protocol::Client.version(&streams.connection);
+                let version = WireProtocol::Client.version(&streams.connection);
                 if inbound.send(Inbound::Connected(target.replica, version)).await.is_err() {
                     return;
                 }

@@ -7,7 +7,7 @@
 //! Each end offers its versions in the TLS handshake (ALPN, RFC 7301), the newest first, and the accepting end chooses the
 //! newest that both have. The first release offers version 1 alone.
 //!
-//! To add a feature: name it in [`Feature`], append it to its protocol's line in `Protocol::added`, and ask
+//! To add a feature: name it in [`Feature`], append it to its protocol's line in `WireProtocol::added`, and ask
 //! [`Version::has`] before sending what the feature is about. A message between replicas only has to name its feature:
 //! the mesh then drops it on connections that lack the feature.
 
@@ -15,12 +15,15 @@ use std::fmt;
 
 /// A protocol that connections speak.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Protocol {
+pub enum WireProtocol {
     /// Between replicas.
     Peer,
     /// Between clients and replicas.
     Client,
 }
+
+/// The earlier name of [`WireProtocol`].
+pub use self::WireProtocol as Protocol;
 
 /// An addition to a protocol after its first version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,7 +40,7 @@ pub enum Feature {
     BulkTransfer,
 }
 
-impl Protocol {
+impl WireProtocol {
     /// The features that versions added, one for each version from the second on.
     const fn added(self) -> &'static [Feature] {
         match self {
@@ -74,7 +77,7 @@ impl Protocol {
 /// A version of a protocol. Its text is its name in ALPN.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Version {
-    protocol: Protocol,
+    protocol: WireProtocol,
     /// How many features it has.
     added: usize,
 }
@@ -109,7 +112,9 @@ mod tests {
 
     #[test]
     fn the_first_version_is_always_offered_last_under_the_name_that_the_first_release_knows() {
-        for (protocol, first) in [(Protocol::Peer, ALPN_PEER), (Protocol::Client, ALPN_CLIENT)] {
+        for (protocol, first) in
+            [(WireProtocol::Peer, ALPN_PEER), (WireProtocol::Client, ALPN_CLIENT)]
+        {
             let last = protocol.versions().last().expect("there is a first version");
             assert_eq!(last.to_string().as_bytes(), first);
             let numbers: Vec<usize> = protocol.versions().map(Version::number).collect();
@@ -119,7 +124,7 @@ mod tests {
 
     #[test]
     fn the_first_version_between_replicas_carries_only_messages_without_a_feature() {
-        let (first, newest) = (Protocol::Peer.first(), Protocol::Peer.newest());
+        let (first, newest) = (WireProtocol::Peer.first(), WireProtocol::Peer.newest());
         assert!(first.carries(None) && newest.carries(None));
         assert!(!first.carries(Some(Feature::BulkTransfer)));
         assert!(newest.carries(Some(Feature::BulkTransfer)));
@@ -134,9 +139,9 @@ mod tests {
             (Feature::Leases, [true, false, false, false, false]),
         ] {
             let has = |version: Version| version.has(feature);
-            let client: Vec<bool> = Protocol::Client.versions().map(has).collect();
+            let client: Vec<bool> = WireProtocol::Client.versions().map(has).collect();
             assert_eq!(client, expected);
-            assert!(!Protocol::Peer.versions().any(has), "it belongs to another protocol");
+            assert!(!WireProtocol::Peer.versions().any(has), "it belongs to another protocol");
         }
     }
 }

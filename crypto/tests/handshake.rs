@@ -10,7 +10,7 @@ use conclave_crypto::framing::ALPN_CLIENT;
 use conclave_crypto::tls::{
     Alpn, SERVER_NAME, client_config, from_spki, peer_key, server_config, spki,
 };
-use conclave_crypto::versions::{Feature, Protocol};
+use conclave_crypto::versions::{Feature, WireProtocol};
 use conclave_crypto::{PublicKey, SecretKey};
 use quinn::{ConnectionError, Endpoint};
 use rustls::client::AlwaysResolvesClientRawPublicKeys;
@@ -180,8 +180,8 @@ async fn a_client_that_speaks_another_protocol_is_refused() {
 #[tokio::test]
 async fn two_releases_speak_the_newest_version_that_both_have_and_both_ends_know_it() {
     let first = Alpn::from(ALPN_CLIENT);
-    let today = Alpn::from(Protocol::Client);
-    let newest = Protocol::Client.versions().next().unwrap();
+    let today = Alpn::from(WireProtocol::Client);
+    let newest = WireProtocol::Client.versions().next().unwrap();
     for (client, server, spoken) in [
         (&today, &today, newest.number()),
         (&first, &today, 1),
@@ -199,7 +199,7 @@ async fn two_releases_speak_the_newest_version_that_both_have_and_both_ends_know
         let both = async { tokio::join!(accepted, async { connecting.await.unwrap() }) };
         let (accepted, connected) = tokio::time::timeout(DEADLINE, both).await.unwrap();
         for end in [accepted, connected] {
-            let version = Protocol::Client.version(&end);
+            let version = WireProtocol::Client.version(&end);
             assert_eq!(version.number(), spoken, "{client:?} to {server:?}");
             assert_eq!(version.has(Feature::StatusDetails), spoken > 1);
         }

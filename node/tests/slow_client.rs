@@ -11,7 +11,7 @@ use conclave_consensus::wire::FRAME_BYTES_MAX;
 use conclave_crypto::framing::{FRAME_HEADER, Hello, PROTOCOL_VERSION, Role, frame_header};
 use conclave_crypto::tls;
 use conclave_crypto::transport_limits::TransportLimits;
-use conclave_crypto::versions::Protocol;
+use conclave_crypto::versions::WireProtocol;
 use conclave_node::server::{self, EngineStart, LostJournal, Shutdown};
 use quinn::{Connection, Endpoint, RecvStream, SendStream};
 use std::collections::BTreeSet;
@@ -35,7 +35,7 @@ struct Client {
 
 impl Client {
     async fn connect(cluster: &Cluster, home: &NodeHome) -> Self {
-        let protocol = Protocol::Client;
+        let protocol = WireProtocol::Client;
         let mut config =
             tls::client_config(&cluster.client.key, home.member.key, protocol).unwrap();
         config.transport_config(TransportLimits::client().config());

@@ -8,7 +8,7 @@ use super::trace::Trace;
 use conclave_consensus::membership::Genesis;
 use conclave_consensus::types::Timestamp;
 use conclave_crypto::digest::Digest;
-use conclave_crypto::versions::{Protocol, Version};
+use conclave_crypto::versions::{Version, WireProtocol};
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BinaryHeap};
 use std::sync::Arc;
@@ -281,7 +281,7 @@ impl Fabric {
             cluster: genesis.cluster(),
             genesis,
             n: n as u16,
-            versions: vec![Protocol::Peer.newest(); n],
+            versions: vec![WireProtocol::Peer.newest(); n],
             clients: clients as u16,
             frames: 0,
             views_left: 0,
@@ -296,7 +296,7 @@ impl Fabric {
     pub fn mix_versions(&mut self, seed: u64) {
         let mut random = Random::new(seed ^ u64::from_be_bytes(*b"versions"));
         if random.chance(333) {
-            let known: Vec<Version> = Protocol::Peer.versions().collect();
+            let known: Vec<Version> = WireProtocol::Peer.versions().collect();
             self.versions.fill_with(|| *random.pick(&known));
         }
     }
@@ -458,7 +458,7 @@ mod tests {
 
     #[test]
     fn some_seeds_mix_versions_and_a_connection_speaks_the_older_one() {
-        let (first, newest) = (Protocol::Peer.first(), Protocol::Peer.newest());
+        let (first, newest) = (WireProtocol::Peer.first(), WireProtocol::Peer.newest());
         let mut mixed = 0;
         for seed in 0..100 {
             let mut fabric = fabric();

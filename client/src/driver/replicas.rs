@@ -9,7 +9,7 @@ use conclave_consensus::types::ReplicaId;
 use conclave_consensus::wire;
 use conclave_crypto::tls::client_config;
 use conclave_crypto::transport_limits::TransportLimits;
-use conclave_crypto::versions::Protocol;
+use conclave_crypto::versions::WireProtocol;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -234,8 +234,8 @@ impl Driver {
             address: moved.unwrap_or_else(|| member.client_address.clone()),
             resolver: system_resolver(),
             cluster: self.cluster,
-            config: config(Protocol::Client)?,
-            peer_config: config(Protocol::Peer)?,
+            config: config(WireProtocol::Client)?,
+            peer_config: config(WireProtocol::Peer)?,
         };
         let link = Link::start(target, Arc::clone(&self.sockets), self.inbound_sender.clone());
         Ok(Replica {

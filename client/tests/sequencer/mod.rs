@@ -23,7 +23,7 @@ use conclave_crypto::framing::{
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::tls::{Alpn, peer_key, server_config};
 use conclave_crypto::transport_limits::TransportLimits;
-use conclave_crypto::versions::{Feature, Protocol};
+use conclave_crypto::versions::{Feature, WireProtocol};
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, TcpListener};
 use std::sync::{Arc, Mutex};
@@ -125,7 +125,7 @@ impl Sequencer {
                     let allowed = Arc::new(move |key: &ClientId| clients.contains(key));
                     let today = id >= FIRST_OF_TODAY;
                     let alpn: Alpn =
-                        if today { Protocol::Client.into() } else { ALPN_CLIENT.into() };
+                        if today { WireProtocol::Client.into() } else { ALPN_CLIENT.into() };
                     let mut config = server_config(&key, allowed, alpn).unwrap();
                     config.transport_config(TransportLimits::node().config());
                     let member = genesis.membership.member(id).unwrap();
@@ -197,7 +197,7 @@ async fn serve(
     cluster: Digest,
 ) {
     let client = peer_key(&connection).unwrap();
-    let details = Protocol::Client.version(&connection).has(Feature::StatusDetails);
+    let details = WireProtocol::Client.version(&connection).has(Feature::StatusDetails);
     let Ok((mut send, mut receive)) = connection.accept_bi().await else { return };
     let mut hello = [0; 4 + Hello::SIZE];
     receive.read_exact(&mut hello).await.unwrap();

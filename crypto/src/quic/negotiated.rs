@@ -1,9 +1,9 @@
 //! The version of a protocol that the handshake of a connection chose.
 
-use crate::versions::{Protocol, Version};
+use crate::versions::{Version, WireProtocol};
 use quinn::crypto::rustls::HandshakeData;
 
-impl Protocol {
+impl WireProtocol {
     /// The version that a connection speaks: the first, unless its handshake chose another.
     pub fn version(self, connection: &quinn::Connection) -> Version {
         let data = connection.handshake_data().and_then(|data| data.downcast().ok());

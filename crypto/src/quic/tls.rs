@@ -41,7 +41,7 @@ use rustls::{
 };
 
 use crate::keys::{PublicKey, SecretKey, VerifyingKey};
-use crate::versions::Protocol;
+use crate::versions::WireProtocol;
 
 /// The server name to hand to `quinn::Endpoint::connect`. It is neither sent nor checked: a peer is its key.
 pub const SERVER_NAME: &str = "conclave";
@@ -61,12 +61,12 @@ pub enum TlsError {
 
 /// The protocols that one end of a connection offers (ALPN, RFC 7301), the preferred one first.
 ///
-/// Made from a [`Protocol`], it is all versions that this build has; from bytes, it is the protocol of that name alone.
+/// Made from a [`WireProtocol`], it is all versions that this build has; from bytes, it is the protocol of that name alone.
 #[derive(Clone, Debug)]
 pub struct Alpn(Vec<Vec<u8>>);
 
-impl From<Protocol> for Alpn {
-    fn from(protocol: Protocol) -> Self {
+impl From<WireProtocol> for Alpn {
+    fn from(protocol: WireProtocol) -> Self {
         Self(protocol.versions().map(|version| version.to_string().into_bytes()).collect())
     }
 }

@@ -21,7 +21,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use bytes::Bytes;
 use conclave_consensus::types::ReplicaId;
 use conclave_crypto::framing::{CloseCode, Hello, Role};
-use conclave_crypto::versions::{Feature, Protocol, Version};
+use conclave_crypto::versions::{Feature, Version, WireProtocol};
 use conclave_crypto::{Digest, PublicKey, SecretKey, tls};
 
 use super::admission::Gate;
@@ -153,7 +153,7 @@ impl ClientEndpoint {
         let limits = config.limits;
         let refusals = Arc::new(Refusals::default());
         let allowed = count_unknown(config.allowed, &refusals);
-        let mut server = tls::server_config(&config.key, allowed, Protocol::Client)?;
+        let mut server = tls::server_config(&config.key, allowed, WireProtocol::Client)?;
         harden(&mut server, &limits.transport, limits.handshakes.half_open_max);
         let (address, socket) = config.port.into_parts();
         let settings = endpoint_config(&config.key, Audience::Clients, &limits.transport);

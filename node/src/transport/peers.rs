@@ -28,7 +28,7 @@ use bytes::Bytes;
 use conclave_config::dial::Resolver;
 use conclave_consensus::types::{ReplicaId, Timestamp};
 use conclave_crypto::framing::{CloseCode, Hello, Role};
-use conclave_crypto::versions::{Feature, Protocol, Version};
+use conclave_crypto::versions::{Feature, Version, WireProtocol};
 use conclave_crypto::{Digest, PublicKey, SecretKey, tls};
 use dialling::Dialling;
 use tokio::sync::watch;
@@ -172,7 +172,7 @@ impl PeerMesh {
         let members = Members::default();
         let refusals = Arc::new(Refusals::default());
         let allowed = allow_members(&members, &refusals);
-        let mut server = tls::server_config(&config.key, allowed, Protocol::Peer)?;
+        let mut server = tls::server_config(&config.key, allowed, WireProtocol::Peer)?;
         harden(&mut server, &limits.transport, limits.handshakes.half_open_max);
         let (address, socket) = config.port.into_parts();
         let settings = endpoint_config(&config.key, Audience::Peers, &limits.transport);

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, PoisonError};
 
 use conclave_crypto::framing::CloseCode;
-use conclave_crypto::versions::Protocol;
+use conclave_crypto::versions::WireProtocol;
 use conclave_crypto::{PublicKey, TlsRefusal, tls};
 use quinn::{Connection, ConnectionError, RecvStream, SendStream};
 use tokio::time::timeout;
@@ -198,7 +198,7 @@ impl<'a> Registered<'a> {
         connection: &Connection,
     ) -> Self {
         let address = connection.remote_address();
-        let version = Protocol::Client.version(connection);
+        let version = WireProtocol::Client.version(connection);
         let lane = shared.lane();
         let connected =
             Arc::new(Connected { client, version, connection: connection.clone(), lane });

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use conclave_config::dial::{ATTEMPT_DELAY, Host, connect_first, in_turn};
 use conclave_crypto::framing::CloseCode;
-use conclave_crypto::versions::Protocol;
+use conclave_crypto::versions::WireProtocol;
 use conclave_crypto::{TlsRefusal, tls};
 use quinn::{Connection, ConnectionError, RecvStream, SendStream, VarInt};
 use rand::RngExt as _;
@@ -262,7 +262,7 @@ async fn connect(
     address: SocketAddr,
 ) -> Result<Connection, String> {
     let endpoint = mesh.dialling.endpoint(&mesh.thread, address)?;
-    let mut config = tls::client_config(&mesh.key, member.peer.key, Protocol::Peer)
+    let mut config = tls::client_config(&mesh.key, member.peer.key, WireProtocol::Peer)
         .map_err(|error| error.to_string())?;
     config.transport_config(mesh.limits.transport.config());
     let connecting = endpoint

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError};
 
 use conclave_crypto::framing::CloseCode;
-use conclave_crypto::versions::Protocol;
+use conclave_crypto::versions::WireProtocol;
 use quinn::{Connection, RecvStream, SendStream};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -197,7 +197,8 @@ impl<'a> LiveConnection<'a> {
             lanes: member.lanes(mesh),
             current: Arc::new(AtomicBool::new(true)),
         };
-        let (address, version) = (connection.remote_address(), Protocol::Peer.version(connection));
+        let (address, version) =
+            (connection.remote_address(), WireProtocol::Peer.version(connection));
         let live = Live {
             version,
             generation: up.generation,

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use conclave_config::dial::{Resolver, system_resolver};
 use conclave_consensus::types::{ReplicaId, Timestamp};
 use conclave_crypto::framing::{ALPN_PEER, Role};
-use conclave_crypto::versions::{Feature, Protocol};
+use conclave_crypto::versions::{Feature, WireProtocol};
 
 use super::*;
 
@@ -144,8 +144,8 @@ fn a_frame_that_needs_a_feature_goes_only_to_peers_whose_version_has_it() {
     node.mesh.update_peers([unreachable, newer.peer()].into());
     node.up(2);
     let _connection = greet(&released, &node);
-    assert_eq!(node.mesh.version(ReplicaId(0)), Some(Protocol::Peer.first()));
-    assert_eq!(node.mesh.version(ReplicaId(2)), Some(Protocol::Peer.newest()));
+    assert_eq!(node.mesh.version(ReplicaId(0)), Some(WireProtocol::Peer.first()));
+    assert_eq!(node.mesh.version(ReplicaId(2)), Some(WireProtocol::Peer.newest()));
     let (feature, frame) = (Some(Feature::BulkTransfer), Bytes::from_static(b"new"));
     assert!(!node.mesh.send_if(ReplicaId(0), feature, Class::Bulk, frame.clone()));
     assert!(node.mesh.send_if(ReplicaId(2), feature, Class::Bulk, frame.clone()));
