@@ -17,10 +17,11 @@ use conclave_crypto::framing::{
 };
 use conclave_crypto::tls::SERVER_NAME;
 use conclave_crypto::versions::{Version, WireProtocol};
+use parking_lot::{Mutex, MutexGuard};
 use quinn::{Connection, ConnectionError, RecvStream, SendStream};
 use rand::RngExt as _;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinHandle;
@@ -175,9 +176,8 @@ struct Waiting {
 }
 
 impl Queue {
-    fn lock(&self) -> std::sync::MutexGuard<'_, Waiting> {
-        // No critical section can panic half-way, so the value behind a poisoned lock is intact.
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, Waiting> {
+        self.waiting.lock()
     }
 
     /// Notes the progress of a transfer that began at this time.

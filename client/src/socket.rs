@@ -1,11 +1,12 @@
 //! The client's UDP sockets: one per address family, shared by all its connections.
 
 use conclave_crypto::transport_limits::MTU_MAX;
+use parking_lot::Mutex;
 use quinn::{Endpoint, EndpointConfig, TokioRuntime};
 use socket2::{Domain, Protocol, Socket, Type};
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 /// The buffer size requested from the kernel for each direction, in bytes; the kernel may grant less. All replicas may
 /// answer a full window of requests at once.
@@ -21,7 +22,7 @@ pub(crate) struct Sockets {
 impl Sockets {
     /// The endpoint from which to reach `address`. Must be called within a tokio runtime.
     pub(crate) fn endpoint(&self, address: SocketAddr) -> io::Result<Endpoint> {
-        let mut endpoints = self.endpoints.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut endpoints = self.endpoints.lock();
         let slot = &mut endpoints[usize::from(address.is_ipv6())];
         if let Some(endpoint) = slot {
             return Ok(endpoint.clone());
@@ -33,7 +34,7 @@ impl Sockets {
 
     /// All endpoints that were opened.
     pub(crate) fn opened(&self) -> Vec<Endpoint> {
-        let endpoints = self.endpoints.lock().unwrap_or_else(PoisonError::into_inner);
+        let endpoints = self.endpoints.lock();
         endpoints.iter().flatten().cloned().collect()
     }
 }

@@ -14,13 +14,14 @@
 //!
 //! This module has no socket and no clock: the caller brings both.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::VecDeque;
 use std::fmt;
 use std::future::{Future, poll_fn};
 use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
@@ -140,7 +141,7 @@ impl LookUp {
     }
 
     fn lock(&self) -> MutexGuard<'_, Progress> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 
@@ -343,7 +344,7 @@ mod tests {
         let resolver: Resolver = Arc::new(move |address: &str| {
             if address == "hangs.example:1" {
                 count.fetch_add(1, Ordering::SeqCst);
-                let _ = held.lock().unwrap().recv();
+                let _ = held.lock().recv();
             }
             Ok(addresses("192.0.2.1:1"))
         });
@@ -362,7 +363,7 @@ mod tests {
     fn the_last_known_addresses_are_used_while_the_name_server_is_down() {
         let (answer, answers) = channel::<io::Result<Vec<SocketAddr>>>();
         let answers = Mutex::new(answers);
-        let resolver: Resolver = Arc::new(move |_: &str| answers.lock().unwrap().recv().unwrap());
+        let resolver: Resolver = Arc::new(move |_: &str| answers.lock().recv().unwrap());
         let mut host = Host::new("a.example:1", resolver);
         let down = || Err(io::Error::other("the name server is down"));
         answer.send(down()).unwrap();

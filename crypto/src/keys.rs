@@ -9,11 +9,11 @@
 //! Keys with a component of small order beside a large one are accepted. Only the owner of such a key can make one,
 //! and verification here is cofactorless and byte-exact, so that all replicas still agree about each signature.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{HashMap, VecDeque};
 use std::fmt;
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Mutex, PoisonError};
 
 use ed25519_dalek::Signer as _;
 use rand::TryRng as _;
@@ -332,8 +332,8 @@ impl KeyCache {
     }
 
     /// A panic elsewhere leaves the entries whole: at worst a key in the map that is not yet in the order.
-    fn lock(&self) -> std::sync::MutexGuard<'_, Entries> {
-        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, Entries> {
+        self.entries.lock()
     }
 }
 

@@ -16,8 +16,9 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use exposition::Format;
 use listener::LimitedListener;
+use parking_lot::Mutex;
 use std::net::TcpListener;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Connections at once.
@@ -37,11 +38,11 @@ pub struct CurrentRun(Arc<Mutex<Option<Arc<Shared>>>>);
 impl CurrentRun {
     /// Shows this run from now on, or none.
     pub fn show(&self, shared: Option<&Arc<Shared>>) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = shared.cloned();
+        *self.0.lock() = shared.cloned();
     }
 
     fn get(&self) -> Result<Arc<Shared>, (StatusCode, String)> {
-        let current_run = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let current_run = self.0.lock().clone();
         current_run.ok_or((StatusCode::SERVICE_UNAVAILABLE, format!("{STARTING}\n")))
     }
 }

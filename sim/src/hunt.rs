@@ -5,8 +5,8 @@ use super::check::Violation;
 use super::coverage::Coverage;
 use super::plan::Options;
 use super::run;
+use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 /// One seed in this many is run twice.
@@ -87,7 +87,7 @@ pub fn hunt(hunt: &Hunt, progress: &(dyn Fn(&Found) + Sync)) -> Found {
             scope.spawn(|| work(hunt, &next, &found, began, progress));
         }
     });
-    let mut found = found.into_inner().unwrap_or_else(PoisonError::into_inner);
+    let mut found = found.into_inner();
     found.findings.sort_by_key(|finding| finding.seed);
     found.elapsed = began.elapsed();
     found
@@ -119,7 +119,7 @@ fn work(
                 violation = Some(Violation { property: "one seed, one trace", what, at: 0 });
             }
         }
-        let mut found = found.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut found = found.lock();
         found.seeds += 1;
         found.repeated += u64::from(repeated);
         found.traces = found.traces.wrapping_add(outcome.hash);

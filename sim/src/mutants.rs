@@ -7,8 +7,8 @@
 use super::check::Violation;
 use super::mistakes::{Mistake, Shape};
 use super::run;
+use parking_lot::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, PoisonError};
 
 /// How a mistake was caught.
 #[derive(Clone, Debug)]
@@ -84,14 +84,14 @@ pub fn search_all(
             scope.spawn(|| {
                 while let Some(mistake) = mistakes.get(next.fetch_add(1, Ordering::Relaxed)) {
                     let searched = search(mistake, seeds_max);
-                    let mut found = found.lock().unwrap_or_else(PoisonError::into_inner);
+                    let mut found = found.lock();
                     done(&searched);
                     found.push(searched);
                 }
             });
         }
     });
-    let mut found = found.into_inner().unwrap_or_else(PoisonError::into_inner);
+    let mut found = found.into_inner();
     found.sort_by_key(|it| mistakes.iter().position(|other| *other == it.mistake));
     found
 }

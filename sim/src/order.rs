@@ -11,9 +11,10 @@ use conclave_consensus::membership::Membership;
 use conclave_consensus::replica::JournalWrite;
 use conclave_consensus::types::ReplicaId;
 use conclave_crypto::versions::Feature;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::VecDeque;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 /// The number of records that an engine emitted, and of those that are durable.
 #[derive(Debug, Default)]
@@ -75,7 +76,7 @@ pub(super) struct Shared(Arc<Mutex<Order>>);
 
 impl Shared {
     pub(super) fn lock(&self) -> MutexGuard<'_, Order> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -12,7 +12,7 @@ mod script;
 
 pub use self::diagram::Election;
 
-use self::diagram::{Diagram, Lines, lock};
+use self::diagram::{Diagram, Lines};
 use self::script::{Script, Step};
 use super::client::Habit;
 use super::engine::Simulated;
@@ -25,9 +25,10 @@ use conclave_config::Protocol;
 use conclave_consensus::pbft::Pbft;
 use conclave_consensus::raft::Raft;
 use conclave_crypto::simulation;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 /// The time of a fault in microseconds, the text about it in the diagram, and the fault.
 type Told = (u64, &'static str, Fault);
@@ -163,10 +164,10 @@ fn play_with<E: Simulated>(
     let mut world = World::<E>::new(plan(scenario, seed));
     match script(Arc::clone(&drawn)) {
         Some(script) => world.follow(script),
-        None => lock(&drawn).drawn.1 = HEALS - 1,
+        None => drawn.lock().drawn.1 = HEALS - 1,
     }
     let heard = Arc::clone(&drawn);
-    world.fabric.listener = Some(Box::new(move |passing| lock(&heard).pass(passing)));
+    world.fabric.listener = Some(Box::new(move |passing| heard.lock().pass(passing)));
     world.fabric.trace.write_to(Box::new(Lines::new(Arc::clone(&drawn))));
     world.run();
     let violation = world.outcome().violation.map(|it| it.property);
@@ -174,7 +175,7 @@ fn play_with<E: Simulated>(
     drop(world);
     simulation::simulate_cryptography(false);
     simulation::make(None);
-    let drawn = lock(&drawn);
+    let drawn = drawn.lock();
     // A violation in a cluster without mistakes and liars is shown, even if the elections do not fit.
     let sound = scenario.mistake.is_none() && scenario.adversaries.is_empty();
     let fits = !drawn.unfit || sound && violation.is_some();

@@ -8,13 +8,13 @@ use conclave_config::Protocol;
 use conclave_consensus::quorum::{Faults, Quorums};
 use conclave_crypto::keys::SecretKey;
 use lzma_rust2::XzReader;
+use parking_lot::{Condvar, Mutex};
 use rustix::fs::statvfs;
 use std::fmt::Write as _;
 use std::fs::{self, File};
 use std::io::BufReader;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::sync::{Condvar, Mutex, PoisonError};
 use std::time::Duration;
 use tempfile::TempDir;
 
@@ -415,9 +415,9 @@ static ENDED: Condvar = Condvar::new();
 
 impl Turn {
     fn take() -> Self {
-        let mut running = RUNNING.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut running = RUNNING.lock();
         while *running >= CLUSTERS_MAX {
-            running = ENDED.wait(running).unwrap_or_else(PoisonError::into_inner);
+            ENDED.wait(&mut running);
         }
         *running += 1;
         Self
@@ -426,7 +426,7 @@ impl Turn {
 
 impl Drop for Turn {
     fn drop(&mut self) {
-        *RUNNING.lock().unwrap_or_else(PoisonError::into_inner) -= 1;
+        *RUNNING.lock() -= 1;
         ENDED.notify_one();
     }
 }

@@ -8,12 +8,13 @@
 use crate::history::{self, Operation};
 use conclave_client::Client;
 use conclave_client::cli::bench::history::{Entry, History};
+use parking_lot::Mutex;
 use rand::RngExt as _;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 /// Keys that are shared at one time.
@@ -37,11 +38,6 @@ struct Inner {
     /// The first failure to write the file.
     failure: Mutex<Option<io::Error>>,
     shared: Mutex<Vec<Operation>>,
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // A thread that panicked left nothing half written, for every change is one push or one line.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Recorder {
@@ -78,8 +74,8 @@ impl Recorder {
     /// Writes an operation into the file, where there is one.
     pub fn write(&self, entry: &Entry) {
         let Some(file) = &self.0.file else { return };
-        if let Err(error) = lock(file).write(entry) {
-            lock(&self.0.failure).get_or_insert(error);
+        if let Err(error) = file.lock().write(entry) {
+            self.0.failure.lock().get_or_insert(error);
         }
     }
 
@@ -133,7 +129,7 @@ impl Recorder {
     fn keep(&self, entry: &Entry) {
         self.write(entry);
         let operation = history::recorded(entry).expect("our own entry");
-        lock(&self.0.shared).push(operation);
+        self.0.shared.lock().push(operation);
     }
 
     /// Returns all operations on shared keys, once the file is written.
@@ -141,13 +137,13 @@ impl Recorder {
     /// # Errors
     /// When the file could not be written.
     pub fn finish(&self) -> io::Result<Vec<Operation>> {
-        if let Some(error) = lock(&self.0.failure).take() {
+        if let Some(error) = self.0.failure.lock().take() {
             return Err(error);
         }
         if let Some(file) = &self.0.file {
-            lock(file).flush()?;
+            file.lock().flush()?;
         }
-        Ok(std::mem::take(&mut *lock(&self.0.shared)))
+        Ok(std::mem::take(&mut *self.0.shared.lock()))
     }
 }
 

@@ -4,10 +4,11 @@ use crate::recorder::Recorder;
 use conclave_client::cli::bench::history::Entry;
 use conclave_client::{Client, ClientError, Committed};
 use conclave_config::client_config::ClientHome;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -172,15 +173,14 @@ impl Workload {
         if let Some(thread) = self.thread.take() {
             thread.join().expect("writers do not panic");
         }
-        let results =
-            std::mem::take(&mut *self.results.lock().unwrap_or_else(PoisonError::into_inner));
+        let results = std::mem::take(&mut *self.results.lock());
         assert!(results.failed.is_empty(), "writes failed: {:?}", results.failed.iter().next());
         assert!(!results.writes.is_empty(), "no write was acknowledged at all");
         results
     }
 
     fn trouble(&self) -> String {
-        let results = self.results.lock().unwrap_or_else(PoisonError::into_inner);
+        let results = self.results.lock();
         let failed = results.failed.values().next();
         format!("{} unknown, {} failed {failed:?}", results.unknown.len(), results.failed.len())
     }
@@ -227,7 +227,7 @@ impl Writer {
             recorder.write(&ended(entry, &outcome, recorder.nanoseconds()));
         }
         let (key, value) = (key.into_bytes(), value.into_bytes());
-        let mut results = self.results.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut results = self.results.lock();
         match outcome {
             Ok((version, committed)) => {
                 if version != 1 {

@@ -15,13 +15,14 @@
 //! proxies.
 
 use conclave_config::{ExitCode, genesis};
+use parking_lot::{Mutex, MutexGuard};
 use rand::RngExt as _;
 use std::collections::BTreeMap;
 use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::net::UdpSocket;
 use tokio::sync::{Semaphore, mpsc, oneshot};
@@ -220,8 +221,7 @@ fn pairs(replicas: usize) -> impl Iterator<Item = (usize, usize)> {
 
 impl SharedLinks {
     fn links(&self) -> MutexGuard<'_, BTreeMap<(usize, usize), Link>> {
-        // The lock guards single inserts, which no panic can leave half done.
-        self.links.lock().unwrap_or_else(PoisonError::into_inner)
+        self.links.lock()
     }
 
     fn link(&self, from: usize, to: usize) -> Link {

@@ -17,6 +17,7 @@ use conclave_crypto::keys::KeyCache;
 use conclave_crypto::strict::{Claim, verify_each};
 use conclave_crypto::versions::Feature;
 use conclave_crypto::{mistake, reached};
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fmt;
@@ -450,7 +451,7 @@ impl<P> DecodeContext<P> {
 pub struct Verifier {
     /// Decompressed client keys.
     pub clients: KeyCache,
-    verified: std::sync::Mutex<Checked>,
+    verified: Mutex<Checked>,
     /// Whether every request is accepted without a check: where replicas do not lie, requests carry no signatures.
     trusting: bool,
 }
@@ -460,11 +461,7 @@ type Checked = Generations<(), 32_768>;
 
 impl Default for Verifier {
     fn default() -> Self {
-        Self {
-            clients: KeyCache::new(4096),
-            verified: std::sync::Mutex::default(),
-            trusting: false,
-        }
+        Self { clients: KeyCache::new(4096), verified: Mutex::default(), trusting: false }
     }
 }
 
@@ -560,8 +557,8 @@ impl Verifier {
         })
     }
 
-    fn seen(&self) -> std::sync::MutexGuard<'_, Checked> {
-        self.verified.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+    fn seen(&self) -> MutexGuard<'_, Checked> {
+        self.verified.lock()
     }
 }
 

@@ -6,8 +6,8 @@
 use crate::message::REQUEST_WINDOW;
 use crate::read_wire::Question;
 use crate::types::{ClientId, ReadToken, Sequence};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// The most reads of one client that wait, and their bytes. A client without waiting reads may ask one of any size.
 const CLIENT_MAX: (usize, usize) = (REQUEST_WINDOW as usize, 4 << 20);
@@ -49,7 +49,7 @@ impl<C> Reads<C> {
     }
 
     fn lock(&self) -> MutexGuard<'_, Waiting<C>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Keeps a read until the engine says from which height on it may run. Returns the token for the question to the

@@ -11,7 +11,7 @@
 
 use crate::generations::Generations;
 use conclave_crypto::digest::Digest;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
 
 /// The history of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,8 +79,7 @@ impl RecentRequests {
     }
 
     fn lock(&self) -> MutexGuard<'_, Histories> {
-        // A panic elsewhere leaves the maps intact.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

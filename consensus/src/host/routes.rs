@@ -6,8 +6,8 @@
 
 use crate::message::RequestKey;
 use crate::types::{ClientId, SessionId};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Sessions that one connection may attach to; the oldest is forgotten beyond that.
 const SESSIONS_PER_CONNECTION_MAX: usize = 64;
@@ -48,7 +48,7 @@ impl<C> Default for Routes<C> {
 
 impl<C: Copy + Ord> Routes<C> {
     fn lock(&self) -> MutexGuard<'_, Table<C>> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+        self.table.lock()
     }
 
     /// Adds a connection of this client.

@@ -1,7 +1,8 @@
 //! Whether the journal's disk answers, which `/readyz` has to know.
 
 use crate::storage::does_not_answer;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Instant;
 
 /// The state of the journal's disk, as its writes show it. Clones share it.
@@ -46,8 +47,7 @@ impl JournalDisk {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        // A panic elsewhere leaves it intact: every change is one assignment.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -6,9 +6,9 @@
 use conclave_consensus::client_wire::SlotHistory;
 use conclave_consensus::engine::{SlotStep, StepKind};
 use conclave_consensus::types::{ReplicaId, Sequence};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 /// Slots that are remembered.
@@ -64,7 +64,7 @@ impl Slots {
     }
 
     fn notes(&self) -> MutexGuard<'_, Notes> {
-        self.notes.lock().unwrap_or_else(PoisonError::into_inner)
+        self.notes.lock()
     }
 
     fn watched(&self) -> bool {

@@ -14,8 +14,9 @@ use conclave_consensus::ledger::LedgerHandle;
 use conclave_consensus::storage::StorageError;
 use conclave_consensus::wire;
 use conclave_crypto::versions::Feature;
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The least time between two answers of one kind to one connection.
@@ -102,8 +103,7 @@ pub(crate) struct StatusQueue {
 
 impl StatusQueue {
     fn lock(&self) -> MutexGuard<'_, State> {
-        // After a panic elsewhere the worst is that a connection is answered a moment early or late.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Notes that a connection asks for the node's status.
@@ -154,7 +154,7 @@ impl StatusQueue {
             }
             let next = state.due.first().map_or(now + NAP, |(at, _)| *at);
             let sleep = next.saturating_duration_since(now);
-            state = self.asked.wait_timeout(state, sleep).unwrap_or_else(PoisonError::into_inner).0;
+            self.asked.wait_for(&mut state, sleep);
         }
         None
     }

@@ -9,7 +9,8 @@ use bytes::Bytes;
 use conclave_consensus::engine::{DecodeContext, Engine};
 use conclave_consensus::message::{Batch, SignedRequest};
 use conclave_consensus::types::{ReplicaId, Sequence};
-use std::sync::{Arc, PoisonError, RwLock};
+use parking_lot::RwLock;
+use std::sync::Arc;
 
 /// One thing to decode or to verify.
 pub(super) enum Work {
@@ -36,14 +37,13 @@ impl<E: Engine> VerifyQueue<E> {
 
     /// Sets the context in which messages are decoded from now on.
     pub(crate) fn publish(&self, decode_context: DecodeContext<E::Progress>) {
-        *self.decode_context.write().unwrap_or_else(PoisonError::into_inner) =
-            Arc::new(decode_context);
+        *self.decode_context.write() = Arc::new(decode_context);
     }
 
     /// The present context for decoding.
     #[must_use]
     pub(crate) fn decode_context(&self) -> Arc<DecodeContext<E::Progress>> {
-        self.decode_context.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.decode_context.read().clone()
     }
 
     /// Queues a batch whose requests the engine wants checked; at most one for each batch body that it keeps.

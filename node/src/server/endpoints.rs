@@ -15,8 +15,9 @@ use crate::transport::{
 use conclave_consensus::engine::{Engine, Input};
 use conclave_consensus::host::ReplicaEvent;
 use conclave_consensus::types::ReplicaId;
+use parking_lot::RwLock;
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 /// A handle that is set after its user was created. The stop of a run empties the cell, because the
 /// handle and its user hold each other: otherwise the ledger would stay open, and the next run
@@ -35,11 +36,11 @@ impl<T: Clone> HandleCell<T> {
     }
 
     pub(super) fn set(&self, value: Option<T>) {
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = value;
+        *self.0.write() = value;
     }
 
     pub(super) fn get(&self) -> Option<T> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.read().clone()
     }
 }
 

@@ -33,9 +33,10 @@ use conclave_consensus::types::{ReplicaId, Timestamp};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
 use opening::Ports;
+use parking_lot::Mutex;
 use sd_notify::NotifyState;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use threads::{Start, Threads};
 
 /// Asks a running node to stop, from any thread.
@@ -45,7 +46,7 @@ pub struct Shutdown(Arc<Mutex<(bool, Option<Arc<Failure>>)>>);
 impl Shutdown {
     /// Asks for a clean stop; asking again changes nothing.
     pub fn request(&self) {
-        let mut slot = self.0.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let mut slot = self.0.lock();
         slot.0 = true;
         if let Some(failure) = &slot.1 {
             failure.end(Ended::Stopped);
@@ -53,7 +54,7 @@ impl Shutdown {
     }
 
     fn watch(&self, failure: &Arc<Failure>) {
-        let mut slot = self.0.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let mut slot = self.0.lock();
         if slot.0 {
             failure.end(Ended::Stopped);
         }

@@ -1,6 +1,7 @@
 //! Whether the ledger's disk answers. Other threads must not wait for it, and `/readyz` has to know.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// A write that takes longer counts as a disk that does not answer. An orchestrator learns of it from `/readyz` within
@@ -49,7 +50,7 @@ impl LedgerDisk {
     }
 
     fn lock(&self) -> MutexGuard<'_, Writes> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

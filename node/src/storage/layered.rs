@@ -5,9 +5,10 @@ use conclave_consensus::storage::{
     Durability, Entry, Snapshot, Storage, StorageError, Table, TableReader, Visitor, Write,
     WriteBatch,
 };
+use parking_lot::RwLock;
 use std::collections::BTreeMap;
 use std::ops::{Bound, ControlFlow};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 /// The new values of one table's keys; `None` removes a key.
 type Changes = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
@@ -22,7 +23,7 @@ impl<S: Storage> Layered<S> {
     }
 
     fn view(&self) -> View<S> {
-        let view = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let view = self.0.read();
         View { below: Arc::clone(&view.below), above: Arc::clone(&view.above) }
     }
 }
@@ -62,7 +63,7 @@ impl<S: Storage> Storage for Layered<S> {
     }
 
     fn write(&self, batch: WriteBatch, _: Durability) -> Result<(), StorageError> {
-        let mut view = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut view = self.0.write();
         for write in batch.writes {
             match write {
                 Write::Put(table, key, value) => view.set(table, key, Some(value)),

@@ -51,10 +51,11 @@ use conclave_consensus::storage::{
 };
 use conclave_crypto::PublicKey;
 use conclave_crypto::cpu_time::Purpose;
+use parking_lot::RwLock;
 use rocksdb::{ColumnFamily, DB, DBRawIteratorWithThreadMode};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 use write_buffer::WriteBuffer;
 
@@ -263,10 +264,10 @@ impl RocksStorage {
     /// other.
     fn drain_buffer(&self) -> Result<(), StorageError> {
         let Some(behind) = &self.behind else { return Ok(()) };
-        if behind.read().unwrap_or_else(PoisonError::into_inner).is_empty() {
+        if behind.read().is_empty() {
             return Ok(());
         }
-        self.drain_locked(&mut behind.write().unwrap_or_else(PoisonError::into_inner))
+        self.drain_locked(&mut behind.write())
     }
 
     fn drain_locked(&self, behind: &mut WriteBuffer) -> Result<(), StorageError> {
@@ -346,8 +347,7 @@ impl TableReader for RocksStorage {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError> {
         let _time = Purpose::Storage.begin();
         if let Some(behind) = &self.behind
-            && let Some(value) =
-                behind.read().unwrap_or_else(PoisonError::into_inner).get(table, key)
+            && let Some(value) = behind.read().get(table, key)
         {
             return Ok(value.clone());
         }
@@ -363,8 +363,7 @@ impl TableReader for RocksStorage {
     ) -> Result<(), StorageError> {
         let _time = Purpose::Storage.begin();
         if let Some(behind) = &self.behind
-            && let Some(value) =
-                behind.read().unwrap_or_else(PoisonError::into_inner).get(table, key)
+            && let Some(value) = behind.read().get(table, key)
         {
             value.as_deref().into_iter().for_each(look);
             return Ok(());
@@ -432,7 +431,7 @@ impl Storage for RocksStorage {
         if let Some(behind) = &self.behind
             && WriteBuffer::takes(&batch, durability)
         {
-            let mut behind = behind.write().unwrap_or_else(PoisonError::into_inner);
+            let mut behind = behind.write();
             return if behind.add(batch) { self.drain_locked(&mut behind) } else { Ok(()) };
         }
         // The buffered writes go first, so that no write can be there without an earlier one.

@@ -3,7 +3,7 @@
 //! QUIC's flow control then stops the sender, and the data that it has sent waits in a window of limited size. No other
 //! client or peer has to wait.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
 use std::time::Instant;
 
 use conclave_consensus::host::{Debts, Offence};
@@ -58,7 +58,6 @@ impl AbuseBudget {
     }
 
     fn lock(&self) -> MutexGuard<'_, Debts<Instant>> {
-        // A panic elsewhere leaves the map intact: every change is one entry.
-        self.debts.lock().unwrap_or_else(PoisonError::into_inner)
+        self.debts.lock()
     }
 }

@@ -15,9 +15,10 @@
 //! - Networks from which a key was accepted before, and those where members are expected, have slots and a rate apart
 //!   from all others. In IPv6 such a network is a /64, so that strangers in the same /48 do not get these slots.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, VecDeque};
 use std::net::{IpAddr, Ipv6Addr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use conclave_consensus::allowance::Allowance;
@@ -147,7 +148,7 @@ impl Gate {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

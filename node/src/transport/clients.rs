@@ -11,12 +11,13 @@
 //! ([`ClientEndpointHandle::has_room`]). Requests are delivered on credit: of the key, so that one client cannot fill
 //! the node, and of all clients together.
 
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 use bytes::Bytes;
 use conclave_consensus::types::ReplicaId;
@@ -215,7 +216,7 @@ impl ClientEndpointHandle {
 
     /// Queues several frames and wakes the transport once. Returns how many were not dropped.
     pub fn reply_many(&self, replies: impl IntoIterator<Item = (ConnectionId, Bytes)>) -> usize {
-        let connections = self.0.connections.read().unwrap_or_else(PoisonError::into_inner);
+        let connections = self.0.connections.read();
         let mut queued = 0;
         let mut wake = false;
         for (to, frame) in replies {
@@ -239,25 +240,25 @@ impl ClientEndpointHandle {
     /// Whether an answer to this connection will soon be on its way, because few others wait before it; `None` if the
     /// connection is gone. After a `false`, [`ClientEvent::Room`] or [`ClientEvent::Disconnected`] follows.
     pub fn has_room(&self, connection: ConnectionId) -> Option<bool> {
-        let connections = self.0.connections.read().unwrap_or_else(PoisonError::into_inner);
+        let connections = self.0.connections.read();
         connections.get(&connection).map(|connected| connected.lane.has_room())
     }
 
     /// The key behind a connection, while it lasts.
     pub fn client(&self, connection: ConnectionId) -> Option<PublicKey> {
-        let connections = self.0.connections.read().unwrap_or_else(PoisonError::into_inner);
+        let connections = self.0.connections.read();
         connections.get(&connection).map(|connected| connected.client)
     }
 
     /// Whether both ends of a connection know a feature, so that it may be used there.
     pub fn has(&self, connection: ConnectionId, feature: Feature) -> bool {
-        let connections = self.0.connections.read().unwrap_or_else(PoisonError::into_inner);
+        let connections = self.0.connections.read();
         connections.get(&connection).is_some_and(|connected| connected.version.has(feature))
     }
 
     /// Closes the connections whose key `keep` refuses, after the registry has changed.
     pub fn retain(&self, keep: impl Fn(&PublicKey) -> bool) {
-        let connections = self.0.connections.read().unwrap_or_else(PoisonError::into_inner);
+        let connections = self.0.connections.read();
         for connected in connections.values().filter(|connected| !keep(&connected.client)) {
             connected.connection.close(CloseCode::NotAllowed.code(), b"no longer registered");
         }
@@ -265,7 +266,7 @@ impl ClientEndpointHandle {
 
     /// Closes one connection, with a reason that the client shows to its user.
     pub fn close(&self, connection: ConnectionId, code: CloseCode, reason: &str) {
-        let connections = self.0.connections.read().unwrap_or_else(PoisonError::into_inner);
+        let connections = self.0.connections.read();
         if let Some(connected) = connections.get(&connection) {
             connected.connection.close(code.code(), reason.as_bytes());
         }
@@ -274,7 +275,7 @@ impl ClientEndpointHandle {
     /// The counters since the start.
     pub fn counters(&self) -> ClientCounters {
         let Shared { traffic, refusals, abuse_budget, .. } = &*self.0;
-        let connections = self.0.connections.read().unwrap_or_else(PoisonError::into_inner);
+        let connections = self.0.connections.read();
         ClientCounters {
             open: connections.len() as u64,
             connections: traffic.connections.get(),
@@ -328,7 +329,7 @@ impl Shared {
     }
 
     fn keys(&self) -> MutexGuard<'_, BTreeMap<PublicKey, Key>> {
-        self.per_key.lock().unwrap_or_else(PoisonError::into_inner)
+        self.per_key.lock()
     }
 
     /// Counts a connection of this key, or says why there may be no more. If clients have all connections that the

@@ -1,7 +1,7 @@
 //! The counters of the transport.
 
+use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
 /// A number that only grows. Its atomic operations are relaxed, because no decision depends on it.
@@ -39,7 +39,7 @@ pub(super) struct Traffic {
 impl Traffic {
     /// Notes that something came in.
     pub(super) fn heard(&self) {
-        *self.heard.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+        *self.heard.lock() = Some(Instant::now());
     }
 
     pub(super) fn peer(&self, up: bool) -> PeerCounters {
@@ -64,7 +64,7 @@ impl Traffic {
     }
 
     fn silent_ms(&self) -> Option<u64> {
-        let heard = (*self.heard.lock().unwrap_or_else(PoisonError::into_inner))?;
+        let heard = (*self.heard.lock())?;
         u64::try_from(heard.elapsed().as_millis()).ok()
     }
 }

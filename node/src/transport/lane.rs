@@ -7,8 +7,9 @@
 //! together, up to [`COALESCED`] bytes in one write, so that under load the price of a packet is shared by all that fit
 //! into it.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use conclave_crypto::framing::{FRAME_HEADER, frame_header};
@@ -157,7 +158,7 @@ impl Lane {
     }
 
     fn lock(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queue.lock()
     }
 }
 

@@ -1,6 +1,7 @@
 //! Every cap of the transport, and the endpoint's settings that follow from them.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use conclave_consensus::allowance::Allowance;
@@ -260,7 +261,7 @@ impl Throttle {
     /// How many lines were left out before this one, or `None` to leave this one out too.
     pub(super) fn pass(&self) -> Option<u64> {
         let now = Instant::now();
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         let (allowance, left_out) = &mut *state;
         if !allowance.spent(now).is_zero() {
             *left_out += 1;

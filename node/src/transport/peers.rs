@@ -19,10 +19,11 @@
 //! A second stream of a class, a stream that ends, a frame over the cap: each closes the connection with a code and a
 //! reason, and harms nobody else.
 
+use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use bytes::Bytes;
 use conclave_config::dial::Resolver;
@@ -217,7 +218,7 @@ fn allow_members(
     let refusals = Arc::clone(refusals);
     let warnings = Throttle::default();
     Arc::new(move |key| {
-        let members = members.read().unwrap_or_else(PoisonError::into_inner);
+        let members = members.read();
         let known = members.values().any(|member| member.peer.key == *key);
         if !known {
             refusals.unknown_keys.add(1);
@@ -279,7 +280,7 @@ impl PeerMeshHandle {
 
     /// Like [`Self::broadcast`] for a frame that may need a feature: peers whose version lacks it are left out.
     pub fn broadcast_if(&self, feature: Option<Feature>, class: Class, frame: &Bytes) -> usize {
-        let members = self.0.members.read().unwrap_or_else(PoisonError::into_inner);
+        let members = self.0.members.read();
         let mut queued = 0;
         let mut wake = false;
         for member in members.values() {
@@ -296,20 +297,20 @@ impl PeerMeshHandle {
 
     /// The version that the connection to a peer speaks; `None` if there is no connection.
     pub fn version(&self, peer: ReplicaId) -> Option<Version> {
-        let members = self.0.members.read().unwrap_or_else(PoisonError::into_inner);
-        let live = members.get(&peer)?.live.lock().unwrap_or_else(PoisonError::into_inner);
+        let members = self.0.members.read();
+        let live = members.get(&peer)?.live.lock();
         live.as_ref().map(|live| live.version)
     }
 
     /// The peers with a connection now, in the order of their ids.
     pub fn peers_up(&self) -> Vec<ReplicaId> {
-        let members = self.0.members.read().unwrap_or_else(PoisonError::into_inner);
+        let members = self.0.members.read();
         members.values().filter(|member| member.is_up()).map(|member| member.id).collect()
     }
 
     /// Traffic by peer.
     pub fn peer_counters(&self) -> BTreeMap<ReplicaId, PeerCounters> {
-        let members = self.0.members.read().unwrap_or_else(PoisonError::into_inner);
+        let members = self.0.members.read();
         members.values().map(|member| (member.id, member.counters())).collect()
     }
 
@@ -329,7 +330,7 @@ impl PeerMeshHandle {
     /// Replaces the membership. Connections of members that are gone, or have another key or address, are closed;
     /// those of all others go on.
     pub fn update_peers(&self, peers: BTreeMap<ReplicaId, Peer>) {
-        let mut members = self.0.members.write().unwrap_or_else(PoisonError::into_inner);
+        let mut members = self.0.members.write();
         let stays = |member: &Member| peers.get(&member.id) == Some(&member.peer);
         let gone: Vec<_> = members.values().filter(|member| !stays(member)).cloned().collect();
         members.retain(|_, member| stays(member));
@@ -371,7 +372,7 @@ impl Mesh {
         class: Class,
         frame: Bytes,
     ) -> Option<Pushed> {
-        let members = self.members.read().unwrap_or_else(PoisonError::into_inner);
+        let members = self.members.read();
         members.get(&to)?.push(feature, class, frame)
     }
 
@@ -386,12 +387,12 @@ impl Mesh {
     }
 
     fn member_with(&self, key: &PublicKey) -> Option<Arc<Member>> {
-        let members = self.members.read().unwrap_or_else(PoisonError::into_inner);
+        let members = self.members.read();
         members.values().find(|member| member.peer.key == *key).cloned()
     }
 
     fn is_member(&self, member: &Arc<Member>) -> bool {
-        let members = self.members.read().unwrap_or_else(PoisonError::into_inner);
+        let members = self.members.read();
         members.get(&member.id).is_some_and(|present| Arc::ptr_eq(present, member))
     }
 }
@@ -416,7 +417,7 @@ impl Member {
     /// `None` when there is no connection, which counts as a drop, or when it lacks the feature. The version is checked
     /// here, under the lock, because the peer may come back with an older release at any time.
     fn push(&self, feature: Option<Feature>, class: Class, frame: Bytes) -> Option<Pushed> {
-        let live = self.live.lock().unwrap_or_else(PoisonError::into_inner);
+        let live = self.live.lock();
         let Some(live) = live.as_ref() else {
             self.traffic.absent.add(1);
             return None;
@@ -425,11 +426,11 @@ impl Member {
     }
 
     fn is_up(&self) -> bool {
-        self.live.lock().unwrap_or_else(PoisonError::into_inner).is_some()
+        self.live.lock().is_some()
     }
 
     fn counters(&self) -> PeerCounters {
-        let live = self.live.lock().unwrap_or_else(PoisonError::into_inner);
+        let live = self.live.lock();
         let counters = self.traffic.peer(live.is_some());
         let Some(live) = live.as_ref() else {
             return counters;
@@ -461,7 +462,7 @@ impl Member {
     /// Closes the connection of a replica that is no member any more. Its `Down` comes from the connection's own task,
     /// and its dialer notices by itself.
     fn dismiss(&self) {
-        let live = self.live.lock().unwrap_or_else(PoisonError::into_inner);
+        let live = self.live.lock();
         if let Some(live) = live.as_ref() {
             live.current.store(false, Ordering::Release);
             live.connection.close(CloseCode::NotAllowed.code(), b"no longer a member");

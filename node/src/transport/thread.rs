@@ -4,9 +4,10 @@
 //! no lock inside quinn is ever contended. Peers and clients may share a thread or have one each; sharing saves
 //! wake-ups where processors are few.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -122,7 +123,7 @@ impl ThreadCore {
         let endpoint = quinn::Endpoint::new_with_abstract_socket(config, server, socket, runtime)?;
         let slot = EndpointSlot { address: endpoint.local_addr()?, endpoint: Arc::default() };
         *slot.lock() = Some(endpoint);
-        self.endpoints.lock().unwrap_or_else(PoisonError::into_inner).push(slot.clone());
+        self.endpoints.lock().push(slot.clone());
         Ok(slot)
     }
 
@@ -132,8 +133,7 @@ impl ThreadCore {
             () = self.lane_waker.answer() => {}
             _ = stopping.wait_for(|stop| *stop) => {}
         }
-        let slots =
-            std::mem::take(&mut *self.endpoints.lock().unwrap_or_else(PoisonError::into_inner));
+        let slots = std::mem::take(&mut *self.endpoints.lock());
         for slot in &slots {
             slot.close();
         }
@@ -170,7 +170,7 @@ impl EndpointSlot {
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<quinn::Endpoint>> {
-        self.endpoint.lock().unwrap_or_else(PoisonError::into_inner)
+        self.endpoint.lock()
     }
 }
 
@@ -190,7 +190,7 @@ pub(super) struct LaneWaker {
 impl LaneWaker {
     /// Lists a lane whose writer is to be woken. [`Self::ring`] has to follow.
     pub(super) fn list(&self, lane: Arc<Lane>) {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner).push(lane);
+        self.waiting.lock().push(lane);
     }
 
     /// Wakes the runtime, unless it has been woken and has not looked yet.
@@ -207,10 +207,7 @@ impl LaneWaker {
             self.notify.notified().await;
             // Cleared before the list is read: a thread that lists a lane afterwards rings again.
             self.woken.store(false, Ordering::Release);
-            std::mem::swap(
-                &mut lanes,
-                &mut *self.waiting.lock().unwrap_or_else(PoisonError::into_inner),
-            );
+            std::mem::swap(&mut lanes, &mut *self.waiting.lock());
             for lane in lanes.drain(..) {
                 lane.wake_writer();
             }

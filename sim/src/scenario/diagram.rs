@@ -13,17 +13,14 @@ use conclave_consensus::raft;
 use conclave_consensus::types::{Sequence, Term};
 use conclave_consensus::wire;
 use conclave_crypto::digest::Digest;
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 /// Rows that are kept at most.
 const ROWS_MAX: usize = 10_000;
-
-pub(super) fn lock(diagram: &Mutex<Diagram>) -> MutexGuard<'_, Diagram> {
-    diagram.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// The election of one term of Raft.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -484,7 +481,7 @@ impl io::Write for Lines {
             let line = String::from_utf8_lossy(&line).trim().to_owned();
             let Some((time, text)) = line.split_once(' ') else { continue };
             let digits: String = time.chars().filter(char::is_ascii_digit).collect();
-            lock(&self.diagram).read(digits.parse().unwrap_or(0), text);
+            self.diagram.lock().read(digits.parse().unwrap_or(0), text);
         }
         Ok(bytes.len())
     }

@@ -3,15 +3,16 @@
 //! Which replica stands for election first is random. A step that finds another order than the scenario needs asks for
 //! another seed; the course of things after an election is never a reason for that.
 
-use super::diagram::{Diagram, Election, lock};
+use super::diagram::{Diagram, Election};
 use crate::check::raft::Log;
 use crate::node::Node;
 use crate::plan::Fault;
 use crate::story::{Next, Story};
 use conclave_consensus::engine::ReplicaRole;
 use conclave_consensus::raft::Raft;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 /// The result of a step.
 pub(super) enum Then {
@@ -189,7 +190,7 @@ impl Script {
                 || role == ReplicaRole::Candidate.name() && status.has_role(ReplicaRole::Follower);
             if term != status.view || !asks {
                 let text = format!("{}, term {}", status.role, status.view);
-                lock(&self.diagram).happened(now, node.id.into(), text);
+                self.diagram.lock().happened(now, node.id.into(), text);
             }
         }
     }
@@ -204,7 +205,7 @@ impl Story<Raft> for Script {
     fn look(&mut self, nodes: &[Node<Raft>], now: u64) -> Next {
         self.see_roles(nodes, now);
         let Some((step, later)) = self.steps.split_first() else { return Next::Over(Vec::new()) };
-        let mut diagram = lock(&self.diagram);
+        let mut diagram = self.diagram.lock();
         let waited_ms = (now - self.since) / 1000;
         let then = step(&ClusterView { nodes, elections: &diagram.elections, waited_ms });
         // The consequences of the step are drawn below it.

@@ -4,8 +4,8 @@ use super::choice::{Scenario, Space};
 use super::play;
 use crate::check::Violation;
 use crate::random::Random;
+use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 
 /// One scenario in this many is run twice.
 pub const SAMPLED: u64 = 100;
@@ -101,7 +101,7 @@ pub fn hunt(
                             None => part.renamed += 1,
                         }
                     }
-                    let mut found = found.lock().unwrap_or_else(PoisonError::into_inner);
+                    let mut found = found.lock();
                     found.add(part);
                     if found.findings.len() >= FINDINGS_MAX {
                         return next.store(count, Ordering::Relaxed);
@@ -111,7 +111,7 @@ pub fn hunt(
             });
         }
     });
-    found.into_inner().unwrap_or_else(PoisonError::into_inner)
+    found.into_inner()
 }
 
 fn scenario(space: &Space, which: Which, number: u64) -> Option<Scenario> {

@@ -1,8 +1,9 @@
 //! Runs a load: closed loops, or an open one.
 
+use parking_lot::Mutex;
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -130,24 +131,24 @@ impl Load {
 
     /// Returns the progress so far, and begins a new interval.
     pub(super) fn next_interval(&self) -> Progress {
-        lock(&self.0.progress).next_interval()
+        self.0.progress.lock().next_interval()
     }
 
     /// Returns the measurements, or the error that ended the load early.
     pub(super) fn finish(&self) -> Result<Measured, Failure> {
         if let Some(history) = &self.0.history
-            && let Err(error) = lock(history).flush()
+            && let Err(error) = history.lock().flush()
         {
-            lock(&self.0.failures).history = Some(error);
+            self.0.failures.lock().history = Some(error);
         }
-        let mut failures = lock(&self.0.failures);
+        let mut failures = self.0.failures.lock();
         if let Some(error) = failures.history.take() {
             return Err(Failure::new(ExitCode::Io, format!("cannot write the history: {error}")));
         }
         if let Some(refused) = failures.refused.take() {
             return Err(refused);
         }
-        let recorder = lock(&self.0.recorder).clone();
+        let recorder = self.0.recorder.lock().clone();
         Ok(Measured { recorder, first_failure: failures.first.take() })
     }
 }
@@ -161,7 +162,7 @@ impl Shared {
     }
 
     fn unsent(&self, start: Instant) {
-        lock(&self.recorder).unsent(start, Instant::now());
+        self.recorder.lock().unsent(start, Instant::now());
     }
 
     /// Runs one transaction, which was meant to start at `intended`.
@@ -176,10 +177,10 @@ impl Shared {
         let ended = if outcome.is_ok() { Ended::Committed } else { Ended::Failed };
         let operations = self.workload.operations();
         let now = Instant::now();
-        lock(&self.recorder).record(intended, now, operations, ended);
-        lock(&self.progress).record(now.saturating_duration_since(intended), operations, ended);
+        self.recorder.lock().record(intended, now, operations, ended);
+        self.progress.lock().record(now.saturating_duration_since(intended), operations, ended);
         if let Err(error) = outcome {
-            let mut failures = lock(&self.failures);
+            let mut failures = self.failures.lock();
             failures.first.get_or_insert_with(|| error.to_string());
             if matches!(
                 error,
@@ -203,7 +204,7 @@ impl Shared {
         history: &Mutex<History>,
     ) -> Result<(), ClientError> {
         let mut entry = self.workload.step(client, self.keys, |key| seen.get(key).cloned());
-        let clock = || lock(history).nanoseconds(Instant::now());
+        let clock = || history.lock().nanoseconds(Instant::now());
         let error = match entry.carry_out(&self.client, clock).await {
             Ok(known) => {
                 match known {
@@ -214,15 +215,10 @@ impl Shared {
             }
             Err(error) => Some(error),
         };
-        if let Err(error) = lock(history).write(&entry) {
+        if let Err(error) = history.lock().write(&entry) {
             self.stop.store(true, Ordering::Relaxed);
-            lock(&self.failures).history = Some(error);
+            self.failures.lock().history = Some(error);
         }
         error.map_or(Ok(()), Err)
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    // A loop that panics leaves the counts intact.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

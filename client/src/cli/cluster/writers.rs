@@ -1,7 +1,8 @@
 //! A load that notes when each write was answered, so that a pause can be read off afterwards.
 
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 
@@ -51,8 +52,7 @@ impl Writers {
                     }
                     let key = format!("{prefix}{number:08}");
                     client.put(key.as_bytes(), b"written while replicas fail").await?;
-                    let mut answered =
-                        notes.answered.lock().unwrap_or_else(PoisonError::into_inner);
+                    let mut answered = notes.answered.lock();
                     if answered.len() < NOTES_MAX {
                         answered.push(Instant::now());
                     }
@@ -65,7 +65,7 @@ impl Writers {
 
     /// Writes answered so far.
     pub fn count(&self) -> usize {
-        self.notes.answered.lock().unwrap_or_else(PoisonError::into_inner).len()
+        self.notes.answered.lock().len()
     }
 
     /// Stops the load, once every writer has finished its current write.
@@ -79,9 +79,7 @@ impl Writers {
                 Err(error) => failed.push(error.to_string()),
             }
         }
-        let mut times = std::mem::take(
-            &mut *self.notes.answered.lock().unwrap_or_else(PoisonError::into_inner),
-        );
+        let mut times = std::mem::take(&mut *self.notes.answered.lock());
         times.sort_unstable();
         Answered { times, failed, ended: Instant::now() }
     }

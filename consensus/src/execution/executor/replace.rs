@@ -14,7 +14,6 @@ use crate::storage::{Durability, Storage, StorageError, Table, WriteBatch};
 use crate::types::{Sequence, Timestamp};
 use crate::wire;
 use conclave_crypto::reached;
-use std::sync::PoisonError;
 
 /// A key above every key that consists of heights.
 const END: [u8; 64] = [u8::MAX; 64];
@@ -28,7 +27,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
     /// When the storage fails.
     pub fn set_aside(&mut self, certificate: &CheckpointCertificate) -> Result<(), StorageError> {
         let lock = self.trie.clone();
-        let _trie = lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let _trie = lock.lock();
         let target = &certificate.checkpoint;
         let same = |header: &BlockHeader| header.hash() == target.header;
         let good = match ledger::header(&*self.storage, target.height)?.filter(same) {
@@ -111,7 +110,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
             return Ok(false);
         }
         let lock = self.trie.clone();
-        let _trie = lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let _trie = lock.lock();
         let height = header.height;
         let tip = TipRecord {
             height,

@@ -7,7 +7,6 @@ use crate::state_sync::{Swap, SwapError, SwapStep, TransferTarget};
 use crate::state_trie;
 use crate::storage::{Durability, Storage, StorageError, Table, WriteBatch};
 use conclave_crypto::digest::Digest;
-use std::sync::PoisonError;
 
 /// The size of a write batch of a swap, bytes. It is small in tests, so that a swap takes many batches.
 const SWAP_BYTES: usize = if cfg!(test) { 2000 } else { 4 << 20 };
@@ -31,7 +30,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         for job in self.pending_checkpoints()? {
             job.run(&*self.storage)?;
         }
-        let mut cache = self.trie.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cache = self.trie.lock();
         let (root, mut batch) = match self.diverged {
             Some(_) => {
                 let snapshot = self.storage.snapshot()?;

@@ -14,10 +14,11 @@ use crate::storage::{Durability, Snapshot, Storage, StorageError, Table, WriteBa
 use crate::types::{Epoch, Sequence};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::{mistake, simulation};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::ops::ControlFlow;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 /// Tests and the simulator have few rows, and still need several runs and writes.
 const SMALL: bool = cfg!(test) || simulation::ENABLED;
@@ -108,7 +109,7 @@ impl CheckpointJob {
     /// # Panics
     /// If an earlier job has not run: the caller must run jobs in order.
     pub fn run<S: Storage>(&self, storage: &S) -> Result<Option<Checkpointed>, StorageError> {
-        let mut cache = self.lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cache = self.lock.lock();
         let PendingCheckpoint { epoch, height, header, interval_start, next } = &self.pending;
         let done: Option<Checkpoint> = read(storage, Table::Meta, META_CHECKPOINT)?;
         let waiting: Option<PendingCheckpoint> = read(storage, Table::Meta, &pending_key(*height))?;

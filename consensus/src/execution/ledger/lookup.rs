@@ -10,7 +10,8 @@ use crate::sessions::{self, RequestPosition};
 use crate::storage::{Storage, StorageError, Table};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::merkle::MerkleTree;
-use std::sync::{Arc, Mutex, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 
 /// An answer from an earlier block.
 #[derive(Debug)]
@@ -43,7 +44,7 @@ impl LastAnswers {
     ) -> Result<Option<(Arc<Answers>, usize)>, StorageError> {
         let block = header.hash();
         // A thread that panicked while it held the lock left the old answers or none, and both are valid.
-        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.0.lock();
         if let Some(answers) = last.as_ref().filter(|answers| answers.block == block) {
             return Ok(Some((answers.clone(), 0)));
         }

@@ -1,7 +1,7 @@
 //! A client's connection, from its first packet to its end.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use conclave_crypto::framing::CloseCode;
 use conclave_crypto::versions::WireProtocol;
@@ -202,7 +202,7 @@ impl<'a> Registered<'a> {
         let lane = shared.lane();
         let connected =
             Arc::new(Connected { client, version, connection: connection.clone(), lane });
-        let mut connections = shared.connections.write().unwrap_or_else(PoisonError::into_inner);
+        let mut connections = shared.connections.write();
         connections.insert(id, Arc::clone(&connected));
         drop(connections);
         shared.traffic.connections.add(1);
@@ -214,8 +214,7 @@ impl<'a> Registered<'a> {
 
 impl Drop for Registered<'_> {
     fn drop(&mut self) {
-        let mut connections =
-            self.shared.connections.write().unwrap_or_else(PoisonError::into_inner);
+        let mut connections = self.shared.connections.write();
         connections.remove(&self.id);
         drop(connections);
         tracing::debug!(id = %self.id, "a client disconnected");

@@ -4,7 +4,8 @@
 //! milliseconds since 1970, least significant first, as a QUIC datagram every second. Earlier releases say in their
 //! transport parameters that they accept no datagrams, and are sent none.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use bytes::Bytes;
@@ -30,14 +31,13 @@ struct Measurement {
 
 impl ClockDifference {
     pub(super) fn get(&self) -> Option<i64> {
-        let measured = (*self.0.lock().unwrap_or_else(PoisonError::into_inner))?;
+        let measured = (*self.0.lock())?;
         Some(measured.ahead_ms_at(SystemTime::now(), Instant::now()))
     }
 
     fn set(&self, ahead_ms: Option<i64>) {
         let (wall, monotonic) = (SystemTime::now(), Instant::now());
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) =
-            ahead_ms.map(|ahead_ms| Measurement { ahead_ms, wall, monotonic });
+        *self.0.lock() = ahead_ms.map(|ahead_ms| Measurement { ahead_ms, wall, monotonic });
     }
 }
 

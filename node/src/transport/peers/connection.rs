@@ -1,7 +1,7 @@
 //! A connection that has got through the hello, until it ends.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, PoisonError};
 
 use conclave_crypto::framing::CloseCode;
 use conclave_crypto::versions::WireProtocol;
@@ -206,7 +206,7 @@ impl<'a> LiveConnection<'a> {
             lanes: up.lanes.clone(),
             current: Arc::clone(&up.current),
         };
-        let older = member.live.lock().unwrap_or_else(PoisonError::into_inner).replace(live);
+        let older = member.live.lock().replace(live);
         if let Some(older) = older {
             older.current.store(false, Ordering::Release);
             older.connection.close(CloseCode::Superseded.code(), b"a newer connection took over");
@@ -232,7 +232,7 @@ impl<'a> LiveConnection<'a> {
 impl Drop for LiveConnection<'_> {
     fn drop(&mut self) {
         self.current.store(false, Ordering::Release);
-        let mut live = self.member.live.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut live = self.member.live.lock();
         if live.take_if(|live| live.generation == self.generation).is_none() {
             return;
         }

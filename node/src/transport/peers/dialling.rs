@@ -4,8 +4,9 @@
 //! of the other, and one that is bound to loopback reaches no other machine: for those peers another socket is opened
 //! when it is first needed.
 
+use parking_lot::Mutex;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use conclave_crypto::transport_limits::MTU_MAX;
 use quinn::{Endpoint, EndpointConfig};
@@ -34,7 +35,7 @@ impl Dialling {
         let slot = if reaches(self.listening.address.ip(), to.ip()) {
             self.listening.clone()
         } else {
-            let mut others = self.others.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut others = self.others.lock();
             let slot = &mut others[usize::from(to.is_ipv6())];
             match slot {
                 Some(slot) => slot.clone(),
@@ -47,7 +48,7 @@ impl Dialling {
     /// Closes all connections, dialled and accepted, and tells the peers so.
     pub(super) fn close(&self) {
         self.listening.close();
-        let others = self.others.lock().unwrap_or_else(PoisonError::into_inner);
+        let others = self.others.lock();
         others.iter().flatten().for_each(EndpointSlot::close);
     }
 }
