@@ -5,13 +5,15 @@
 //! of all n replicas counts.
 
 use conclave_benches::put;
-use conclave_consensus::engine::{Checkpointed, Committed, Engine, Input, To};
-use conclave_consensus::epoch_ends::EpochEnds;
+use conclave_consensus::agreement::engine::{Checkpointed, Committed, Engine, Input, To};
+use conclave_consensus::agreement::pbft::{Pbft, PbftConfig};
+use conclave_consensus::common::epoch_ends::EpochEnds;
+use conclave_consensus::common::membership::{
+    ClientEntry, Genesis, Limits, Member, Membership, Role,
+};
+use conclave_consensus::common::message::{LedgerTip, SignedRequest};
+use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, SessionId, Timestamp};
 use conclave_consensus::host::{LedgerTask, ReplicaEvent, ReplicaHost, ReplicaOutput};
-use conclave_consensus::membership::{ClientEntry, Genesis, Limits, Member, Membership, Role};
-use conclave_consensus::message::{LedgerTip, SignedRequest};
-use conclave_consensus::pbft::{Pbft, PbftConfig};
-use conclave_consensus::types::{Epoch, ReplicaId, Sequence, SessionId, Timestamp};
 use conclave_crypto::digest::{Digest, digest};
 use conclave_crypto::keys::SecretKey;
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};

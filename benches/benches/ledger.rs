@@ -1,14 +1,16 @@
 //! The cost of execution: blocks of 32 signed puts into a ledger on RocksDB, attested and answered.
 
 use conclave_benches::put;
-use conclave_consensus::client_wire::Outcome;
-use conclave_consensus::engine::Committed;
-use conclave_consensus::executor::Executor;
-use conclave_consensus::kv::KeyValueStore;
-use conclave_consensus::membership::{ClientEntry, Genesis, Limits, Member, Membership, Role};
-use conclave_consensus::message::{Batch, Request, RequestBody, SignedRequest};
-use conclave_consensus::types::{Epoch, ReplicaId, SessionId, Timestamp};
-use conclave_consensus::wire;
+use conclave_consensus::agreement::engine::Committed;
+use conclave_consensus::common::membership::{
+    ClientEntry, Genesis, Limits, Member, Membership, Role,
+};
+use conclave_consensus::common::message::{Batch, Request, RequestBody, SignedRequest};
+use conclave_consensus::common::types::{Epoch, ReplicaId, SessionId, Timestamp};
+use conclave_consensus::common::wire;
+use conclave_consensus::execution::executor::Executor;
+use conclave_consensus::execution::kv::KeyValueStore;
+use conclave_consensus::execution::outcome::Outcome;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
 use conclave_node::storage::{Kind, RocksStorage, SharedResources};

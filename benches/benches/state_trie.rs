@@ -1,8 +1,8 @@
 //! The cost of a checkpoint's root: folding changed rows into a trie of many.
 
-use conclave_consensus::memory_storage::MemoryStorage;
-use conclave_consensus::state_trie::{self, DirtyLeaf};
-use conclave_consensus::storage::{Durability, Storage, Table};
+use conclave_consensus::execution::memory_storage::MemoryStorage;
+use conclave_consensus::execution::state_trie::{self, DirtyLeaf};
+use conclave_consensus::execution::storage::{Durability, Storage, Table};
 use conclave_crypto::digest::Digest;
 use conclave_node::storage::{Kind, RocksStorage, SharedResources};
 use criterion::{BatchSize, BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};

@@ -1,9 +1,11 @@
 //! The cost of encoding and decoding: batches as they travel, votes as they are signed.
 
 use conclave_benches::{batch, request};
-use conclave_consensus::message::{Attestation, Batch, Checkpoint, CheckpointVote, SignedRequest};
-use conclave_consensus::types::{Epoch, ReplicaId, Sequence};
-use conclave_consensus::wire::{self, FRAME_BYTES_MAX};
+use conclave_consensus::common::message::{
+    Attestation, Batch, Checkpoint, CheckpointVote, SignedRequest,
+};
+use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence};
+use conclave_consensus::common::wire::{self, FRAME_BYTES_MAX};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::signature::Signed;

@@ -4,10 +4,10 @@
 //! profile (`cargo bench --profile release`), because cargo's own profile for benchmarks would
 //! build RocksDB a second time.
 
-use conclave_consensus::kv::{Operation, Transaction};
-use conclave_consensus::message::{Batch, Request, RequestBody, SignedRequest};
-use conclave_consensus::types::{RequestNumber, SessionId, Timestamp};
-use conclave_consensus::wire;
+use conclave_consensus::common::message::{Batch, Request, RequestBody, SignedRequest};
+use conclave_consensus::common::types::{RequestNumber, SessionId, Timestamp};
+use conclave_consensus::common::wire;
+use conclave_consensus::execution::kv::{Operation, Transaction};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
 use std::sync::Arc;

@@ -1,20 +1,20 @@
 //! The public interface of the client.
 
 use conclave_config::client_config::ClientHome;
-use conclave_consensus::client_session::Completion;
-use conclave_consensus::client_session::Proof;
-use conclave_consensus::client_wire::Outcome;
-use conclave_consensus::epoch_chain::EpochLink;
-use conclave_consensus::kv::{
+use conclave_consensus::clients::client_session::Completion;
+use conclave_consensus::clients::client_session::Proof;
+use conclave_consensus::clients::read_wire::Consistency;
+use conclave_consensus::clients::receipt::Receipt;
+use conclave_consensus::common::epoch_chain::EpochLink;
+use conclave_consensus::common::membership::{ClientEntry, Genesis};
+use conclave_consensus::common::message::{Request, RequestBody, SignedRequest};
+use conclave_consensus::common::quorum::Faults;
+use conclave_consensus::common::types::{RequestNumber, Sequence, SessionId, Timestamp};
+use conclave_consensus::common::wire;
+use conclave_consensus::execution::kv::{
     Answer, KeyValue, Operation, OperationResult, Target, Transaction, prefix_end,
 };
-use conclave_consensus::membership::{ClientEntry, Genesis};
-use conclave_consensus::message::{Request, RequestBody, SignedRequest};
-use conclave_consensus::quorum::Faults;
-use conclave_consensus::read_wire::{Consistency, State};
-use conclave_consensus::receipt::Receipt;
-use conclave_consensus::types::{RequestNumber, Sequence, SessionId, Timestamp};
-use conclave_consensus::wire;
+use conclave_consensus::execution::outcome::{Outcome, State};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
 use std::sync::{Arc, OnceLock};

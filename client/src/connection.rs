@@ -8,8 +8,8 @@
 
 use bytes::Bytes;
 use conclave_config::dial::{ATTEMPT_DELAY, Host, Resolver, connect_first, in_turn};
-use conclave_consensus::types::ReplicaId;
-use conclave_consensus::wire::FRAME_BYTES_MAX;
+use conclave_consensus::common::types::ReplicaId;
+use conclave_consensus::common::wire::FRAME_BYTES_MAX;
 use conclave_crypto::TlsRefusal;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::framing::{

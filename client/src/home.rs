@@ -20,7 +20,7 @@
 //! the cluster closes it. A home that cannot be written, such as a mounted secret, is therefore used without session
 //! files.
 
-use conclave_consensus::types::{ClientId, SessionId};
+use conclave_consensus::common::types::{ClientId, SessionId};
 use conclave_crypto::digest::Digest;
 use serde::{Deserialize, Serialize};
 use std::fs::{File, OpenOptions, TryLockError};

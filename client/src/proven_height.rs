@@ -5,7 +5,7 @@
 //! notice. The height is kept in a file beside the session file. That file is only a hint: if it is missing or cannot
 //! be written, a shorter ledger goes unnoticed.
 
-use conclave_consensus::types::Sequence;
+use conclave_consensus::common::types::Sequence;
 use conclave_crypto::digest::Digest;
 use serde::{Deserialize, Serialize};
 use std::fmt;

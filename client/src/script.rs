@@ -15,7 +15,9 @@
 //! An extra blank line moves all operations after it into the next part. [`parse`] refuses a script where this has
 //! certainly happened, and [`doubt`] warns of one where it has probably happened.
 
-use conclave_consensus::kv::{Compare, Operation, Relation, Target, Transaction, prefix_end};
+use conclave_consensus::execution::kv::{
+    Compare, Operation, Relation, Target, Transaction, prefix_end,
+};
 
 use crate::text::{looks_like_option, unescape};
 

@@ -1,7 +1,7 @@
 //! The status of a replica, as the driver collects it and a caller sees it.
 
-use conclave_consensus::client_wire::{NodeStatus, StatusDetails};
-use conclave_consensus::membership::Member;
+use conclave_consensus::clients::client_wire::{NodeStatus, StatusDetails};
+use conclave_consensus::common::membership::Member;
 
 /// One replica's row in the result of [`Client::status`](crate::Client::status).
 #[derive(Debug, Clone)]

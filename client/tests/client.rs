@@ -4,11 +4,11 @@ use crate::sequencer;
 
 use conclave_client::{Client, ClientError, Swapped};
 use conclave_config::ExitCode;
-use conclave_consensus::kv::{Operation, Transaction};
-use conclave_consensus::message::RequestBody;
-use conclave_consensus::read_wire::Consistency;
-use conclave_consensus::receipt::Receipt;
-use conclave_consensus::types::SessionId;
+use conclave_consensus::clients::read_wire::Consistency;
+use conclave_consensus::clients::receipt::Receipt;
+use conclave_consensus::common::message::RequestBody;
+use conclave_consensus::common::types::SessionId;
+use conclave_consensus::execution::kv::{Operation, Transaction};
 use conclave_crypto::keys::SecretKey;
 use sequencer::{FIRST_OF_TODAY, Mode, Sequencer};
 use std::collections::BTreeSet;

@@ -2,8 +2,8 @@
 
 use crate::document::{Section, shown};
 use crate::error::ConfigError;
-use conclave_consensus::membership::Membership;
-use conclave_consensus::types::ReplicaId;
+use conclave_consensus::common::membership::Membership;
+use conclave_consensus::common::types::ReplicaId;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};

@@ -17,7 +17,7 @@ use crate::error::ConfigError;
 use crate::file_names;
 use crate::genesis;
 use crate::node_config::{cluster, pinned};
-use conclave_consensus::membership::{ClientEntry, Genesis};
+use conclave_consensus::common::membership::{ClientEntry, Genesis};
 use conclave_crypto::{Digest, SecretKey};
 use std::path::{Path, PathBuf};
 use std::time::Duration;

@@ -33,10 +33,12 @@ use crate::document::{self, Section, Source, shown};
 use crate::error::ConfigError;
 use crate::nearest::nearest;
 use crate::protocol::Protocol;
-use conclave_consensus::membership::{ClientEntry, Genesis, Limits, Member, Membership, Role};
-use conclave_consensus::quorum::Faults;
-use conclave_consensus::types::{Epoch, ReplicaId};
-use conclave_consensus::wire::{CONTROL_BYTES_MAX, FRAME_BYTES_MAX};
+use conclave_consensus::common::membership::{
+    ClientEntry, Genesis, Limits, Member, Membership, Role,
+};
+use conclave_consensus::common::quorum::Faults;
+use conclave_consensus::common::types::{Epoch, ReplicaId};
+use conclave_consensus::common::wire::{CONTROL_BYTES_MAX, FRAME_BYTES_MAX};
 use conclave_crypto::{PublicKey, VerifyingKey};
 use std::collections::BTreeMap;
 use std::path::Path;

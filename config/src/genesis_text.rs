@@ -1,7 +1,7 @@
 //! A genesis as a file that explains itself.
 
 use crate::genesis::{LIMIT_KEYS, role_name};
-use conclave_consensus::membership::Genesis;
+use conclave_consensus::common::membership::Genesis;
 use std::fmt::Write as _;
 
 /// The text of a genesis file. Parsing it gives the same genesis again.

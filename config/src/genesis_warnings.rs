@@ -6,7 +6,7 @@
 use crate::address::Address;
 use crate::document::shown;
 use crate::testnet::overweight;
-use conclave_consensus::membership::{ClientEntry, Genesis, Role};
+use conclave_consensus::common::membership::{ClientEntry, Genesis, Role};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns a sentence for each probable mistake, with what to do about it.

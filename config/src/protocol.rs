@@ -2,15 +2,17 @@
 
 use crate::error::ConfigError;
 use crate::nearest::nearest;
-use conclave_consensus::engine::{Committed, JournalKey, Record};
-use conclave_consensus::journaled::{Journaled, JournaledBatch, Standing};
-use conclave_consensus::membership::Membership;
-use conclave_consensus::message::LedgerTip;
-use conclave_consensus::pbft::certificate::{CommitCertificate, verify_prepared_certificate};
-use conclave_consensus::pbft::{Pbft, verify_commit_certificate};
-use conclave_consensus::raft::{Raft, verify_proof};
-use conclave_consensus::types::Term;
-use conclave_consensus::wire;
+use conclave_consensus::agreement::engine::{Committed, JournalKey, Record};
+use conclave_consensus::agreement::journaled::{Journaled, JournaledBatch, Standing};
+use conclave_consensus::agreement::pbft::certificate::{
+    CommitCertificate, verify_prepared_certificate,
+};
+use conclave_consensus::agreement::pbft::{Pbft, verify_commit_certificate};
+use conclave_consensus::agreement::raft::{Raft, verify_proof};
+use conclave_consensus::common::membership::Membership;
+use conclave_consensus::common::message::LedgerTip;
+use conclave_consensus::common::types::Term;
+use conclave_consensus::common::wire;
 use conclave_crypto::digest::Digest;
 use serde::{Deserialize, Serialize};
 use std::fmt;

@@ -17,9 +17,11 @@ use crate::genesis_text;
 use crate::home::{self, HomePaths, NewReplica};
 use crate::name;
 use crate::protocol::Protocol;
-use conclave_consensus::membership::{ClientEntry, Genesis, Limits, Member, Membership, Role};
-use conclave_consensus::quorum::Faults;
-use conclave_consensus::types::{Epoch, ReplicaId};
+use conclave_consensus::common::membership::{
+    ClientEntry, Genesis, Limits, Member, Membership, Role,
+};
+use conclave_consensus::common::quorum::Faults;
+use conclave_consensus::common::types::{Epoch, ReplicaId};
 use conclave_crypto::{Digest, SecretKey};
 use std::fs;
 use std::io;

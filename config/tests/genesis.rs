@@ -3,8 +3,8 @@
 
 use conclave_config::genesis_warnings::warnings;
 use conclave_config::{ConfigError, ExitCode, genesis, genesis_text};
-use conclave_consensus::membership::{Genesis, Limits, Role};
-use conclave_consensus::types::ReplicaId;
+use conclave_consensus::common::membership::{Genesis, Limits, Role};
+use conclave_consensus::common::types::ReplicaId;
 use conclave_crypto::SecretKey;
 use std::path::Path;
 

@@ -5,8 +5,10 @@ use conclave_config::client_config::{ClientConfig, ClientHome};
 use conclave_config::home::{InitOptions, Owner, init};
 use conclave_config::node_config::{LogFormat, NodeConfig, NodeHome};
 use conclave_config::{Addresses, ConfigError, ExitCode, genesis_text};
-use conclave_consensus::membership::{ClientEntry, Genesis, Limits, Member, Membership, Role};
-use conclave_consensus::types::{Epoch, ReplicaId};
+use conclave_consensus::common::membership::{
+    ClientEntry, Genesis, Limits, Member, Membership, Role,
+};
+use conclave_consensus::common::types::{Epoch, ReplicaId};
 use conclave_crypto::SecretKey;
 use std::path::{Path, PathBuf};
 use std::time::Duration;

@@ -7,7 +7,7 @@ use conclave_config::home::{InitOptions, NewReplica, Owner, init};
 use conclave_config::node_config::NodeHome;
 use conclave_config::testnet::{Testnet, TestnetOptions, testnet};
 use conclave_config::{ConfigError, ExitCode, Protocol, genesis};
-use conclave_consensus::membership::Role;
+use conclave_consensus::common::membership::Role;
 use conclave_crypto::SecretKey;
 use std::fs;
 use std::path::Path;

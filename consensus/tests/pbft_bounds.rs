@@ -10,13 +10,15 @@
 use crate::common;
 
 use common::network::{Network, replica_key};
-use conclave_consensus::engine::Engine;
-use conclave_consensus::message::{Checkpoint, CheckpointCertificate, CheckpointVote, kind};
-use conclave_consensus::pbft::Pbft;
-use conclave_consensus::pbft::message::{Message, OwnVotes, Report, Sealed, ViewChange};
-use conclave_consensus::quorum::Faults;
-use conclave_consensus::types::{Epoch, ReplicaId, Sequence, View};
-use conclave_consensus::wire::{CONTROL_BYTES_MAX, FRAME_BYTES_MAX};
+use conclave_consensus::agreement::engine::Engine;
+use conclave_consensus::agreement::pbft::Pbft;
+use conclave_consensus::agreement::pbft::message::{Message, OwnVotes, Report, Sealed, ViewChange};
+use conclave_consensus::common::message::{
+    Checkpoint, CheckpointCertificate, CheckpointVote, kind,
+};
+use conclave_consensus::common::quorum::Faults;
+use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, View};
+use conclave_consensus::common::wire::{CONTROL_BYTES_MAX, FRAME_BYTES_MAX};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signed;
 use std::cell::Cell;
@@ -119,7 +121,7 @@ fn a_peer_that_sends_decided_blocks_slowly_does_not_delay_catching_up() {
         to != 2 || from == 3 || hears.get().is_some() && catches_up
     }));
     network.watcher = Some(Box::new(move |now, from, to, message| {
-        let to_liar = *to == conclave_consensus::engine::To::One(ReplicaId(3));
+        let to_liar = *to == conclave_consensus::agreement::engine::To::One(ReplicaId(3));
         if from == 2 && to_liar && matches!(message, Message::FetchDecided { .. }) {
             told.set(told.get().or(Some(now)));
             counted.set(counted.get() + 1);

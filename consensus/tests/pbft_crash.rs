@@ -13,7 +13,7 @@
 use crate::common;
 
 use common::network::Network;
-use conclave_consensus::engine::Engine;
+use conclave_consensus::agreement::engine::Engine;
 
 /// Runs a scenario once for each boundary, `stride` apart, until it ends before the boundary is reached.
 fn at_every_boundary(stride: u64, all: bool, scenario: impl Fn(&mut Network)) {

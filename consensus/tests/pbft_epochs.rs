@@ -11,12 +11,12 @@ use crate::common;
 
 use common::Ledger;
 use common::network::{Network, limits, replica_key};
-use conclave_consensus::engine::{DecodeContext, Effect, Engine, Input};
-use conclave_consensus::membership::Limits;
-use conclave_consensus::message::Change;
-use conclave_consensus::pbft::message::Message;
-use conclave_consensus::pbft::{Pbft, PbftConfig, Progress, RecoverError};
-use conclave_consensus::types::ReplicaId;
+use conclave_consensus::agreement::engine::{DecodeContext, Effect, Engine, Input};
+use conclave_consensus::agreement::pbft::message::Message;
+use conclave_consensus::agreement::pbft::{Pbft, PbftConfig, Progress, RecoverError};
+use conclave_consensus::common::membership::Limits;
+use conclave_consensus::common::message::Change;
+use conclave_consensus::common::types::ReplicaId;
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -485,5 +485,5 @@ fn a_journal_older_than_its_ledger_is_noticed_after_a_rejoin_too() {
 }
 
 fn network_encode(message: &Message) -> Vec<u8> {
-    conclave_consensus::pbft::Pbft::encode(message)
+    conclave_consensus::agreement::pbft::Pbft::encode(message)
 }

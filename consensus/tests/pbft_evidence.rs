@@ -5,10 +5,10 @@
 use crate::common;
 
 use common::network::{Network, replica_key, request};
-use conclave_consensus::engine::{Engine as _, To};
-use conclave_consensus::evidence::{Accusation, EvidenceFile};
-use conclave_consensus::message::{Batch, kind};
-use conclave_consensus::pbft::message::{Message, PrePrepare};
+use conclave_consensus::agreement::engine::{Engine as _, To};
+use conclave_consensus::agreement::evidence::{Accusation, EvidenceFile};
+use conclave_consensus::agreement::pbft::message::{Message, PrePrepare};
+use conclave_consensus::common::message::{Batch, kind};
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ fn with_traitor(traitor: u16, seed: u64) -> Network {
 
 /// The accusations that a replica can prove to somebody who knows the genesis only.
 fn proven(network: &Network, id: u16) -> Vec<Accusation> {
-    let file = |evidence: &conclave_consensus::engine::Evidence| EvidenceFile {
+    let file = |evidence: &conclave_consensus::agreement::engine::Evidence| EvidenceFile {
         cluster: network.cluster(),
         evidence: evidence.clone(),
         epochs: Vec::new(),
@@ -187,8 +187,8 @@ fn a_replica_answers_with_its_own_view_change_only_after_that_has_left() {
         }
     }));
     network.ask_all(1, 1);
-    let view = conclave_consensus::types::View(0);
-    let epoch = conclave_consensus::types::Epoch(0);
+    let view = conclave_consensus::common::types::View(0);
+    let epoch = conclave_consensus::common::types::Epoch(0);
     for _ in 0..300 {
         network.send(3, 1, &Message::FetchViewChange { name });
         network.send_all(3, &Message::Suspect { epoch, view });

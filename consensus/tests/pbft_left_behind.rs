@@ -6,9 +6,9 @@
 use crate::common;
 
 use common::network::Network;
-use conclave_consensus::engine::Engine;
-use conclave_consensus::pbft::message::Message;
-use conclave_consensus::types::{Epoch, View};
+use conclave_consensus::agreement::engine::Engine;
+use conclave_consensus::agreement::pbft::message::Message;
+use conclave_consensus::common::types::{Epoch, View};
 
 fn view(network: &Network, id: u16) -> u64 {
     network.engine(id).status().view

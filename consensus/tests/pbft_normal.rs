@@ -9,11 +9,11 @@
 use crate::common;
 
 use common::network::{Network, client_key, request};
-use conclave_consensus::engine::{Engine as _, Reject};
-use conclave_consensus::message::{Request, RequestBody, SignedRequest};
-use conclave_consensus::pbft::Pbft;
-use conclave_consensus::pbft::message::Message;
-use conclave_consensus::types::{ReplicaId, RequestNumber, SessionId};
+use conclave_consensus::agreement::engine::{Engine as _, Reject};
+use conclave_consensus::agreement::pbft::Pbft;
+use conclave_consensus::agreement::pbft::message::Message;
+use conclave_consensus::common::message::{Request, RequestBody, SignedRequest};
+use conclave_consensus::common::types::{ReplicaId, RequestNumber, SessionId};
 use conclave_crypto::keys::PublicKey;
 use std::sync::Arc;
 

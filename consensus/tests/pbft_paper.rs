@@ -10,10 +10,10 @@
 use crate::common;
 
 use common::network::{Network, request};
-use conclave_consensus::engine::{Engine, Input};
-use conclave_consensus::message::{Batch, Checkpoint, CheckpointVote, kind};
-use conclave_consensus::pbft::message::{Message, Sealed, ViewChange};
-use conclave_consensus::types::{Epoch, ReplicaId, Sequence, Timestamp, View};
+use conclave_consensus::agreement::engine::{Engine, Input};
+use conclave_consensus::agreement::pbft::message::{Message, Sealed, ViewChange};
+use conclave_consensus::common::message::{Batch, Checkpoint, CheckpointVote, kind};
+use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, Timestamp, View};
 use conclave_crypto::signature::Signed;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -110,7 +110,7 @@ fn a_batch_with_a_request_that_its_client_did_not_sign_is_refused() {
     let counts = counted(&mut network);
     let honest = request(&network.cluster(), 1, 1);
     let other = request(&network.cluster(), 1, 2);
-    let forged = conclave_consensus::message::SignedRequest::from_parts(
+    let forged = conclave_consensus::common::message::SignedRequest::from_parts(
         honest.bytes().to_vec(),
         other.signature(),
     );

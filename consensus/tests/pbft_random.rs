@@ -10,8 +10,8 @@
 use crate::common;
 
 use common::network::{Network, limits};
-use conclave_consensus::engine::Engine;
-use conclave_consensus::membership::Limits;
+use conclave_consensus::agreement::engine::Engine;
+use conclave_consensus::common::membership::Limits;
 use rand::RngExt;
 
 /// One run. The seed decides what happens in it.

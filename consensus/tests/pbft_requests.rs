@@ -7,11 +7,11 @@
 use crate::common;
 
 use common::network::{Network, client_key, limits, request};
-use conclave_consensus::engine::{Engine, Input, Reason};
-use conclave_consensus::membership::Limits;
-use conclave_consensus::message::{Request, RequestBody, SignedRequest};
-use conclave_consensus::pbft::message::Message;
-use conclave_consensus::types::{RequestNumber, SessionId};
+use conclave_consensus::agreement::engine::{Engine, Input, Reason};
+use conclave_consensus::agreement::pbft::message::Message;
+use conclave_consensus::common::membership::Limits;
+use conclave_consensus::common::message::{Request, RequestBody, SignedRequest};
+use conclave_consensus::common::types::{RequestNumber, SessionId};
 use conclave_crypto::digest::Digest;
 use std::sync::Arc;
 

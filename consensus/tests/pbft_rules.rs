@@ -5,9 +5,9 @@
 use crate::common;
 
 use common::network::{Network, TICK_MS};
-use conclave_consensus::engine::Engine;
-use conclave_consensus::pbft::message::{Message, Report, Vote};
-use conclave_consensus::types::{Epoch, Sequence, View};
+use conclave_consensus::agreement::engine::Engine;
+use conclave_consensus::agreement::pbft::message::{Message, Report, Vote};
+use conclave_consensus::common::types::{Epoch, Sequence, View};
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 

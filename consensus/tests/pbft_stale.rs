@@ -8,11 +8,11 @@
 )]
 
 use crate::common::network::{Network, replica_key};
-use conclave_consensus::engine::{Effect, Engine, Input, Reject};
-use conclave_consensus::message::{Checkpoint, CheckpointVote, kind};
-use conclave_consensus::pbft::Pbft;
-use conclave_consensus::pbft::message::{Message, Report};
-use conclave_consensus::types::{Epoch, ReplicaId, Sequence, View};
+use conclave_consensus::agreement::engine::{Effect, Engine, Input, Reject};
+use conclave_consensus::agreement::pbft::Pbft;
+use conclave_consensus::agreement::pbft::message::{Message, Report};
+use conclave_consensus::common::message::{Checkpoint, CheckpointVote, kind};
+use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, View};
 use conclave_crypto::signature::Signed;
 
 /// The replica under test.

@@ -9,16 +9,20 @@
 use crate::common;
 
 use common::network::{Network, replica_key};
-use conclave_consensus::engine::Engine;
-use conclave_consensus::membership::Membership;
-use conclave_consensus::message::{
+use conclave_consensus::agreement::engine::Engine;
+use conclave_consensus::agreement::pbft::certificate::{
+    CommitCertificate, keys_of, verify_checkpoint,
+};
+use conclave_consensus::agreement::pbft::message::{
+    Decided, Message, PrePrepare, Sealed, ViewChange,
+};
+use conclave_consensus::agreement::pbft::verify_commit_certificate;
+use conclave_consensus::common::membership::Membership;
+use conclave_consensus::common::message::{
     Batch, BlockHeader, Change, Checkpoint, CheckpointCertificate, CheckpointVote, EpochEnd, kind,
 };
-use conclave_consensus::pbft::certificate::{CommitCertificate, keys_of, verify_checkpoint};
-use conclave_consensus::pbft::message::{Decided, Message, PrePrepare, Sealed, ViewChange};
-use conclave_consensus::pbft::verify_commit_certificate;
-use conclave_consensus::types::{Epoch, ReplicaId, Sequence, View};
-use conclave_consensus::wire;
+use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, View};
+use conclave_consensus::common::wire;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signed;
 use std::sync::Arc;

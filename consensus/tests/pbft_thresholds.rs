@@ -3,8 +3,8 @@
 use crate::common;
 
 use common::network::Network;
-use conclave_consensus::engine::{Engine, Reason};
-use conclave_consensus::pbft::message::{Message, OwnVotes};
+use conclave_consensus::agreement::engine::{Engine, Reason};
+use conclave_consensus::agreement::pbft::message::{Message, OwnVotes};
 use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;

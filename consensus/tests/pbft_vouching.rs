@@ -7,9 +7,9 @@
 use crate::common;
 
 use common::network::{Network, request};
-use conclave_consensus::engine::{Engine, Input};
-use conclave_consensus::message::{Batch, SignedRequest};
-use conclave_consensus::types::{ReplicaId, Sequence};
+use conclave_consensus::agreement::engine::{Engine, Input};
+use conclave_consensus::common::message::{Batch, SignedRequest};
+use conclave_consensus::common::types::{ReplicaId, Sequence};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;

@@ -1,15 +1,15 @@
 //! Tests of which effects wait for the disk: [`Replica`] and its host, with an engine that emits the effects it is told
 //! to.
 
-use conclave_consensus::engine::{
+use conclave_consensus::agreement::engine::{
     After, Committed, DecodeContext, Effect, Engine, EngineStatus, Input, JournalKey, Record,
     Reject, To,
 };
+use conclave_consensus::agreement::replica::{Replica, WriteNumber};
+use conclave_consensus::common::membership::Membership;
+use conclave_consensus::common::message::Batch;
+use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, Timestamp};
 use conclave_consensus::host::{ReplicaEvent, ReplicaHost, ReplicaOutput};
-use conclave_consensus::membership::Membership;
-use conclave_consensus::message::Batch;
-use conclave_consensus::replica::{Replica, WriteNumber};
-use conclave_consensus::types::{Epoch, ReplicaId, Sequence, Timestamp};
 use std::fmt;
 use std::sync::Arc;
 

@@ -35,12 +35,12 @@ pub(crate) use thread::JournalHelp;
 pub use thread::{JournalMetrics, JournalThread};
 
 use crate::storage::{Cause, Kind, OpenError, RocksStorage, SharedResources};
-use conclave_consensus::engine::{JournalKey, Record};
-use conclave_consensus::replica::{JournalWrite, WriteNumber};
-use conclave_consensus::storage::{
+use conclave_consensus::agreement::engine::{JournalKey, Record};
+use conclave_consensus::agreement::replica::{JournalWrite, WriteNumber};
+use conclave_consensus::common::types::Sequence;
+use conclave_consensus::execution::storage::{
     Durability, Storage, StorageError, Table, TableReader, WriteBatch,
 };
-use conclave_consensus::types::Sequence;
 use conclave_crypto::digest::Digest;
 use log::{Expected, Log, Replay};
 use rand::RngExt as _;

@@ -6,8 +6,8 @@ use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use conclave_config::command_line::{CompletionsArgs, ManualArgs, without_empty_variables};
 use conclave_config::node_config::{LogFormat, NodeConfig, NodeHome};
 use conclave_config::{ExitCode, Protocol};
-use conclave_consensus::pbft::{Pbft, PbftConfig};
-use conclave_consensus::raft::{Raft, RaftConfig};
+use conclave_consensus::agreement::pbft::{Pbft, PbftConfig};
+use conclave_consensus::agreement::raft::{Raft, RaftConfig};
 use conclave_node::commands::{
     CommandError, check_genesis, init, keygen, ledger, recover, testnet, transfer_leadership,
 };

@@ -8,15 +8,19 @@ use clap::Parser as _;
 use conclave_config::client_config::ClientHome;
 use conclave_config::node_config::NodeHome;
 use conclave_config::{ExitCode, Protocol};
-use conclave_consensus::engine::Committed;
-use conclave_consensus::executor::Executor;
-use conclave_consensus::kv::{KeyValueStore, Transaction};
-use conclave_consensus::message::{Batch, Request, RequestBody, SignedRequest, kind};
-use conclave_consensus::pbft::Pbft;
-use conclave_consensus::pbft::certificate::{CommitCertificate, Statement};
-use conclave_consensus::storage::{Durability, Storage as _, Table, TableReader, WriteBatch};
-use conclave_consensus::types::{Epoch, RequestNumber, Sequence, SessionId, Term, Timestamp, View};
-use conclave_consensus::wire;
+use conclave_consensus::agreement::engine::Committed;
+use conclave_consensus::agreement::pbft::Pbft;
+use conclave_consensus::agreement::pbft::certificate::{CommitCertificate, Statement};
+use conclave_consensus::common::message::{Batch, Request, RequestBody, SignedRequest, kind};
+use conclave_consensus::common::types::{
+    Epoch, RequestNumber, Sequence, SessionId, Term, Timestamp, View,
+};
+use conclave_consensus::common::wire;
+use conclave_consensus::execution::executor::Executor;
+use conclave_consensus::execution::kv::{KeyValueStore, Transaction};
+use conclave_consensus::execution::storage::{
+    Durability, Storage as _, Table, TableReader, WriteBatch,
+};
 use conclave_crypto::SecretKey;
 use conclave_node::commands::{CommandError, ledger, recover, testnet};
 use conclave_node::journal::{Journal, JournalError, LOG_FILE};
@@ -329,7 +333,7 @@ fn a_block_rewritten_through_the_database_is_found_by_the_hash_chain() {
         let storage = cluster.open(0);
         let key = 7u64.to_be_bytes();
         let bytes = storage.get(Table::Blocks, &key).unwrap().unwrap();
-        let mut header: conclave_consensus::message::BlockHeader =
+        let mut header: conclave_consensus::common::message::BlockHeader =
             wire::decode(&bytes, wire::FRAME_BYTES_MAX).unwrap();
         header.timestamp = Timestamp(header.timestamp.0 + 1);
         let mut batch = WriteBatch::default();

@@ -4,10 +4,11 @@
 
 use crate::ledger_commands::Cluster;
 use conclave_config::node_config::NodeHome;
-use conclave_consensus::kv::{Operation, Transaction};
-use conclave_consensus::pbft::{Pbft, PbftConfig};
-use conclave_consensus::read_wire::{self, Answer, Consistency, Found, Question};
-use conclave_consensus::wire::FRAME_BYTES_MAX;
+use conclave_consensus::agreement::pbft::{Pbft, PbftConfig};
+use conclave_consensus::clients::read_wire::{self, Answer, Consistency, Question};
+use conclave_consensus::common::wire::FRAME_BYTES_MAX;
+use conclave_consensus::execution::kv::{Operation, Transaction};
+use conclave_consensus::execution::outcome::Found;
 use conclave_crypto::framing::{FRAME_HEADER, Hello, PROTOCOL_VERSION, Role, frame_header};
 use conclave_crypto::tls;
 use conclave_crypto::transport_limits::TransportLimits;

@@ -6,10 +6,10 @@
 use crate::ledger_commands::{Cluster, VERIFY, json, start};
 use crate::support::{cluster, copy_directory, files};
 use conclave_config::ExitCode;
-use conclave_consensus::engine::{JournalKey, Record};
-use conclave_consensus::replica::{JournalWrite, WriteNumber};
-use conclave_consensus::storage::{Durability, Storage as _, Table, WriteBatch};
-use conclave_consensus::types::Sequence;
+use conclave_consensus::agreement::engine::{JournalKey, Record};
+use conclave_consensus::agreement::replica::{JournalWrite, WriteNumber};
+use conclave_consensus::common::types::Sequence;
+use conclave_consensus::execution::storage::{Durability, Storage as _, Table, WriteBatch};
 use conclave_node::journal::{Journal, JournalError, LOG_FILE, Layout};
 use conclave_node::storage::{Kind, RocksStorage, SharedResources};
 use std::collections::BTreeSet;

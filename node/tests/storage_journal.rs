@@ -4,11 +4,11 @@
 
 use crate::support;
 
-use conclave_consensus::engine::{JournalKey, Record};
-use conclave_consensus::memory_storage::MemoryStorage;
-use conclave_consensus::replica::{JournalWrite, WriteNumber};
-use conclave_consensus::storage::Storage;
-use conclave_consensus::types::Sequence;
+use conclave_consensus::agreement::engine::{JournalKey, Record};
+use conclave_consensus::agreement::replica::{JournalWrite, WriteNumber};
+use conclave_consensus::common::types::Sequence;
+use conclave_consensus::execution::memory_storage::MemoryStorage;
+use conclave_consensus::execution::storage::Storage;
 use conclave_node::journal::{
     Journal, JournalError, JournalMetrics, JournalThread, LOG_FILE, Layout, truncated,
 };

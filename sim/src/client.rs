@@ -14,15 +14,16 @@ use super::history::{Action, Found, History, Operation};
 use super::keys;
 use super::random::Random;
 use super::reader::Reader;
-use conclave_consensus::client_session::{
+use conclave_consensus::clients::client_session::{
     COPIES_MS, ClientConfig, ClientSession, Completion, Destination, Event as Told, SessionState,
     Ticket,
 };
-use conclave_consensus::client_wire::{ClientFrame, NodeFrame, Outcome};
-use conclave_consensus::kv::{Answer, KeyValue, OperationResult, Transaction};
-use conclave_consensus::read_wire;
-use conclave_consensus::types::ReplicaId;
-use conclave_consensus::wire;
+use conclave_consensus::clients::client_wire::{ClientFrame, NodeFrame};
+use conclave_consensus::clients::read_wire;
+use conclave_consensus::common::types::ReplicaId;
+use conclave_consensus::common::wire;
+use conclave_consensus::execution::kv::{Answer, KeyValue, OperationResult, Transaction};
+use conclave_consensus::execution::outcome::Outcome;
 use conclave_crypto::keys::SecretKey;
 use std::collections::BTreeMap;
 use std::sync::Arc;

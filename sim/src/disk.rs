@@ -6,13 +6,13 @@
 //! ledger recorded, as it does for the real node.
 
 use conclave_config::Protocol;
-use conclave_consensus::engine::{JournalKey, Record};
-use conclave_consensus::memory_storage::MemoryStorage;
-use conclave_consensus::replica::JournalWrite;
-use conclave_consensus::storage::{
+use conclave_consensus::agreement::engine::{JournalKey, Record};
+use conclave_consensus::agreement::replica::JournalWrite;
+use conclave_consensus::common::types::Sequence;
+use conclave_consensus::execution::memory_storage::MemoryStorage;
+use conclave_consensus::execution::storage::{
     Durability, Entry, Snapshot, Storage, StorageError, Table, TableReader, Visitor, WriteBatch,
 };
-use conclave_consensus::types::Sequence;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -244,7 +244,7 @@ impl Storage for LedgerDisk {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_consensus::replica::WriteNumber;
+    use conclave_consensus::agreement::replica::WriteNumber;
 
     fn write(key: JournalKey) -> JournalWrite {
         let record = Record { key, bytes: vec![1], lazy: false };

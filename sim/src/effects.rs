@@ -9,12 +9,12 @@ use super::keys;
 use super::node::{DRAIN_MAX, Ended, Loss, Node, PEER_ITEMS_MAX, Task};
 use super::observed;
 use super::signatures;
-use conclave_consensus::engine::{Engine as _, Evidence, Input, Reject, To};
+use conclave_consensus::agreement::engine::{Engine as _, Evidence, Input, Reject, To};
+use conclave_consensus::agreement::pbft::message::Message;
+use conclave_consensus::agreement::raft;
+use conclave_consensus::agreement::replica::JournalWrite;
+use conclave_consensus::common::types::{ReplicaId, Sequence, Term};
 use conclave_consensus::host::{BackgroundTask, LedgerTask, Offence, ReplicaEvent, ReplicaOutput};
-use conclave_consensus::pbft::message::Message;
-use conclave_consensus::raft;
-use conclave_consensus::replica::JournalWrite;
-use conclave_consensus::types::{ReplicaId, Sequence, Term};
 use conclave_crypto::simulation;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -251,7 +251,7 @@ impl<E: Simulated> Node<E> {
             }
             ReplicaOutput::Background(BackgroundTask::Evidence(evidence)) => {
                 let (now, culprit) = (fabric.now, evidence.culprit.0);
-                let name = conclave_consensus::evidence::kind_name(evidence.kind);
+                let name = conclave_consensus::agreement::evidence::kind_name(evidence.kind);
                 fabric.trace.line(
                     now,
                     format_args!("r{replica} holds evidence against r{culprit}: {name}"),

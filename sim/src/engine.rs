@@ -3,12 +3,12 @@
 use super::random::Random;
 use super::story::{Story, Tell};
 use conclave_config::Protocol;
-use conclave_consensus::engine::{DecodeContext, Effect, Engine, JournalKey, Record};
-use conclave_consensus::membership::Genesis;
-use conclave_consensus::message::LedgerTip;
-use conclave_consensus::pbft::{self, Pbft, PbftConfig, Progress};
-use conclave_consensus::raft::{self, Raft, RaftConfig};
-use conclave_consensus::types::{ReplicaId, Timestamp};
+use conclave_consensus::agreement::engine::{DecodeContext, Effect, Engine, JournalKey, Record};
+use conclave_consensus::agreement::pbft::{self, Pbft, PbftConfig, Progress};
+use conclave_consensus::agreement::raft::{self, Raft, RaftConfig};
+use conclave_consensus::common::membership::Genesis;
+use conclave_consensus::common::message::LedgerTip;
+use conclave_consensus::common::types::{ReplicaId, Timestamp};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
 use std::fmt;

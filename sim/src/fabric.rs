@@ -5,8 +5,8 @@ use super::observed;
 use super::old_frames::OldFrames;
 use super::random::Random;
 use super::trace::Trace;
-use conclave_consensus::membership::Genesis;
-use conclave_consensus::types::Timestamp;
+use conclave_consensus::common::membership::Genesis;
+use conclave_consensus::common::types::Timestamp;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::versions::{Version, WireProtocol};
 use std::cmp::Ordering;
@@ -433,9 +433,9 @@ impl Fabric {
 mod tests {
     use super::*;
     use crate::keys;
-    use conclave_consensus::engine::Engine;
-    use conclave_consensus::pbft::Pbft;
-    use conclave_consensus::pbft::message::Message;
+    use conclave_consensus::agreement::engine::Engine;
+    use conclave_consensus::agreement::pbft::Pbft;
+    use conclave_consensus::agreement::pbft::message::Message;
 
     fn fabric() -> Fabric {
         let genesis = Arc::new(keys::genesis(4, 1, Default::default()));

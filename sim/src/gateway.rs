@@ -4,12 +4,12 @@ use super::check::Fact;
 use super::engine::Simulated;
 use super::fabric::{Fabric, Frame};
 use super::node::{Node, Task};
-use conclave_consensus::client_wire::{NodeFrame, NodeStatus};
-use conclave_consensus::engine::Input;
+use conclave_consensus::agreement::engine::Input;
+use conclave_consensus::clients::client_wire::{NodeFrame, NodeStatus};
+use conclave_consensus::common::message::SignedRequest;
+use conclave_consensus::common::types::{ClientId, Sequence};
+use conclave_consensus::common::wire;
 use conclave_consensus::host::{self, GatewayOutput, Offence, ReplicaEvent};
-use conclave_consensus::message::SignedRequest;
-use conclave_consensus::types::{ClientId, Sequence};
-use conclave_consensus::wire;
 use conclave_crypto::{PublicKey, simulation};
 use std::sync::Arc;
 use std::time::Duration;
@@ -112,7 +112,7 @@ impl<E: Simulated> Node<E> {
     fn node_status(&self) -> NodeStatus {
         let process = self.process.as_ref().expect("only a running process is asked");
         NodeStatus {
-            replica: conclave_consensus::types::ReplicaId(self.id),
+            replica: conclave_consensus::common::types::ReplicaId(self.id),
             organization: format!("org{}", self.id),
             engine: process.status.clone(),
             height: process.ledger.executor().height(),

@@ -1,8 +1,10 @@
 //! Keys and genesis of simulated clusters.
 
-use conclave_consensus::epoch_chain::MemberKeys;
-use conclave_consensus::membership::{ClientEntry, Genesis, Limits, Member, Membership, Role};
-use conclave_consensus::types::{Epoch, ReplicaId};
+use conclave_consensus::common::epoch_chain::MemberKeys;
+use conclave_consensus::common::membership::{
+    ClientEntry, Genesis, Limits, Member, Membership, Role,
+};
+use conclave_consensus::common::types::{Epoch, ReplicaId};
 use conclave_crypto::keys::SecretKey;
 use std::cell::RefCell;
 use std::collections::BTreeMap;

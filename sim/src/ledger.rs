@@ -4,19 +4,20 @@ use super::check::Fact;
 use super::engine::Simulated;
 use super::fabric::Fabric;
 use super::node::{Ended, Node, Process, Task};
-use conclave_consensus::client_wire::NodeFrame;
-use conclave_consensus::engine::{Input, To};
-use conclave_consensus::epoch_chain::EpochChain;
-use conclave_consensus::executor::Executed;
+use conclave_consensus::agreement::engine::{Input, To};
+use conclave_consensus::clients::client_wire::NodeFrame;
+use conclave_consensus::clients::read_wire::{self, Answer};
+use conclave_consensus::clients::reads::Read;
+use conclave_consensus::common::epoch_chain::EpochChain;
+use conclave_consensus::common::message::{BlockReplies, SignedRequest};
+use conclave_consensus::execution::executor::Executed;
+use conclave_consensus::execution::outcome::Found;
+use conclave_consensus::execution::staging::TransferTarget;
+use conclave_consensus::execution::storage::StorageError;
 use conclave_consensus::host::{
     BackgroundTask, EvidenceKeeper, Examined, LedgerNews, LedgerOutput, LedgerTask, Offence,
     ReadOutput, ReadPermission, Recorded, ReplicaEvent,
 };
-use conclave_consensus::message::{BlockReplies, SignedRequest};
-use conclave_consensus::read_wire::{self, Answer, Found};
-use conclave_consensus::reads::Read;
-use conclave_consensus::state_sync::TransferTarget;
-use conclave_consensus::storage::StorageError;
 use std::sync::Arc;
 
 impl<E: Simulated> Process<E> {

@@ -13,20 +13,22 @@ use super::fabric::{Event, Fabric, Wake};
 use super::keys;
 use super::order::{Counted, Shared};
 use super::transfer::transfer_of;
-use conclave_consensus::engine::{DecodeContext, Effect, EngineStatus, Input, JournalKey};
-use conclave_consensus::evidence::Accusation;
-use conclave_consensus::executor::{Executor, LedgerHandle};
+use conclave_consensus::agreement::engine::{
+    DecodeContext, Effect, EngineStatus, Input, JournalKey,
+};
+use conclave_consensus::agreement::evidence::Accusation;
+use conclave_consensus::agreement::pbft::Pbft;
+use conclave_consensus::agreement::raft::{Position, Raft};
+use conclave_consensus::agreement::replica::JournalWrite;
+use conclave_consensus::clients::reads::Reads;
+use conclave_consensus::common::message::SignedRequest;
+use conclave_consensus::common::types::{ClientId, ReplicaId, Sequence};
+use conclave_consensus::execution::executor::{Executor, LedgerHandle};
+use conclave_consensus::execution::kv::KeyValueStore;
 use conclave_consensus::host::{
     BackgroundHost, BackgroundTask, Debts, EvidenceKeeper, GatewayHost, LedgerHost, LedgerTask,
     ReplicaEvent, ReplicaHost, TransferHost,
 };
-use conclave_consensus::kv::KeyValueStore;
-use conclave_consensus::message::SignedRequest;
-use conclave_consensus::pbft::Pbft;
-use conclave_consensus::raft::{Position, Raft};
-use conclave_consensus::reads::Reads;
-use conclave_consensus::replica::JournalWrite;
-use conclave_consensus::types::{ClientId, ReplicaId, Sequence};
 use conclave_crypto::digest::Digest;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

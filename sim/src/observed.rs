@@ -3,12 +3,12 @@
 
 use super::check::Fact;
 use super::engine::AnyMessage;
-use conclave_consensus::client_wire::Outcome;
-use conclave_consensus::engine::Reject;
-use conclave_consensus::message::kind;
-use conclave_consensus::pbft::message::Message;
-use conclave_consensus::raft;
-use conclave_consensus::read_wire::Consistency;
+use conclave_consensus::agreement::engine::Reject;
+use conclave_consensus::agreement::pbft::message::Message;
+use conclave_consensus::agreement::raft;
+use conclave_consensus::clients::read_wire::Consistency;
+use conclave_consensus::common::message::kind;
+use conclave_consensus::execution::outcome::Outcome;
 use conclave_crypto::reached;
 
 /// Counts the marks that this fact shows; `interval` is the number of blocks between checkpoints.

@@ -2,14 +2,14 @@
 //!
 //! A Commit, a Send that waits for all and the like may leave only once every Persist that was emitted before them is
 //! on the disk. They leave in the order in which they were emitted, so that a queue of counts is enough for the check.
-//! The code under test is [`Replica`](conclave_consensus::replica::Replica), which the node uses too.
+//! The code under test is [`Replica`](conclave_consensus::agreement::replica::Replica), which the node uses too.
 
-use conclave_consensus::engine::{
+use conclave_consensus::agreement::engine::{
     After, Committed, DecodeContext, Effect, Engine, EngineStatus, Input, Record, Reject,
 };
-use conclave_consensus::membership::Membership;
-use conclave_consensus::replica::JournalWrite;
-use conclave_consensus::types::ReplicaId;
+use conclave_consensus::agreement::replica::JournalWrite;
+use conclave_consensus::common::membership::Membership;
+use conclave_consensus::common::types::ReplicaId;
 use conclave_crypto::versions::Feature;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::VecDeque;
@@ -161,10 +161,10 @@ impl<E: fmt::Display> fmt::Display for Counted<E> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_consensus::engine::{JournalKey, To};
-    use conclave_consensus::pbft::message::Message;
-    use conclave_consensus::replica::WriteNumber;
-    use conclave_consensus::types::{Epoch, View};
+    use conclave_consensus::agreement::engine::{JournalKey, To};
+    use conclave_consensus::agreement::pbft::message::Message;
+    use conclave_consensus::agreement::replica::WriteNumber;
+    use conclave_consensus::common::types::{Epoch, View};
 
     fn persist(lazy: bool) -> Record {
         Record { key: JournalKey::Named(1), bytes: Vec::new(), lazy }

@@ -16,8 +16,8 @@ use super::node::Speed;
 use super::random::Random;
 use super::story::{self, StoryEntry};
 use conclave_config::Protocol;
-use conclave_consensus::membership::Limits;
-use conclave_consensus::quorum::Faults;
+use conclave_consensus::common::membership::Limits;
+use conclave_consensus::common::quorum::Faults;
 
 /// The attackers that take part.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

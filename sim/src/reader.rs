@@ -7,10 +7,10 @@ use super::client;
 use super::fabric::Fabric;
 use super::history::{Action, Found as Saw, History, Operation};
 use super::random::Random;
-use conclave_consensus::client_wire::Outcome;
-use conclave_consensus::kv::Transaction;
-use conclave_consensus::read_wire::{self, Answer, Consistency, Found, Question};
-use conclave_consensus::wire;
+use conclave_consensus::clients::read_wire::{self, Answer, Consistency, Question};
+use conclave_consensus::common::wire;
+use conclave_consensus::execution::kv::Transaction;
+use conclave_consensus::execution::outcome::{Found, Outcome};
 use std::sync::Arc;
 
 /// Time until a read that no replica could answer is asked again, microseconds.

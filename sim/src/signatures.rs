@@ -1,10 +1,10 @@
 //! The statement that the sender of a message signed in it, in one form for all kinds of messages.
 
-use conclave_consensus::membership::Membership;
-use conclave_consensus::message::kind;
-use conclave_consensus::pbft::certificate::primary;
-use conclave_consensus::pbft::message::{Message, Vote};
-use conclave_consensus::types::ReplicaId;
+use conclave_consensus::agreement::pbft::certificate::primary;
+use conclave_consensus::agreement::pbft::message::{Message, Vote};
+use conclave_consensus::common::membership::Membership;
+use conclave_consensus::common::message::kind;
+use conclave_consensus::common::types::ReplicaId;
 use conclave_crypto::digest::Digest;
 
 /// A signed statement. A replica may sign at most one digest for the same epoch, view, sequence and kind.

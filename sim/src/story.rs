@@ -17,8 +17,8 @@ use super::engine::Simulated;
 use super::node::Node;
 use super::plan::Fault;
 use super::random::Random;
-use conclave_consensus::pbft::Pbft;
-use conclave_consensus::raft::Raft;
+use conclave_consensus::agreement::pbft::Pbft;
+use conclave_consensus::agreement::raft::Raft;
 
 /// The next move of a story.
 #[derive(Debug)]

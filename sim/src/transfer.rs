@@ -6,11 +6,11 @@ use super::engine::Simulated;
 use super::fabric::Fabric;
 use super::keys;
 use super::node::{Ended, Node, Task};
+use conclave_consensus::common::types::ReplicaId;
+use conclave_consensus::execution::ledger::LedgerHandle;
+use conclave_consensus::execution::storage::StorageError;
 use conclave_consensus::host::{Offence, TransferHost, TransferNote, TransferOutput, TransferTask};
-use conclave_consensus::ledger::LedgerHandle;
 use conclave_consensus::state_sync::TransferMessage;
-use conclave_consensus::storage::StorageError;
-use conclave_consensus::types::ReplicaId;
 use std::sync::Arc;
 
 /// Most steps in a row that a transfer takes without waiting for a peer.

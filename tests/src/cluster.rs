@@ -5,7 +5,7 @@ use crate::hosts::Network;
 use crate::node::Node;
 use crate::{binaries, wait};
 use conclave_config::Protocol;
-use conclave_consensus::quorum::{Faults, Quorums};
+use conclave_consensus::common::quorum::{Faults, Quorums};
 use conclave_crypto::keys::SecretKey;
 use lzma_rust2::XzReader;
 use parking_lot::{Condvar, Mutex};

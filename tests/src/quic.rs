@@ -1,6 +1,6 @@
 //! A raw connection to a replica, by which tests send what no correct peer or client would.
 
-use conclave_consensus::types::ReplicaId;
+use conclave_consensus::common::types::ReplicaId;
 use conclave_crypto::Digest;
 use conclave_crypto::framing::{
     ALPN_CLIENT, ALPN_PEER, CloseCode, Hello, PROTOCOL_VERSION, Role, frame_header,

@@ -3,9 +3,9 @@
 
 use crate::Cluster;
 use crate::quic::{RawConnection, To, frame};
-use conclave_consensus::client_wire::{ClientFrame, NodeFrame};
-use conclave_consensus::message::{Request, RequestBody, SignedRequest};
-use conclave_consensus::wire;
+use conclave_consensus::clients::client_wire::{ClientFrame, NodeFrame};
+use conclave_consensus::common::message::{Request, RequestBody, SignedRequest};
+use conclave_consensus::common::wire;
 use conclave_crypto::Digest;
 use conclave_crypto::framing::FRAME_HEADER;
 use conclave_crypto::keys::SecretKey;

@@ -2,11 +2,11 @@
 
 use conclave_client::{Client, ClientError};
 use conclave_config::client_config::ClientHome;
-use conclave_consensus::client_wire::{ClientFrame, NodeFrame};
-use conclave_consensus::kv::Transaction;
-use conclave_consensus::message::RequestBody;
-use conclave_consensus::types::{RequestNumber, SessionId};
-use conclave_consensus::wire;
+use conclave_consensus::clients::client_wire::{ClientFrame, NodeFrame};
+use conclave_consensus::common::message::RequestBody;
+use conclave_consensus::common::types::{RequestNumber, SessionId};
+use conclave_consensus::common::wire;
+use conclave_consensus::execution::kv::Transaction;
 use conclave_tests::quic::block_on;
 use conclave_tests::raw_client::RawClient;
 use conclave_tests::{Cluster, wait};

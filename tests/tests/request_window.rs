@@ -2,11 +2,11 @@
 
 use conclave_client::Client;
 use conclave_config::client_config::ClientHome;
-use conclave_consensus::client_wire::ClientFrame;
-use conclave_consensus::kv::{Operation, Transaction};
-use conclave_consensus::message::{Request, RequestBody, SignedRequest, kind};
-use conclave_consensus::types::{RequestNumber, SessionId};
-use conclave_consensus::wire;
+use conclave_consensus::clients::client_wire::ClientFrame;
+use conclave_consensus::common::message::{Request, RequestBody, SignedRequest, kind};
+use conclave_consensus::common::types::{RequestNumber, SessionId};
+use conclave_consensus::common::wire;
+use conclave_consensus::execution::kv::{Operation, Transaction};
 use conclave_crypto::signature::signing_bytes;
 use conclave_tests::quic::{RawConnection, To, block_on, frame};
 use conclave_tests::{Cluster, audit, workload::Acknowledged, workload::Written};

@@ -14,7 +14,7 @@ const ENGINE_NAMES_ALLOWED: [&str; 12] = [
     "consensus/src/agreement/pbft",
     "consensus/src/agreement/raft",
     // States which faults each protocol tolerates.
-    "consensus/src/quorum.rs",
+    "consensus/src/common/quorum.rs",
     // These declare the modules.
     "consensus/src/lib.rs",
     "consensus/src/agreement/mod.rs",
@@ -74,19 +74,24 @@ const DEPENDENCIES_FORBIDDEN: [(&str, &[&str]); 5] = [
 ];
 
 /// Modules whose files import each other one way, and how code of the same crate names them beside `super`.
-const LAYERED: [(&str, &str); 11] = [
+const LAYERED: [(&str, &str); 12] = [
     ("client/src", "crate::"),
     ("client/src/cli/import", "crate::cli::import::"),
     ("client/src/driver", "crate::driver::"),
     ("config/src", "crate::"),
-    ("consensus/src/agreement/pbft", "crate::pbft::"),
-    ("consensus/src/agreement/raft", "crate::raft::"),
+    ("consensus/src/agreement/pbft", "crate::agreement::pbft::"),
+    ("consensus/src/agreement/raft", "crate::agreement::raft::"),
+    ("consensus/src/execution/staging", "crate::execution::staging::"),
     ("consensus/src/host", "crate::host::"),
     ("consensus/src/state_sync", "crate::state_sync::"),
     ("crypto/src", "crate::"),
     ("crypto/src/quic", "crate::quic::"),
     ("node/src/runtime", "crate::runtime::"),
 ];
+
+/// The folders of `consensus/src`. Each imports only from those before it.
+const CORE_FOLDERS: [&str; 6] =
+    ["common", "agreement", "execution", "state_sync", "clients", "host"];
 
 /// One source file of the workspace.
 struct Source {
@@ -277,6 +282,54 @@ fn starts_with_any(path: &str, names: &[String]) -> bool {
 }
 
 #[test]
+fn the_folders_of_the_core_import_each_other_one_way() {
+    let mut found = String::new();
+    for source in sources().iter().filter(|source| !source.is_test) {
+        let Some(path) = source.path.strip_prefix("consensus/src/") else { continue };
+        let Some(rank) = CORE_FOLDERS.iter().position(|folder| is_in(path, folder)) else {
+            if path != "lib.rs" {
+                writeln!(found, "{}: is in none of the folders", source.path).unwrap();
+            }
+            continue;
+        };
+        // A file reaches the crate's root by its name, or by one `super` for each module around it.
+        let upwards = "super::".repeat(path.trim_end_matches("/mod.rs").split('/').count());
+        for (number, line) in source.lines() {
+            let names = ["crate::", &upwards].map(|root| names_after(code(line), root)).concat();
+            if names.iter().any(|name| CORE_FOLDERS[rank + 1..].contains(name)) {
+                writeln!(found, "{}:{number}: {}", source.path, line.trim()).unwrap();
+            }
+        }
+    }
+    fail_if_any(&format!("a folder imports from a later one of {CORE_FOLDERS:?}"), &found);
+}
+
+#[test]
+fn the_workspace_imports_from_the_core_by_real_paths() {
+    let mut found = String::new();
+    for source in sources() {
+        let is_core = is_in(&source.path, "consensus/src");
+        let root = if is_core { "crate::" } else { concat!("conclave_consensus", "::") };
+        // Tests and the links in documentation count too.
+        for (number, line) in (1..).zip(source.text.lines()) {
+            if names_after(line, root).iter().any(|name| !CORE_FOLDERS.contains(name)) {
+                writeln!(found, "{}:{number}: {}", source.path, line.trim()).unwrap();
+            }
+        }
+    }
+    fail_if_any(
+        "a path into the core begins with its folder; flat names are for outsiders",
+        &found,
+    );
+}
+
+/// The name after each path's beginning `root` in a line. It is empty where a list or a glob follows.
+fn names_after<'a>(line: &'a str, root: &str) -> Vec<&'a str> {
+    let starts = line.match_indices(root).filter(|(at, _)| !line[..*at].ends_with(is_word));
+    starts.filter_map(|(at, _)| line[at + root.len()..].split(|c| !is_word(c)).next()).collect()
+}
+
+#[test]
 fn files_of_a_module_import_each_other_one_way() {
     let sources = sources();
     let mut found = String::new();
@@ -360,13 +413,13 @@ fn only_the_wire_module_knows_the_encoder() {
         // In two pieces, so that this line is no violation.
         let encoder = concat!("bincode", "::");
         for (number, line) in source.text.lines().enumerate() {
-            let allowed = source.path == "consensus/src/wire.rs" || source.is_test;
+            let allowed = source.path == "consensus/src/common/wire.rs" || source.is_test;
             if !allowed && code(line).contains(encoder) {
                 writeln!(found, "{}:{}: {}", source.path, number + 1, line.trim()).unwrap();
             }
         }
     }
-    fail_if_any("encode and decode through conclave_consensus::wire", &found);
+    fail_if_any("encode and decode through conclave_consensus::common::wire", &found);
 }
 
 #[test]
@@ -418,6 +471,8 @@ fn the_helpers_of_the_rules_recognise_good_and_bad_code() {
     let names = ["cli", "open"].map(str::to_owned);
     assert!(starts_with_any("crate::cli::run", &names) && starts_with_any("open::that", &names));
     assert!(!starts_with_any("File::open", &names) && !starts_with_any("crate::client::", &names));
+    let paths = "crate::host::A(my_crate::b, crate::wire, crate::{c})";
+    assert_eq!(names_after(paths, "crate::"), ["host", "wire", ""]);
     assert!(is_in("config/src/lib.rs", "config") && !is_in("configs/lib.rs", "config"));
     for line in [
         "use super::cells::Cell;",

@@ -3,8 +3,8 @@
 use clap::Args;
 use conclave_config::ExitCode;
 use conclave_config::client_config::ClientHome;
-use conclave_consensus::kv::KeyValue;
-use conclave_consensus::membership::Genesis;
+use conclave_consensus::common::membership::Genesis;
+use conclave_consensus::execution::kv::KeyValue;
 use serde_json::{Map, Value};
 use std::future::Future;
 use std::io::Read as _;

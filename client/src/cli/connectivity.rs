@@ -3,8 +3,8 @@
 //! That a quorum runs is not enough: a replica whose link to the others is cut still replies to clients, and may still
 //! call itself a backup.
 
-use conclave_consensus::client_wire::NodeStatus;
-use conclave_consensus::quorum::{Faults, Quorums};
+use conclave_consensus::clients::client_wire::NodeStatus;
+use conclave_consensus::common::quorum::{Faults, Quorums};
 
 use crate::client::DetailedStatus;
 

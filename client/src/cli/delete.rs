@@ -2,7 +2,7 @@
 
 use clap::Args;
 use conclave_config::ExitCode;
-use conclave_consensus::kv::{Operation, OperationResult, Transaction, prefix_end};
+use conclave_consensus::execution::kv::{Operation, OperationResult, Transaction, prefix_end};
 use serde_json::{Map, Value};
 use std::ffi::OsString;
 

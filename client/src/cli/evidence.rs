@@ -6,10 +6,10 @@
 use clap::{Args, Subcommand};
 use conclave_config::node_config::{FILE_NAME, NodeConfig};
 use conclave_config::{ExitCode, genesis};
-use conclave_consensus::evidence::{
+use conclave_consensus::agreement::evidence::{
     Accusation, EVIDENCE_BYTES_MAX, EvidenceFile, Proven, kind_name,
 };
-use conclave_consensus::membership::{Genesis, Membership};
+use conclave_consensus::common::membership::{Genesis, Membership};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;

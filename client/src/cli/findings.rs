@@ -7,10 +7,10 @@ mod machines;
 mod writes;
 
 use conclave_config::Protocol;
-use conclave_consensus::client_wire::NodeStatus;
-use conclave_consensus::membership::Genesis;
-use conclave_consensus::quorum::{Faults, Quorums};
-use conclave_consensus::types::ReplicaId;
+use conclave_consensus::clients::client_wire::NodeStatus;
+use conclave_consensus::common::membership::Genesis;
+use conclave_consensus::common::quorum::{Faults, Quorums};
+use conclave_consensus::common::types::ReplicaId;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -441,9 +441,9 @@ fn versions(cluster: &Cluster<'_>) -> Option<Finding> {
 pub(super) mod tests {
     use super::*;
     use crate::cli::status::tests::row;
-    use conclave_consensus::client_wire::StatusDetails;
-    use conclave_consensus::evidence::{Accusation, Subject};
-    use conclave_consensus::types::{Epoch, ReplicaId, Sequence, View};
+    use conclave_consensus::agreement::evidence::{Accusation, Subject};
+    use conclave_consensus::clients::client_wire::StatusDetails;
+    use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, View};
 
     /// Four replicas that work together.
     pub(in crate::cli) fn healthy(height: u64) -> Vec<DetailedStatus> {

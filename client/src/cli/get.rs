@@ -2,9 +2,9 @@
 
 use clap::{Args, ValueEnum};
 use conclave_config::ExitCode;
-use conclave_consensus::kv::{KeyValue, prefix_end};
-use conclave_consensus::membership::Genesis;
-use conclave_consensus::read_wire::Consistency;
+use conclave_consensus::clients::read_wire::Consistency;
+use conclave_consensus::common::membership::Genesis;
+use conclave_consensus::execution::kv::{KeyValue, prefix_end};
 use serde_json::{Value, json};
 use std::ffi::OsString;
 use std::ops::RangeInclusive;

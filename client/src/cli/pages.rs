@@ -1,6 +1,6 @@
 //! Reads a range in pages, because one answer carries at most 1 MiB.
 
-use conclave_consensus::kv::{KeyValue, prefix_end};
+use conclave_consensus::execution::kv::{KeyValue, prefix_end};
 
 use crate::client::{Client, Committed};
 use crate::error::ClientError;

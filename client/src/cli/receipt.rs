@@ -2,14 +2,14 @@
 
 use clap::{Args, Subcommand};
 use conclave_config::{ExitCode, date, genesis};
-use conclave_consensus::client_wire::Outcome;
-use conclave_consensus::kv::{
+use conclave_consensus::clients::receipt::{RECEIPT_BYTES_MAX, Receipt, VerifiedReceipt};
+use conclave_consensus::common::membership::Genesis;
+use conclave_consensus::common::message::RequestBody;
+use conclave_consensus::common::wire;
+use conclave_consensus::execution::kv::{
     Answer, Compare, Operation, OperationResult, Relation, Target, Transaction,
 };
-use conclave_consensus::membership::Genesis;
-use conclave_consensus::message::RequestBody;
-use conclave_consensus::receipt::{RECEIPT_BYTES_MAX, Receipt, VerifiedReceipt};
-use conclave_consensus::wire;
+use conclave_consensus::execution::outcome::Outcome;
 use serde_json::{Value, json};
 use std::fs::File;
 use std::io::Read as _;

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use conclave_config::ExitCode;
-use conclave_consensus::membership::Genesis;
+use conclave_consensus::common::membership::Genesis;
 use std::fs::File;
 use std::io::{ErrorKind, Write as _};
 use std::path::PathBuf;

@@ -2,9 +2,9 @@
 
 use clap::Args;
 use conclave_config::{ExitCode, Protocol};
-use conclave_consensus::client_wire::{LastSuspicion, NodeStatus};
-use conclave_consensus::engine::ReplicaRole;
-use conclave_consensus::quorum::{Faults, Quorums};
+use conclave_consensus::agreement::engine::ReplicaRole;
+use conclave_consensus::clients::client_wire::{LastSuspicion, NodeStatus};
+use conclave_consensus::common::quorum::{Faults, Quorums};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::io::Write as _;
@@ -277,11 +277,11 @@ pub(super) fn json_rows(rows: &[DetailedStatus], sizes: Quorums) -> Vec<Value> {
 pub(super) mod tests {
     use super::*;
     use crate::client::ReplicaStatus;
-    use conclave_consensus::client_wire::StatusDetails;
-    use conclave_consensus::engine::EngineStatus;
-    use conclave_consensus::evidence::{Accusation, Subject};
-    use conclave_consensus::membership::Member;
-    use conclave_consensus::types::{Epoch, ReplicaId, Sequence, View};
+    use conclave_consensus::agreement::engine::EngineStatus;
+    use conclave_consensus::agreement::evidence::{Accusation, Subject};
+    use conclave_consensus::clients::client_wire::StatusDetails;
+    use conclave_consensus::common::membership::Member;
+    use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, View};
     use conclave_crypto::keys::SecretKey;
 
     fn four() -> Quorums {

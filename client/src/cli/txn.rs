@@ -2,7 +2,7 @@
 
 use clap::Args;
 use conclave_config::ExitCode;
-use conclave_consensus::kv::{Operation, OperationResult};
+use conclave_consensus::execution::kv::{Operation, OperationResult};
 use serde_json::{Map, Value, json};
 
 use super::common::{Common, closing, entry_json, found_json, print_aside, read_stdin};

@@ -10,17 +10,18 @@ mod replicas;
 
 use conclave_config::Addresses;
 use conclave_config::client_config::ClientHome;
-use conclave_consensus::client_session::{
+use conclave_consensus::clients::client_session::{
     ClientConfig, ClientSession, Completion, Destination, Event, RejectedSubmit, SessionState,
     SubmitError, Ticket,
 };
-use conclave_consensus::client_wire::{ClientFrame, NodeFrame, Outcome, Refusal, StatusDetails};
-use conclave_consensus::epoch_chain::EpochLink;
-use conclave_consensus::membership::Membership;
-use conclave_consensus::quorum::Faults;
-use conclave_consensus::read_wire;
-use conclave_consensus::types::ReplicaId;
-use conclave_consensus::wire::{self, FRAME_BYTES_MAX};
+use conclave_consensus::clients::client_wire::{ClientFrame, NodeFrame, StatusDetails};
+use conclave_consensus::clients::read_wire;
+use conclave_consensus::common::epoch_chain::EpochLink;
+use conclave_consensus::common::membership::Membership;
+use conclave_consensus::common::quorum::Faults;
+use conclave_consensus::common::types::ReplicaId;
+use conclave_consensus::common::wire::{self, FRAME_BYTES_MAX};
+use conclave_consensus::execution::outcome::{Outcome, Refusal};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::framing::CloseCode;
 use conclave_crypto::keys::SecretKey;

@@ -3,10 +3,11 @@
 //! A linearizable read goes to the leader, and a stale one to any replica. Where replicas may lie, a read goes to all
 //! of them. A read changes nothing, so if no answer comes, the driver simply asks another replica.
 
-use conclave_consensus::client_session::ResendInterval;
-use conclave_consensus::read_wire::{self, Answer, Consistency, Found, Question, State};
-use conclave_consensus::types::ReplicaId;
-use conclave_consensus::wire::FRAME_BYTES_MAX;
+use conclave_consensus::clients::client_session::ResendInterval;
+use conclave_consensus::clients::read_wire::{self, Answer, Consistency, Question};
+use conclave_consensus::common::types::ReplicaId;
+use conclave_consensus::common::wire::FRAME_BYTES_MAX;
+use conclave_consensus::execution::outcome::{Found, State};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -337,7 +338,7 @@ mod tests {
     use conclave_config::client_config::ClientHome;
     use conclave_config::testnet::{TestnetOptions, testnet};
     use conclave_config::{ConfigError, Protocol};
-    use conclave_consensus::types::{Sequence, Timestamp};
+    use conclave_consensus::common::types::{Sequence, Timestamp};
 
     const LEADER: ReplicaId = ReplicaId(0);
     const FOLLOWER: ReplicaId = ReplicaId(1);

@@ -2,11 +2,11 @@
 //! answer.
 
 use conclave_config::dial::system_resolver;
-use conclave_consensus::client_session::{COPIES_MS, Destination};
-use conclave_consensus::client_wire::{ClientFrame, NodeStatus, StatusDetails};
-use conclave_consensus::membership::Member;
-use conclave_consensus::types::ReplicaId;
-use conclave_consensus::wire;
+use conclave_consensus::clients::client_session::{COPIES_MS, Destination};
+use conclave_consensus::clients::client_wire::{ClientFrame, NodeStatus, StatusDetails};
+use conclave_consensus::common::membership::Member;
+use conclave_consensus::common::types::ReplicaId;
+use conclave_consensus::common::wire;
 use conclave_crypto::tls::client_config;
 use conclave_crypto::transport_limits::TransportLimits;
 use conclave_crypto::versions::WireProtocol;

@@ -8,14 +8,14 @@
 use conclave_config::ConfigError;
 use conclave_config::client_config::ClientHome;
 use conclave_config::testnet::{Testnet, TestnetOptions, testnet};
-use conclave_consensus::client_wire::{ClientFrame, NodeFrame, NodeStatus, StatusDetails};
-use conclave_consensus::engine::{Committed, EngineStatus};
-use conclave_consensus::executor::Executor;
-use conclave_consensus::kv::KeyValueStore;
-use conclave_consensus::memory_storage::MemoryStorage;
-use conclave_consensus::message::{Batch, SignedRequest};
-use conclave_consensus::types::{ClientId, Epoch, ReplicaId, Sequence, Timestamp};
-use conclave_consensus::wire;
+use conclave_consensus::agreement::engine::{Committed, EngineStatus};
+use conclave_consensus::clients::client_wire::{ClientFrame, NodeFrame, NodeStatus, StatusDetails};
+use conclave_consensus::common::message::{Batch, SignedRequest};
+use conclave_consensus::common::types::{ClientId, Epoch, ReplicaId, Sequence, Timestamp};
+use conclave_consensus::common::wire;
+use conclave_consensus::execution::executor::Executor;
+use conclave_consensus::execution::kv::KeyValueStore;
+use conclave_consensus::execution::memory_storage::MemoryStorage;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::framing::{
     ALPN_CLIENT, CloseCode, FrameAssembler, Hello, PROTOCOL_VERSION, Role, frame_header,

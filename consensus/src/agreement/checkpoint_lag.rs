@@ -5,8 +5,8 @@
 //! than an interval ahead, the leader spreads the remaining slots over the time that the checkpoint is likely to take.
 //! Clients then wait a little for each batch, and never long for one.
 
-use crate::membership::Limits;
-use crate::types::Sequence;
+use crate::common::membership::Limits;
+use crate::common::types::Sequence;
 
 /// Hosts tick this often, so a shorter gap between batches would be rounded up to it. Milliseconds.
 const GAP_MS_MIN: u64 = 10;

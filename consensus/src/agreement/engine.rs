@@ -3,15 +3,15 @@
 //! An engine is a deterministic state machine. It is told what happened ([`Input`]) and answers with what must be done
 //! ([`Effect`]), in order. The order of the effects also says what must be durable first: a Send, Commit or Stable
 //! waits for every Persist before it and for none after it, unless it names the Persists that it waits for ([`After`]).
-//! Only [`crate::replica`] enforces that. An engine never waits for the result of an effect: the result of slow work
+//! Only [`crate::agreement::replica`] enforces that. An engine never waits for the result of an effect: the result of slow work
 //! arrives as a later input. An engine has no clock and learns the time from [`Input::Tick`].
 
-pub use crate::evidence::Evidence;
+pub use crate::agreement::evidence::Evidence;
 
-use crate::generations::Generations;
-use crate::membership::Membership;
-use crate::message::{Batch, CheckpointCertificate, EpochEnd, SignedRequest};
-use crate::types::{ClientId, Epoch, ReadToken, ReplicaId, Sequence, Timestamp};
+use crate::common::generations::Generations;
+use crate::common::membership::Membership;
+use crate::common::message::{Batch, CheckpointCertificate, EpochEnd, SignedRequest};
+use crate::common::types::{ClientId, Epoch, ReadToken, ReplicaId, Sequence, Timestamp};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::KeyCache;
 use conclave_crypto::strict::{Claim, verify_each};
@@ -23,7 +23,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
-pub use crate::message::NextEpoch;
+pub use crate::common::message::NextEpoch;
 
 /// The most decided batches that a replica sends at a time to a peer that is behind.
 pub const RUN_BLOCKS: usize = 64;
@@ -326,7 +326,7 @@ pub struct Suspicion {
     pub at: Timestamp,
 }
 
-/// The Persists that a Send or a Commit waits for. Only [`crate::replica`] acts on it.
+/// The Persists that a Send or a Commit waits for. Only [`crate::agreement::replica`] acts on it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum After {
     /// Every Persist that was emitted before it.
@@ -427,7 +427,7 @@ pub struct DecodeContext<P> {
     /// The members in force.
     pub membership: Arc<Membership>,
     /// Largest batch and request, bytes and count.
-    pub limits: Arc<crate::membership::Limits>,
+    pub limits: Arc<crate::common::membership::Limits>,
     /// Decompressed keys and remembered verified signatures, shared by all decoders.
     pub verifier: Arc<Verifier>,
     /// The clients that the genesis names. Forwarded requests of others are refused.
@@ -479,12 +479,12 @@ impl Verifier {
     /// Verifies a request once; the same bytes with the same signature are not verified again.
     ///
     /// # Errors
-    /// [`crate::message::RequestError::Signature`] when it does not verify.
+    /// [`crate::common::message::RequestError::Signature`] when it does not verify.
     pub fn verify(
         &self,
         request: &SignedRequest,
         cluster: &Digest,
-    ) -> Result<(), crate::message::RequestError> {
+    ) -> Result<(), crate::common::message::RequestError> {
         if self.trusting {
             return Ok(());
         }
@@ -535,7 +535,7 @@ impl Verifier {
         &self,
         request: &SignedRequest,
         cluster: &Digest,
-    ) -> Result<(), crate::message::RequestError> {
+    ) -> Result<(), crate::common::message::RequestError> {
         if !mistake!("request-signature-unchecked") {
             request.verify(&self.clients, cluster)?;
         }

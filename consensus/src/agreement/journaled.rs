@@ -4,8 +4,8 @@
 //! of, are only in journals. Each engine reads its records into a [`Journaled`], and [`candidates`] chooses among those
 //! of several replicas by the rule with which the protocol starts a view or term.
 
-use crate::engine::Committed;
-use crate::types::{Sequence, Term, View};
+use crate::agreement::engine::Committed;
+use crate::common::types::{Sequence, Term, View};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -61,8 +61,8 @@ pub fn candidates(journals: Vec<Journaled>) -> BTreeMap<Sequence, Vec<JournaledB
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::message::Batch;
-    use crate::types::Epoch;
+    use crate::common::message::Batch;
+    use crate::common::types::Epoch;
     use std::sync::Arc;
 
     fn journal(log_end: Option<(u64, u64)>, standings: &[Standing]) -> Journaled {

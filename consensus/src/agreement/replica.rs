@@ -11,7 +11,7 @@
 //! ([`After::Persists`]), and an effect that depends on no record (`rests_on_no_record`). A lazy record is written
 //! together with the next record that is not lazy.
 
-use crate::engine::{After, Effect, Engine, Input, Record};
+use crate::agreement::engine::{After, Effect, Engine, Input, Record};
 use conclave_crypto::{mistake, reached};
 use std::collections::VecDeque;
 

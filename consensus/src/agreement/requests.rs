@@ -16,8 +16,8 @@
 //! others wait, and clients that wait for answers send fewer requests meanwhile. So while several clients are active,
 //! each may have only about as many requests proposed and undecided as the others usually have (module `share`).
 
-use crate::message::{RequestKey, SignedRequest};
-use crate::types::{ClientId, ReplicaId, RequestNumber, Sequence, SessionId};
+use crate::common::message::{RequestKey, SignedRequest};
+use crate::common::types::{ClientId, ReplicaId, RequestNumber, Sequence, SessionId};
 use conclave_crypto::{mistake, reached};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The frames between clients and replicas, and [`Outcome`], in which every result is wrapped.
+//! The frames between clients and replicas. Every result in them is wrapped in an [`Outcome`].
 //!
 //! A client sends [`ClientFrame`]s to each replica and receives [`NodeFrame`]s. Only
 //! [`NodeFrame::Replies`] carries proof; everything else is one replica's unproven word.
@@ -7,13 +7,16 @@
 //! [`StatusDetails`](conclave_crypto::versions::Feature::StatusDetails), a frame of [`StatusDetails`]
 //! goes before each [`NodeFrame::Status`].
 
-use crate::engine::EngineStatus;
-use crate::evidence::Accusation;
-use crate::message::{BlockReplies, EpochEnd, SignedRequest};
-use crate::types::{ReplicaId, RequestNumber, Sequence, SessionId};
+use crate::agreement::engine::EngineStatus;
+use crate::agreement::evidence::Accusation;
+use crate::common::message::{BlockReplies, EpochEnd, SignedRequest};
+use crate::common::types::{ReplicaId, Sequence, SessionId};
 use conclave_crypto::digest::Digest;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+
+// These paths were released, and stay for programs outside the workspace.
+pub use crate::execution::outcome::{Outcome, Refusal};
 
 /// A frame from a client to a replica.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -207,100 +210,10 @@ impl StatusDetails {
     }
 }
 
-/// The answer to a request. Its canonical encoding is the result that [`result_leaf`](crate::message::result_leaf)
-/// covers.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Outcome {
-    /// Executed now; the state machine's answer.
-    Executed(#[serde(with = "serde_bytes")] Vec<u8>),
-    /// The session is open. The same request gets this answer again for as long as the session stays open.
-    Opened {
-        /// Its id.
-        session: SessionId,
-    },
-    /// The same request was executed before; its original answer is in that block.
-    Duplicate {
-        /// The height of that block.
-        height: Sequence,
-        /// The index of the request in it.
-        index: u32,
-    },
-    /// The request was not executed. The refusal is recorded as its answer.
-    Refused(Refusal),
-}
-
-impl Outcome {
-    /// The first bytes of an encoded refusal: the number of the variant.
-    const REFUSED: [u8; 4] = 3u32.to_le_bytes();
-
-    /// Whether this is the encoding of a refusal. Reads the first bytes only, since decoding would copy whole answers.
-    #[must_use]
-    pub fn is_refusal(encoded: &[u8]) -> bool {
-        encoded.starts_with(&Self::REFUSED)
-    }
-}
-
-/// Why execution refuses; every replica refuses alike.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum Refusal {
-    /// The key is not registered with this cluster.
-    #[error("this client's key is not registered in the cluster's genesis")]
-    NotRegistered,
-    /// The role does not allow it.
-    #[error("the role {role} does not allow it")]
-    Role {
-        /// The client's role.
-        role: String,
-    },
-    /// A key outside the client's prefix.
-    #[error("the key lies outside this client's prefix")]
-    Prefix,
-    /// The session never was or is closed.
-    #[error("session {0} is not open")]
-    NotOpen(SessionId),
-    /// The OpenSession names a wrong count of opened sessions.
-    #[error("this client has opened {opened} sessions so far, not what the request says")]
-    OpenCount {
-        /// The true count.
-        opened: u64,
-    },
-    /// The client acknowledged this number before, or a higher one.
-    #[error("request {0} was acknowledged before")]
-    Stale(RequestNumber),
-    /// Another body with the same number was executed.
-    #[error("another request with number {0} was executed before")]
-    Conflict(RequestNumber),
-    /// Larger than the genesis allows.
-    #[error("the {what} has {bytes} bytes, more than the {limit} the genesis allows")]
-    TooLarge {
-        /// `key`, `value`, `request` or `answer`.
-        what: String,
-        /// The size found.
-        bytes: u64,
-        /// The largest size allowed.
-        limit: u64,
-    },
-    /// Not an encoding of the state machine's operations.
-    #[error("the operations are malformed: {0}")]
-    Malformed(String),
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wire;
-
-    #[test]
-    fn a_refusal_is_known_by_its_first_bytes() {
-        for (outcome, is_refusal) in [
-            (Outcome::Executed(vec![3; 9]), false),
-            (Outcome::Opened { session: SessionId(3) }, false),
-            (Outcome::Duplicate { height: Sequence(3), index: 3 }, false),
-            (Outcome::Refused(Refusal::NotRegistered), true),
-        ] {
-            assert_eq!(Outcome::is_refusal(&wire::encode(&outcome)), is_refusal, "{outcome:?}");
-        }
-    }
+    use crate::common::wire;
 
     #[test]
     fn status_details_of_other_releases_are_read_without_their_unknown_fields() {

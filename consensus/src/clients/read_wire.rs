@@ -2,12 +2,14 @@
 //!
 //! These frames go only where a connection has the feature [`Reads`](conclave_crypto::versions::Feature::Reads). Each
 //! is the byte `R`, with which no other frame begins, and a message in canonical encoding. An answer is one replica's
-//! word; how many equal answers a client needs follows from the cluster's [`Faults`](crate::quorum::Faults).
+//! word; how many equal answers a client needs follows from the cluster's [`Faults`](crate::common::quorum::Faults).
 
-use crate::types::{ReplicaId, Sequence, Timestamp};
-use crate::wire::{self, WireError};
+use crate::common::wire::{self, WireError};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+
+// These paths were released, and stay for programs outside the workspace.
+pub use crate::execution::outcome::{Found, State};
 
 /// The consistency that a read asks for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,32 +46,6 @@ pub struct Answer {
     pub found: Found,
 }
 
-/// The result of a read.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Found {
-    /// The state machine's answer.
-    State(State),
-    /// This replica cannot answer now. The client asks the leader instead, or any replica if no leader is named.
-    Elsewhere {
-        /// The replica that leads, if this one knows it.
-        leader: Option<ReplicaId>,
-    },
-    /// The transaction would change something, so it has to be ordered.
-    NotReadOnly,
-}
-
-/// The answer to a read, and the height at which it is true.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct State {
-    /// The height of the ledger that was read.
-    pub height: Sequence,
-    /// The time of its last block.
-    pub timestamp: Timestamp,
-    /// The state machine's answer, in its encoding.
-    #[serde(with = "serde_bytes")]
-    pub answer: Vec<u8>,
-}
-
 /// The first byte of these frames. Others begin with the number of their variant, or with a brace.
 const MARK: u8 = b'R';
 
@@ -96,7 +72,7 @@ pub fn decode<T: DeserializeOwned>(frame: &[u8], limit: usize) -> Result<T, Wire
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client_wire::{ClientFrame, NodeFrame, StatusDetails};
+    use crate::clients::client_wire::{ClientFrame, NodeFrame, StatusDetails};
 
     #[test]
     fn a_read_message_decodes_to_itself_and_no_other_frame_looks_like_one() {

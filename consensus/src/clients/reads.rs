@@ -3,9 +3,9 @@
 //! The engine says from which height on a linearizable read may run. The ledger's owner answers the reads: it knows
 //! when that height is reached, and between two blocks it reads a consistent state.
 
-use crate::message::REQUEST_WINDOW;
-use crate::read_wire::Question;
-use crate::types::{ClientId, ReadToken, Sequence};
+use crate::clients::read_wire::Question;
+use crate::common::message::REQUEST_WINDOW;
+use crate::common::types::{ClientId, ReadToken, Sequence};
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 
@@ -125,7 +125,7 @@ impl<C> Waiting<C> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::read_wire::Consistency;
+    use crate::clients::read_wire::Consistency;
     use conclave_crypto::keys::PublicKey;
 
     fn read(client: u8, token: u64, bytes: usize) -> Read<u64> {

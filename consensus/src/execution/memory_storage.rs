@@ -7,7 +7,7 @@
 //! Memory: the undo log keeps the old values of every batch since the last sync, so without syncs it grows without a
 //! bound.
 
-use crate::storage::{
+use crate::execution::storage::{
     Durability, Entry, Snapshot, Storage, StorageError, Table, TableReader, Visitor, Write,
     WriteBatch,
 };

@@ -7,8 +7,8 @@
 
 mod gaps;
 
-use crate::state_machine::StateView;
-use crate::storage::{Storage, StorageError, Table, TableReader, Visitor};
+use crate::execution::state_machine::StateView;
+use crate::execution::storage::{Storage, StorageError, Table, TableReader, Visitor};
 use gaps::{EmptyRanges, Gaps, visit_storage};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -282,8 +282,8 @@ impl StateView for TransactionView<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::memory_storage::MemoryStorage;
-    use crate::storage::{Durability, Entry, WriteBatch};
+    use crate::execution::memory_storage::MemoryStorage;
+    use crate::execution::storage::{Durability, Entry, WriteBatch};
     use proptest::prelude::*;
 
     /// Writes to few different keys, so that layers overlap.

@@ -11,12 +11,12 @@
 //! | `organization/`, index (4, BE)     | its name                                         |
 //! | `rejoin/`, replica (2, BE)         | ledger time of its last Rejoin (8, little endian)|
 
-use crate::membership::{ClientEntry, Genesis, Membership};
-use crate::message::{Change, Rejoin};
-use crate::state_machine::StateView;
-use crate::storage::{Entry, Storage, StorageError, Table};
-use crate::types::{ClientId, Epoch, ReplicaId, Sequence, Timestamp};
-use crate::wire;
+use crate::common::membership::{ClientEntry, Genesis, Membership};
+use crate::common::message::{Change, Rejoin};
+use crate::common::types::{ClientId, Epoch, ReplicaId, Sequence, Timestamp};
+use crate::common::wire;
+use crate::execution::state_machine::StateView;
+use crate::execution::storage::{Entry, Storage, StorageError, Table};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::VerifyingKey;
 use conclave_crypto::mistake;
@@ -84,7 +84,7 @@ impl Registry {
         loop {
             let read = storage.scan(Table::Registry, &from, None, ROWS_PER_READ)?;
             let Some((last, _)) = read.last() else { break };
-            from = crate::overlay::after(last);
+            from = crate::execution::overlay::after(last);
             for (key, value) in read {
                 rows.take(&key, value)?;
             }
@@ -125,7 +125,7 @@ impl Registry {
     /// The membership after this change, or `None` if the change does not take effect at this time.
     ///
     /// A Rejoin takes effect if a member signed it for the epoch in force, and if that member's last accepted Rejoin,
-    /// if there is one, is at least [`crate::membership::Limits::rejoin_interval_ms`] of ledger time old.
+    /// if there is one, is at least [`crate::common::membership::Limits::rejoin_interval_ms`] of ledger time old.
     #[must_use]
     pub fn decide(
         &self,

@@ -4,9 +4,9 @@
 //! and the same bytes on every replica, refusals included. It reads and writes through a
 //! [`StateView`], so that a block becomes visible as a whole.
 
-use crate::membership::{ClientEntry, Limits};
-use crate::storage::{StorageError, Table, TableReader};
-use crate::types::{Sequence, Timestamp};
+use crate::common::membership::{ClientEntry, Limits};
+use crate::common::types::{Sequence, Timestamp};
+use crate::execution::storage::{StorageError, Table, TableReader};
 
 /// The facts about its block, its client and the cluster that a transaction may use.
 #[derive(Debug, Clone)]

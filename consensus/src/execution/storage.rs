@@ -16,7 +16,7 @@ use std::sync::Arc;
 pub enum Table {
     /// Facts of the instance itself: format, cluster, applied height.
     Meta = 0,
-    /// Journal: the engine's records, by [`crate::engine::JournalKey`].
+    /// Journal: the engine's records, by [`crate::agreement::engine::JournalKey`].
     Journal = 1,
     /// Ledger: height (u64 big endian) → header and results.
     Blocks = 2,
@@ -235,7 +235,7 @@ impl<T: TableReader + Send + Sync> Snapshot for T {}
 
 /// Tables that are read and written.
 pub trait Storage: TableReader + Send + Sync + 'static {
-    /// Nanoseconds on any clock. [`BlockView`](crate::overlay::BlockView) measures with it which removed rows are slow
+    /// Nanoseconds on any clock. [`BlockView`](crate::execution::overlay::BlockView) measures with it which removed rows are slow
     /// to pass. No result depends on it, and a storage without a disk needs no clock.
     fn clock_ns(&self) -> u64 {
         0

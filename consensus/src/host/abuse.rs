@@ -11,10 +11,11 @@
 //! The same holds for peers: a correct one sends nothing that does not decode or verify. A peer that floods the others
 //! with such messages is treated like one that is down, which costs the others less.
 
-use crate::allowance::Allowance;
-use crate::engine::Reject;
-use crate::read_wire::{Found, Question};
-use crate::types::ReplicaId;
+use crate::agreement::engine::Reject;
+use crate::clients::read_wire::Question;
+use crate::common::allowance::Allowance;
+use crate::common::types::ReplicaId;
+use crate::execution::outcome::Found;
 use conclave_crypto::PublicKey;
 use std::collections::BTreeMap;
 use std::ops::{Add, Sub};
@@ -141,8 +142,8 @@ where
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::evidence::{Evidence, Proof, SignedBody};
-    use crate::types::Epoch;
+    use crate::agreement::evidence::{Evidence, Proof, SignedBody};
+    use crate::common::types::Epoch;
     use conclave_crypto::SecretKey;
     use conclave_crypto::signature::Signature;
 

@@ -2,10 +2,10 @@
 //! behind.
 
 use super::LedgerTask;
-use crate::engine::{Engine, Evidence};
-use crate::ledger::{BatchSupplier, CheckpointJob, LedgerHandle};
-use crate::storage::{Storage, StorageError};
-use crate::types::{Epoch, ReplicaId, Sequence};
+use crate::agreement::engine::{Engine, Evidence};
+use crate::common::types::{Epoch, ReplicaId, Sequence};
+use crate::execution::ledger::{BatchSupplier, CheckpointJob, LedgerHandle};
+use crate::execution::storage::{Storage, StorageError};
 use std::sync::Arc;
 
 /// One piece of slow work.

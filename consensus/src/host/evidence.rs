@@ -5,10 +5,10 @@
 //! whatever form its proof comes again, and only some faults of each replica are kept, so that a
 //! faulty replica cannot fill the disk.
 
-use crate::epoch_chain::{ChainError, EpochChain, EpochLink};
-use crate::evidence::{Accusation, EVIDENCE_BYTES_MAX, Evidence, EvidenceFile};
-use crate::ledger::LedgerHandle;
-use crate::storage::{Durability, Storage, StorageError, Table, WriteBatch};
+use crate::agreement::evidence::{Accusation, EVIDENCE_BYTES_MAX, Evidence, EvidenceFile};
+use crate::common::epoch_chain::{ChainError, EpochChain, EpochLink};
+use crate::execution::ledger::LedgerHandle;
+use crate::execution::storage::{Durability, Storage, StorageError, Table, WriteBatch};
 use conclave_crypto::digest::Digest;
 use std::sync::Arc;
 

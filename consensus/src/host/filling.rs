@@ -4,12 +4,12 @@
 //! that block asked for, so that a busy owner slows the filling and not the other way round. While a state is fetched
 //! or installed no blocks are asked for, since the new state changes which blocks are missing.
 
-use crate::engine::Committed;
-use crate::ledger::{LedgerHandle, StoredBlock};
-use crate::membership::Membership;
+use crate::agreement::engine::Committed;
+use crate::common::membership::Membership;
+use crate::common::types::{ReplicaId, Sequence};
+use crate::execution::ledger::{LedgerHandle, StoredBlock};
+use crate::execution::storage::{Storage, StorageError};
 use crate::state_sync::{OlderAnswer, OlderBlocks, TransferMessage};
-use crate::storage::{Storage, StorageError};
-use crate::types::{ReplicaId, Sequence};
 use conclave_crypto::mistake;
 
 /// The engine's check of the proof that these members decided a batch.

@@ -1,6 +1,6 @@
 use super::*;
-use crate::executor::fixture::{genesis, ledger_of};
-use crate::memory_storage::MemoryStorage;
+use crate::execution::executor::fixture::{genesis, ledger_of};
+use crate::execution::memory_storage::MemoryStorage;
 use crate::state_sync::serve_blocks;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -5,16 +5,17 @@ use super::abuse::Offence;
 use super::recent::{Arrival, RecentRequests};
 use super::routes::{Routes, Wanted};
 use super::{LedgerTask, Recorded};
-use crate::client_wire::{ClientFrame, NodeFrame, Outcome, Refusal};
-use crate::executor::{Executed, Executor};
-use crate::membership::Limits;
-use crate::message::{BlockReplies, SignedRequest};
-use crate::read_wire::{self, Consistency};
-use crate::reads::{Read, Reads};
-use crate::state_machine::StateMachine;
-use crate::storage::Storage;
-use crate::types::{ClientId, ReadToken, Sequence};
-use crate::wire::{self, WireError};
+use crate::clients::client_wire::{ClientFrame, NodeFrame};
+use crate::clients::read_wire::{self, Consistency};
+use crate::clients::reads::{Read, Reads};
+use crate::common::membership::Limits;
+use crate::common::message::{BlockReplies, SignedRequest};
+use crate::common::types::{ClientId, ReadToken, Sequence};
+use crate::common::wire::{self, WireError};
+use crate::execution::executor::{Executed, Executor};
+use crate::execution::outcome::{Outcome, Refusal};
+use crate::execution::state_machine::StateMachine;
+use crate::execution::storage::Storage;
 use conclave_crypto::digest::Digest;
 use std::sync::Arc;
 
@@ -34,7 +35,7 @@ pub enum GatewayOutput<C> {
     Refuse(NodeFrame),
     /// The frame does not decode, and gets no answer.
     Malformed(WireError),
-    /// Ask the replica by [`Input::Read`](crate::engine::Input::Read) from which height on a read may run.
+    /// Ask the replica by [`Input::Read`](crate::agreement::engine::Input::Read) from which height on a read may run.
     AskEngine(ReadToken),
     /// Give this task to the ledger's owner.
     Ledger(LedgerTask),

@@ -1,16 +1,17 @@
 //! The owner of the ledger: executes decided batches, keeps certificates, installs fetched states and answers reads.
 
 use super::{ReplicaEvent, TransferTask};
-use crate::engine::{Checkpointed, Committed, Input};
-use crate::executor::{Executed, Executor};
-use crate::ledger::{CheckpointJob, FillError, Lookup, StateAt, StoredBlock};
-use crate::message::{CheckpointCertificate, EpochEnd, SignedRequest};
-use crate::read_wire::{Consistency, Found};
-use crate::reads::{Read, Reads};
-use crate::state_machine::StateMachine;
-use crate::state_sync::{FetchNumber, TransferTarget};
-use crate::storage::{Storage, StorageError};
-use crate::types::{ReadToken, Sequence};
+use crate::agreement::engine::{Checkpointed, Committed, Input};
+use crate::clients::read_wire::Consistency;
+use crate::clients::reads::{Read, Reads};
+use crate::common::message::{CheckpointCertificate, EpochEnd, SignedRequest};
+use crate::common::types::{ReadToken, Sequence};
+use crate::execution::executor::{Executed, Executor};
+use crate::execution::ledger::{CheckpointJob, FillError, Lookup, StateAt, StoredBlock};
+use crate::execution::outcome::Found;
+use crate::execution::staging::{FetchNumber, TransferTarget};
+use crate::execution::state_machine::StateMachine;
+use crate::execution::storage::{Storage, StorageError};
 use std::collections::VecDeque;
 use std::sync::Arc;
 

@@ -11,7 +11,7 @@
 //! connections get an answer. It names a client's [`Offence`], except for a bad signature or a full queue, which the
 //! caller finds when it verifies the request. [`Debts`] says how long the offender is not read.
 //!
-//! A new [`Effect`](crate::engine::Effect) needs changes in [`crate::engine`], in the engine that emits it, and in the
+//! A new [`Effect`](crate::agreement::engine::Effect) needs changes in [`crate::agreement::engine`], in the engine that emits it, and in the
 //! one `match` in [`ReplicaHost::poll`].
 
 mod abuse;

@@ -9,7 +9,7 @@
 //! that client itself sent it here, and only once for each time that it did: a faulty primary can order a request that
 //! it once recorded as often as it likes.
 
-use crate::generations::Generations;
+use crate::common::generations::Generations;
 use conclave_crypto::digest::Digest;
 use parking_lot::{Mutex, MutexGuard};
 

@@ -1,10 +1,10 @@
 //! The owner of the engine: hands it events, and passes each of its effects on.
 
 use super::{BackgroundTask, LedgerTask};
-use crate::engine::{Effect, Engine, Input, Reject, Suspicion, To};
-use crate::message::{Batch, EpochEnd, SignedRequest};
-use crate::replica::{JournalWrite, Replica, Step, WriteNumber};
-use crate::types::{ReplicaId, Sequence, Timestamp};
+use crate::agreement::engine::{Effect, Engine, Input, Reject, Suspicion, To};
+use crate::agreement::replica::{JournalWrite, Replica, Step, WriteNumber};
+use crate::common::message::{Batch, EpochEnd, SignedRequest};
+use crate::common::types::{ReplicaId, Sequence, Timestamp};
 use std::collections::VecDeque;
 use std::sync::Arc;
 

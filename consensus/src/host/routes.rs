@@ -4,8 +4,8 @@
 //! sends a Detach. Answers to OpenSession go to every connection of that client, because the session is not known
 //! before.
 
-use crate::message::RequestKey;
-use crate::types::{ClientId, SessionId};
+use crate::common::message::RequestKey;
+use crate::common::types::{ClientId, SessionId};
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -139,7 +139,7 @@ fn remove<K: Ord, C: Ord>(map: &mut BTreeMap<K, BTreeSet<C>>, key: &K, connectio
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::RequestNumber;
+    use crate::common::types::RequestNumber;
     use conclave_crypto::keys::PublicKey;
 
     fn key(client: u8, session: u64) -> RequestKey {

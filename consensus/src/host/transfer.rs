@@ -6,15 +6,15 @@
 
 use super::LedgerTask;
 use super::filling::{CertificateCheck, Filled, Filling};
-use crate::epoch_chain::{ChainError, MemberKeys};
-use crate::ledger::{LedgerHandle, StateAt};
-use crate::membership::Membership;
+use crate::common::epoch_chain::{ChainError, MemberKeys};
+use crate::common::membership::Membership;
+use crate::common::types::{ReplicaId, Sequence};
+use crate::execution::ledger::{LedgerHandle, StateAt};
+use crate::execution::staging::{FetchNumber, TransferTarget};
+use crate::execution::storage::{Durability, Storage, StorageError, Table};
 use crate::state_sync::{
-    Blame, FetchAction, FetchNumber, Fetched, Progress, Serving, StateFetch, TransferMessage,
-    TransferTarget,
+    Blame, FetchAction, Fetched, Progress, Serving, StateFetch, TransferMessage,
 };
-use crate::storage::{Durability, Storage, StorageError, Table};
-use crate::types::{ReplicaId, Sequence};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::versions::Version;
 use std::collections::VecDeque;

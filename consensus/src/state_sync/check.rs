@@ -1,10 +1,10 @@
 //! Checking that an answer fits the request and is proven.
 
 use super::message::Item;
-use super::row_list::ListedRow;
-use super::staging::has_digest;
 use super::task::Task;
-use crate::state_trie::{Leaf, Node, NodeError, PAGE_LEAVES_MAX};
+use crate::execution::staging::row_list::ListedRow;
+use crate::execution::staging::table::is_value_of;
+use crate::execution::state_trie::{Node, NodeError, PAGE_LEAVES_MAX};
 use conclave_crypto::mistake;
 
 /// The fault in an answer that no correct peer sends.
@@ -75,9 +75,4 @@ pub(super) fn check_row(row: &ListedRow, item: &Item) -> Result<(), Blame> {
 /// Whether a node has the proven hash that the task expects.
 fn is_node_of(task: &Task, node: &Node) -> bool {
     task.expected.holds(node.summary()) || mistake!("chunk-unchecked")
-}
-
-/// Whether a value has the hash that its leaf proves.
-pub(super) fn is_value_of(leaf: &Leaf, value: &[u8]) -> bool {
-    has_digest(leaf.table, &leaf.key, value, &leaf.digest)
 }

@@ -15,11 +15,11 @@
 //! [`Feature::BulkTransfer`]: conclave_crypto::versions::Feature::BulkTransfer
 
 use super::message::{ROWS_MAX, TRANSFER_BYTES_MAX};
-use super::row_list::{self, KEYS_BYTES_MAX, ListCursor, ListedRow};
-use super::staging;
 use super::task::Part;
-use crate::state_trie::{Leaf, Position};
-use crate::storage::{Snapshot, StorageError, WriteBatch};
+use crate::execution::staging::row_list::{self, KEYS_BYTES_MAX, ListCursor, ListedRow};
+use crate::execution::staging::table;
+use crate::execution::state_trie::{Leaf, Position};
+use crate::execution::storage::{Snapshot, StorageError, WriteBatch};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::reached;
 use std::sync::Arc;
@@ -69,7 +69,7 @@ impl KeyOrder {
     /// only for the same kind of transfer, so they weigh more than whether two passes `pay`.
     pub(super) fn choose(&mut self, reader: &dyn Snapshot, pay: bool) -> Result<(), StorageError> {
         if self.storage.is_some()
-            && (row_list::has_values(reader)? || (pay && !staging::has_values(reader)?))
+            && (row_list::has_values(reader)? || (pay && !table::has_values(reader)?))
         {
             self.pass = Pass::Trie;
         }

@@ -5,10 +5,10 @@
 use super::serve_bulk::{serve_rows, serve_subtrees};
 use super::tests::{Rows, content, many, pair, state, target_of};
 use super::*;
-use crate::memory_storage::MemoryStorage;
-use crate::state_trie::{Position, leaf_digest, value_digest};
-use crate::storage::{Durability, Snapshot, Storage, Table, TableReader, WriteBatch};
-use crate::types::{ReplicaId, Sequence};
+use crate::common::types::{ReplicaId, Sequence};
+use crate::execution::memory_storage::MemoryStorage;
+use crate::execution::state_trie::{Position, leaf_digest, value_digest};
+use crate::execution::storage::{Durability, Snapshot, Storage, Table, TableReader, WriteBatch};
 use proptest::prelude::*;
 use serde_bytes::ByteBuf;
 use std::collections::VecDeque;

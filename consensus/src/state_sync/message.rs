@@ -1,12 +1,10 @@
 //! The messages by which replicas transfer certified state and the blocks below it.
 
-use crate::epoch_chain::{ChainError, MemberKeys};
-use crate::message::{BlockHeader, CheckpointCertificate};
-use crate::state_trie::Position;
-use crate::types::Sequence;
-use crate::wire::{self, WireError};
+use crate::common::types::Sequence;
+use crate::common::wire::{self, WireError};
+use crate::execution::staging::TransferTarget;
+use crate::execution::state_trie::Position;
 use conclave_crypto::digest::Digest;
-use conclave_crypto::mistake;
 use conclave_crypto::versions::Feature;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
@@ -25,55 +23,6 @@ pub const BLOCKS_MAX: usize = 32;
 
 /// Bytes of one [`TransferMessage::Part`].
 pub const PART_BYTES_MAX: usize = 4 << 20;
-
-/// A certified state.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TransferTarget {
-    /// The header of the block after which the ledger has this state.
-    pub header: BlockHeader,
-    /// A quorum's CHECKPOINTs at it.
-    pub certificate: CheckpointCertificate,
-}
-
-impl TransferTarget {
-    /// The height of the state.
-    #[must_use]
-    pub fn height(&self) -> Sequence {
-        self.header.height
-    }
-
-    /// The certified root.
-    #[must_use]
-    pub fn state_root(&self) -> Digest {
-        self.certificate.checkpoint.state_root
-    }
-
-    /// Whether these members certify it; `members` are those of the header's epoch.
-    ///
-    /// # Errors
-    /// [`ChainError`] that says what fails.
-    pub fn verify(&self, members: &MemberKeys, cluster: &Digest) -> Result<(), ChainError> {
-        let checkpoint = &self.certificate.checkpoint;
-        if self.header.cluster != *cluster {
-            return Err(ChainError::Cluster);
-        }
-        if checkpoint.header != self.header.hash()
-            || checkpoint.height != self.header.height
-            || checkpoint.epoch != self.header.epoch
-        {
-            return Err(ChainError::Header(checkpoint.height));
-        }
-        self.verify_signatures(members, cluster)
-    }
-
-    /// Checks that these members signed the certificate: one peer's claim proves no state.
-    fn verify_signatures(&self, members: &MemberKeys, cluster: &Digest) -> Result<(), ChainError> {
-        if mistake!("target-from-a-claim") {
-            return Ok(());
-        }
-        members.verify_certificate(&self.certificate, cluster)
-    }
-}
 
 /// A request for one node of the trie, or for rows of it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -155,7 +104,7 @@ pub enum TransferMessage {
     Blocks {
         /// The request's number.
         id: u64,
-        /// 1 to [`BLOCKS_MAX`] encodings of [`StoredBlock`](crate::ledger::StoredBlock).
+        /// 1 to [`BLOCKS_MAX`] encodings of [`StoredBlock`](crate::execution::ledger::StoredBlock).
         blocks: Vec<ByteBuf>,
     },
     /// The next bytes of a block that is too large for one answer.

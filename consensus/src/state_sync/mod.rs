@@ -1,9 +1,17 @@
 //! State transfer: certified state from peers that nobody has to trust.
 //!
-//! Reading order: [`TransferMessage`] (the messages), [`Serving`] (the side of the peer that has the state), [`Pins`]
-//! (the states that it keeps for others), [`StateSync`] (fetching and staging), [`TargetSearch`] and [`StateFetch`] (choosing the state, and choosing another
-//! if no peer serves it any more), [`Installation`] (when an engine asks for a state), [`Swap`] (installing the staged
-//! state), [`OlderBlocks`] (the blocks below a transferred state).
+//! | file | content |
+//! |---|---|
+//! | `message` | [`TransferMessage`], the messages |
+//! | `server`, `serve_parts`, `serve_bulk` | [`Serving`], the side of the peer that has the state |
+//! | `pins` | [`Pins`], the states that this peer keeps for others |
+//! | `fetch_lifecycle`, `target_search` | [`StateFetch`] and [`TargetSearch`] choose a state, and another if no peer serves it any more |
+//! | `missing_parts`, `key_order` | [`StateSync`] finds out which parts of that state are missing |
+//! | `peer_choice`, `in_flight`, `request` | which peer is asked for them, and which requests wait for a reply |
+//! | `replies`, `check` | checking and staging the parts that peers send |
+//! | `older_blocks` | [`OlderBlocks`], the blocks below a transferred state |
+//!
+//! An engine decides by [`Installation`] when it asks for a state, and the executor installs it by a [`Swap`].
 //!
 //! The target is a block whose state root a quorum of CHECKPOINTs certifies (OSDI'99 §4.3, §5.3.2 of the journal
 //! version for fetching by a tree of digests). From the root down, each node of the target's trie fixes the hashes of
@@ -16,47 +24,42 @@
 //! Before a transfer begins, the caller updates its own trie to its tables. It executes nothing while the transfer
 //! runs, and writes [`Swap`]'s batches in order.
 
-mod asking;
 mod check;
-mod fetch;
-mod flights;
-mod installation;
+mod fetch_lifecycle;
+mod in_flight;
 mod key_order;
 #[cfg(test)]
 mod key_order_tests;
 mod message;
-mod older;
-mod own;
+mod missing_parts;
+mod older_blocks;
+mod peer_choice;
 mod pins;
-mod read_ahead;
 mod received;
 mod replies;
 mod request;
 mod response_timeout;
-mod row_list;
-mod search;
-mod serve;
 mod serve_bulk;
-mod serving;
-mod sorted;
-mod staging;
-mod state_fetch;
-mod swap;
+mod serve_parts;
+mod server;
+mod target_search;
 mod task;
 #[cfg(test)]
 mod tests;
 
 pub use check::Blame;
-pub use fetch::{Progress, StateSync, SyncAction};
-pub use installation::Installation;
+pub use fetch_lifecycle::{FetchAction, Fetched, StateFetch};
 pub use message::{
     BLOCKS_MAX, Item, PART_BYTES_MAX, ROWS_MAX, RowWant, TRANSFER_BYTES_MAX, TransferMessage,
-    TransferRequest, TransferTarget, WANTS_MAX, Want,
+    TransferRequest, WANTS_MAX, Want,
 };
-pub use older::{OlderAnswer, OlderBlocks};
+pub use missing_parts::{Progress, StateSync, SyncAction};
+pub use older_blocks::{OlderAnswer, OlderBlocks};
 pub use pins::{PIN_MS_MAX, Pins};
-pub use search::TargetSearch;
-pub use serve::{serve, serve_blocks};
-pub use serving::Serving;
-pub use state_fetch::{FetchAction, FetchNumber, Fetched, StateFetch};
-pub use swap::{Swap, SwapError, SwapStep};
+pub use serve_parts::{serve, serve_blocks};
+pub use server::Serving;
+pub use target_search::TargetSearch;
+
+// These paths were released, and stay for programs outside the workspace.
+pub use crate::agreement::installation::Installation;
+pub use crate::execution::staging::{FetchNumber, Swap, SwapError, SwapStep, TransferTarget};

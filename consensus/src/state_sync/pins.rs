@@ -8,9 +8,9 @@
 //! While all places are taken, peers are still told of the newest state: only that is certainly as new as they need,
 //! and if it is replaced before they have read it, the parts that they staged count for the next.
 
-use super::message::TransferTarget;
-use crate::quorum::Quorums;
-use crate::types::{ReplicaId, Sequence};
+use crate::common::quorum::Quorums;
+use crate::common::types::{ReplicaId, Sequence};
+use crate::execution::staging::TransferTarget;
 use conclave_crypto::reached;
 use std::collections::BTreeMap;
 
@@ -139,8 +139,8 @@ impl<S: Clone> Pins<S> {
 mod tests {
     use super::super::tests::target_of;
     use super::*;
-    use crate::memory_storage::MemoryStorage;
-    use crate::quorum::Faults;
+    use crate::common::quorum::Faults;
+    use crate::execution::memory_storage::MemoryStorage;
 
     const LIAR: ReplicaId = ReplicaId(3);
     const PEER: ReplicaId = ReplicaId(1);

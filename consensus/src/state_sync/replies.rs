@@ -1,14 +1,14 @@
 //! Taking in a peer's reply: staging the parts that are proven, and blaming the peer for any other.
 
 use super::check::{Blame, check_node};
-use super::fetch::{StateSync, SyncAction};
 use super::message::Item;
-use super::own::LocalState;
+use super::missing_parts::{StateSync, SyncAction};
 use super::received::Received;
-use super::staging::staged_value_key;
 use super::task::{Part, Task};
-use crate::state_trie::Node;
-use crate::storage::{StorageError, Table, WriteBatch};
+use crate::execution::staging::own_state::LocalState;
+use crate::execution::staging::table::staged_value_key;
+use crate::execution::state_trie::Node;
+use crate::execution::storage::{StorageError, Table, WriteBatch};
 use conclave_crypto::reached;
 use serde_bytes::ByteBuf;
 

@@ -1,9 +1,9 @@
 //! Putting missing parts into a request that a peer understands.
 
 use super::message::{ROWS_MAX, RowWant, TransferMessage, TransferRequest, WANTS_MAX};
-use super::row_list::KEYS_BYTES_MAX;
 use super::task::Part;
-use crate::types::Sequence;
+use crate::common::types::Sequence;
+use crate::execution::staging::row_list::KEYS_BYTES_MAX;
 use serde_bytes::ByteBuf;
 
 /// The subtrees of one request have at most this many rows together, unless there is only one. With short keys their

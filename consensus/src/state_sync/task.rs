@@ -1,10 +1,10 @@
 //! The parts of a target that are still to be fetched.
 
 use super::message::Want;
-use super::own::LocalState;
-use super::row_list::ListedRow;
-use super::staging::Expected;
-use crate::state_trie::{Leaf, Position};
+use crate::execution::staging::own_state::LocalState;
+use crate::execution::staging::row_list::ListedRow;
+use crate::execution::staging::table::Expected;
+use crate::execution::state_trie::{Leaf, Position};
 use conclave_crypto::digest::Digest;
 use std::sync::Arc;
 
@@ -75,7 +75,11 @@ impl Part {
     pub(super) fn want(&self) -> Want {
         match self {
             Self::Trie(task) => task.want(),
-            Self::Row(row) => row.want(),
+            // A peer that does not serve rows by key is told the row's place in the trie.
+            Self::Row(row) => {
+                let (position, index) = row.place();
+                Want { position, node: false, values: 1 << index }
+            }
         }
     }
 

@@ -1,11 +1,11 @@
 //! Transfers between random states: through kills at every step, liars and stalling peers.
 
 use super::*;
-use crate::memory_storage::MemoryStorage;
-use crate::message::{BlockHeader, Checkpoint, CheckpointCertificate};
-use crate::state_trie::{self, DirtyLeaf, Position};
-use crate::storage::{Durability, Entry, Storage, Table, TableReader, WriteBatch};
-use crate::types::{Epoch, ReplicaId, Sequence, Timestamp};
+use crate::common::message::{BlockHeader, Checkpoint, CheckpointCertificate};
+use crate::common::types::{Epoch, ReplicaId, Sequence, Timestamp};
+use crate::execution::memory_storage::MemoryStorage;
+use crate::execution::state_trie::{self, DirtyLeaf, Position};
+use crate::execution::storage::{Durability, Entry, Storage, Table, TableReader, WriteBatch};
 use conclave_crypto::digest::Digest;
 use proptest::prelude::*;
 use std::collections::BTreeMap;

@@ -1,12 +1,16 @@
 //! Messages that a traitor can sign: any content, but only under a key that it holds.
 
 use super::network::replica_key;
-use conclave_consensus::message::{Batch, Checkpoint, CheckpointCertificate, CheckpointVote, kind};
-use conclave_consensus::pbft::certificate::{CommitCertificate, PreparedCertificate, Statement};
-use conclave_consensus::pbft::message::{
+use conclave_consensus::agreement::pbft::certificate::{
+    CommitCertificate, PreparedCertificate, Statement,
+};
+use conclave_consensus::agreement::pbft::message::{
     Decided, Message, NewView, PrePrepare, Sealed, ViewChange, Vote,
 };
-use conclave_consensus::types::{Epoch, ReplicaId, Sequence, View};
+use conclave_consensus::common::message::{
+    Batch, Checkpoint, CheckpointCertificate, CheckpointVote, kind,
+};
+use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, View};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signed;
 use std::sync::Arc;

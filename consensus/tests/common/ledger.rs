@@ -1,12 +1,12 @@
 //! The smallest ledger that an engine can run with: it chains headers, and a Rejoin takes effect.
 
-use conclave_consensus::engine::{Checkpointed, Committed, NextEpoch};
-use conclave_consensus::epoch_ends::EpochEnds;
-use conclave_consensus::membership::{Genesis, Membership};
-use conclave_consensus::message::{
+use conclave_consensus::agreement::engine::{Checkpointed, Committed, NextEpoch};
+use conclave_consensus::common::epoch_ends::EpochEnds;
+use conclave_consensus::common::membership::{Genesis, Membership};
+use conclave_consensus::common::message::{
     BlockHeader, Change, Checkpoint, CheckpointCertificate, EpochEnd, LedgerTip,
 };
-use conclave_consensus::types::{Epoch, Sequence, Timestamp};
+use conclave_consensus::common::types::{Epoch, Sequence, Timestamp};
 use conclave_crypto::digest::{Digest, digest};
 use std::collections::BTreeMap;
 use std::sync::Arc;

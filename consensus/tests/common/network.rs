@@ -2,17 +2,23 @@
 
 use super::Ledger;
 use super::driver::{Driver, Journal, PendingWrites, journal_of, truncate};
-use conclave_consensus::engine::{Committed, Engine, Evidence, Input, Reject, Suspicion, To};
-use conclave_consensus::host::{BackgroundTask, LedgerTask, ReplicaEvent, ReplicaOutput};
-use conclave_consensus::membership::{ClientEntry, Genesis, Limits, Member, Membership, Role};
-use conclave_consensus::message::{
+use conclave_consensus::agreement::engine::{
+    Committed, Engine, Evidence, Input, Reject, Suspicion, To,
+};
+use conclave_consensus::agreement::pbft::message::Message;
+use conclave_consensus::agreement::pbft::{Pbft, PbftConfig};
+use conclave_consensus::agreement::replica::Replica;
+use conclave_consensus::common::membership::{
+    ClientEntry, Genesis, Limits, Member, Membership, Role,
+};
+use conclave_consensus::common::message::{
     Batch, Change, Checkpoint, CheckpointCertificate, CheckpointVote, Rejoin, Request, RequestBody,
     SignedRequest,
 };
-use conclave_consensus::pbft::message::Message;
-use conclave_consensus::pbft::{Pbft, PbftConfig};
-use conclave_consensus::replica::Replica;
-use conclave_consensus::types::{Epoch, ReplicaId, RequestNumber, Sequence, SessionId, Timestamp};
+use conclave_consensus::common::types::{
+    Epoch, ReplicaId, RequestNumber, Sequence, SessionId, Timestamp,
+};
+use conclave_consensus::host::{BackgroundTask, LedgerTask, ReplicaEvent, ReplicaOutput};
 use conclave_crypto::digest::{Digest, digest};
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::signature::Signed;

@@ -7,15 +7,17 @@
 use crate::common::Ledger;
 use crate::common::driver::{Driver, Journal, PendingWrites, journal_of, truncate};
 use crate::common::network::{EPOCH_MS, TICK_MS, Wires, client_key, genesis, limits, request};
-use conclave_consensus::engine::{Committed, Engine, Input, RUN_BLOCKS, RUN_BYTES, To};
-use conclave_consensus::host::{BackgroundTask, LedgerTask, ReplicaEvent, ReplicaOutput};
-use conclave_consensus::membership::{Genesis, Limits};
-use conclave_consensus::message::{CheckpointCertificate, Request, RequestBody, SignedRequest};
-use conclave_consensus::raft::message::Message;
-use conclave_consensus::raft::{Raft, RaftConfig};
-use conclave_consensus::types::{
+use conclave_consensus::agreement::engine::{Committed, Engine, Input, RUN_BLOCKS, RUN_BYTES, To};
+use conclave_consensus::agreement::raft::message::Message;
+use conclave_consensus::agreement::raft::{Raft, RaftConfig};
+use conclave_consensus::common::membership::{Genesis, Limits};
+use conclave_consensus::common::message::{
+    CheckpointCertificate, Request, RequestBody, SignedRequest,
+};
+use conclave_consensus::common::types::{
     Epoch, ReadToken, ReplicaId, RequestNumber, Sequence, SessionId, Timestamp,
 };
+use conclave_consensus::host::{BackgroundTask, LedgerTask, ReplicaEvent, ReplicaOutput};
 use conclave_crypto::digest::Digest;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};

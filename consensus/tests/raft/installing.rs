@@ -3,10 +3,10 @@
 use super::cluster::Cluster;
 use super::lone::{Lone, append, at, entry, vote_request};
 use crate::common::driver::journal_of;
-use conclave_consensus::engine::{Effect, Input, JournalKey};
+use conclave_consensus::agreement::engine::{Effect, Input, JournalKey};
+use conclave_consensus::agreement::raft::message::Message;
+use conclave_consensus::common::types::{Sequence, Term};
 use conclave_consensus::host::ReplicaOutput;
-use conclave_consensus::raft::message::Message;
-use conclave_consensus::types::{Sequence, Term};
 use conclave_crypto::digest::Digest;
 
 /// A heartbeat that says that a majority holds a checkpoint at this height.

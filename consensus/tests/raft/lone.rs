@@ -3,14 +3,14 @@
 use crate::common::Ledger;
 use crate::common::driver::{Driver, Journal, journal_of, truncate};
 use crate::common::network::{EPOCH_MS, TICK_MS, genesis, limits, request};
-use conclave_consensus::engine::{Committed, Engine, Input, JournalKey, To};
+use conclave_consensus::agreement::engine::{Committed, Engine, Input, JournalKey, To};
+use conclave_consensus::agreement::raft::message::{Append, Entry, Message};
+use conclave_consensus::agreement::raft::{Position, Raft, RaftConfig, RecoverError};
+use conclave_consensus::common::membership::Genesis;
+use conclave_consensus::common::message::{Batch, CheckpointCertificate};
+use conclave_consensus::common::types::{Epoch, ReadToken, ReplicaId, Sequence, Term, Timestamp};
+use conclave_consensus::common::wire;
 use conclave_consensus::host::{BackgroundTask, LedgerTask, ReplicaEvent, ReplicaOutput};
-use conclave_consensus::membership::Genesis;
-use conclave_consensus::message::{Batch, CheckpointCertificate};
-use conclave_consensus::raft::message::{Append, Entry, Message};
-use conclave_consensus::raft::{Position, Raft, RaftConfig, RecoverError};
-use conclave_consensus::types::{Epoch, ReadToken, ReplicaId, Sequence, Term, Timestamp};
-use conclave_consensus::wire;
 use std::sync::Arc;
 
 pub struct Lone {

@@ -1,10 +1,10 @@
 //! §5.3, §5.5, §7 and §8. Quotations are the paper's.
 
 use super::lone::{Lone, append, appended, at, heartbeat};
-use conclave_consensus::engine::{Engine, Verifier};
-use conclave_consensus::message::SignedRequest;
-use conclave_consensus::raft::message::Message;
-use conclave_consensus::types::{Sequence, Term};
+use conclave_consensus::agreement::engine::{Engine, Verifier};
+use conclave_consensus::agreement::raft::message::Message;
+use conclave_consensus::common::message::SignedRequest;
+use conclave_consensus::common::types::{Sequence, Term};
 use conclave_crypto::digest::Digest;
 
 /// A leader of three whose followers have the first entry of its term.

@@ -2,9 +2,9 @@
 
 use super::cluster::Cluster;
 use super::lone::{Lone, append, appended, at, entry};
-use conclave_consensus::engine::Engine;
-use conclave_consensus::raft::message::{Append, Message};
-use conclave_consensus::types::{Sequence, Term};
+use conclave_consensus::agreement::engine::Engine;
+use conclave_consensus::agreement::raft::message::{Append, Message};
+use conclave_consensus::common::types::{Sequence, Term};
 
 fn halts(lines: &[String]) -> bool {
     matches!(lines, [line] if line.starts_with("halts") && line.contains("keep its data"))

@@ -3,11 +3,13 @@
 use super::cluster::Cluster;
 use super::lone::{Lone, append, appended, at, entry, heartbeat, vote_request};
 use crate::common::network::client_key;
-use conclave_consensus::engine::{Effect, Engine, Input, JournalKey};
-use conclave_consensus::message::{Batch, Request, RequestBody, SignedRequest};
-use conclave_consensus::raft::RecoverError;
-use conclave_consensus::raft::message::{Append, Entry, Message};
-use conclave_consensus::types::{ReplicaId, RequestNumber, Sequence, SessionId, Term, Timestamp};
+use conclave_consensus::agreement::engine::{Effect, Engine, Input, JournalKey};
+use conclave_consensus::agreement::raft::RecoverError;
+use conclave_consensus::agreement::raft::message::{Append, Entry, Message};
+use conclave_consensus::common::message::{Batch, Request, RequestBody, SignedRequest};
+use conclave_consensus::common::types::{
+    ReplicaId, RequestNumber, Sequence, SessionId, Term, Timestamp,
+};
 use conclave_crypto::digest::{Digest, digest};
 use std::sync::Arc;
 
@@ -178,8 +180,12 @@ fn the_beginning_of_the_log_is_recorded_before_entries_are_dropped() {
     lone.hear(1, heartbeat(1, 16));
     let (header, state_root) = (Digest::ZERO, Digest::ZERO);
     let height = Sequence(16);
-    let checkpointed =
-        conclave_consensus::engine::Checkpointed { height, header, state_root, next: None };
+    let checkpointed = conclave_consensus::agreement::engine::Checkpointed {
+        height,
+        header,
+        state_root,
+        next: None,
+    };
     let mut replica = lone.replica.host.into_replica();
     let step = replica.step([Input::Checkpointed(checkpointed)]);
     let write = step.write.unwrap();
@@ -564,8 +570,8 @@ fn a_follower_that_is_behind_forwards_no_request_again() {
 /// The journal keeps every entry above the newest checkpoint, and a start reads them all.
 #[test]
 fn the_ledger_waits_for_its_checkpoints() {
-    use conclave_consensus::engine::Input;
-    use conclave_consensus::types::Sequence;
+    use conclave_consensus::agreement::engine::Input;
+    use conclave_consensus::common::types::Sequence;
     let mut lone = Lone::new(1);
     lone.executes = false;
     lone.pass(10);

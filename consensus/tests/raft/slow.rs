@@ -3,8 +3,8 @@
 use super::cluster::Cluster;
 use super::lone::{Lone, appended, heartbeat};
 use crate::common::network::limits;
-use conclave_consensus::engine::Engine;
-use conclave_consensus::membership::Limits;
+use conclave_consensus::agreement::engine::Engine;
+use conclave_consensus::common::membership::Limits;
 
 /// 10 Mbit/s.
 const SLOW: u64 = 1_250;

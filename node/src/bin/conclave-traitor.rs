@@ -6,7 +6,7 @@
 use clap::{Parser, Subcommand};
 use conclave_config::Protocol;
 use conclave_config::node_config::NodeHome;
-use conclave_consensus::engine::Engine;
+use conclave_consensus::agreement::engine::Engine;
 use conclave_node::server::{self, EngineStart, Shutdown};
 use conclave_node::traitor::{self, Attack, lone_leader};
 use std::io::Read as _;

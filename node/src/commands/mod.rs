@@ -17,8 +17,8 @@ use crate::storage::{Kind, OpenError, SharedResources};
 use conclave_config::genesis_warnings::warnings;
 use conclave_config::home::NewReplica;
 use conclave_config::{ConfigError, ExitCode, key_exit_code};
-use conclave_consensus::membership::Genesis;
-use conclave_consensus::quorum::Faults;
+use conclave_consensus::common::membership::Genesis;
+use conclave_consensus::common::quorum::Faults;
 use conclave_crypto::KeyError;
 use std::io::{self, Write as _};
 

@@ -3,7 +3,7 @@
 use super::log::Replay;
 use super::{Journal, JournalError, LOG_FILE, Records, decode_payload, expected_log, log_refused};
 use crate::storage::{Kind, Layered, OpenError, RocksStorage, SharedResources};
-use conclave_consensus::storage::{Durability, Storage as _};
+use conclave_consensus::execution::storage::{Durability, Storage as _};
 use conclave_crypto::digest::Digest;
 use std::path::Path;
 use std::sync::Arc;

@@ -7,9 +7,9 @@
 
 use super::{Journal, JournalDisk};
 use crate::runtime::waking::{Waking, Work};
-use conclave_consensus::replica::{JournalWrite, WriteNumber};
-use conclave_consensus::storage::StorageError;
-use conclave_consensus::types::Sequence;
+use conclave_consensus::agreement::replica::{JournalWrite, WriteNumber};
+use conclave_consensus::common::types::Sequence;
+use conclave_consensus::execution::storage::StorageError;
 use conclave_crypto::cpu_time::Purpose;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
@@ -440,8 +440,8 @@ mod tests {
     use super::*;
     use crate::journal::Layout;
     use crate::storage::SharedResources;
-    use conclave_consensus::engine::{JournalKey, Record};
-    use conclave_consensus::memory_storage::MemoryStorage;
+    use conclave_consensus::agreement::engine::{JournalKey, Record};
+    use conclave_consensus::execution::memory_storage::MemoryStorage;
     use conclave_crypto::digest::Digest;
     use std::path::Path;
     use std::sync::mpsc;

@@ -1,8 +1,8 @@
 //! The values that labels of counters can have. Each list is complete, so that every series exists before its first
 //! event.
 
-use conclave_consensus::engine::{Reason, Reject};
-use conclave_consensus::read_wire::Consistency;
+use conclave_consensus::agreement::engine::{Reason, Reject};
+use conclave_consensus::clients::read_wire::Consistency;
 
 /// Every reason for leaving a view.
 pub(super) const SUSPICIONS: [Reason; 12] = [
@@ -71,8 +71,8 @@ pub(super) fn consistency(consistency: Consistency) -> &'static str {
 mod tests {
     use super::*;
     use crate::metrics::{BlockPhase, Metrics, Sent};
-    use conclave_consensus::types::ReplicaId;
-    use conclave_consensus::wire;
+    use conclave_consensus::common::types::ReplicaId;
+    use conclave_consensus::common::wire;
     use std::collections::BTreeSet;
     use std::time::Duration;
 

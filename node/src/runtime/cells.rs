@@ -14,7 +14,7 @@ use super::executor_thread::{ExecutorThread, Task};
 use super::inbox::{Inbox, Source};
 use super::replica_thread::ReplicaThread;
 use crate::journal::{JournalHelp, JournalThread};
-use conclave_consensus::engine::Engine;
+use conclave_consensus::agreement::engine::Engine;
 use conclave_consensus::host::ReplicaEvent;
 use std::cell::Cell;
 use std::sync::atomic::{AtomicUsize, Ordering};

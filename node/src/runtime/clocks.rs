@@ -5,8 +5,8 @@
 //! Where no replica checks the time of a proposal, the proposer checks its own clock against those of its peers.
 
 use conclave_config::date;
-use conclave_consensus::message::{Change, EpochEnd};
-use conclave_consensus::types::{ReplicaId, Timestamp};
+use conclave_consensus::common::message::{Change, EpochEnd};
+use conclave_consensus::common::types::{ReplicaId, Timestamp};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};

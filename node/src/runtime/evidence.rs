@@ -2,11 +2,11 @@
 
 use super::Shared;
 use crate::storage::RocksStorage;
-use conclave_consensus::engine::Evidence;
-use conclave_consensus::evidence::{Accusation, EVIDENCE_BYTES_MAX, EvidenceFile};
+use conclave_consensus::agreement::engine::Evidence;
+use conclave_consensus::agreement::evidence::{Accusation, EVIDENCE_BYTES_MAX, EvidenceFile};
+use conclave_consensus::common::membership::Genesis;
+use conclave_consensus::execution::storage::StorageError;
 use conclave_consensus::host::{EvidenceKeeper, Examined, NewFault};
-use conclave_consensus::membership::Genesis;
-use conclave_consensus::storage::StorageError;
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{ErrorKind, Read as _, Write as _};

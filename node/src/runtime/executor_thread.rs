@@ -7,20 +7,21 @@ use crate::storage::RocksStorage;
 use crate::transfer::TransferHandle;
 use crate::transport::{ClientEndpointHandle, ConnectionId};
 use bytes::Bytes;
-use conclave_consensus::client_wire::{NodeFrame, Outcome};
-use conclave_consensus::engine::Input;
-use conclave_consensus::executor::Executed;
+use conclave_consensus::agreement::engine::Input;
+use conclave_consensus::clients::client_wire::NodeFrame;
+use conclave_consensus::clients::read_wire::{self, Answer};
+use conclave_consensus::clients::reads::Read;
+use conclave_consensus::common::message::{BlockReplies, SignedRequest};
+use conclave_consensus::common::types::Sequence;
+use conclave_consensus::common::wire;
+use conclave_consensus::execution::executor::Executed;
+use conclave_consensus::execution::kv::KeyValueStore;
+use conclave_consensus::execution::outcome::{Found, Outcome};
+use conclave_consensus::execution::storage::StorageError;
 use conclave_consensus::host::{
     BackgroundTask, GatewayHost, LedgerHost, LedgerNews, LedgerOutput, LedgerTask, Offence,
     ReadOutput, ReadPermission, Recorded, ReplicaEvent, TransferTask,
 };
-use conclave_consensus::kv::KeyValueStore;
-use conclave_consensus::message::{BlockReplies, SignedRequest};
-use conclave_consensus::read_wire::{self, Answer, Found};
-use conclave_consensus::reads::Read;
-use conclave_consensus::storage::StorageError;
-use conclave_consensus::types::Sequence;
-use conclave_consensus::wire;
 use conclave_crypto::cpu_time::Purpose;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

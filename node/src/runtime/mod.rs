@@ -45,11 +45,13 @@ use crate::metrics::{Metrics, Progress, Sent, set_total};
 use crate::process::ProcessUse;
 use crate::transport::{AbuseBudget, ClientCounters, MeshCounters, PeerCounters};
 use clocks::Clocks;
-use conclave_consensus::client_wire::{ACCUSATIONS_MAX, LastSuspicion, NodeStatus, StatusDetails};
-use conclave_consensus::engine::EngineStatus;
-use conclave_consensus::evidence::Accusation;
-use conclave_consensus::storage::StorageError;
-use conclave_consensus::types::{ReplicaId, Sequence};
+use conclave_consensus::agreement::engine::EngineStatus;
+use conclave_consensus::agreement::evidence::Accusation;
+use conclave_consensus::clients::client_wire::{
+    ACCUSATIONS_MAX, LastSuspicion, NodeStatus, StatusDetails,
+};
+use conclave_consensus::common::types::{ReplicaId, Sequence};
+use conclave_consensus::execution::storage::StorageError;
 use lease::Lease;
 use slots::Slots;
 use std::collections::{BTreeMap, BTreeSet};

@@ -15,11 +15,11 @@ use crate::journal::JournalThread;
 use crate::metrics::{Metrics, gauge, set_total};
 use crate::transport::{Class, PeerMeshHandle};
 use bytes::Bytes;
-use conclave_consensus::engine::{Engine, EngineStatus, Input, To};
+use conclave_consensus::agreement::engine::{Engine, EngineStatus, Input, To};
+use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::host::{
     BackgroundTask, LedgerTask, ReplicaEvent, ReplicaHost, ReplicaOutput,
 };
-use conclave_consensus::types::ReplicaId;
 use conclave_crypto::cpu_time::Purpose;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};

@@ -3,9 +3,9 @@
 //! Nothing is noted unless a client has asked for it within the last seconds: a loaded replica handles thousands of
 //! votes a second.
 
-use conclave_consensus::client_wire::SlotHistory;
-use conclave_consensus::engine::{SlotStep, StepKind};
-use conclave_consensus::types::{ReplicaId, Sequence};
+use conclave_consensus::agreement::engine::{SlotStep, StepKind};
+use conclave_consensus::clients::client_wire::SlotHistory;
+use conclave_consensus::common::types::{ReplicaId, Sequence};
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -6,9 +6,9 @@
 //! connection take turns in the order in which they came.
 
 use crate::transport::ConnectionId;
-use conclave_consensus::read_wire::Consistency;
-use conclave_consensus::reads::{Read, Reads};
-use conclave_consensus::types::{ReadToken, Sequence};
+use conclave_consensus::clients::read_wire::Consistency;
+use conclave_consensus::clients::reads::{Read, Reads};
+use conclave_consensus::common::types::{ReadToken, Sequence};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -88,7 +88,7 @@ impl WaitingReads {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_consensus::read_wire::Question;
+    use conclave_consensus::clients::read_wire::Question;
     use conclave_crypto::keys::PublicKey;
 
     const HEIGHT: Sequence = Sequence(7);

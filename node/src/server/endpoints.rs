@@ -12,9 +12,9 @@ use crate::transport::{
     Class, ClientEndpoint, ClientEndpointConfig, ClientEndpointHandle, ClientEvent, ClientLimits,
     Peer, PeerEvent, PeerLimits, PeerMesh, PeerMeshConfig, PeerMeshHandle, Port, TransportThread,
 };
-use conclave_consensus::engine::{Engine, Input};
+use conclave_consensus::agreement::engine::{Engine, Input};
+use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::host::ReplicaEvent;
-use conclave_consensus::types::ReplicaId;
 use parking_lot::RwLock;
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -6,11 +6,11 @@ use crate::journal::{self, Journal, Layout, Records};
 use crate::storage::place::is_vacant;
 use crate::storage::{Kind, OpenError, RocksStorage};
 use crate::transport::Port;
-use conclave_consensus::executor::Executor;
-use conclave_consensus::kv::KeyValueStore;
-use conclave_consensus::ledger;
-use conclave_consensus::message::LedgerTip;
-use conclave_consensus::types::Sequence;
+use conclave_consensus::common::message::LedgerTip;
+use conclave_consensus::common::types::Sequence;
+use conclave_consensus::execution::executor::Executor;
+use conclave_consensus::execution::kv::KeyValueStore;
+use conclave_consensus::execution::ledger;
 use conclave_crypto::digest::Digest;
 use std::net::TcpListener;
 

@@ -22,12 +22,12 @@ use crate::transport::{
     AbuseBudget, ClientEndpointHandle, ConnectionId, PeerMeshHandle, TransportError,
     TransportThread,
 };
-use conclave_consensus::engine::{DecodeContext, Effect, Engine};
-use conclave_consensus::executor::Executor;
+use conclave_consensus::agreement::engine::{DecodeContext, Effect, Engine};
+use conclave_consensus::clients::reads::Reads;
+use conclave_consensus::common::message::REQUEST_WINDOW;
+use conclave_consensus::execution::executor::Executor;
+use conclave_consensus::execution::kv::KeyValueStore;
 use conclave_consensus::host::{BackgroundTask, ReplicaEvent, ReplicaHost};
-use conclave_consensus::kv::KeyValueStore;
-use conclave_consensus::message::REQUEST_WINDOW;
-use conclave_consensus::reads::Reads;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 

@@ -28,18 +28,18 @@ use crate::transport::{
     AbuseBudget, ClientEndpointHandle, ConnectionId, PeerCounters, PeerMeshHandle,
 };
 use conclave_config::date;
-use conclave_consensus::engine::{Engine, EngineStatus, Input};
-use conclave_consensus::epoch_chain::{EpochChain, MemberKeys};
-use conclave_consensus::epoch_ends::EpochEnds;
-use conclave_consensus::evidence::Accusation;
-use conclave_consensus::executor::Executor;
+use conclave_consensus::agreement::engine::{Engine, EngineStatus, Input};
+use conclave_consensus::agreement::evidence::Accusation;
+use conclave_consensus::common::epoch_chain::{EpochChain, MemberKeys};
+use conclave_consensus::common::epoch_ends::EpochEnds;
+use conclave_consensus::common::types::{ReplicaId, Timestamp};
+use conclave_consensus::execution::executor::Executor;
+use conclave_consensus::execution::kv::KeyValueStore;
+use conclave_consensus::execution::storage::StorageError;
 use conclave_consensus::host::{
     BackgroundHost, BackgroundTask, EvidenceKeeper, GatewayHost, LedgerHost, LedgerTask,
     ReplicaEvent, ReplicaHost, TransferHost,
 };
-use conclave_consensus::kv::KeyValueStore;
-use conclave_consensus::storage::StorageError;
-use conclave_consensus::types::{ReplicaId, Timestamp};
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
 use std::sync::atomic::{AtomicBool, AtomicU64};

@@ -1,7 +1,7 @@
 //! Writes in memory over a storage that is only read. With them an offline command goes on where a start of the replica
 //! would, and leaves the files as they are. Their size is bounded by the journal from which they follow.
 
-use conclave_consensus::storage::{
+use conclave_consensus::execution::storage::{
     Durability, Entry, Snapshot, Storage, StorageError, Table, TableReader, Visitor, Write,
     WriteBatch,
 };
@@ -145,7 +145,7 @@ impl<S: Storage> TableReader for View<S> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_consensus::memory_storage::MemoryStorage;
+    use conclave_consensus::execution::memory_storage::MemoryStorage;
     use rand::rngs::StdRng;
     use rand::{RngExt as _, SeedableRng as _};
 

@@ -45,7 +45,7 @@ pub(crate) use layered::Layered;
 pub use open::{OpenError, holder};
 pub use options::SharedResources;
 
-use conclave_consensus::storage::{
+use conclave_consensus::execution::storage::{
     Durability, Entry, Snapshot, Storage, StorageError, Table, TableReader, Visitor, Write,
     WriteBatch,
 };

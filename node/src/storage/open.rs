@@ -6,7 +6,7 @@ use super::place::{InstanceDraft, is_vacant};
 use super::{
     FACT_CLUSTER, FACT_FORMAT, FACT_KIND, FACTS, FORMAT, Kind, RocksStorage, SharedResources,
 };
-use conclave_consensus::storage::StorageError;
+use conclave_consensus::execution::storage::StorageError;
 use conclave_crypto::digest::Digest;
 use rocksdb::{DB, Options};
 use rustix::process::{Flock, FlockType, fcntl_getlk};

@@ -2,7 +2,7 @@
 
 use super::Kind;
 use conclave_config::node_config::NodeConfig;
-use conclave_consensus::storage::Table;
+use conclave_consensus::execution::storage::Table;
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, Cache, ColumnFamilyDescriptor, DBCompressionType,
     DBRecoveryMode, LogLevel, LruCacheOptions, Options, ReadOptions, WriteBufferManager,

@@ -2,7 +2,7 @@
 
 use super::options::{self, OpenMode};
 use super::{Kind, OpenError, RocksStorage, SharedResources};
-use conclave_consensus::storage::{Durability, Table, TableReader as _, WriteBatch};
+use conclave_consensus::execution::storage::{Durability, Table, TableReader as _, WriteBatch};
 use conclave_crypto::Digest;
 use rocksdb::{ColumnFamilyDescriptor, DB};
 use std::fs::{self, File};

@@ -1,7 +1,7 @@
 //! A view of one moment that keeps its database open for as long as it lives.
 
 use super::{table_handle, visit_entries};
-use conclave_consensus::storage::{StorageError, Table, TableReader, Visitor};
+use conclave_consensus::execution::storage::{StorageError, Table, TableReader, Visitor};
 use rocksdb::DB;
 use std::sync::Arc;
 

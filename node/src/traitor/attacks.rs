@@ -1,15 +1,15 @@
 //! The attacks. The documentation of each says what it tries and what stops it.
 
 use super::{TraitorMessage, Verdict, invented};
-use conclave_consensus::engine::{Engine, EngineStatus};
-use conclave_consensus::membership::Genesis;
-use conclave_consensus::message::{
+use conclave_consensus::agreement::engine::{Engine, EngineStatus};
+use conclave_consensus::agreement::pbft::Pbft;
+use conclave_consensus::agreement::pbft::certificate::Statement;
+use conclave_consensus::agreement::pbft::message::{Message, PrePrepare, Sealed, ViewChange, Vote};
+use conclave_consensus::common::membership::Genesis;
+use conclave_consensus::common::message::{
     Batch, Checkpoint, CheckpointVote, Request, RequestBody, SignedRequest, kind,
 };
-use conclave_consensus::pbft::Pbft;
-use conclave_consensus::pbft::certificate::Statement;
-use conclave_consensus::pbft::message::{Message, PrePrepare, Sealed, ViewChange, Vote};
-use conclave_consensus::types::{ReplicaId, RequestNumber, Sequence, SessionId, View};
+use conclave_consensus::common::types::{ReplicaId, RequestNumber, Sequence, SessionId, View};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::signature::Signed;

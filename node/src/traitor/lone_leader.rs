@@ -4,13 +4,13 @@
 //! safe. Raft has no defence against that, since it assumes that no replica lies.
 
 use crate::server::{EngineStart, LostJournal, Recovered, Recovery};
-use conclave_consensus::engine::{
+use conclave_consensus::agreement::engine::{
     Committed, DecodeContext, Effect, Engine, EngineStatus, Input, Record, Reject,
 };
-use conclave_consensus::membership::Membership;
-use conclave_consensus::raft::message::Message;
-use conclave_consensus::raft::{Raft, RaftConfig};
-use conclave_consensus::types::ReplicaId;
+use conclave_consensus::agreement::raft::message::Message;
+use conclave_consensus::agreement::raft::{Raft, RaftConfig};
+use conclave_consensus::common::membership::Membership;
+use conclave_consensus::common::types::ReplicaId;
 use conclave_crypto::versions::Feature;
 use std::fmt;
 use std::sync::Arc;

@@ -11,13 +11,13 @@ pub mod lone_leader;
 pub use attacks::{Attack, AttackContext};
 
 use crate::server::{EngineStart, LostJournal, Recovered, Recovery};
-use conclave_consensus::engine::{
+use conclave_consensus::agreement::engine::{
     After, Committed, DecodeContext, Effect, Engine, EngineStatus, Input, Record, Reject, To,
 };
-use conclave_consensus::membership::Membership;
-use conclave_consensus::pbft::message::Message;
-use conclave_consensus::pbft::{Pbft, PbftConfig, Progress};
-use conclave_consensus::types::ReplicaId;
+use conclave_consensus::agreement::pbft::message::Message;
+use conclave_consensus::agreement::pbft::{Pbft, PbftConfig, Progress};
+use conclave_consensus::common::membership::Membership;
+use conclave_consensus::common::types::ReplicaId;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::versions::Feature;
 use std::collections::VecDeque;

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
-use conclave_consensus::types::ReplicaId;
+use conclave_consensus::common::types::ReplicaId;
 use conclave_crypto::framing::{CloseCode, Hello, Role};
 use conclave_crypto::versions::{Feature, Version, WireProtocol};
 use conclave_crypto::{Digest, PublicKey, SecretKey, tls};

@@ -4,7 +4,7 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use conclave_consensus::allowance::Allowance;
+use conclave_consensus::common::allowance::Allowance;
 use conclave_crypto::transport_limits::TransportLimits;
 use conclave_crypto::{SecretKey, digest};
 use quinn::EndpointConfig;

@@ -27,7 +27,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use conclave_config::dial::Resolver;
-use conclave_consensus::types::{ReplicaId, Timestamp};
+use conclave_consensus::common::types::{ReplicaId, Timestamp};
 use conclave_crypto::framing::{CloseCode, Hello, Role};
 use conclave_crypto::versions::{Feature, Version, WireProtocol};
 use conclave_crypto::{Digest, PublicKey, SecretKey, tls};

@@ -5,9 +5,9 @@
 //! Stopped by: an attestation and a CHECKPOINT are signed as different types, so that neither verifies as the other.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::client_wire::NodeFrame;
-use conclave_consensus::message::{Checkpoint, CheckpointCertificate, CheckpointVote};
-use conclave_consensus::pbft::message::Message;
+use conclave_consensus::agreement::pbft::message::Message;
+use conclave_consensus::clients::client_wire::NodeFrame;
+use conclave_consensus::common::message::{Checkpoint, CheckpointCertificate, CheckpointVote};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::{Signature, Signed};
 use std::sync::Arc;

@@ -7,10 +7,10 @@
 
 use super::hostile::{ClientContext, Hostile};
 use super::{Attack, Make};
-use conclave_consensus::client_wire::{ClientFrame, NodeFrame};
-use conclave_consensus::message::{RequestBody, SignedRequest};
-use conclave_consensus::quorum::Faults;
-use conclave_consensus::types::ReplicaId;
+use conclave_consensus::clients::client_wire::{ClientFrame, NodeFrame};
+use conclave_consensus::common::message::{RequestBody, SignedRequest};
+use conclave_consensus::common::quorum::Faults;
+use conclave_consensus::common::types::ReplicaId;
 
 pub(super) fn attack() -> Attack {
     Attack {

@@ -6,9 +6,9 @@
 //! the view changes, and the next primary serves the client.
 
 use super::{Adversary, Attack, Make, TraitorContext};
-use conclave_consensus::client_wire::ClientFrame;
-use conclave_consensus::pbft::message::Message;
-use conclave_consensus::types::{ClientId, ReplicaId};
+use conclave_consensus::agreement::pbft::message::Message;
+use conclave_consensus::clients::client_wire::ClientFrame;
+use conclave_consensus::common::types::{ClientId, ReplicaId};
 
 pub(super) fn attack() -> Attack {
     Attack {

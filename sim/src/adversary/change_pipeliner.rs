@@ -8,9 +8,9 @@
 //! Stopped by: the clock of request timers runs while a replica waits for a change to be executed.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::message::{Batch, Change, Rejoin, kind};
-use conclave_consensus::pbft::message::{Message, NewView, PrePrepare};
-use conclave_consensus::types::{Epoch, ReplicaId, Sequence, View};
+use conclave_consensus::agreement::pbft::message::{Message, NewView, PrePrepare};
+use conclave_consensus::common::message::{Batch, Change, Rejoin, kind};
+use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, View};
 use conclave_crypto::digest::{Digest, digest};
 use conclave_crypto::signature::Signed;
 use std::sync::Arc;

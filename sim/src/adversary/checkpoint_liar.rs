@@ -6,9 +6,9 @@
 //! signature of a certificate is checked; two votes for one height are evidence.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::message::{Checkpoint, CheckpointCertificate, CheckpointVote};
-use conclave_consensus::pbft::message::Message;
-use conclave_consensus::types::ReplicaId;
+use conclave_consensus::agreement::pbft::message::Message;
+use conclave_consensus::common::message::{Checkpoint, CheckpointCertificate, CheckpointVote};
+use conclave_consensus::common::types::ReplicaId;
 use conclave_crypto::digest::{Digest, digest};
 use std::sync::Arc;
 

@@ -7,10 +7,10 @@
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict, all};
 use crate::random::Random;
-use conclave_consensus::client_wire::{ClientFrame, NodeFrame};
-use conclave_consensus::pbft::message::Message;
+use conclave_consensus::agreement::pbft::message::Message;
+use conclave_consensus::clients::client_wire::{ClientFrame, NodeFrame};
+use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::state_sync::TransferMessage;
-use conclave_consensus::types::ReplicaId;
 
 /// The name of this attack, which does not play itself.
 const NAME: &str = "colluders";

@@ -6,12 +6,12 @@
 //! that they name; a Rejoin is signed for one epoch, by the replica that asks, and void in any other.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::client_wire::NodeFrame;
-use conclave_consensus::message::{
+use conclave_consensus::agreement::pbft::message::Message;
+use conclave_consensus::clients::client_wire::NodeFrame;
+use conclave_consensus::common::message::{
     Batch, BlockHeader, Checkpoint, CheckpointCertificate, CheckpointVote, EpochEnd, Rejoin,
 };
-use conclave_consensus::pbft::message::Message;
-use conclave_consensus::types::{Epoch, ReplicaId};
+use conclave_consensus::common::types::{Epoch, ReplicaId};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signed;
 use std::sync::Arc;

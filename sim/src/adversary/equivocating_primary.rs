@@ -6,9 +6,9 @@
 //! prepares, the request timers run out, and the next view's primary is another.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::message::{Batch, kind};
-use conclave_consensus::pbft::message::{Message, PrePrepare};
-use conclave_consensus::types::ReplicaId;
+use conclave_consensus::agreement::pbft::message::{Message, PrePrepare};
+use conclave_consensus::common::message::{Batch, kind};
+use conclave_consensus::common::types::ReplicaId;
 use std::sync::Arc;
 
 pub(super) fn attack() -> Attack {

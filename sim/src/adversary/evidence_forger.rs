@@ -7,12 +7,14 @@
 //! accuses a replica because of a third one's message only if the signatures in it prove the fault.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::message::{Batch, kind};
-use conclave_consensus::pbft::certificate::{CommitCertificate, PreparedCertificate, Statement};
-use conclave_consensus::pbft::message::{
+use conclave_consensus::agreement::pbft::certificate::{
+    CommitCertificate, PreparedCertificate, Statement,
+};
+use conclave_consensus::agreement::pbft::message::{
     Decided, Message, OwnVotes, PrePrepare, Sealed, ViewChange, Vote,
 };
-use conclave_consensus::types::ReplicaId;
+use conclave_consensus::common::message::{Batch, kind};
+use conclave_consensus::common::types::ReplicaId;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signed;
 use std::sync::Arc;

@@ -6,10 +6,10 @@
 //! accepted Rejoins of one replica are an interval apart in ledger time.
 
 use super::{Adversary, Attack, Make, TraitorContext};
-use conclave_consensus::message::Rejoin;
-use conclave_consensus::pbft::message::Message;
+use conclave_consensus::agreement::pbft::message::Message;
+use conclave_consensus::common::message::Rejoin;
+use conclave_consensus::common::types::{Sequence, View};
 use conclave_consensus::state_sync::TransferMessage;
-use conclave_consensus::types::{Sequence, View};
 use conclave_crypto::digest::Digest;
 
 pub(super) fn attack() -> Attack {

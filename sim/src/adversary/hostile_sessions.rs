@@ -9,9 +9,9 @@
 
 use super::hostile::{ClientContext, Hostile};
 use super::{Attack, Make};
-use conclave_consensus::client_wire::{ClientFrame, NodeFrame};
-use conclave_consensus::message::{RequestBody, SignedRequest};
-use conclave_consensus::types::{ReplicaId, RequestNumber, SessionId};
+use conclave_consensus::clients::client_wire::{ClientFrame, NodeFrame};
+use conclave_consensus::common::message::{RequestBody, SignedRequest};
+use conclave_consensus::common::types::{ReplicaId, RequestNumber, SessionId};
 
 /// Requests kept to be sent again.
 const KEPT_MAX: usize = 64;
@@ -159,7 +159,8 @@ impl Hostile for Bursting {
                 session: SessionId(1),
                 number: RequestNumber(self.number),
                 acknowledged: RequestNumber(self.number.saturating_sub(64)),
-                operations: conclave_consensus::kv::Transaction::put("burst", b"x").encode(),
+                operations: conclave_consensus::execution::kv::Transaction::put("burst", b"x")
+                    .encode(),
             };
             let request = context.request(context.key.public(), body);
             to_all(context, &request, false);

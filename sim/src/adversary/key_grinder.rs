@@ -7,11 +7,11 @@
 
 use super::hostile::{ClientContext, Hostile};
 use super::{Attack, Make};
-use conclave_consensus::client_wire::{ClientFrame, NodeFrame};
-use conclave_consensus::message::RequestBody;
-use conclave_consensus::state_trie;
-use conclave_consensus::storage::Table;
-use conclave_consensus::types::ReplicaId;
+use conclave_consensus::clients::client_wire::{ClientFrame, NodeFrame};
+use conclave_consensus::common::message::RequestBody;
+use conclave_consensus::common::types::ReplicaId;
+use conclave_consensus::execution::state_trie;
+use conclave_consensus::execution::storage::Table;
 
 /// Candidates per tick.
 const TRIES: u64 = 256;

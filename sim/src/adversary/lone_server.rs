@@ -10,9 +10,10 @@
 //! long does not count as one that will serve; and a target whose parts come from at most f peers is given up in time.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::pbft::message::Message;
-use conclave_consensus::state_sync::{TransferMessage, TransferTarget};
-use conclave_consensus::types::ReplicaId;
+use conclave_consensus::agreement::pbft::message::Message;
+use conclave_consensus::common::types::ReplicaId;
+use conclave_consensus::execution::staging::TransferTarget;
+use conclave_consensus::state_sync::TransferMessage;
 
 /// It waits at most this long before it sends a part.
 const LONGEST_MS: u64 = 25_000;

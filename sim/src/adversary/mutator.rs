@@ -7,9 +7,9 @@
 
 use super::forge::beside;
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::message::kind;
-use conclave_consensus::pbft::message::{Message, PrePrepare, Sealed, Vote};
-use conclave_consensus::types::{Epoch, ReplicaId, Sequence, View};
+use conclave_consensus::agreement::pbft::message::{Message, PrePrepare, Sealed, Vote};
+use conclave_consensus::common::message::kind;
+use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, View};
 use conclave_crypto::digest::Digest;
 use std::sync::Arc;
 

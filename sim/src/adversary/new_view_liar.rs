@@ -7,9 +7,9 @@
 //! its V, and two for one view, are evidence.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::message::{Batch, kind};
-use conclave_consensus::pbft::message::{Message, NewView, Sealed};
-use conclave_consensus::types::{ReplicaId, Sequence};
+use conclave_consensus::agreement::pbft::message::{Message, NewView, Sealed};
+use conclave_consensus::common::message::{Batch, kind};
+use conclave_consensus::common::types::{ReplicaId, Sequence};
 use conclave_crypto::digest::{Digest, digest};
 use std::sync::Arc;
 
@@ -108,7 +108,7 @@ impl Adversary for NewViewLiar {
         message: &Message,
     ) -> Verdict<Message> {
         let Message::NewView(sealed) = message else { return Verdict::Pass };
-        let own = conclave_consensus::pbft::certificate::primary(
+        let own = conclave_consensus::agreement::pbft::certificate::primary(
             &context.knows.membership,
             sealed.value().view,
         );

@@ -4,12 +4,12 @@
 //! Stopped by: nothing. Replicas of Raft believe each other, which is why three of them are enough.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::client_wire::ClientFrame;
-use conclave_consensus::message::{Batch, RequestBody, SignedRequest};
-use conclave_consensus::pbft::message::Message;
-use conclave_consensus::raft::message::{Append, Entry, Message as RaftMessage};
-use conclave_consensus::types::ReplicaId;
-use conclave_consensus::wire;
+use conclave_consensus::agreement::pbft::message::Message;
+use conclave_consensus::agreement::raft::message::{Append, Entry, Message as RaftMessage};
+use conclave_consensus::clients::client_wire::ClientFrame;
+use conclave_consensus::common::message::{Batch, RequestBody, SignedRequest};
+use conclave_consensus::common::types::ReplicaId;
+use conclave_consensus::common::wire;
 use std::sync::Arc;
 
 /// The follower to which the leader lies.

@@ -5,8 +5,8 @@
 //! Stopped by: a signature or a hash covers every field of a receipt. The attack is on the verifier of a receipt, so
 //! the tests below play it and no simulated run.
 
-use conclave_consensus::receipt::Receipt;
-use conclave_consensus::types::{Epoch, ReplicaId, Sequence, Timestamp};
+use conclave_consensus::clients::receipt::Receipt;
+use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, Timestamp};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signature;
 

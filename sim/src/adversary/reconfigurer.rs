@@ -7,9 +7,9 @@
 //! that a replica can ask for; accepted ones are an interval apart.
 
 use super::{Adversary, Attack, Make, TraitorContext};
-use conclave_consensus::message::Rejoin;
-use conclave_consensus::pbft::message::Message;
-use conclave_consensus::types::{Epoch, ReplicaId};
+use conclave_consensus::agreement::pbft::message::Message;
+use conclave_consensus::common::message::Rejoin;
+use conclave_consensus::common::types::{Epoch, ReplicaId};
 use conclave_crypto::digest::Digest;
 
 pub(super) fn attack() -> Attack {

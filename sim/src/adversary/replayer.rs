@@ -9,12 +9,12 @@
 use super::forge;
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
 use crate::keys;
-use conclave_consensus::client_wire::ClientFrame;
-use conclave_consensus::kv::Transaction;
-use conclave_consensus::message::{Request, RequestBody, SignedRequest, kind};
-use conclave_consensus::pbft::message::Message;
-use conclave_consensus::types::{ReplicaId, RequestNumber, Sequence};
-use conclave_consensus::wire;
+use conclave_consensus::agreement::pbft::message::Message;
+use conclave_consensus::clients::client_wire::ClientFrame;
+use conclave_consensus::common::message::{Request, RequestBody, SignedRequest, kind};
+use conclave_consensus::common::types::{ReplicaId, RequestNumber, Sequence};
+use conclave_consensus::common::wire;
+use conclave_consensus::execution::kv::Transaction;
 use conclave_crypto::digest::digest;
 use std::sync::Arc;
 

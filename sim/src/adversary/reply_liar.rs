@@ -6,9 +6,10 @@
 
 use super::forge::garbage;
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::client_wire::{NodeFrame, Outcome, Refusal};
-use conclave_consensus::message::{Attestation, BlockReplies, result_leaf};
-use conclave_consensus::wire;
+use conclave_consensus::clients::client_wire::NodeFrame;
+use conclave_consensus::common::message::{Attestation, BlockReplies, result_leaf};
+use conclave_consensus::common::wire;
+use conclave_consensus::execution::outcome::{Outcome, Refusal};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::merkle::MerkleTree;
 

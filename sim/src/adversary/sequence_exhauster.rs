@@ -7,9 +7,9 @@
 //! timers change the view, whose NEW-VIEW fills gaps with null batches.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::message::kind;
-use conclave_consensus::pbft::message::{Message, PrePrepare};
-use conclave_consensus::types::{ReplicaId, Sequence};
+use conclave_consensus::agreement::pbft::message::{Message, PrePrepare};
+use conclave_consensus::common::message::kind;
+use conclave_consensus::common::types::{ReplicaId, Sequence};
 use conclave_crypto::digest::Digest;
 
 #[derive(Clone, Copy)]

@@ -6,9 +6,9 @@
 //! epoch is certified before the next begins, and requests of voided batches return to the queue.
 
 use super::{Adversary, Attack, Make, TraitorContext};
-use conclave_consensus::message::Rejoin;
-use conclave_consensus::pbft::message::Message;
-use conclave_consensus::types::Epoch;
+use conclave_consensus::agreement::pbft::message::Message;
+use conclave_consensus::common::message::Rejoin;
+use conclave_consensus::common::types::Epoch;
 use conclave_crypto::digest::Digest;
 
 pub(super) fn attack() -> Attack {

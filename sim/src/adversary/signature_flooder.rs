@@ -8,10 +8,12 @@
 
 use super::forge::{garbage, request_of};
 use super::{Adversary, Attack, Make, TraitorContext};
-use conclave_consensus::message::{Batch, Checkpoint, CheckpointVote, Rejoin};
-use conclave_consensus::pbft::certificate::Statement;
-use conclave_consensus::pbft::message::{Message, NewView, PrePrepare, Sealed, ViewChange, Vote};
-use conclave_consensus::types::{Sequence, Timestamp};
+use conclave_consensus::agreement::pbft::certificate::Statement;
+use conclave_consensus::agreement::pbft::message::{
+    Message, NewView, PrePrepare, Sealed, ViewChange, Vote,
+};
+use conclave_consensus::common::message::{Batch, Checkpoint, CheckpointVote, Rejoin};
+use conclave_consensus::common::types::{Sequence, Timestamp};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signed;
 use std::sync::Arc;

@@ -6,8 +6,8 @@
 //! sends SUSPECT; each further silent primary costs one timeout.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::pbft::message::Message;
-use conclave_consensus::types::ReplicaId;
+use conclave_consensus::agreement::pbft::message::Message;
+use conclave_consensus::common::types::ReplicaId;
 
 pub(super) fn attack() -> Attack {
     Attack {

@@ -7,8 +7,8 @@
 //! times the best latency of the last views only.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::pbft::message::Message;
-use conclave_consensus::types::{ReplicaId, Sequence, View};
+use conclave_consensus::agreement::pbft::message::Message;
+use conclave_consensus::common::types::{ReplicaId, Sequence, View};
 use std::collections::BTreeMap;
 
 /// Proposals whose release is remembered: more than are in flight.

@@ -7,8 +7,9 @@
 //! in the block above it; a peer that does not answer is not asked any more.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::state_sync::{TransferMessage, TransferTarget};
-use conclave_consensus::types::ReplicaId;
+use conclave_consensus::common::types::ReplicaId;
+use conclave_consensus::execution::staging::TransferTarget;
+use conclave_consensus::state_sync::TransferMessage;
 
 #[derive(Clone, Copy)]
 enum Poison {
@@ -77,8 +78,10 @@ impl TransferPoisoner {
                 }
                 target.certificate.checkpoint.header = target.header.hash();
                 let checkpoint = target.certificate.checkpoint.clone();
-                let vote =
-                    conclave_consensus::message::CheckpointVote { checkpoint, replica: context.id };
+                let vote = conclave_consensus::common::message::CheckpointVote {
+                    checkpoint,
+                    replica: context.id,
+                };
                 let own = context.sign(vote).signature;
                 for (_, signature) in &mut target.certificate.signatures {
                     *signature = own;

@@ -9,9 +9,9 @@
 
 use super::forge;
 use super::{Adversary, Attack, Make, TraitorContext};
-use conclave_consensus::message::{Batch, kind};
-use conclave_consensus::pbft::message::{Message, PrePrepare, Report};
-use conclave_consensus::types::{Sequence, View};
+use conclave_consensus::agreement::pbft::message::{Message, PrePrepare, Report};
+use conclave_consensus::common::message::{Batch, kind};
+use conclave_consensus::common::types::{Sequence, View};
 use conclave_crypto::digest::Digest;
 use std::sync::Arc;
 

@@ -7,10 +7,10 @@
 //! while the end is not yet executed here, in the step that begins the next epoch, and after it.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::message::{Batch, Change, Rejoin, kind};
-use conclave_consensus::pbft::certificate::{CommitCertificate, Statement};
-use conclave_consensus::pbft::message::{Decided, Message, PrePrepare, Vote};
-use conclave_consensus::types::{Epoch, ReplicaId, Sequence, View};
+use conclave_consensus::agreement::pbft::certificate::{CommitCertificate, Statement};
+use conclave_consensus::agreement::pbft::message::{Decided, Message, PrePrepare, Vote};
+use conclave_consensus::common::message::{Batch, Change, Rejoin, kind};
+use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, View};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signature;
 use std::collections::BTreeMap;

@@ -8,10 +8,12 @@
 //! everything that others can have seen, whenever the power fails.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::message::{CheckpointVote, kind};
-use conclave_consensus::pbft::certificate::primary;
-use conclave_consensus::pbft::message::{Message, NewView, OwnVotes, Sealed, ViewChange, Vote};
-use conclave_consensus::types::{Epoch, ReplicaId, Sequence, View};
+use conclave_consensus::agreement::pbft::certificate::primary;
+use conclave_consensus::agreement::pbft::message::{
+    Message, NewView, OwnVotes, Sealed, ViewChange, Vote,
+};
+use conclave_consensus::common::message::{CheckpointVote, kind};
+use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, View};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signed;
 use std::collections::BTreeMap;

@@ -6,8 +6,8 @@
 
 use super::{Check, Fact, Roles};
 use crate::keys;
-use conclave_consensus::engine::{Evidence, Reject};
-use conclave_consensus::evidence::EvidenceFile;
+use conclave_consensus::agreement::engine::{Evidence, Reject};
+use conclave_consensus::agreement::evidence::EvidenceFile;
 use std::collections::BTreeSet;
 
 /// The replicas that were named, and those that have to be.
@@ -96,7 +96,7 @@ impl Check for Accountability {
 mod tests {
     use super::super::testing::{evidence, roles};
     use super::*;
-    use conclave_consensus::evidence::Proof;
+    use conclave_consensus::agreement::evidence::Proof;
 
     #[test]
     fn evidence_against_the_correct_and_evidence_that_proves_nothing_are_refused() {

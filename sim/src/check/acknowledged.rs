@@ -4,8 +4,8 @@
 
 use super::{Check, Fact, Roles};
 use crate::keys;
-use conclave_consensus::message::{Attestation, result_leaf};
-use conclave_consensus::quorum::Faults;
+use conclave_consensus::common::message::{Attestation, result_leaf};
+use conclave_consensus::common::quorum::Faults;
 use conclave_crypto::signature::Signed;
 use std::collections::BTreeSet;
 
@@ -55,7 +55,9 @@ mod tests {
     #[test]
     fn too_few_or_false_attestations_and_foreign_results_are_refused() {
         let good = completion(&block(1, &[(0, 1)]), 0);
-        fn see(completion: &conclave_consensus::client_session::Completion) -> Result<(), String> {
+        fn see(
+            completion: &conclave_consensus::clients::client_session::Completion,
+        ) -> Result<(), String> {
             Acknowledged.see(&answered(0, completion), &roles(4, &[]))
         }
         assert!(see(&good).is_ok());

@@ -4,7 +4,7 @@
 //! it follows the protocol on a state that nobody agreed on.
 
 use super::{Check, Fact, Roles};
-use conclave_consensus::types::Sequence;
+use conclave_consensus::common::types::Sequence;
 use conclave_crypto::digest::Digest;
 use std::collections::BTreeMap;
 

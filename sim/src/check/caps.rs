@@ -74,8 +74,8 @@ impl Check for Caps {
 mod tests {
     use super::super::testing::{roles, status};
     use super::*;
-    use conclave_consensus::engine::EngineStatus;
-    use conclave_consensus::types::Sequence;
+    use conclave_consensus::agreement::engine::EngineStatus;
+    use conclave_consensus::common::types::Sequence;
 
     #[test]
     fn a_journal_may_grow_with_the_lag_of_its_ledger_until_it_is_short_again() {

@@ -7,12 +7,12 @@
 use super::{Check, Fact, Roles};
 use crate::engine::AnyMessage;
 use crate::keys;
-use conclave_consensus::engine::Committed;
-use conclave_consensus::message::{CheckpointCertificate, CheckpointVote, kind};
-use conclave_consensus::pbft::certificate::CommitCertificate;
-use conclave_consensus::pbft::message::{Message, NewView};
-use conclave_consensus::types::ReplicaId;
-use conclave_consensus::wire;
+use conclave_consensus::agreement::engine::Committed;
+use conclave_consensus::agreement::pbft::certificate::CommitCertificate;
+use conclave_consensus::agreement::pbft::message::{Message, NewView};
+use conclave_consensus::common::message::{CheckpointCertificate, CheckpointVote, kind};
+use conclave_consensus::common::types::ReplicaId;
+use conclave_consensus::common::wire;
 use conclave_crypto::digest::{Digest, digest};
 use conclave_crypto::signature::{Signature, Signed};
 use std::collections::BTreeSet;
@@ -99,10 +99,10 @@ impl Check for Certificates {
 mod tests {
     use super::super::testing::roles;
     use super::*;
-    use conclave_consensus::message::{Batch, Checkpoint};
-    use conclave_consensus::pbft::certificate::Statement;
-    use conclave_consensus::pbft::message::Sealed;
-    use conclave_consensus::types::{Epoch, Sequence, View};
+    use conclave_consensus::agreement::pbft::certificate::Statement;
+    use conclave_consensus::agreement::pbft::message::Sealed;
+    use conclave_consensus::common::message::{Batch, Checkpoint};
+    use conclave_consensus::common::types::{Epoch, Sequence, View};
     use std::sync::Arc;
 
     /// Returns a null batch that these replicas decided.

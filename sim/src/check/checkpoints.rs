@@ -1,7 +1,7 @@
 //! Checkpoint agreement: correct replicas reach one header and one state root at each checkpoint (OSDI'99 §4.3).
 
 use super::{Check, Fact, Roles};
-use conclave_consensus::types::Sequence;
+use conclave_consensus::common::types::Sequence;
 use conclave_crypto::digest::Digest;
 use std::collections::BTreeMap;
 
@@ -52,7 +52,7 @@ impl Check for CheckpointAgreement {
 mod tests {
     use super::super::testing::roles;
     use super::*;
-    use conclave_consensus::engine::Checkpointed;
+    use conclave_consensus::agreement::engine::Checkpointed;
 
     #[test]
     fn two_state_roots_at_one_height_are_refused() {

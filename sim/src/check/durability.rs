@@ -2,7 +2,7 @@
 //! whatever power failures there were.
 
 use super::{Check, Fact, Roles};
-use conclave_consensus::types::Sequence;
+use conclave_consensus::common::types::Sequence;
 use conclave_crypto::digest::Digest;
 use std::collections::BTreeMap;
 

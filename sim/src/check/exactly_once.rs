@@ -2,10 +2,10 @@
 //! (OSDI'99 §4.1: replies are resent, requests are not executed again).
 
 use super::{Check, Fact, Roles};
-use conclave_consensus::client_wire::Outcome;
-use conclave_consensus::message::RequestKey;
-use conclave_consensus::types::Sequence;
-use conclave_consensus::wire;
+use conclave_consensus::common::message::RequestKey;
+use conclave_consensus::common::types::Sequence;
+use conclave_consensus::common::wire;
+use conclave_consensus::execution::outcome::Outcome;
 use std::collections::BTreeMap;
 
 /// The height and the index at which each request was executed.

@@ -6,8 +6,8 @@
 
 use super::{Check, Fact, Roles};
 use crate::engine::AnyMessage;
-use conclave_consensus::pbft::message::Message;
-use conclave_consensus::types::{Epoch, View};
+use conclave_consensus::agreement::pbft::message::Message;
+use conclave_consensus::common::types::{Epoch, View};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The SUSPECTs and the VIEW-CHANGEs of each replica.
@@ -77,7 +77,7 @@ mod tests {
     use super::*;
     use crate::adversary::forge;
     use crate::keys;
-    use conclave_consensus::types::ReplicaId;
+    use conclave_consensus::common::types::ReplicaId;
 
     fn suspect(view: u64) -> Message {
         Message::Suspect { epoch: Epoch(0), view: View(view) }

@@ -30,18 +30,18 @@ pub use conclave_linearizability::linearizable;
 
 use super::engine::AnyMessage;
 use super::signatures::SignedSlot;
-use conclave_consensus::client_session::{Completion, Misbehaviour};
-use conclave_consensus::engine::{
+use conclave_consensus::agreement::engine::{
     Checkpointed, Committed, EngineStatus, Evidence, JournalKey, Reject,
 };
-use conclave_consensus::executor::Executed;
+use conclave_consensus::agreement::replica::JournalWrite;
+use conclave_consensus::clients::client_session::{Completion, Misbehaviour};
+use conclave_consensus::clients::read_wire::Consistency;
+use conclave_consensus::common::membership::Genesis;
+use conclave_consensus::common::message::{BlockHeader, CheckpointCertificate, SignedRequest};
+use conclave_consensus::common::types::{ClientId, Sequence, Term};
+use conclave_consensus::execution::executor::Executed;
+use conclave_consensus::execution::staging::TransferTarget;
 use conclave_consensus::host::{NewFault, Offence};
-use conclave_consensus::membership::Genesis;
-use conclave_consensus::message::{BlockHeader, CheckpointCertificate, SignedRequest};
-use conclave_consensus::read_wire::Consistency;
-use conclave_consensus::replica::JournalWrite;
-use conclave_consensus::state_sync::TransferTarget;
-use conclave_consensus::types::{ClientId, Sequence, Term};
 use conclave_crypto::PublicKey;
 use conclave_crypto::digest::Digest;
 use std::collections::{BTreeMap, BTreeSet};

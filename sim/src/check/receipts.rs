@@ -3,8 +3,8 @@
 
 use super::{Check, Fact, Roles};
 use crate::adversary::receipt_tamperer::tampered;
-use conclave_consensus::receipt::Receipt;
-use conclave_consensus::types::Epoch;
+use conclave_consensus::clients::receipt::Receipt;
+use conclave_consensus::common::types::Epoch;
 use std::collections::BTreeMap;
 
 /// Receipts kept, one for each epoch; a simulation begins few.

@@ -2,17 +2,19 @@
 
 use super::{Fact, Roles};
 use crate::keys;
-use conclave_consensus::client_session::{Completion, Proof, ProvenBlock, Ticket};
-use conclave_consensus::client_wire::Outcome;
-use conclave_consensus::engine::{EngineStatus, Evidence};
-use conclave_consensus::executor::Executed;
-use conclave_consensus::ledger::BlockResult;
-use conclave_consensus::membership::Limits;
-use conclave_consensus::message::{
+use conclave_consensus::agreement::engine::{EngineStatus, Evidence};
+use conclave_consensus::clients::client_session::{Completion, Proof, ProvenBlock, Ticket};
+use conclave_consensus::common::membership::Limits;
+use conclave_consensus::common::message::{
     Attestation, Batch, BlockHeader, Request, RequestBody, SignedRequest, kind, result_leaf,
 };
-use conclave_consensus::types::{Epoch, ReplicaId, RequestNumber, Sequence, SessionId, Timestamp};
-use conclave_consensus::wire;
+use conclave_consensus::common::types::{
+    Epoch, ReplicaId, RequestNumber, Sequence, SessionId, Timestamp,
+};
+use conclave_consensus::common::wire;
+use conclave_consensus::execution::executor::Executed;
+use conclave_consensus::execution::ledger::BlockResult;
+use conclave_consensus::execution::outcome::Outcome;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::merkle::MerkleTree;
 use conclave_crypto::signature::{Signed, signing_bytes};

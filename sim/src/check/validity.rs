@@ -2,7 +2,7 @@
 //! cannot act for others).
 
 use super::{Check, Fact, Roles};
-use conclave_consensus::types::Sequence;
+use conclave_consensus::common::types::Sequence;
 use conclave_crypto::digest::Digest;
 use std::collections::BTreeSet;
 

@@ -6,12 +6,12 @@
 use crate::check::raft::Log;
 use crate::fabric::{End, Passing};
 use conclave_config::Protocol;
-use conclave_consensus::client_wire::{ClientFrame, NodeFrame};
-use conclave_consensus::message::{Batch, RequestBody};
-use conclave_consensus::pbft::message::{Message, Vote};
-use conclave_consensus::raft;
-use conclave_consensus::types::{Sequence, Term};
-use conclave_consensus::wire;
+use conclave_consensus::agreement::pbft::message::{Message, Vote};
+use conclave_consensus::agreement::raft;
+use conclave_consensus::clients::client_wire::{ClientFrame, NodeFrame};
+use conclave_consensus::common::message::{Batch, RequestBody};
+use conclave_consensus::common::types::{Sequence, Term};
+use conclave_consensus::common::wire;
 use conclave_crypto::digest::Digest;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};

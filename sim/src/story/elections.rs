@@ -6,8 +6,8 @@ use super::{Next, Story, StoryEntry, Tell, ask};
 use crate::node::Node;
 use crate::plan::Fault;
 use crate::random::Random;
-use conclave_consensus::engine::ReplicaRole;
-use conclave_consensus::raft::Raft;
+use conclave_consensus::agreement::engine::ReplicaRole;
+use conclave_consensus::agreement::raft::Raft;
 
 pub(super) const TALE: StoryEntry = StoryEntry {
     name: "elections",

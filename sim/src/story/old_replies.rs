@@ -7,9 +7,9 @@ use super::figure_8::{ANSWERED, LONGEST, crash, cut, leader};
 use super::{Next, Story, StoryEntry, Tell, ask};
 use crate::node::Node;
 use crate::plan::Fault;
-use conclave_consensus::engine::ReplicaRole;
-use conclave_consensus::raft::{Position, Raft};
-use conclave_consensus::types::Sequence;
+use conclave_consensus::agreement::engine::ReplicaRole;
+use conclave_consensus::agreement::raft::{Position, Raft};
+use conclave_consensus::common::types::Sequence;
 
 pub(super) const TALE: StoryEntry = StoryEntry {
     name: "old-replies",

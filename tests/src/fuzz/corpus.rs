@@ -1,24 +1,29 @@
 //! A cluster's keys, and valid messages of every kind signed with them.
 
-use conclave_consensus::client_session::{Proof, ProvenBlock};
-use conclave_consensus::client_wire::{ClientFrame, NodeFrame, Outcome, Refusal};
-use conclave_consensus::evidence::{Evidence, EvidenceFile};
-use conclave_consensus::kv::{Answer, OperationResult, Transaction};
-use conclave_consensus::ledger::{BlockResult, StoredBlock};
-use conclave_consensus::membership::{ClientEntry, Genesis, Limits, Member, Membership, Role};
-use conclave_consensus::message::{
+use conclave_consensus::agreement::evidence::{Evidence, EvidenceFile};
+use conclave_consensus::agreement::pbft::certificate::{
+    CommitCertificate, PreparedCertificate, Statement,
+};
+use conclave_consensus::agreement::pbft::message::{
+    Decided, Message, NewView, OwnVotes, PrePrepare, Report, Sealed, ViewChange, Vote,
+};
+use conclave_consensus::clients::client_session::{Proof, ProvenBlock};
+use conclave_consensus::clients::client_wire::{ClientFrame, NodeFrame};
+use conclave_consensus::clients::receipt::Receipt;
+use conclave_consensus::common::membership::{
+    ClientEntry, Genesis, Limits, Member, Membership, Role,
+};
+use conclave_consensus::common::message::{
     Attestation, Batch, BlockHeader, BlockReplies, Change, Checkpoint, CheckpointCertificate,
     CheckpointVote, Rejoin, Request, RequestBody, ResultEntry, SignedRequest, kind, result_leaf,
 };
-use conclave_consensus::pbft::certificate::{CommitCertificate, PreparedCertificate, Statement};
-use conclave_consensus::pbft::message::{
-    Decided, Message, NewView, OwnVotes, PrePrepare, Report, Sealed, ViewChange, Vote,
-};
-use conclave_consensus::receipt::Receipt;
-use conclave_consensus::types::{
+use conclave_consensus::common::types::{
     Epoch, ReplicaId, RequestNumber, Sequence, SessionId, Timestamp, View,
 };
-use conclave_consensus::wire;
+use conclave_consensus::common::wire;
+use conclave_consensus::execution::kv::{Answer, OperationResult, Transaction};
+use conclave_consensus::execution::ledger::{BlockResult, StoredBlock};
+use conclave_consensus::execution::outcome::{Outcome, Refusal};
 use conclave_crypto::digest::{Digest, digest};
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::merkle::MerkleTree;

@@ -15,7 +15,7 @@ mod targets;
 
 pub use targets::{Target, targets};
 
-use conclave_consensus::wire;
+use conclave_consensus::common::wire;
 use mutate::Mutator;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};

@@ -7,7 +7,7 @@
 use super::{Order, Report, Siege};
 use crate::cluster::Cluster;
 use crate::quic::{BODY_STREAM, RawConnection, To};
-use conclave_consensus::membership::Member;
+use conclave_consensus::common::membership::Member;
 use conclave_crypto::framing::{Hello, PROTOCOL_VERSION, Role};
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::{Digest, PublicKey};

@@ -6,7 +6,7 @@ use conclave_client::cli::for_demo::{Cluster, Shape, Writers, find_program};
 use conclave_client::cli::output::Failure;
 use conclave_client::text::thousands;
 use conclave_config::Protocol;
-use conclave_consensus::quorum::Faults;
+use conclave_consensus::common::quorum::Faults;
 use std::time::{Duration, Instant};
 
 use super::story::{ORGANIZATIONS, Story, count_written, wrong};
@@ -127,7 +127,7 @@ impl Story {
     ) -> Result<usize, Failure> {
         cluster.nodes[liar].start()?;
         self.stage.waiting("until the liar says that it leads");
-        let named = |row: &conclave_consensus::client_wire::NodeStatus| row.engine.primary;
+        let named = |row: &conclave_consensus::clients::client_wire::NodeStatus| row.engine.primary;
         cluster
             .until("the liar to say that it leads", |rows| {
                 let leads = rows[liar].as_ref().and_then(named)?;

@@ -14,7 +14,7 @@ mod workload;
 
 use clap::Args;
 use conclave_config::ExitCode;
-use conclave_consensus::message::REQUEST_WINDOW;
+use conclave_consensus::common::message::REQUEST_WINDOW;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 

@@ -2,7 +2,7 @@
 
 use clap::ValueEnum as _;
 use conclave_config::ExitCode;
-use conclave_consensus::quorum::Faults;
+use conclave_consensus::common::quorum::Faults;
 use serde_json::{Value, json};
 
 use super::Bench;

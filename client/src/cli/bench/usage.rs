@@ -1,6 +1,6 @@
 //! The resources that the replicas and this client have used, from the replicas' status and from `/proc`.
 
-use conclave_consensus::types::ReplicaId;
+use conclave_consensus::common::types::ReplicaId;
 use std::collections::BTreeMap;
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! The transactions of a load.
 
 use clap::{Args, ValueEnum};
-use conclave_consensus::kv::{Operation, Transaction};
+use conclave_consensus::execution::kv::{Operation, Transaction};
 use rand::{Rng as _, RngExt as _};
 use std::sync::atomic::{AtomicU64, Ordering};
 

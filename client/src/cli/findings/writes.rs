@@ -1,6 +1,6 @@
 //! Finds out whether the cluster takes writes, and if not, what keeps it from that.
 
-use conclave_consensus::client_wire::NodeStatus;
+use conclave_consensus::clients::client_wire::NodeStatus;
 
 use super::{Cluster, Finding, Severity, names, names_and_reasons, words};
 use crate::cli::status::verdict;
@@ -116,8 +116,8 @@ mod tests {
     use super::*;
     use crate::cli::status::tests::row;
     use conclave_config::Protocol;
-    use conclave_consensus::quorum::Faults;
-    use conclave_consensus::types::Sequence;
+    use conclave_consensus::common::quorum::Faults;
+    use conclave_consensus::common::types::Sequence;
 
     /// `n` replicas, of which the first `dead` do not run, and of which those pairs are not connected for which `cut` holds
     /// in either order.

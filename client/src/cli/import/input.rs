@@ -1,7 +1,7 @@
 //! The file of an import: opened once, checked to its end if it can be read twice, and then read on a thread of its
 //! own.
 
-use conclave_consensus::membership::Limits;
+use conclave_consensus::common::membership::Limits;
 use encoding_rs::Encoding;
 use std::fs::File;
 use std::io::{self, Seek as _, SeekFrom, Write as _};

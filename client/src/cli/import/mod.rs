@@ -18,8 +18,8 @@ pub(super) use decode::decode;
 
 use clap::Args;
 use conclave_config::ExitCode;
-use conclave_consensus::kv::Transaction;
-use conclave_consensus::membership::Limits;
+use conclave_consensus::common::membership::Limits;
+use conclave_consensus::execution::kv::Transaction;
 use encoding_rs::Encoding;
 use serde_json::{Value, json};
 use std::io::Write as _;
@@ -616,7 +616,7 @@ mod tests {
         let value = vec![7; reading.record_bytes_max - 1];
         let sent = Arc::new(std::sync::Mutex::new(0));
         let submit = |transaction: Transaction| {
-            *sent.lock().unwrap() = conclave_consensus::wire::encode(&transaction).len();
+            *sent.lock().unwrap() = conclave_consensus::common::wire::encode(&transaction).len();
             async { Err(ClientError::Stopped) }
         };
         let progress = Progress { records: u64::MAX - 1, ..Progress::start() };

@@ -10,8 +10,10 @@
 //! one again when its own answer came, that transaction would arrive behind a later one and make it fail in turn, until
 //! the end of the file.
 
-use conclave_consensus::kv::{Compare, Operation, OperationResult, Relation, Target, Transaction};
-use conclave_consensus::wire;
+use conclave_consensus::common::wire;
+use conclave_consensus::execution::kv::{
+    Compare, Operation, OperationResult, Relation, Target, Transaction,
+};
 use conclave_crypto::digest::{Digest, digest};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
@@ -371,9 +373,9 @@ where
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_consensus::client_wire::Refusal;
-    use conclave_consensus::kv::KeyValue;
-    use conclave_consensus::types::Sequence;
+    use conclave_consensus::common::types::Sequence;
+    use conclave_consensus::execution::kv::KeyValue;
+    use conclave_consensus::execution::outcome::Refusal;
     use std::collections::BTreeMap;
     use std::sync::{Arc, Mutex};
 

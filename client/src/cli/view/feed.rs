@@ -1,7 +1,7 @@
 //! Asks the replicas for their status while a browser shows the page, and combines their answers into one picture: a
 //! JSON document with all that the page shows.
 
-use conclave_consensus::client_wire::SlotHistory;
+use conclave_consensus::clients::client_wire::SlotHistory;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -112,7 +112,7 @@ mod tests {
     use super::*;
     use crate::cli::findings::tests::{details, healthy};
     use conclave_config::Protocol;
-    use conclave_consensus::quorum::Faults;
+    use conclave_consensus::common::quorum::Faults;
 
     #[test]
     fn blocks_show_how_far_each_replica_is_whatever_one_of_them_claims() {

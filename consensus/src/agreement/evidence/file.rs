@@ -10,13 +10,13 @@
 //! | 4     | 0: two statements; 1: one statement and the messages that it names         |
 //! | rest  | the statements, each a body with its length (8) before it and a signature (64), or one of them and the list of messages that it names; then the changes of members before the epoch |
 //!
-//! All in the canonical encoding of [`crate::wire`]; no byte of it is without meaning.
+//! All in the canonical encoding of [`crate::common::wire`]; no byte of it is without meaning.
 
 use super::{Accusation, Evidence, EvidenceError};
-use crate::epoch_chain::{EpochChain, EpochLink};
-use crate::membership::{Genesis, Member};
-use crate::types::Sequence;
-use crate::wire;
+use crate::common::epoch_chain::{EpochChain, EpochLink};
+use crate::common::membership::{Genesis, Member};
+use crate::common::types::Sequence;
+use crate::common::wire;
 use conclave_crypto::digest::Digest;
 use serde::{Deserialize, Serialize};
 

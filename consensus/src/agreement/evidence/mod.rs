@@ -22,9 +22,9 @@ mod tests;
 
 pub use self::file::{EVIDENCE_BYTES_MAX, EvidenceFile, Proven};
 
-use crate::epoch_chain::ChainError;
-use crate::message::kind;
-use crate::types::{Epoch, ReplicaId, Sequence, View};
+use crate::common::epoch_chain::ChainError;
+use crate::common::message::kind;
+use crate::common::types::{Epoch, ReplicaId, Sequence, View};
 use conclave_crypto::digest::{Digest, digest};
 use conclave_crypto::keys::VerifyingKey;
 use conclave_crypto::signature::{Signature, signing_bytes};
@@ -67,7 +67,7 @@ pub struct Evidence {
     pub culprit: ReplicaId,
     /// The epoch whose keys verify the signatures.
     pub epoch: Epoch,
-    /// The signed type, see [`crate::message::kind`].
+    /// The signed type, see [`crate::common::message::kind`].
     pub kind: u8,
     /// The signed statements.
     pub proof: Proof,
@@ -167,7 +167,7 @@ impl Evidence {
     /// # Errors
     /// [`EvidenceError::Innocent`].
     pub fn fault(&self, cluster: &Digest) -> Result<Subject, EvidenceError> {
-        crate::statements::fault(self, cluster)
+        super::statements::fault(self, cluster)
     }
 
     /// Checks that this proves the holder of `key` to be faulty. Nothing else decides that anywhere.
@@ -188,7 +188,7 @@ impl Evidence {
     #[must_use]
     pub fn name(&self, subject: &Subject) -> Digest {
         let fault = (self.culprit, self.epoch, self.kind, subject);
-        digest("evidence", &[&crate::wire::encode(&fault)])
+        digest("evidence", &[&crate::common::wire::encode(&fault)])
     }
 }
 

@@ -1,16 +1,16 @@
 //! Tests what is evidence and what is not, and that nobody can frame a correct replica.
 
 use super::*;
-use crate::executor::fixture;
-use crate::membership::Genesis;
-use crate::message::SignedRequest;
-use crate::message::{
+use crate::agreement::pbft::SLOTS_COMPUTED;
+use crate::agreement::pbft::certificate::{PreparedCertificate, Statement};
+use crate::agreement::pbft::message::{NewView, Sealed, ViewChange, Vote};
+use crate::common::membership::Genesis;
+use crate::common::message::SignedRequest;
+use crate::common::message::{
     Attestation, Batch, Checkpoint, CheckpointVote, Rejoin, Request, RequestBody,
 };
-use crate::pbft::SLOTS_COMPUTED;
-use crate::pbft::certificate::{PreparedCertificate, Statement};
-use crate::pbft::message::{NewView, Sealed, ViewChange, Vote};
-use crate::types::{RequestNumber, SessionId, Timestamp};
+use crate::common::types::{RequestNumber, SessionId, Timestamp};
+use crate::execution::executor::fixture;
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::signature::{Signable, Signed};
 use std::sync::Arc;
@@ -279,7 +279,7 @@ fn contradictory_statements_have_one_encoding_and_each_fault_has_one_name() {
 #[test]
 fn changes_of_members_that_the_evidence_does_not_need_are_refused() {
     let mut spare = file(two_votes(0, kind::COMMIT));
-    let header = crate::message::BlockHeader {
+    let header = crate::common::message::BlockHeader {
         cluster: genesis().cluster(),
         epoch: Epoch(0),
         height: Sequence(1),
@@ -291,9 +291,9 @@ fn changes_of_members_that_the_evidence_does_not_need_are_refused() {
         next_epoch: Epoch(1),
     };
     let vote = Signed { value: checkpoint(0, 1, 1), signature: key(0).sign(&[]) };
-    spare.epochs.push(crate::epoch_chain::EpochLink {
+    spare.epochs.push(crate::common::epoch_chain::EpochLink {
         header,
-        certificate: crate::message::CheckpointCertificate {
+        certificate: crate::common::message::CheckpointCertificate {
             checkpoint: vote.value.checkpoint,
             signatures: Vec::new(),
         },

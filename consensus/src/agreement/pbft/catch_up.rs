@@ -7,11 +7,11 @@
 use super::certificate::{CommitCertificate, Statement};
 use super::message::{Message, PrePrepare, Report};
 use super::{BODIES_AHEAD, Pbft, rules};
-use crate::allowance::ByteRate;
-use crate::engine::{Committed, Effect, RUN_BLOCKS, RUN_BYTES, Reject, To};
-use crate::message::Batch;
-use crate::types::{Epoch, ReplicaId, Sequence};
-use crate::wire;
+use crate::agreement::engine::{Committed, Effect, RUN_BLOCKS, RUN_BYTES, Reject, To};
+use crate::common::allowance::ByteRate;
+use crate::common::message::Batch;
+use crate::common::types::{Epoch, ReplicaId, Sequence};
+use crate::common::wire;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::reached;
 use std::collections::{BTreeMap, VecDeque};
@@ -404,7 +404,7 @@ impl Pbft {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::View;
+    use crate::common::types::View;
 
     #[test]
     fn batches_that_the_ledger_got_another_way_leave_the_backlog() {

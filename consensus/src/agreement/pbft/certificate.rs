@@ -13,11 +13,11 @@
 //! | 8     | sequence, least significant first |
 //! | 32    | the batch's digest              |
 
-use crate::epoch_chain::ChainError;
-use crate::membership::Membership;
-use crate::message::{CheckpointCertificate, kind};
-use crate::types::{Epoch, ReplicaId, Sequence, View};
-use crate::wire;
+use crate::common::epoch_chain::ChainError;
+use crate::common::membership::Membership;
+use crate::common::message::{CheckpointCertificate, kind};
+use crate::common::types::{Epoch, ReplicaId, Sequence, View};
+use crate::common::wire;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::VerifyingKey;
 use conclave_crypto::mistake;

@@ -7,12 +7,12 @@
 use super::certificate::checkpoints_needed;
 use super::evidence::two_values;
 use super::{Pbft, record};
-use crate::engine::{Checkpointed, Effect, Reject, To, idle_mark_pause_ms};
-use crate::message::{Checkpoint, CheckpointCertificate, CheckpointVote};
-use crate::pbft::message::Message;
-use crate::state_sync::Installation;
-use crate::types::{Epoch, ReplicaId, Sequence};
-use crate::wire;
+use crate::agreement::engine::{Checkpointed, Effect, Reject, To, idle_mark_pause_ms};
+use crate::agreement::installation::Installation;
+use crate::agreement::pbft::message::Message;
+use crate::common::message::{Checkpoint, CheckpointCertificate, CheckpointVote};
+use crate::common::types::{Epoch, ReplicaId, Sequence};
+use crate::common::wire;
 use conclave_crypto::signature::Signed;
 use conclave_crypto::{mistake, reached};
 use std::collections::BTreeMap;

@@ -14,16 +14,16 @@ use super::frame::Large;
 use super::message::{Decided, Message, NewView, OwnVotes, PrePrepare, Sealed, ViewChange, Vote};
 use super::progress::{Phase, Progress};
 use super::{BODIES_AHEAD, rules, vouching};
-use crate::engine::{DecodeContext, Reject};
-use crate::membership::{Limits, Membership};
-use crate::message::{
+use crate::agreement::engine::{DecodeContext, Reject};
+use crate::agreement::requests::FORWARD_ITEMS_MAX;
+use crate::common::membership::{Limits, Membership};
+use crate::common::message::{
     Attestation, Batch, Change, Checkpoint, CheckpointCertificate, CheckpointVote, EpochEnd,
     Rejoin, SignedRequest, kind,
 };
-use crate::quorum::Faults;
-use crate::requests::FORWARD_ITEMS_MAX;
-use crate::types::{Epoch, ReplicaId, Sequence, View};
-use crate::wire;
+use crate::common::quorum::Faults;
+use crate::common::types::{Epoch, ReplicaId, Sequence, View};
+use crate::common::wire;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::VerifyingKey;
 use conclave_crypto::signature::{Signature, Signed};

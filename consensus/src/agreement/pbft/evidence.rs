@@ -1,4 +1,4 @@
-//! Decides which signed statements no correct replica makes. [`crate::evidence`] has no other judge.
+//! Decides which signed statements no correct replica makes. [`crate::agreement::evidence`] has no other judge.
 //!
 //! Evidence comes from anywhere, also from a file. So the body of every statement must be one complete encoding of its
 //! kind, and the epoch and the replica that it names must be those of the evidence.
@@ -7,11 +7,11 @@ use super::Pbft;
 use super::certificate::{Statement, primary};
 use super::message::{Message, NewView, PrePrepare, Sealed, ViewChange, Vote};
 use super::proposals::proposals_of;
-use crate::engine::{Reject, To};
-use crate::evidence::{Evidence, EvidenceError, Proof, Subject};
-use crate::message::{Attestation, Batch, CheckpointVote, kind};
-use crate::types::{Epoch, ReplicaId, Sequence, View};
-use crate::wire;
+use crate::agreement::engine::{Reject, To};
+use crate::agreement::evidence::{Evidence, EvidenceError, Proof, Subject};
+use crate::common::message::{Attestation, Batch, CheckpointVote, kind};
+use crate::common::types::{Epoch, ReplicaId, Sequence, View};
+use crate::common::wire;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::KeyCache;
 use conclave_crypto::signature::Signed;

@@ -24,9 +24,9 @@ mod tests {
     use super::super::certificate::{CommitCertificate, Statement};
     use super::super::message::{Decided, Message, OwnVotes, PrePrepare, Vote};
     use super::*;
-    use crate::message::Batch;
-    use crate::types::{Epoch, Sequence, View};
-    use crate::wire;
+    use crate::common::message::Batch;
+    use crate::common::types::{Epoch, Sequence, View};
+    use crate::common::wire;
     use conclave_crypto::signature::Signature;
     use std::sync::Arc;
 

@@ -4,10 +4,10 @@ use super::Pbft;
 use super::certificate::{CommitCertificate, PreparedCertificate, Statement};
 use super::record::{self, Marker};
 use super::recovery::{Journal, RecoverError};
-use crate::engine::{Committed, JournalKey};
-use crate::journaled::{Journaled, JournaledBatch, Standing};
-use crate::message::{CheckpointCertificate, EpochEnd};
-use crate::types::Sequence;
+use crate::agreement::engine::{Committed, JournalKey};
+use crate::agreement::journaled::{Journaled, JournaledBatch, Standing};
+use crate::common::message::{CheckpointCertificate, EpochEnd};
+use crate::common::types::Sequence;
 
 impl Pbft {
     /// The committed and the prepared batches that a journal holds above a height.

@@ -6,7 +6,7 @@
 use super::certificate::Statement;
 use super::log::Instance;
 use super::{Pbft, UNEXECUTED_MAX};
-use crate::types::Sequence;
+use crate::common::types::Sequence;
 
 impl Pbft {
     /// After every step: h, `delivered`, `decided_through` and `next` are in order, and the log lies in the window.

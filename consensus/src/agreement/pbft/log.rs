@@ -3,8 +3,8 @@
 use super::certificate::{CommitCertificate, PreparedCertificate};
 use super::message::Vote;
 use super::progress::Phase;
-use crate::message::Batch;
-use crate::types::{ReplicaId, Sequence, View};
+use crate::common::message::Batch;
+use crate::common::types::{ReplicaId, Sequence, View};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::mistake;
 use conclave_crypto::signature::Signature;

@@ -4,11 +4,11 @@
 //! fields. Votes are 124 bytes. Only `decode` makes messages out of a peer's bytes.
 
 use super::certificate::{CommitCertificate, PreparedCertificate, Statement};
-use crate::message::{
+use crate::common::message::{
     Batch, CheckpointCertificate, CheckpointVote, EpochEnd, Rejoin, SignedRequest, kind,
 };
-use crate::types::{Epoch, ReplicaId, Sequence, View};
-use crate::wire;
+use crate::common::types::{Epoch, ReplicaId, Sequence, View};
+use crate::common::wire;
 use conclave_crypto::digest::{Digest, digest};
 use conclave_crypto::signature::{Signable, Signature, Signed};
 use data_encoding::HEXLOWER;

@@ -68,17 +68,17 @@ use self::signer::Signer;
 use self::suspect::Suspecting;
 use self::view_change::ViewChanges;
 use crate::agreement::checkpoint_lag::CheckpointLag;
-use crate::engine::{
+use crate::agreement::engine::{
     After, Committed, DecodeContext, Effect, Engine, EngineStatus, Input, JournalKey, Record,
     Reject, ReplicaRole, SlotStep, StepKind, To, Verifier,
 };
-use crate::epoch_ends::EpochEnds;
-use crate::evidence::Subject;
-use crate::membership::{Genesis, Limits, Membership};
-use crate::message::{Batch, EpochEnd};
-use crate::quorum::Quorums;
-use crate::requests::{Pace, RequestQueue};
-use crate::types::{ClientId, Epoch, ReplicaId, Sequence, Timestamp, View};
+use crate::agreement::evidence::Subject;
+use crate::agreement::requests::{Pace, RequestQueue};
+use crate::common::epoch_ends::EpochEnds;
+use crate::common::membership::{Genesis, Limits, Membership};
+use crate::common::message::{Batch, EpochEnd};
+use crate::common::quorum::Quorums;
+use crate::common::types::{ClientId, Epoch, ReplicaId, Sequence, Timestamp, View};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::reached;
@@ -402,7 +402,7 @@ impl Engine for Pbft {
     }
 
     fn encode(message: &Message) -> Vec<u8> {
-        crate::wire::encode(message)
+        crate::common::wire::encode(message)
     }
 
     fn bulky(message: &Message) -> bool {
@@ -426,11 +426,12 @@ impl Engine for Pbft {
     fn decided(committed: Committed) -> Message {
         let Committed { sequence, epoch, batch, proof } = committed;
         // If the ledger lost the proof, the message has a certificate without COMMITs, and the receiver refuses it.
-        let certificate = crate::wire::decode(&proof, crate::wire::CONTROL_BYTES_MAX)
-            .unwrap_or_else(|_| CommitCertificate {
-                statement: Statement { epoch, view: View(0), sequence, digest: batch.digest() },
-                commits: Vec::new(),
-            });
+        let certificate =
+            crate::common::wire::decode(&proof, crate::common::wire::CONTROL_BYTES_MAX)
+                .unwrap_or_else(|_| CommitCertificate {
+                    statement: Statement { epoch, view: View(0), sequence, digest: batch.digest() },
+                    commits: Vec::new(),
+                });
         Message::Decided(Arc::new(message::Decided { certificate, batch }))
     }
 
@@ -503,7 +504,7 @@ impl Engine for Pbft {
         reached!("a clean stop narrows the reservation");
         let through = voted.unwrap_or(self.base).max(self.low);
         let reserved = record::Reserved { epoch: self.epoch(), view: self.view, through };
-        let bytes = crate::wire::encode(&reserved);
+        let bytes = crate::common::wire::encode(&reserved);
         vec![Record { key: record::RESERVED, bytes, lazy: false }]
     }
 }

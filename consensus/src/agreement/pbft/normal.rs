@@ -12,11 +12,11 @@ use super::{
     BODIES_AHEAD, BODIES_BEHIND, Pbft, RESERVE_AHEAD, UNEXECUTED_MAX, log, null_batch, record,
     rules,
 };
-use crate::engine::{After, Committed, Effect, Reject, To};
-use crate::message::{Batch, SignedRequest, kind};
-use crate::requests::{self, Offered, Origin};
-use crate::types::{ReplicaId, Sequence};
-use crate::wire;
+use crate::agreement::engine::{After, Committed, Effect, Reject, To};
+use crate::agreement::requests::{self, Offered, Origin};
+use crate::common::message::{Batch, SignedRequest, kind};
+use crate::common::types::{ReplicaId, Sequence};
+use crate::common::wire;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::{mistake, reached};
 use std::sync::Arc;

@@ -7,9 +7,9 @@
 use super::Pbft;
 use super::certificate::{PreparedCertificate, Statement, primary};
 use super::message::{Message, NewView, OwnVotes, Sealed, ViewChange, Vote};
-use crate::engine::{Effect, Reject, To};
-use crate::message::{CheckpointCertificate, kind};
-use crate::types::{Epoch, ReplicaId, Sequence, View};
+use crate::agreement::engine::{Effect, Reject, To};
+use crate::common::message::{CheckpointCertificate, kind};
+use crate::common::types::{Epoch, ReplicaId, Sequence, View};
 use conclave_crypto::reached;
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -2,8 +2,8 @@
 //! signatures.
 
 use super::message::{Sealed, ViewChange};
-use crate::membership::Membership;
-use crate::types::{Epoch, ReplicaId, Sequence, View};
+use crate::common::membership::Membership;
+use crate::common::types::{Epoch, ReplicaId, Sequence, View};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::VerifyingKey;
 use std::collections::BTreeMap;

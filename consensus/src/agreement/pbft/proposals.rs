@@ -3,7 +3,7 @@
 use super::certificate::{PreparedCertificate, Statement};
 use super::message::ViewChange;
 use super::{null_batch, rules};
-use crate::types::Sequence;
+use crate::common::types::Sequence;
 use conclave_crypto::digest::Digest;
 use std::collections::BTreeMap;
 
@@ -57,8 +57,8 @@ thread_local! {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::message::Batch;
-    use crate::types::{Epoch, ReplicaId, View};
+    use crate::common::message::Batch;
+    use crate::common::types::{Epoch, ReplicaId, View};
     use conclave_crypto::digest::digest;
 
     fn certificate(sequence: u64, view: u64, batch: u8) -> PreparedCertificate {

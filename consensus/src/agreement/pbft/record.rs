@@ -21,8 +21,8 @@
 //! All are in canonical encoding. A record of an earlier epoch than the current one is void.
 
 use super::message::{NewView, Sealed, ViewChange};
-use crate::engine::JournalKey;
-use crate::types::{Epoch, Sequence, View};
+use crate::agreement::engine::JournalKey;
+use crate::common::types::{Epoch, Sequence, View};
 use conclave_crypto::digest::Digest;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;

@@ -4,11 +4,11 @@
 use super::certificate::PreparedCertificate;
 use super::message::{Sealed, ViewChange};
 use super::{Pbft, record};
-use crate::engine::{After, Effect, JournalKey};
-use crate::evidence::Evidence;
-use crate::message::Rejoin;
-use crate::types::{Sequence, View};
-use crate::wire;
+use crate::agreement::engine::{After, Effect, JournalKey};
+use crate::agreement::evidence::Evidence;
+use crate::common::message::Rejoin;
+use crate::common::types::{Sequence, View};
+use crate::common::wire;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::{mistake, reached};
 

@@ -7,8 +7,8 @@
 
 use super::certificate::Statement;
 use super::message::Vote;
-use crate::message::kind;
-use crate::types::{ReplicaId, Sequence, View};
+use crate::common::message::kind;
+use crate::common::types::{ReplicaId, Sequence, View};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::signature::{Signable, Signed};

@@ -33,9 +33,9 @@
 
 use super::Pbft;
 use super::message::Message;
-use crate::engine::{Effect, Reason, Reject, Suspicion, To};
-use crate::message::Batch;
-use crate::types::{ClientId, Epoch, ReplicaId, Sequence, View};
+use crate::agreement::engine::{Effect, Reason, Reject, Suspicion, To};
+use crate::common::message::Batch;
+use crate::common::types::{ClientId, Epoch, ReplicaId, Sequence, View};
 use conclave_crypto::{mistake, reached};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

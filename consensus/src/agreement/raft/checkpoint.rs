@@ -7,10 +7,10 @@
 use super::Raft;
 use super::message::CheckpointDigest;
 use super::record;
-use crate::engine::{Checkpointed, Effect};
-use crate::message::{Checkpoint, CheckpointCertificate};
-use crate::types::{ReplicaId, Sequence};
-use crate::wire;
+use crate::agreement::engine::{Checkpointed, Effect};
+use crate::common::message::{Checkpoint, CheckpointCertificate};
+use crate::common::types::{ReplicaId, Sequence};
+use crate::common::wire;
 use conclave_crypto::digest::{Digest, digest};
 use std::collections::BTreeMap;
 

@@ -17,8 +17,8 @@
 
 use super::Raft;
 use super::message::{Append, Entry, Position};
-use crate::engine::{Effect, Reject};
-use crate::types::{ReplicaId, Sequence};
+use crate::agreement::engine::{Effect, Reject};
+use crate::common::types::{ReplicaId, Sequence};
 
 impl Raft {
     /// Returns whether an APPEND agrees with this replica's history. If it does not, this replica rejects it or stops.

@@ -9,9 +9,9 @@ use super::leading::Leadership;
 use super::message::{Message, Position};
 use super::record;
 use super::rules::asks_before_it_stands;
-use crate::engine::To;
-use crate::types::{ReplicaId, Term};
-use crate::wire;
+use crate::agreement::engine::To;
+use crate::common::types::{ReplicaId, Term};
+use crate::common::wire;
 use std::collections::BTreeSet;
 
 /// The shortest election timeout, milliseconds: some ticks.

@@ -17,9 +17,9 @@
 use super::Raft;
 use super::message::{Entry, Message};
 use super::proposing::UNEXECUTED_MAX;
-use crate::engine::{Effect, RUN_BLOCKS, RUN_BYTES, Reject, To};
-use crate::requests::slow_link_ms;
-use crate::types::{ReplicaId, Sequence};
+use crate::agreement::engine::{Effect, RUN_BLOCKS, RUN_BYTES, Reject, To};
+use crate::agreement::requests::slow_link_ms;
+use crate::common::types::{ReplicaId, Sequence};
 use std::collections::BTreeMap;
 
 /// The most entries that a host sends at a time: a run.

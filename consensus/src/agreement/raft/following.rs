@@ -9,9 +9,9 @@
 use super::Raft;
 use super::message::{Append, CheckpointDigest, Entry, Message, Position};
 use super::rules::{known_entries, verified};
-use crate::engine::{Reject, To};
-use crate::requests::FORWARD_ITEMS_MAX;
-use crate::types::{ReplicaId, Sequence, Term};
+use crate::agreement::engine::{Reject, To};
+use crate::agreement::requests::FORWARD_ITEMS_MAX;
+use crate::common::types::{ReplicaId, Sequence, Term};
 use std::collections::BTreeMap;
 
 /// An early APPEND waits this long, milliseconds.

@@ -3,11 +3,11 @@
 use super::Raft;
 use super::record;
 use super::recovery::{Journal, RecoverError, position_of};
-use crate::engine::{Committed, JournalKey};
-use crate::journaled::{Journaled, JournaledBatch, Standing};
-use crate::message::LedgerTip;
-use crate::types::View;
-use crate::wire;
+use crate::agreement::engine::{Committed, JournalKey};
+use crate::agreement::journaled::{Journaled, JournaledBatch, Standing};
+use crate::common::message::LedgerTip;
+use crate::common::types::View;
+use crate::common::wire;
 
 impl Raft {
     /// The entries of a journal that follow a ledger's last block. The ledger may be another replica's.

@@ -8,10 +8,10 @@
 use super::log::Log;
 use super::message::Position;
 use super::{Raft, Role, record};
-use crate::engine::Effect;
-use crate::message::{Checkpoint, CheckpointCertificate};
-use crate::types::Sequence;
-use crate::wire;
+use crate::agreement::engine::Effect;
+use crate::common::message::{Checkpoint, CheckpointCertificate};
+use crate::common::types::Sequence;
+use crate::common::wire;
 
 impl Raft {
     /// Asks for the state of the checkpoint at this height, which a majority holds, if too many blocks lead to it.

@@ -10,10 +10,10 @@ use super::reading::Reads;
 use super::rules::{bytes, sends_again};
 use super::transfer::Transfer;
 use super::{Raft, Role};
-use crate::engine::{After, Effect, Reject, To};
-use crate::message::Batch;
-use crate::requests::slow_link_ms;
-use crate::types::{ReplicaId, Sequence, Term};
+use crate::agreement::engine::{After, Effect, Reject, To};
+use crate::agreement::requests::slow_link_ms;
+use crate::common::message::Batch;
+use crate::common::types::{ReplicaId, Sequence, Term};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 

@@ -5,8 +5,8 @@
 //! the newest checkpoint.
 
 use super::message::{Entry, Position};
-use crate::message::Batch;
-use crate::types::{Sequence, Term};
+use crate::common::message::Batch;
+use crate::common::types::{Sequence, Term};
 use std::collections::VecDeque;
 use std::sync::Arc;
 

@@ -6,8 +6,8 @@
 
 use super::Raft;
 use super::message::{Append, Message, Position};
-use crate::engine::To;
-use crate::types::{ReplicaId, Sequence};
+use crate::agreement::engine::To;
+use crate::common::types::{ReplicaId, Sequence};
 
 /// A leader's latest question about the end of a follower's log.
 #[derive(Clone, Copy, Default)]

@@ -5,8 +5,8 @@
 //! [`Message::Forward`], [`Message::Fetch`] and [`Message::Decided`] carry a term: their sender's, unless said
 //! otherwise.
 
-use crate::message::{Batch, SignedRequest};
-use crate::types::{Sequence, Term};
+use crate::common::message::{Batch, SignedRequest};
+use crate::common::types::{Sequence, Term};
 use conclave_crypto::digest::Digest;
 use serde::{Deserialize, Serialize};
 use std::fmt;

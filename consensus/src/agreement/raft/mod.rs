@@ -63,16 +63,16 @@ use self::following::Following;
 use self::log::Log;
 use self::message::{Append, Entry, Message};
 use crate::agreement::checkpoint_lag::CheckpointLag;
-use crate::engine::{
+use crate::agreement::engine::{
     After, Committed, DecodeContext, Effect, Engine, EngineStatus, Input, JournalKey, Record,
     Reject, ReplicaRole, SlotStep, StepKind, To, Verifier,
 };
-use crate::membership::{Genesis, Limits, Membership};
-use crate::quorum::Faults;
-use crate::requests::RequestQueue;
-use crate::state_sync::Installation;
-use crate::types::{ClientId, ReplicaId, Sequence, Term, Timestamp};
-use crate::wire;
+use crate::agreement::installation::Installation;
+use crate::agreement::requests::RequestQueue;
+use crate::common::membership::{Genesis, Limits, Membership};
+use crate::common::quorum::Faults;
+use crate::common::types::{ClientId, ReplicaId, Sequence, Term, Timestamp};
+use crate::common::wire;
 use conclave_crypto::digest::Digest;
 use std::collections::BTreeSet;
 use std::fmt;

@@ -3,11 +3,11 @@
 use super::message::{Entry, Message};
 use super::rules::bytes;
 use super::{Raft, Role};
-use crate::engine::{After, Committed, Effect, Reject, To, idle_mark_pause_ms};
-use crate::message::{Batch, SignedRequest};
-use crate::requests::{self, Offered, Origin};
-use crate::types::{ReplicaId, Sequence};
-use crate::wire;
+use crate::agreement::engine::{After, Committed, Effect, Reject, To, idle_mark_pause_ms};
+use crate::agreement::requests::{self, Offered, Origin};
+use crate::common::message::{Batch, SignedRequest};
+use crate::common::types::{ReplicaId, Sequence};
+use crate::common::wire;
 use std::sync::Arc;
 
 /// The most batches that the ledger was given and has not executed yet.

@@ -11,8 +11,8 @@
 
 use super::rules::{keeps_its_lease, knows_what_is_committed, promised_since_ms};
 use super::{Raft, Role};
-use crate::engine::Effect;
-use crate::types::{ReadToken, ReplicaId, Sequence};
+use crate::agreement::engine::Effect;
+use crate::common::types::{ReadToken, ReplicaId, Sequence};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The most reads that wait for a round.

@@ -11,8 +11,8 @@
 //! All are in canonical encoding. A record cannot be removed, only replaced: so the end of the log is
 //! written with each entry, and falls only where another leader's entries replace a suffix.
 
-use crate::engine::JournalKey;
-use crate::types::{ReplicaId, Sequence, Term};
+use crate::agreement::engine::JournalKey;
+use crate::common::types::{ReplicaId, Sequence, Term};
 use serde::{Deserialize, Serialize};
 
 pub(super) const INITIAL: JournalKey = JournalKey::Named(0);

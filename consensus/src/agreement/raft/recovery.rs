@@ -11,12 +11,12 @@ use super::proposing::KEPT_BYTES_MAX;
 use super::record::{self, Initial, TermAndVote};
 use super::{Raft, RaftConfig};
 use crate::agreement::checkpoint_lag::CheckpointLag;
-use crate::engine::{Effect, JournalKey, Record, Verifier};
-use crate::message::LedgerTip;
-use crate::requests::RequestQueue;
-use crate::state_sync::Installation;
-use crate::types::{Sequence, Timestamp};
-use crate::wire;
+use crate::agreement::engine::{Effect, JournalKey, Record, Verifier};
+use crate::agreement::installation::Installation;
+use crate::agreement::requests::RequestQueue;
+use crate::common::message::LedgerTip;
+use crate::common::types::{Sequence, Timestamp};
+use crate::common::wire;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

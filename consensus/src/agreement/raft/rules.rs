@@ -4,7 +4,7 @@
 use super::Raft;
 use super::message::Position;
 use super::record::TermAndVote;
-use crate::types::{ReplicaId, Sequence, Term};
+use crate::common::types::{ReplicaId, Sequence, Term};
 use conclave_crypto::{mistake, simulation};
 
 /// A limit in bytes. The simulator's is lower, so that its small batches reach it too.

@@ -4,8 +4,8 @@
 use super::message::Message;
 use super::proposing::UNEXECUTED_MAX;
 use super::{Raft, Role};
-use crate::engine::To;
-use crate::types::{ReplicaId, Term};
+use crate::agreement::engine::To;
+use crate::common::types::{ReplicaId, Term};
 
 /// A transfer under way. New requests wait meanwhile.
 pub(super) struct Transfer {

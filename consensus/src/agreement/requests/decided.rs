@@ -5,8 +5,8 @@
 //! peer forwarded it. An older one is not found and is ordered again, and execution answers that it was executed
 //! before: so correctness does not depend on how much is remembered.
 
-use crate::generations::Generations;
-use crate::types::Sequence;
+use crate::common::generations::Generations;
+use crate::common::types::Sequence;
 
 /// The height at which each request was last decided, for some thousands of requests.
 pub(super) type Decided = Generations<Sequence, 8_192>;

@@ -1,8 +1,8 @@
 //! Forwards requests from the replica that a client asked to the primary or leader, which orders them.
 
 use super::{Offered, Origin, Pending, RequestQueue};
-use crate::message::{RequestKey, SignedRequest};
-use crate::types::ReplicaId;
+use crate::common::message::{RequestKey, SignedRequest};
+use crate::common::types::ReplicaId;
 use conclave_crypto::reached;
 use std::sync::Arc;
 

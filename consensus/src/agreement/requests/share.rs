@@ -16,7 +16,7 @@
 //! are on their way. If they were forgotten at once, a client that floods would fill a batch in each such gap.
 
 use super::Origin;
-use crate::types::ClientId;
+use crate::common::types::ClientId;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A share is at least this, however little the clients ask for: a client that imports data is not slowed to one

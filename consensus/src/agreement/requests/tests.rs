@@ -1,7 +1,7 @@
 //! Tests which requests the queue gives out, and how it shares batches out among clients.
 
 use super::*;
-use crate::message::{Request, RequestBody};
+use crate::common::message::{Request, RequestBody};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
 

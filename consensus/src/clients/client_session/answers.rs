@@ -6,11 +6,14 @@ use super::{
     ClientSession, Completion, Destination, Event, Misbehaviour, OPENING, Phase, Proof,
     SessionState, Ticket, WindowEntry,
 };
-use crate::client_wire::{ClientFrame, NodeStatus, Outcome, Refusal};
-use crate::epoch_chain::{EpochLink, MemberKeys};
-use crate::message::{BlockHeader, BlockReplies, EpochEnd, RequestBody, ResultEntry, result_leaf};
-use crate::types::ReplicaId;
-use crate::wire;
+use crate::clients::client_wire::{ClientFrame, NodeStatus};
+use crate::common::epoch_chain::{EpochLink, MemberKeys};
+use crate::common::message::{
+    BlockHeader, BlockReplies, EpochEnd, RequestBody, ResultEntry, result_leaf,
+};
+use crate::common::types::ReplicaId;
+use crate::common::wire;
+use crate::execution::outcome::{Outcome, Refusal};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::mistake;
 use std::sync::Arc;

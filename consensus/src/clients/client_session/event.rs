@@ -2,12 +2,13 @@
 
 use super::primary_guess::Destination;
 use super::tally::ProvenBlock;
-use crate::client_wire::{ClientFrame, NodeStatus, Outcome, Refusal};
-use crate::epoch_chain::{ChainError, MemberKeys};
-use crate::membership::Membership;
-use crate::message::SignedRequest;
-use crate::quorum::Faults;
-use crate::types::{Epoch, ReplicaId, SessionId};
+use crate::clients::client_wire::{ClientFrame, NodeStatus};
+use crate::common::epoch_chain::{ChainError, MemberKeys};
+use crate::common::membership::Membership;
+use crate::common::message::SignedRequest;
+use crate::common::quorum::Faults;
+use crate::common::types::{Epoch, ReplicaId, SessionId};
+use crate::execution::outcome::{Outcome, Refusal};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::merkle::MerklePath;

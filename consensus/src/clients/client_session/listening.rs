@@ -9,8 +9,8 @@
 //! answers.
 
 use super::{ClientSession, Destination};
-use crate::client_wire::ClientFrame;
-use crate::types::{ReplicaId, SessionId};
+use crate::clients::client_wire::ClientFrame;
+use crate::common::types::{ReplicaId, SessionId};
 use conclave_crypto::reached;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -33,11 +33,12 @@ pub use primary_guess::{COPIES_MS, Destination};
 pub use resend_interval::ResendInterval;
 pub use tally::ProvenBlock;
 
-use crate::client_wire::{ClientFrame, NodeFrame, Outcome};
-use crate::epoch_chain::{ChainError, EpochChain, EpochLink, MemberKeys};
-use crate::message::{REQUEST_WINDOW, Request, RequestBody, ResultEntry, SignedRequest};
-use crate::quorum::Faults;
-use crate::types::{Epoch, ReplicaId, RequestNumber, SessionId};
+use crate::clients::client_wire::{ClientFrame, NodeFrame};
+use crate::common::epoch_chain::{ChainError, EpochChain, EpochLink, MemberKeys};
+use crate::common::message::{REQUEST_WINDOW, Request, RequestBody, ResultEntry, SignedRequest};
+use crate::common::quorum::Faults;
+use crate::common::types::{Epoch, ReplicaId, RequestNumber, SessionId};
+use crate::execution::outcome::Outcome;
 use conclave_crypto::digest::Digest;
 use listening::AnswerSelection;
 use primary_guess::PrimaryGuess;

@@ -7,8 +7,8 @@
 //! not answer in time, requests go to all replicas until one is completed and f+1 replicas name a primary again. Each
 //! further time that the same replica fails doubles how long the client avoids it.
 
-use crate::client_wire::NodeStatus;
-use crate::types::{Epoch, ReplicaId};
+use crate::clients::client_wire::NodeStatus;
+use crate::common::types::{Epoch, ReplicaId};
 use conclave_crypto::reached;
 use std::collections::BTreeMap;
 

@@ -1,9 +1,9 @@
 //! Sending and resending, and how long to wait in between.
 
 use super::{ClientSession, Destination, OPENING, Pending, Phase, WindowEntry};
-use crate::client_wire::ClientFrame;
-use crate::message::{Request, RequestBody, SignedRequest};
-use crate::types::{ReplicaId, SessionId};
+use crate::clients::client_wire::ClientFrame;
+use crate::common::message::{Request, RequestBody, SignedRequest};
+use crate::common::types::{ReplicaId, SessionId};
 use conclave_crypto::reached;
 
 /// Resends after a proven Duplicate, before the Duplicate is taken for the answer because the original is lost.

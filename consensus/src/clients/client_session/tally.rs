@@ -1,8 +1,8 @@
 //! Counts the replicas that attest each block, until f+1 do.
 
-use crate::epoch_chain::MemberKeys;
-use crate::message::{Attestation, BlockHeader};
-use crate::types::ReplicaId;
+use crate::common::epoch_chain::MemberKeys;
+use crate::common::message::{Attestation, BlockHeader};
+use crate::common::types::ReplicaId;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::VerifyingKey;
 use conclave_crypto::mistake;
@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 /// The most blocks that are remembered for each replica that attests them, and the most proven blocks in all. A correct
 /// replica needs at most one per outstanding request, and one more where a request was ordered twice.
-pub(super) const BLOCKS_MAX: usize = 2 * crate::message::REQUEST_WINDOW as usize;
+pub(super) const BLOCKS_MAX: usize = 2 * crate::common::message::REQUEST_WINDOW as usize;
 
 /// A block that f+1 replicas attested.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -6,13 +6,16 @@ mod listening;
 mod primary_guess;
 
 use super::*;
-use crate::client_wire::{NodeStatus, Refusal};
-use crate::engine::EngineStatus;
-use crate::membership::{Member, Membership, membership_change_digest};
-use crate::message::{Attestation, BlockHeader, BlockReplies, EpochEnd, RequestBody, result_leaf};
-use crate::quorum::Faults;
-use crate::types::{Sequence, Timestamp};
-use crate::wire;
+use crate::agreement::engine::EngineStatus;
+use crate::clients::client_wire::NodeStatus;
+use crate::common::membership::{Member, Membership, membership_change_digest};
+use crate::common::message::{
+    Attestation, BlockHeader, BlockReplies, EpochEnd, RequestBody, result_leaf,
+};
+use crate::common::quorum::Faults;
+use crate::common::types::{Sequence, Timestamp};
+use crate::common::wire;
+use crate::execution::outcome::Refusal;
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::merkle::MerkleTree;
 use conclave_crypto::signature::Signed;
@@ -644,7 +647,7 @@ fn a_primary_that_reads_slowly_for_ever_does_not_keep_a_request_from_the_others(
 
 /// The end of epoch 0, after which `next` are the members, certified by the first three of `cluster`.
 fn end_of_epoch_0(cluster: &Cluster, next: &Membership) -> EpochEnd {
-    use crate::message::{Batch, Checkpoint, CheckpointCertificate, CheckpointVote};
+    use crate::common::message::{Batch, Checkpoint, CheckpointCertificate, CheckpointVote};
     let header = BlockHeader {
         cluster: cluster.id,
         epoch: Epoch(0),

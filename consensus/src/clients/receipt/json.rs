@@ -17,10 +17,10 @@
 //! writes, or wrote in an earlier release.
 
 use super::{RECEIPT_BYTES_MAX, Receipt, ReceiptError, reading};
-use crate::epoch_chain::EpochLink;
-use crate::message::{BlockHeader, Request, RequestBody, SignedRequest};
-use crate::types::{ClientId, ReplicaId, RequestNumber, SessionId};
-use crate::wire;
+use crate::common::epoch_chain::EpochLink;
+use crate::common::message::{BlockHeader, Request, RequestBody, SignedRequest};
+use crate::common::types::{ClientId, ReplicaId, RequestNumber, SessionId};
+use crate::common::wire;
 use conclave_crypto::merkle::MerklePath;
 use conclave_crypto::signature::Signature;
 use serde::{Deserialize, Serialize};

@@ -18,15 +18,15 @@ mod reading;
 #[cfg(test)]
 mod tests;
 
-use crate::client_session::Proof;
-use crate::client_wire::Outcome;
-use crate::epoch_chain::{ChainError, EpochChain, EpochLink, MemberKeys};
-use crate::membership::{Genesis, Member};
-use crate::message::{
+use crate::clients::client_session::Proof;
+use crate::common::epoch_chain::{ChainError, EpochChain, EpochLink, MemberKeys};
+use crate::common::membership::{Genesis, Member};
+use crate::common::message::{
     Attestation, BlockHeader, Request, RequestError, SignedRequest, kind, result_leaf,
 };
-use crate::types::{Epoch, ReplicaId, Sequence, Timestamp};
-use crate::wire;
+use crate::common::types::{Epoch, ReplicaId, Sequence, Timestamp};
+use crate::common::wire;
+use crate::execution::outcome::Outcome;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::VerifyingKey;
 use conclave_crypto::merkle::MerklePath;
@@ -151,7 +151,7 @@ pub enum ReceiptError {
 
 impl Receipt {
     /// The receipt of a completed request; `links` are the changes of members before its epoch, as
-    /// [`crate::client_session::ClientSession::links_before`] has them.
+    /// [`crate::clients::client_session::ClientSession::links_before`] has them.
     #[must_use]
     pub fn new(proof: &Proof, links: &[EpochLink]) -> Self {
         Self {

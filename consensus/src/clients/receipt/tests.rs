@@ -1,11 +1,11 @@
 //! Receipts that hold, and every way of tampering with one.
 
 use super::*;
-use crate::client_session::ProvenBlock;
-use crate::kv::{Answer, OperationResult, Transaction};
-use crate::membership::{Limits, Membership, membership_change_digest};
-use crate::message::{Checkpoint, CheckpointCertificate, CheckpointVote, RequestBody};
-use crate::types::{RequestNumber, SessionId};
+use crate::clients::client_session::ProvenBlock;
+use crate::common::membership::{Limits, Membership, membership_change_digest};
+use crate::common::message::{Checkpoint, CheckpointCertificate, CheckpointVote, RequestBody};
+use crate::common::types::{RequestNumber, SessionId};
+use crate::execution::kv::{Answer, OperationResult, Transaction};
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::merkle::MerkleTree;
 use std::sync::Arc;

@@ -2,12 +2,12 @@
 
 use super::fixture::*;
 use super::*;
-use crate::kv::{KeyValueStore, Transaction};
-use crate::memory_storage::MemoryStorage;
-use crate::message::Batch;
-use crate::storage::TableReader as _;
-use crate::types::Epoch;
-use crate::types::ReplicaId;
+use crate::common::message::Batch;
+use crate::common::types::Epoch;
+use crate::common::types::ReplicaId;
+use crate::execution::kv::{KeyValueStore, Transaction};
+use crate::execution::memory_storage::MemoryStorage;
+use crate::execution::storage::TableReader as _;
 
 const HEIGHTS: u64 = 11;
 const REJOIN_AT: u64 = 6;
@@ -89,7 +89,8 @@ fn after_a_crash_at_any_write_the_same_blocks_lead_to_the_same_ledger() {
     let reference = Arc::new(MemoryStorage::new());
     drive(&reference, false).unwrap();
     let expected = ledger(&reference);
-    let verified = crate::ledger::verify(&*reference, &genesis(), &|_, _| Ok(())).unwrap();
+    let verified =
+        crate::execution::ledger::verify(&*reference, &genesis(), &|_, _| Ok(())).unwrap();
     assert_eq!((verified.ok(), verified.blocks_checked), (true, HEIGHTS), "{verified:?}");
     let mut crashes = 0;
     for (write, late) in (0..reference.writes()).flat_map(|write| [(write, false), (write, true)]) {

@@ -2,14 +2,14 @@
 
 use super::fixture::*;
 use super::*;
+use crate::clients::reads::Reads;
+use crate::common::message::{Batch, Change};
+use crate::common::types::Epoch;
+use crate::common::types::ReplicaId;
+use crate::execution::kv::Transaction;
+use crate::execution::memory_storage::MemoryStorage;
+use crate::execution::storage::TableReader as _;
 use crate::host::{LedgerHost, LedgerNews, LedgerOutput, LedgerTask};
-use crate::kv::Transaction;
-use crate::memory_storage::MemoryStorage;
-use crate::message::{Batch, Change};
-use crate::reads::Reads;
-use crate::storage::TableReader as _;
-use crate::types::Epoch;
-use crate::types::ReplicaId;
 
 fn change(height: u64, epoch: u64, time: u64, change: Change) -> Committed {
     let batch = Batch::new(Timestamp(time), true, Some(change), Vec::new());

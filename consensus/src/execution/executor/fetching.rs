@@ -2,13 +2,13 @@
 //! also keeps its own states at checkpoints, to serve them to other replicas.
 
 use super::Executor;
-use crate::engine::Committed;
-use crate::ledger::{META_CHECKPOINT, META_TRIE_AHEAD, StateAt, read};
-use crate::message::{Checkpoint, CheckpointCertificate};
-use crate::state_machine::StateMachine;
-use crate::state_sync::{FetchNumber, TransferTarget};
-use crate::storage::{Snapshot, Storage, StorageError, Table};
-use crate::types::Sequence;
+use crate::agreement::engine::Committed;
+use crate::common::message::{Checkpoint, CheckpointCertificate};
+use crate::common::types::Sequence;
+use crate::execution::ledger::{META_CHECKPOINT, META_TRIE_AHEAD, StateAt, read};
+use crate::execution::staging::{FetchNumber, TransferTarget};
+use crate::execution::state_machine::StateMachine;
+use crate::execution::storage::{Snapshot, Storage, StorageError, Table};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -1,18 +1,18 @@
 //! A small cluster's genesis and blocks for it, for the tests of this crate.
 
 use super::{Executed, Executor};
-use crate::client_wire::Outcome;
-use crate::engine::{Checkpointed, Committed};
-use crate::kv::{Answer, KeyValueStore, Transaction};
-use crate::membership::{ClientEntry, Genesis, Limits, Member, Membership, Role};
-use crate::memory_storage::MemoryStorage;
-use crate::message::{
+use crate::agreement::engine::{Checkpointed, Committed};
+use crate::common::membership::{ClientEntry, Genesis, Limits, Member, Membership, Role};
+use crate::common::message::{
     Batch, Change, Checkpoint, CheckpointCertificate, CheckpointVote, Rejoin, Request, RequestBody,
     SignedRequest,
 };
-use crate::storage::{Table, TableReader, WriteBatch};
-use crate::types::{Epoch, ReplicaId, RequestNumber, Sequence, SessionId, Timestamp};
-use crate::wire;
+use crate::common::types::{Epoch, ReplicaId, RequestNumber, Sequence, SessionId, Timestamp};
+use crate::common::wire;
+use crate::execution::kv::{Answer, KeyValueStore, Transaction};
+use crate::execution::memory_storage::MemoryStorage;
+use crate::execution::outcome::Outcome;
+use crate::execution::storage::{Table, TableReader, WriteBatch};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::signature::Signed;
@@ -223,6 +223,7 @@ pub(crate) fn install(
     from: &MemoryStorage,
     certificate: &CheckpointCertificate,
 ) -> bool {
-    let header = crate::ledger::header(from, certificate.checkpoint.height).unwrap().unwrap();
+    let header =
+        crate::execution::ledger::header(from, certificate.checkpoint.height).unwrap().unwrap();
     executor.install(&header, certificate, swap(from)).unwrap()
 }

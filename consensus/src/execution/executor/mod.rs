@@ -31,26 +31,26 @@ mod staged;
 #[cfg(test)]
 mod tests;
 
-use crate::client_wire::{Outcome, Refusal};
-use crate::engine::{Committed, NextEpoch};
-use crate::epoch_ends::EpochEnds;
-use crate::ledger::{
-    self, BlockResult, META_CHECKPOINT, META_EPOCH, META_PENDING, META_TIP, PendingCheckpoint,
-    TipRecord, TrieLock, dirty_key, height_key, pending_key, read, results_key,
-};
-use crate::membership::{Limits, Membership};
-use crate::message::{
+use crate::agreement::engine::{Committed, NextEpoch};
+use crate::common::epoch_ends::EpochEnds;
+use crate::common::membership::{Limits, Membership};
+use crate::common::message::{
     Batch, BlockHeader, BlockReplies, CheckpointCertificate, LedgerTip, RequestBody, RequestKey,
     SignedRequest,
 };
-use crate::overlay::{BlockView, Overlay};
-use crate::registry::Registry;
-use crate::sessions::{Admission, RequestPosition, SessionTable};
-use crate::state_machine::{Context, StateMachine};
-use crate::state_trie::DirtyLeaf;
-use crate::storage::{Durability, Snapshot, Storage, StorageError, Table, WriteBatch};
-use crate::types::{ReplicaId, Sequence, Timestamp};
-use crate::wire;
+use crate::common::types::{ReplicaId, Sequence, Timestamp};
+use crate::common::wire;
+use crate::execution::ledger::{
+    self, BlockResult, META_CHECKPOINT, META_EPOCH, META_PENDING, META_TIP, PendingCheckpoint,
+    TipRecord, TrieLock, dirty_key, height_key, pending_key, read, results_key,
+};
+use crate::execution::outcome::{Outcome, Refusal};
+use crate::execution::overlay::{BlockView, Overlay};
+use crate::execution::registry::Registry;
+use crate::execution::sessions::{Admission, RequestPosition, SessionTable};
+use crate::execution::state_machine::{Context, StateMachine};
+use crate::execution::state_trie::DirtyLeaf;
+use crate::execution::storage::{Durability, Snapshot, Storage, StorageError, Table, WriteBatch};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::merkle::MerkleTree;
 use conclave_crypto::signature::Signature;
@@ -59,7 +59,7 @@ use fetching::Fetching;
 use std::cell::OnceCell;
 use std::sync::Arc;
 
-pub use crate::ledger::{CheckpointJob, LedgerHandle, Lookup, StateAt};
+pub use crate::execution::ledger::{CheckpointJob, LedgerHandle, Lookup, StateAt};
 pub use open::OpenError;
 pub use replay::Replay;
 
@@ -412,7 +412,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
     fn change(
         &mut self,
         view: &mut BlockView<'_, S>,
-        batch: &crate::message::Batch,
+        batch: &crate::common::message::Batch,
         height: Sequence,
         timestamp: Timestamp,
     ) -> bool {
@@ -435,7 +435,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         hash: Digest,
         marked: bool,
         next: &Option<NextEpoch>,
-        batch: &crate::message::Batch,
+        batch: &crate::common::message::Batch,
     ) -> Result<Option<PendingCheckpoint>, StorageError> {
         let BlockHeader { height, timestamp, epoch, .. } = *header;
         let due = self.tip.checkpoint_timestamp.plus(MARKED_CHECKPOINT_INTERVAL_MS);

@@ -1,19 +1,19 @@
 //! Opening a ledger, and finishing what a kill or a power loss interrupted.
 
 use super::{Executor, Fetching, write_state};
-use crate::ledger::{
+use crate::common::membership::Genesis;
+use crate::common::types::{ReplicaId, Sequence, Timestamp};
+use crate::common::wire;
+use crate::execution::ledger::{
     self, LedgerHandle, META_CLUSTER, META_DIVERGED, META_EPOCH, META_FORMAT, META_TIP, TipRecord,
     TrieLock, dirty_key, read,
 };
-use crate::membership::Genesis;
-use crate::overlay::Overlay;
-use crate::registry::Registry;
-use crate::sessions::SessionTable;
-use crate::state_machine::StateMachine;
-use crate::state_sync::Swap;
-use crate::storage::{Durability, Storage, StorageError, Table, WriteBatch};
-use crate::types::{ReplicaId, Sequence, Timestamp};
-use crate::wire;
+use crate::execution::overlay::Overlay;
+use crate::execution::registry::Registry;
+use crate::execution::sessions::SessionTable;
+use crate::execution::staging::Swap;
+use crate::execution::state_machine::StateMachine;
+use crate::execution::storage::{Durability, Storage, StorageError, Table, WriteBatch};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::reached;

@@ -1,11 +1,11 @@
 //! Reads that are not ordered and run on the state at the tip.
 
 use super::{BLOCK_ANSWER_BYTES_MAX, Executor};
-use crate::overlay::BlockView;
-use crate::read_wire::{Found, State};
-use crate::state_machine::{Context, StateMachine};
-use crate::storage::{Storage, StorageError};
-use crate::types::ClientId;
+use crate::common::types::ClientId;
+use crate::execution::outcome::{Found, State};
+use crate::execution::overlay::BlockView;
+use crate::execution::state_machine::{Context, StateMachine};
+use crate::execution::storage::{Storage, StorageError};
 
 impl<S: Storage, M: StateMachine> Executor<S, M> {
     /// Runs a read-only transaction at the tip. The answer is [`Found::NotReadOnly`] if the transaction would change

@@ -1,18 +1,18 @@
 //! Replacing the ledger's state: setting aside blocks that differ, and installing certified state.
 
 use super::Executor;
-use crate::ledger::{
+use crate::common::message::{BlockHeader, Checkpoint, CheckpointCertificate};
+use crate::common::types::{Sequence, Timestamp};
+use crate::common::wire;
+use crate::execution::ledger::{
     self, ASIDE, ASIDE_END, FirstBlock, META_CHECKPOINT, META_DIVERGED, META_EPOCH, META_FIRST,
     META_PENDING, META_TIP, META_TRIE_AHEAD, TipRecord, certificate_key, height_key, read,
     results_key,
 };
-use crate::message::{BlockHeader, Checkpoint, CheckpointCertificate};
-use crate::registry::Registry;
-use crate::sessions::SessionTable;
-use crate::state_machine::StateMachine;
-use crate::storage::{Durability, Storage, StorageError, Table, WriteBatch};
-use crate::types::{Sequence, Timestamp};
-use crate::wire;
+use crate::execution::registry::Registry;
+use crate::execution::sessions::SessionTable;
+use crate::execution::state_machine::StateMachine;
+use crate::execution::storage::{Durability, Storage, StorageError, Table, WriteBatch};
 use conclave_crypto::reached;
 
 /// A key above every key that consists of heights.

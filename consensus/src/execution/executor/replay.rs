@@ -1,15 +1,15 @@
 //! Executing a ledger's batches again on a separate state, to check the headers and the state that the ledger holds.
 
 use super::{Executor, OpenError};
-use crate::ledger::StoredBlock;
-use crate::membership::Genesis;
-use crate::message::CheckpointCertificate;
-use crate::state_machine::StateMachine;
-use crate::storage::{
+use crate::common::membership::Genesis;
+use crate::common::message::CheckpointCertificate;
+use crate::common::types::ReplicaId;
+use crate::execution::ledger::StoredBlock;
+use crate::execution::state_machine::StateMachine;
+use crate::execution::storage::{
     Durability, Entry, Snapshot, Storage, StorageError, Table, TableReader, Visitor, Write,
     WriteBatch, first_difference,
 };
-use crate::types::ReplicaId;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
 use std::sync::Arc;

@@ -1,13 +1,13 @@
 //! Storing the certificates of stable checkpoints and the ends of epochs.
 
 use super::Executor;
-use crate::engine::NextEpoch;
-use crate::ledger::{META_EPOCH, certificate_key, epoch_end_key};
-use crate::message::{CheckpointCertificate, EpochEnd};
-use crate::state_machine::StateMachine;
-use crate::storage::{Durability, Storage, StorageError, Table, WriteBatch};
-use crate::types::Sequence;
-use crate::wire;
+use crate::agreement::engine::NextEpoch;
+use crate::common::message::{CheckpointCertificate, EpochEnd};
+use crate::common::types::Sequence;
+use crate::common::wire;
+use crate::execution::ledger::{META_EPOCH, certificate_key, epoch_end_key};
+use crate::execution::state_machine::StateMachine;
+use crate::execution::storage::{Durability, Storage, StorageError, Table, WriteBatch};
 
 /// The most certificates that are read from the table. It holds at most two: the newest that the ledger has reached,
 /// and one above the tip.

@@ -1,11 +1,11 @@
 //! The executor's part in state transfer: updating the trie before a fetch, and swapping in the fetched state after it.
 
 use super::Executor;
-use crate::ledger::{self, META_TRIE_AHEAD};
-use crate::state_machine::StateMachine;
-use crate::state_sync::{Swap, SwapError, SwapStep, TransferTarget};
-use crate::state_trie;
-use crate::storage::{Durability, Storage, StorageError, Table, WriteBatch};
+use crate::execution::ledger::{self, META_TRIE_AHEAD};
+use crate::execution::staging::{Swap, SwapError, SwapStep, TransferTarget};
+use crate::execution::state_machine::StateMachine;
+use crate::execution::state_trie;
+use crate::execution::storage::{Durability, Storage, StorageError, Table, WriteBatch};
 use conclave_crypto::digest::Digest;
 
 /// The size of a write batch of a swap, bytes. It is small in tests, so that a swap takes many batches.

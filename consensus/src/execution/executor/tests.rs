@@ -1,13 +1,15 @@
 use super::fixture::*;
 use super::*;
-use crate::kv::{ANSWER_BYTES_MAX, Answer, KeyValueStore, Operation, OperationResult, Transaction};
-use crate::ledger::META_FORMAT;
-use crate::membership::Genesis;
-use crate::memory_storage::MemoryStorage;
-use crate::message::{Attestation, Batch, result_leaf};
-use crate::state_trie;
-use crate::storage::{TableReader as _, counting::CountingStorage};
-use crate::types::{Epoch, SessionId};
+use crate::common::membership::Genesis;
+use crate::common::message::{Attestation, Batch, result_leaf};
+use crate::common::types::{Epoch, SessionId};
+use crate::execution::kv::{
+    ANSWER_BYTES_MAX, Answer, KeyValueStore, Operation, OperationResult, Transaction,
+};
+use crate::execution::ledger::META_FORMAT;
+use crate::execution::memory_storage::MemoryStorage;
+use crate::execution::state_trie;
+use crate::execution::storage::{TableReader as _, counting::CountingStorage};
 use conclave_crypto::signature::Signed;
 use std::sync::atomic::Ordering::Relaxed;
 

@@ -1,7 +1,7 @@
 //! Constructors of common transactions.
 
 use super::{Answer, Compare, Operation, Relation, Target, Transaction};
-use crate::wire;
+use crate::common::wire;
 
 impl Transaction {
     /// Runs one operation unconditionally.

@@ -12,7 +12,7 @@ mod tests;
 pub use build::prefix_end;
 pub use store::{ANSWER_BYTES_MAX, KeyValueStore, OPERATIONS_MAX, RANGE_BYTES_MAX, Stored};
 
-use crate::types::Sequence;
+use crate::common::types::Sequence;
 use serde::{Deserialize, Serialize};
 
 /// One atomic transaction.
@@ -129,7 +129,7 @@ pub enum Answer {
         results: Vec<OperationResult>,
     },
     /// The transaction was refused and changed nothing.
-    Refused(crate::client_wire::Refusal),
+    Refused(crate::execution::outcome::Refusal),
 }
 
 /// The result of one [`Operation`].

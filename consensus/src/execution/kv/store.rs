@@ -17,13 +17,13 @@
 //! | rest  | the value                                            |
 
 use super::{Answer, KeyValue, OperationResult, Relation};
-use crate::client_wire::Refusal;
-use crate::membership::Role;
-use crate::overlay::TransactionView;
-use crate::state_machine::{Context, StateMachine, StateView};
-use crate::storage::{StorageError, Table};
-use crate::types::Sequence;
-use crate::wire;
+use crate::common::membership::Role;
+use crate::common::types::Sequence;
+use crate::common::wire;
+use crate::execution::outcome::Refusal;
+use crate::execution::overlay::TransactionView;
+use crate::execution::state_machine::{Context, StateMachine, StateView};
+use crate::execution::storage::{StorageError, Table};
 use serde::Deserialize;
 use serde_bytes::Bytes;
 use std::ops::ControlFlow;
@@ -407,7 +407,7 @@ fn read(key: &[u8], row: &[u8], budget: &mut usize) -> Result<KeyValue, Stop> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv;
+    use crate::execution::kv;
 
     fn is_same_target(owned: &kv::Target, borrowed: &Target<'_>) -> bool {
         match owned {

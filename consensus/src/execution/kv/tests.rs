@@ -2,13 +2,13 @@ mod replay;
 mod work;
 
 use super::*;
-use crate::client_wire::Refusal;
-use crate::membership::{ClientEntry, Limits, Role};
-use crate::memory_storage::MemoryStorage;
-use crate::overlay::BlockView;
-use crate::state_machine::{Context, StateMachine, StateView};
-use crate::storage::{Storage, Table, TableReader};
-use crate::types::{ClientId, Timestamp};
+use crate::common::membership::{ClientEntry, Limits, Role};
+use crate::common::types::{ClientId, Timestamp};
+use crate::execution::memory_storage::MemoryStorage;
+use crate::execution::outcome::Refusal;
+use crate::execution::overlay::BlockView;
+use crate::execution::state_machine::{Context, StateMachine, StateView};
+use crate::execution::storage::{Storage, Table, TableReader};
 
 struct Machine<'a, S = MemoryStorage> {
     view: BlockView<'a, S>,
@@ -272,7 +272,7 @@ fn ranges_are_paged_by_limit_and_by_bytes() {
         if !more {
             break;
         }
-        from = seen.last().map(|last| crate::overlay::after(last));
+        from = seen.last().map(|last| crate::execution::overlay::after(last));
     }
     let expected: Vec<Vec<u8>> = (0..200).map(|n| format!("p/{n:03}").into_bytes()).collect();
     assert_eq!(seen, expected);

@@ -3,15 +3,15 @@
 //! Every block is checked against its parent's hash, its body against the digest that was agreed on, its results
 //! against the results root, and its commit certificate against the members of its epoch. The commit certificate proves
 //! the batch. A quorum's CHECKPOINTs prove the header, all blocks below it, and the state. Above the last such
-//! checkpoint, a block's answers are proven only by executing its batch again ([`crate::executor::Replay`]).
+//! checkpoint, a block's answers are proven only by executing its batch again ([`crate::execution::executor::Replay`]).
 
 use super::{StoredBlock, results_tree};
-use crate::engine::Committed;
-use crate::epoch_chain::MemberKeys;
-use crate::membership::{Genesis, Membership};
-use crate::message::{Batch, BlockHeader, Checkpoint, CheckpointCertificate, EpochEnd};
-use crate::quorum::Faults;
-use crate::types::{Sequence, Timestamp};
+use crate::agreement::engine::Committed;
+use crate::common::epoch_chain::MemberKeys;
+use crate::common::membership::{Genesis, Membership};
+use crate::common::message::{Batch, BlockHeader, Checkpoint, CheckpointCertificate, EpochEnd};
+use crate::common::quorum::Faults;
+use crate::common::types::{Sequence, Timestamp};
 use conclave_crypto::digest::Digest;
 
 /// Checks the engine's proof that a batch was decided, by the members of its epoch.

@@ -2,16 +2,16 @@
 //!
 //! A block that is a checkpoint stores a pending job in its own write batch. The job applies the rows that changed
 //! since the previous checkpoint to the trie. Its last write batch is synced, and also removes those dirty rows and the
-//! job. After a crash, [`crate::executor::Executor::pending_checkpoints`] finds the job again, and it runs from its
+//! job. After a crash, [`crate::execution::executor::Executor::pending_checkpoints`] finds the job again, and it runs from its
 //! start. Meanwhile execution goes on, and stores its dirty rows under the next interval. Jobs run in order of height,
 //! one at a time.
 
 use super::{META_CHECKPOINT, META_TRIE_AHEAD, dirty_key, parse, pending_key, read};
-use crate::engine::{Checkpointed, NextEpoch};
-use crate::message::Checkpoint;
-use crate::state_trie::{self, DirtyLeaf, InnerCache};
-use crate::storage::{Durability, Snapshot, Storage, StorageError, Table, WriteBatch};
-use crate::types::{Epoch, Sequence};
+use crate::agreement::engine::{Checkpointed, NextEpoch};
+use crate::common::message::Checkpoint;
+use crate::common::types::{Epoch, Sequence};
+use crate::execution::state_trie::{self, DirtyLeaf, InnerCache};
+use crate::execution::storage::{Durability, Snapshot, Storage, StorageError, Table, WriteBatch};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::{mistake, simulation};
 use parking_lot::Mutex;
@@ -119,7 +119,7 @@ impl CheckpointJob {
             let (state_root, mut batch) = fold(storage, &mut cache, *interval_start)?;
             let checkpoint =
                 Checkpoint { epoch: *epoch, height: *height, header: *header, state_root };
-            batch.put(Table::Meta, META_CHECKPOINT, crate::wire::encode(&checkpoint));
+            batch.put(Table::Meta, META_CHECKPOINT, crate::common::wire::encode(&checkpoint));
             batch.delete(Table::Meta, pending_key(*height));
             batch.delete(Table::Meta, META_TRIE_AHEAD);
             let (from, to) = dirty_range(*interval_start);

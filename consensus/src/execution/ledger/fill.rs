@@ -8,14 +8,14 @@ use super::{
     BlockResult, FirstBlock, LedgerHandle, META_FIRST, damaged, epoch_end_key, header, height_key,
     read, results, results_key, results_tree,
 };
-use crate::engine::Committed;
-use crate::executor::BLOCK_ANSWER_BYTES_MAX;
-use crate::kv::ANSWER_BYTES_MAX;
-use crate::membership::Membership;
-use crate::message::{Batch, BlockHeader, EpochEnd};
-use crate::storage::{Durability, Storage, StorageError, Table, WriteBatch};
-use crate::types::{Epoch, Sequence};
-use crate::wire::{self, FRAME_BYTES_MAX, WireError};
+use crate::agreement::engine::Committed;
+use crate::common::membership::Membership;
+use crate::common::message::{Batch, BlockHeader, EpochEnd};
+use crate::common::types::{Epoch, Sequence};
+use crate::common::wire::{self, FRAME_BYTES_MAX, WireError};
+use crate::execution::executor::BLOCK_ANSWER_BYTES_MAX;
+use crate::execution::kv::ANSWER_BYTES_MAX;
+use crate::execution::storage::{Durability, Storage, StorageError, Table, WriteBatch};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 

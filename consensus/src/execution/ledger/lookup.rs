@@ -5,9 +5,9 @@
 //! answers of the block that was read last stay in memory, and each lookup reports how many bytes it had to read.
 
 use super::{BlockResult, LedgerHandle, read, replies, results_key, results_tree};
-use crate::message::{BlockHeader, BlockReplies, SignedRequest};
-use crate::sessions::{self, RequestPosition};
-use crate::storage::{Storage, StorageError, Table};
+use crate::common::message::{BlockHeader, BlockReplies, SignedRequest};
+use crate::execution::sessions::{self, RequestPosition};
+use crate::execution::storage::{Storage, StorageError, Table};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::merkle::MerkleTree;
 use parking_lot::Mutex;

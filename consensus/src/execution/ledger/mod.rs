@@ -1,8 +1,8 @@
 //! The ledger's tables: blocks, certificates, and facts about the ledger itself.
 //!
-//! Only the ledger's owner writes blocks ([`crate::executor`], and [`LedgerHandle::fill`] for older ones);
+//! Only the ledger's owner writes blocks ([`crate::execution::executor`], and [`LedgerHandle::fill`] for older ones);
 //! checkpoint jobs write the state trie ([`CheckpointJob`]); any thread may read ([`LedgerHandle`]). Heights and epochs
-//! in keys are big endian, so that keys sort as numbers do. "wire" is the encoding of [`crate::wire`].
+//! in keys are big endian, so that keys sort as numbers do. "wire" is the encoding of [`crate::common::wire`].
 //!
 //! | table                  | key                       | value                                       |
 //! |------------------------|---------------------------|---------------------------------------------|
@@ -12,20 +12,20 @@
 //! | [`Table::Commits`]     | height (8)                | the engine's commit certificate             |
 //! | [`Table::Checkpoints`] | `c`, height (8)           | [`CheckpointCertificate`], wire; the newest, and the newest that the tip has reached |
 //! | [`Table::Checkpoints`] | `e`, epoch (8)            | [`EpochEnd`] of that epoch, wire; all       |
-//! | [`Table::Dirty`]       | first height of the interval (8), height (8) | the block's [`crate::state_trie::DirtyLeaf`]s, wire |
+//! | [`Table::Dirty`]       | first height of the interval (8), height (8) | the block's [`crate::execution::state_trie::DirtyLeaf`]s, wire |
 //! | [`Table::Evidence`]    | `aside/`, height (8), part| what [`Table::Blocks`] (0, 1), Bodies (2) and Commits (3) held of a block set aside |
 //! | [`Table::Meta`]        | `format`                  | [`FORMAT`] (4, little endian)               |
 //! | [`Table::Meta`]        | `cluster`                 | cluster id (32)                             |
 //! | [`Table::Meta`]        | `tip`                     | [`TipRecord`], wire                         |
 //! | [`Table::Meta`]        | `first`                   | [`FirstBlock`], wire; absent when the chain begins at 1 |
-//! | [`Table::Meta`]        | `checkpoint`              | [`crate::message::Checkpoint`] that the state trie stands at, wire |
-//! | [`Table::Meta`]        | `epoch`                   | [`crate::engine::NextEpoch`] that the tip began and that is not yet stable, wire |
+//! | [`Table::Meta`]        | `checkpoint`              | [`crate::common::message::Checkpoint`] that the state trie stands at, wire |
+//! | [`Table::Meta`]        | `epoch`                   | [`crate::agreement::engine::NextEpoch`] that the tip began and that is not yet stable, wire |
 //! | [`Table::Meta`]        | `pending/`, height (8)    | a checkpoint job that has not ended, wire   |
 //! | [`Table::Meta`]        | `folded`                  | a height (8); present while the trie may contain changes made after `checkpoint` |
 //! | [`Table::Meta`]        | `diverged`                | [`CheckpointCertificate`] that this ledger differs from, wire |
 //!
-//! The replicated tables are described where they are written: [`crate::kv`], [`crate::sessions`],
-//! [`crate::registry`].
+//! The replicated tables are described where they are written: [`crate::execution::kv`], [`crate::execution::sessions`],
+//! [`crate::execution::registry`].
 
 mod chain;
 mod checkpoint;
@@ -44,13 +44,13 @@ pub use reader::LedgerHandle;
 pub use supplies::BatchSupplier;
 pub use verify::{Verified, certificate, execute_again, verify};
 
-use crate::message::{
+use crate::common::message::{
     BlockHeader, BlockReplies, CheckpointCertificate, EpochEnd, ResultEntry, result_leaf,
 };
-use crate::quorum::Faults;
-use crate::storage::{Storage, StorageError, Table};
-use crate::types::{Epoch, ReplicaId, Sequence, Timestamp};
-use crate::wire;
+use crate::common::quorum::Faults;
+use crate::common::types::{Epoch, ReplicaId, Sequence, Timestamp};
+use crate::common::wire;
+use crate::execution::storage::{Storage, StorageError, Table};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::merkle::{MerklePath, MerkleTree};
 use conclave_crypto::signature::Signature;
@@ -115,7 +115,7 @@ impl FirstBlock {
 pub struct BlockResult {
     /// The request's digest.
     pub request: Digest,
-    /// The encoding of its [`crate::client_wire::Outcome`].
+    /// The encoding of its [`crate::execution::outcome::Outcome`].
     #[serde(with = "serde_bytes")]
     pub outcome: Vec<u8>,
 }
@@ -281,5 +281,5 @@ pub fn epoch_ends<S: Storage>(
 /// When the storage fails.
 pub fn awaits_certified_state(storage: &impl Storage) -> Result<bool, StorageError> {
     let diverged = storage.get(Table::Meta, META_DIVERGED)?.is_some();
-    Ok(diverged || crate::state_sync::Swap::interrupted(storage.snapshot()?)?.is_some())
+    Ok(diverged || crate::execution::staging::Swap::interrupted(storage.snapshot()?)?.is_some())
 }

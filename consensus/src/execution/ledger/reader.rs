@@ -5,13 +5,15 @@
 use super::{
     ASIDE, ASIDE_END, META_TIP, TipRecord, damaged, header, height_key, lookup::LastAnswers, read,
 };
-use crate::engine::Committed;
-use crate::evidence::{Accusation, EvidenceFile};
-use crate::message::{Attestation, Batch, BlockHeader, CheckpointCertificate, EpochEnd, unsigned};
-use crate::quorum::Faults;
-use crate::storage::{Storage, StorageError, Table};
-use crate::types::{Epoch, ReplicaId, Sequence};
-use crate::wire;
+use crate::agreement::engine::Committed;
+use crate::agreement::evidence::{Accusation, EvidenceFile};
+use crate::common::message::{
+    Attestation, Batch, BlockHeader, CheckpointCertificate, EpochEnd, unsigned,
+};
+use crate::common::quorum::Faults;
+use crate::common::types::{Epoch, ReplicaId, Sequence};
+use crate::common::wire;
+use crate::execution::storage::{Storage, StorageError, Table};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::signature::{Signature, Signed};

@@ -1,12 +1,12 @@
 //! Decided batches for replicas that are behind, each supplied at a limited rate.
 
 use super::LedgerHandle;
-use crate::allowance::ByteRate;
-use crate::engine::{Committed, RUN_BLOCKS, RUN_BYTES};
-use crate::message::EpochEnd;
-use crate::storage::{Storage, StorageError};
-use crate::types::{Epoch, ReplicaId, Sequence};
-use crate::wire;
+use crate::agreement::engine::{Committed, RUN_BLOCKS, RUN_BYTES};
+use crate::common::allowance::ByteRate;
+use crate::common::message::EpochEnd;
+use crate::common::types::{Epoch, ReplicaId, Sequence};
+use crate::common::wire;
+use crate::execution::storage::{Storage, StorageError};
 use std::collections::BTreeMap;
 
 /// Bytes supplied to one replica in a second, so that a replica that asks again and again does not starve agreement.
@@ -70,7 +70,7 @@ impl<S: Storage> BatchSupplier<S> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::executor::fixture::ledger_of;
+    use crate::execution::executor::fixture::ledger_of;
 
     #[test]
     fn each_peer_is_supplied_with_batches_at_a_limited_rate_of_its_own() {

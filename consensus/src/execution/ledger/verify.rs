@@ -11,13 +11,13 @@ use super::{
     TipRecord, checkpoint, epoch_end_key, header, height_key, read, stable_certificate,
     stored_block,
 };
-use crate::executor::Replay;
-use crate::membership::Genesis;
-use crate::message::{BlockHeader, Checkpoint, CheckpointCertificate, EpochEnd};
-use crate::state_machine::StateMachine;
-use crate::state_trie;
-use crate::storage::{Storage, StorageError, Table};
-use crate::types::{Epoch, Sequence};
+use crate::common::membership::Genesis;
+use crate::common::message::{BlockHeader, Checkpoint, CheckpointCertificate, EpochEnd};
+use crate::common::types::{Epoch, Sequence};
+use crate::execution::executor::Replay;
+use crate::execution::state_machine::StateMachine;
+use crate::execution::state_trie;
+use crate::execution::storage::{Storage, StorageError, Table};
 
 /// What [`verify`] found.
 #[derive(Clone, Debug, PartialEq, Eq)]

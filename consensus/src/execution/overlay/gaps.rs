@@ -5,7 +5,7 @@
 //! again, and a transaction of n deletes and n ranges would read n² rows.
 
 use super::after;
-use crate::storage::{Storage, StorageError, Table, Visitor};
+use crate::execution::storage::{Storage, StorageError, Table, Visitor};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ops::{Bound, ControlFlow};

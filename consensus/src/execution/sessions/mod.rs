@@ -14,19 +14,19 @@
 //! | `p`, client (32), session (8, BE), number ÷ 32 (8, BE)  | the page's recorded requests, 52 bytes each, by number |
 //!
 //! A recorded request in a page is number (8), height (8), index (4), little endian, and the request's digest (32). A
-//! session has at most 1,024 recorded requests (the window that [`crate::message::REQUEST_WINDOW`] allows above the
+//! session has at most 1,024 recorded requests (the window that [`crate::common::message::REQUEST_WINDOW`] allows above the
 //! fence), so at most 33 pages. A block writes each `h` row and each page that it touched once, however many of its
 //! requests touched them.
 //!
 //! [`SessionTable`] keeps recently used sessions parsed. After each block it holds what the storage
 //! holds, so it may forget any of them at any time.
 
-use crate::client_wire::Refusal;
-use crate::message::{RequestKey, SignedRequest};
-use crate::state_machine::StateView;
-use crate::storage::{Storage, StorageError, Table};
-use crate::types::{ClientId, RequestNumber, Sequence, SessionId};
-use crate::wire;
+use crate::common::message::{RequestKey, SignedRequest};
+use crate::common::types::{ClientId, RequestNumber, Sequence, SessionId};
+use crate::common::wire;
+use crate::execution::outcome::Refusal;
+use crate::execution::state_machine::StateView;
+use crate::execution::storage::{Storage, StorageError, Table};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::{mistake, reached};
 use serde::{Deserialize, Serialize};

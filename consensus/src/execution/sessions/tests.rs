@@ -1,11 +1,11 @@
 //! The session table against a model that implements the rules as simply as possible.
 
 use super::*;
-use crate::executor::fixture::{ADMIN, open_session, submit};
-use crate::kv::Transaction;
-use crate::memory_storage::MemoryStorage;
-use crate::overlay::BlockView;
-use crate::storage::{Durability, TableReader as _, WriteBatch};
+use crate::execution::executor::fixture::{ADMIN, open_session, submit};
+use crate::execution::kv::Transaction;
+use crate::execution::memory_storage::MemoryStorage;
+use crate::execution::overlay::BlockView;
+use crate::execution::storage::{Durability, TableReader as _, WriteBatch};
 use proptest::prelude::*;
 use std::sync::Arc;
 

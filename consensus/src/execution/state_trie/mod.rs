@@ -49,7 +49,7 @@ pub use rebuild::{differences, first_difference, root_of_tables};
 pub use update::update;
 pub(crate) use update::update_cached;
 
-use crate::storage::{Snapshot, StorageError, Table};
+use crate::execution::storage::{Snapshot, StorageError, Table};
 use conclave_crypto::digest::{Digest, Hasher, digest};
 use serde::{Deserialize, Serialize};
 

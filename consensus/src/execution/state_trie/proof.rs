@@ -3,7 +3,7 @@
 use super::node::{nibble_of, page_summary};
 use super::{Child, DEPTH_MAX, Inner, Node, PAGE_LEAVES_MAX, Position};
 use super::{leaf_digest, load, load_child, path, root_digest, value_digest};
-use crate::storage::{Snapshot, StorageError, Table};
+use crate::execution::storage::{Snapshot, StorageError, Table};
 use conclave_crypto::digest::Digest;
 use serde::{Deserialize, Serialize};
 

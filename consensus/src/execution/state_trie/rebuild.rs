@@ -3,7 +3,7 @@
 use super::node::{nibble_of, page_summary};
 use super::{Child, Inner, PAGE_LEAVES_MAX, leaf_digest, path, root_digest, value_digest};
 use super::{DirtyLeaf, Node, Position, load, replicated};
-use crate::storage::{Snapshot, StorageError, Table};
+use crate::execution::storage::{Snapshot, StorageError, Table};
 use conclave_crypto::digest::Digest;
 
 /// Rows read at a time.

@@ -2,8 +2,8 @@
 //! built anew from the tables.
 
 use super::*;
-use crate::memory_storage::MemoryStorage;
-use crate::storage::{Durability, Storage, TableReader, WriteBatch};
+use crate::execution::memory_storage::MemoryStorage;
+use crate::execution::storage::{Durability, Storage, TableReader, WriteBatch};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 
@@ -30,7 +30,7 @@ fn apply(storage: &MemoryStorage, changes: &[(Table, u16, Option<Vec<u8>>)]) -> 
 }
 
 /// The stored nodes: equal contents must leave equal nodes, and nothing besides.
-fn nodes(storage: &MemoryStorage) -> Vec<crate::storage::Entry> {
+fn nodes(storage: &MemoryStorage) -> Vec<crate::execution::storage::Entry> {
     storage.scan(Table::Trie, &[], None, usize::MAX).unwrap()
 }
 
@@ -109,10 +109,10 @@ proptest! {
         let key = key(3);
         let value = storage.get(Table::Store, &key).unwrap();
         let proof = prove(&*storage.snapshot().unwrap(), Table::Store, &key).unwrap();
-        let mut bytes = crate::wire::encode(&proof);
+        let mut bytes = crate::common::wire::encode(&proof);
         let bit = bit.index(bytes.len() * 8);
         bytes[bit / 8] ^= 1 << (bit % 8);
-        if let Ok(forged) = crate::wire::decode::<TrieProof>(&bytes, 1 << 20) {
+        if let Ok(forged) = crate::common::wire::decode::<TrieProof>(&bytes, 1 << 20) {
             prop_assert!(forged.verify(&root, Table::Store, &key, value.as_deref()).is_err());
         }
     }

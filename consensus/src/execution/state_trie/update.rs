@@ -3,7 +3,7 @@
 use super::node::nibble_of;
 use super::{Child, DirtyLeaf, Inner, InnerCache, Leaf, Node, PAGE_LEAVES_MAX, Position};
 use super::{leaf_digest, load, load_child, root_digest};
-use crate::storage::{Snapshot, StorageError, Table, WriteBatch};
+use crate::execution::storage::{Snapshot, StorageError, Table, WriteBatch};
 use conclave_crypto::digest::Digest;
 use std::collections::VecDeque;
 

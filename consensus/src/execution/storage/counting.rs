@@ -3,7 +3,7 @@
 use super::{
     Durability, Entry, Snapshot, Storage, StorageError, Table, TableReader, Visitor, WriteBatch,
 };
-use crate::memory_storage::MemoryStorage;
+use crate::execution::memory_storage::MemoryStorage;
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};

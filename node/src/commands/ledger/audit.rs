@@ -8,14 +8,14 @@ use super::{Output, print, scratch};
 use crate::commands::CommandError;
 use crate::storage::{RocksStorage, SharedResources};
 use conclave_config::{CommitCertificateText, ExitCode, Protocol, genesis};
-use conclave_consensus::executor::Replay;
-use conclave_consensus::kv::KeyValueStore;
-use conclave_consensus::ledger::{BlockResult, Chain, StoredBlock};
-use conclave_consensus::membership::Genesis;
-use conclave_consensus::message::{
+use conclave_consensus::common::membership::Genesis;
+use conclave_consensus::common::message::{
     Batch, BlockHeader, Change, CheckpointCertificate, Rejoin, SignedRequest,
 };
-use conclave_consensus::types::{Epoch, ReplicaId, Sequence, Timestamp};
+use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, Timestamp};
+use conclave_consensus::execution::executor::Replay;
+use conclave_consensus::execution::kv::KeyValueStore;
+use conclave_consensus::execution::ledger::{BlockResult, Chain, StoredBlock};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::KeyCache;
 use conclave_crypto::signature::{Signature, Signed};

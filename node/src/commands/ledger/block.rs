@@ -4,19 +4,21 @@ use super::extended::Ledger;
 use super::{Home, Output, height, print, unreadable};
 use crate::commands::CommandError;
 use conclave_config::{CommitCertificateText, ExitCode, Protocol, date};
-use conclave_consensus::client_wire::Outcome;
-use conclave_consensus::kv::{Answer, Compare, KeyValue, Operation, OperationResult, Relation};
-use conclave_consensus::kv::{Stored, Target, Transaction};
-use conclave_consensus::ledger::{
+use conclave_consensus::common::message::{
+    BlockHeader, Change, CheckpointCertificate, RequestBody, SignedRequest,
+};
+use conclave_consensus::common::types::Sequence;
+use conclave_consensus::common::wire;
+use conclave_consensus::execution::kv::{
+    Answer, Compare, KeyValue, Operation, OperationResult, Relation,
+};
+use conclave_consensus::execution::kv::{Stored, Target, Transaction};
+use conclave_consensus::execution::ledger::{
     BlockResult, StoredBlock, awaits_certified_state, certificate, header, stable_certificate,
     stored_block,
 };
-use conclave_consensus::message::{
-    BlockHeader, Change, CheckpointCertificate, RequestBody, SignedRequest,
-};
-use conclave_consensus::storage::{Table, TableReader as _};
-use conclave_consensus::types::Sequence;
-use conclave_consensus::wire;
+use conclave_consensus::execution::outcome::Outcome;
+use conclave_consensus::execution::storage::{Table, TableReader as _};
 use data_encoding::{BASE64, HEXLOWER};
 use serde_json::{Value, json};
 use std::io::Write;

@@ -4,8 +4,10 @@ use super::extended::Ledger;
 use super::{Home, Output, height, print, unreadable};
 use crate::commands::CommandError;
 use conclave_config::ExitCode;
-use conclave_consensus::storage::{StorageError, Table, TableReader as _, first_difference};
-use conclave_consensus::types::Sequence;
+use conclave_consensus::common::types::Sequence;
+use conclave_consensus::execution::storage::{
+    StorageError, Table, TableReader as _, first_difference,
+};
 use serde_json::{Value, json};
 use std::io::Write;
 

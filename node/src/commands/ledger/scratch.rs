@@ -3,9 +3,9 @@
 use crate::commands::CommandError;
 use crate::storage::{Kind, RocksStorage, SharedResources};
 use conclave_config::ExitCode;
-use conclave_consensus::executor::Replay;
-use conclave_consensus::kv::KeyValueStore;
-use conclave_consensus::membership::Genesis;
+use conclave_consensus::common::membership::Genesis;
+use conclave_consensus::execution::executor::Replay;
+use conclave_consensus::execution::kv::KeyValueStore;
 use std::fmt::Display;
 use tempfile::TempDir;
 

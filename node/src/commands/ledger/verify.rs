@@ -7,9 +7,11 @@ use crate::commands::CommandError;
 use crate::journal;
 use crate::storage::{Kind, Layered, OpenError, RocksStorage};
 use conclave_config::ExitCode;
-use conclave_consensus::ledger::{Verified, awaits_certified_state, execute_again, verify};
-use conclave_consensus::storage::{Storage as _, StorageError, Table, TableReader};
-use conclave_consensus::types::Sequence;
+use conclave_consensus::common::types::Sequence;
+use conclave_consensus::execution::ledger::{
+    Verified, awaits_certified_state, execute_again, verify,
+};
+use conclave_consensus::execution::storage::{Storage as _, StorageError, Table, TableReader};
 use serde_json::json;
 use std::io::Write;
 use std::sync::Arc;

@@ -1,8 +1,8 @@
 //! What a recovery found, what is certain about its result, and what the operators do next.
 
 use super::survivor::Survivor;
-use conclave_consensus::quorum::Quorums;
-use conclave_consensus::types::{ReplicaId, Sequence};
+use conclave_consensus::common::quorum::Quorums;
+use conclave_consensus::common::types::{ReplicaId, Sequence};
 use serde_json::{Value, json};
 use std::io::{self, Write};
 use std::path::Path;

@@ -4,10 +4,10 @@ use crate::commands::CommandError;
 use crate::commands::ledger::{Home, fault_of, height, unreadable};
 use crate::journal::{Inspected, JournalError, Records};
 use crate::storage::{OpenError, RocksStorage};
-use conclave_consensus::journaled::Journaled;
-use conclave_consensus::ledger::header;
-use conclave_consensus::message::LedgerTip;
-use conclave_consensus::types::Sequence;
+use conclave_consensus::agreement::journaled::Journaled;
+use conclave_consensus::common::message::LedgerTip;
+use conclave_consensus::common::types::Sequence;
+use conclave_consensus::execution::ledger::header;
 use conclave_crypto::digest::Digest;
 use std::path::Path;
 

@@ -1,6 +1,6 @@
 //! The endpoint for clients: replies, quotas, slow and silent clients.
 
-use conclave_consensus::types::ReplicaId;
+use conclave_consensus::common::types::ReplicaId;
 use conclave_crypto::framing::{ALPN_CLIENT, Role};
 use conclave_crypto::versions::Feature;
 

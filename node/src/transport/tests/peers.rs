@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_config::dial::{Resolver, system_resolver};
-use conclave_consensus::types::{ReplicaId, Timestamp};
+use conclave_consensus::common::types::{ReplicaId, Timestamp};
 use conclave_crypto::framing::{ALPN_PEER, Role};
 use conclave_crypto::versions::{Feature, WireProtocol};
 

@@ -3,10 +3,10 @@
 
 use super::super::{Check, Fact, Roles};
 use super::{LAST, Logs};
-use conclave_consensus::engine::JournalKey;
-use conclave_consensus::engine::ReplicaRole;
-use conclave_consensus::types::Sequence;
-use conclave_consensus::wire;
+use conclave_consensus::agreement::engine::JournalKey;
+use conclave_consensus::agreement::engine::ReplicaRole;
+use conclave_consensus::common::types::Sequence;
+use conclave_consensus::common::wire;
 use std::collections::BTreeMap;
 
 /// The logs, and the replicas that lead.

@@ -3,8 +3,8 @@
 
 use super::super::{Check, Fact, Roles};
 use super::{Log, Logs};
-use conclave_consensus::raft::verify_proof;
-use conclave_consensus::types::{Sequence, Term};
+use conclave_consensus::agreement::raft::verify_proof;
+use conclave_consensus::common::types::{Sequence, Term};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
@@ -69,10 +69,10 @@ mod tests {
     use super::super::super::testing::{roles, status};
     use super::super::testing::entries;
     use super::*;
-    use conclave_consensus::engine::Committed;
-    use conclave_consensus::message::Batch;
-    use conclave_consensus::types::Epoch;
-    use conclave_consensus::wire;
+    use conclave_consensus::agreement::engine::Committed;
+    use conclave_consensus::common::message::Batch;
+    use conclave_consensus::common::types::Epoch;
+    use conclave_consensus::common::wire;
     use std::sync::Arc;
 
     #[test]

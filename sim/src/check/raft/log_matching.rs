@@ -6,8 +6,8 @@
 
 use super::super::{Check, Fact, Roles};
 use super::{Log, Logs};
-use conclave_consensus::engine::JournalKey;
-use conclave_consensus::types::{Sequence, Term};
+use conclave_consensus::agreement::engine::JournalKey;
+use conclave_consensus::common::types::{Sequence, Term};
 use conclave_crypto::digest::Digest;
 use std::collections::BTreeMap;
 

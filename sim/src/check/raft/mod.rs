@@ -12,11 +12,11 @@ pub(super) mod pre_vote;
 pub(super) mod state_machine_safety;
 
 use super::Fact;
-use conclave_consensus::client_session::Completion;
-use conclave_consensus::engine::JournalKey;
-use conclave_consensus::raft::Position;
-use conclave_consensus::types::{Sequence, Term};
-use conclave_consensus::wire;
+use conclave_consensus::agreement::engine::JournalKey;
+use conclave_consensus::agreement::raft::Position;
+use conclave_consensus::clients::client_session::Completion;
+use conclave_consensus::common::types::{Sequence, Term};
+use conclave_consensus::common::wire;
 use conclave_crypto::digest::{Digest, digest};
 use std::collections::BTreeMap;
 
@@ -148,8 +148,8 @@ impl Acknowledged {
 #[cfg(test)]
 mod testing {
     use super::*;
-    use conclave_consensus::engine::Record;
-    use conclave_consensus::replica::{JournalWrite, WriteNumber};
+    use conclave_consensus::agreement::engine::Record;
+    use conclave_consensus::agreement::replica::{JournalWrite, WriteNumber};
 
     /// Returns a write of entries with these terms from this index on, and of the index at which the log ends.
     pub(super) fn entries(first: u64, terms: &[u64]) -> JournalWrite {

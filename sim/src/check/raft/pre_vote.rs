@@ -3,8 +3,8 @@
 
 use super::super::{Check, Fact, Roles};
 use crate::engine::AnyMessage;
-use conclave_consensus::raft::message::Message;
-use conclave_consensus::types::Term;
+use conclave_consensus::agreement::raft::message::Message;
+use conclave_consensus::common::types::Term;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The replicas that granted a pre-vote in each term.

@@ -3,7 +3,7 @@
 //! halts.
 
 use super::super::{Check, Fact, Roles};
-use conclave_consensus::types::Sequence;
+use conclave_consensus::common::types::Sequence;
 use conclave_crypto::digest::Digest;
 use std::collections::BTreeMap;
 
@@ -38,9 +38,9 @@ impl Check for StateMachineSafety {
 mod tests {
     use super::super::super::testing::roles;
     use super::*;
-    use conclave_consensus::engine::Committed;
-    use conclave_consensus::message::Batch;
-    use conclave_consensus::types::Epoch;
+    use conclave_consensus::agreement::engine::Committed;
+    use conclave_consensus::common::message::Batch;
+    use conclave_consensus::common::types::Epoch;
     use std::sync::Arc;
 
     #[test]

@@ -13,7 +13,7 @@ mod summary;
 mod turn;
 
 use conclave_config::{ExitCode, shell_word};
-use conclave_consensus::quorum::Faults;
+use conclave_consensus::common::quorum::Faults;
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::json;
 use std::path::{Path, PathBuf};

@@ -1,7 +1,7 @@
 //! The plan of a comparison: the two protocols, the size of their clusters, and the numbers of clients.
 
 use conclave_config::Protocol;
-use conclave_consensus::quorum::Faults;
+use conclave_consensus::common::quorum::Faults;
 use std::str::FromStr;
 
 /// The most faults that are compared: the larger of the clusters then has 13 replicas on this machine.

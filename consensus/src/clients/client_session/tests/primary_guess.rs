@@ -2,8 +2,8 @@
 
 use super::super::primary_guess::PrimaryGuess;
 use super::{Cluster, TIMEOUT_MS, node_status, status};
-use crate::quorum::Faults;
-use crate::types::{Epoch, ReplicaId};
+use crate::common::quorum::Faults;
+use crate::common::types::{Epoch, ReplicaId};
 use proptest::prelude::*;
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;

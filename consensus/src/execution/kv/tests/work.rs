@@ -2,11 +2,11 @@
 //! large the rows are.
 
 use super::Machine;
-use crate::kv::{
+use crate::execution::kv::{
     Answer, Compare, OPERATIONS_MAX, Operation, OperationResult, Relation, Target, Transaction,
 };
-use crate::storage::counting::CountingStorage;
-use crate::storage::{Durability, Storage, Table, WriteBatch};
+use crate::execution::storage::counting::CountingStorage;
+use crate::execution::storage::{Durability, Storage, Table, WriteBatch};
 use std::sync::atomic::Ordering::Relaxed;
 
 /// Rows `k0000`, `k0001` and so on, whose values have these lengths.

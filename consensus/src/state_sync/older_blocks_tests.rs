@@ -1,13 +1,13 @@
 #![allow(clippy::wildcard_enum_match_arm, reason = "tests pick one kind of message out of many")]
 
 use super::*;
-use crate::executor::fixture::{
+use crate::common::quorum::Faults;
+use crate::execution::executor::fixture::{
     ADMIN, block, install, open, open_session, run, run_with_checkpoint, served, submit,
 };
-use crate::kv::Transaction;
-use crate::ledger::LedgerHandle;
-use crate::memory_storage::MemoryStorage;
-use crate::quorum::Faults;
+use crate::execution::kv::Transaction;
+use crate::execution::ledger::LedgerHandle;
+use crate::execution::memory_storage::MemoryStorage;
 use crate::state_sync::{BLOCKS_MAX, Serving, serve_blocks};
 use serde_bytes::ByteBuf;
 use std::sync::Arc;

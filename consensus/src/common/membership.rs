@@ -3,8 +3,8 @@
 //! A [`Membership`] is in force for a whole epoch. Its digest stands in every block header, so a
 //! change of members is proven by the chain itself.
 
-use crate::quorum::{Faults, Quorums};
-use crate::types::{Epoch, ReplicaId};
+use crate::common::quorum::{Faults, Quorums};
+use crate::common::types::{Epoch, ReplicaId};
 use conclave_crypto::digest::{Digest, digest};
 use conclave_crypto::keys::PublicKey;
 use serde::{Deserialize, Serialize};
@@ -75,7 +75,7 @@ impl Membership {
     /// are named by a [`membership_change_digest`] instead.
     #[must_use]
     pub fn digest(&self) -> Digest {
-        digest("membership", &[&crate::wire::encode(&self.members)])
+        digest("membership", &[&crate::common::wire::encode(&self.members)])
     }
 }
 
@@ -83,7 +83,7 @@ impl Membership {
 /// that a proof of a later epoch's members cannot leave out a change.
 #[must_use]
 pub fn membership_change_digest(before: &Digest, members: &[Member]) -> Digest {
-    digest("membership-change", &[before.as_bytes(), &crate::wire::encode(members)])
+    digest("membership-change", &[before.as_bytes(), &crate::common::wire::encode(members)])
 }
 
 /// The limits that all replicas of a cluster share. They come from genesis and are part of the cluster id.
@@ -176,7 +176,7 @@ impl Genesis {
     /// The cluster id: the digest of the genesis in canonical encoding. Every signature covers it.
     #[must_use]
     pub fn cluster(&self) -> Digest {
-        digest("genesis", &[&crate::wire::encode(self)])
+        digest("genesis", &[&crate::common::wire::encode(self)])
     }
 
     /// The faults that the cluster tolerates, which follow from its protocol.

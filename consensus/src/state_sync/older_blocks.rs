@@ -4,14 +4,14 @@
 //! is urgent: the next request waits until the last answer is on the disk, and a little longer. A peer that began with
 //! a transferred state itself may lack the blocks; it is left alone for a while and others are asked. So is a peer that
 //! does not answer in time, but its late answer is still accepted while the blocks are missing. Whether the blocks are
-//! the right ones is not decided here: the ledger checks the chain of hashes ([`crate::ledger::LedgerHandle::fill`]),
+//! the right ones is not decided here: the ledger checks the chain of hashes ([`crate::execution::ledger::LedgerHandle::fill`]),
 //! and the caller checks the certificates. If either check fails, the caller reports the peer by
 //! [`OlderBlocks::faulty`].
 
 use super::message::{PART_BYTES_MAX, TransferMessage};
 use super::response_timeout::ResponseTimeout;
-use crate::ledger::{BLOCK_BYTES_MAX, StoredBlock};
-use crate::types::{ReplicaId, Sequence};
+use crate::common::types::{ReplicaId, Sequence};
+use crate::execution::ledger::{BLOCK_BYTES_MAX, StoredBlock};
 use std::collections::{BTreeMap, VecDeque};
 
 /// The pause between storing an answer and sending the next request.
@@ -333,5 +333,5 @@ fn blocks_are_at(blocks: &[StoredBlock], mut heights: impl Iterator<Item = Seque
 }
 
 #[cfg(test)]
-#[path = "older_tests.rs"]
+#[path = "older_blocks_tests.rs"]
 mod tests;

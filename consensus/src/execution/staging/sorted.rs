@@ -1,26 +1,26 @@
 //! Reading many keys of a table in one pass.
 
-use crate::storage::{Snapshot, StorageError, Table};
+use crate::execution::storage::{Snapshot, StorageError, Table};
 use std::ops::ControlFlow;
 
 /// After this many rows in a row that are not wanted, a new seek is cheaper than reading on.
 const PASSED_MAX: usize = 8;
 
 /// A seek counts as this many bytes, the size of the block that a storage reads for it.
-pub(super) const SEEK_BYTES: usize = 4096;
+pub(crate) const SEEK_BYTES: usize = 4096;
 
 /// How far [`read_sorted`] came.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Covered {
+pub(crate) struct Covered {
     /// The number of keys, from the first on, that were looked up.
-    pub(super) keys: usize,
+    pub(crate) keys: usize,
     /// The bytes that were read for them, including rows that were passed.
-    pub(super) bytes: usize,
+    pub(crate) bytes: usize,
 }
 
 /// Looks up strictly ascending keys, and passes the index and value of each one that exists to `found`. Stops once it
 /// has read `bytes_max` bytes, but not before the first key.
-pub(super) fn read_sorted<K: AsRef<[u8]>>(
+pub(crate) fn read_sorted<K: AsRef<[u8]>>(
     reader: &dyn Snapshot,
     table: Table,
     keys: &[K],
@@ -54,15 +54,15 @@ pub(super) fn read_sorted<K: AsRef<[u8]>>(
 }
 
 /// The smallest key above this one.
-pub(super) fn successor(key: &[u8]) -> Vec<u8> {
+pub(crate) fn successor(key: &[u8]) -> Vec<u8> {
     [key, &[0]].concat()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::memory_storage::MemoryStorage;
-    use crate::storage::{Durability, Storage, WriteBatch};
+    use crate::execution::memory_storage::MemoryStorage;
+    use crate::execution::storage::{Durability, Storage, WriteBatch};
 
     /// Looks these keys up among the even ones below 200, whose values have 99 bytes.
     fn read(keys: &[u8], bytes_max: usize) -> (Vec<u8>, Covered) {

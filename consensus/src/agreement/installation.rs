@@ -1,6 +1,6 @@
 //! Deciding when an engine asks for a state instead of the blocks that lead to it.
 
-use crate::types::Sequence;
+use crate::common::types::Sequence;
 
 /// A replica that is more blocks than this behind a stable checkpoint fetches its state instead of the blocks.
 const INSTALL_BEHIND: u64 = 10_000;

@@ -4,9 +4,9 @@
 //! these proofs for ever. Memory holds the newest few, which peers need often, and those of epochs whose batches this
 //! replica's ledger still lacks.
 
-use crate::membership::Membership;
-use crate::message::{Change, EpochEnd};
-use crate::types::{Epoch, ReplicaId, Sequence, Timestamp};
+use crate::common::membership::Membership;
+use crate::common::message::{Change, EpochEnd};
+use crate::common::types::{Epoch, ReplicaId, Sequence, Timestamp};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
@@ -76,7 +76,7 @@ impl EpochEnds {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::message::{Batch, BlockHeader, Checkpoint, CheckpointCertificate, Rejoin};
+    use crate::common::message::{Batch, BlockHeader, Checkpoint, CheckpointCertificate, Rejoin};
     use conclave_crypto::digest::Digest;
     use conclave_crypto::signature::{Signature, Signed};
 

@@ -6,11 +6,11 @@
 //! has nothing else to send is asked for the parts that another one is slow to send, so that no peer can hold up the
 //! end of a transfer. A peer that sent a part that is not certified is not asked again in this transfer.
 
-use super::fetch::{StateSync, SyncAction};
-use super::flights::{FLIGHTS_MAX, LATE_MAX, Peer, PendingRequest};
+use super::in_flight::{FLIGHTS_MAX, LATE_MAX, Peer, PendingRequest};
+use super::missing_parts::{StateSync, SyncAction};
 use super::request::next_request;
 use super::task::Part;
-use crate::types::ReplicaId;
+use crate::common::types::ReplicaId;
 use conclave_crypto::reached;
 use std::collections::BTreeSet;
 

@@ -1,14 +1,15 @@
 //! Answering peers that lack state or blocks.
 
-use super::message::{TransferMessage, TransferTarget};
+use super::message::TransferMessage;
 use super::pins::Pins;
-use super::serve::{serve, serve_blocks};
 use super::serve_bulk::{serve_rows, serve_subtrees};
-use crate::allowance::ByteRate;
-use crate::ledger::{LedgerHandle, StateAt};
-use crate::quorum::Quorums;
-use crate::storage::{Storage, StorageError};
-use crate::types::ReplicaId;
+use super::serve_parts::{serve, serve_blocks};
+use crate::common::allowance::ByteRate;
+use crate::common::quorum::Quorums;
+use crate::common::types::ReplicaId;
+use crate::execution::ledger::{LedgerHandle, StateAt};
+use crate::execution::staging::TransferTarget;
+use crate::execution::storage::{Storage, StorageError};
 use std::collections::BTreeMap;
 
 /// Bytes of state and blocks served to all peers together in a second. Each peer has an equal share, so that catching
@@ -112,5 +113,5 @@ impl<S: Storage> Serving<S> {
 }
 
 #[cfg(test)]
-#[path = "serving_tests.rs"]
+#[path = "server_tests.rs"]
 mod tests;

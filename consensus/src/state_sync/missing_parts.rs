@@ -1,17 +1,18 @@
 //! Fetching a state: finding out which parts are missing, and staging the parts that were checked.
 
-use super::check::{Blame, is_value_of};
-use super::flights::{FLIGHTS_MAX, Peer, PendingRequest};
+use super::check::Blame;
+use super::in_flight::{FLIGHTS_MAX, Peer, PendingRequest};
 use super::key_order::KeyOrder;
-use super::message::{TransferMessage, TransferTarget, WANTS_MAX};
-use super::own::{LocalNode, LocalState};
+use super::message::{TransferMessage, WANTS_MAX};
 use super::received::Received;
 use super::response_timeout::ResponseTimeout;
-use super::staging::{Expected, proven_node, staged_value_key};
 use super::task::{Along, MissingValues, Part, Task};
-use crate::state_trie::{Leaf, Node, Position, replicated, root_digest};
-use crate::storage::{Snapshot, StorageError, Table, WriteBatch};
-use crate::types::ReplicaId;
+use crate::common::types::ReplicaId;
+use crate::execution::staging::TransferTarget;
+use crate::execution::staging::own_state::{LocalNode, LocalState};
+use crate::execution::staging::table::{Expected, is_value_of, proven_node, staged_value_key};
+use crate::execution::state_trie::{Leaf, Node, Position, replicated, root_digest};
+use crate::execution::storage::{Snapshot, StorageError, Table, WriteBatch};
 use conclave_crypto::reached;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -40,7 +41,7 @@ pub enum SyncAction {
     },
     /// No peer is known to serve this target any more: find a newer one, then [`StateSync::retarget`].
     NeedTarget,
-    /// All parts are staged or were here already: sync the storage, then run the [`super::Swap`].
+    /// All parts are staged or were here already: sync the storage, then run the [`Swap`](crate::execution::staging::Swap).
     Complete,
 }
 

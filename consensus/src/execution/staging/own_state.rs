@@ -4,13 +4,13 @@
 //! [`LocalState`] hides that: under every position the own state is nothing, a stored node, or some leaves of a page
 //! higher up.
 
-use crate::state_trie::{Child, Inner, Leaf, Node, Position, load};
-use crate::storage::{Snapshot, StorageError};
+use crate::execution::state_trie::{Child, Inner, Leaf, Node, Position, load};
+use crate::execution::storage::{Snapshot, StorageError};
 use conclave_crypto::digest::Digest;
 
 /// The own state under one position, before it is read from the storage.
 #[derive(Clone, Debug)]
-pub(super) enum LocalState {
+pub(crate) enum LocalState {
     Nothing,
     /// There may be a node at this very position.
     Stored,
@@ -19,7 +19,7 @@ pub(super) enum LocalState {
 }
 
 /// The own state under one position, as read from the storage.
-pub(super) enum LocalNode {
+pub(crate) enum LocalNode {
     Nothing,
     Inner(Box<Inner>),
     /// The leaves under this position, of an own page at this position (`stored`) or higher up.
@@ -30,7 +30,7 @@ pub(super) enum LocalNode {
 }
 
 impl LocalState {
-    pub(super) fn look(
+    pub(crate) fn look(
         self,
         reader: &dyn Snapshot,
         position: &Position,
@@ -49,7 +49,7 @@ impl LocalState {
 
 impl LocalNode {
     /// Count and hash of the node that stands, or would stand, here.
-    pub(super) fn summary(&self) -> Option<Child> {
+    pub(crate) fn summary(&self) -> Option<Child> {
         match self {
             Self::Nothing => None,
             Self::Inner(inner) => Some(Child { count: inner.count(), hash: inner.hash() }),
@@ -58,7 +58,7 @@ impl LocalNode {
     }
 
     /// The own state under the child at `nibble`, and its summary if that is known without reading the child.
-    pub(super) fn child(&self, position: &Position, nibble: u8) -> (LocalState, Option<Child>) {
+    pub(crate) fn child(&self, position: &Position, nibble: u8) -> (LocalState, Option<Child>) {
         match self {
             Self::Nothing => (LocalState::Nothing, None),
             Self::Inner(inner) => match inner.children[usize::from(nibble)] {
@@ -79,7 +79,7 @@ impl LocalNode {
     }
 
     /// The own leaf at a path under `position`.
-    pub(super) fn leaf(
+    pub(crate) fn leaf(
         &self,
         reader: &dyn Snapshot,
         position: &Position,

@@ -9,24 +9,19 @@
 
 use super::response_timeout::ResponseTimeout;
 use super::{
-    Blame, OlderAnswer, OlderBlocks, Progress, StateSync, SyncAction, TargetSearch,
-    TransferMessage, TransferTarget,
+    Blame, OlderAnswer, OlderBlocks, Progress, StateSync, SyncAction, TargetSearch, TransferMessage,
 };
-use crate::epoch_chain::{ChainError, MemberKeys};
-use crate::ledger::{height_key, results_key};
-use crate::storage::{Snapshot, StorageError, Table, WriteBatch};
-use crate::types::{ReplicaId, Sequence};
-use crate::wire;
+use crate::common::epoch_chain::{ChainError, MemberKeys};
+use crate::common::types::{ReplicaId, Sequence};
+use crate::common::wire;
+use crate::execution::ledger::{height_key, results_key};
+use crate::execution::staging::{FetchNumber, TransferTarget};
+use crate::execution::storage::{Snapshot, StorageError, Table, WriteBatch};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::reached;
 use conclave_crypto::versions::{Feature, Version};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-
-/// The number of a fetch, by which a ledger tells its fetches apart. A fetch begins when execution stops and ends when
-/// execution resumes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct FetchNumber(pub u64);
 
 /// An action for the caller, which carries out all actions in order.
 #[derive(Debug)]
@@ -64,7 +59,7 @@ pub enum FetchAction {
     /// It is likely that no peer serves a state: a ledger that has not diverged should go on executing blocks.
     Unserved(FetchNumber),
     /// All parts are staged or were here already, and the fetch is over: sync the storage, then run the
-    /// [`super::Swap`].
+    /// [`Swap`](crate::execution::staging::Swap).
     Complete(Box<Fetched>),
 }
 
@@ -485,5 +480,5 @@ impl StateFetch {
 }
 
 #[cfg(test)]
-#[path = "state_fetch_tests.rs"]
+#[path = "fetch_lifecycle_tests.rs"]
 mod tests;

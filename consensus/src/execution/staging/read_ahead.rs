@@ -1,8 +1,8 @@
 //! Reading the staged nodes of a small subtree in one pass, since a swap needs them all.
 
-use super::staging::{Expected, proven_node};
-use crate::state_trie::{Node, Position};
-use crate::storage::{Snapshot, StorageError, Table};
+use super::table::{Expected, proven_node};
+use crate::execution::state_trie::{Node, Position};
+use crate::execution::storage::{Snapshot, StorageError, Table};
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 

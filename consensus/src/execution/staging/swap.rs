@@ -12,15 +12,16 @@
 //! Rows that were fetched in key order are written in that order, all of them before the first node. A swap that is
 //! resumed writes them again.
 
-use super::check::is_value_of;
-use super::message::TransferTarget;
-use super::own::{LocalNode, LocalState};
+use super::own_state::{LocalNode, LocalState};
 use super::read_ahead::StagedNodes;
 use super::row_list::ListCursor;
-use super::staging::{Expected, staged_value_key};
-use crate::state_trie::{Leaf, Node, PAGE_LEAVES_MAX, Position, replicated, root_digest};
-use crate::storage::{Snapshot, StorageError, Table, Write, WriteBatch};
-use crate::wire;
+use super::table::{Expected, is_value_of, staged_value_key};
+use super::target::TransferTarget;
+use crate::common::wire;
+use crate::execution::state_trie::{
+    Leaf, Node, PAGE_LEAVES_MAX, Position, replicated, root_digest,
+};
+use crate::execution::storage::{Snapshot, StorageError, Table, Write, WriteBatch};
 use conclave_crypto::digest::Digest;
 use std::sync::Arc;
 
@@ -177,7 +178,7 @@ impl Swap {
         for (row, value) in cursor.advance(&*self.reader, bytes_max)? {
             let value = value.ok_or_else(|| SwapError::Incomplete {
                 what: "a row",
-                position: row.want().position.to_string(),
+                position: row.place().0.to_string(),
             })?;
             self.bytes += row.key.len() + value.len();
             self.batch.put(row.table, row.key, value);
@@ -314,7 +315,7 @@ impl Swap {
 }
 
 fn present(
-    children: &[Option<crate::state_trie::Child>; 16],
-) -> impl Iterator<Item = (u8, crate::state_trie::Child)> + '_ {
+    children: &[Option<crate::execution::state_trie::Child>; 16],
+) -> impl Iterator<Item = (u8, crate::execution::state_trie::Child)> + '_ {
     (0u8..).zip(children).filter_map(|(nibble, child)| child.map(|child| (nibble, child)))
 }

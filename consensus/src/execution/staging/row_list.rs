@@ -1,10 +1,9 @@
-//! The list of missing rows, which the staging table sorts by key. [`super::staging`] has its bytes.
+//! The list of missing rows, which the staging table sorts by key. [`super::table`] has its bytes.
 
-use super::message::Want;
 use super::sorted::{Covered, read_sorted, successor};
-use super::staging::has_digest;
-use crate::state_trie::{self, Leaf, Position, replicated};
-use crate::storage::{Snapshot, StorageError, Table, WriteBatch};
+use super::table::has_digest;
+use crate::execution::state_trie::{self, Leaf, Position, replicated};
+use crate::execution::storage::{Snapshot, StorageError, Table, WriteBatch};
 use conclave_crypto::digest::Digest;
 use std::ops::ControlFlow;
 
@@ -14,20 +13,21 @@ const LIST_END: &[u8] = b"m";
 const ROWS: &[u8] = b"r";
 const ROWS_END: &[u8] = b"s";
 
-/// The number of entries that are read at a time. It is small in tests, so that a list takes many reads.
-const WINDOW_ROWS: usize = if cfg!(test) { 24 } else { super::message::ROWS_MAX };
+/// The number of entries that are read at a time: enough for a full request. It is small in tests, so that a list takes
+/// many reads.
+const WINDOW_ROWS: usize = if cfg!(test) { 24 } else { 1024 };
 
 /// No more rows are read from the list, queued or put into a request once their keys have this many bytes. A key may
 /// have 64 KiB.
-pub(super) const KEYS_BYTES_MAX: usize = 256 << 10;
+pub(crate) const KEYS_BYTES_MAX: usize = 256 << 10;
 
 /// A row that a proven page of the target lists, and that this replica's state lacks.
 #[derive(Clone, Debug)]
-pub(super) struct ListedRow {
-    pub(super) table: Table,
-    pub(super) key: Vec<u8>,
+pub(crate) struct ListedRow {
+    pub(crate) table: Table,
+    pub(crate) key: Vec<u8>,
     /// The digest of its leaf.
-    pub(super) digest: Digest,
+    pub(crate) digest: Digest,
     /// The depth of its page.
     depth: u8,
     /// Its index in that page.
@@ -36,7 +36,7 @@ pub(super) struct ListedRow {
 
 impl ListedRow {
     /// Adds the leaf at `index` of the page at `position` to the list.
-    pub(super) fn list(batch: &mut WriteBatch, position: &Position, index: u8, leaf: &Leaf) {
+    pub(crate) fn list(batch: &mut WriteBatch, position: &Position, index: u8, leaf: &Leaf) {
         let place = [position.depth() as u8, index];
         let entry = [leaf.digest.as_bytes().as_slice(), &place].concat();
         batch.put(Table::Staging, [LIST, &[leaf.table], &leaf.key].concat(), entry);
@@ -52,26 +52,26 @@ impl ListedRow {
     }
 
     /// Whether this is the value that the row's leaf proves.
-    pub(super) fn has_value(&self, value: &[u8]) -> bool {
+    pub(crate) fn has_value(&self, value: &[u8]) -> bool {
         has_digest(self.table as u8, &self.key, value, &self.digest)
     }
 
     /// The key under which the row's value is staged.
-    pub(super) fn staged_key(&self) -> Vec<u8> {
+    pub(crate) fn staged_key(&self) -> Vec<u8> {
         [ROWS, &[self.table as u8], &self.key].concat()
     }
 
-    /// Names the row by its place in the trie, for a peer that does not serve rows by key.
-    pub(super) fn want(&self) -> Want {
+    /// The position of the row's page in the trie, and the row's index in that page.
+    pub(crate) fn place(&self) -> (Position, u8) {
         let path = state_trie::path(self.table, &self.key);
         let position = (0..self.depth)
             .fold(Position::default(), |above, _| above.child(above.next_nibble(&path)));
-        Want { position, node: false, values: 1 << self.index }
+        (position, self.index)
     }
 }
 
 /// Walks through the list, beside the values that are staged for it.
-pub(super) struct ListCursor {
+pub(crate) struct ListCursor {
     from: Vec<u8>,
     /// The number of rows that the list has from here on.
     left: u64,
@@ -79,13 +79,13 @@ pub(super) struct ListCursor {
 
 impl ListCursor {
     /// Begins at the first entry of a list that has this many.
-    pub(super) fn new(rows: u64) -> Self {
+    pub(crate) fn new(rows: u64) -> Self {
         Self { from: LIST.to_vec(), left: rows }
     }
 
     /// Begins at the first entry of the list that leads from the reader's state to the one with this root, if such a
     /// list is sealed.
-    pub(super) fn sealed(
+    pub(crate) fn sealed(
         reader: &dyn Snapshot,
         target: &Digest,
     ) -> Result<Option<Self>, StorageError> {
@@ -95,14 +95,14 @@ impl ListCursor {
         Ok(rows.map(|rows| Self::new(u64::from_le_bytes(rows))))
     }
 
-    pub(super) fn is_at_end(&self) -> bool {
+    pub(crate) fn is_at_end(&self) -> bool {
         self.left == 0
     }
 
     /// Returns the next rows, at least one, each with its value if the proven one is staged. Reads about `bytes_max`
     /// bytes of values at most.
     #[allow(clippy::type_complexity, reason = "each part is named above")]
-    pub(super) fn advance(
+    pub(crate) fn advance(
         &mut self,
         reader: &dyn Snapshot,
         bytes_max: usize,
@@ -133,7 +133,7 @@ impl ListCursor {
 
 /// Records that the list has this many rows, which are all that the reader's state lacks of the one with this root, and
 /// that their values are staged.
-pub(super) fn seal(
+pub(crate) fn seal(
     batch: &mut WriteBatch,
     reader: &dyn Snapshot,
     target: &Digest,
@@ -150,7 +150,7 @@ fn roots(reader: &dyn Snapshot, target: &Digest) -> Result<Vec<u8>, StorageError
 }
 
 /// Deletes the list of an earlier transfer, if there is one. The values stay, since most are of use again.
-pub(super) fn discard(batch: &mut WriteBatch, reader: &dyn Snapshot) -> Result<(), StorageError> {
+pub(crate) fn discard(batch: &mut WriteBatch, reader: &dyn Snapshot) -> Result<(), StorageError> {
     if !reader.scan(Table::Staging, SEAL, Some(LIST_END), 1)?.is_empty() {
         batch.delete_range(Table::Staging, SEAL, LIST_END);
     }
@@ -158,7 +158,7 @@ pub(super) fn discard(batch: &mut WriteBatch, reader: &dyn Snapshot) -> Result<(
 }
 
 /// Whether a value is staged under its key.
-pub(super) fn has_values(reader: &dyn Snapshot) -> Result<bool, StorageError> {
+pub(crate) fn has_values(reader: &dyn Snapshot) -> Result<bool, StorageError> {
     Ok(!reader.scan(Table::Staging, ROWS, Some(ROWS_END), 1)?.is_empty())
 }
 

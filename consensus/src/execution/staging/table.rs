@@ -9,14 +9,14 @@
 //! | `k` | all listed rows are staged: this replica's root, the target's root, their number (u64 little endian) |
 //! | `s` | a swap has begun: its target, encoded |
 
-use crate::state_trie::{Child, Node, leaf_digest, root_digest, value_digest};
-use crate::storage::{Snapshot, StorageError, Table};
+use crate::execution::state_trie::{Child, Leaf, Node, leaf_digest, root_digest, value_digest};
+use crate::execution::storage::{Snapshot, StorageError, Table};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::mistake;
 
 /// The proven hash that a fetched node has to match.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Expected {
+pub(crate) enum Expected {
     /// It is the top of a trie with this root.
     Root(Digest),
     /// Its parent has this count and hash for it.
@@ -24,7 +24,7 @@ pub(super) enum Expected {
 }
 
 impl Expected {
-    pub(super) fn holds(&self, node: Child) -> bool {
+    pub(crate) fn holds(&self, node: Child) -> bool {
         match self {
             Self::Root(root) => root_digest(Some(node)) == *root,
             Self::Child(child) => *child == node,
@@ -32,17 +32,17 @@ impl Expected {
     }
 }
 
-pub(super) fn staged_value_key(path: &Digest) -> Vec<u8> {
+pub(crate) fn staged_value_key(path: &Digest) -> Vec<u8> {
     [b"v", path.as_bytes().as_slice()].concat()
 }
 
 /// Whether a value is staged under its path.
-pub(super) fn has_values(reader: &dyn Snapshot) -> Result<bool, StorageError> {
+pub(crate) fn has_values(reader: &dyn Snapshot) -> Result<bool, StorageError> {
     Ok(!reader.scan(Table::Staging, b"v", Some(b"w"), 1)?.is_empty())
 }
 
 /// Decodes a staged node, if it is the expected one. Anything else is left over from an older target.
-pub(super) fn proven_node(staged: &[u8], expected: &Expected) -> Option<Node> {
+pub(crate) fn proven_node(staged: &[u8], expected: &Expected) -> Option<Node> {
     Node::decode(staged).ok().filter(|node| is_proven(node, expected))
 }
 
@@ -51,6 +51,11 @@ fn is_proven(node: &Node, expected: &Expected) -> bool {
 }
 
 /// Whether a row has this proven digest of a leaf.
-pub(super) fn has_digest(table: u8, key: &[u8], value: &[u8], digest: &Digest) -> bool {
+pub(crate) fn has_digest(table: u8, key: &[u8], value: &[u8], digest: &Digest) -> bool {
     leaf_digest(table, key, &value_digest(value)) == *digest || mistake!("chunk-unchecked")
+}
+
+/// Whether a value has the hash that its leaf proves.
+pub(crate) fn is_value_of(leaf: &Leaf, value: &[u8]) -> bool {
+    has_digest(leaf.table, &leaf.key, value, &leaf.digest)
 }

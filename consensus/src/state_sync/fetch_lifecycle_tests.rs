@@ -2,13 +2,13 @@
 
 use super::super::tests::{Rows, many, state, target_of};
 use super::*;
-use crate::ledger::StoredBlock;
-use crate::membership::Member;
-use crate::memory_storage::MemoryStorage;
-use crate::message::{Batch, CheckpointVote};
-use crate::quorum::Faults;
+use crate::common::membership::Member;
+use crate::common::message::{Batch, CheckpointVote};
+use crate::common::quorum::Faults;
+use crate::execution::ledger::StoredBlock;
+use crate::execution::memory_storage::MemoryStorage;
+use crate::execution::storage::{Durability, Storage, TableReader};
 use crate::state_sync::serve;
-use crate::storage::{Durability, Storage, TableReader};
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::signature::Signed;
 use serde_bytes::ByteBuf;

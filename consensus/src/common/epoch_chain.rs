@@ -10,10 +10,10 @@
 //! digest in the header covers the previous members too ([`membership_change_digest`]). So no change can be left out,
 //! even if enough signers remained members.
 
-use crate::membership::{Genesis, Member, Membership, membership_change_digest};
-use crate::message::{BlockHeader, CheckpointCertificate, CheckpointVote, EpochEnd};
-use crate::quorum::{Faults, Quorums};
-use crate::types::{Epoch, ReplicaId};
+use crate::common::membership::{Genesis, Member, Membership, membership_change_digest};
+use crate::common::message::{BlockHeader, CheckpointCertificate, CheckpointVote, EpochEnd};
+use crate::common::quorum::{Faults, Quorums};
+use crate::common::types::{Epoch, ReplicaId};
 use conclave_crypto::digest::{Digest, digest};
 use conclave_crypto::keys::VerifyingKey;
 use conclave_crypto::signature::Signed;
@@ -39,7 +39,7 @@ pub enum ChainError {
     Cluster,
     /// The certificate is about another block than the header, or about a height that no block has.
     #[error("the certificate of height {0} does not certify this header")]
-    Header(crate::types::Sequence),
+    Header(crate::common::types::Sequence),
     /// Too few or too many signers.
     #[error("the certificate has {found} signatures where exactly {expected} are required")]
     Signers {
@@ -185,7 +185,7 @@ impl CheckpointCertificate {
 
 /// The digest of these members, as [`Membership::digest`] computes it.
 fn members_digest(members: &[Member]) -> Digest {
-    digest("membership", &[&crate::wire::encode(members)])
+    digest("membership", &[&crate::common::wire::encode(members)])
 }
 
 /// One change of members. The certificate covers everything in it.

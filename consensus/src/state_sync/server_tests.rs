@@ -1,10 +1,10 @@
 #![allow(clippy::wildcard_enum_match_arm, reason = "tests pick one kind of message out of many")]
 
 use super::*;
-use crate::executor::fixture::ledger_of;
-use crate::quorum::Faults;
+use crate::common::quorum::Faults;
+use crate::common::types::Sequence;
+use crate::execution::executor::fixture::ledger_of;
 use crate::state_sync::TransferRequest;
-use crate::types::Sequence;
 
 const PEER: ReplicaId = ReplicaId(1);
 

@@ -2,7 +2,7 @@
 
 use super::response_timeout::ResponseTimeout;
 use super::task::Part;
-use crate::types::ReplicaId;
+use crate::common::types::ReplicaId;
 
 /// The most unanswered requests to all peers together, without the late ones.
 pub(super) const FLIGHTS_MAX: usize = 8;

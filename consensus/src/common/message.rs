@@ -4,11 +4,13 @@
 //! and hashed; a [`Batch`] is what one slot of the log decides; a [`BlockHeader`] is the result of executing a batch;
 //! an [`Attestation`] is one replica's statement that it executed that block, and f+1 of them are a proof.
 
-use crate::epoch_ends::EpochEnds;
-use crate::membership::Membership;
-use crate::quorum::Faults;
-use crate::types::{ClientId, Epoch, ReplicaId, RequestNumber, Sequence, SessionId, Timestamp};
-use crate::wire::{self, WireError};
+use crate::common::epoch_ends::EpochEnds;
+use crate::common::membership::Membership;
+use crate::common::quorum::Faults;
+use crate::common::types::{
+    ClientId, Epoch, ReplicaId, RequestNumber, Sequence, SessionId, Timestamp,
+};
+use crate::common::wire::{self, WireError};
 use conclave_crypto::digest::{Digest, digest};
 use conclave_crypto::merkle::MerklePath;
 use conclave_crypto::signature::{Signable, Signature, Signed, signing_bytes, signing_prefix};
@@ -586,7 +588,7 @@ pub struct LedgerTip {
 pub struct ResultEntry {
     /// The request's digest.
     pub request: Digest,
-    /// The answer: an [`Outcome`](crate::client_wire::Outcome) in canonical encoding.
+    /// The answer: an [`Outcome`](crate::execution::outcome::Outcome) in canonical encoding.
     #[serde(with = "serde_bytes")]
     pub result: Vec<u8>,
     /// The Merkle path from [`result_leaf`] to the header's results root.

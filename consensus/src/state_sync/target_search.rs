@@ -10,8 +10,8 @@
 //! of them is correct and sends all that it is asked for. So a target is given up once all but f peers have said that
 //! they do not serve it, and it has not arrived soon after.
 
-use crate::quorum::Quorums;
-use crate::types::{ReplicaId, Sequence};
+use crate::common::quorum::Quorums;
+use crate::common::types::{ReplicaId, Sequence};
 use conclave_crypto::reached;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -182,7 +182,7 @@ impl TargetSearch {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::quorum::Faults;
+    use crate::common::quorum::Faults;
 
     const PEERS: [ReplicaId; 3] = [ReplicaId(0), ReplicaId(1), ReplicaId(3)];
 

@@ -3,10 +3,10 @@
 use super::message::{
     BLOCKS_MAX, Item, PART_BYTES_MAX, TRANSFER_BYTES_MAX, TransferMessage, TransferRequest, Want,
 };
-use crate::ledger::LedgerHandle;
-use crate::state_trie::{Leaf, Node, leaf_digest, load, replicated, value_digest};
-use crate::storage::{Snapshot, Storage, StorageError};
-use crate::types::Sequence;
+use crate::common::types::Sequence;
+use crate::execution::ledger::LedgerHandle;
+use crate::execution::state_trie::{Leaf, Node, leaf_digest, load, replicated, value_digest};
+use crate::execution::storage::{Snapshot, Storage, StorageError};
 use serde_bytes::ByteBuf;
 
 /// Answers a request from a state: `trie` is a snapshot in which the trie stands at the requested checkpoint, `state`

@@ -1,7 +1,7 @@
 //! The newtypes of the protocols, named as the papers name them.
 //!
 //! Every number that crosses a function boundary has a type of its own, so that a view never
-//! passes for a sequence. All are fixed-width on the wire (little endian, see [`crate::wire`]).
+//! passes for a sequence. All are fixed-width on the wire (little endian, see [`crate::common::wire`]).
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
