@@ -127,10 +127,10 @@ impl<E: Simulated> Node<E> {
     /// them. A replica that lost its journal attests nothing until it has rejoined.
     fn answer(&mut self, fabric: &mut Fabric, executed: &Executed) {
         let Some(process) = &self.process else { return };
-        let charges = process.gateway.executed(executed);
+        let charges = process.ingress.executed(executed);
         if !process.is_rejoining() {
             let answers: Vec<_> =
-                process.gateway.replies(process.ledger.executor(), executed).collect();
+                process.ingress.replies(process.ledger.executor(), executed).collect();
             for (client, replies) in answers {
                 self.reply(fabric, client, replies);
             }
@@ -152,7 +152,7 @@ impl<E: Simulated> Node<E> {
     ) -> Result<(), StorageError> {
         let Some(process) = &self.process else { return Ok(()) };
         let recorded = process.ledger.recorded(&request, process.is_rejoining())?;
-        if let Some(offence) = process.gateway.looked_up(&request, &recorded) {
+        if let Some(offence) = process.ingress.looked_up(&request, &recorded) {
             self.charge(fabric, &request.key().client, offence);
         }
         match recorded {

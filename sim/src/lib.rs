@@ -12,7 +12,7 @@
 //! | [`plan`]      | what a seed means                                                                  |
 //! | [`world`]     | the event loop, the faults, healing, and the end                                   |
 //! | [`fabric`]    | time, the queue of events, links                                                   |
-//! | [`node`]      | one replica, with `effects` (its replica thread), `ledger` (executor, background), `gateway`, `transfer` |
+//! | [`node`]      | one replica, with `effects` (its replica thread), `ledger` (executor, background), `ingress`, `transfer` |
 //! | [`story`]     | faults that wait for each other                                                    |
 //! | [`engine`]    | what differs between the protocols                                                 |
 //! | [`disk`]      | what survives a process                                                            |
@@ -39,8 +39,8 @@ pub mod disk;
 mod effects;
 pub mod engine;
 pub mod fabric;
-mod gateway;
 pub mod hunt;
+mod ingress;
 pub mod keys;
 mod ledger;
 pub mod mistakes;

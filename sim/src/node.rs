@@ -26,7 +26,7 @@ use conclave_consensus::common::types::{ClientId, ReplicaId, Sequence};
 use conclave_consensus::execution::executor::{Executor, LedgerHandle};
 use conclave_consensus::execution::kv::KeyValueStore;
 use conclave_consensus::host::{
-    BackgroundHost, BackgroundTask, Debts, EvidenceKeeper, GatewayHost, LedgerHost, LedgerTask,
+    BackgroundHost, BackgroundTask, Debts, EvidenceKeeper, IngressHost, LedgerHost, LedgerTask,
     ReplicaEvent, ReplicaHost, TransferHost,
 };
 use conclave_crypto::digest::Digest;
@@ -136,7 +136,7 @@ pub(super) struct Process<E: Simulated> {
     pub jobs: VecDeque<BackgroundTask>,
     pub working: bool,
     pub transfer: TransferHost<LedgerDisk>,
-    pub gateway: GatewayHost<u16>,
+    pub ingress: IngressHost<u16>,
     /// The clients that are connected. Each has one connection.
     pub clients: BTreeMap<u16, ClientId>,
     pub debts: Debts,
@@ -532,7 +532,7 @@ impl<E: Simulated> Node<E> {
             executing: false,
             jobs: VecDeque::new(),
             working: false,
-            gateway: GatewayHost::new(&fabric.genesis.limits, reads),
+            ingress: IngressHost::new(&fabric.genesis.limits, reads),
             clients: BTreeMap::new(),
             debts: Debts::default(),
             evidence: None,

@@ -32,7 +32,7 @@ const CLIENTS_MAX: usize = 4096;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Offence {
     /// Attached its connection to a session, or detached it.
-    Attached,
+    SessionAttachment,
     /// Sent a request again, which is looked up.
     Resent,
     /// Had this many bytes of answers read for such a request. They are those of its whole block, which are needed to
@@ -41,7 +41,7 @@ pub enum Offence {
     /// Sent more requests than a replica queues for one client.
     Excess,
     /// Asked for the status, or for ends of epochs.
-    Asked,
+    StatusQuery,
     /// Sent a request as new that it had sent before, which Conclave's own client never does.
     Repeated,
     /// Sent a request that was ordered only to be refused.
@@ -57,6 +57,14 @@ pub enum Offence {
         /// The bytes of its result.
         result: usize,
     },
+}
+
+#[allow(non_upper_case_globals, reason = "these stand in for variants, also in patterns")]
+impl Offence {
+    /// The released name of [`Self::SessionAttachment`].
+    pub const Attached: Self = Self::SessionAttachment;
+    /// The released name of [`Self::StatusQuery`].
+    pub const Asked: Self = Self::StatusQuery;
 }
 
 impl Offence {
@@ -91,9 +99,9 @@ impl Offence {
             Self::Read { operations, result } => {
                 return Duration::from_micros((8 * operations as u64 + result as u64) / 128);
             }
-            Self::Attached => 1,
+            Self::SessionAttachment => 1,
             Self::Resent | Self::Excess => 2,
-            Self::Asked => 5,
+            Self::StatusQuery => 5,
             Self::Repeated => 10,
             Self::Refused | Self::Broken => 20,
             Self::Forged => 250,

@@ -7,7 +7,7 @@
 //! takes out one action at a time, and carries out each action before it asks for the next. The caller provides queues,
 //! sockets, disks and clocks, real or simulated. An action of one host may be a task for another.
 //!
-//! [`GatewayHost`] stands in front of them and has no thread of its own: it decides where a client's frame goes, and which
+//! [`IngressHost`] stands in front of them and has no thread of its own: it decides where a client's frame goes, and which
 //! connections get an answer. It names a client's [`Offence`], except for a bad signature or a full queue, which the
 //! caller finds when it verifies the request. [`Debts`] says how long the offender is not read.
 //!
@@ -18,7 +18,7 @@ mod abuse;
 mod background;
 mod evidence;
 mod filling;
-mod gateway;
+mod ingress;
 mod ledger;
 mod recent;
 mod replica;
@@ -29,9 +29,12 @@ pub use abuse::{Debts, Offence};
 pub use background::{BackgroundHost, BackgroundTask};
 pub use evidence::{EvidenceKeeper, Examined, NewFault};
 pub use filling::CertificateCheck;
-pub use gateway::{GatewayHost, GatewayOutput, queue_full};
+pub use ingress::{IngressHost, IngressOutput, queue_full};
 pub use ledger::{
     LedgerHost, LedgerNews, LedgerOutput, LedgerTask, ReadOutput, ReadPermission, Recorded,
 };
 pub use replica::{ReplicaEvent, ReplicaHost, ReplicaOutput};
 pub use transfer::{TransferHost, TransferNote, TransferOutput, TransferTask};
+
+// These names were released, and stay for programs outside the workspace.
+pub use ingress::{IngressHost as GatewayHost, IngressOutput as GatewayOutput};

@@ -19,7 +19,7 @@ use conclave_consensus::execution::kv::KeyValueStore;
 use conclave_consensus::execution::outcome::{Found, Outcome};
 use conclave_consensus::execution::storage::StorageError;
 use conclave_consensus::host::{
-    BackgroundTask, GatewayHost, LedgerHost, LedgerNews, LedgerOutput, LedgerTask, Offence,
+    BackgroundTask, IngressHost, LedgerHost, LedgerNews, LedgerOutput, LedgerTask, Offence,
     ReadOutput, ReadPermission, Recorded, ReplicaEvent, TransferTask,
 };
 use conclave_crypto::cpu_time::Purpose;
@@ -51,7 +51,7 @@ pub(crate) struct ExecutorThread<M> {
     pub inbox: Arc<Inbox<Task>>,
     pub replica: Arc<Inbox<ReplicaEvent<M>>>,
     pub background: Arc<Inbox<BackgroundTask>>,
-    pub gateway: Arc<GatewayHost<ConnectionId>>,
+    pub ingress: Arc<IngressHost<ConnectionId>>,
     pub clients: ClientEndpointHandle,
     pub waiting_reads: WaitingReads,
     /// Passes on a request to which the ledger has no answer at this height; false when there is no room for it.
@@ -219,7 +219,7 @@ impl<M: Send + 'static> ExecutorThread<M> {
         let results = &executed.results;
         let refused = results.iter().filter(|result| Outcome::is_refusal(&result.outcome)).count();
         self.shared.metrics.answered(results.len() as u64, refused as u64);
-        for (client, offence) in self.gateway.executed(executed) {
+        for (client, offence) in self.ingress.executed(executed) {
             self.shared.abuse_budget.spend(&client, offence);
         }
         self.answer(executed);
@@ -232,7 +232,7 @@ impl<M: Send + 'static> ExecutorThread<M> {
         if self.shared.rejoining() {
             return;
         }
-        for (connection, replies) in self.gateway.replies(self.ledger.executor(), executed) {
+        for (connection, replies) in self.ingress.replies(self.ledger.executor(), executed) {
             self.reply(connection, replies);
         }
     }
@@ -248,7 +248,7 @@ impl<M: Send + 'static> ExecutorThread<M> {
         request: SignedRequest,
     ) -> Result<(), StorageError> {
         let recorded = self.ledger.recorded(&request, self.shared.rejoining())?;
-        if let Some(offence) = self.gateway.looked_up(&request, &recorded) {
+        if let Some(offence) = self.ingress.looked_up(&request, &recorded) {
             self.shared.abuse_budget.spend(&request.key().client, offence);
         }
         match recorded {

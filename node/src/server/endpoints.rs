@@ -4,8 +4,8 @@
 use super::{Node, NodeError};
 use crate::metrics::Sent;
 use crate::runtime::clocks::wall;
-use crate::runtime::gateway::Gateway;
 use crate::runtime::inbox::{Inbox, Source};
+use crate::runtime::ingress::Ingress;
 use crate::runtime::verify::Verify;
 use crate::transfer::Transfer;
 use crate::transport::{
@@ -93,7 +93,7 @@ pub(super) fn start_clients(
     node: &Node,
     transport: &TransportThread,
     port: Port,
-    gateway: Gateway,
+    ingress: Ingress,
     late: &HandleCell<ClientEndpointHandle>,
 ) -> Result<ClientEndpointHandle, NodeError> {
     let known: std::collections::BTreeSet<_> = node.genesis.clients.iter().map(|c| c.key).collect();
@@ -104,7 +104,7 @@ pub(super) fn start_clients(
         cluster: node.cluster,
         version: conclave_crypto::framing::PROTOCOL_VERSION,
         allowed: Arc::new(move |key| known.contains(key)),
-        abuse_budget: gateway.shared.abuse_budget.clone(),
+        abuse_budget: ingress.shared.abuse_budget.clone(),
         limits: node.client_limits(),
     };
     // The sink replies through the handle that the start returns. Frames come later, since a
@@ -112,16 +112,16 @@ pub(super) fn start_clients(
     let endpoint = late.clone();
     let sink = move |event: ClientEvent| match event {
         ClientEvent::Connected { connection, client } => {
-            gateway.host.up(connection, client);
+            ingress.host.up(connection, client);
         }
-        ClientEvent::Room => gateway.read_more(),
+        ClientEvent::Room => ingress.read_more(),
         ClientEvent::Disconnected { connection } => {
-            gateway.down(connection);
+            ingress.down(connection);
         }
         ClientEvent::Frames { connection, client, delivery } => {
             let Some(endpoint) = endpoint.get() else { return };
             for (index, frame) in delivery.frames.iter().enumerate() {
-                gateway.frame(&endpoint, connection, client, index, frame);
+                ingress.frame(&endpoint, connection, client, index, frame);
             }
         }
     };

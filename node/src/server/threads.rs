@@ -4,7 +4,7 @@ use super::endpoints::{HandleCell, start_clients, start_mesh};
 use super::opening::Ports;
 use super::thread::Thread;
 use super::wiring::{
-    background, executor_thread, gateway, leadership, replica_thread, resume, share, start_journal,
+    background, executor_thread, ingress, leadership, replica_thread, resume, share, start_journal,
     start_transfer, status_thread,
 };
 use super::{Node, NodeError};
@@ -163,16 +163,16 @@ impl<M: Clone + Send + Sync + std::fmt::Debug + 'static> Threads<M> {
         let leadership = hands_over.then(|| leadership(node, &queues));
         let shared = share(node, leadership, known, &status, &traffic, failure, budget);
         let status_queue = Arc::new(StatusQueue::default());
-        let gateway = gateway(node, &verify, &replica_cell, &queues, &status_queue, &shared);
-        let gateway_host = gateway.host.clone();
-        let clients = start_clients(node, &transport, ports.clients, gateway, &endpoint)?;
+        let ingress = ingress(node, &verify, &replica_cell, &queues, &status_queue, &shared);
+        let ingress_host = ingress.host.clone();
+        let clients = start_clients(node, &transport, ports.clients, ingress, &endpoint)?;
         traffic.set(Some((mesh.clone(), clients.clone())));
         let journal = start_journal(node, journal, &replica_cell, failure)?;
         let background = background::<E>(node, &queues, ledger, &executor, &mesh, &shared)?;
         resume(&executor, &queues, failure)?;
         let status_thread = status_thread(&status_queue, &executor, &clients, &shared);
         let executor =
-            executor_thread(executor, &verify, &queues, gateway_host, &clients, &shared, &transfer);
+            executor_thread(executor, &verify, &queues, ingress_host, &clients, &shared, &transfer);
         let host = ReplicaHost::new(engine, recovered);
         let replica = replica_thread(host, &verify, &mesh, journal, &queues, &shared);
         node.current_run.show(Some(&shared));

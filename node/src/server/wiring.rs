@@ -13,8 +13,8 @@ use crate::runtime::cells::ReplicaCell;
 use crate::runtime::clocks::Clocks;
 use crate::runtime::evidence::{self, EvidenceFiles};
 use crate::runtime::executor_thread::ExecutorThread;
-use crate::runtime::gateway::Gateway;
 use crate::runtime::inbox::Source;
+use crate::runtime::ingress::Ingress;
 use crate::runtime::lease::Lease;
 use crate::runtime::replica_thread::ReplicaThread;
 use crate::runtime::slots::Slots;
@@ -37,7 +37,7 @@ use conclave_consensus::execution::executor::Executor;
 use conclave_consensus::execution::kv::KeyValueStore;
 use conclave_consensus::execution::storage::StorageError;
 use conclave_consensus::host::{
-    BackgroundHost, BackgroundTask, EvidenceKeeper, GatewayHost, LedgerHost, LedgerTask,
+    BackgroundHost, BackgroundTask, EvidenceKeeper, IngressHost, LedgerHost, LedgerTask,
     ReplicaEvent, ReplicaHost, TransferHost,
 };
 use std::collections::BTreeMap;
@@ -46,17 +46,17 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex};
 use std::time::{Instant, UNIX_EPOCH};
 
-pub(super) fn gateway<E: Engine + 'static>(
+pub(super) fn ingress<E: Engine + 'static>(
     node: &Node,
     verify: &Verify<E>,
     replica_cell: &Arc<ReplicaCell<E>>,
     queues: &Queues<E::Message>,
     status_queue: &Arc<StatusQueue>,
     shared: &Arc<Shared>,
-) -> Gateway {
+) -> Ingress {
     let (submit, replica_cell) = (verify.clone(), replica_cell.clone());
-    Gateway {
-        host: Arc::new(GatewayHost::new(&node.genesis.limits, queues.reads.clone())),
+    Ingress {
+        host: Arc::new(IngressHost::new(&node.genesis.limits, queues.reads.clone())),
         executor: queues.executor.clone(),
         verify: Box::new(move |index, request| submit.request(index, request)),
         reads: queues.reads.clone(),
@@ -114,7 +114,7 @@ pub(super) fn executor_thread<E: Engine + 'static>(
     executor: Executor<RocksStorage, KeyValueStore>,
     verify: &Verify<E>,
     queues: &Queues<E::Message>,
-    gateway: Arc<GatewayHost<ConnectionId>>,
+    ingress: Arc<IngressHost<ConnectionId>>,
     clients: &ClientEndpointHandle,
     shared: &Arc<Shared>,
     transfer: &Transfer,
@@ -125,7 +125,7 @@ pub(super) fn executor_thread<E: Engine + 'static>(
         inbox: queues.executor.clone(),
         replica: queues.replica.clone(),
         background: queues.background.clone(),
-        gateway,
+        ingress,
         clients: clients.clone(),
         waiting_reads: WaitingReads::new(queues.reads.clone()),
         // The verify pool checks the request's signature, so that the executor's thread can go on executing blocks.

@@ -241,7 +241,7 @@ impl HalfOpenSlot {
     }
 
     /// Frees the slot of a connection that got through, and makes its network known.
-    pub(super) fn welcomed(self) {
+    pub(super) fn complete(self) {
         self.gate.know(self.source);
     }
 }
@@ -390,7 +390,7 @@ mod tests {
         let now = Instant::now();
         let admit = |last| admitted(gate.answer(source(last), true, now));
         gate.know(source(200));
-        admit(201).expect("a slot").welcomed();
+        admit(201).expect("a slot").complete();
         let known: Vec<_> = [200, 201].into_iter().filter_map(admit).collect();
         let crowd: Vec<_> = (1..100).filter_map(admit).collect();
         assert_eq!(crowd.len(), 7, "only seven strangers fit into their common rate");

@@ -41,7 +41,14 @@ impl ClientSession {
         }
         let hash = header.hash();
         let signed = self.config.receipts && self.config.faults.replicas_may_lie();
-        let block = match self.tally.vouch(hash, &header, from, attestation, &members, signed) {
+        let block = match self.tally.count_attestation(
+            hash,
+            &header,
+            from,
+            attestation,
+            &members,
+            signed,
+        ) {
             Ok(Some(block)) => block,
             Ok(None) => return self.listening.helped(from),
             Err(_) if header.epoch > self.chain.newest() => {

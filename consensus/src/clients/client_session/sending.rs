@@ -36,7 +36,7 @@ impl ClientSession {
         self.timers.insert((due_ms, number));
         Pending {
             request,
-            sent_to: alone(to),
+            sent_to: single_replica(to),
             sent_ms: now_ms,
             due_ms,
             all_ms: due_ms,
@@ -49,7 +49,7 @@ impl ClientSession {
 
     /// Sends a request again, unless its answer may only be late because the line is slow.
     pub(super) fn resend(&mut self, number: u64, now_ms: u64) {
-        if let Some(later_ms) = self.put_off(number, now_ms) {
+        if let Some(later_ms) = self.resend_deferred_until(number, now_ms) {
             if let Some(pending) = self.pending_mut(number) {
                 pending.all_ms = later_ms;
             }
@@ -60,7 +60,7 @@ impl ClientSession {
         let Some(pending) = self.pending_mut(number) else { return };
         let to = if std::mem::take(&mut pending.retry) { retry_to } else { Destination::All };
         let unanswered_by = pending.sent_to.filter(|_| to == Destination::All);
-        pending.sent_to = alone(to);
+        pending.sent_to = single_replica(to);
         if let Some((.., resends)) = &mut pending.duplicate {
             *resends += 1;
             if *resends >= DUPLICATE_RESENDS_MAX {
@@ -79,7 +79,7 @@ impl ClientSession {
             }
         }
         self.set_timer(number, due_ms);
-        match alone(to) {
+        match single_replica(to) {
             Some(replica) => self.listen_to(replica),
             None => self.listen_to_all(),
         }
@@ -92,7 +92,7 @@ impl ClientSession {
     /// Returns the time until which a resend has to wait, because a connection that the request went over carried a
     /// long transfer a moment ago. The request may still be in the client's own queue, or its answer in a replica's; a
     /// resend would only join that queue, and delay everything behind it.
-    fn put_off(&mut self, number: u64, now_ms: u64) -> Option<u64> {
+    fn resend_deferred_until(&mut self, number: u64, now_ms: u64) -> Option<u64> {
         let pending = self.pending_mut(number)?;
         let (sent_to, sent_ms, resends) = (pending.sent_to, pending.sent_ms, pending.resends);
         if pending.retry {
@@ -135,7 +135,7 @@ impl ClientSession {
     }
 }
 
-fn alone(to: Destination) -> Option<ReplicaId> {
+fn single_replica(to: Destination) -> Option<ReplicaId> {
     match to {
         Destination::One(replica) => Some(replica),
         Destination::All | Destination::Copied(_) => None,

@@ -44,7 +44,7 @@ impl Tally {
     /// Counts a replica's attestation of this header, whose hash is `hash`. Returns the block once f+1 replicas have
     /// attested it, and at every later call. Where answers are `signed`, a signature is checked only if it can still
     /// matter: once per block and replica, and never for a proven block.
-    pub(super) fn vouch(
+    pub(super) fn count_attestation(
         &mut self,
         hash: Digest,
         header: &BlockHeader,

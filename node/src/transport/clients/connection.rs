@@ -35,8 +35,8 @@ async fn serve(shared: Arc<Shared>, incoming: quinn::Incoming, slot: HalfOpenSlo
             }
             describe_failure(&error)
         })?;
-        let welcomed = welcome(&shared, &connection).await;
-        Ok::<_, String>((connection, welcomed))
+        let admitted = admit(&shared, &connection).await;
+        Ok::<_, String>((connection, admitted))
     });
     let greeted = tokio::select! {
         greeted = greeted => greeted,
@@ -46,9 +46,9 @@ async fn serve(shared: Arc<Shared>, incoming: quinn::Incoming, slot: HalfOpenSlo
         }
     };
     match greeted {
-        Ok(Ok((connection, Ok(welcomed)))) => {
-            slot.welcomed();
-            run(&shared, connection, welcomed).await;
+        Ok(Ok((connection, Ok(admitted)))) => {
+            slot.complete();
+            run(&shared, connection, admitted).await;
         }
         Ok(Ok((connection, Err(end)))) => refuse(&shared, &connection, end),
         Ok(Err(reason)) => log_failed_handshake(&shared, address, &reason),
@@ -60,15 +60,15 @@ async fn serve(shared: Arc<Shared>, incoming: quinn::Incoming, slot: HalfOpenSlo
     }
 }
 
-/// A client that has said the right hello.
-struct Welcomed {
+/// A client whose key and hello were accepted.
+struct Admitted {
     client: PublicKey,
     slot: ConnectionSlot,
     replies: SendStream,
     requests: RecvStream,
 }
 
-async fn welcome(shared: &Arc<Shared>, connection: &Connection) -> Result<Welcomed, End> {
+async fn admit(shared: &Arc<Shared>, connection: &Connection) -> Result<Admitted, End> {
     let client = tls::peer_key(connection).ok_or_else(|| {
         End::Fault(CloseCode::NotAllowed, "the handshake showed no key".to_owned())
     })?;
@@ -78,7 +78,7 @@ async fn welcome(shared: &Arc<Shared>, connection: &Connection) -> Result<Welcom
     let (mut replies, mut requests) = connection.accept_bi().await.map_err(|_| End::Closed)?;
     read_hello(&mut requests, &shared.expected()).await?;
     write_hello(&mut replies, &[], &shared.answer()).await?;
-    Ok(Welcomed { client, slot, replies, requests })
+    Ok(Admitted { client, slot, replies, requests })
 }
 
 /// Why a handshake failed, and what to do about it.
@@ -123,15 +123,15 @@ fn log_failed_handshake(shared: &Shared, address: SocketAddr, reason: &str) {
 }
 
 /// Serves a client until its connection ends.
-async fn run(shared: &Arc<Shared>, connection: Connection, welcomed: Welcomed) {
-    let Welcomed { client, slot, replies, requests } = welcomed;
+async fn run(shared: &Arc<Shared>, connection: Connection, admitted: Admitted) {
+    let Admitted { client, slot, replies, requests } = admitted;
     let id = shared.next_id();
     let registered = Registered::new(shared, id, client, &connection);
     let lane = Arc::clone(&registered.connected.lane);
     let end = tokio::select! {
         _ = connection.closed() => End::Closed,
         end = write_lane(Arc::clone(&lane), replies) => end.into(),
-        end = tell_of_room(shared, &lane) => end,
+        end = report_free_capacity(shared, &lane) => end,
         end = read(shared, id, client, slot.pools(), requests) => end,
     };
     match end {
@@ -149,8 +149,8 @@ async fn run(shared: &Arc<Shared>, connection: Connection, welcomed: Welcomed) {
     drop(slot);
 }
 
-/// Tells the sink each time that there is room for answers again. Never returns.
-async fn tell_of_room(shared: &Shared, lane: &Lane) -> End {
+/// Tells the sink each time that the connection has capacity for replies again. Never returns.
+async fn report_free_capacity(shared: &Shared, lane: &Lane) -> End {
     loop {
         lane.room().await;
         (shared.sink)(ClientEvent::Room);

@@ -42,8 +42,8 @@ async fn serve(mesh: Arc<Mesh>, incoming: quinn::Incoming, slot: HalfOpenSlot) {
             }
             describe_failure(&error)
         })?;
-        let welcomed = welcome(&mesh, &connection).await;
-        Ok::<_, String>((connection, welcomed))
+        let admitted = admit(&mesh, &connection).await;
+        Ok::<_, String>((connection, admitted))
     });
     let greeted = tokio::select! {
         greeted = greeted => greeted,
@@ -54,7 +54,7 @@ async fn serve(mesh: Arc<Mesh>, incoming: quinn::Incoming, slot: HalfOpenSlot) {
     };
     match greeted {
         Ok(Ok((connection, Ok((member, send, receive))))) => {
-            slot.welcomed();
+            slot.complete();
             connection::run(&mesh, &member, connection, send, receive).await;
         }
         Ok(Ok((connection, Err(end)))) => refuse(&mesh, &connection, end),
@@ -68,7 +68,7 @@ async fn serve(mesh: Arc<Mesh>, incoming: quinn::Incoming, slot: HalfOpenSlot) {
 }
 
 /// The accepting side of the hello.
-async fn welcome(
+async fn admit(
     mesh: &Mesh,
     connection: &Connection,
 ) -> Result<(Arc<Member>, SendStream, RecvStream), End> {

@@ -1,4 +1,4 @@
-//! Clients' connections to a simulated process. It drives the real [`GatewayHost`](host::GatewayHost) as the node does.
+//! Clients' connections to a simulated process. It drives the real [`IngressHost`](host::IngressHost) as the node does.
 
 use super::check::Fact;
 use super::engine::Simulated;
@@ -9,7 +9,7 @@ use conclave_consensus::clients::client_wire::{NodeFrame, NodeStatus};
 use conclave_consensus::common::message::SignedRequest;
 use conclave_consensus::common::types::{ClientId, Sequence};
 use conclave_consensus::common::wire;
-use conclave_consensus::host::{self, GatewayOutput, Offence, ReplicaEvent};
+use conclave_consensus::host::{self, IngressOutput, Offence, ReplicaEvent};
 use conclave_crypto::{PublicKey, simulation};
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,8 +25,8 @@ impl<E: Simulated> Node<E> {
     pub fn client_up(&mut self, client: u16, id: ClientId, boot: u64) -> bool {
         match &mut self.process {
             Some(process) if process.boot == boot => {
-                process.gateway.down(client);
-                process.gateway.up(client, id);
+                process.ingress.down(client);
+                process.ingress.up(client, id);
                 process.clients.insert(client, id);
                 true
             }
@@ -38,33 +38,33 @@ impl<E: Simulated> Node<E> {
     pub fn client_frame(&mut self, fabric: &mut Fabric, client: u16, frame: &[u8]) {
         let Some(process) = &self.process else { return };
         let Some(&id) = process.clients.get(&client) else { return };
-        let (output, offence) = process.gateway.frame(client, id, frame, || true);
+        let (output, offence) = process.ingress.frame(client, id, frame, || true);
         let full = process.inbox.len().max(process.tasks.len()) >= REQUESTS_MAX;
         match output {
-            GatewayOutput::Done | GatewayOutput::Malformed(_) => {}
-            GatewayOutput::Verify(request) | GatewayOutput::Lookup(request) if full => {
+            IngressOutput::Done | IngressOutput::Malformed(_) => {}
+            IngressOutput::Verify(request) | IngressOutput::Lookup(request) if full => {
                 self.send_to_client(fabric, client, &host::queue_full(request.digest()));
             }
-            GatewayOutput::Verify(request) => {
+            IngressOutput::Verify(request) => {
                 let digest = request.digest();
                 if !self.check_request(fabric, request, None) {
                     self.send_to_client(fabric, client, &host::queue_full(digest));
                 }
             }
-            GatewayOutput::Lookup(request) => {
+            IngressOutput::Lookup(request) => {
                 self.task(fabric, Task::Lookup(client, Box::new(request)))
             }
-            GatewayOutput::Refuse(frame) => self.send_to_client(fabric, client, &frame),
-            GatewayOutput::AskEngine(token) => {
+            IngressOutput::Refuse(frame) => self.send_to_client(fabric, client, &frame),
+            IngressOutput::AskEngine(token) => {
                 self.queue(fabric, ReplicaEvent::Input(Input::Read(token)))
             }
-            GatewayOutput::Ledger(task) => self.task(fabric, Task::Ledger(task)),
-            GatewayOutput::Elsewhere(read) => self.read_elsewhere(fabric, &read),
-            GatewayOutput::Status(token) => {
+            IngressOutput::Ledger(task) => self.task(fabric, Task::Ledger(task)),
+            IngressOutput::Elsewhere(read) => self.read_elsewhere(fabric, &read),
+            IngressOutput::Status(token) => {
                 let status = Box::new(self.node_status());
                 self.send_to_client(fabric, client, &NodeFrame::Status { token, status });
             }
-            GatewayOutput::EpochEnds(from) => {
+            IngressOutput::EpochEnds(from) => {
                 let ends = process.reader.epoch_ends(from, EPOCH_ENDS_MAX);
                 let ends = ends.expect("memory can be read");
                 self.send_to_client(fabric, client, &NodeFrame::EpochEnds(ends));

@@ -1,4 +1,4 @@
-//! Puts clients' frames into the queues that the [`GatewayHost`] names: requests go to verification or to the executor,
+//! Puts clients' frames into the queues that the [`IngressHost`] names: requests go to verification or to the executor,
 //! reads to the engine or to the executor, questions for the status to their own queue.
 
 use super::Shared;
@@ -14,13 +14,13 @@ use conclave_consensus::common::message::SignedRequest;
 use conclave_consensus::common::types::{ClientId, ReadToken};
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::outcome::Found;
-use conclave_consensus::host::{GatewayHost, GatewayOutput, queue_full};
+use conclave_consensus::host::{IngressHost, IngressOutput, queue_full};
 use conclave_crypto::versions::Feature;
 use std::sync::Arc;
 
 /// Takes clients' frames on the transport's thread; never waits.
-pub(crate) struct Gateway {
-    pub host: Arc<GatewayHost<ConnectionId>>,
+pub(crate) struct Ingress {
+    pub host: Arc<IngressHost<ConnectionId>>,
     pub executor: Arc<Inbox<Task>>,
     /// Passes on a request with its frame's index in the delivery; false when there is no room for it.
     pub verify: Box<dyn Fn(usize, SignedRequest) -> bool + Send + Sync>,
@@ -31,7 +31,7 @@ pub(crate) struct Gateway {
     pub shared: Arc<Shared>,
 }
 
-impl Gateway {
+impl Ingress {
     /// Forgets a connection that is gone.
     pub(crate) fn down(&self, connection: ConnectionId) {
         self.host.down(connection);
@@ -60,14 +60,14 @@ impl Gateway {
             self.shared.abuse_budget.spend(&client, offence);
         }
         match output {
-            GatewayOutput::Done => {}
-            GatewayOutput::Verify(request) => {
+            IngressOutput::Done => {}
+            IngressOutput::Verify(request) => {
                 let digest = request.digest();
                 if !(self.verify)(index, request) {
                     self.refuse(endpoint, connection, &queue_full(digest));
                 }
             }
-            GatewayOutput::Lookup(request) => {
+            IngressOutput::Lookup(request) => {
                 let (digest, bytes) = (request.digest(), request.wire_bytes());
                 let task = Task::Lookup(connection, Box::new(request));
                 // The look-ups of different clients take turns.
@@ -75,25 +75,25 @@ impl Gateway {
                     self.refuse(endpoint, connection, &queue_full(digest));
                 }
             }
-            GatewayOutput::Refuse(frame) => self.refuse(endpoint, connection, &frame),
-            GatewayOutput::Malformed(error) => {
+            IngressOutput::Refuse(frame) => self.refuse(endpoint, connection, &frame),
+            IngressOutput::Malformed(error) => {
                 self.shared.metrics.requests_refused.inc();
                 tracing::debug!(%client, %error, "refused a client's frame");
             }
-            GatewayOutput::AskEngine(token) => {
+            IngressOutput::AskEngine(token) => {
                 if !(self.ask_engine)(client, token)
                     && let Some(read) = self.reads.refused(token)
                 {
                     send_elsewhere(endpoint, &read);
                 }
             }
-            GatewayOutput::Ledger(task) => {
+            IngressOutput::Ledger(task) => {
                 // The queue refuses this only when the process is stopping, which closes the connection.
                 let _ = self.executor.push(Source::Internal, 0, task.into());
             }
-            GatewayOutput::Elsewhere(read) => send_elsewhere(endpoint, &read),
-            GatewayOutput::Status(token) => self.status_queue.status(connection, token),
-            GatewayOutput::EpochEnds(from) => self.status_queue.epoch_ends(connection, from),
+            IngressOutput::Elsewhere(read) => send_elsewhere(endpoint, &read),
+            IngressOutput::Status(token) => self.status_queue.status(connection, token),
+            IngressOutput::EpochEnds(from) => self.status_queue.epoch_ends(connection, from),
         }
     }
 

@@ -22,9 +22,9 @@ use std::sync::Arc;
 /// The bytes that a frame may have beside its request: a variant, a flag and lengths.
 const ENVELOPE_BYTES_MAX: usize = 1024;
 
-/// An action that the caller of [`GatewayHost::frame`] carries out.
+/// An action that the caller of [`IngressHost::frame`] carries out.
 #[derive(Debug)]
-pub enum GatewayOutput<C> {
+pub enum IngressOutput<C> {
     /// Nothing is left to do.
     Done,
     /// Check this request's signature and give it to the replica. If there is no room, answer with [`queue_full`].
@@ -49,15 +49,15 @@ pub enum GatewayOutput<C> {
 
 /// The knowledge of clients' connections and latest requests; `C` identifies connections. The thread that receives
 /// frames and the ledger's owner share it by reference.
-pub struct GatewayHost<C> {
+pub struct IngressHost<C> {
     routes: Routes<C>,
     recent: RecentRequests,
     reads: Arc<Reads<C>>,
     request_bytes_max: usize,
 }
 
-impl<C: Copy + Ord> GatewayHost<C> {
-    /// A gateway without connections. Reads that are not ordered wait in `reads`.
+impl<C: Copy + Ord> IngressHost<C> {
+    /// An ingress without connections. Reads that are not ordered wait in `reads`.
     #[must_use]
     pub fn new(limits: &Limits, reads: Arc<Reads<C>>) -> Self {
         Self {
@@ -87,7 +87,7 @@ impl<C: Copy + Ord> GatewayHost<C> {
         client: ClientId,
         frame: &[u8],
         has_reads: impl FnOnce() -> bool,
-    ) -> (GatewayOutput<C>, Option<Offence>) {
+    ) -> (IngressOutput<C>, Option<Offence>) {
         let limit = self.request_bytes_max + ENVELOPE_BYTES_MAX;
         let handled = if read_wire::is_in(frame) && has_reads() {
             read_wire::decode(frame, limit)
@@ -95,7 +95,7 @@ impl<C: Copy + Ord> GatewayHost<C> {
         } else {
             wire::decode(frame, limit).map(|frame| self.on_frame(connection, client, frame))
         };
-        handled.unwrap_or_else(|error| (GatewayOutput::Malformed(error), Some(Offence::Forged)))
+        handled.unwrap_or_else(|error| (IngressOutput::Malformed(error), Some(Offence::Forged)))
     }
 
     /// Notes the ledger's record of a request that was sent again. Returns what to charge its client for.
@@ -143,26 +143,28 @@ impl<C: Copy + Ord> GatewayHost<C> {
         connection: C,
         client: ClientId,
         frame: ClientFrame,
-    ) -> (GatewayOutput<C>, Option<Offence>) {
+    ) -> (IngressOutput<C>, Option<Offence>) {
         match frame {
             ClientFrame::Submit { request, resent } => {
                 self.on_submit(connection, client, request, resent)
             }
             ClientFrame::Attach { session } => {
                 self.routes.attach(connection, session);
-                (GatewayOutput::Done, Some(Offence::Attached))
+                (IngressOutput::Done, Some(Offence::SessionAttachment))
             }
             ClientFrame::Detach { session } => {
                 self.routes.detach(connection, session);
-                (GatewayOutput::Done, Some(Offence::Attached))
+                (IngressOutput::Done, Some(Offence::SessionAttachment))
             }
             ClientFrame::SkipSignatures => {
                 self.routes.skip_signatures(connection);
-                (GatewayOutput::Done, None)
+                (IngressOutput::Done, None)
             }
-            ClientFrame::Status { token } => (GatewayOutput::Status(token), Some(Offence::Asked)),
+            ClientFrame::Status { token } => {
+                (IngressOutput::Status(token), Some(Offence::StatusQuery))
+            }
             ClientFrame::EpochEnds { from } => {
-                (GatewayOutput::EpochEnds(from), Some(Offence::Asked))
+                (IngressOutput::EpochEnds(from), Some(Offence::StatusQuery))
             }
         }
     }
@@ -173,36 +175,36 @@ impl<C: Copy + Ord> GatewayHost<C> {
         client: ClientId,
         request: SignedRequest,
         resent: bool,
-    ) -> (GatewayOutput<C>, Option<Offence>) {
+    ) -> (IngressOutput<C>, Option<Offence>) {
         let digest = request.digest();
         if request.key().client != client {
             let reason = "a connection carries only its own client's requests";
-            return (GatewayOutput::Refuse(busy(digest, reason)), Some(Offence::Forged));
+            return (IngressOutput::Refuse(busy(digest, reason)), Some(Offence::Forged));
         }
         if request.wire_bytes() > self.request_bytes_max {
             let reason = "the request is larger than the genesis allows (request_bytes_max)";
-            return (GatewayOutput::Refuse(busy(digest, reason)), Some(Offence::Refused));
+            return (IngressOutput::Refuse(busy(digest, reason)), Some(Offence::Refused));
         }
         if resent {
             self.routes.attach(connection, request.key().session);
-            return (GatewayOutput::Lookup(request), Some(Offence::Resent));
+            return (IngressOutput::Lookup(request), Some(Offence::Resent));
         }
         match self.recent.sent(digest) {
-            Arrival::New => (GatewayOutput::Verify(request), None),
+            Arrival::New => (IngressOutput::Verify(request), None),
             // The request is executed, and its answer went to the connections that want those of its session.
-            Arrival::Late => (GatewayOutput::Done, None),
-            Arrival::Repeated => (GatewayOutput::Done, Some(Offence::Repeated)),
+            Arrival::Late => (IngressOutput::Done, None),
+            Arrival::Repeated => (IngressOutput::Done, Some(Offence::Repeated)),
         }
     }
 
-    fn on_read(&self, read: Read<C>) -> GatewayOutput<C> {
+    fn on_read(&self, read: Read<C>) -> IngressOutput<C> {
         match (read.question.consistency, self.reads.ask(read)) {
-            (Consistency::Linearizable, Ok(token)) => GatewayOutput::AskEngine(token),
+            (Consistency::Linearizable, Ok(token)) => IngressOutput::AskEngine(token),
             // These run at any height. The ledger's owner checks whether this replica holds the lease.
             (Consistency::Stale | Consistency::Lease, Ok(token)) => {
-                GatewayOutput::Ledger(LedgerTask::ReadFrom(token, Some(Sequence(0))))
+                IngressOutput::Ledger(LedgerTask::ReadFrom(token, Some(Sequence(0))))
             }
-            (_, Err(read)) => GatewayOutput::Elsewhere(read),
+            (_, Err(read)) => IngressOutput::Elsewhere(read),
         }
     }
 }
