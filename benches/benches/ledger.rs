@@ -6,11 +6,11 @@ use conclave_consensus::common::membership::{
     ClientEntry, Genesis, Limits, Member, Membership, Role,
 };
 use conclave_consensus::common::message::{Batch, Request, RequestBody, SignedRequest};
+use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::types::{Epoch, ReplicaId, SessionId, Timestamp};
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::executor::Executor;
 use conclave_consensus::execution::kv::KeyValueStore;
-use conclave_consensus::execution::outcome::Outcome;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
 use conclave_node::storage::{Kind, RocksStorage, SharedResources};

@@ -8,13 +8,13 @@ use conclave_consensus::clients::receipt::Receipt;
 use conclave_consensus::common::epoch_chain::EpochLink;
 use conclave_consensus::common::membership::{ClientEntry, Genesis};
 use conclave_consensus::common::message::{Request, RequestBody, SignedRequest};
+use conclave_consensus::common::outcome::{Outcome, State};
 use conclave_consensus::common::quorum::Faults;
 use conclave_consensus::common::types::{RequestNumber, Sequence, SessionId, Timestamp};
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::kv::{
     Answer, KeyValue, Operation, OperationResult, Target, Transaction, prefix_end,
 };
-use conclave_consensus::execution::outcome::{Outcome, State};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
 use std::sync::{Arc, OnceLock};

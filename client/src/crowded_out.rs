@@ -4,9 +4,9 @@
 //! the block is refused as too large. A refused transaction has no effect, so it is safe to submit it again.
 
 use conclave_consensus::clients::client_session::Completion;
+use conclave_consensus::common::outcome::{Outcome, Refusal};
 use conclave_consensus::execution::executor::BLOCK_ANSWER_BYTES_MAX;
 use conclave_consensus::execution::kv::{ANSWER_BYTES_MAX, Answer};
-use conclave_consensus::execution::outcome::{Outcome, Refusal};
 
 /// How often a transaction is submitted at most. A refusal does not say whose reads used up the capacity, so one that
 /// reads too much by itself may be repeated too.

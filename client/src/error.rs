@@ -1,8 +1,8 @@
 //! The errors that callers of the client get.
 
 use conclave_config::{ConfigError, ExitCode};
+use conclave_consensus::common::outcome::Refusal;
 use conclave_consensus::common::types::Sequence;
-use conclave_consensus::execution::outcome::Refusal;
 use std::io;
 use std::path::PathBuf;
 

@@ -20,10 +20,10 @@ use conclave_consensus::clients::client_session::{
 };
 use conclave_consensus::clients::client_wire::{ClientFrame, NodeFrame};
 use conclave_consensus::clients::read_wire;
+use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::kv::{Answer, KeyValue, OperationResult, Transaction};
-use conclave_consensus::execution::outcome::Outcome;
 use conclave_crypto::keys::SecretKey;
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -10,8 +10,8 @@ use conclave_consensus::clients::read_wire::{self, Answer};
 use conclave_consensus::clients::reads::Read;
 use conclave_consensus::common::epoch_chain::EpochChain;
 use conclave_consensus::common::message::{BlockReplies, SignedRequest};
+use conclave_consensus::common::outcome::Found;
 use conclave_consensus::execution::executor::Executed;
-use conclave_consensus::execution::outcome::Found;
 use conclave_consensus::execution::staging::TransferTarget;
 use conclave_consensus::execution::storage::StorageError;
 use conclave_consensus::host::{

@@ -8,7 +8,7 @@ use conclave_consensus::agreement::pbft::message::Message;
 use conclave_consensus::agreement::raft;
 use conclave_consensus::clients::read_wire::Consistency;
 use conclave_consensus::common::message::kind;
-use conclave_consensus::execution::outcome::Outcome;
+use conclave_consensus::common::outcome::Outcome;
 use conclave_crypto::reached;
 
 /// Counts the marks that this fact shows; `interval` is the number of blocks between checkpoints.

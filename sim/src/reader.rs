@@ -8,9 +8,9 @@ use super::fabric::Fabric;
 use super::history::{Action, Found as Saw, History, Operation};
 use super::random::Random;
 use conclave_consensus::clients::read_wire::{self, Answer, Consistency, Question};
+use conclave_consensus::common::outcome::{Found, Outcome};
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::kv::Transaction;
-use conclave_consensus::execution::outcome::{Found, Outcome};
 use std::sync::Arc;
 
 /// Time until a read that no replica could answer is asked again, microseconds.

@@ -5,11 +5,11 @@ use conclave_config::{ExitCode, date, genesis};
 use conclave_consensus::clients::receipt::{RECEIPT_BYTES_MAX, Receipt, VerifiedReceipt};
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::message::RequestBody;
+use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::kv::{
     Answer, Compare, Operation, OperationResult, Relation, Target, Transaction,
 };
-use conclave_consensus::execution::outcome::Outcome;
 use serde_json::{Value, json};
 use std::fs::File;
 use std::io::Read as _;

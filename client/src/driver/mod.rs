@@ -18,10 +18,10 @@ use conclave_consensus::clients::client_wire::{ClientFrame, NodeFrame, StatusDet
 use conclave_consensus::clients::read_wire;
 use conclave_consensus::common::epoch_chain::EpochLink;
 use conclave_consensus::common::membership::Membership;
+use conclave_consensus::common::outcome::{Outcome, Refusal};
 use conclave_consensus::common::quorum::Faults;
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::common::wire::{self, FRAME_BYTES_MAX};
-use conclave_consensus::execution::outcome::{Outcome, Refusal};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::framing::CloseCode;
 use conclave_crypto::keys::SecretKey;

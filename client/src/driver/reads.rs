@@ -5,9 +5,9 @@
 
 use conclave_consensus::clients::client_session::ResendInterval;
 use conclave_consensus::clients::read_wire::{self, Answer, Consistency, Question};
+use conclave_consensus::common::outcome::{Found, State};
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::common::wire::FRAME_BYTES_MAX;
-use conclave_consensus::execution::outcome::{Found, State};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};

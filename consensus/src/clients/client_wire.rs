@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 // These paths were released, and stay for programs outside the workspace.
-pub use crate::execution::outcome::{Outcome, Refusal};
+pub use crate::common::outcome::{Outcome, Refusal};
 
 /// A frame from a client to a replica.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 // These paths were released, and stay for programs outside the workspace.
-pub use crate::execution::outcome::{Found, State};
+pub use crate::common::outcome::{Found, State};
 
 /// The consistency that a read asks for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

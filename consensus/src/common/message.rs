@@ -588,7 +588,7 @@ pub struct LedgerTip {
 pub struct ResultEntry {
     /// The request's digest.
     pub request: Digest,
-    /// The answer: an [`Outcome`](crate::execution::outcome::Outcome) in canonical encoding.
+    /// The answer: an [`Outcome`](crate::common::outcome::Outcome) in canonical encoding.
     #[serde(with = "serde_bytes")]
     pub result: Vec<u8>,
     /// The Merkle path from [`result_leaf`] to the header's results root.

@@ -104,6 +104,11 @@ impl Registry {
         &self.organizations
     }
 
+    /// All registered clients, by their keys.
+    pub(crate) fn clients(&self) -> &BTreeMap<ClientId, Arc<ClientEntry>> {
+        &self.clients
+    }
+
     /// Members, epoch and first primary in force.
     #[must_use]
     pub fn membership(&self) -> &Arc<Membership> {

@@ -14,8 +14,8 @@
 use crate::agreement::engine::Reject;
 use crate::clients::read_wire::Question;
 use crate::common::allowance::Allowance;
+use crate::common::outcome::Found;
 use crate::common::types::ReplicaId;
-use crate::execution::outcome::Found;
 use conclave_crypto::PublicKey;
 use std::collections::BTreeMap;
 use std::ops::{Add, Sub};

@@ -8,12 +8,13 @@ use super::{LedgerTask, Recorded};
 use crate::clients::client_wire::{ClientFrame, NodeFrame};
 use crate::clients::read_wire::{self, Consistency};
 use crate::clients::reads::{Read, Reads};
+use crate::common::authorize;
 use crate::common::membership::Limits;
 use crate::common::message::{BlockReplies, SignedRequest};
+use crate::common::outcome::{Outcome, Refusal};
 use crate::common::types::{ClientId, ReadToken, Sequence};
 use crate::common::wire::{self, WireError};
 use crate::execution::executor::{Executed, Executor};
-use crate::execution::outcome::{Outcome, Refusal};
 use crate::execution::state_machine::StateMachine;
 use crate::execution::storage::Storage;
 use conclave_crypto::digest::Digest;
@@ -177,7 +178,7 @@ impl<C: Copy + Ord> IngressHost<C> {
         resent: bool,
     ) -> (IngressOutput<C>, Option<Offence>) {
         let digest = request.digest();
-        if request.key().client != client {
+        if !authorize::is_own_request(&client, &request) {
             let reason = "a connection carries only its own client's requests";
             return (IngressOutput::Refuse(busy(digest, reason)), Some(Offence::Forged));
         }

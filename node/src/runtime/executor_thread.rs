@@ -12,11 +12,11 @@ use conclave_consensus::clients::client_wire::NodeFrame;
 use conclave_consensus::clients::read_wire::{self, Answer};
 use conclave_consensus::clients::reads::Read;
 use conclave_consensus::common::message::{BlockReplies, SignedRequest};
+use conclave_consensus::common::outcome::{Found, Outcome};
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::executor::Executed;
 use conclave_consensus::execution::kv::KeyValueStore;
-use conclave_consensus::execution::outcome::{Found, Outcome};
 use conclave_consensus::execution::storage::StorageError;
 use conclave_consensus::host::{
     BackgroundTask, IngressHost, LedgerHost, LedgerNews, LedgerOutput, LedgerTask, Offence,

@@ -13,6 +13,7 @@ use crate::transport::{
     Peer, PeerEvent, PeerLimits, PeerMesh, PeerMeshConfig, PeerMeshHandle, Port, TransportThread,
 };
 use conclave_consensus::agreement::engine::{Engine, Input};
+use conclave_consensus::common::authorize;
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::host::ReplicaEvent;
 use parking_lot::RwLock;
@@ -96,14 +97,14 @@ pub(super) fn start_clients(
     ingress: Ingress,
     late: &HandleCell<ClientEndpointHandle>,
 ) -> Result<ClientEndpointHandle, NodeError> {
-    let known: std::collections::BTreeSet<_> = node.genesis.clients.iter().map(|c| c.key).collect();
+    let registered = authorize::registered_keys(&node.genesis);
     let config = ClientEndpointConfig {
         id: node.id,
         key: node.key.clone(),
         port,
         cluster: node.cluster,
         version: conclave_crypto::framing::PROTOCOL_VERSION,
-        allowed: Arc::new(move |key| known.contains(key)),
+        allowed: Arc::new(move |key| authorize::is_registered(&registered, key)),
         abuse_budget: ingress.shared.abuse_budget.clone(),
         limits: node.client_limits(),
     };

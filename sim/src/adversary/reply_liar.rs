@@ -8,8 +8,8 @@ use super::forge::garbage;
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
 use conclave_consensus::clients::client_wire::NodeFrame;
 use conclave_consensus::common::message::{Attestation, BlockReplies, result_leaf};
+use conclave_consensus::common::outcome::{Outcome, Refusal};
 use conclave_consensus::common::wire;
-use conclave_consensus::execution::outcome::{Outcome, Refusal};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::merkle::MerkleTree;
 

@@ -3,9 +3,9 @@
 
 use super::{Check, Fact, Roles};
 use conclave_consensus::common::message::RequestKey;
+use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::common::wire;
-use conclave_consensus::execution::outcome::Outcome;
 use std::collections::BTreeMap;
 
 /// The height and the index at which each request was executed.

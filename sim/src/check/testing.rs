@@ -8,13 +8,13 @@ use conclave_consensus::common::membership::Limits;
 use conclave_consensus::common::message::{
     Attestation, Batch, BlockHeader, Request, RequestBody, SignedRequest, kind, result_leaf,
 };
+use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::types::{
     Epoch, ReplicaId, RequestNumber, Sequence, SessionId, Timestamp,
 };
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::executor::Executed;
 use conclave_consensus::execution::ledger::BlockResult;
-use conclave_consensus::execution::outcome::Outcome;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::merkle::MerkleTree;
 use conclave_crypto::signature::{Signed, signing_bytes};

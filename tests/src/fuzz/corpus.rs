@@ -17,13 +17,13 @@ use conclave_consensus::common::message::{
     Attestation, Batch, BlockHeader, BlockReplies, Change, Checkpoint, CheckpointCertificate,
     CheckpointVote, Rejoin, Request, RequestBody, ResultEntry, SignedRequest, kind, result_leaf,
 };
+use conclave_consensus::common::outcome::{Outcome, Refusal};
 use conclave_consensus::common::types::{
     Epoch, ReplicaId, RequestNumber, Sequence, SessionId, Timestamp, View,
 };
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::kv::{Answer, OperationResult, Transaction};
 use conclave_consensus::execution::ledger::{BlockResult, StoredBlock};
-use conclave_consensus::execution::outcome::{Outcome, Refusal};
 use conclave_crypto::digest::{Digest, digest};
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::merkle::MerkleTree;

@@ -373,9 +373,9 @@ where
 #[cfg(test)]
 mod tests {
     use super::*;
+    use conclave_consensus::common::outcome::Refusal;
     use conclave_consensus::common::types::Sequence;
     use conclave_consensus::execution::kv::KeyValue;
-    use conclave_consensus::execution::outcome::Refusal;
     use std::collections::BTreeMap;
     use std::sync::{Arc, Mutex};
 

@@ -16,6 +16,7 @@ use super::progress::{Phase, Progress};
 use super::{BODIES_AHEAD, rules, vouching};
 use crate::agreement::engine::{DecodeContext, Reject};
 use crate::agreement::requests::FORWARD_ITEMS_MAX;
+use crate::common::authorize;
 use crate::common::membership::{Limits, Membership};
 use crate::common::message::{
     Attestation, Batch, Change, Checkpoint, CheckpointCertificate, CheckpointVote, EpochEnd,
@@ -285,7 +286,8 @@ impl Decoder<'_> {
         }
         // A correct replica accepts no clients that the genesis does not name. In the queue each of them would get
         // turns of its own.
-        if requests.iter().any(|request| !self.context.clients.contains(&request.key().client)) {
+        let registered = &self.context.clients;
+        if !requests.iter().all(|it| authorize::is_registered(registered, &it.key().client)) {
             return Err(Reject::Protocol("forwards a request of nobody that the genesis names"));
         }
         self.requests(requests)

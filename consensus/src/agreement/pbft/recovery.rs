@@ -19,6 +19,7 @@ use super::{Due, Pbft, PbftConfig};
 use crate::agreement::checkpoint_lag::CheckpointLag;
 use crate::agreement::engine::{Effect, JournalKey, Record, Verifier};
 use crate::agreement::requests::{Pace, RequestQueue};
+use crate::common::authorize;
 use crate::common::epoch_ends::EpochEnds;
 use crate::common::message::{Batch, Checkpoint, CheckpointCertificate, EpochEnd, LedgerTip};
 use crate::common::types::{Epoch, Sequence, Timestamp, View};
@@ -151,7 +152,7 @@ impl Pbft {
             cluster,
             limits: Arc::new(genesis.limits.clone()),
             verifier: Arc::new(Verifier::default()),
-            clients: Arc::new(genesis.clients.iter().map(|client| client.key).collect()),
+            clients: Arc::new(authorize::registered_keys(&genesis)),
             signer: Signer::new(id, key, cluster),
             keys: Arc::new(keys_of(&membership)?),
             membership: Arc::new(membership),

@@ -14,6 +14,7 @@ use crate::agreement::checkpoint_lag::CheckpointLag;
 use crate::agreement::engine::{Effect, JournalKey, Record, Verifier};
 use crate::agreement::installation::Installation;
 use crate::agreement::requests::RequestQueue;
+use crate::common::authorize;
 use crate::common::message::LedgerTip;
 use crate::common::types::{Sequence, Timestamp};
 use crate::common::wire;
@@ -166,7 +167,7 @@ impl Raft {
             cluster: genesis.cluster(),
             limits: Arc::new(genesis.limits.clone()),
             membership: Arc::new(genesis.membership.clone()),
-            clients: Arc::new(genesis.clients.iter().map(|client| client.key).collect()),
+            clients: Arc::new(authorize::registered_keys(&genesis)),
             verifier: Arc::new(Verifier::trusting()),
             term: term_and_vote.term,
             vote: term_and_vote.vote,

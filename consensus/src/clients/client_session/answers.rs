@@ -11,9 +11,9 @@ use crate::common::epoch_chain::{EpochLink, MemberKeys};
 use crate::common::message::{
     BlockHeader, BlockReplies, EpochEnd, RequestBody, ResultEntry, result_leaf,
 };
+use crate::common::outcome::{Outcome, Refusal};
 use crate::common::types::ReplicaId;
 use crate::common::wire;
-use crate::execution::outcome::{Outcome, Refusal};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::mistake;
 use std::sync::Arc;

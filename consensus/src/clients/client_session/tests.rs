@@ -12,10 +12,10 @@ use crate::common::membership::{Member, Membership, membership_change_digest};
 use crate::common::message::{
     Attestation, BlockHeader, BlockReplies, EpochEnd, RequestBody, result_leaf,
 };
+use crate::common::outcome::Refusal;
 use crate::common::quorum::Faults;
 use crate::common::types::{Sequence, Timestamp};
 use crate::common::wire;
-use crate::execution::outcome::Refusal;
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::merkle::MerkleTree;
 use conclave_crypto::signature::Signed;

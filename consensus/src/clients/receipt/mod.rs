@@ -24,9 +24,9 @@ use crate::common::membership::{Genesis, Member};
 use crate::common::message::{
     Attestation, BlockHeader, Request, RequestError, SignedRequest, kind, result_leaf,
 };
+use crate::common::outcome::Outcome;
 use crate::common::types::{Epoch, ReplicaId, Sequence, Timestamp};
 use crate::common::wire;
-use crate::execution::outcome::Outcome;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::VerifyingKey;
 use conclave_crypto::merkle::MerklePath;

@@ -7,9 +7,9 @@
 //! receipt that is read, each such character may be shown or written as a number.
 
 use super::Receipt;
+use crate::common::outcome::Outcome;
 use crate::common::wire;
 use crate::execution::kv::{Answer, Operation, OperationResult, Transaction};
-use crate::execution::outcome::Outcome;
 use serde::{Deserialize, Serialize};
 use std::ops::RangeInclusive;
 

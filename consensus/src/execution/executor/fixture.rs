@@ -7,11 +7,11 @@ use crate::common::message::{
     Batch, Change, Checkpoint, CheckpointCertificate, CheckpointVote, Rejoin, Request, RequestBody,
     SignedRequest,
 };
+use crate::common::outcome::Outcome;
 use crate::common::types::{Epoch, ReplicaId, RequestNumber, Sequence, SessionId, Timestamp};
 use crate::common::wire;
 use crate::execution::kv::{Answer, KeyValueStore, Transaction};
 use crate::execution::memory_storage::MemoryStorage;
-use crate::execution::outcome::Outcome;
 use crate::execution::storage::{Table, TableReader, WriteBatch};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;

@@ -32,19 +32,20 @@ mod staged;
 mod tests;
 
 use crate::agreement::engine::{Committed, NextEpoch};
+use crate::common::authorize;
 use crate::common::epoch_ends::EpochEnds;
 use crate::common::membership::{Limits, Membership};
 use crate::common::message::{
     Batch, BlockHeader, BlockReplies, CheckpointCertificate, LedgerTip, RequestBody, RequestKey,
     SignedRequest,
 };
+use crate::common::outcome::{Outcome, Refusal};
 use crate::common::types::{ReplicaId, Sequence, Timestamp};
 use crate::common::wire;
 use crate::execution::ledger::{
     self, BlockResult, META_CHECKPOINT, META_EPOCH, META_PENDING, META_TIP, PendingCheckpoint,
     TipRecord, TrieLock, dirty_key, height_key, pending_key, read, results_key,
 };
-use crate::execution::outcome::{Outcome, Refusal};
 use crate::execution::overlay::{BlockView, Overlay};
 use crate::execution::registry::Registry;
 use crate::execution::sessions::{Admission, RequestPosition, SessionTable};
@@ -369,8 +370,9 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         timestamp: Timestamp,
         answer_bytes_max: usize,
     ) -> Result<Outcome, StorageError> {
-        let Some(client) = self.registry.client(&request.key().client).cloned() else {
-            return Ok(Outcome::Refused(Refusal::NotRegistered));
+        let client = match authorize::client(self.registry.clients(), &request.key().client) {
+            Ok(client) => Arc::clone(client),
+            Err(refusal) => return Ok(Outcome::Refused(refusal)),
         };
         let Some(operations) = request.operations() else {
             let close = match request.request().body {

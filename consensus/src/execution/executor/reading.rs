@@ -1,8 +1,9 @@
 //! Reads that are not ordered and run on the state at the tip.
 
 use super::{BLOCK_ANSWER_BYTES_MAX, Executor};
+use crate::common::authorize;
+use crate::common::outcome::{Found, State};
 use crate::common::types::ClientId;
-use crate::execution::outcome::{Found, State};
 use crate::execution::overlay::BlockView;
 use crate::execution::state_machine::{Context, StateMachine};
 use crate::execution::storage::{Storage, StorageError};
@@ -14,7 +15,8 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
     /// # Errors
     /// When the storage fails.
     pub fn read(&self, client: &ClientId, operations: &[u8]) -> Result<Found, StorageError> {
-        let Some(client) = self.registry.client(client).filter(|_| self.diverged.is_none()) else {
+        let client = authorize::client(self.registry.clients(), client).ok();
+        let Some(client) = client.filter(|_| self.diverged.is_none()) else {
             return Ok(Found::Elsewhere { leader: None });
         };
         let (height, timestamp) = (self.tip.height, self.tip.timestamp);

@@ -129,7 +129,7 @@ pub enum Answer {
         results: Vec<OperationResult>,
     },
     /// The transaction was refused and changed nothing.
-    Refused(crate::execution::outcome::Refusal),
+    Refused(crate::common::outcome::Refusal),
 }
 
 /// The result of one [`Operation`].

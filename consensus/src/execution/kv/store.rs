@@ -17,10 +17,10 @@
 //! | rest  | the value                                            |
 
 use super::{Answer, KeyValue, OperationResult, Relation};
-use crate::common::membership::Role;
+use crate::common::authorize;
+use crate::common::outcome::Refusal;
 use crate::common::types::Sequence;
 use crate::common::wire;
-use crate::execution::outcome::Refusal;
 use crate::execution::overlay::TransactionView;
 use crate::execution::state_machine::{Context, StateMachine, StateView};
 use crate::execution::storage::{StorageError, Table};
@@ -235,15 +235,11 @@ fn permit(transaction: &Transaction<'_>, context: &Context<'_>) -> Result<(), Re
 }
 
 fn permit_write(key: &[u8], context: &Context<'_>) -> Result<(), Refusal> {
-    if context.client.role == Role::Reader {
-        return Err(Refusal::Role { role: "reader".to_owned() });
-    }
+    authorize::writing(context.client)?;
     if key.is_empty() {
         return Err(Refusal::Malformed("an empty key cannot be written".to_owned()));
     }
-    if !key.starts_with(&context.client.prefix) {
-        return Err(Refusal::Prefix);
-    }
+    authorize::key(context.client, key)?;
     sized("key", key, context.limits.key_bytes_max)
 }
 

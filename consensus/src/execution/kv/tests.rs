@@ -3,9 +3,9 @@ mod work;
 
 use super::*;
 use crate::common::membership::{ClientEntry, Limits, Role};
+use crate::common::outcome::Refusal;
 use crate::common::types::{ClientId, Timestamp};
 use crate::execution::memory_storage::MemoryStorage;
-use crate::execution::outcome::Refusal;
 use crate::execution::overlay::BlockView;
 use crate::execution::state_machine::{Context, StateMachine, StateView};
 use crate::execution::storage::{Storage, Table, TableReader};

@@ -115,7 +115,7 @@ impl FirstBlock {
 pub struct BlockResult {
     /// The request's digest.
     pub request: Digest,
-    /// The encoding of its [`crate::execution::outcome::Outcome`].
+    /// The encoding of its [`crate::common::outcome::Outcome`].
     #[serde(with = "serde_bytes")]
     pub outcome: Vec<u8>,
 }

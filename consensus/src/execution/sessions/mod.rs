@@ -22,9 +22,9 @@
 //! holds, so it may forget any of them at any time.
 
 use crate::common::message::{RequestKey, SignedRequest};
+use crate::common::outcome::Refusal;
 use crate::common::types::{ClientId, RequestNumber, Sequence, SessionId};
 use crate::common::wire;
-use crate::execution::outcome::Refusal;
 use crate::execution::state_machine::StateView;
 use crate::execution::storage::{Storage, StorageError, Table};
 use conclave_crypto::digest::Digest;

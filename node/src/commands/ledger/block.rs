@@ -7,6 +7,7 @@ use conclave_config::{CommitCertificateText, ExitCode, Protocol, date};
 use conclave_consensus::common::message::{
     BlockHeader, Change, CheckpointCertificate, RequestBody, SignedRequest,
 };
+use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::kv::{
@@ -17,7 +18,6 @@ use conclave_consensus::execution::ledger::{
     BlockResult, StoredBlock, awaits_certified_state, certificate, header, stable_certificate,
     stored_block,
 };
-use conclave_consensus::execution::outcome::Outcome;
 use conclave_consensus::execution::storage::{Table, TableReader as _};
 use data_encoding::{BASE64, HEXLOWER};
 use serde_json::{Value, json};
