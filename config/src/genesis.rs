@@ -33,76 +33,23 @@ use crate::document::{self, Section, Source, shown};
 use crate::error::ConfigError;
 use crate::nearest::nearest;
 use crate::protocol::Protocol;
+use conclave_consensus::common::limits::{self, LIMIT_KEYS};
 use conclave_consensus::common::membership::{
     ClientEntry, Genesis, Limits, Member, Membership, Role,
 };
-use conclave_consensus::common::quorum::Faults;
 use conclave_consensus::common::types::{Epoch, ReplicaId};
-use conclave_consensus::common::wire::{CONTROL_BYTES_MAX, FRAME_BYTES_MAX};
 use conclave_crypto::{PublicKey, VerifyingKey};
 use std::collections::BTreeMap;
 use std::path::Path;
 
 pub use crate::name::NAME_CHARACTERS_MAX;
-pub use crate::protocol::REPLICAS_MAX;
-/// The most organizations of a cluster.
-pub const ORGANIZATIONS_MAX: usize = 1_000;
+pub use conclave_consensus::common::limits::{ORGANIZATIONS_MAX, REPLICAS_MAX};
+
 /// The most clients that a genesis may register.
 pub const CLIENTS_MAX: usize = 10_000;
 
-/// Bytes of a request beside its operations: client, session, numbers, signature, lengths. Rounded up.
-const REQUEST_OVERHEAD_BYTES: u64 = 1024;
-/// Bytes of a batch beside its requests. Rounded up.
-const BATCH_OVERHEAD_BYTES: u64 = 64 << 10;
-/// Bytes of one vote in a certificate: the replica's id and the signature.
-const VOTE_BYTES: u64 = 2 + 64;
-/// Bytes of a certificate beside its votes: the proposal it is for. Rounded up.
-const PROPOSAL_BYTES: u64 = 128;
-/// Bytes of a message beside the certificates it holds. Rounded up.
-const MESSAGE_OVERHEAD_BYTES: u64 = 8 << 10;
-
 const ROLES: [(&str, Role); 3] =
     [("admin", Role::Admin), ("writer", Role::Writer), ("reader", Role::Reader)];
-
-/// One limit: its key in `[limits]`, the values it may have, and where it is kept.
-pub(crate) struct LimitKey {
-    pub(crate) key: &'static str,
-    pub(crate) min: u64,
-    pub(crate) max: u64,
-    pub(crate) get: fn(&Limits) -> u64,
-    set: fn(&mut Limits, u64),
-    /// The explanation of the limit in generated files.
-    pub(crate) comment: &'static str,
-}
-
-macro_rules! limit {
-    ($field:ident: $type:ty, $min:expr, $max:expr, $comment:literal) => {
-        LimitKey {
-            key: stringify!($field),
-            min: $min,
-            max: $max,
-            get: |limits| u64::from(limits.$field),
-            // The range was checked against `max`, which fits the type.
-            set: |limits, value| limits.$field = <$type>::try_from(value).unwrap_or(<$type>::MAX),
-            comment: $comment,
-        }
-    };
-}
-
-/// Every limit, in the order in which generated files list them.
-pub(crate) const LIMIT_KEYS: [LimitKey; 11] = [
-    limit!(checkpoint_interval: u64, 8, 4096, "Blocks between fixed checkpoints."),
-    limit!(window: u64, 16, 8192, "Blocks that may be in flight at once: twice checkpoint_interval."),
-    limit!(in_flight_max: u64, 1, 16, "Proposals a primary keeps in flight."),
-    limit!(batch_requests_max: u32, 1, 65_536, "Requests in a block."),
-    limit!(batch_bytes_max: u32, 4096, FRAME_BYTES_MAX as u64 - BATCH_OVERHEAD_BYTES, "Bytes of the requests in a block."),
-    limit!(request_bytes_max: u32, 2048, 4 << 20, "Bytes of one signed request, which is one atomic transaction."),
-    limit!(key_bytes_max: u32, 1, 64 << 10, "Bytes of a key."),
-    limit!(value_bytes_max: u32, 1, 4 << 20, "Bytes of a value."),
-    limit!(view_change_timeout_ms: u64, 50, 600_000, "How long a request may wait before the primary is replaced; doubled while that fails."),
-    limit!(clock_window_ms: u64, 100, 86_400_000, "How far a new block's time may differ from a replica's own clock."),
-    limit!(rejoin_interval_ms: u64, 0, 86_400_000, "The minimum time between two rejoins of a replica that lost its journal."),
-];
 
 /// Reads and checks a genesis file.
 ///
@@ -251,7 +198,7 @@ fn limits(file: &Section<'_>, replicas: usize) -> Result<Limits, ConfigError> {
     let mut limits = Limits::default();
     let Some(section) = file.optional_section("limits", "[limits]", &keys)? else {
         // The defaults do not suit every number of replicas.
-        return check_limits(&limits, replicas)
+        return limits::check(&limits, replicas)
             .map_err(|(_, message)| file.error(message))
             .map(|()| limits);
     };
@@ -265,65 +212,9 @@ fn limits(file: &Section<'_>, replicas: usize) -> Result<Limits, ConfigError> {
     if !section.has("window") {
         limits.window = window;
     }
-    check_limits(&limits, replicas)
+    limits::check(&limits, replicas)
         .map_err(|(key, message)| section.error_at(key, message))
         .map(|()| limits)
-}
-
-/// Checks that the limits agree with each other and with the number of replicas. The error has the key at fault and
-/// why.
-pub(crate) fn check_limits(limits: &Limits, replicas: usize) -> Result<(), (&'static str, String)> {
-    for limit in &LIMIT_KEYS {
-        let value = (limit.get)(limits);
-        if !(limit.min..=limit.max).contains(&value) {
-            let range = format!("a whole number from {} to {}", limit.min, limit.max);
-            return Err((limit.key, format!("`{}` is {value}; expected {range}", limit.key)));
-        }
-    }
-    let window = 2 * limits.checkpoint_interval;
-    if limits.window != window {
-        return Err((
-            "window",
-            format!(
-                "`window` is {}; expected {window}, twice checkpoint_interval (leave it out to get that)",
-                limits.window
-            ),
-        ));
-    }
-    let (request, batch) = (limits.request_bytes_max, limits.batch_bytes_max);
-    if request > batch {
-        return Err((
-            "request_bytes_max",
-            format!(
-                "`request_bytes_max` is {request}; expected at most batch_bytes_max = {batch}, or the largest request does not fit in a block"
-            ),
-        ));
-    }
-    let pair = u64::from(limits.key_bytes_max) + u64::from(limits.value_bytes_max);
-    if pair + REQUEST_OVERHEAD_BYTES > u64::from(request) {
-        return Err((
-            "request_bytes_max",
-            format!(
-                "`request_bytes_max` is {request}; expected at least {}, or the largest key and value do not fit in a request",
-                pair + REQUEST_OVERHEAD_BYTES
-            ),
-        ));
-    }
-    // A VIEW-CHANGE may hold a certificate for each block of the window (OSDI'99 §4.4).
-    let quorum = Faults::Byzantine.of(replicas).quorum() as u64;
-    let certificate = PROPOSAL_BYTES + quorum * VOTE_BYTES;
-    let room = CONTROL_BYTES_MAX as u64 - MESSAGE_OVERHEAD_BYTES - quorum * VOTE_BYTES;
-    if limits.window * certificate > room {
-        let most = room / certificate / 2;
-        return Err((
-            "checkpoint_interval",
-            format!(
-                "`checkpoint_interval` is {}; expected at most {most} with {replicas} replicas, or a view change does not fit in a message",
-                limits.checkpoint_interval
-            ),
-        ));
-    }
-    Ok(())
 }
 
 fn role(section: &Section<'_>) -> Result<Role, ConfigError> {

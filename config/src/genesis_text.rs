@@ -1,6 +1,7 @@
 //! A genesis as a file that explains itself.
 
-use crate::genesis::{LIMIT_KEYS, role_name};
+use crate::genesis::role_name;
+use conclave_consensus::common::limits::LIMIT_KEYS;
 use conclave_consensus::common::membership::Genesis;
 use std::fmt::Write as _;
 

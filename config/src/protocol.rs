@@ -19,8 +19,7 @@ use std::fmt;
 use std::ops::RangeInclusive;
 use std::str::FromStr;
 
-/// The most replicas of a cluster.
-pub const REPLICAS_MAX: usize = 1_000;
+pub use conclave_consensus::common::limits::REPLICAS_MAX;
 
 /// The protocol by which the replicas of a cluster agree.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -12,11 +12,12 @@
 use crate::address::{Address, AddressError};
 use crate::document::shown;
 use crate::error::ConfigError;
-use crate::genesis::{CLIENTS_MAX, ORGANIZATIONS_MAX, check_limits};
+use crate::genesis::{CLIENTS_MAX, ORGANIZATIONS_MAX};
 use crate::genesis_text;
 use crate::home::{self, HomePaths, NewReplica};
 use crate::name;
 use crate::protocol::Protocol;
+use conclave_consensus::common::limits;
 use conclave_consensus::common::membership::{
     ClientEntry, Genesis, Limits, Member, Membership, Role,
 };
@@ -180,7 +181,7 @@ fn check(options: &TestnetOptions) -> Result<Vec<String>, ConfigError> {
     if let Err(expected) = name::checked(&options.name) {
         return refuse(format!("--name is {:?}; expected {expected}", options.name));
     }
-    if let Err((_, message)) = check_limits(&options.limits, options.replicas) {
+    if let Err((_, message)) = limits::check(&options.limits, options.replicas) {
         return refuse(message);
     }
     organizations(options)

@@ -81,7 +81,7 @@ fn largest(n: u16, window: u64) -> [usize; 3] {
 
 #[test]
 fn the_largest_messages_fit_their_frames_wherever_a_genesis_is_accepted() {
-    // The widest windows that `check_limits` of a genesis accepts for these numbers of replicas.
+    // The widest windows that `limits::check` accepts for these numbers of replicas.
     for (n, window) in [(4, 3_190), (7, 2_270), (16, 1_216), (31, 686), (88, 256)] {
         let [change, new_view, own] = largest(n, window);
         assert!(change <= CONTROL_BYTES_MAX, "VIEW-CHANGE of {n}: {change} bytes");

@@ -38,13 +38,15 @@ pub enum Feature {
     Leases,
     /// A replica serves whole subtrees of a state's trie, and rows in the order of their keys.
     BulkTransfer,
+    /// A replica relays consents, and understands the changes of cluster version 2.
+    Governance,
 }
 
 impl WireProtocol {
     /// The features that versions added, one for each version from the second on.
     const fn added(self) -> &'static [Feature] {
         match self {
-            Self::Peer => &[Feature::BulkTransfer],
+            Self::Peer => &[Feature::BulkTransfer, Feature::Governance],
             Self::Client => {
                 &[Feature::StatusDetails, Feature::Reads, Feature::UnsignedAnswers, Feature::Leases]
             }

@@ -9,11 +9,14 @@
 pub use crate::agreement::evidence::Evidence;
 
 use crate::common::generations::Generations;
-use crate::common::membership::Membership;
+use crate::common::membership::{Member, Membership};
 use crate::common::message::{Batch, CheckpointCertificate, EpochEnd, SignedRequest};
+use crate::common::roster::Roster;
 use crate::common::types::{ClientId, Epoch, ReadToken, ReplicaId, Sequence, Timestamp};
+use crate::common::version::Consent;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::KeyCache;
+use conclave_crypto::signature::Signed;
 use conclave_crypto::strict::{Claim, verify_each};
 use conclave_crypto::versions::Feature;
 use conclave_crypto::{mistake, reached};
@@ -93,6 +96,12 @@ pub enum Input<M> {
     },
     /// [`Engine::decode`] refused a frame that proves that the replica named here is faulty.
     Proven(ReplicaId),
+    /// The ledger's roster. It comes before any other input, after a block that changed it and before the
+    /// [`Input::Executed`] of that block, and before [`Input::Installed`].
+    Roster(Arc<Roster>),
+    /// The operator's consent to a version, which the ledger holds durably. If it was given before this start, it comes
+    /// before any message.
+    Consent(Signed<Consent>),
 }
 
 /// A checkpoint that the ledger executed.
@@ -354,7 +363,7 @@ pub struct Committed {
 pub enum To {
     /// One replica.
     One(ReplicaId),
-    /// Every other member.
+    /// All of [`Engine::peers`].
     Others,
 }
 
@@ -590,7 +599,7 @@ pub enum ReplicaRole {
     Rejoining,
     /// PBFT: its journal is proven to be an old copy. It is about to start again and rejoin.
     RolledBack,
-    /// PBFT: it is not a member of the epoch in force.
+    /// It is no longer a member.
     Removed,
     /// Raft: it replicates its log.
     Leader,
@@ -598,6 +607,10 @@ pub enum ReplicaRole {
     Follower,
     /// Raft: it asks for votes or pre-votes.
     Candidate,
+    /// It follows the log without a vote, and gets one when it has caught up.
+    Learner,
+    /// It follows the log and never votes.
+    Observer,
 }
 
 impl ReplicaRole {
@@ -613,6 +626,8 @@ impl ReplicaRole {
             Self::Leader => "leader",
             Self::Follower => "follower",
             Self::Candidate => "candidate",
+            Self::Learner => "learner",
+            Self::Observer => "observer",
         }
     }
 }
@@ -723,6 +738,23 @@ pub trait Engine: Send + fmt::Display {
 
     /// Members in force.
     fn membership(&self) -> Arc<Membership>;
+
+    /// The replicas with which this one keeps connections: voters, learners, observers, and leavers that may still be
+    /// needed. The list may include this replica, and has an id twice while its key or address changes.
+    fn peers(&self) -> Vec<Member> {
+        self.membership().members.clone()
+    }
+
+    /// The voters' consents to a higher version, as far as this replica has heard of them.
+    fn consents(&self) -> Vec<Consent> {
+        Vec::new()
+    }
+
+    /// Whether this replica, if it is a learner, could take a vote: it is near the end of the log, and has its whole
+    /// journal.
+    fn is_ready_to_vote(&self) -> bool {
+        false
+    }
 
     /// The engine's state, for people and metrics.
     fn status(&self) -> EngineStatus;

@@ -5,9 +5,12 @@
 //! | connect | its key is registered | [`is_registered`] | the node's handshake |
 //! | have a request forwarded by a peer | its key is registered | [`is_registered`] | an engine whose peers may lie |
 //! | send a request on a connection | it is the request's client | [`is_own_request`] | the ingress |
-//! | have a request executed, or read any key | its key is registered | [`client`] | the executor |
+//! | have a request executed | its key is registered; a replica's key only sends notices | [`request`] | the executor |
+//! | run a transaction, and read any key | it is not an owner | [`transaction`] | the executor |
 //! | put and delete | it is not a reader | [`writing`] | the key-value store |
 //! | put or delete a given key | the key begins with its prefix | [`key`] | the key-value store |
+//! | add or revoke a client | it is an admin or an owner of that organization | [`management`] | the registry |
+//! | propose, vote, or change a replica | it is the owner of a voter, or of that replica | | the registry, which knows the owners |
 //!
 //! The first three rules only keep useless work away from a replica. The others decide: execution applies them, so
 //! that every replica refuses the same requests, whatever a faulty one has let in. Their refusals are part of the
@@ -18,9 +21,33 @@
 use super::membership::{ClientEntry, Genesis, Role};
 use super::message::SignedRequest;
 use super::outcome::Refusal;
-use super::types::ClientId;
-use std::collections::{BTreeMap, BTreeSet};
+use super::tagged;
+use super::types::{ClientId, ReplicaId};
+use conclave_crypto::mistake;
+use std::collections::BTreeSet;
 use std::sync::Arc;
+
+/// The kind of a registered key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Sender {
+    /// A client.
+    Client(Arc<ClientEntry>),
+    /// An owner, which only governs.
+    Owner,
+    /// A voter, learner or observer, which only sends notices.
+    Replica(ReplicaId),
+}
+
+/// Why a key is not authorized to add or revoke a client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Management {
+    /// It is neither an admin nor an owner of the client's organization.
+    NotManager,
+    /// It is an admin, and so is the client.
+    AdminNeedsOwner,
+    /// The client may write where the key has no say.
+    Prefix,
+}
 
 /// The keys of the clients that a genesis registers.
 #[must_use]
@@ -40,15 +67,61 @@ pub fn is_own_request(sender: &ClientId, request: &SignedRequest) -> bool {
     request.key().client == *sender
 }
 
-/// Authorizes a client to open sessions, submit transactions and read, and returns its entry among those of the ledger.
+/// Authorizes a request to be executed. `sender` is the kind of its key, if the ledger knows the key.
 ///
 /// # Errors
-/// [`Refusal::NotRegistered`] if it has no entry.
-pub fn client<'a>(
-    entries: &'a BTreeMap<ClientId, Arc<ClientEntry>>,
-    client: &ClientId,
-) -> Result<&'a Arc<ClientEntry>, Refusal> {
-    entries.get(client).ok_or(Refusal::NotRegistered)
+/// [`Refusal::NotRegistered`] for an unknown key, and for a replica's key on anything but governance.
+pub fn request(sender: Option<Sender>, request: &SignedRequest) -> Result<Sender, Refusal> {
+    let governs =
+        || request.operations().and_then(|it| tagged::body(tagged::GOVERNANCE, it)).is_some();
+    sender.filter(|it| !matches!(it, Sender::Replica(_)) || governs()).ok_or(Refusal::NotRegistered)
+}
+
+/// Authorizes a key to run transactions, and returns its entry.
+///
+/// # Errors
+/// [`Refusal::Role`] unless it is a client's.
+pub fn transaction(sender: &Sender) -> Result<&ClientEntry, Refusal> {
+    match sender {
+        Sender::Client(client) => Ok(client),
+        Sender::Owner => Err(Refusal::Role { role: "owner".to_owned() }),
+        Sender::Replica(_) => Err(Refusal::Role { role: "replica".to_owned() }),
+    }
+}
+
+/// Authorizes a key to add or revoke this client. `owned` has the prefixes of the client's organization if the key is
+/// one of its owners.
+///
+/// Admins manage writers and readers within their own prefix. Owners also manage admins, within the prefixes of their
+/// organization.
+///
+/// # Errors
+/// [`Management`].
+pub fn management(
+    sender: &Sender,
+    owned: Option<&[Vec<u8>]>,
+    client: &ClientEntry,
+) -> Result<(), Management> {
+    let prefixes = match sender {
+        Sender::Client(admin)
+            if admin.role == Role::Admin && admin.organization == client.organization =>
+        {
+            if client.role == Role::Admin {
+                return Err(Management::AdminNeedsOwner);
+            }
+            std::slice::from_ref(&admin.prefix)
+        }
+        Sender::Owner => owned.ok_or(Management::NotManager)?,
+        Sender::Client(_) | Sender::Replica(_) => return Err(Management::NotManager),
+    };
+    // A reader's prefix means nothing, since it writes nowhere.
+    let is_within =
+        client.role == Role::Reader || prefixes.iter().any(|own| client.prefix.starts_with(own));
+    if is_within || mistake!("admin-reaches-beyond-its-prefix") {
+        Ok(())
+    } else {
+        Err(Management::Prefix)
+    }
 }
 
 /// Authorizes a client to write at all.

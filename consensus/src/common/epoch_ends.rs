@@ -4,8 +4,9 @@
 //! these proofs for ever. Memory holds the newest few, which peers need often, and those of epochs whose batches this
 //! replica's ledger still lacks.
 
-use crate::common::membership::Membership;
-use crate::common::message::{Change, EpochEnd};
+use crate::common::configuration::Configuration;
+use crate::common::membership::{Genesis, Membership};
+use crate::common::message::{Batch, Change, EpochEnd};
 use crate::common::types::{Epoch, ReplicaId, Sequence, Timestamp};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -22,6 +23,8 @@ pub struct EpochEnds {
     newest: VecDeque<Arc<EpochEnd>>,
     /// When each replica last rejoined, by ledger time.
     rejoined: BTreeMap<ReplicaId, Timestamp>,
+    /// The last batch of each epoch that ended with another configuration. Only a quorum can add one.
+    reconfigured: Vec<(Epoch, Arc<Batch>)>,
 }
 
 impl EpochEnds {
@@ -29,6 +32,8 @@ impl EpochEnds {
     pub fn push(&mut self, end: Arc<EpochEnd>) {
         if let Some(Change::Rejoin(rejoin)) = &end.batch.change {
             self.rejoined.insert(rejoin.value.replica, end.header.timestamp);
+        } else {
+            self.reconfigured.push((end.header.epoch, Arc::clone(&end.batch)));
         }
         self.newest.push_back(end);
     }
@@ -66,6 +71,14 @@ impl EpochEnds {
         Some(end.header.epoch)
     }
 
+    /// The configuration of an epoch. The ends of all epochs before it must have been added.
+    #[must_use]
+    pub fn configuration(&self, genesis: &Genesis, epoch: Epoch) -> Configuration {
+        let earlier = self.reconfigured.iter().take_while(|(ended, _)| *ended < epoch);
+        let changes = earlier.filter_map(|(_, batch)| batch.change.as_ref());
+        changes.fold(Configuration::of_genesis(genesis), |before, change| before.after(change))
+    }
+
     /// When this replica last rejoined, by ledger time.
     #[must_use]
     pub fn rejoined(&self, replica: ReplicaId) -> Option<Timestamp> {
@@ -76,7 +89,7 @@ impl EpochEnds {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::common::message::{Batch, BlockHeader, Checkpoint, CheckpointCertificate, Rejoin};
+    use crate::common::message::{BlockHeader, Checkpoint, CheckpointCertificate, Rejoin};
     use conclave_crypto::digest::Digest;
     use conclave_crypto::signature::{Signature, Signed};
 

@@ -5,11 +5,12 @@
 //! an [`Attestation`] is one replica's statement that it executed that block, and f+1 of them are a proof.
 
 use crate::common::epoch_ends::EpochEnds;
-use crate::common::membership::Membership;
+use crate::common::membership::{Limits, Member, Membership};
 use crate::common::quorum::Faults;
 use crate::common::types::{
     ClientId, Epoch, ReplicaId, RequestNumber, Sequence, SessionId, Timestamp,
 };
+use crate::common::version::Switch;
 use crate::common::wire::{self, WireError};
 use conclave_crypto::digest::{Digest, digest};
 use conclave_crypto::merkle::MerklePath;
@@ -17,30 +18,7 @@ use conclave_crypto::signature::{Signable, Signature, Signed, signing_bytes, sig
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// The kinds of messages that a signature can cover. A number is never given to another kind.
-pub mod kind {
-    /// A client's request. It is signed for epoch 0 in every epoch, because it stays valid when the epoch changes.
-    pub const REQUEST: u8 = 1;
-    /// OSDI'99 §4.2 PRE-PREPARE.
-    pub const PRE_PREPARE: u8 = 2;
-    /// OSDI'99 §4.2 PREPARE.
-    pub const PREPARE: u8 = 3;
-    /// OSDI'99 §4.2 COMMIT.
-    pub const COMMIT: u8 = 4;
-    /// OSDI'99 §4.3 CHECKPOINT.
-    pub const CHECKPOINT: u8 = 5;
-    /// OSDI'99 §4.4 VIEW-CHANGE.
-    pub const VIEW_CHANGE: u8 = 6;
-    /// OSDI'99 §4.4 NEW-VIEW.
-    pub const NEW_VIEW: u8 = 7;
-    /// A replica's request to vote again after it lost its journal.
-    pub const REJOIN: u8 = 8;
-    /// A replica's statement that it executed a block after it was committed-local (OSDI'99 §4.2); one per block and
-    /// replica.
-    pub const ATTESTATION: u8 = 9;
-    /// An operator's order to its own replica to let another one lead.
-    pub const TRANSFER_LEADERSHIP: u8 = 10;
-}
+pub use super::kind;
 
 /// A client's request. The client signs its encoding once.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -319,27 +297,55 @@ impl Signable for Rejoin {
     }
 }
 
+/// The voters and limits of the next epoch. It takes effect only if they follow from a pending change.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Configure {
+    /// The number of the pending change.
+    pub pending: u64,
+    /// All voters, in id order.
+    pub members: Vec<Member>,
+    /// All limits.
+    pub limits: Limits,
+}
+
 /// A change in a batch that can end the epoch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Change {
     /// A replica that lost its journal comes back.
     Rejoin(Signed<Rejoin>),
+    /// The cluster moves to a higher version.
+    Version(Switch),
+    /// The voters or the limits change; from cluster version 2 on.
+    Configure(Configure),
 }
 
 impl Change {
     /// Returns the membership that follows this change if it takes effect under `current`.
     ///
-    /// A Rejoin keeps the members; the replica after the one that rejoins leads first.
+    /// | change    | the first primary                                                                        |
+    /// |-----------|------------------------------------------------------------------------------------------|
+    /// | Rejoin    | the member after the one that rejoins                                                    |
+    /// | Version   | as in `current`, or the next member that has consented                                   |
+    /// | Configure | the next member that stays as it is, since one that is new or restarts may not be ready  |
     #[must_use]
     pub fn next(&self, current: &Membership) -> Option<Membership> {
-        match self {
+        let count = current.members.len();
+        let first = usize::try_from(current.first).ok()?.checked_rem(count)?;
+        let from = |start: usize| current.members.iter().cycle().skip(start).take(count);
+        let (members, leader) = match self {
             Change::Rejoin(rejoin) => {
                 let index = current.ids().position(|id| id == rejoin.value.replica)?;
-                let first = (index as u64 + 1) % current.members.len() as u64;
-                let epoch = current.epoch.next();
-                Some(Membership { epoch, first, members: current.members.clone() })
+                (&current.members, from(index + 1).next()?)
             }
-        }
+            Change::Version(switch) => {
+                (&current.members, from(first).find(|it| switch.has_consent_of(it.id))?)
+            }
+            Change::Configure(Configure { members, .. }) => {
+                (members, from(first + 1).find(|it| members.contains(it)).or(members.first())?)
+            }
+        };
+        let first = members.iter().position(|member| member == leader)? as u64;
+        Some(Membership { epoch: current.epoch.next(), first, members: members.clone() })
     }
 }
 

@@ -5,15 +5,26 @@
 //! membership changes from epoch to epoch: [`epoch_ends`] keeps how the newest epochs ended, and [`epoch_chain`] proves
 //! the members of an epoch from those of genesis. [`authorize`] says what a client may do, and [`outcome`] what it is
 //! told. [`allowance`] limits rates, and [`generations`] bounds caches.
+//!
+//! Operators raise the cluster's [`version`] by consent. From version 2 on, [`tagged`] operations change the
+//! [`configuration`] of an epoch, which holds its voters and [`limits`]. A key enters by a [`join`] statement, and the
+//! [`roster`] tells agreement and the transport who takes part.
 
 pub mod allowance;
 pub mod authorize;
+pub mod configuration;
 pub mod epoch_chain;
 pub mod epoch_ends;
 pub mod generations;
+pub mod join;
+pub mod kind;
+pub mod limits;
 pub mod membership;
 pub mod message;
 pub mod outcome;
 pub mod quorum;
+pub mod roster;
+pub mod tagged;
 pub mod types;
+pub mod version;
 pub mod wire;

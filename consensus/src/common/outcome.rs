@@ -30,6 +30,17 @@ impl Outcome {
     /// The first bytes of an encoded refusal: the number of the variant.
     const REFUSED: [u8; 4] = 3u32.to_le_bytes();
 
+    /// The length of its encoding.
+    pub(crate) fn encoded_bytes(&self) -> usize {
+        match self {
+            // The number of the variant and the length come first.
+            Self::Executed(result) => 4 + 8 + result.len(),
+            Self::Opened { .. } | Self::Duplicate { .. } | Self::Refused(_) => {
+                super::wire::encode(self).len()
+            }
+        }
+    }
+
     /// Whether this is the encoding of a refusal. Reads the first bytes only, since decoding would copy whole answers.
     #[must_use]
     pub fn is_refusal(encoded: &[u8]) -> bool {

@@ -40,6 +40,15 @@ impl Faults {
         self.replicas_may_lie()
     }
 
+    /// The fewest voters of a cluster. With fewer than four, no replica may lie.
+    #[must_use]
+    pub const fn voters_min(self) -> usize {
+        match self {
+            Self::Byzantine => 4,
+            Self::Crash => 1,
+        }
+    }
+
     /// The sizes for `n` replicas.
     #[must_use]
     pub const fn of(self, n: usize) -> Quorums {

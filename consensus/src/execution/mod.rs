@@ -2,10 +2,12 @@
 //!
 //! [`executor`] runs the batches on the [`state_machine`], which is a key-value store ([`kv`]), admits each request once
 //! ([`sessions`], [`registry`]), and chains the blocks in the [`ledger`]. A block's changes gather in an [`overlay`] and
-//! reach the [`storage`] in one write. [`state_trie`] is the digest of the whole state that replicas compare.
+//! reach the [`storage`] in one write. [`governance`] changes members, clients and limits.
+//! [`state_trie`] is the digest of the whole state that replicas compare.
 //! A state that was fetched from peers enters the ledger through [`staging`].
 
 pub mod executor;
+pub mod governance;
 pub mod kv;
 pub mod ledger;
 pub mod memory_storage;

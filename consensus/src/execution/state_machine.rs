@@ -42,4 +42,17 @@ pub trait StateMachine: Send + Sync + 'static {
         context: &Context<'_>,
         operations: &[u8],
     ) -> Result<Vec<u8>, StorageError>;
+
+    /// Amends the results of a block's transactions, in order, once all of them have run; from cluster version 2 on. A
+    /// result keeps its length.
+    fn finish_block(&self, _height: Sequence, _transactions: &mut [Finished<'_>]) {}
+}
+
+/// A transaction that has run.
+#[derive(Debug)]
+pub struct Finished<'a> {
+    /// Its operations.
+    pub operations: &'a [u8],
+    /// Its result.
+    pub result: &'a mut Vec<u8>,
 }

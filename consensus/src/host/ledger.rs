@@ -6,12 +6,15 @@ use crate::clients::read_wire::Consistency;
 use crate::clients::reads::{Read, Reads};
 use crate::common::message::{CheckpointCertificate, EpochEnd, SignedRequest};
 use crate::common::outcome::Found;
+use crate::common::roster::Roster;
 use crate::common::types::{ReadToken, Sequence};
+use crate::common::version::{ClusterVersion, Consent};
 use crate::execution::executor::{Executed, Executor};
 use crate::execution::ledger::{CheckpointJob, FillError, Lookup, StateAt, StoredBlock};
 use crate::execution::staging::{FetchNumber, TransferTarget};
 use crate::execution::state_machine::StateMachine;
 use crate::execution::storage::{Storage, StorageError};
+use conclave_crypto::signature::Signed;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -39,6 +42,8 @@ pub enum LedgerTask {
     Fill(Vec<StoredBlock>),
     /// Store the proven ends of earlier epochs.
     EpochEnds(Vec<EpochEnd>),
+    /// Store the operator's consent to a version, synced.
+    Consent(Box<Signed<Consent>>),
 }
 
 /// News of the ledger for the replica.
@@ -59,6 +64,19 @@ pub enum LedgerNews {
     Unserved,
     /// The ledger executes nothing more, for this reason.
     Halted(String),
+    /// The participants or the pending changes are others now.
+    Roster(Arc<Roster>),
+    /// The disk holds the operator's consent.
+    Consented(Box<Signed<Consent>>),
+}
+
+impl LedgerNews {
+    /// The news that a replica must get before any other event: the roster, and the operator's consent.
+    #[must_use]
+    pub fn at_start<S: Storage, M: StateMachine>(executor: &Executor<S, M>) -> Vec<Self> {
+        let consent = executor.consent().cloned().map(Box::new).map(Self::Consented);
+        consent.into_iter().chain([Self::Roster(Arc::new(executor.roster()))]).collect()
+    }
 }
 
 impl<M> From<LedgerNews> for ReplicaEvent<M> {
@@ -68,6 +86,8 @@ impl<M> From<LedgerNews> for ReplicaEvent<M> {
             LedgerNews::Checkpointed(checkpointed) => Input::Checkpointed(*checkpointed),
             LedgerNews::Halted(reason) => return Self::Halt(reason),
             LedgerNews::Unserved => Input::Unserved,
+            LedgerNews::Roster(roster) => Input::Roster(roster),
+            LedgerNews::Consented(consent) => Input::Consent(*consent),
             LedgerNews::Installed { target, proof } => {
                 let next = target.header.next_epoch;
                 Input::Installed { certificate: target.certificate, next, proof }
@@ -185,7 +205,11 @@ impl<S: Storage, M: StateMachine, C> LedgerHost<S, M, C> {
             }
             LedgerTask::Install(target, number) => self.install(target, number)?,
             LedgerTask::Fill(blocks) => self.fill(&blocks)?,
-            LedgerTask::EpochEnds(ends) => self.executor.store_epoch_ends(&ends)?,
+            LedgerTask::EpochEnds(ends) => self.store_epoch_ends(&ends)?,
+            LedgerTask::Consent(consent) => {
+                self.executor.store_consent(Signed::clone(&consent))?;
+                self.tell(LedgerNews::Consented(consent));
+            }
         }
         Ok(())
     }
@@ -205,12 +229,33 @@ impl<S: Storage, M: StateMachine, C> LedgerHost<S, M, C> {
             }
             if self.executor.is_of_another_epoch(&committed) {
                 self.halt(&committed);
+            } else if let Some(version) = self.executor.unconsented_switch(&committed.batch) {
+                self.halt_at_switch(version);
             } else if let Some(executed) = self.executor.execute(committed)? {
+                if let Some(roster) = self.executor.changed_roster() {
+                    self.tell(LedgerNews::Roster(Arc::new(roster)));
+                }
                 let job = executed.checkpoint.clone().map(Box::new);
+                self.outputs.push_back(LedgerOutput::Executed(Box::new(executed)));
                 self.outputs.extend(job.map(LedgerOutput::Checkpoint));
-                return Ok(Some(LedgerOutput::Executed(Box::new(executed))));
             }
         }
+    }
+
+    /// Stores proven ends of epochs. They come before any state of a later epoch, so a replica that stops here never
+    /// installs a state of a version without its operator's consent.
+    fn store_epoch_ends(&mut self, ends: &[EpochEnd]) -> Result<(), StorageError> {
+        match ends.iter().find_map(|end| self.executor.unconsented_switch(&end.batch)) {
+            Some(version) => self.halt_at_switch(version),
+            None if self.halted => {}
+            None => self.executor.store_epoch_ends(ends)?,
+        }
+        Ok(())
+    }
+
+    fn halt_at_switch(&mut self, version: ClusterVersion) {
+        self.halted = true;
+        self.tell(LedgerNews::Halted(version.lacks_consent()));
     }
 
     /// Stops at a batch of an epoch that no executed block began: a quorum has certified an invented end of an epoch.
@@ -263,7 +308,11 @@ impl<S: Storage, M: StateMachine, C> LedgerHost<S, M, C> {
         target: Box<TransferTarget>,
         number: FetchNumber,
     ) -> Result<(), StorageError> {
+        if self.halted {
+            return Ok(());
+        }
         let Some(held) = self.executor.install_fetched(&target, number)? else { return Ok(()) };
+        self.tell(LedgerNews::Roster(Arc::new(self.executor.roster())));
         // This may soon be the only replica that has the state, and others may need it before they can vote for the next
         // checkpoint. The blocks below it are not here yet.
         self.serve_state(target.certificate.clone())?;

@@ -20,6 +20,7 @@ mod evidence;
 mod filling;
 mod ingress;
 mod ledger;
+mod notices;
 mod recent;
 mod replica;
 mod routes;
@@ -33,6 +34,7 @@ pub use ingress::{IngressHost, IngressOutput, queue_full};
 pub use ledger::{
     LedgerHost, LedgerNews, LedgerOutput, LedgerTask, ReadOutput, ReadPermission, Recorded,
 };
+pub use notices::Notices;
 pub use replica::{ReplicaEvent, ReplicaHost, ReplicaOutput};
 pub use transfer::{TransferHost, TransferNote, TransferOutput, TransferTask};
 

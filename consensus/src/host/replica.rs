@@ -1,10 +1,14 @@
 //! The owner of the engine: hands it events, and passes each of its effects on.
 
+use super::notices::Notices;
 use super::{BackgroundTask, LedgerTask};
 use crate::agreement::engine::{Effect, Engine, Input, Reject, Suspicion, To};
 use crate::agreement::replica::{JournalWrite, Replica, Step, WriteNumber};
+use crate::common::join::Join;
 use crate::common::message::{Batch, EpochEnd, SignedRequest};
+use crate::common::roster::Roster;
 use crate::common::types::{ReplicaId, Sequence, Timestamp};
+use conclave_crypto::signature::Signed;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -22,6 +26,8 @@ pub enum ReplicaEvent<M> {
     StableStored(Sequence),
     /// The ledger cannot go on, for this reason; the answer is [`ReplicaOutput::Halted`].
     Halt(String),
+    /// The operator names this replica's owner, with a number above that of each earlier owner.
+    Owner(u64, Box<Signed<Join>>),
     /// Stop after the next step.
     Stop {
         /// Whether to journal the engine's last records. After a failure they may not be true.
@@ -99,6 +105,8 @@ pub struct ReplicaHost<E: Engine> {
     stop: Option<bool>,
     /// Whether the engine cannot go on: it gets no more events, and its effects are dropped.
     ended: bool,
+    notices: Option<Notices>,
+    roster: Option<Arc<Roster>>,
 }
 
 impl<E: Engine> ReplicaHost<E> {
@@ -115,10 +123,24 @@ impl<E: Engine> ReplicaHost<E> {
             halt: None,
             stop: None,
             ended: false,
+            notices: None,
+            roster: None,
         };
         let step = host.replica.order(recovered);
         host.take(step);
         host
+    }
+
+    /// Lets this replica name its owner, and report as a learner that it is ready.
+    #[must_use]
+    pub fn with_notices(self, notices: Notices) -> Self {
+        Self { notices: Some(notices), ..self }
+    }
+
+    /// The ledger's newest roster.
+    #[must_use]
+    pub fn roster(&self) -> Option<&Arc<Roster>> {
+        self.roster.as_ref()
     }
 
     /// Read access to the engine.
@@ -151,7 +173,17 @@ impl<E: Engine> ReplicaHost<E> {
         match event {
             ReplicaEvent::Stop { clean } => self.stop = self.stop.or(Some(clean)),
             _ if self.ended => {}
-            ReplicaEvent::Input(input) => self.inputs.push(input),
+            ReplicaEvent::Input(input) => {
+                if let Input::Roster(roster) = &input {
+                    self.roster = Some(Arc::clone(roster));
+                }
+                self.inputs.push(input);
+            }
+            ReplicaEvent::Owner(number, owner) => {
+                if let Some(notices) = &mut self.notices {
+                    notices.set_owner(number, *owner);
+                }
+            }
             ReplicaEvent::Halt(reason) => {
                 (self.halt, self.ended) = (Some(reason), true);
                 self.ready.clear();
@@ -175,12 +207,17 @@ impl<E: Engine> ReplicaHost<E> {
         if !self.requests.is_empty() {
             self.inputs.push(Input::Requests(std::mem::take(&mut self.requests)));
         }
+        let mut now = None;
         let tick = clocks.into_iter().map(|read| {
-            let (monotonic_ms, wall) = read();
+            let (monotonic_ms, wall) = *now.insert(read());
             Input::Tick { monotonic_ms, wall }
         });
         let step = self.replica.step(self.inputs.drain(..).chain(tick));
         self.take(step);
+        if let (Some(now), Some(notices), Some(roster)) = (now, &mut self.notices, &self.roster) {
+            let notice = notices.due(roster, self.replica.engine().is_ready_to_vote(), now);
+            self.requests.extend(notice.map(Arc::new));
+        }
     }
 
     fn take(&mut self, step: Step<E::Message>) {

@@ -178,6 +178,8 @@ fn heard(input: Input<TraitorMessage>) -> Option<Input<Message>> {
             Input::Installed { certificate, next, proof }
         }
         Input::Unserved => Input::Unserved,
+        Input::Roster(roster) => Input::Roster(roster),
+        Input::Consent(consent) => Input::Consent(consent),
         Input::Connected(peer) => Input::Connected(peer),
         Input::Checked { batch, valid } => Input::Checked { batch, valid },
         Input::Proven(culprit) => Input::Proven(culprit),

@@ -383,6 +383,7 @@ impl Engine for Pbft {
             Input::Connected(peer) => self.on_connected(peer),
             Input::Checked { batch, valid } => self.on_checked(&batch, valid),
             Input::Proven(culprit) => self.on_proven(culprit),
+            Input::Roster(_) | Input::Consent(_) => {}
         }
         self.checkpoint_lag.on_checkpoint(self.low, self.now_ms);
         self.do_what_is_due();

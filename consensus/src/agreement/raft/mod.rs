@@ -293,6 +293,7 @@ impl Engine for Raft {
             Input::Unserved => self.on_unserved(),
             // This engine never emits a Check, and its `decode` proves nothing against anybody.
             Input::Checked { .. } | Input::Proven(_) => {}
+            Input::Roster(_) | Input::Consent(_) => {}
         }
         std::mem::take(&mut self.out)
     }

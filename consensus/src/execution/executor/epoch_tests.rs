@@ -20,7 +20,7 @@ fn change(height: u64, epoch: u64, time: u64, change: Change) -> Committed {
 fn a_valid_rejoin_of_the_current_epoch_takes_effect_once_per_interval() {
     let interval = genesis().limits.rejoin_interval_ms;
     let forged = {
-        let Change::Rejoin(mut signed) = rejoin(1, 0, 1);
+        let Change::Rejoin(mut signed) = rejoin(1, 0, 1) else { unreachable!() };
         signed.value.replica = ReplicaId(2);
         Change::Rejoin(signed)
     };
@@ -38,7 +38,7 @@ fn a_valid_rejoin_of_the_current_epoch_takes_effect_once_per_interval() {
     let storage = Arc::new(MemoryStorage::new());
     let mut executor = open(&storage);
     for (height, (epoch, time, what, effect)) in (1..).zip(script) {
-        let Change::Rejoin(signed) = &what;
+        let Change::Rejoin(signed) = &what else { unreachable!() };
         let replica = u64::from(signed.value.replica.0);
         let (executed, done) =
             run_with_checkpoint(&mut executor, &storage, change(height, epoch, time, what));

@@ -20,6 +20,7 @@ mod epoch_tests;
 mod fetching;
 #[cfg(test)]
 pub(crate) mod fixture;
+mod governing;
 #[cfg(test)]
 mod install_tests;
 mod open;
@@ -32,15 +33,17 @@ mod staged;
 mod tests;
 
 use crate::agreement::engine::{Committed, NextEpoch};
-use crate::common::authorize;
+use crate::common::authorize::{self, Sender};
+use crate::common::configuration::Configuration;
 use crate::common::epoch_ends::EpochEnds;
-use crate::common::membership::{Limits, Membership};
+use crate::common::membership::Membership;
 use crate::common::message::{
-    Batch, BlockHeader, BlockReplies, CheckpointCertificate, LedgerTip, RequestBody, RequestKey,
-    SignedRequest,
+    Batch, BlockHeader, BlockReplies, Checkpoint, CheckpointCertificate, LedgerTip, RequestBody,
+    RequestKey, SignedRequest,
 };
 use crate::common::outcome::{Outcome, Refusal};
 use crate::common::types::{ReplicaId, Sequence, Timestamp};
+use crate::common::version::Consent;
 use crate::common::wire;
 use crate::execution::ledger::{
     self, BlockResult, META_CHECKPOINT, META_EPOCH, META_PENDING, META_TIP, PendingCheckpoint,
@@ -49,12 +52,12 @@ use crate::execution::ledger::{
 use crate::execution::overlay::{BlockView, Overlay};
 use crate::execution::registry::Registry;
 use crate::execution::sessions::{Admission, RequestPosition, SessionTable};
-use crate::execution::state_machine::{Context, StateMachine};
+use crate::execution::state_machine::{Context, Finished, StateMachine};
 use crate::execution::state_trie::DirtyLeaf;
 use crate::execution::storage::{Durability, Snapshot, Storage, StorageError, Table, WriteBatch};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::merkle::MerkleTree;
-use conclave_crypto::signature::Signature;
+use conclave_crypto::signature::{Signature, Signed};
 use conclave_crypto::{mistake, reached};
 use fetching::Fetching;
 use std::cell::OnceCell;
@@ -99,7 +102,9 @@ pub struct Executed {
 pub struct Executor<S, M> {
     storage: Arc<S>,
     machine: M,
-    limits: Limits,
+    /// The configuration until the cluster switches.
+    first_configuration: Arc<Configuration>,
+    consent: Option<Signed<Consent>>,
     cluster: Digest,
     reader: LedgerHandle<S>,
     tip: TipRecord,
@@ -270,19 +275,13 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         let storage = self.storage.clone();
         let mut view = BlockView::new(&*storage);
         let timestamp = self.block_timestamp(batch.timestamp);
-        let mut budget = BLOCK_ANSWER_BYTES_MAX;
-        let mut keys = Vec::with_capacity(batch.requests.len());
-        let mut results = Vec::with_capacity(batch.requests.len());
-        for (index, request) in (0u32..).zip(&batch.requests) {
-            let place = RequestPosition { height, index };
-            let outcome = self.request(&mut view, request, place, timestamp, budget)?;
-            let outcome = wire::encode(&outcome);
-            budget = budget.saturating_sub(outcome.len());
-            keys.push(request.key());
-            results.push(BlockResult { request: request.digest(), outcome });
-        }
-        self.sessions.flush(&mut view);
+        self.registry.pass_time(&mut view, timestamp);
+        self.close_revoked_sessions(&mut view)?;
+        let keys = batch.requests.iter().map(|request| request.key()).collect();
+        let results = self.requests(&mut view, &batch.requests, height, timestamp)?;
         let changed = self.change(&mut view, &batch, height, timestamp);
+        self.close_revoked_sessions(&mut view)?;
+        self.sessions.flush(&mut view);
         let tree = ledger::results_tree(&results);
         let header = BlockHeader {
             cluster: self.cluster,
@@ -362,6 +361,36 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         ledger::replies(header, word, results, tree, positions, self.reader.faults())
     }
 
+    fn requests(
+        &mut self,
+        view: &mut BlockView<'_, S>,
+        requests: &[Arc<SignedRequest>],
+        height: Sequence,
+        timestamp: Timestamp,
+    ) -> Result<Vec<BlockResult>, StorageError> {
+        let mut budget = BLOCK_ANSWER_BYTES_MAX;
+        let mut outcomes = Vec::with_capacity(requests.len());
+        for (index, request) in (0u32..).zip(requests) {
+            let place = RequestPosition { height, index };
+            let outcome = self.request(view, request, place, timestamp, budget)?;
+            budget = budget.saturating_sub(outcome.encoded_bytes());
+            outcomes.push(outcome);
+        }
+        if self.configuration().is_governed() && !mistake!("ambiguous-revision-reported") {
+            let executed = requests.iter().zip(&mut outcomes).filter_map(|(request, outcome)| {
+                let Outcome::Executed(result) = outcome else { return None };
+                let operations = request.operations().filter(|it| !self.is_governance(it))?;
+                Some(Finished { operations, result })
+            });
+            self.machine.finish_block(height, &mut executed.collect::<Vec<_>>());
+        }
+        let result = |(request, outcome): (&Arc<SignedRequest>, Outcome)| BlockResult {
+            request: request.digest(),
+            outcome: wire::encode(&outcome),
+        };
+        Ok(requests.iter().zip(outcomes).map(result).collect())
+    }
+
     fn request(
         &mut self,
         view: &mut BlockView<'_, S>,
@@ -370,10 +399,15 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         timestamp: Timestamp,
         answer_bytes_max: usize,
     ) -> Result<Outcome, StorageError> {
-        let client = match authorize::client(self.registry.clients(), &request.key().client) {
-            Ok(client) => Arc::clone(client),
+        let sender = match authorize::request(self.registry.sender(&request.key().client), request)
+        {
+            Ok(sender) => sender,
             Err(refusal) => return Ok(Outcome::Refused(refusal)),
         };
+        // A notice has no session.
+        if let Sender::Replica(_) = sender {
+            return self.govern(view, &sender, request, timestamp, 0).map(Outcome::Executed);
+        }
         let Some(operations) = request.operations() else {
             let close = match request.request().body {
                 RequestBody::OpenSession { close, .. } => close,
@@ -393,40 +427,22 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
             Admission::Refused(refusal) => return Ok(Outcome::Refused(refusal)),
             Admission::Fresh => self.sessions.record(request, place),
         }
-        let (bytes, limit) =
-            (request.wire_bytes() as u64, u64::from(self.limits.request_bytes_max));
+        if self.is_governance(operations) {
+            let result = self.govern(view, &sender, request, timestamp, answer_bytes_max)?;
+            return Ok(Outcome::Executed(result));
+        }
+        let client = match authorize::transaction(&sender) {
+            Ok(client) => client,
+            Err(refusal) => return Ok(Outcome::Refused(refusal)),
+        };
+        let limits = &self.configuration().limits;
+        let (bytes, limit) = (request.wire_bytes() as u64, u64::from(limits.request_bytes_max));
         if bytes > limit {
             let what = "request".to_owned();
             return Ok(Outcome::Refused(Refusal::TooLarge { what, bytes, limit }));
         }
-        let context = Context {
-            height: place.height,
-            timestamp,
-            client: &client,
-            limits: &self.limits,
-            answer_bytes_max,
-        };
+        let context = Context { height: place.height, timestamp, client, limits, answer_bytes_max };
         self.machine.execute(view, &context, operations).map(Outcome::Executed)
-    }
-
-    /// Applies the batch's change if it is permitted, and returns whether it took effect. A batch that carries requests
-    /// beside a change breaks the protocol, and its change has no effect.
-    fn change(
-        &mut self,
-        view: &mut BlockView<'_, S>,
-        batch: &crate::common::message::Batch,
-        height: Sequence,
-        timestamp: Timestamp,
-    ) -> bool {
-        let Some(change) = batch.change.as_ref().filter(|_| batch.requests.is_empty()) else {
-            return false;
-        };
-        let interval = self.limits.rejoin_interval_ms;
-        let Some(next) = self.registry.decide(change, timestamp, interval, &self.cluster) else {
-            return false;
-        };
-        self.registry.apply(view, change, next, height, timestamp);
-        true
     }
 
     /// Makes this block the tip, in memory and in `write`. Returns the pending checkpoint if the block is a checkpoint.
@@ -441,9 +457,10 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
     ) -> Result<Option<PendingCheckpoint>, StorageError> {
         let BlockHeader { height, timestamp, epoch, .. } = *header;
         let due = self.tip.checkpoint_timestamp.plus(MARKED_CHECKPOINT_INTERVAL_MS);
-        let checkpoint = height.0.is_multiple_of(self.limits.checkpoint_interval.max(1))
-            || batch.change.is_some()
-            || (marked && timestamp >= due);
+        let checkpoint =
+            height.0.is_multiple_of(self.configuration().limits.checkpoint_interval.max(1))
+                || batch.change.is_some()
+                || (marked && timestamp >= due);
         let pending = checkpoint.then(|| PendingCheckpoint {
             epoch,
             height,
@@ -461,8 +478,16 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         if let Some(next) = next {
             write.put(Table::Meta, META_EPOCH, wire::encode(next));
             self.epoch = Some(next.clone());
-            // The certificate that proves the epoch's end may have been stored before this block was executed.
-            if let Some(certificate) = self.reader.stable(height)? {
+            if !self.reader.faults().replicas_may_lie() {
+                // No signatures have to be waited for, and nobody reads the root of an unsigned end.
+                let checkpoint =
+                    Checkpoint { epoch, height, header: hash, state_root: Digest::ZERO };
+                self.end_epoch(
+                    write,
+                    &CheckpointCertificate { checkpoint, signatures: Vec::new() },
+                );
+            } else if let Some(certificate) = self.reader.stable(height)? {
+                // The certificate that proves the epoch's end was stored before this block was executed.
                 self.end_epoch(write, &certificate);
             }
         }

@@ -1,12 +1,13 @@
 //! Opening a ledger, and finishing what a kill or a power loss interrupted.
 
 use super::{Executor, Fetching, write_state};
+use crate::common::configuration::Configuration;
 use crate::common::membership::Genesis;
 use crate::common::types::{ReplicaId, Sequence, Timestamp};
 use crate::common::wire;
 use crate::execution::ledger::{
-    self, LedgerHandle, META_CLUSTER, META_DIVERGED, META_EPOCH, META_FORMAT, META_TIP, TipRecord,
-    TrieLock, dirty_key, read,
+    self, LedgerHandle, META_CLUSTER, META_CONSENT, META_DIVERGED, META_EPOCH, META_FORMAT,
+    META_TIP, TipRecord, TrieLock, dirty_key, read,
 };
 use crate::execution::overlay::Overlay;
 use crate::execution::registry::Registry;
@@ -80,7 +81,8 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         };
         let mut executor = Self {
             machine,
-            limits: genesis.limits.clone(),
+            first_configuration: Arc::new(Configuration::of_genesis(genesis)),
+            consent: read(&*storage, Table::Meta, META_CONSENT)?,
             cluster,
             reader: LedgerHandle::new(storage.clone(), cluster, replica, key, genesis.faults()),
             tip,
@@ -111,8 +113,8 @@ fn begun<S: Storage>(storage: &S, cluster: &Digest) -> Result<bool, OpenError> {
     let Some(found) = read::<u32, S>(storage, Table::Meta, META_FORMAT)? else {
         return Ok(false);
     };
-    if found > ledger::FORMAT {
-        return Err(OpenError::NewerFormat { found, supported: ledger::FORMAT });
+    if found > ledger::CONSENTED_FORMAT {
+        return Err(OpenError::NewerFormat { found, supported: ledger::CONSENTED_FORMAT });
     }
     match read::<Digest, S>(storage, Table::Meta, META_CLUSTER)? {
         Some(found) if found == *cluster => Ok(true),

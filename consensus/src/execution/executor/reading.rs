@@ -1,39 +1,53 @@
 //! Reads that are not ordered and run on the state at the tip.
 
+use super::governing::bounded;
 use super::{BLOCK_ANSWER_BYTES_MAX, Executor};
 use crate::common::authorize;
 use crate::common::outcome::{Found, State};
 use crate::common::types::ClientId;
+use crate::common::wire;
+use crate::execution::governance::Operation;
+use crate::execution::kv::Answer;
 use crate::execution::overlay::BlockView;
 use crate::execution::state_machine::{Context, StateMachine};
 use crate::execution::storage::{Storage, StorageError};
 
 impl<S: Storage, M: StateMachine> Executor<S, M> {
-    /// Runs a read-only transaction at the tip. The answer is [`Found::NotReadOnly`] if the transaction would change
+    /// Runs a read-only transaction, or a read of governance, at the tip.
+    ///
+    /// The answer is [`Found::NotReadOnly`] if the transaction would change
     /// something, and [`Found::Elsewhere`] if this ledger has diverged or does not know the client.
     ///
     /// # Errors
     /// When the storage fails.
     pub fn read(&self, client: &ClientId, operations: &[u8]) -> Result<Found, StorageError> {
-        let client = authorize::client(self.registry.clients(), client).ok();
-        let Some(client) = client.filter(|_| self.diverged.is_none()) else {
+        let Some(sender) = self.registry.sender(client).filter(|_| self.diverged.is_none()) else {
             return Ok(Found::Elsewhere { leader: None });
         };
         let (height, timestamp) = (self.tip.height, self.tip.timestamp);
+        let found = |answer| Found::State(State { height, timestamp, answer });
+        if self.is_governance(operations) {
+            return Ok(match Operation::decode(operations) {
+                Some(operation) if operation.is_read() => {
+                    found(bounded(&self.registry.show(&*self.storage, &operation)?))
+                }
+                Some(_) | None => Found::NotReadOnly,
+            });
+        }
+        let client = match authorize::transaction(&sender) {
+            Ok(client) => client,
+            Err(refusal) => return Ok(found(wire::encode(&Answer::Refused(refusal)))),
+        };
         let context = Context {
             height,
             timestamp,
             client,
-            limits: &self.limits,
+            limits: &self.configuration().limits,
             answer_bytes_max: BLOCK_ANSWER_BYTES_MAX,
         };
         let mut view = BlockView::new(&*self.storage);
         let answer = self.machine.execute(&mut view, &context, operations)?;
         let changes = view.into_overlay().into_writes().next().is_some();
-        Ok(if changes {
-            Found::NotReadOnly
-        } else {
-            Found::State(State { height, timestamp, answer })
-        })
+        Ok(if changes { Found::NotReadOnly } else { found(answer) })
     }
 }

@@ -4,6 +4,7 @@
 //! has the height that created it, the height that last modified it, and a version that counts modifications since
 //! creation, as etcd's keys do.
 
+mod ambiguous;
 mod build;
 mod store;
 #[cfg(test)]

@@ -22,7 +22,7 @@ use crate::common::outcome::Refusal;
 use crate::common::types::Sequence;
 use crate::common::wire;
 use crate::execution::overlay::TransactionView;
-use crate::execution::state_machine::{Context, StateMachine, StateView};
+use crate::execution::state_machine::{Context, Finished, StateMachine, StateView};
 use crate::execution::storage::{StorageError, Table};
 use serde::Deserialize;
 use serde_bytes::Bytes;
@@ -174,6 +174,10 @@ impl StateMachine for KeyValueStore {
             Err(Stop::Refused(refusal)) => Ok(wire::encode(&Answer::Refused(refusal))),
             Err(Stop::Storage(error)) => Err(error),
         }
+    }
+
+    fn finish_block(&self, height: Sequence, transactions: &mut [Finished<'_>]) {
+        super::ambiguous::lower_revisions(height, transactions);
     }
 }
 

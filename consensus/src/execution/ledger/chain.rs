@@ -7,6 +7,7 @@
 
 use super::{StoredBlock, results_tree};
 use crate::agreement::engine::Committed;
+use crate::common::configuration::Configuration;
 use crate::common::epoch_chain::MemberKeys;
 use crate::common::membership::{Genesis, Membership};
 use crate::common::message::{Batch, BlockHeader, Checkpoint, CheckpointCertificate, EpochEnd};
@@ -25,6 +26,7 @@ pub struct Chain<'a> {
     next: Sequence,
     /// The members of the epoch that the next block belongs to.
     membership: Membership,
+    configuration: Configuration,
     hash: Digest,
     timestamp: Timestamp,
     certified: Option<Checkpoint>,
@@ -43,6 +45,7 @@ impl<'a> Chain<'a> {
             commits,
             next: Sequence(1),
             membership: genesis.membership.clone(),
+            configuration: Configuration::of_genesis(genesis),
             hash: cluster,
             timestamp: Timestamp(0),
             certified: None,
@@ -77,12 +80,12 @@ impl<'a> Chain<'a> {
         self.link(header, certificate)?;
         self.contents(block)?;
         if header.next_epoch == header.epoch {
-            if header.membership != self.membership.digest() {
+            if header.membership != self.configuration.members_digest {
                 return Err("the members change inside an epoch".to_owned());
             }
         } else {
-            self.membership = self.next_members(header, batch)?;
-            self.unproven_end = certificate.is_none();
+            (self.membership, self.configuration) = self.next_epoch(header, batch)?;
+            self.unproven_end = certificate.is_none() && self.faults.replicas_may_lie();
         }
         self.pass(header);
         Ok(())
@@ -100,7 +103,7 @@ impl<'a> Chain<'a> {
         if header.next_epoch != header.epoch {
             let end =
                 end.ok_or_else(|| format!("nothing says how epoch {} ended", header.epoch))?;
-            self.membership = self.next_members(header, &end.batch)?;
+            (self.membership, self.configuration) = self.next_epoch(header, &end.batch)?;
         }
         self.pass(header);
         Ok(())
@@ -108,9 +111,9 @@ impl<'a> Chain<'a> {
 
     /// Moves past an epoch whose blocks are missing, by the proof of its end.
     pub(super) fn skip_epoch(&mut self, end: &EpochEnd) -> Result<(), String> {
-        let next = self.next_members(&end.header, &end.batch)?;
+        let next = self.next_epoch(&end.header, &end.batch)?;
         self.certified_by(&end.certificate, &end.header)?;
-        self.membership = next;
+        (self.membership, self.configuration) = next;
         Ok(())
     }
 
@@ -175,12 +178,21 @@ impl<'a> Chain<'a> {
             .map_err(|reason| format!("the commit certificate proves nothing: {reason}"))
     }
 
-    /// The members after the block that ends the epoch in force.
-    fn next_members(&self, header: &BlockHeader, batch: &Batch) -> Result<Membership, String> {
+    /// The members and the configuration after the block that ends the epoch in force.
+    fn next_epoch(
+        &self,
+        header: &BlockHeader,
+        batch: &Batch,
+    ) -> Result<(Membership, Configuration), String> {
         let change = batch.change.as_ref().filter(|_| batch.digest() == header.batch);
         change
-            .and_then(|change| change.next(&self.membership))
-            .filter(|next| next.digest() == header.membership && next.epoch == header.next_epoch)
+            .and_then(|change| {
+                Some((change.next(&self.membership)?, self.configuration.after(change)))
+            })
+            .filter(|(members, configuration)| {
+                configuration.members_digest == header.membership
+                    && members.epoch == header.next_epoch
+            })
             .ok_or_else(|| {
                 format!("the end of epoch {} does not follow from its batch", header.epoch)
             })

@@ -14,7 +14,8 @@
 //! | [`Table::Checkpoints`] | `e`, epoch (8)            | [`EpochEnd`] of that epoch, wire; all       |
 //! | [`Table::Dirty`]       | first height of the interval (8), height (8) | the block's [`crate::execution::state_trie::DirtyLeaf`]s, wire |
 //! | [`Table::Evidence`]    | `aside/`, height (8), part| what [`Table::Blocks`] (0, 1), Bodies (2) and Commits (3) held of a block set aside |
-//! | [`Table::Meta`]        | `format`                  | [`FORMAT`] (4, little endian)               |
+//! | [`Table::Meta`]        | `format`                  | [`FORMAT`] or [`CONSENTED_FORMAT`] (4, little endian) |
+//! | [`Table::Meta`]        | `consent`                 | the operator's signed [`Consent`](crate::common::version::Consent), wire |
 //! | [`Table::Meta`]        | `cluster`                 | cluster id (32)                             |
 //! | [`Table::Meta`]        | `tip`                     | [`TipRecord`], wire                         |
 //! | [`Table::Meta`]        | `first`                   | [`FirstBlock`], wire; absent when the chain begins at 1 |
@@ -58,14 +59,17 @@ use data_encoding::HEXLOWER;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-/// The format of a ledger that this build writes and reads.
+/// The format of a new ledger.
 pub const FORMAT: u32 = 1;
+/// The format of a ledger whose operator has consented to cluster version 2, and the highest that this build reads.
+pub const CONSENTED_FORMAT: u32 = 3;
 
 /// The most bytes in one frame of replies, unless one answer alone is larger.
 const REPLY_BYTES_MAX: usize = 4 << 20;
 
 pub(crate) const META_FORMAT: &[u8] = b"format";
 pub(crate) const META_CLUSTER: &[u8] = b"cluster";
+pub(crate) const META_CONSENT: &[u8] = b"consent";
 pub(crate) const META_TIP: &[u8] = b"tip";
 pub(crate) const META_FIRST: &[u8] = b"first";
 pub(crate) const META_CHECKPOINT: &[u8] = b"checkpoint";

@@ -1,36 +1,61 @@
-//! The registry: organizations, clients, members, and when members last rejoined.
+//! The registry: organizations, clients, members, and the state of governance.
 //!
-//! Replicated state in [`Table::Registry`], written from genesis at height 0 and updated when a [`Change`] in a block
-//! takes effect. It is small, so the executor holds all of it parsed.
+//! Replicated state in [`Table::Registry`], written from genesis at height 0. It changes when a [`Change`] in a block
+//! takes effect, and from cluster version 2 on by the operations of [`governance`](super::governance). It is small, so
+//! the executor holds all of it parsed, except for evidence.
 //!
 //! | key                                | value                                            |
 //! |------------------------------------|--------------------------------------------------|
+//! | `added-by/`, client's key (32)     | the key of the admin or owner that added it (32) |
 //! | `base`                             | the block after which the epoch in force began (8, little endian) |
 //! | `client/`, key (32)                | [`ClientEntry`], wire encoding                   |
+//! | `evidence/`, proposal (32)         | the evidence file of an open proposal            |
+//! | `former-key/`, key (32)            | 1; the key was a replica's                       |
+//! | `governance`                       | whether replicas may lie (1), [`Configuration`] and [`Governance`](super::governance::Governance), wire encoding; absent in version 1 |
 //! | `membership`                       | [`Membership`] in force, wire encoding           |
-//! | `organization/`, index (4, BE)     | its name                                         |
+//! | `organization/`, index (4, BE)     | the name of an organization of the genesis       |
 //! | `rejoin/`, replica (2, BE)         | ledger time of its last Rejoin (8, little endian)|
+//!
+//! `governed` dispatches operations to `clients`, `owners`, `proposals` and `replicas`; `steps` computes the voters and
+//! limits that follow from a pending change.
 
+mod clients;
+mod governed;
+mod owners;
+mod proposals;
+mod replicas;
+mod steps;
+#[cfg(test)]
+mod tests;
+
+use crate::common::configuration::Configuration;
 use crate::common::membership::{ClientEntry, Genesis, Membership};
 use crate::common::message::{Change, Rejoin};
+use crate::common::quorum::Faults;
 use crate::common::types::{ClientId, Epoch, ReplicaId, Sequence, Timestamp};
 use crate::common::wire;
 use crate::execution::state_machine::StateView;
 use crate::execution::storage::{Entry, Storage, StorageError, Table};
 use conclave_crypto::digest::Digest;
-use conclave_crypto::keys::VerifyingKey;
+use conclave_crypto::keys::{PublicKey, VerifyingKey};
 use conclave_crypto::mistake;
-use std::collections::BTreeMap;
+use conclave_crypto::signature::Signed;
+use governed::Governed;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+const ADDED_BY: &[u8] = b"added-by/";
 const BASE: &[u8] = b"base";
 const CLIENT: &[u8] = b"client/";
+const EVIDENCE: &[u8] = b"evidence/";
+const FORMER_KEY: &[u8] = b"former-key/";
+const GOVERNANCE: &[u8] = b"governance";
 const MEMBERSHIP: &[u8] = b"membership";
 const ORGANIZATION: &[u8] = b"organization/";
 const REJOIN: &[u8] = b"rejoin/";
 
 /// The most rows that one read of the table returns; further rows are read in further rounds.
-const ROWS_PER_READ: usize = 1024;
+const ROWS_PER_READ: usize = 128;
 
 /// The registry's table, parsed.
 #[derive(Debug, Clone)]
@@ -41,6 +66,13 @@ pub struct Registry {
     membership_digest: Digest,
     base: Sequence,
     rejoins: BTreeMap<ReplicaId, Timestamp>,
+    governed: Option<Governed>,
+    added_by: BTreeMap<ClientId, ClientId>,
+    former_keys: BTreeSet<PublicKey>,
+    /// Keys that were revoked, and whose sessions the executor has yet to close.
+    revoked: Vec<ClientId>,
+    /// Whether the roster may differ from the one that was published last.
+    changed: bool,
 }
 
 impl Registry {
@@ -104,11 +136,6 @@ impl Registry {
         &self.organizations
     }
 
-    /// All registered clients, by their keys.
-    pub(crate) fn clients(&self) -> &BTreeMap<ClientId, Arc<ClientEntry>> {
-        &self.clients
-    }
-
     /// Members, epoch and first primary in force.
     #[must_use]
     pub fn membership(&self) -> &Arc<Membership> {
@@ -131,6 +158,8 @@ impl Registry {
     ///
     /// A Rejoin takes effect if a member signed it for the epoch in force, and if that member's last accepted Rejoin,
     /// if there is one, is at least [`crate::common::membership::Limits::rejoin_interval_ms`] of ledger time old.
+    /// A Configure takes effect if it follows from a pending change. The executor decides a switch itself, because that
+    /// needs the genesis.
     #[must_use]
     pub fn decide(
         &self,
@@ -139,18 +168,28 @@ impl Registry {
         rejoin_interval_ms: u64,
         cluster: &Digest,
     ) -> Option<Membership> {
-        let Change::Rejoin(signed) = change;
-        let Rejoin { epoch, replica, .. } = signed.value;
-        if !self.is_in_force(epoch) {
-            return None;
-        }
-        let member = self.membership.member(replica)?;
-        if self.rejoins_too_soon(replica, timestamp, rejoin_interval_ms) {
-            return None;
-        }
-        let key = VerifyingKey::try_from(&member.key).ok()?;
-        signed.verify(&key, cluster).ok()?;
-        change.next(&self.membership)
+        let takes_effect = match change {
+            Change::Rejoin(rejoin) => self.accepts(rejoin, timestamp, rejoin_interval_ms, cluster),
+            Change::Version(_) => false,
+            Change::Configure(configure) => {
+                self.governed.as_ref()?.acceptable().contains(configure)
+            }
+        };
+        change.next(&self.membership).filter(|_| takes_effect)
+    }
+
+    fn accepts(
+        &self,
+        rejoin: &Signed<Rejoin>,
+        now: Timestamp,
+        interval_ms: u64,
+        cluster: &Digest,
+    ) -> bool {
+        let Rejoin { epoch, replica, .. } = rejoin.value;
+        let key = self.membership.member(replica).map(|member| VerifyingKey::try_from(&member.key));
+        self.is_in_force(epoch)
+            && !self.rejoins_too_soon(replica, now, interval_ms)
+            && matches!(key, Some(Ok(key)) if rejoin.verify(&key, cluster).is_ok())
     }
 
     /// Whether this is the epoch in force. A Rejoin counts in no other, so that nobody can replay an old one.
@@ -173,17 +212,47 @@ impl Registry {
         height: Sequence,
         timestamp: Timestamp,
     ) {
-        let Change::Rejoin(signed) = change;
-        let replica = signed.value.replica;
-        assert!(next.members == self.membership.members, "a Rejoin never changes the members");
-        let mut set = |key: Vec<u8>, value: Vec<u8>| view.set(Table::Registry, key, Some(value));
-        set(row_key(REJOIN, &replica.0.to_be_bytes()), timestamp.0.to_le_bytes().to_vec());
-        set(MEMBERSHIP.to_vec(), wire::encode(&next));
-        set(BASE.to_vec(), height.0.to_le_bytes().to_vec());
-        self.rejoins.insert(replica, timestamp);
+        if let Change::Rejoin(signed) = change {
+            let replica = signed.value.replica;
+            assert!(next.members == self.membership.members, "a Rejoin never changes the members");
+            let key = row_key(REJOIN, &replica.0.to_be_bytes());
+            view.set(Table::Registry, key, Some(timestamp.0.to_le_bytes().to_vec()));
+            self.rejoins.insert(replica, timestamp);
+        }
+        if let (Change::Configure(configure), Some(governed)) = (change, &mut self.governed) {
+            let before = Arc::clone(&governed.configuration);
+            governed.configuration = Arc::new(before.after(change));
+            self.membership_digest = governed.configuration.members_digest;
+            self.update(view, timestamp, |update| update.enter(&before.members, configure.pending));
+        }
+        self.begin_epoch(view, next, height);
+    }
+
+    /// Puts a valid switch into force after block `height`, and returns whether it took effect.
+    pub(crate) fn switch(
+        &mut self,
+        view: &mut dyn StateView,
+        change: &Change,
+        (before, faults): (&Configuration, Faults),
+        height: Sequence,
+    ) -> bool {
+        let Some(next) = change.next(&self.membership) else { return false };
+        let configuration = before.after(change);
+        let governed = match self.governed.take() {
+            Some(governed) => governed.with(configuration),
+            None => Governed::begin(self, configuration, faults),
+        };
+        self.governed.insert(governed).store(view);
+        self.begin_epoch(view, next, height);
+        true
+    }
+
+    fn begin_epoch(&mut self, view: &mut dyn StateView, next: Membership, height: Sequence) {
+        view.set(Table::Registry, MEMBERSHIP.to_vec(), Some(wire::encode(&next)));
+        view.set(Table::Registry, BASE.to_vec(), Some(height.0.to_le_bytes().to_vec()));
         self.base = height;
-        self.membership_digest = next.digest();
         self.membership = Arc::new(next);
+        self.changed = true;
     }
 }
 
@@ -195,6 +264,9 @@ struct Rows {
     membership: Option<Membership>,
     base: Sequence,
     rejoins: BTreeMap<ReplicaId, Timestamp>,
+    governed: Option<Governed>,
+    added_by: BTreeMap<ClientId, ClientId>,
+    former_keys: BTreeSet<PublicKey>,
 }
 
 impl Rows {
@@ -213,17 +285,47 @@ impl Rows {
             self.rejoins.insert(replica, Timestamp(number("a rejoin", value)?));
         } else if key == BASE {
             self.base = Sequence(number("the base", value)?);
-        } else {
+        } else if key == GOVERNANCE {
+            self.governed = Some(parse("the state of governance", &value)?);
+        } else if let Some(client) = key.strip_prefix(ADDED_BY) {
+            self.added_by
+                .insert(parse("a client's key", client)?, parse("an admin's key", &value)?);
+        } else if let Some(former) = key.strip_prefix(FORMER_KEY) {
+            self.former_keys.insert(parse("a former replica's key", former)?);
+        } else if !key.starts_with(EVIDENCE) {
             return Err(corrupt("a row's key"));
         }
         Ok(())
     }
 
     fn finish(self) -> Result<Registry, StorageError> {
-        let Self { clients, organizations, membership, base, rejoins } = self;
+        let Self {
+            clients,
+            organizations,
+            membership,
+            base,
+            rejoins,
+            governed,
+            added_by,
+            former_keys,
+        } = self;
         let membership = Arc::new(membership.ok_or_else(|| corrupt("the missing membership"))?);
-        let membership_digest = membership.digest();
-        Ok(Registry { clients, organizations, membership, membership_digest, base, rejoins })
+        let membership_digest = governed
+            .as_ref()
+            .map_or_else(|| membership.digest(), |it| it.configuration.members_digest);
+        Ok(Registry {
+            clients,
+            organizations,
+            membership,
+            membership_digest,
+            base,
+            rejoins,
+            governed,
+            added_by,
+            former_keys,
+            revoked: Vec::new(),
+            changed: false,
+        })
     }
 }
 
@@ -236,7 +338,7 @@ fn row_key(prefix: &[u8], rest: &[u8]) -> Vec<u8> {
 }
 
 fn parse<T: serde::de::DeserializeOwned>(what: &str, bytes: &[u8]) -> Result<T, StorageError> {
-    wire::decode(bytes, wire::FRAME_BYTES_MAX).map_err(|_| corrupt(what))
+    wire::decode_stored(bytes).map_err(|_| corrupt(what))
 }
 
 fn corrupt(what: &str) -> StorageError {

@@ -164,6 +164,25 @@ impl SessionTable {
         Ok(Ok(session))
     }
 
+    /// Closes all sessions of a client. Its count of sessions stays.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn close_all(
+        &mut self,
+        view: &mut dyn StateView,
+        client: ClientId,
+    ) -> Result<(), StorageError> {
+        let Some(row) = view.get(Table::Sessions, &client_key(&client))? else { return Ok(()) };
+        let mut record = parse_client(Some(&row))?;
+        for open in std::mem::take(&mut record.open) {
+            self.close(view, client, open.session)?;
+        }
+        let row = (!mistake!("revoked-client-forgets-its-sessions")).then(|| wire::encode(&record));
+        view.set(Table::Sessions, client_key(&client).to_vec(), row);
+        Ok(())
+    }
+
     fn idle_longest(
         &mut self,
         view: &dyn StateView,

@@ -251,6 +251,8 @@ fn change(change: &Change) -> Value {
             "epoch": rejoin.value.epoch,
             "signature": rejoin.signature,
         }),
+        Change::Version(switch) => json!({ "switch": switch }),
+        Change::Configure(configure) => json!({ "configure": configure }),
     }
 }
 

@@ -1,0 +1,96 @@
+//! The version, limits and voters that hold for a whole epoch.
+//!
+//! The configuration of an epoch follows from the genesis and the changes that ended the epochs before it. So an engine
+//! can enter an epoch, and a verifier check its blocks, without the ledger's state.
+
+use super::membership::{Genesis, Limits, Member, membership_change_digest};
+use super::message::{Batch, Change, SignedRequest};
+use super::tagged;
+use super::version::ClusterVersion;
+use conclave_crypto::digest::Digest;
+use conclave_crypto::mistake;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+/// The most bytes of a governance request, whatever the limits are: a proposal with its evidence.
+pub const GOVERNANCE_BYTES_MAX: usize = (2 << 20) + (64 << 10);
+
+/// The version, limits and voters of an epoch.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Configuration {
+    /// The rules of execution.
+    pub version: ClusterVersion,
+    /// The limits.
+    pub limits: Arc<Limits>,
+    /// The voters, in id order.
+    pub members: Vec<Member>,
+    /// The digest by which block headers name the voters. It covers every change of them since the genesis.
+    pub members_digest: Digest,
+    /// The lowest `view_change_timeout_ms` that was ever in force. A replica that lags behind may still use it.
+    pub shortest_timeout_ms: u64,
+}
+
+impl Configuration {
+    /// The configuration of epoch 0.
+    #[must_use]
+    pub fn of_genesis(genesis: &Genesis) -> Self {
+        Self {
+            version: ClusterVersion::FIRST,
+            limits: Arc::new(genesis.limits.clone()),
+            members: genesis.membership.members.clone(),
+            members_digest: genesis.membership.digest(),
+            shortest_timeout_ms: genesis.limits.view_change_timeout_ms,
+        }
+    }
+
+    /// The configuration after a change that took effect.
+    #[must_use]
+    pub fn after(&self, change: &Change) -> Self {
+        let mut next = self.clone();
+        match change {
+            Change::Rejoin(_) => {}
+            Change::Version(switch) => next.version = switch.version,
+            Change::Configure(configure) => {
+                if configure.members != self.members {
+                    next.members_digest =
+                        membership_change_digest(&self.members_digest, &configure.members);
+                    next.members.clone_from(&configure.members);
+                }
+                next.limits = Arc::new(configure.limits.clone());
+                next.shortest_timeout_ms =
+                    self.shortest_timeout_ms.min(configure.limits.view_change_timeout_ms);
+            }
+        }
+        next
+    }
+
+    /// Whether members, clients and limits can change.
+    #[must_use]
+    pub fn is_governed(&self) -> bool {
+        self.version >= ClusterVersion::GOVERNED
+    }
+
+    /// The most bytes that this request may have. The limits spare governance, or a limit that was set too low would
+    /// keep its own correction from being ordered.
+    #[must_use]
+    pub fn request_bytes_max(&self, request: &SignedRequest) -> usize {
+        if self.spares(request) {
+            GOVERNANCE_BYTES_MAX
+        } else {
+            self.limits.request_bytes_max as usize
+        }
+    }
+
+    /// Whether this batch holds nothing but one governance request, and so may exceed `batch_bytes_max`.
+    #[must_use]
+    pub fn spares_batch(&self, batch: &Batch) -> bool {
+        matches!(&batch.requests[..], [only] if self.spares(only) && only.wire_bytes() <= GOVERNANCE_BYTES_MAX)
+    }
+
+    fn spares(&self, request: &SignedRequest) -> bool {
+        let governs = |operations| tagged::body(tagged::GOVERNANCE, operations).is_some();
+        self.is_governed()
+            && request.operations().is_some_and(governs)
+            && !mistake!("limits-bind-governance")
+    }
+}

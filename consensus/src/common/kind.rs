@@ -1,0 +1,27 @@
+//! The kinds of messages that a signature can cover. A number is never given to another kind.
+
+/// A client's request. It is signed for epoch 0 in every epoch, because it stays valid when the epoch changes.
+pub const REQUEST: u8 = 1;
+/// OSDI'99 §4.2 PRE-PREPARE.
+pub const PRE_PREPARE: u8 = 2;
+/// OSDI'99 §4.2 PREPARE.
+pub const PREPARE: u8 = 3;
+/// OSDI'99 §4.2 COMMIT.
+pub const COMMIT: u8 = 4;
+/// OSDI'99 §4.3 CHECKPOINT.
+pub const CHECKPOINT: u8 = 5;
+/// OSDI'99 §4.4 VIEW-CHANGE.
+pub const VIEW_CHANGE: u8 = 6;
+/// OSDI'99 §4.4 NEW-VIEW.
+pub const NEW_VIEW: u8 = 7;
+/// A replica's request to vote again after it lost its journal.
+pub const REJOIN: u8 = 8;
+/// A replica's statement that it executed a block after it was committed-local (OSDI'99 §4.2); one per block and
+/// replica.
+pub const ATTESTATION: u8 = 9;
+/// An operator's order to its own replica to let another one lead.
+pub const TRANSFER_LEADERSHIP: u8 = 10;
+/// An operator's consent to a version of the cluster. It is signed for epoch 0 in every epoch.
+pub const CONSENT: u8 = 11;
+/// A key's statement that it belongs to an organization. It is signed for epoch 0 and a cluster id of zeros.
+pub const JOIN: u8 = 12;

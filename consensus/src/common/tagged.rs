@@ -1,0 +1,34 @@
+//! Operations that are not transactions of the store.
+//!
+//! | bytes | content                                       |
+//! |-------|-----------------------------------------------|
+//! | 8     | 0xFF each                                     |
+//! | 1     | the tag: 1 for governance                     |
+//! | rest  | the operation, in the encoding of its tag     |
+//!
+//! A transaction begins with the number of its compares, which is never that high. So a cluster whose version lacks the
+//! tag refuses the operation as a malformed transaction. Every other result repeats the nine bytes.
+
+/// The tag of governance: members, clients and limits.
+pub const GOVERNANCE: u8 = 1;
+
+const MARK: [u8; 8] = [0xFF; 8];
+
+/// Puts the tag in front of an encoded operation or result.
+#[must_use]
+pub fn join(tag: u8, body: &[u8]) -> Vec<u8> {
+    [&MARK[..], &[tag], body].concat()
+}
+
+/// The tag and the body of an operation or result; `None` for those of the store.
+#[must_use]
+pub fn split(bytes: &[u8]) -> Option<(u8, &[u8])> {
+    let (tag, body) = bytes.strip_prefix(&MARK)?.split_first()?;
+    Some((*tag, body))
+}
+
+/// The body of an operation or result that has this tag.
+#[must_use]
+pub fn body(tag: u8, bytes: &[u8]) -> Option<&[u8]> {
+    split(bytes).and_then(|(found, body)| (found == tag).then_some(body))
+}

@@ -1,0 +1,153 @@
+//! The executor's part in versions and governance: consents, changes, and requests with the tag of governance.
+
+use super::Executor;
+use crate::common::authorize::Sender;
+use crate::common::configuration::{Configuration, GOVERNANCE_BYTES_MAX};
+use crate::common::message::{Batch, Change, SignedRequest};
+use crate::common::roster::Roster;
+use crate::common::types::{Sequence, Timestamp};
+use crate::common::version::{ClusterVersion, Consent};
+use crate::common::{tagged, wire};
+use crate::execution::governance::{Denial, Operation, Reply};
+use crate::execution::kv::ANSWER_BYTES_MAX;
+use crate::execution::ledger::{CONSENTED_FORMAT, META_CONSENT, META_FORMAT};
+use crate::execution::overlay::BlockView;
+use crate::execution::state_machine::StateMachine;
+use crate::execution::storage::{Durability, Storage, StorageError, Table, WriteBatch};
+use conclave_crypto::mistake;
+use conclave_crypto::signature::Signed;
+use std::sync::Arc;
+
+impl<S: Storage, M: StateMachine> Executor<S, M> {
+    /// The version, limits and voters in force.
+    #[must_use]
+    pub fn configuration(&self) -> &Arc<Configuration> {
+        self.registry.configuration().unwrap_or(&self.first_configuration)
+    }
+
+    /// The roster as of the tip.
+    #[must_use]
+    pub fn roster(&self) -> Roster {
+        self.registry.roster(self.tip.height, &self.first_configuration)
+    }
+
+    /// The roster, if a block has changed it since the last call.
+    pub(crate) fn changed_roster(&mut self) -> Option<Roster> {
+        self.registry.take_changed().then(|| self.roster())
+    }
+
+    /// The consent of this replica's operator.
+    #[must_use]
+    pub fn consent(&self) -> Option<&Signed<Consent>> {
+        self.consent.as_ref()
+    }
+
+    /// Stores the operator's consent, durably, with a format that earlier releases refuse to open. Only then may a peer
+    /// learn of it: an earlier release would take a switch in its journal for damage, and discard its votes.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn store_consent(&mut self, consent: Signed<Consent>) -> Result<(), StorageError> {
+        let is_lower = |known: &Signed<Consent>| consent.value.version < known.value.version;
+        if self.consent.as_ref().is_some_and(|known| *known == consent || is_lower(known)) {
+            return Ok(());
+        }
+        let mut write = WriteBatch::default();
+        if !mistake!("consent-without-format") {
+            write.put(Table::Meta, META_FORMAT, wire::encode(&CONSENTED_FORMAT));
+        }
+        write.put(Table::Meta, META_CONSENT, wire::encode(&consent));
+        self.storage.write(write, Durability::Synced)?;
+        self.consent = Some(consent);
+        Ok(())
+    }
+
+    /// The version to which this decided batch switches, if the operator has not consented to it.
+    pub(crate) fn unconsented_switch(&self, batch: &Batch) -> Option<ClusterVersion> {
+        let Some(Change::Version(switch)) = &batch.change else { return None };
+        let consented = self.consent.as_ref().map_or(ClusterVersion::FIRST, |it| it.value.version);
+        let Configuration { version, members, .. } = &**self.configuration();
+        let is_refused = switch.version > consented.min(ClusterVersion::NEWEST)
+            && batch.requests.is_empty()
+            && switch.is_valid(*version, members, self.reader.faults(), &self.cluster);
+        is_refused.then_some(switch.version)
+    }
+
+    /// Applies the batch's change if it is permitted, and returns whether it took effect. A batch that carries requests
+    /// beside a change breaks the protocol, and its change has no effect.
+    pub(super) fn change(
+        &mut self,
+        view: &mut BlockView<'_, S>,
+        batch: &Batch,
+        height: Sequence,
+        timestamp: Timestamp,
+    ) -> bool {
+        let Some(change) = batch.change.as_ref().filter(|_| batch.requests.is_empty()) else {
+            return false;
+        };
+        let configuration = Arc::clone(self.configuration());
+        if let Change::Version(switch) = change {
+            let faults = self.reader.faults();
+            return switch.is_valid(
+                configuration.version,
+                &configuration.members,
+                faults,
+                &self.cluster,
+            ) && self.registry.switch(view, change, (&configuration, faults), height);
+        }
+        let interval = configuration.limits.rejoin_interval_ms;
+        let Some(next) = self.registry.decide(change, timestamp, interval, &self.cluster) else {
+            return false;
+        };
+        self.registry.apply(view, change, next, height, timestamp);
+        true
+    }
+
+    /// Whether these operations are governance, in a cluster that knows it.
+    pub(super) fn is_governance(&self, operations: &[u8]) -> bool {
+        self.configuration().is_governed() && tagged::body(tagged::GOVERNANCE, operations).is_some()
+    }
+
+    /// Executes a request of governance and returns its result, which has at most `bytes_max` bytes unless it is short.
+    pub(super) fn govern(
+        &mut self,
+        view: &mut BlockView<'_, S>,
+        sender: &Sender,
+        request: &SignedRequest,
+        timestamp: Timestamp,
+        bytes_max: usize,
+    ) -> Result<Vec<u8>, StorageError> {
+        let operations = request.operations().filter(|it| it.len() <= GOVERNANCE_BYTES_MAX);
+        let Some(operation) = operations.and_then(Operation::decode) else {
+            return Ok(Reply::Denied(Denial::Malformed).encode());
+        };
+        // A full block refuses reads before they cost anything.
+        if operation.is_read() && bytes_max < ANSWER_BYTES_MAX {
+            return Ok(Reply::Denied(Denial::BlockFull).encode());
+        }
+        let sender = (request.key().client, sender);
+        let reply = self.registry.govern(view, sender, (request.digest(), operation), timestamp)?;
+        self.close_revoked_sessions(view)?;
+        Ok(bounded(&reply))
+    }
+
+    /// Closes the sessions of revoked keys. Their counts of sessions stay, so that no old request runs again if a key
+    /// is added again.
+    pub(super) fn close_revoked_sessions(
+        &mut self,
+        view: &mut BlockView<'_, S>,
+    ) -> Result<(), StorageError> {
+        let revoked = self.registry.take_revoked();
+        revoked.into_iter().try_for_each(|client| self.sessions.close_all(view, client))
+    }
+}
+
+/// Encodes a reply, or a denial in its place if it would not fit a frame. Only reads have such long replies.
+pub(super) fn bounded(reply: &Reply) -> Vec<u8> {
+    let encoded = reply.encode();
+    if encoded.len() <= ANSWER_BYTES_MAX {
+        encoded
+    } else {
+        Reply::Denied(Denial::BlockFull).encode()
+    }
+}

@@ -1,0 +1,122 @@
+//! The reasons for which governance refuses an operation.
+
+use super::state::Closing;
+use crate::common::types::ReplicaId;
+use serde::{Deserialize, Serialize};
+
+/// Why an operation changed nothing; every replica denies alike. Its encoding holds no sentence, so the wording may
+/// change between releases.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub enum Denial {
+    /// The bytes are not an operation, or a text in it is empty, too long or has control characters.
+    #[error("the operation is malformed, or a name, address or prefix in it is not valid")]
+    Malformed,
+    /// The sender's kind of key cannot do this.
+    #[error("this key is not authorized to do that; it takes the key of an owner")]
+    NotAuthorized,
+    /// The sender owns no voter.
+    #[error("this key owns no voting replica, so it can neither propose nor vote")]
+    NoVote,
+    /// The sender does not own this replica.
+    #[error("this key is not the owner of replica {0}")]
+    NotOwnerOf(ReplicaId),
+    /// The sender manages another organization, or none.
+    #[error("this key is not authorized to manage the clients of {0:?}")]
+    NotManagerOf(String),
+    /// An admin adds or revokes an admin.
+    #[error("only an owner may add or revoke an admin")]
+    AdminNeedsOwner,
+    /// The client's prefix does not lie within those of the sender.
+    #[error("the client's prefix lies outside the prefixes that this key manages")]
+    Prefix,
+    /// The organization has as many clients as it may.
+    #[error(
+        "the organization has reached its quota of {0} clients; revoke one, or propose a higher quota"
+    )]
+    Quota(u32),
+    /// The key's signature does not verify.
+    #[error("the join file is not signed by its key; it was altered")]
+    JoinSignature,
+    /// A replica's join file where another is needed, or the other way round.
+    #[error(
+        "the join file is of the wrong kind: only that of a new replica has an id and addresses"
+    )]
+    JoinKind,
+    /// The join file names another organization than the one that it is used for.
+    #[error("the join file is not of the organization {0:?}")]
+    JoinOrganization(String),
+    /// The key is or was a replica's, or is a client's or an owner's.
+    #[error("this key is in use in the cluster, or was a replica's; make a new one")]
+    KeyTaken,
+    /// The id is or was a replica's.
+    #[error("the id {0} is or was that of a replica, and ids never return")]
+    IdTaken(ReplicaId),
+    /// The name is that of a removed organization.
+    #[error("{0:?} is the name of a removed organization, and names never return")]
+    NameTaken(String),
+    /// No such replica.
+    #[error("the cluster has no replica {0}")]
+    UnknownReplica(ReplicaId),
+    /// No such voter.
+    #[error("replica {0} is not a voter")]
+    NotVoter(ReplicaId),
+    /// No such organization.
+    #[error("the cluster has no organization {0:?}")]
+    UnknownOrganization(String),
+    /// No such client.
+    #[error("the cluster has no client with this key")]
+    UnknownClient,
+    /// No such proposal, as far as is remembered.
+    #[error("there is no open proposal with this id")]
+    UnknownProposal,
+    /// The proposal is no longer open.
+    #[error("this proposal is closed: {0}")]
+    Closed(Closing),
+    /// The sender's vote is there already.
+    #[error("this owner has already voted for this proposal")]
+    VotedTwice,
+    /// The sender has neither proposed nor voted.
+    #[error("this owner has not voted for this proposal")]
+    NotVoted,
+    /// The sender has too many open proposals.
+    #[error("this owner has {0} open proposals already; withdraw one")]
+    TooManyProposals(u32),
+    /// Too few voters would be left.
+    #[error("the cluster needs at least {0} voters; replace the replica instead of removing it")]
+    TooFewVoters(u32),
+    /// There are as many voters, learners or organizations as there may be.
+    #[error("the cluster has as many replicas, learners or organizations as it may have")]
+    Full,
+    /// An organization would newly have more than f voters, and the motion does not say so.
+    #[error(
+        "{0:?} would run more voters than may be faulty, and could fork the ledger alone; the proposal has to say so"
+    )]
+    Concentrates(String),
+    /// The organization still runs a replica.
+    #[error("the organization still runs replica {0}; remove that first")]
+    HasReplica(ReplicaId),
+    /// Another change of this replica has not ended.
+    #[error("another change of replica {0} has not ended yet")]
+    InProgress(ReplicaId),
+    /// The replica's key or address changed too recently.
+    #[error("replica {0} may get one new key and two new addresses a day")]
+    TooOften(ReplicaId),
+    /// No such limit, or one that is fixed.
+    #[error("{0:?} is not a limit that can be changed")]
+    FixedLimit(String),
+    /// This limit would be out of range, or would not fit the others or the number of voters.
+    #[error("the limit {0:?} would be out of range, or would not fit the other limits")]
+    Limit(String),
+    /// A timeout would fall below half of its value.
+    #[error("one proposal may at most halve a timeout; this one may fall to {0} ms")]
+    TimeoutFalls(u64),
+    /// The operation would change nothing.
+    #[error("that is so already")]
+    NoChange,
+    /// The replica has no waiting notice with this key.
+    #[error("replica {0} has not named that key as its next owner")]
+    NoNotice(ReplicaId),
+    /// The results of the block have become too large.
+    #[error("the results of this block are too large; try again")]
+    BlockFull,
+}

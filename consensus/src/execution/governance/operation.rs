@@ -1,0 +1,186 @@
+//! The operations of governance. A variant is only ever added at the end, with a new version of the cluster.
+
+use crate::common::join::Join;
+use crate::common::membership::Role;
+use crate::common::types::{ClientId, ReplicaId};
+use crate::common::{tagged, wire};
+use conclave_crypto::digest::Digest;
+use conclave_crypto::signature::Signed;
+use serde::{Deserialize, Serialize};
+
+/// An operation of governance. It takes effect as a whole, or is denied and changes nothing.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Operation {
+    /// A replica's notice, signed with its own key.
+    Notice(Notice),
+    /// Opens a proposal with its proposer's vote. The digest of this request names the proposal.
+    Propose {
+        /// The decision that is asked for.
+        motion: Motion,
+        /// An evidence file against the replica that the motion removes, or nothing. Execution only keeps it: each
+        /// owner verifies it before voting.
+        #[serde(with = "serde_bytes")]
+        evidence: Vec<u8>,
+    },
+    /// Votes for a proposal, once for each voter that the sender owns.
+    Approve(Digest),
+    /// Closes the sender's proposal, or takes back its vote for another's.
+    Withdraw(Digest),
+    /// Gives a replica that the sender owns another key or other addresses, without a vote.
+    ChangeReplica {
+        /// The replica.
+        replica: ReplicaId,
+        /// Its next key.
+        key: Option<Signed<Join>>,
+        /// Its next address for peers.
+        address: Option<String>,
+        /// Its next address for clients.
+        client_address: Option<String>,
+    },
+    /// The present owner's decision on a replica's notice of another owner.
+    DecideOwner {
+        /// The replica.
+        replica: ReplicaId,
+        /// The key that the notice names, so that a later notice is not confirmed in its place.
+        owner: ClientId,
+        /// Whether that key becomes the owner at once; if not, the notice is dropped.
+        confirm: bool,
+    },
+    /// Registers a client of the sender's organization.
+    AddClient {
+        /// Its key and organization.
+        join: Signed<Join>,
+        /// Its permissions.
+        role: Role,
+        /// The keys that it may write start with this.
+        #[serde(with = "serde_bytes")]
+        prefix: Vec<u8>,
+    },
+    /// Revokes a client of the sender's organization.
+    RemoveClient {
+        /// Its key.
+        key: ClientId,
+        /// Whether the clients that this key added are revoked too.
+        with_added: bool,
+    },
+    /// Reads the configuration and the state of governance.
+    Show,
+    /// Reads the evidence of an open proposal.
+    ShowEvidence(Digest),
+    /// Reads a page of the clients, in the order of their keys.
+    ListClients {
+        /// The last key of the page before.
+        after: Option<ClientId>,
+    },
+}
+
+impl Operation {
+    /// The operations of a request that carries this.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        tagged::join(tagged::GOVERNANCE, &wire::encode(self))
+    }
+
+    /// Reads a request's operations; `None` if they are not governance, or are malformed.
+    #[must_use]
+    pub fn decode(operations: &[u8]) -> Option<Self> {
+        wire::decode(tagged::body(tagged::GOVERNANCE, operations)?, wire::FRAME_BYTES_MAX).ok()
+    }
+
+    /// Whether it changes nothing, and so need not be ordered.
+    #[must_use]
+    pub fn is_read(&self) -> bool {
+        matches!(self, Self::Show | Self::ShowEvidence(_) | Self::ListClients { .. })
+    }
+}
+
+/// A statement of a replica. Notices have no session, because executing one again changes nothing.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Notice {
+    /// Names the replica's owner. The first such notice takes effect at once; a later one waits, since a thief of the
+    /// replica's key may have sent it.
+    Owner {
+        /// Higher than that of each earlier notice of this replica.
+        number: u64,
+        /// The owner's key.
+        owner: Box<Signed<Join>>,
+    },
+    /// This learner is near the end of the log and has its whole journal.
+    Ready,
+}
+
+/// A decision that needs a quorum of votes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Motion {
+    /// Admits a replica as a learner. If its organization is new, it is admitted too, without prefixes.
+    AddReplica {
+        /// Its key, organization, id and addresses.
+        join: Signed<Join>,
+        /// The place that it takes once it is ready.
+        seating: Seating,
+        /// Whether an organization may come to have more than f voters by this.
+        concentrates: bool,
+    },
+    /// Removes a voter, a learner or an observer for good.
+    RemoveReplica {
+        /// The replica.
+        replica: ReplicaId,
+        /// Whether an organization may come to have more than f voters by this.
+        concentrates: bool,
+    },
+    /// Admits an organization, or changes one. A field that is `None` stays as it is.
+    SetOrganization {
+        /// Its name.
+        name: String,
+        /// The prefixes under which its clients may write. Its clients outside them are revoked.
+        prefixes: Option<Vec<Vec<u8>>>,
+        /// The most clients that it may have.
+        quota: Option<u32>,
+        /// A key that manages its clients and has no vote.
+        owner: Option<Signed<Join>>,
+    },
+    /// Removes an organization that has no replicas, with all its clients. Its name never returns.
+    RemoveOrganization {
+        /// Its name.
+        name: String,
+    },
+    /// Changes a limit.
+    SetLimit {
+        /// Its key in the genesis.
+        name: String,
+        /// Its next value.
+        value: u64,
+    },
+    /// Gives a replica another owner.
+    SetOwner {
+        /// The replica.
+        replica: ReplicaId,
+        /// The owner's key.
+        owner: Signed<Join>,
+    },
+}
+
+impl Motion {
+    /// The join file that it carries.
+    #[must_use]
+    pub fn join(&self) -> Option<&Signed<Join>> {
+        match self {
+            Self::AddReplica { join, .. } | Self::SetOwner { owner: join, .. } => Some(join),
+            Self::SetOrganization { owner, .. } => owner.as_ref(),
+            Self::RemoveReplica { .. }
+            | Self::RemoveOrganization { .. }
+            | Self::SetLimit { .. } => None,
+        }
+    }
+}
+
+/// The place that a new replica takes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Seating {
+    /// It votes beside the present voters.
+    Voter,
+    /// It votes in place of this voter, which is removed.
+    Replacing(ReplicaId),
+    /// It holds the ledger and never votes.
+    Observer,
+}

@@ -1,0 +1,84 @@
+//! A replica's notices to the cluster: who its owner is, and that it is ready to vote.
+//!
+//! A notice is a request that the replica signs with its own key and hands to its own engine. It is sent again, less and
+//! less often, until the roster shows that it was executed.
+
+use crate::common::join::Join;
+use crate::common::message::{Request, RequestBody, SignedRequest};
+use crate::common::quorum::Faults;
+use crate::common::roster::{Roster, Stage};
+use crate::common::types::{ReplicaId, RequestNumber, SessionId, Timestamp};
+use crate::execution::governance::{Notice, Operation};
+use conclave_crypto::digest::Digest;
+use conclave_crypto::keys::SecretKey;
+use conclave_crypto::signature::Signed;
+use std::sync::Arc;
+
+/// The wait before a notice is sent a second time, milliseconds. It doubles each time.
+const FIRST_WAIT_MS: u64 = 500;
+/// The longest wait before a notice is sent again, milliseconds.
+const WAIT_MS_MAX: u64 = 8_000;
+
+/// The source of one replica's notices.
+pub struct Notices {
+    id: ReplicaId,
+    key: Arc<SecretKey>,
+    cluster: Digest,
+    faults: Faults,
+    owner: Option<(u64, Signed<Join>)>,
+    /// The notice that was sent last, when it is due again, and the wait before that.
+    sent: Option<(Notice, u64, u64)>,
+    number: RequestNumber,
+}
+
+impl Notices {
+    /// The notices of the replica with this id and key.
+    #[must_use]
+    pub fn new(id: ReplicaId, key: Arc<SecretKey>, cluster: Digest, faults: Faults) -> Self {
+        Self { id, key, cluster, faults, owner: None, sent: None, number: RequestNumber(0) }
+    }
+
+    /// Names the replica's owner. `number` is higher than it was for each earlier owner.
+    pub(super) fn set_owner(&mut self, number: u64, owner: Signed<Join>) {
+        self.owner = Some((number, owner));
+    }
+
+    /// The request to send now, if any. `may_vote` says whether the engine could take a vote.
+    pub(super) fn due(
+        &mut self,
+        roster: &Roster,
+        may_vote: bool,
+        (monotonic_ms, wall): (u64, Timestamp),
+    ) -> Option<SignedRequest> {
+        let notice = self.missing(roster, may_vote)?;
+        let wait_ms = match &self.sent {
+            Some((sent, due_ms, _)) if *sent == notice && monotonic_ms < *due_ms => return None,
+            Some((sent, _, wait_ms)) if *sent == notice => WAIT_MS_MAX.min(2 * wait_ms),
+            Some(_) | None => FIRST_WAIT_MS,
+        };
+        self.sent = Some((notice.clone(), monotonic_ms + wait_ms, wait_ms));
+        // Queues drop a request whose number they know to be decided. The clock keeps the numbers rising across restarts.
+        self.number = self.number.next().max(RequestNumber(wall.0));
+        let body = RequestBody::Submit {
+            session: SessionId(1),
+            number: self.number,
+            acknowledged: self.number.minus(1),
+            operations: Operation::Notice(notice).encode(),
+        };
+        let request = Request { client: self.key.public(), body };
+        Some(SignedRequest::issue(&request, &self.key, &self.cluster, self.faults))
+    }
+
+    /// The first notice that the ledger lacks.
+    fn missing(&self, roster: &Roster, may_vote: bool) -> Option<Notice> {
+        if !roster.configuration.is_governed() || !roster.senders.contains(&self.key.public()) {
+            return None;
+        }
+        let known = roster.owner_notices.get(&self.id).copied().unwrap_or(0);
+        if let Some((number, owner)) = self.owner.as_ref().filter(|(number, _)| *number > known) {
+            return Some(Notice::Owner { number: *number, owner: Box::new(owner.clone()) });
+        }
+        let catches_up = roster.learner(self.id).is_some_and(|it| it.stage == Stage::CatchingUp);
+        (catches_up && may_vote).then_some(Notice::Ready)
+    }
+}
