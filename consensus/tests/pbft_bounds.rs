@@ -9,7 +9,8 @@
 
 use crate::common;
 
-use common::network::{Network, replica_key};
+use common::cluster::PbftCluster;
+use common::fixture::replica_key;
 use conclave_consensus::agreement::engine::Engine;
 use conclave_consensus::agreement::pbft::Pbft;
 use conclave_consensus::agreement::pbft::message::{Message, OwnVotes, Report, Sealed, ViewChange};
@@ -50,7 +51,7 @@ fn full_view_change(n: u16, window: u64) -> Arc<Sealed<ViewChange>> {
 
 #[test]
 fn a_quorum_of_liars_cannot_move_the_window_to_the_end_of_the_numbers() {
-    let network = Network::new(4, 1);
+    let network = PbftCluster::new(4, 1);
     let context = network.engine(3).decode_context();
     for (height, accepted) in [(1 << 62, true), (u64::MAX - 1, false), (u64::MAX, false)] {
         let stable = Pbft::encode(&network.forge().stable(&[0, 1, 2], height));
@@ -97,9 +98,9 @@ const DRIP_MS: u64 = 300;
 
 #[test]
 fn a_peer_that_sends_decided_blocks_slowly_does_not_delay_catching_up() {
-    let mut network = Network::new(4, 31);
+    let mut network = PbftCluster::new(4, 31);
     network.run_ms(300);
-    let ask = |network: &mut Network, number: u64| {
+    let ask = |network: &mut PbftCluster, number: u64| {
         network.ask_all(1, number);
         let height = number as usize;
         network.run_until("the request is executed", |network| {
@@ -141,7 +142,7 @@ fn a_peer_that_sends_decided_blocks_slowly_does_not_delay_catching_up() {
         changes: Vec::new(),
     };
     let begun = network.now;
-    let here = |network: &Network| network.node(2).ledger.height;
+    let here = |network: &PbftCluster| network.node(2).ledger.height;
     let mut asked_early = 0;
     while here(&network) < height {
         if here(&network).plus(20) < height {

@@ -12,14 +12,14 @@
 
 use crate::common;
 
-use common::network::Network;
+use common::cluster::PbftCluster;
 use conclave_consensus::agreement::engine::Engine;
 
 /// Runs a scenario once for each boundary, `stride` apart, until it ends before the boundary is reached.
-fn at_every_boundary(stride: u64, all: bool, scenario: impl Fn(&mut Network)) {
+fn at_every_boundary(stride: u64, all: bool, scenario: impl Fn(&mut PbftCluster)) {
     let mut point = 1;
     loop {
-        let mut network = Network::new(4, point);
+        let mut network = PbftCluster::new(4, point);
         network.all_lose_power = all;
         network.wires.sync_ms = (2, 5);
         network.run_ms(300);
@@ -38,7 +38,7 @@ fn at_every_boundary(stride: u64, all: bool, scenario: impl Fn(&mut Network)) {
 }
 
 /// Everything runs again; every request is executed everywhere.
-fn settle(network: &mut Network, point: u64) {
+fn settle(network: &mut PbftCluster, point: u64) {
     network.run_ms(2);
     for id in network.down.keys().copied().collect::<Vec<_>>() {
         network.start(id);
@@ -63,14 +63,14 @@ fn settle(network: &mut Network, point: u64) {
     }
 }
 
-fn normal_case(network: &mut Network) {
+fn normal_case(network: &mut PbftCluster) {
     network.ask(0, 1, 1);
     network.run_ms(3);
     network.ask(0, 1, 2);
     network.run_ms(40);
 }
 
-fn view_change(network: &mut Network) {
+fn view_change(network: &mut PbftCluster) {
     network.ask(0, 1, 1);
     network.ask(0, 1, 2);
     network.run_ms(7);
@@ -81,12 +81,12 @@ fn view_change(network: &mut Network) {
     network.run_ms(1_150);
 }
 
-fn checkpoint(network: &mut Network) {
+fn checkpoint(network: &mut PbftCluster) {
     network.ask(0, 1, 1);
     network.run_ms(1_080);
 }
 
-fn rejoin(network: &mut Network) {
+fn rejoin(network: &mut PbftCluster) {
     network.ask(0, 1, 1);
     network.run_ms(30);
     if network.up().contains(&2) {
@@ -129,7 +129,7 @@ fn nothing_is_lost_if_all_replicas_lose_power_at_any_point_of_a_rejoin() {
 
 #[test]
 fn a_clean_stop_of_all_needs_no_view_change() {
-    let mut network = Network::new(4, 1);
+    let mut network = PbftCluster::new(4, 1);
     network.run_ms(300);
     for number in 1..=5 {
         network.ask(0, 1, number);

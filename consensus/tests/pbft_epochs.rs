@@ -10,7 +10,8 @@
 use crate::common;
 
 use common::Ledger;
-use common::network::{Network, limits, replica_key};
+use common::cluster::PbftCluster;
+use common::fixture::{limits, replica_key};
 use conclave_consensus::agreement::engine::{DecodeContext, Effect, Engine, Input};
 use conclave_consensus::agreement::pbft::message::Message;
 use conclave_consensus::agreement::pbft::{Pbft, PbftConfig, Progress, RecoverError};
@@ -21,21 +22,21 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 
-fn load(network: &mut Network, from: u64, to: u64) {
+fn load(network: &mut PbftCluster, from: u64, to: u64) {
     for number in from..=to {
         network.ask_all(number % 3, number);
         network.run_ms(7);
     }
 }
 
-fn all_executed(network: &mut Network, ids: &[u16], count: usize) {
+fn all_executed(network: &mut PbftCluster, ids: &[u16], count: usize) {
     network.run_until("every request is executed", |network| {
         ids.iter().all(|id| network.node(*id).requests_executed() == count)
     });
 }
 
-fn wiped(seed: u64) -> Network {
-    let mut network = Network::new(4, seed);
+fn wiped(seed: u64) -> PbftCluster {
+    let mut network = PbftCluster::new(4, seed);
     load(&mut network, 1, 40);
     all_executed(&mut network, &[0, 1, 2, 3], 40);
     network.kill(2);
@@ -44,7 +45,7 @@ fn wiped(seed: u64) -> Network {
     network
 }
 
-fn rejoined(network: &Network, ids: &[u16], epoch: u64) -> bool {
+fn rejoined(network: &PbftCluster, ids: &[u16], epoch: u64) -> bool {
     ids.iter().all(|id| {
         let status = network.engine(*id).status();
         status.epoch.0 == epoch && status.normal
@@ -52,7 +53,7 @@ fn rejoined(network: &Network, ids: &[u16], epoch: u64) -> bool {
 }
 
 /// A cluster in its second epoch, which began with the Rejoin of replica 2.
-fn after_a_rejoin(seed: u64) -> Network {
+fn after_a_rejoin(seed: u64) -> PbftCluster {
     let mut network = wiped(seed);
     network.start(2);
     network.run_until("the next epoch starts everywhere", |it| rejoined(it, &[0, 1, 2, 3], 1));
@@ -73,7 +74,7 @@ fn a_replica_with_a_lost_disk_rejoins_and_then_its_vote_counts() {
 fn an_epoch_is_forgotten_once_the_ledger_holds_all_of_it() {
     let mut network = wiped(8);
     let past_epochs =
-        |network: &Network, id| network.engine(id).decode_context().progress.earlier.len();
+        |network: &PbftCluster, id| network.engine(id).decode_context().progress.earlier.len();
     network.start(2);
     network.run_until("the next epoch starts everywhere", |it| rejoined(it, &[0, 1, 2, 3], 1));
     load(&mut network, 61, 90);
@@ -109,7 +110,7 @@ fn until_its_epoch_begins_a_rejoining_replica_signs_nothing_but_rejoin() {
 
 #[test]
 fn a_replica_that_was_down_meanwhile_follows_into_the_new_epoch() {
-    let mut network = Network::new(7, 3);
+    let mut network = PbftCluster::new(7, 3);
     load(&mut network, 1, 30);
     network.kill(6);
     network.kill(5);
@@ -127,7 +128,7 @@ fn a_replica_that_was_down_meanwhile_follows_into_the_new_epoch() {
 #[test]
 fn a_replica_that_missed_many_epochs_is_told_from_ledgers_how_each_ended() {
     let limits = Limits { rejoin_interval_ms: 500, ..limits() };
-    let mut network = Network::with_limits(7, 11, limits);
+    let mut network = PbftCluster::with_limits(7, 11, limits);
     load(&mut network, 1, 30);
     all_executed(&mut network, &[0, 1, 2, 3, 4, 5, 6], 30);
     network.kill(6);
@@ -160,7 +161,7 @@ fn a_lost_ledger_does_not_cost_the_journal_after_an_epoch_has_ended() {
     network.run_ms(3_000);
     for id in 0..4 {
         network.kill(id);
-        network.down.get_mut(&id).unwrap().1 = Ledger::new(&network.genesis);
+        network.down.get_mut(&id).unwrap().ledger = Ledger::new(&network.genesis);
         network.start(id);
         network.run_until("it has all blocks again", |it| {
             it.node(id).requests_executed() == 120 && it.engine(id).status().normal
@@ -192,7 +193,7 @@ fn every_replica_restarts_into_the_epoch_it_was_in() {
 
 #[test]
 fn a_journal_rolled_back_to_an_old_copy_is_noticed_before_the_first_vote() {
-    let mut network = Network::new(4, 5);
+    let mut network = PbftCluster::new(4, 5);
     load(&mut network, 1, 3);
     network.run_ms(200);
     network.kill(1);
@@ -223,7 +224,7 @@ fn a_journal_rolled_back_to_an_old_copy_is_noticed_before_the_first_vote() {
 
 #[test]
 fn a_disk_rolled_back_behind_a_stable_checkpoint_is_noticed_too() {
-    let mut network = Network::new(4, 6);
+    let mut network = PbftCluster::new(4, 6);
     load(&mut network, 1, 3);
     network.run_ms(200);
     network.kill(1);
@@ -245,7 +246,7 @@ fn a_disk_rolled_back_behind_a_stable_checkpoint_is_noticed_too() {
 #[test]
 fn a_rejoin_of_an_ended_epoch_is_void() {
     let mut network = wiped(6);
-    let Change::Rejoin(old) = network.rejoin(2, 0, 1);
+    let Change::Rejoin(old) = network.rejoin(2, 0, 1) else { unreachable!() };
     network.start(2);
     network.run_until("the next epoch starts everywhere", |it| rejoined(it, &[0, 1, 2, 3], 1));
     let bytes = std::sync::Arc::new(network_encode(&Message::Rejoin(old)));
@@ -270,7 +271,7 @@ fn one_replica_cannot_rejoin_again_at_once() {
 }
 
 /// Kills replicas and takes their disks; `nonce` is that of the first one's Rejoin.
-fn lose(network: &mut Network, ids: &[u16], nonce: u64) {
+fn lose(network: &mut PbftCluster, ids: &[u16], nonce: u64) {
     for (id, nonce) in ids.iter().zip(nonce..) {
         network.kill(*id);
         network.wipe(*id, nonce);
@@ -281,13 +282,13 @@ fn lose(network: &mut Network, ids: &[u16], nonce: u64) {
 }
 
 /// The index of the replica that led the first view of the epoch in force.
-fn first(network: &Network, id: u16) -> u64 {
+fn first(network: &PbftCluster, id: u16) -> u64 {
     network.engine(id).membership().first
 }
 
 #[test]
 fn of_two_neighbours_that_lost_their_disks_the_one_that_would_lead_next_rejoins_first() {
-    let mut network = Network::new(7, 12);
+    let mut network = PbftCluster::new(7, 12);
     load(&mut network, 1, 30);
     network.run_ms(200);
     // The primary hears of neither Rejoin. Its successor knows of both when its view begins.
@@ -306,7 +307,7 @@ fn of_two_neighbours_that_lost_their_disks_the_one_that_would_lead_next_rejoins_
 
 #[test]
 fn nobody_waits_for_a_primary_that_asks_to_rejoin() {
-    let mut network = Network::new(7, 13);
+    let mut network = PbftCluster::new(7, 13);
     load(&mut network, 1, 30);
     network.run_ms(200);
     lose(&mut network, &[4], 1);
@@ -330,7 +331,7 @@ fn nobody_waits_for_a_primary_that_asks_to_rejoin() {
 
 /// A batch that the ended epoch decided above its end, decoded by replica `to` before it knew of the end.
 fn decided_above_the_end(
-    network: &Network,
+    network: &PbftCluster,
     to: u16,
     decode_context: &DecodeContext<Progress>,
 ) -> Input<Message> {
@@ -361,7 +362,7 @@ fn a_block_above_the_end_of_its_epoch_is_void_even_if_decoded_before_that_end() 
 
 #[test]
 fn no_block_of_an_ended_epoch_is_executed_on_a_state_installed_at_its_end() {
-    let mut network = Network::new(7, 9);
+    let mut network = PbftCluster::new(7, 9);
     load(&mut network, 1, 30);
     network.kill(6);
     network.kill(5);
@@ -391,7 +392,7 @@ fn no_block_of_an_ended_epoch_is_executed_on_a_state_installed_at_its_end() {
 }
 
 /// Sends a running replica something that it signed and that its journal does not have.
-fn assert_proves_rollback(message: impl FnOnce(&Network) -> Message) {
+fn assert_proves_rollback(message: impl FnOnce(&PbftCluster) -> Message) {
     let mut network = running();
     let message = message(&network);
     network.send(0, 1, &message);
@@ -412,8 +413,8 @@ fn assert_proves_rollback(message: impl FnOnce(&Network) -> Message) {
     assert!(!effects.iter().any(|effect| matches!(effect, Effect::Evidence(_))));
 }
 
-fn running() -> Network {
-    let mut network = Network::new(4, 10);
+fn running() -> PbftCluster {
+    let mut network = PbftCluster::new(4, 10);
     load(&mut network, 1, 5);
     network.run_ms(200);
     assert!(network.engine(1).status().normal);
@@ -464,7 +465,7 @@ fn a_journal_older_than_its_ledger_is_noticed_after_a_rejoin_too() {
     let mut network = after_a_rejoin(11);
     network.run_ms(50);
     network.kill(2);
-    let (old, _) = network.down.get(&2).unwrap().clone();
+    let old = network.down[&2].clone();
     network.start(2);
     network.kill(3);
     network.wipe(3, 5);
@@ -472,7 +473,7 @@ fn a_journal_older_than_its_ledger_is_noticed_after_a_rejoin_too() {
     network.run_until("another epoch starts", |it| rejoined(it, &[0, 1, 2, 3], 2));
     network.run_ms(50);
     network.kill(2);
-    let (_, ledger) = network.down.get(&2).unwrap().clone();
+    let ledger = &network.down[&2].ledger;
     let config = PbftConfig {
         id: ReplicaId(2),
         key: Arc::new(replica_key(2)),

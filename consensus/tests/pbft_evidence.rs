@@ -4,7 +4,8 @@
 
 use crate::common;
 
-use common::network::{Network, replica_key, request};
+use common::cluster::PbftCluster;
+use common::fixture::{replica_key, request};
 use conclave_consensus::agreement::engine::{Engine as _, To};
 use conclave_consensus::agreement::evidence::{Accusation, EvidenceFile};
 use conclave_consensus::agreement::pbft::message::{Message, PrePrepare};
@@ -14,15 +15,15 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 /// Four replicas that are past their start; `traitor` is not running.
-fn with_traitor(traitor: u16, seed: u64) -> Network {
-    let mut network = Network::new(4, seed);
+fn with_traitor(traitor: u16, seed: u64) -> PbftCluster {
+    let mut network = PbftCluster::new(4, seed);
     network.run_ms(300);
     network.kill(traitor);
     network
 }
 
 /// The accusations that a replica can prove to somebody who knows the genesis only.
-fn proven(network: &Network, id: u16) -> Vec<Accusation> {
+fn proven(network: &PbftCluster, id: u16) -> Vec<Accusation> {
     let file = |evidence: &conclave_consensus::agreement::engine::Evidence| EvidenceFile {
         cluster: network.cluster(),
         evidence: evidence.clone(),
@@ -77,7 +78,7 @@ fn an_equivocating_primary_is_proven_faulty_although_a_quorum_decides() {
 fn a_replica_that_waits_for_vouching_backups_also_gets_proof_of_equivocation() {
     let mut network = with_traitor(0, 36);
     let forge = network.forge();
-    let many = |network: &Network, client: u64| {
+    let many = |network: &PbftCluster, client: u64| {
         let requests = (1..=10).map(|it| request(&network.cluster(), client, it)).collect();
         Arc::new(Batch::new(network.wall(0), false, None, requests))
     };
@@ -149,7 +150,7 @@ fn a_proposal_that_another_replica_forged_proves_nothing() {
 /// A replica may show a statement of its own only when the record on which the statement rests is durable.
 #[test]
 fn a_new_primary_shows_its_own_proposal_only_after_its_new_view_has_left() {
-    let mut network = Network::new(7, 37);
+    let mut network = PbftCluster::new(7, 37);
     network.run_ms(300);
     network.kill(6);
     network.ask(0, 1, 1);

@@ -5,18 +5,18 @@
 
 use crate::common;
 
-use common::network::Network;
+use common::cluster::PbftCluster;
 use conclave_consensus::agreement::engine::Engine;
 use conclave_consensus::agreement::pbft::message::Message;
 use conclave_consensus::common::types::{Epoch, View};
 
-fn view(network: &Network, id: u16) -> u64 {
+fn view(network: &PbftCluster, id: u16) -> u64 {
     network.engine(id).status().view
 }
 
 /// Replicas 1 and 2 suspect the primary of view 0, and replica 3 alone hears of it.
-fn left_behind(seed: u64) -> Network {
-    let mut network = Network::new(4, seed);
+fn left_behind(seed: u64) -> PbftCluster {
+    let mut network = PbftCluster::new(4, seed);
     network.run_ms(300);
     for from in [1, 2] {
         network.send(from, 3, &Message::Suspect { epoch: Epoch(0), view: View(0) });
@@ -57,7 +57,7 @@ fn when_one_more_replica_fails_the_others_join_the_lone_one_after_one_timeout() 
 /// All change to view 1 with a request that is prepared and not decided, and replica 3 misses every
 /// message of this kind for longer than the longest timeout.
 fn late(seed: u64, missed: fn(&Message) -> bool) {
-    let mut network = Network::new(4, seed);
+    let mut network = PbftCluster::new(4, seed);
     let until = 300 + 10 * network.genesis.limits.view_change_timeout_ms;
     network.filter = Some(Box::new(move |now, _, to, message| {
         let undecided = matches!(message, Message::Commit(vote) if vote.statement.view == View(0));

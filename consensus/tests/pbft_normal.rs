@@ -8,7 +8,8 @@
 
 use crate::common;
 
-use common::network::{Network, client_key, request};
+use common::cluster::PbftCluster;
+use common::fixture::{client_key, request};
 use conclave_consensus::agreement::engine::{Engine as _, Reject};
 use conclave_consensus::agreement::pbft::Pbft;
 use conclave_consensus::agreement::pbft::message::Message;
@@ -19,7 +20,7 @@ use std::sync::Arc;
 
 #[test]
 fn four_replicas_decide_what_clients_ask_in_one_order() {
-    let mut network = Network::new(4, 1);
+    let mut network = PbftCluster::new(4, 1);
     for number in 1..=100 {
         network.ask(0, 1 + (number % 3), number);
         network.run_ms(5);
@@ -33,7 +34,7 @@ fn four_replicas_decide_what_clients_ask_in_one_order() {
 #[test]
 fn a_request_waits_for_one_sync_and_never_for_a_reservation() {
     const SYNC_MS: u64 = 50;
-    let mut network = Network::new(4, 2);
+    let mut network = PbftCluster::new(4, 2);
     network.wires.delay_ms = (1, 1);
     network.wires.sync_ms = (SYNC_MS, SYNC_MS);
     let mut longest = 0;
@@ -54,7 +55,7 @@ fn a_request_waits_for_one_sync_and_never_for_a_reservation() {
 
 #[test]
 fn a_forward_to_a_backup_or_of_a_stranger_is_refused_before_signature_checks() {
-    let mut network = Network::new(4, 3);
+    let mut network = PbftCluster::new(4, 3);
     network.run_ms(50);
     let cluster = network.cluster();
     let body = RequestBody::Submit {

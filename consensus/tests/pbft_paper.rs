@@ -9,7 +9,8 @@
 
 use crate::common;
 
-use common::network::{Network, request};
+use common::cluster::PbftCluster;
+use common::fixture::request;
 use conclave_consensus::agreement::engine::{Engine, Input};
 use conclave_consensus::agreement::pbft::message::{Message, Sealed, ViewChange};
 use conclave_consensus::common::message::{Batch, Checkpoint, CheckpointVote, kind};
@@ -21,14 +22,14 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 /// Four replicas that are past their start; `traitor` is not running.
-fn with_traitor(traitor: u16, seed: u64) -> Network {
-    let mut network = Network::new(4, seed);
+fn with_traitor(traitor: u16, seed: u64) -> PbftCluster {
+    let mut network = PbftCluster::new(4, seed);
     network.run_ms(300);
     network.kill(traitor);
     network
 }
 
-fn executed(network: &mut Network, count: usize) {
+fn executed(network: &mut PbftCluster, count: usize) {
     let ids = network.up();
     network.run_until("every request is executed", |network| {
         ids.iter().all(|id| network.node(*id).requests_executed() >= count)
@@ -36,12 +37,12 @@ fn executed(network: &mut Network, count: usize) {
     network.check_agreement();
 }
 
-fn views(network: &Network) -> Vec<u64> {
+fn views(network: &PbftCluster) -> Vec<u64> {
     network.up().iter().map(|id| network.engine(*id).status().view).collect()
 }
 
 /// Counts messages of each name that replicas send, a repeated one once.
-fn counted(network: &mut Network) -> Rc<RefCell<BTreeMap<String, usize>>> {
+fn counted(network: &mut PbftCluster) -> Rc<RefCell<BTreeMap<String, usize>>> {
     let counts = Rc::new(RefCell::new(BTreeMap::new()));
     let seen = Rc::clone(&counts);
     let mut known = BTreeSet::new();
@@ -75,7 +76,7 @@ fn a_backup_accepts_one_pre_prepare_per_view_and_sequence_and_keeps_both_as_evid
     let evidence = &network.node(1).evidence;
     assert_eq!(evidence.len(), 1);
     assert_eq!((evidence[0].culprit.0, evidence[0].kind), (0, kind::PRE_PREPARE));
-    let key = common::network::replica_key(0).verifying();
+    let key = common::fixture::replica_key(0).verifying();
     let subject = evidence[0].verify(&network.cluster(), &key).expect("evidence proves itself");
     assert_eq!((subject.view.0, subject.sequence.0), (0, 1));
 }
@@ -189,7 +190,7 @@ fn a_batch_is_executed_only_after_a_quorum_of_commits() {
 
 #[test]
 fn commit_waits_for_the_disk_and_prepare_does_not() {
-    let mut network = Network::new(4, 9);
+    let mut network = PbftCluster::new(4, 9);
     network.run_ms(300);
     // The first request makes the reservations durable.
     network.ask(0, 1, 1);
@@ -216,7 +217,7 @@ fn commit_waits_for_the_disk_and_prepare_does_not() {
 
 #[test]
 fn a_quorum_of_equal_checkpoints_moves_the_window_and_truncates_the_journal() {
-    let mut network = Network::new(4, 10);
+    let mut network = PbftCluster::new(4, 10);
     for number in 1..=40 {
         network.ask(0, 1, number);
         network.run_ms(20);
@@ -234,7 +235,7 @@ fn a_quorum_of_equal_checkpoints_moves_the_window_and_truncates_the_journal() {
 #[test]
 fn a_replica_that_lies_about_a_checkpoint_neither_prevents_nor_makes_one() {
     let mut network = with_traitor(3, 11);
-    let lie = |height: u64, network: &Network| {
+    let lie = |height: u64, network: &PbftCluster| {
         let digest = conclave_crypto::digest::digest("lie", &[&height.to_le_bytes()]);
         let checkpoint = Checkpoint {
             epoch: Epoch(0),
@@ -243,7 +244,7 @@ fn a_replica_that_lies_about_a_checkpoint_neither_prevents_nor_makes_one() {
             state_root: digest,
         };
         let vote = CheckpointVote { checkpoint, replica: ReplicaId(3) };
-        let key = common::network::replica_key(3);
+        let key = common::fixture::replica_key(3);
         Message::Checkpoint(Signed::sign(vote, &key, &network.cluster()))
     };
     for height in 1..=32 {
@@ -288,7 +289,7 @@ fn checkpoints_count_together_only_where_header_and_state_root_are_the_same() {
         let mut checkpoint = honest.borrow().clone().unwrap();
         lie(&mut checkpoint, other);
         let vote = CheckpointVote { checkpoint, replica: ReplicaId(3) };
-        let signed = Signed::sign(vote, &common::network::replica_key(3), &network.cluster());
+        let signed = Signed::sign(vote, &common::fixture::replica_key(3), &network.cluster());
         network.send(3, 0, &Message::Checkpoint(signed));
         network.run_ms(500);
         assert_eq!(network.engine(0).status().stable > Sequence(0), counts);
@@ -297,7 +298,7 @@ fn checkpoints_count_together_only_where_header_and_state_root_are_the_same() {
 
 #[test]
 fn an_idle_cluster_makes_its_last_blocks_a_checkpoint_and_then_rests() {
-    let mut network = Network::new(4, 12);
+    let mut network = PbftCluster::new(4, 12);
     network.ask(0, 1, 1);
     executed(&mut network, 1);
     network.run_ms(3_000);
@@ -309,7 +310,7 @@ fn an_idle_cluster_makes_its_last_blocks_a_checkpoint_and_then_rests() {
 
 #[test]
 fn an_idle_primary_whose_ledger_stands_still_makes_the_last_blocks_of_others_a_checkpoint() {
-    let mut network = Network::new(4, 33);
+    let mut network = PbftCluster::new(4, 33);
     network.ask(0, 1, 1);
     executed(&mut network, 1);
     network.serves_states = false;
@@ -342,7 +343,7 @@ fn a_dead_primary_is_replaced_and_its_requests_are_executed() {
 
 #[test]
 fn a_slot_that_was_executed_is_proposed_again_and_executed_once() {
-    let mut network = Network::new(4, 14);
+    let mut network = PbftCluster::new(4, 14);
     for number in 1..=10 {
         network.ask(0, 1, number);
         network.run_ms(20);
@@ -358,7 +359,7 @@ fn a_slot_that_was_executed_is_proposed_again_and_executed_once() {
 
 #[test]
 fn a_new_primary_leads_as_soon_as_it_has_caught_up() {
-    let mut network = Network::new(4, 36);
+    let mut network = PbftCluster::new(4, 36);
     network.ask_all(1, 1);
     executed(&mut network, 1);
     network.kill(1);
@@ -420,7 +421,7 @@ fn a_new_view_whose_o_does_not_follow_from_v_is_refused() {
             "{}",
             network.describe()
         );
-        let key = common::network::replica_key(1).verifying();
+        let key = common::fixture::replica_key(1).verifying();
         let evidence = &network.node(id).evidence;
         assert_eq!(evidence.len(), 1, "r{id}");
         evidence[0].verify(&network.cluster(), &key).expect("the NEW-VIEW and its V are proof");
@@ -512,7 +513,7 @@ fn a_certificate_for_a_batch_that_nobody_else_has_does_not_stop_the_new_view() {
 
 #[test]
 fn a_conspiracy_of_more_than_f_is_noticed_and_stops_the_replica_with_evidence() {
-    let mut network = Network::new(4, 17);
+    let mut network = PbftCluster::new(4, 17);
     network.run_ms(300);
     network.kill(0);
     network.kill(3);
@@ -600,7 +601,7 @@ fn three_replicas_at_different_views_and_a_silent_fourth_come_together() {
 
 #[test]
 fn requests_commit_though_every_message_takes_almost_the_whole_timeout() {
-    let mut network = Network::new(4, 23);
+    let mut network = PbftCluster::new(4, 23);
     network.wires.delay_ms = (900, 900);
     network.run_ms(4_000);
     for number in 1..=5 {
@@ -612,7 +613,7 @@ fn requests_commit_though_every_message_takes_almost_the_whole_timeout() {
 
 #[test]
 fn after_a_long_partition_at_random_views_the_cluster_heals_within_a_few_timeouts() {
-    let mut network = Network::new(4, 24);
+    let mut network = PbftCluster::new(4, 24);
     network.ask_all(1, 1);
     executed(&mut network, 1);
     for round in 0..12 {
@@ -642,7 +643,7 @@ fn after_a_long_partition_at_random_views_the_cluster_heals_within_a_few_timeout
 
 #[test]
 fn a_primary_that_is_down_costs_one_timeout_and_no_more() {
-    let mut network = Network::new(4, 25);
+    let mut network = PbftCluster::new(4, 25);
     network.run_ms(300);
     network.kill(0);
     for number in 1..=200 {
@@ -656,7 +657,7 @@ fn a_primary_that_is_down_costs_one_timeout_and_no_more() {
 
 #[test]
 fn a_rolling_restart_costs_at_most_one_view_change_per_restart() {
-    let mut network = Network::new(4, 26);
+    let mut network = PbftCluster::new(4, 26);
     let mut number = 0;
     for id in 0..4 {
         for _ in 0..40 {
@@ -702,7 +703,7 @@ fn a_primary_that_leaves_one_client_out_is_replaced() {
 
 #[test]
 fn a_primary_whose_proposal_is_too_old_for_the_others_gives_up_its_view() {
-    let mut network = Network::new(4, 34);
+    let mut network = PbftCluster::new(4, 34);
     network.run_ms(300);
     network.wires.cut = (1..4).flat_map(|peer| [(0, peer), (peer, 0)]).collect();
     network.ask(0, 1, 1);
@@ -728,7 +729,7 @@ fn a_primary_that_skips_a_sequence_is_replaced_and_the_gap_is_filled() {
 
 #[test]
 fn a_backup_fetches_a_batch_that_only_votes_name() {
-    let mut network = Network::new(4, 29);
+    let mut network = PbftCluster::new(4, 29);
     network.run_ms(300);
     network.filter =
         Some(Box::new(|_, _, to, message| !(to == 3 && matches!(message, Message::PrePrepare(_)))));
@@ -740,7 +741,7 @@ fn a_backup_fetches_a_batch_that_only_votes_name() {
 
 #[test]
 fn a_replica_far_behind_catches_up_from_the_ledgers_of_others() {
-    let mut network = Network::new(4, 30);
+    let mut network = PbftCluster::new(4, 30);
     network.ask_all(1, 1);
     executed(&mut network, 1);
     network.kill(3);
@@ -758,7 +759,7 @@ fn a_replica_far_behind_catches_up_from_the_ledgers_of_others() {
 
 #[test]
 fn an_empty_replica_executes_all_blocks_when_nobody_serves_a_state() {
-    let mut network = Network::new(4, 35);
+    let mut network = PbftCluster::new(4, 35);
     network.serves_states = false;
     network.kill(3);
     for number in 1..=150 {
@@ -785,7 +786,7 @@ fn an_empty_replica_executes_all_blocks_when_nobody_serves_a_state() {
 
 #[test]
 fn a_replica_whose_state_differs_says_so_installs_the_certified_state_and_goes_on() {
-    let mut network = Network::new(4, 31);
+    let mut network = PbftCluster::new(4, 31);
     network.ask(0, 1, 1);
     executed(&mut network, 1);
     network.corrupt(3);

@@ -9,7 +9,8 @@
 
 use crate::common;
 
-use common::network::{Network, limits};
+use common::cluster::PbftCluster;
+use common::fixture::limits;
 use conclave_consensus::agreement::engine::Engine;
 use conclave_consensus::common::membership::Limits;
 use rand::RngExt;
@@ -17,7 +18,7 @@ use rand::RngExt;
 /// One run. The seed decides what happens in it.
 fn run(seed: u64, n: u16) {
     let limits = Limits { rejoin_interval_ms: 500, ..limits() };
-    let mut network = Network::with_limits(n, seed, limits);
+    let mut network = PbftCluster::with_limits(n, seed, limits);
     for id in 0..n {
         let skew = network.rng.random_range(-300..300);
         network.skew_ms.insert(id, skew);
@@ -81,7 +82,7 @@ fn run(seed: u64, n: u16) {
 
 /// One step of trouble. `lost` is the replica whose disk was lost and that has not rejoined: more
 /// than f of them need the operators, so there is one at a time.
-fn trouble(network: &mut Network, n: u16, lost: &mut Option<u16>) {
+fn trouble(network: &mut PbftCluster, n: u16, lost: &mut Option<u16>) {
     if let Some(id) = *lost
         && network.up().contains(&id)
         && network.engine(id).status().role != "rejoining"

@@ -6,7 +6,8 @@
 
 use crate::common;
 
-use common::network::{Network, client_key, limits, request};
+use common::cluster::PbftCluster;
+use common::fixture::{client_key, limits, request};
 use conclave_consensus::agreement::engine::{Engine, Input, Reason};
 use conclave_consensus::agreement::pbft::message::Message;
 use conclave_consensus::common::membership::Limits;
@@ -18,23 +19,23 @@ use std::sync::Arc;
 const BACKUPS: [u16; 3] = [1, 2, 3];
 
 /// A running cluster past its start.
-fn cluster(limits: Limits, seed: u64) -> Network {
-    let mut network = Network::with_limits(4, seed, limits);
+fn cluster(limits: Limits, seed: u64) -> PbftCluster {
+    let mut network = PbftCluster::with_limits(4, seed, limits);
     network.run_ms(300);
     network
 }
 
-fn views(network: &Network) -> Vec<u64> {
+fn views(network: &PbftCluster) -> Vec<u64> {
     network.up().iter().map(|id| network.engine(*id).status().view).collect()
 }
 
-fn reasons(network: &Network) -> Vec<Reason> {
+fn reasons(network: &PbftCluster) -> Vec<Reason> {
     let nodes = network.up().into_iter().map(|id| network.node(id));
     nodes.flat_map(|node| node.suspicions.iter().map(|it| it.reason)).collect()
 }
 
 /// Checks that no replica was suspected, and that no decided request still waits.
-fn assert_calm(network: &Network) {
+fn assert_calm(network: &PbftCluster) {
     assert_eq!(reasons(network), [], "{}", network.describe());
     for id in network.up() {
         let pending = network.engine(id).status().pending;
@@ -42,12 +43,12 @@ fn assert_calm(network: &Network) {
     }
 }
 
-fn all_executed(network: &Network, count: usize) -> bool {
+fn all_executed(network: &PbftCluster, count: usize) -> bool {
     network.up().iter().all(|id| network.node(*id).requests_executed() >= count)
 }
 
 /// The number of blocks in this replica's ledger that hold the request.
-fn times_ordered(network: &Network, id: u16, request: &Digest) -> usize {
+fn times_ordered(network: &PbftCluster, id: u16, request: &Digest) -> usize {
     let blocks = network.node(id).ledger.blocks.values();
     let requests = blocks.flat_map(|(_, committed)| &committed.batch.requests);
     requests.filter(|it| it.digest() == *request).count()
@@ -227,7 +228,7 @@ fn timeouts_grow_until_a_request_is_decided() {
 // ---- a primary that leaves somebody out ----------------------------------------------------------
 
 /// Keeps these requests from replica 0, which serves all others.
-fn leave_out(network: &mut Network, left_out: impl Fn(&SignedRequest) -> bool + 'static) {
+fn leave_out(network: &mut PbftCluster, left_out: impl Fn(&SignedRequest) -> bool + 'static) {
     network.filter = Some(Box::new(move |_, _, to, message| match message {
         Message::Forward(requests) if to == 0 => !requests.iter().any(|it| left_out(it)),
         _ => true,
@@ -235,7 +236,7 @@ fn leave_out(network: &mut Network, left_out: impl Fn(&SignedRequest) -> bool + 
 }
 
 /// Serves client 2 all the time. Returns how long it takes until `victim` is ordered too, milliseconds.
-fn serve_others(network: &mut Network, victim: &SignedRequest) -> u64 {
+fn serve_others(network: &mut PbftCluster, victim: &SignedRequest) -> u64 {
     let start = network.now;
     let mut number = 0;
     while times_ordered(network, 1, &victim.digest()) == 0 {

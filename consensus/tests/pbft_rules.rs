@@ -4,7 +4,8 @@
 
 use crate::common;
 
-use common::network::{Network, TICK_MS};
+use common::cluster::PbftCluster;
+use common::fixture::TICK_MS;
 use conclave_consensus::agreement::engine::Engine;
 use conclave_consensus::agreement::pbft::message::{Message, Report, Vote};
 use conclave_consensus::common::types::{Epoch, Sequence, View};
@@ -15,7 +16,7 @@ const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
 
 /// The times at which this replica sends such messages, one for each, however many replicas get it.
 fn times_of(
-    network: &mut Network,
+    network: &mut PbftCluster,
     by: u16,
     is: impl Fn(&Message) -> bool + 'static,
 ) -> Rc<RefCell<Vec<u64>>> {
@@ -33,11 +34,11 @@ fn is_suspect(message: &Message) -> bool {
     matches!(message, Message::Suspect { .. })
 }
 
-fn views(network: &Network) -> Vec<u64> {
+fn views(network: &PbftCluster) -> Vec<u64> {
     network.up().iter().map(|id| network.engine(*id).status().view).collect()
 }
 
-fn all_executed(network: &mut Network, count: usize) {
+fn all_executed(network: &mut PbftCluster, count: usize) {
     network.run_until("every request is executed", |network| {
         network.up().iter().all(|id| network.node(*id).requests_executed() >= count)
     });
@@ -46,7 +47,7 @@ fn all_executed(network: &mut Network, count: usize) {
 
 #[test]
 fn a_batch_that_was_prepared_a_day_ago_is_decided_all_the_same() {
-    let mut network = Network::new(4, 1);
+    let mut network = PbftCluster::new(4, 1);
     network.run_ms(300);
     network.filter = Some(Box::new(|_, _, _, message| !matches!(message, Message::Commit(_))));
     network.ask(0, 1, 1);
@@ -66,7 +67,7 @@ fn a_batch_that_was_prepared_a_day_ago_is_decided_all_the_same() {
 #[test]
 fn a_suspect_counts_for_one_timeout() {
     let suspects = |apart_ms| {
-        let mut network = Network::new(4, 2);
+        let mut network = PbftCluster::new(4, 2);
         network.run_ms(300);
         for from in [1, 2] {
             network.send_all(from, &Message::Suspect { epoch: Epoch(0), view: View(0) });
@@ -75,14 +76,14 @@ fn a_suspect_counts_for_one_timeout() {
         network.run_ms(500);
         views(&network)
     };
-    let timeout_ms = common::network::limits().view_change_timeout_ms;
+    let timeout_ms = common::fixture::limits().view_change_timeout_ms;
     assert_eq!(suspects(timeout_ms - 100), [1; 4]);
     assert_eq!(suspects(timeout_ms + 100), [0; 4]);
 }
 
 #[test]
 fn no_request_is_overdue_at_a_replica_that_knows_of_decisions_it_has_not_executed() {
-    let mut network = Network::new(4, 3);
+    let mut network = PbftCluster::new(4, 3);
     network.run_ms(300);
     network.filter = Some(Box::new(|_, _, to, message| {
         let body =
@@ -101,13 +102,13 @@ fn no_request_is_overdue_at_a_replica_that_knows_of_decisions_it_has_not_execute
 
 #[test]
 fn a_slow_primary_is_suspected_for_one_timeout_in_a_minute() {
-    let mut network = Network::new(4, 4);
+    let mut network = PbftCluster::new(4, 4);
     network.run_ms(300);
     network.kill(0);
     let suspected = times_of(&mut network, 1, is_suspect);
     let mut sequence = 0;
     // Only replica 1 is asked, and so it alone has samples.
-    let mut until = |network: &mut Network, until_ms: u64| {
+    let mut until = |network: &mut PbftCluster, until_ms: u64| {
         while network.now < until_ms {
             sequence += 1;
             (0..4).for_each(|client| network.ask(1, client, sequence));
@@ -128,8 +129,8 @@ fn a_slow_primary_is_suspected_for_one_timeout_in_a_minute() {
 }
 
 /// Replica 2 lost its disk; the others are past their start.
-fn wiped(seed: u64) -> Network {
-    let mut network = Network::new(4, seed);
+fn wiped(seed: u64) -> PbftCluster {
+    let mut network = PbftCluster::new(4, seed);
     network.ask(0, 1, 1);
     all_executed(&mut network, 1);
     network.run_ms(2_000);
@@ -138,7 +139,7 @@ fn wiped(seed: u64) -> Network {
     network
 }
 
-fn in_epoch(network: &Network, epoch: u64) -> bool {
+fn in_epoch(network: &PbftCluster, epoch: u64) -> bool {
     network.up().iter().all(|id| network.engine(*id).status().epoch == Epoch(epoch))
 }
 
@@ -183,7 +184,7 @@ fn a_replica_in_an_earlier_epoch_is_told_of_that_epochs_end_once_a_second() {
 /// at a backup.
 #[test]
 fn a_proposal_above_the_window_waits_for_the_checkpoint_that_opens_it() {
-    let mut network = Network::new(4, 11);
+    let mut network = PbftCluster::new(4, 11);
     network.run_ms(50);
     let prepared = Rc::new(Cell::new(false));
     let seen = Rc::clone(&prepared);
@@ -205,7 +206,7 @@ fn a_proposal_above_the_window_waits_for_the_checkpoint_that_opens_it() {
 
 #[test]
 fn a_replica_that_lacks_more_than_ten_thousand_blocks_asks_for_a_state() {
-    let mut network = Network::new(4, 7);
+    let mut network = PbftCluster::new(4, 7);
     network.ask(0, 1, 1);
     all_executed(&mut network, 1);
     network.run_ms(2_000);
@@ -221,7 +222,7 @@ fn a_replica_that_lacks_more_than_ten_thousand_blocks_asks_for_a_state() {
 
 #[test]
 fn a_replica_waits_for_the_state_that_it_asked_for_although_newer_ones_follow() {
-    let mut network = Network::new(4, 8);
+    let mut network = PbftCluster::new(4, 8);
     network.ask(0, 1, 1);
     all_executed(&mut network, 1);
     network.run_ms(2_000);
@@ -238,7 +239,7 @@ fn a_replica_waits_for_the_state_that_it_asked_for_although_newer_ones_follow() 
 
 #[test]
 fn a_primary_whose_ledger_stands_still_goes_on_proposing_for_all_clients() {
-    let mut network = Network::new(4, 9);
+    let mut network = PbftCluster::new(4, 9);
     for number in 1..=3 {
         network.ask(0, 1, number);
         network.ask(0, 2, number);

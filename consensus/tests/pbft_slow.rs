@@ -5,11 +5,11 @@
 
 use crate::common;
 
-use common::network::Network;
+use common::cluster::PbftCluster;
 use conclave_consensus::agreement::engine::Engine;
 
 /// Proposes batches with one request of each of these clients, so long after they were forwarded.
-fn propose_late(network: &mut Network, clients: &[u64], batches: u64, late_ms: u64) {
+fn propose_late(network: &mut PbftCluster, clients: &[u64], batches: u64, late_ms: u64) {
     for sequence in 1..=batches {
         for client in clients {
             network.ask_all(*client, sequence);
@@ -20,18 +20,18 @@ fn propose_late(network: &mut Network, clients: &[u64], batches: u64, late_ms: u
     }
 }
 
-fn views(network: &Network) -> Vec<u64> {
+fn views(network: &PbftCluster) -> Vec<u64> {
     network.up().iter().map(|id| network.engine(*id).status().view).collect()
 }
 
 #[test]
 fn a_slow_primary_is_replaced_even_with_only_four_registered_clients() {
-    let mut network = Network::new(4, 1);
+    let mut network = PbftCluster::new(4, 1);
     network.run_ms(300);
     network.kill(0);
     propose_late(&mut network, &[0, 1, 2, 3], 15, 300);
     assert_eq!(views(&network), [0; 3], "sixty samples are too few");
-    let executed = |network: &Network, id| network.node(id).requests_executed();
+    let executed = |network: &PbftCluster, id| network.node(id).requests_executed();
     assert!([1, 2, 3].iter().all(|id| executed(&network, *id) == 60), "{}", network.describe());
     for client in 0..4 {
         network.ask_all(client, 16);
@@ -43,7 +43,7 @@ fn a_slow_primary_is_replaced_even_with_only_four_registered_clients() {
 
 #[test]
 fn a_primary_is_not_slow_if_only_half_of_the_clients_wait_long() {
-    let mut network = Network::new(4, 3);
+    let mut network = PbftCluster::new(4, 3);
     network.run_ms(300);
     network.kill(0);
     for sequence in 1..=20 {
@@ -65,7 +65,7 @@ fn a_primary_is_not_slow_if_only_half_of_the_clients_wait_long() {
 
 #[test]
 fn a_primary_is_not_judged_by_the_requests_of_only_half_of_the_clients() {
-    let mut network = Network::new(4, 2);
+    let mut network = PbftCluster::new(4, 2);
     network.run_ms(300);
     network.kill(0);
     propose_late(&mut network, &[1, 2], 31, 100);

@@ -7,7 +7,8 @@
     reason = "a test stops at surprises"
 )]
 
-use crate::common::network::{Network, replica_key};
+use crate::common::cluster::PbftCluster;
+use crate::common::fixture::replica_key;
 use conclave_consensus::agreement::engine::{Effect, Engine, Input, Reject};
 use conclave_consensus::agreement::pbft::Pbft;
 use conclave_consensus::agreement::pbft::message::{Message, Report};
@@ -21,7 +22,7 @@ const OTHERS: [u16; 3] = [0, 1, 3];
 
 /// The messages of epoch 0 by which the others would decide this slot in this view, and those by which they would begin
 /// and leave the view. Each comes with its sender.
-fn of_view(network: &Network, view: u64, sequence: u64) -> Vec<(u16, Message)> {
+fn of_view(network: &PbftCluster, view: u64, sequence: u64) -> Vec<(u16, Message)> {
     let (forge, batch, primary) = (network.forge(), network.batch(3, 1), (view % 4) as u16);
     let digest = batch.digest();
     let changes = OTHERS.map(|by| forge.view_change(by, view, None, vec![]));
@@ -48,7 +49,7 @@ fn reports(view: u64) -> [(u16, Message); 3] {
 }
 
 /// Hands the messages to the engine, and returns whether it records, votes or decides anything, or changes its status.
-fn have_effect(network: Network, messages: Vec<(u16, Message)>) -> bool {
+fn have_effect(network: PbftCluster, messages: Vec<(u16, Message)>) -> bool {
     let mut replica = network.into_replica(ME);
     let before = replica.engine().status();
     let input = |(from, message)| Input::Message { from: ReplicaId(from), message };
@@ -63,13 +64,13 @@ fn have_effect(network: Network, messages: Vec<(u16, Message)>) -> bool {
     step.write.is_some() || step.ready.iter().any(acts) || replica.engine().status() != before
 }
 
-fn refusal(network: &Network, (from, message): &(u16, Message)) -> Option<Reject> {
+fn refusal(network: &PbftCluster, (from, message): &(u16, Message)) -> Option<Reject> {
     let context = network.engine(ME).decode_context();
     Pbft::decode(&context, ReplicaId(*from), &Pbft::encode(message)).err()
 }
 
-fn in_view_5() -> Network {
-    let mut network = Network::new(4, 1);
+fn in_view_5() -> PbftCluster {
+    let mut network = PbftCluster::new(4, 1);
     network.run_ms(300);
     let forge = network.forge();
     let changes = OTHERS.map(|by| forge.view_change(by, 5, None, vec![]));
@@ -105,7 +106,7 @@ fn messages_of_an_earlier_view_have_no_effect() {
 #[test]
 fn messages_of_an_earlier_epoch_have_no_effect() {
     for view in [0, 1] {
-        let mut network = Network::new(4, 1);
+        let mut network = PbftCluster::new(4, 1);
         network.run_ms(300);
         network.kill(3);
         network.wipe(3, 1);

@@ -8,7 +8,8 @@
 
 use crate::common;
 
-use common::network::{Network, replica_key};
+use common::cluster::PbftCluster;
+use common::fixture::replica_key;
 use conclave_consensus::agreement::engine::Engine;
 use conclave_consensus::agreement::pbft::certificate::{
     CommitCertificate, keys_of, verify_checkpoint,
@@ -29,7 +30,7 @@ use std::sync::Arc;
 
 #[test]
 fn a_certificate_needs_a_quorum_of_distinct_members_of_its_epoch() {
-    let network = Network::new(4, 1);
+    let network = PbftCluster::new(4, 1);
     let (forge, cluster) = (network.forge(), network.cluster());
     let members = network.genesis.membership.clone();
     let later = Membership { epoch: Epoch(1), ..members.clone() };
@@ -66,7 +67,7 @@ fn a_certificate_needs_a_quorum_of_distinct_members_of_its_epoch() {
 
 #[test]
 fn a_view_change_or_new_view_with_any_inconsistent_part_is_refused() {
-    let mut network = Network::new(4, 2);
+    let mut network = PbftCluster::new(4, 2);
     network.run_ms(300);
     network.kill(1);
     let (forge, cluster) = (network.forge(), network.cluster());
@@ -109,7 +110,7 @@ fn a_view_change_or_new_view_with_any_inconsistent_part_is_refused() {
 
 #[test]
 fn a_view_change_without_the_proof_of_its_h_is_refused() {
-    let mut network = Network::new(4, 7);
+    let mut network = PbftCluster::new(4, 7);
     network.run_ms(300);
     let (forge, cluster) = (network.forge(), network.cluster());
     for by in [2, 3] {
@@ -128,7 +129,7 @@ fn a_view_change_without_the_proof_of_its_h_is_refused() {
 
 #[test]
 fn a_new_view_that_names_a_view_change_of_another_view_or_sender_is_refused() {
-    let mut network = Network::new(4, 8);
+    let mut network = PbftCluster::new(4, 8);
     network.run_ms(300);
     for id in [0, 1, 3] {
         network.kill(id);
@@ -159,7 +160,7 @@ fn a_new_view_that_names_a_view_change_of_another_view_or_sender_is_refused() {
 
 #[test]
 fn a_view_is_left_only_when_a_quorum_wants_to() {
-    let mut network = Network::new(7, 3);
+    let mut network = PbftCluster::new(7, 3);
     network.run_ms(300);
     let suspect = Message::Suspect { epoch: Epoch(0), view: View(0) };
     for by in [4, 5, 6] {
@@ -174,7 +175,7 @@ fn a_view_is_left_only_when_a_quorum_wants_to() {
 
 #[test]
 fn a_message_that_names_another_batch_or_sender_than_its_own_is_refused() {
-    let mut network = Network::new(4, 4);
+    let mut network = PbftCluster::new(4, 4);
     network.run_ms(300);
     network.kill(0);
     let (forge, cluster) = (network.forge(), network.cluster());
@@ -188,7 +189,7 @@ fn a_message_that_names_another_batch_or_sender_than_its_own_is_refused() {
         Checkpoint { epoch: Epoch(0), height: Sequence(1), header: cluster, state_root: cluster };
     let vote = CheckpointVote { checkpoint, replica: ReplicaId(2) };
     network.send(0, 1, &Message::Checkpoint(Signed::sign(vote, &replica_key(0), &cluster)));
-    let Change::Rejoin(rejoin) = network.rejoin(2, 0, 1);
+    let Change::Rejoin(rejoin) = network.rejoin(2, 0, 1) else { unreachable!() };
     network.send(0, 1, &Message::Rejoin(rejoin));
     network.run_ms(10);
     let rejects = &network.node(1).rejects;
@@ -205,7 +206,7 @@ fn a_message_that_names_another_batch_or_sender_than_its_own_is_refused() {
 type Lie = fn(&mut BlockHeader, &mut Checkpoint, &mut Membership);
 
 /// The end of epoch 0 by a Rejoin of replica 2.
-fn epoch_end(network: &Network, lie: Lie) -> Message {
+fn epoch_end(network: &PbftCluster, lie: Lie) -> Message {
     let (cluster, members) = (network.cluster(), &network.genesis.membership);
     let change = network.rejoin(2, 0, 1);
     let mut next = change.next(members).unwrap();
@@ -237,7 +238,7 @@ fn epoch_end(network: &Network, lie: Lie) -> Message {
 
 #[test]
 fn the_end_of_an_epoch_with_any_inconsistent_part_is_refused() {
-    let mut network = Network::new(4, 5);
+    let mut network = PbftCluster::new(4, 5);
     network.run_ms(300);
     let lies: [Lie; 5] = [
         |_, checkpoint, _| checkpoint.height = Sequence(6),
@@ -260,7 +261,7 @@ fn the_end_of_an_epoch_with_any_inconsistent_part_is_refused() {
 
 #[test]
 fn a_message_with_a_signature_of_another_statement_is_refused() {
-    let mut network = Network::new(4, 6);
+    let mut network = PbftCluster::new(4, 6);
     network.run_ms(300);
     network.kill(3);
     let (forge, cluster) = (network.forge(), network.cluster());
@@ -276,7 +277,7 @@ fn a_message_with_a_signature_of_another_statement_is_refused() {
     let Message::EpochEnd(end) = epoch_end(&network, |_, _, _| ()) else { panic!() };
     let mut end = end.as_ref().clone();
     end.certificate.signatures[0].1 = other;
-    let Change::Rejoin(later) = network.rejoin(3, 1, 1);
+    let Change::Rejoin(later) = network.rejoin(3, 1, 1) else { unreachable!() };
     for message in [
         Message::Prepare(vote),
         Message::ViewChange(change),

@@ -2,7 +2,7 @@
 
 use crate::common;
 
-use common::network::Network;
+use common::cluster::PbftCluster;
 use conclave_consensus::agreement::engine::{Engine, Reason};
 use conclave_consensus::agreement::pbft::message::{Message, OwnVotes};
 use std::cell::Cell;
@@ -10,8 +10,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 /// Seven replicas of which two may lie: f+1 is three, and a quorum five.
-fn seven(seed: u64) -> Network {
-    Network::new(7, seed)
+fn seven(seed: u64) -> PbftCluster {
+    PbftCluster::new(7, seed)
 }
 
 #[test]
@@ -72,7 +72,7 @@ fn the_timer_of_a_view_runs_once_a_quorum_changes_to_it() {
     }
     let forge = network.forge();
     let change = |by| Message::ViewChange(forge.view_change(by, 1, None, Vec::new()));
-    let overdue = |network: &Network| {
+    let overdue = |network: &PbftCluster| {
         let mut suspicions = network.node(2).suspicions.iter();
         suspicions.any(|it| it.reason == Reason::ViewChangeOverdue)
     };

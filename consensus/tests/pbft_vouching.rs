@@ -6,7 +6,8 @@
 
 use crate::common;
 
-use common::network::{Network, request};
+use common::cluster::PbftCluster;
+use common::fixture::request;
 use conclave_consensus::agreement::engine::{Engine, Input};
 use conclave_consensus::common::message::{Batch, SignedRequest};
 use conclave_consensus::common::types::{ReplicaId, Sequence};
@@ -18,14 +19,14 @@ use std::sync::Arc;
 /// Requests of a batch that is large enough for replicas to leave the check to others.
 const MANY: u64 = 10;
 
-fn network(seed: u64) -> Network {
-    let mut network = Network::new(4, seed);
+fn network(seed: u64) -> PbftCluster {
+    let mut network = PbftCluster::new(4, seed);
     network.run_ms(300);
     network
 }
 
 /// A batch in which one request carries the signature of another.
-fn forged(network: &Network) -> Arc<Batch> {
+fn forged(network: &PbftCluster) -> Arc<Batch> {
     let mut requests: Vec<_> =
         (1..=MANY).map(|number| request(&network.cluster(), 1, number)).collect();
     let parts = (requests[4].bytes().to_vec(), requests[5].signature());
@@ -34,7 +35,7 @@ fn forged(network: &Network) -> Arc<Batch> {
 }
 
 /// The replicas that have sent a message of this name so far.
-fn senders(network: &mut Network, name: &'static str) -> Rc<RefCell<BTreeSet<u16>>> {
+fn senders(network: &mut PbftCluster, name: &'static str) -> Rc<RefCell<BTreeSet<u16>>> {
     let senders = Rc::new(RefCell::new(BTreeSet::new()));
     let seen = Rc::clone(&senders);
     network.watcher = Some(Box::new(move |_, from, _, message| {
@@ -45,7 +46,7 @@ fn senders(network: &mut Network, name: &'static str) -> Rc<RefCell<BTreeSet<u16
     senders
 }
 
-fn propose_many(network: &mut Network) {
+fn propose_many(network: &mut PbftCluster) {
     let requests = (1..=MANY).map(|number| request(&network.cluster(), 1, number)).collect();
     let batch = Arc::new(Batch::new(network.wall(0), false, None, requests));
     let message = network.forge().pre_prepare(0, 0, 1, &batch);
@@ -103,7 +104,7 @@ fn a_replica_that_did_not_vouch_counts_as_absent_until_it_is_heard_again() {
     // Nothing is heard of replica 2 for longer than the time between two of its STATUS messages.
     network.run_ms(4_000);
     let mut asked = MANY;
-    let mut go_on = |network: &mut Network| {
+    let mut go_on = |network: &mut PbftCluster| {
         for _ in 0..300 {
             asked += 1;
             network.ask(0, 1, asked);
@@ -112,7 +113,7 @@ fn a_replica_that_did_not_vouch_counts_as_absent_until_it_is_heard_again() {
             });
         }
     };
-    let absent = |network: &Network, id| network.engine(id).decode_context().progress.absent;
+    let absent = |network: &PbftCluster, id| network.engine(id).decode_context().progress.absent;
     go_on(&mut network);
     for id in [1, 3] {
         assert!(absent(&network, id).keys().eq([&ReplicaId(2)]), "r{id}: replica 2 is still down");
@@ -187,7 +188,7 @@ fn only_f_plus_1_lying_replicas_can_have_a_forged_request_voted_for() {
 
 #[test]
 fn with_f_of_two_the_primary_and_one_backup_cannot_vouch_for_a_batch() {
-    let mut network = Network::new(7, 7);
+    let mut network = PbftCluster::new(7, 7);
     network.run_ms(300);
     // It is the turn of replicas 2 and 3, and all three lie.
     for liar in [0, 2, 3] {

@@ -1,6 +1,6 @@
 //! Messages that a traitor can sign: any content, but only under a key that it holds.
 
-use super::network::replica_key;
+use super::fixture::replica_key;
 use conclave_consensus::agreement::pbft::certificate::{
     CommitCertificate, PreparedCertificate, Statement,
 };

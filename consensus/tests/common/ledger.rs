@@ -139,7 +139,7 @@ impl Ledger {
     }
 
     fn takes_effect(&mut self, change: &Change) -> Option<Membership> {
-        let Change::Rejoin(rejoin) = change;
+        let Change::Rejoin(rejoin) = change else { return None };
         let id = rejoin.value.replica;
         let recent = self
             .rejoined

@@ -18,12 +18,12 @@
 
 use super::Ledger;
 use super::driver::{Driver, Journal, journal_of};
-use super::network::{EPOCH_MS, genesis, limits, replica_key, request};
-use conclave_consensus::agreement::engine::{Effect, Engine, Input, JournalKey, Record, To};
-use conclave_consensus::agreement::pbft::{Pbft, PbftConfig};
-use conclave_consensus::agreement::raft::{Raft, RaftConfig};
+use super::fixture::{EPOCH_MS, genesis, limits, request};
+use super::start::{Start, Startable};
+use conclave_consensus::agreement::engine::{Engine, Input, To};
+use conclave_consensus::agreement::pbft::Pbft;
+use conclave_consensus::agreement::raft::Raft;
 use conclave_consensus::common::membership::Genesis;
-use conclave_consensus::common::message::LedgerTip;
 use conclave_consensus::common::types::{ReplicaId, Timestamp};
 use conclave_consensus::host::{BackgroundTask, LedgerTask, ReplicaEvent, ReplicaOutput};
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,56 +31,18 @@ use std::fmt::{Display, Write as _};
 use std::path::Path;
 use std::sync::Arc;
 
-/// The state from which a replica starts.
-pub struct Start {
-    pub id: ReplicaId,
-    pub genesis: Arc<Genesis>,
-    pub journal: Vec<(JournalKey, Vec<u8>)>,
-    pub tip: LedgerTip,
-    pub now_ms: u64,
-}
-
-type Started<E> = (E, Vec<Effect<<E as Engine>::Message>>);
-
 /// An engine that scripts can be written for.
-pub trait Scripted: Engine<Message: Display> + Sized {
+pub trait Scripted: Startable<Message: Display> {
     /// Messages that are not shown, unless a script asks for them.
     const QUIET: &'static [&'static str];
-
-    fn initial() -> Vec<Record>;
-
-    fn start(start: Start) -> Started<Self>;
 }
 
 impl Scripted for Pbft {
     const QUIET: &'static [&'static str] = &["STATUS", "OWN-VOTES?", "OWN-VOTES", "FORWARD"];
-
-    fn initial() -> Vec<Record> {
-        Self::initial_records()
-    }
-
-    fn start(start: Start) -> Started<Self> {
-        let Start { id, genesis, journal, tip, now_ms } = start;
-        let key = Arc::new(replica_key(id.0));
-        let config = PbftConfig { id, key, genesis, seed: now_ms };
-        let now = Timestamp(EPOCH_MS + now_ms);
-        Self::recover(config, journal, tip, now).expect("the engine's own journal")
-    }
 }
 
 impl Scripted for Raft {
     const QUIET: &'static [&'static str] = &["HEARTBEAT", "ALIVE", "FORWARD"];
-
-    fn initial() -> Vec<Record> {
-        Self::initial_records()
-    }
-
-    fn start(start: Start) -> Started<Self> {
-        let Start { id, genesis, journal, tip, now_ms } = start;
-        let config = RaftConfig { id, genesis, seed: now_ms };
-        let now = Timestamp(EPOCH_MS + now_ms);
-        Self::recover(config, journal, &tip, now).expect("the engine's own journal")
-    }
 }
 
 struct Waiting<M> {
@@ -191,7 +153,8 @@ impl<E: Scripted> Script<E> {
             genesis: Arc::clone(&self.genesis),
             journal: self.journals[&id].clone().into_iter().collect(),
             tip: self.ledgers[&id].tip(),
-            now_ms: self.now,
+            seed: self.now,
+            wall: Timestamp(EPOCH_MS + self.now),
         });
         self.replicas.insert(id, Driver::new(recovered));
         self.drive(id);

@@ -1,13 +1,13 @@
 //! The power goes at every boundary between effects, for one replica or for all.
 
-use super::cluster::Cluster;
-use crate::common::network::request;
+use crate::common::cluster::RaftCluster;
+use crate::common::fixture::request;
 
 /// Runs a scenario once for each boundary, `stride` apart, until it ends before the boundary is reached.
-fn at_every_boundary(n: u16, stride: u64, all: bool, scenario: impl Fn(&mut Cluster)) {
+fn at_every_boundary(n: u16, stride: u64, all: bool, scenario: impl Fn(&mut RaftCluster)) {
     let mut point = 1;
     loop {
-        let mut cluster = Cluster::new(n, point);
+        let mut cluster = RaftCluster::new(n, point);
         cluster.all_lose_power = all;
         cluster.wires.sync_ms = (2, 5);
         cluster.await_leader();
@@ -34,7 +34,7 @@ fn at_every_boundary(n: u16, stride: u64, all: bool, scenario: impl Fn(&mut Clus
     assert!(point > 30, "only {point} boundaries: the scenario did not run");
 }
 
-fn normal_case(cluster: &mut Cluster) {
+fn normal_case(cluster: &mut RaftCluster) {
     for number in 1..=3 {
         cluster.ask_all(1, number);
         cluster.run_ms(4);
@@ -42,7 +42,7 @@ fn normal_case(cluster: &mut Cluster) {
     cluster.run_ms(80);
 }
 
-fn election(cluster: &mut Cluster) {
+fn election(cluster: &mut RaftCluster) {
     cluster.ask_all(1, 1);
     cluster.run_ms(4);
     if let Some(leader) = cluster.leader() {
@@ -54,7 +54,7 @@ fn election(cluster: &mut Cluster) {
 }
 
 /// A follower is far behind, and checkpoints have been made meanwhile.
-fn catching_up(cluster: &mut Cluster) {
+fn catching_up(cluster: &mut RaftCluster) {
     let leader = cluster.leader().expect("there is a leader");
     let follower = (leader + 1) % cluster.size();
     if cluster.up().contains(&follower) {

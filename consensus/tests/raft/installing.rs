@@ -1,7 +1,7 @@
 //! §7 InstallSnapshot: followers that are given the ledger's state, and lose their power meanwhile.
 
-use super::cluster::Cluster;
 use super::lone::{Lone, append, at, entry, vote_request};
+use crate::common::cluster::RaftCluster;
 use crate::common::driver::journal_of;
 use conclave_consensus::agreement::engine::{Effect, Input, JournalKey};
 use conclave_consensus::agreement::raft::message::Message;
@@ -111,7 +111,7 @@ fn begin_and_end_of_the_log_become_durable_together_and_before_the_journal_is_cu
 
 #[test]
 fn a_follower_gets_the_state_where_nobody_has_the_blocks_any_more() {
-    let mut cluster = Cluster::new(3, 5);
+    let mut cluster = RaftCluster::new(3, 5);
     let follower = cluster.lose_ledger_and_blocks();
     cluster.settle();
     assert!(cluster.installs > 0);

@@ -2,7 +2,7 @@
 
 use crate::common::Ledger;
 use crate::common::driver::{Driver, Journal, journal_of, truncate};
-use crate::common::network::{EPOCH_MS, TICK_MS, genesis, limits, request};
+use crate::common::fixture::{EPOCH_MS, TICK_MS, genesis, limits, request};
 use conclave_consensus::agreement::engine::{Committed, Engine, Input, JournalKey, To};
 use conclave_consensus::agreement::raft::message::{Append, Entry, Message};
 use conclave_consensus::agreement::raft::{Position, Raft, RaftConfig, RecoverError};

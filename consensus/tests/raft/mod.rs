@@ -7,7 +7,6 @@
     reason = "a test stops at surprises"
 )]
 
-mod cluster;
 mod crash;
 mod elections;
 mod figures;

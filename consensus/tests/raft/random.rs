@@ -1,10 +1,10 @@
 //! Random runs: loss, repetition, reordering, partitions in one direction or both, power failures and hung
 //! disks; then everything heals, and every request must be executed everywhere, in one order.
 
-use super::cluster::Cluster;
+use crate::common::cluster::RaftCluster;
 use rand::RngExt;
 
-fn trouble(cluster: &mut Cluster) {
+fn trouble(cluster: &mut RaftCluster) {
     let n = cluster.size();
     let (one, other) = (cluster.rng.random_range(0..n), cluster.rng.random_range(0..n));
     match cluster.rng.random_range(0..10) {
@@ -28,7 +28,7 @@ fn trouble(cluster: &mut Cluster) {
 }
 
 fn run(seed: u64, n: u16) {
-    let mut cluster = Cluster::new(n, seed);
+    let mut cluster = RaftCluster::new(n, seed);
     cluster.wires.loss = cluster.rng.random_range(0..80);
     cluster.wires.duplicate = cluster.rng.random_range(0..40);
     cluster.wires.delay_ms = (1, cluster.rng.random_range(2..40));
@@ -83,7 +83,7 @@ fn three_replicas_lose_nothing_and_recover() {
 #[test]
 fn where_votes_take_longer_than_an_election_timeout_a_leader_is_found_all_the_same() {
     for seed in 0..8 {
-        let mut cluster = Cluster::new(3, seed);
+        let mut cluster = RaftCluster::new(3, seed);
         // An election timeout is half a second.
         cluster.wires.sync_ms = (700, 1_200);
         cluster.wires.delay_ms = (1, 100);

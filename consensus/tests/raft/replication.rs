@@ -201,7 +201,7 @@ fn a_follower_sends_its_clients_requests_to_the_leader() {
 #[test]
 fn requests_need_no_signature() {
     let cluster = Digest::ZERO;
-    let request = crate::common::network::request(&cluster, 1, 1);
+    let request = crate::common::fixture::request(&cluster, 1, 1);
     let unsigned = [0; 64].into();
     let unsigned = SignedRequest::from_parts(request.bytes().to_vec(), unsigned).unwrap();
     let verifier = Lone::new(3).replica.engine().decode_context().verifier;

@@ -1,7 +1,7 @@
 //! A replica's data is restored from a copy: the others notice, and nothing else looks the same to them.
 
-use super::cluster::Cluster;
 use super::lone::{Lone, append, appended, at, entry};
+use crate::common::cluster::RaftCluster;
 use conclave_consensus::agreement::engine::Engine;
 use conclave_consensus::agreement::raft::message::{Append, Message};
 use conclave_consensus::common::types::{Sequence, Term};
@@ -77,7 +77,7 @@ fn fetched_entries_of_a_new_term_are_executed_only_after_a_comparison_of_histori
 #[test]
 fn a_leader_notices_a_restored_follower_and_sends_it_the_entries_again() {
     for is_idle in [true, false] {
-        let mut cluster = Cluster::new(3, 1);
+        let mut cluster = RaftCluster::new(3, 1);
         let leader = cluster.await_leader();
         let follower = (leader + 1) % 3;
         cluster.run_ms(100);

@@ -1,8 +1,8 @@
 //! The rules beyond the paper, each with the sequence that loses data or stops the cluster without it.
 
-use super::cluster::Cluster;
 use super::lone::{Lone, append, appended, at, entry, heartbeat, vote_request};
-use crate::common::network::client_key;
+use crate::common::cluster::RaftCluster;
+use crate::common::fixture::client_key;
 use conclave_consensus::agreement::engine::{Effect, Engine, Input, JournalKey};
 use conclave_consensus::agreement::raft::RecoverError;
 use conclave_consensus::agreement::raft::message::{Append, Entry, Message};
@@ -59,7 +59,7 @@ fn no_message_of_a_term_leaves_before_the_disk_holds_term_and_vote() {
 /// If heartbeats waited for entries on their way to the disk, a pause of the leader's disk would depose it.
 #[test]
 fn a_pause_of_the_leaders_disk_does_not_depose_it() {
-    let mut cluster = Cluster::new(3, 8);
+    let mut cluster = RaftCluster::new(3, 8);
     let leader = cluster.await_leader();
     cluster.run_ms(100);
     let term = cluster.nodes[&leader].replica.engine().status().view;
@@ -95,7 +95,7 @@ fn a_decided_entry_enters_the_log_before_it_is_executed() {
 /// still lose, the others could overwrite that entry.
 #[test]
 fn a_leader_whose_disk_hangs_replicates_entries_but_executes_none() {
-    let mut cluster = Cluster::new(3, 1);
+    let mut cluster = RaftCluster::new(3, 1);
     let leader = cluster.await_leader();
     cluster.run_ms(100);
     let height = cluster.nodes[&leader].ledger.height;
@@ -114,7 +114,7 @@ fn a_leader_whose_disk_hangs_replicates_entries_but_executes_none() {
 fn an_entry_is_executed_once_the_log_is_durable_up_to_that_entry() {
     let mut lone = Lone::new(1);
     lone.pass(10);
-    let request = crate::common::network::request(&Digest::ZERO, 1, 1);
+    let request = crate::common::fixture::request(&Digest::ZERO, 1, 1);
     let mut replica = lone.replica.host.into_replica();
     let write = replica.step([Input::Requests(vec![request])]).write.unwrap();
     let effects = replica.written(write.number);
@@ -226,7 +226,7 @@ fn a_lost_ledger_is_refilled_by_others_or_the_replica_does_not_start() {
     let lost = RecoverError::LedgerLost { journal: Sequence(16), ledger: Sequence(0) };
     assert_eq!(lone.try_restart(), Err(lost));
 
-    let mut cluster = Cluster::new(3, 2);
+    let mut cluster = RaftCluster::new(3, 2);
     let leader = cluster.await_leader();
     for number in 1..=40 {
         cluster.ask(leader, 1, number);
@@ -245,13 +245,13 @@ fn a_lost_ledger_is_refilled_by_others_or_the_replica_does_not_start() {
 /// A follower hundreds of blocks behind catches up while the leader goes on writing.
 #[test]
 fn a_follower_far_behind_catches_up_under_load() {
-    let mut cluster = Cluster::new(3, 3);
+    let mut cluster = RaftCluster::new(3, 3);
     let leader = cluster.await_leader();
     let follower = (leader + 1) % 3;
     cluster.run_ms(50);
     cluster.kill(follower);
     let mut number = 0;
-    let mut load = |cluster: &mut Cluster| {
+    let mut load = |cluster: &mut RaftCluster| {
         number += 1;
         let padding = vec![0; 1 << 16];
         cluster.ask_large(leader, 1, number, padding);
@@ -376,7 +376,7 @@ fn a_decided_entry_waits_while_the_log_is_full() {
 /// against its log: so it has to get them although nobody leads.
 #[test]
 fn a_replica_that_lost_its_ledger_gets_the_blocks_although_nobody_leads() {
-    let mut cluster = Cluster::new(2, 5);
+    let mut cluster = RaftCluster::new(2, 5);
     let leader = cluster.await_leader();
     for number in 1..=40 {
         cluster.ask(leader, 1, number);
@@ -398,7 +398,7 @@ fn a_replica_that_lost_its_ledger_gets_the_blocks_although_nobody_leads() {
 /// again.
 #[test]
 fn requests_of_overwritten_entries_are_proposed_again() {
-    let mut cluster = Cluster::new(3, 4);
+    let mut cluster = RaftCluster::new(3, 4);
     let leader = cluster.await_leader();
     cluster.run_ms(100);
     for id in 0..3 {
@@ -419,7 +419,7 @@ fn requests_of_overwritten_entries_are_proposed_again() {
 #[test]
 fn an_asymmetric_partition_neither_stops_the_cluster_nor_leaves_a_replica_out() {
     for hears in [true, false] {
-        let mut cluster = Cluster::new(3, 5);
+        let mut cluster = RaftCluster::new(3, 5);
         let leader = cluster.await_leader();
         cluster.run_ms(100);
         let term = cluster.nodes[&leader].replica.engine().status().view;
@@ -444,7 +444,7 @@ fn an_asymmetric_partition_neither_stops_the_cluster_nor_leaves_a_replica_out() 
 #[test]
 fn a_replica_whose_state_differs_from_the_majoritys_stops() {
     for leads in [true, false] {
-        let mut cluster = Cluster::new(3, 6);
+        let mut cluster = RaftCluster::new(3, 6);
         let leader = cluster.await_leader();
         let flipped = if leads { leader } else { (leader + 1) % 3 };
         cluster.run_ms(100);
@@ -464,7 +464,7 @@ fn a_replica_whose_state_differs_from_the_majoritys_stops() {
 
 #[test]
 fn a_transfer_of_leadership_takes_no_election_timeout() {
-    let mut cluster = Cluster::new(3, 7);
+    let mut cluster = RaftCluster::new(3, 7);
     let leader = cluster.await_leader();
     cluster.run_ms(200);
     let begun = cluster.now;
@@ -481,7 +481,7 @@ fn a_transfer_of_leadership_takes_no_election_timeout() {
 #[test]
 fn a_lease_is_over_before_another_replica_can_lead() {
     for seed in 0..20 {
-        let mut cluster = Cluster::new(3, seed);
+        let mut cluster = RaftCluster::new(3, seed);
         let leader = cluster.await_leader();
         cluster.run_ms(300);
         let lease_ms =
@@ -499,10 +499,10 @@ fn a_lease_is_over_before_another_replica_can_lead() {
 /// Replicas vote for a successor that the leader named even while they hear the leader.
 #[test]
 fn a_leader_that_asks_another_to_take_over_has_no_lease_in_that_term() {
-    let mut cluster = Cluster::new(3, 7);
+    let mut cluster = RaftCluster::new(3, 7);
     let leader = cluster.await_leader();
     cluster.run_ms(200);
-    let lease = |cluster: &Cluster| cluster.nodes[&leader].replica.engine().lease_until_ms();
+    let lease = |cluster: &RaftCluster| cluster.nodes[&leader].replica.engine().lease_until_ms();
     assert!(lease(&cluster) > cluster.now);
     let others = [(leader + 1) % 3, (leader + 2) % 3];
     cluster.wires.cut.extend(others.map(|other| (leader, other)));

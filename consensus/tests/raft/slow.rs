@@ -1,8 +1,8 @@
 //! Slow links: a copy of a large message delays all that comes after it.
 
-use super::cluster::Cluster;
 use super::lone::{Lone, appended, heartbeat};
-use crate::common::network::limits;
+use crate::common::cluster::RaftCluster;
+use crate::common::fixture::limits;
 use conclave_consensus::agreement::engine::Engine;
 use conclave_consensus::common::membership::Limits;
 
@@ -10,8 +10,8 @@ use conclave_consensus::common::membership::Limits;
 const SLOW: u64 = 1_250;
 
 /// A cluster whose followers get the blocks that they lack, and no state.
-fn cluster(seed: u64) -> Cluster {
-    Cluster::with_limits(3, seed, Limits { checkpoint_interval: 128, window: 256, ..limits() })
+fn cluster(seed: u64) -> RaftCluster {
+    RaftCluster::with_limits(3, seed, Limits { checkpoint_interval: 128, window: 256, ..limits() })
 }
 
 #[test]
@@ -33,7 +33,7 @@ fn a_follower_behind_a_slow_link_gets_few_blocks_twice() {
         cluster.ask_large(leader, 1, number, vec![0; 4_000_000]);
         cluster.run_ms(50);
     }
-    let sizes = cluster.history.values().map(|(batch, _)| batch.len() as u64);
+    let sizes = cluster.history.values().map(|(batch, _)| batch.bytes().len() as u64);
     let needed: u64 = sizes.sum();
     assert!(needed > 40_000_000, "{needed}");
     cluster.slow_down(follower, SLOW);

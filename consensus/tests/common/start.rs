@@ -1,0 +1,54 @@
+//! How a harness starts each engine.
+
+use crate::common::fixture::replica_key;
+use conclave_consensus::agreement::engine::{Effect, Engine, JournalKey, Record};
+use conclave_consensus::agreement::pbft::{Pbft, PbftConfig};
+use conclave_consensus::agreement::raft::{Raft, RaftConfig};
+use conclave_consensus::common::membership::Genesis;
+use conclave_consensus::common::message::LedgerTip;
+use conclave_consensus::common::types::{ReplicaId, Timestamp};
+use std::sync::Arc;
+
+/// The state from which a replica starts.
+pub struct Start {
+    pub id: ReplicaId,
+    pub genesis: Arc<Genesis>,
+    pub journal: Vec<(JournalKey, Vec<u8>)>,
+    pub tip: LedgerTip,
+    pub seed: u64,
+    pub wall: Timestamp,
+}
+
+type Started<E> = (E, Vec<Effect<<E as Engine>::Message>>);
+
+/// An engine that golden scripts and clusters can start.
+pub trait Startable: Engine + Sized {
+    /// The records of a new journal.
+    fn initial() -> Vec<Record>;
+
+    fn start(start: Start) -> Started<Self>;
+}
+
+impl Startable for Pbft {
+    fn initial() -> Vec<Record> {
+        Self::initial_records()
+    }
+
+    fn start(start: Start) -> Started<Self> {
+        let Start { id, genesis, journal, tip, seed, wall } = start;
+        let config = PbftConfig { id, key: Arc::new(replica_key(id.0)), genesis, seed };
+        Self::recover(config, journal, tip, wall).expect("the engine's own journal")
+    }
+}
+
+impl Startable for Raft {
+    fn initial() -> Vec<Record> {
+        Self::initial_records()
+    }
+
+    fn start(start: Start) -> Started<Self> {
+        let Start { id, genesis, journal, tip, seed, wall } = start;
+        let config = RaftConfig { id, genesis, seed };
+        Self::recover(config, journal, &tip, wall).expect("the engine's own journal")
+    }
+}
