@@ -40,6 +40,8 @@ pub enum Feature {
     BulkTransfer,
     /// A replica relays consents, and understands the changes of cluster version 2.
     Governance,
+    /// A replica serves blocks, the changes of keys and evidence files to clients.
+    Browsing,
 }
 
 impl WireProtocol {
@@ -47,9 +49,13 @@ impl WireProtocol {
     const fn added(self) -> &'static [Feature] {
         match self {
             Self::Peer => &[Feature::BulkTransfer, Feature::Governance],
-            Self::Client => {
-                &[Feature::StatusDetails, Feature::Reads, Feature::UnsignedAnswers, Feature::Leases]
-            }
+            Self::Client => &[
+                Feature::StatusDetails,
+                Feature::Reads,
+                Feature::UnsignedAnswers,
+                Feature::Leases,
+                Feature::Browsing,
+            ],
         }
     }
 
@@ -135,10 +141,11 @@ mod tests {
     #[test]
     fn a_protocol_version_has_its_own_features_and_those_of_earlier_versions() {
         for (feature, expected) in [
-            (Feature::StatusDetails, [true, true, true, true, false]),
-            (Feature::Reads, [true, true, true, false, false]),
-            (Feature::UnsignedAnswers, [true, true, false, false, false]),
-            (Feature::Leases, [true, false, false, false, false]),
+            (Feature::StatusDetails, [true, true, true, true, true, false]),
+            (Feature::Reads, [true, true, true, true, false, false]),
+            (Feature::UnsignedAnswers, [true, true, true, false, false, false]),
+            (Feature::Leases, [true, true, false, false, false, false]),
+            (Feature::Browsing, [true, false, false, false, false, false]),
         ] {
             let has = |version: Version| version.has(feature);
             let client: Vec<bool> = WireProtocol::Client.versions().map(has).collect();

@@ -4,10 +4,11 @@
 //! ([`sessions`], [`registry`]), and chains the blocks in the [`ledger`]. A block's changes gather in an [`overlay`] and
 //! reach the [`storage`] in one write. [`governance`] changes members, clients and limits.
 //! [`state_trie`] is the digest of the whole state that replicas compare.
-//! A state that was fetched from peers enters the ledger through [`staging`].
+//! A state that was fetched from peers enters the ledger through [`staging`]. [`history`] links the changes of each key.
 
 pub mod executor;
 pub mod governance;
+pub mod history;
 pub mod kv;
 pub mod ledger;
 pub mod memory_storage;

@@ -7,8 +7,10 @@
 
 mod gaps;
 
+use crate::common::types::Sequence;
+use crate::execution::history::Replaced;
 use crate::execution::state_machine::StateView;
-use crate::execution::storage::{Storage, StorageError, Table, TableReader, Visitor};
+use crate::execution::storage::{Storage, StorageError, Table, TableReader, Visitor, WriteBatch};
 use gaps::{EmptyRanges, Gaps, visit_storage};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -51,6 +53,12 @@ impl Overlay {
             gaps.get_mut().split(&key);
         }
         changes.insert(key, value);
+    }
+
+    /// The keys of a table that are removed, in order.
+    pub(crate) fn removed(&self, table: Table) -> impl Iterator<Item = &[u8]> {
+        let changes = self.0[slot(table)].changes.iter();
+        changes.filter(|(_, value)| value.is_none()).map(|(key, _)| key.as_slice())
     }
 
     /// All writes in the order of table and key.
@@ -161,13 +169,26 @@ pub struct BlockView<'a, S> {
     /// Ranges of keys without rows in the storage, by table. They stay valid because the storage does not change while
     /// the block is executed.
     empty: [RefCell<EmptyRanges>; Table::REPLICATED.len()],
+    replaced: Replaced,
 }
 
 impl<'a, S: Storage> BlockView<'a, S> {
     /// A view without writes.
     #[must_use]
     pub fn new(storage: &'a S) -> Self {
-        Self { storage, overlay: Overlay::default(), empty: Default::default() }
+        Self {
+            storage,
+            overlay: Overlay::default(),
+            empty: Default::default(),
+            replaced: Replaced::default(),
+        }
+    }
+
+    /// Adds the rows by which histories lead from this block to earlier ones to `write`.
+    pub(crate) fn write_links(&self, write: &mut WriteBatch, height: Sequence) {
+        self.replaced.write(write, height, self.overlay.removed(Table::Store), |key| {
+            self.overlay.get(Table::Store, key).is_some()
+        });
     }
 
     /// The block's writes.
@@ -193,7 +214,10 @@ impl<S: Storage> TableReader for BlockView<'_, S> {
     ) -> Result<(), StorageError> {
         match self.overlay.get(table, key) {
             Some(written) => written.into_iter().for_each(look),
-            None => self.storage.inspect(table, key, look)?,
+            None => self.storage.inspect(table, key, &mut |row| {
+                self.replaced.note(table, key, row);
+                look(row);
+            })?,
         }
         Ok(())
     }

@@ -1,12 +1,14 @@
 //! Puts clients' frames into the queues that the [`IngressHost`] names: requests go to verification or to the executor,
-//! reads to the engine or to the executor, questions for the status to their own queue.
+//! reads to the engine or to the executor, questions for the status and queries for blocks to their own queues.
 
 use super::Shared;
+use super::browse::BrowseQueue;
 use super::executor_thread::Task;
 use super::inbox::{Inbox, Source};
 use super::status_queue::StatusQueue;
 use crate::transport::{ClientEndpointHandle, ConnectionId};
 use bytes::Bytes;
+use conclave_consensus::clients::browse_wire;
 use conclave_consensus::clients::client_wire::NodeFrame;
 use conclave_consensus::clients::read_wire::{self, Answer};
 use conclave_consensus::clients::reads::{Read, Reads};
@@ -28,6 +30,7 @@ pub(crate) struct Ingress {
     /// Asks the engine from which height on a read may run.
     pub ask_engine: Box<dyn Fn(ClientId, ReadToken) -> bool + Send + Sync>,
     pub status_queue: Arc<StatusQueue>,
+    pub browse_queue: Arc<BrowseQueue>,
     pub shared: Arc<Shared>,
 }
 
@@ -54,6 +57,10 @@ impl Ingress {
         index: usize,
         frame: &[u8],
     ) {
+        if browse_wire::is_in(frame) && endpoint.has(connection, Feature::Browsing) {
+            let offence = self.browse_queue.push(endpoint, connection, client, frame);
+            return self.shared.abuse_budget.spend(&client, offence);
+        }
         let has_reads = || endpoint.has(connection, Feature::Reads);
         let (output, offence) = self.host.frame(connection, client, frame, has_reads);
         if let Some(offence) = offence {

@@ -10,6 +10,7 @@
 //! | background  | checkpoints, supplies, evidence        | its queue, the disk|
 //! | transfer    | fetches and serves state, older blocks | its queue, its pace|
 //! | status      | answers to clients' questions          | questions, its pace|
+//! | browse      | replies with blocks and histories      | queries, the disk  |
 //! | http        | its listener                           | sockets            |
 //!
 //! If the replica's or the executor's thread sleeps, the thread that brings it work may do this work itself, see `cells`.
@@ -20,6 +21,7 @@
 
 pub(crate) mod background;
 pub(crate) mod block_times;
+pub(crate) mod browse;
 pub(crate) mod cells;
 pub(crate) mod clocks;
 pub(crate) mod evidence;

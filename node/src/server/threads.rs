@@ -4,11 +4,12 @@ use super::endpoints::{HandleCell, start_clients, start_mesh};
 use super::opening::Ports;
 use super::thread::Thread;
 use super::wiring::{
-    background, executor_thread, ingress, leadership, replica_thread, resume, share, start_journal,
-    start_transfer, status_thread,
+    background, browse_thread, executor_thread, ingress, leadership, replica_thread, resume, share,
+    start_journal, start_transfer, status_thread,
 };
 use super::{Node, NodeError};
 use crate::journal::{Journal, JournalThread};
+use crate::runtime::browse::BrowseQueue;
 use crate::runtime::cells::{ExecutorCell, ReplicaCell};
 use crate::runtime::evidence::{add_from_files, is_explained};
 use crate::runtime::executor_thread::Task;
@@ -81,6 +82,7 @@ pub(super) struct Threads<M> {
     executor: Thread<()>,
     background: Thread<()>,
     status_queue: Thread<()>,
+    browse: Thread<()>,
 }
 
 /// Creates the pool that verifies for this replica; it has no threads yet.
@@ -114,6 +116,7 @@ pub(super) struct Queues<M> {
     pub(super) executor: Arc<Inbox<Task>>,
     pub(super) background: Arc<Inbox<BackgroundTask>>,
     pub(super) reads: Arc<Reads<ConnectionId>>,
+    pub(super) browse: Arc<BrowseQueue>,
 }
 
 impl<M> Queues<M> {
@@ -123,6 +126,7 @@ impl<M> Queues<M> {
             executor: Arc::new(Inbox::new(LOOKUP_QUOTA)),
             background: Arc::new(Inbox::new(BACKGROUND_QUOTA)),
             reads: Arc::new(Reads::new(rand::random())),
+            browse: Arc::new(BrowseQueue::new()),
         }
     }
 }
@@ -171,6 +175,7 @@ impl<M: Clone + Send + Sync + std::fmt::Debug + 'static> Threads<M> {
         let background = background::<E>(node, &queues, ledger, &executor, &mesh, &shared)?;
         resume(&executor, &queues, failure)?;
         let status_thread = status_thread(&status_queue, &executor, &clients, &shared);
+        let browse = browse_thread(node, &queues, &executor, &clients, &shared)?;
         let executor =
             executor_thread(executor, &verify, &queues, ingress_host, &clients, &shared, &transfer);
         let host = ReplicaHost::new(engine, recovered);
@@ -192,6 +197,8 @@ impl<M: Clone + Send + Sync + std::fmt::Debug + 'static> Threads<M> {
             move || status_queue.close(),
             move || status_thread.run(),
         )?;
+        let queue = queues.browse.clone();
+        let browse = Thread::spawn("browse", failure, move || queue.close(), move || browse.run())?;
         let release_handles = Box::new(move || {
             endpoint.set(None);
             traffic.set(None);
@@ -209,6 +216,7 @@ impl<M: Clone + Send + Sync + std::fmt::Debug + 'static> Threads<M> {
             executor,
             background,
             status_queue,
+            browse,
         })
     }
 
@@ -249,6 +257,7 @@ impl<M: Clone + Send + Sync + std::fmt::Debug + 'static> Threads<M> {
         self.executor.end()?;
         self.background.end()?;
         self.status_queue.end()?;
+        self.browse.end()?;
         self.transport.stop();
         (self.release_handles)();
         Ok(())

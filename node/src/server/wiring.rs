@@ -9,6 +9,7 @@ use crate::metrics::{Progress, Sent, gauge};
 use crate::process;
 use crate::runtime::background::Background;
 use crate::runtime::block_times::BlockTimes;
+use crate::runtime::browse::BrowseThread;
 use crate::runtime::cells::ReplicaCell;
 use crate::runtime::clocks::Clocks;
 use crate::runtime::evidence::{self, EvidenceFiles};
@@ -30,6 +31,7 @@ use crate::transport::{
 use conclave_config::date;
 use conclave_consensus::agreement::engine::{Engine, EngineStatus, Input};
 use conclave_consensus::agreement::evidence::Accusation;
+use conclave_consensus::clients::browse_server::BrowseServer;
 use conclave_consensus::common::epoch_chain::{EpochChain, MemberKeys};
 use conclave_consensus::common::epoch_ends::EpochEnds;
 use conclave_consensus::common::types::{ReplicaId, Timestamp};
@@ -65,6 +67,7 @@ pub(super) fn ingress<E: Engine + 'static>(
             replica_cell.step_in(Source::Client(client), 0, event)
         }),
         status_queue: status_queue.clone(),
+        browse_queue: queues.browse.clone(),
         shared: shared.clone(),
     }
 }
@@ -81,6 +84,22 @@ pub(super) fn status_thread(
         shared: shared.clone(),
         clients: clients.clone(),
     }
+}
+
+pub(super) fn browse_thread<M>(
+    node: &Node,
+    queues: &Queues<M>,
+    executor: &Executor<RocksStorage, KeyValueStore>,
+    clients: &ClientEndpointHandle,
+    shared: &Arc<Shared>,
+) -> Result<BrowseThread, NodeError> {
+    Ok(BrowseThread {
+        queue: queues.browse.clone(),
+        server: BrowseServer::open(executor.reader())?,
+        evidence: evidence::directory(&node.data),
+        shared: shared.clone(),
+        clients: clients.clone(),
+    })
 }
 
 pub(super) fn background<E: Engine>(

@@ -187,8 +187,7 @@ impl Evidence {
     /// The name of the fault, which all proofs of it share: a digest of culprit, epoch, type and subject.
     #[must_use]
     pub fn name(&self, subject: &Subject) -> Digest {
-        let fault = (self.culprit, self.epoch, self.kind, subject);
-        digest("evidence", &[&crate::common::wire::encode(&fault)])
+        Accusation::of(self, *subject).row()
     }
 }
 
@@ -231,6 +230,13 @@ impl Accusation {
         let Evidence { culprit, epoch, kind, proof } = evidence;
         let unfounded = matches!(proof, Proof::Unfounded { .. });
         Self { culprit: *culprit, epoch: *epoch, kind: *kind, unfounded, subject }
+    }
+
+    /// The key under which the ledger keeps the evidence. It is the same for all proofs of one fault.
+    #[must_use]
+    pub fn row(&self) -> Digest {
+        let fault = (self.culprit, self.epoch, self.kind, &self.subject);
+        digest("evidence", &[&crate::common::wire::encode(&fault)])
     }
 
     /// The name of the evidence's file: letters, digits and dashes before the extension.

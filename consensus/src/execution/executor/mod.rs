@@ -305,6 +305,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         write.put(Table::Blocks, results_key(height), wire::encode(&results));
         write.put(Table::Bodies, height_key(height), batch.bytes());
         write.put(Table::Commits, height_key(height), proof);
+        view.write_links(&mut write, height);
         write_state(&mut write, dirty_key(self.tip.interval_start, height), view.into_overlay());
         let checkpoint =
             self.advance(&mut write, &header, hash, batch.checkpoint, &next, &batch)?;

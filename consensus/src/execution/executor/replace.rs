@@ -4,6 +4,7 @@ use super::Executor;
 use crate::common::message::{BlockHeader, Checkpoint, CheckpointCertificate};
 use crate::common::types::{Sequence, Timestamp};
 use crate::common::wire;
+use crate::execution::history::links_key;
 use crate::execution::ledger::{
     self, ASIDE, ASIDE_END, FirstBlock, META_CHECKPOINT, META_DIVERGED, META_EPOCH, META_FIRST,
     META_PENDING, META_TIP, META_TRIE_AHEAD, TipRecord, certificate_key, height_key, read,
@@ -76,6 +77,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
                 (Table::Commits, &key),
             ];
             let mut write = WriteBatch::default();
+            write.delete_range(Table::Commits, links_key(height), height_key(height.next()));
             for (part, (table, row)) in (0u8..).zip(parts) {
                 if let Some(value) = self.storage.get(table, row)? {
                     write.put(Table::Evidence, [ASIDE, &key, &[part]].concat(), value);

@@ -6,11 +6,13 @@
 
 mod ambiguous;
 mod build;
+mod changes;
 mod store;
 #[cfg(test)]
 mod tests;
 
 pub use build::prefix_end;
+pub use changes::{KeyChange, changes, changes_of};
 pub use store::{ANSWER_BYTES_MAX, KeyValueStore, OPERATIONS_MAX, RANGE_BYTES_MAX, Stored};
 
 use crate::common::types::Sequence;

@@ -25,6 +25,8 @@
 //! | [`Table::Meta`]        | `folded`                  | a height (8); present while the trie may contain changes made after `checkpoint` |
 //! | [`Table::Meta`]        | `diverged`                | [`CheckpointCertificate`] that this ledger differs from, wire |
 //!
+//! [`crate::execution::history`] adds rows to [`Table::Commits`] and [`Table::Meta`].
+//!
 //! The replicated tables are described where they are written: [`crate::execution::kv`], [`crate::execution::sessions`],
 //! [`crate::execution::registry`].
 

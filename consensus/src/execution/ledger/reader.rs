@@ -59,7 +59,7 @@ impl<S: Storage> LedgerHandle<S> {
         self.faults
     }
 
-    pub(super) fn storage(&self) -> &S {
+    pub(crate) fn storage(&self) -> &S {
         &self.storage
     }
 

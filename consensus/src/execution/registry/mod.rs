@@ -333,6 +333,16 @@ fn number(what: &str, value: Vec<u8>) -> Result<u64, StorageError> {
     value.try_into().map(u64::from_le_bytes).map_err(|_| corrupt(what))
 }
 
+/// The organization of a client, if the table has that client. Needs no [`Registry`], so any thread may call it.
+pub(crate) fn stored_organization(
+    storage: &impl Storage,
+    client: &ClientId,
+) -> Result<Option<String>, StorageError> {
+    let row = storage.get(Table::Registry, &row_key(CLIENT, client.as_bytes()))?;
+    let entry = row.and_then(|row| wire::decode_stored::<ClientEntry>(&row).ok());
+    Ok(entry.map(|entry| entry.organization))
+}
+
 fn row_key(prefix: &[u8], rest: &[u8]) -> Vec<u8> {
     [prefix, rest].concat()
 }

@@ -1,0 +1,146 @@
+//! Writes and reads the links and the index of deletes.
+
+use crate::common::types::Sequence;
+use crate::common::wire;
+use crate::execution::kv::Stored;
+use crate::execution::ledger::{height_key, read};
+use crate::execution::storage::{Storage, StorageError, Table, WriteBatch};
+use serde_bytes::ByteBuf;
+use std::cell::RefCell;
+
+const DELETED: &[u8] = b"deleted/";
+/// The first key above all that start with [`DELETED`].
+const DELETED_END: &[u8] = b"deleted0";
+
+/// The rows of the store that a block read from the storage, each with the height of its last change. The operations
+/// of one batch bound their number.
+#[derive(Debug, Default)]
+pub(crate) struct Replaced(RefCell<Vec<(ByteBuf, Sequence)>>);
+
+impl Replaced {
+    /// Notes a row that the block read and may replace.
+    pub(crate) fn note(&self, table: Table, key: &[u8], row: &[u8]) {
+        let mut rows = self.0.borrow_mut();
+        if table == Table::Store
+            && rows.last().is_none_or(|(last, _)| last.as_slice() != key)
+            && let Ok(stored) = Stored::parse(row)
+        {
+            rows.push((ByteBuf::from(key), Sequence(stored.mod_revision)));
+        }
+    }
+
+    /// Adds the links and the deletes of a block to `write`. A block without links has an empty row of them, by which
+    /// the indexer knows that nothing is missing.
+    pub(crate) fn write<'a>(
+        &self,
+        write: &mut WriteBatch,
+        height: Sequence,
+        removed: impl Iterator<Item = &'a [u8]>,
+        is_changed: impl Fn(&[u8]) -> bool,
+    ) {
+        let mut links = self.0.take();
+        links.retain(|(key, _)| is_changed(key));
+        write.put(Table::Commits, links_key(height), wire::encode(&links));
+        for key in removed {
+            put_delete(write, key, height);
+        }
+    }
+}
+
+/// The key of a block's row of links in [`Table::Commits`].
+pub(crate) fn links_key(height: Sequence) -> [u8; 9] {
+    let mut key = [1; 9];
+    key[..8].copy_from_slice(&height_key(height));
+    key
+}
+
+/// Whether the executor wrote the links of this block.
+pub(super) fn has_links(storage: &impl Storage, height: Sequence) -> Result<bool, StorageError> {
+    let mut found = false;
+    storage.inspect(Table::Commits, &links_key(height), &mut |_| found = true)?;
+    Ok(found)
+}
+
+/// The height of the last change of a key before the block at `height`, which changed it again.
+pub(crate) fn link(
+    storage: &impl Storage,
+    key: &[u8],
+    height: Sequence,
+) -> Result<Option<Sequence>, StorageError> {
+    let links: Option<Vec<(ByteBuf, Sequence)>> =
+        read(storage, Table::Commits, &links_key(height))?;
+    let written = links.into_iter().flatten().find(|(linked, _)| linked.as_slice() == key);
+    let before = match written {
+        Some((_, before)) => Some(before),
+        None => storage.get(Table::Commits, &derived_key(key, height))?.and_then(parse_height),
+    };
+    Ok(before.filter(|before| *before < height))
+}
+
+/// Adds a link that the indexer derived to `write`.
+pub(super) fn put_link(write: &mut WriteBatch, key: &[u8], height: Sequence, before: Sequence) {
+    write.put(Table::Commits, derived_key(key, height), height_key(before));
+}
+
+/// Adds a row of the index of deletes to `write`.
+pub(super) fn put_delete(write: &mut WriteBatch, key: &[u8], height: Sequence) {
+    write.put(Table::Meta, delete_key(key, height), []);
+}
+
+/// The highest block below `height` that changed a key and left it absent.
+pub(crate) fn delete_below(
+    storage: &impl Storage,
+    key: &[u8],
+    height: Sequence,
+) -> Result<Option<Sequence>, StorageError> {
+    let row = storage.last(Table::Meta, Some(&delete_key(key, height)))?;
+    Ok(row.and_then(|(row, _)| row.strip_prefix(escaped(key).as_slice()).and_then(parse_height)))
+}
+
+/// The lowest key from `from` on that has ever been deleted.
+pub(crate) fn next_deleted(
+    storage: &impl Storage,
+    from: &[u8],
+) -> Result<Option<Vec<u8>>, StorageError> {
+    let row = storage.scan(Table::Meta, &escaped(from), Some(DELETED_END), 1)?.pop();
+    Ok(row.map(|(row, _)| unescaped(&row)))
+}
+
+/// Parses a height in big-endian order.
+pub(super) fn parse_height(bytes: impl AsRef<[u8]>) -> Option<Sequence> {
+    Some(Sequence(u64::from_be_bytes(bytes.as_ref().try_into().ok()?)))
+}
+
+fn derived_key(key: &[u8], height: Sequence) -> Vec<u8> {
+    [&height_key(height)[..], &[2], key].concat()
+}
+
+fn delete_key(key: &[u8], height: Sequence) -> Vec<u8> {
+    let mut row = escaped(key);
+    row.extend_from_slice(&height_key(height));
+    row
+}
+
+fn escaped(key: &[u8]) -> Vec<u8> {
+    let mut row = Vec::with_capacity(DELETED.len() + key.len() + 10);
+    row.extend_from_slice(DELETED);
+    for byte in key {
+        row.push(*byte);
+        if *byte == 0 {
+            row.push(1);
+        }
+    }
+    row.extend_from_slice(&[0, 0]);
+    row
+}
+
+fn unescaped(row: &[u8]) -> Vec<u8> {
+    let mut key = Vec::new();
+    let mut bytes = row.iter().skip(DELETED.len());
+    while let Some(byte) = bytes.next()
+        && (*byte != 0 || bytes.next() == Some(&1))
+    {
+        key.push(*byte);
+    }
+    key
+}

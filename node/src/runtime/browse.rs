@@ -1,0 +1,163 @@
+//! Serves clients' queries for blocks, histories and evidence, and indexes blocks that lack links, on a thread of its
+//! own: one query may read many blocks, and neither execution nor checkpoints may wait for that.
+
+use super::Shared;
+use super::inbox::{Inbox, Quota, Source};
+use crate::storage::RocksStorage;
+use crate::transport::{ClientEndpointHandle, ConnectionId};
+use bytes::Bytes;
+use conclave_consensus::agreement::evidence::EVIDENCE_BYTES_MAX;
+use conclave_consensus::clients::browse_server::{BrowseServer, Served};
+use conclave_consensus::clients::browse_wire::{Frame, Query, Reply, Unavailable};
+use conclave_consensus::common::types::ClientId;
+use conclave_consensus::common::wire::CONTROL_BYTES_MAX;
+use conclave_consensus::execution::storage::StorageError;
+use conclave_consensus::host::Offence;
+use std::fs::File;
+use std::io::Read as _;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// The share of each client in the queue. Clients take turns after each query.
+const QUOTA: Quota = Quota {
+    items: 32,
+    bytes: 2 * CONTROL_BYTES_MAX,
+    clients_items: 4096,
+    clients_bytes: 16 << 20,
+    turn_items: 1,
+};
+
+/// The indexer works for this long, and then pauses [`PAUSE_FACTOR`] times as long as it worked.
+const SLICE: Duration = Duration::from_millis(10);
+const PAUSE_FACTOR: u32 = 4;
+
+/// The indexer's pause when it has nothing to do, or waits for a block that is not filled in yet.
+const IDLE: Duration = Duration::from_secs(2);
+
+/// The indexer's pause after it could not read a block.
+const AFTER_ERROR: Duration = Duration::from_secs(3600);
+
+/// A query that waits.
+struct Waiting {
+    connection: ConnectionId,
+    client: ClientId,
+    frame: Frame<Query>,
+}
+
+/// The queries that wait; shared by reference.
+pub(crate) struct BrowseQueue(Inbox<Waiting>);
+
+impl BrowseQueue {
+    pub(crate) fn new() -> Self {
+        Self(Inbox::new(QUOTA))
+    }
+
+    /// Queues a client's frame without waiting, and returns what to charge the client for at once.
+    pub(crate) fn push(
+        &self,
+        endpoint: &ClientEndpointHandle,
+        connection: ConnectionId,
+        client: ClientId,
+        bytes: &[u8],
+    ) -> Offence {
+        let Ok(frame) = Frame::<Query>::decode(bytes, CONTROL_BYTES_MAX) else {
+            return Offence::Forged;
+        };
+        let (token, waiting) = (frame.token, Waiting { connection, client, frame });
+        if self.0.push(Source::Client(client), bytes.len(), waiting).is_err() {
+            let busy = Frame { token, body: Reply::Unavailable(Unavailable::Busy) };
+            endpoint.reply(connection, Bytes::from(busy.encode()));
+            return Offence::Asked;
+        }
+        Offence::Read { operations: bytes.len(), result: 0 }
+    }
+
+    /// Ends the thread that serves the queries.
+    pub(crate) fn close(&self) {
+        self.0.close();
+    }
+}
+
+/// The thread that serves the queries.
+pub(crate) struct BrowseThread {
+    pub queue: Arc<BrowseQueue>,
+    pub server: BrowseServer<RocksStorage>,
+    /// The directory of the evidence files.
+    pub evidence: PathBuf,
+    pub shared: Arc<Shared>,
+    pub clients: ClientEndpointHandle,
+}
+
+impl BrowseThread {
+    pub(crate) fn run(mut self) {
+        let (mut due, mut taken) = (Instant::now(), Vec::new());
+        while self.queue.0.drain(due.saturating_duration_since(Instant::now()), 1, &mut taken) {
+            match taken.pop() {
+                Some(waiting) => self.serve(waiting),
+                None => self.server.forget_block(),
+            }
+            if Instant::now() >= due {
+                match self.index() {
+                    Ok(pause) => due = Instant::now() + pause,
+                    Err(error) => return self.shared.failure.storage(&error),
+                }
+            }
+        }
+    }
+
+    fn serve(&mut self, waiting: Waiting) {
+        let Waiting { connection, client, frame: Frame { token, body: query } } = waiting;
+        if self.clients.client(connection).is_none() {
+            return;
+        }
+        // A damaged old block harms neither agreement nor execution, so a client that asks for it must not be able to
+        // stop the replica.
+        let served = self.server.serve(&query, self.shared.rejoining()).unwrap_or_else(|error| {
+            tracing::error!(%error, "could not read what a client asked for; run `conclave-node ledger verify`");
+            self.shared.abuse_budget.spend(&client, Offence::Forged);
+            Served { reply: Reply::Unavailable(Unavailable::Unreadable), work_bytes: 0 }
+        });
+        let served = self.evidence_from_file(&query, &served.reply).unwrap_or(served);
+        let work = Offence::Read { operations: 0, result: served.work_bytes };
+        self.shared.abuse_budget.spend(&client, work);
+        self.clients.reply(connection, Bytes::from(Frame { token, body: served.reply }.encode()));
+    }
+
+    /// Serves evidence that only a file holds, because the ledger was fetched again since the replica learned of it.
+    fn evidence_from_file(&self, query: &Query, reply: &Reply) -> Option<Served> {
+        let (Query::Evidence { accusation, offset }, Reply::Unavailable(Unavailable::NoEvidence)) =
+            (query, reply)
+        else {
+            return None;
+        };
+        let held = self.shared.accusations().into_iter().find(|held| held == accusation)?;
+        let mut bytes = Vec::new();
+        let file = File::open(self.evidence.join(held.file_name())).ok()?;
+        let work_bytes = file.take(EVIDENCE_BYTES_MAX as u64).read_to_end(&mut bytes).ok()?;
+        Some(Served { reply: Reply::part_of_evidence(&bytes, *offset as usize), work_bytes })
+    }
+
+    /// Lets the indexer work for a moment, and returns how long it pauses. Only a failed write is an error.
+    fn index(&mut self) -> Result<Duration, StorageError> {
+        let (indexer, start) = (self.server.indexer(), Instant::now());
+        while start.elapsed() < SLICE {
+            let was_passing = indexer.is_passing();
+            let more = match indexer.step() {
+                Ok(more) => more,
+                Err(error) => {
+                    tracing::error!(%error, "could not index a block; run `conclave-node ledger verify`");
+                    return Ok(AFTER_ERROR);
+                }
+            };
+            indexer.write()?;
+            if was_passing && !indexer.is_passing() {
+                tracing::info!("indexed the older blocks for the histories of keys");
+            }
+            if !more {
+                return Ok(IDLE);
+            }
+        }
+        Ok(start.elapsed() * PAUSE_FACTOR)
+    }
+}
