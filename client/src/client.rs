@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::crowded_out::{ATTEMPTS_MAX, may_be_crowded_out};
-use crate::driver::{Command, Driver, Proven, Read, Transact};
+use crate::driver::{Browse, Command, Driver, Proven, Read, Transact};
 use crate::error::ClientError;
 use crate::proven_height::LedgerWentBack;
 use crate::text::DURATION_MAX;
@@ -424,6 +424,16 @@ impl Client {
             .await
             .map_err(|_| ClientError::Stopped)?;
         answer.await.map_err(|_| ClientError::Stopped)
+    }
+
+    /// How long a call waits for its reply.
+    pub(crate) fn timeout(&self) -> Duration {
+        self.timeout
+    }
+
+    /// Passes a message of a [`Browser`](crate::browse::Browser) to the task that serves this client.
+    pub(crate) async fn browse(&self, browse: Browse) -> Result<(), ClientError> {
+        self.urgent.send(Command::Browse(browse)).await.map_err(|_| ClientError::Stopped)
     }
 
     /// Closes the connections, so that the replicas need not wait for their idle timeout. The session stays open until

@@ -17,7 +17,8 @@
 //! ```
 //!
 //! Reading order: [`client`] (what callers see), `driver` (the task that owns the session),
-//! `connection` (QUIC to one replica), [`home`] (sessions across processes), `cli` (the command).
+//! `connection` (QUIC to one replica), [`home`] (sessions across processes), [`browse`] (blocks and histories),
+//! `cli` (the command).
 //!
 //! # Depending on the library
 //!
@@ -32,6 +33,7 @@
 
 #![warn(missing_docs)]
 
+pub mod browse;
 #[cfg(feature = "cli")]
 pub mod cli;
 pub mod client;

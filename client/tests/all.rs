@@ -2,6 +2,7 @@
 //! program.
 
 mod arguments;
+mod browsing;
 mod client;
 mod command;
 mod demo;

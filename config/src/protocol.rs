@@ -10,10 +10,11 @@ use conclave_consensus::agreement::pbft::certificate::{
 use conclave_consensus::agreement::pbft::{Pbft, verify_commit_certificate};
 use conclave_consensus::agreement::raft::{Raft, verify_proof};
 use conclave_consensus::common::membership::Membership;
-use conclave_consensus::common::message::LedgerTip;
-use conclave_consensus::common::types::Term;
+use conclave_consensus::common::message::{BlockHeader, LedgerTip};
+use conclave_consensus::common::types::{ReplicaId, Term};
 use conclave_consensus::common::wire;
 use conclave_crypto::digest::Digest;
+use conclave_crypto::signature::Signature;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -135,6 +136,29 @@ impl Protocol {
             (Self::Pbft, Standing::Decided) | (Self::Raft, _) => {
                 self.verify_certificate(cluster, membership, committed)
             }
+        }
+    }
+
+    /// Checks the proof that these members decided the batch of a block, and returns the signatures in it. There are
+    /// none where replicas sign nothing.
+    ///
+    /// # Errors
+    /// Why it proves nothing.
+    pub fn signers(
+        self,
+        membership: &Membership,
+        header: &BlockHeader,
+        proof: &[u8],
+    ) -> Result<Vec<(ReplicaId, Signature)>, String> {
+        match CommitCertificateText::decode(self, proof) {
+            Some(CommitCertificateText::Commits(certificate)) => {
+                let BlockHeader { cluster, height, batch, .. } = header;
+                verify_commit_certificate(cluster, membership, proof, *height, batch)
+                    .map_err(|error| error.to_string())?;
+                Ok(certificate.commits)
+            }
+            Some(CommitCertificateText::Entry { .. }) => Ok(Vec::new()),
+            None => Err("the certificate is malformed".to_owned()),
         }
     }
 

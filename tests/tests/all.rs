@@ -3,6 +3,7 @@
 
 mod answers;
 mod bad_input;
+mod browsing;
 mod clocks;
 mod crashes;
 mod demo;

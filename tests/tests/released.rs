@@ -1,6 +1,6 @@
 //! The data of earlier releases open in this version, and nothing of them is lost.
 
-use conclave_tests::{Cluster, audit};
+use conclave_tests::{Cluster, audit, wait};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fs;
@@ -78,6 +78,15 @@ fn every_key_receipt_and_block_of_earlier_releases_is_still_valid() {
             assert_kept(entry, now.get(&key).unwrap_or_else(|| panic!("{key} is gone")));
         }
         assert_eq!(now["after/kill"]["value"], "yes", "written while one replica was dead");
+        // That release wrote no links, so the replicas have to derive them.
+        for (key, entry) in now.iter().filter(|(_, entry)| entry["version"] != 1) {
+            let history = wait::until("the history of an old key", || {
+                let outcome = cluster.conclave(0, &["history", key, "--deleted", "-w", "json"]);
+                if outcome.stderr.is_empty() { Ok(outcome.json()) } else { Err(outcome.stderr) }
+            });
+            assert_eq!(history["versions"][0]["value"], entry["value"]);
+            assert_eq!((&history["complete"], &history["mark"]), (&true.into(), &"proven".into()));
+        }
         // The homes of both clients still work: each closes the session that its last process left open.
         for client in 0..2 {
             cluster.conclave(client, &["put", "today", "written"]).succeeds();

@@ -77,6 +77,12 @@ fn is_proven(attack: Attack, words: &str) {
     assert!(!rows.is_empty() && rows.iter().all(|row| row["replica"] == 0), "{listed}");
     let shown = cluster.conclave(0, &["status"]).succeeds().stdout;
     assert!(shown.contains("against"), "{shown}");
+    let fetched = cluster.scratch("fetched.evidence");
+    let out = fetched.to_string_lossy();
+    for which in ["0", rows[0]["file"].as_str().expect("a name")] {
+        cluster.conclave(0, &["evidence", "get", which, "--out", &out]).succeeds();
+        assert_eq!(verify(&cluster, &fetched).succeeds().json()["replica"], 0);
+    }
 
     ends(&mut cluster, &acknowledged);
     let genesis = cluster.genesis();

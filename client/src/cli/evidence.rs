@@ -16,9 +16,13 @@ use std::fs::File;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
-use super::common::{Common, require_proofs};
+use super::browsing::{warn_of_suspects, write_out};
+use super::common::{Common, closing, require_proofs};
 use super::output::{Failure, Format, Table, print_json, printable};
 use super::status::STATUS_TIMEOUT;
+use crate::browse::{BrowseError, Browser};
+use crate::client::Client;
+use crate::text::shown;
 
 /// Arguments of `evidence`.
 #[derive(Debug, Args)]
@@ -31,6 +35,8 @@ pub(super) struct EvidenceCommand {
 enum Action {
     /// Lists what the replicas say they hold, or checks and lists the files of one node
     List(List),
+    /// Fetches an evidence file from the running replicas, and checks it
+    Get(Get),
     /// Checks an evidence file offline and names who is faulty; exits 0 only if it is proven
     Verify(Verify),
 }
@@ -42,6 +48,15 @@ struct List {
     /// The cluster's genesis file [default: the one that the node's home names]
     #[arg(long, value_name = "FILE", requires = "directory")]
     genesis: Option<PathBuf>,
+}
+
+#[derive(Debug, Args)]
+struct Get {
+    /// The accused replica's number, or the name of a file that `evidence list` shows
+    which: String,
+    /// The file to write; - is standard output
+    #[arg(long, value_name = "FILE")]
+    out: PathBuf,
 }
 
 #[derive(Debug, Args)]
@@ -57,11 +72,60 @@ impl EvidenceCommand {
     pub(super) fn run(self, common: &Common) -> Result<ExitCode, Failure> {
         match self.action {
             Action::Verify(verify) => verify.run(common),
+            Action::Get(get) => common.block_on(get.run(common)),
             Action::List(List { directory: None, .. }) => common.block_on(ask(common)),
             Action::List(List { directory: Some(directory), genesis }) => {
                 list_files(&directory, genesis.as_deref(), common)
             }
         }
+    }
+}
+
+impl Get {
+    async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
+        let client = common.connect()?;
+        require_proofs(client.genesis(), "evidence")?;
+        let (file, proven) = closing(&client, self.fetch(&client, common)).await?;
+        if write_out(&self.out, file.to_bytes()).await? {
+            match common.format(Format::Simple) {
+                Format::Json => print_json(&as_json(&proven))?,
+                Format::Simple | Format::Table => table(&proven).print()?,
+            }
+        }
+        Ok(ExitCode::Ok)
+    }
+
+    /// Tries the accusations that the most replicas report first, because a faulty replica may report false ones.
+    async fn fetch(
+        &self,
+        client: &Client,
+        common: &Common,
+    ) -> Result<(EvidenceFile, Proven), BrowseError> {
+        let mut browser = Browser::open(client).await?;
+        let rows = client.status(common.timeout().unwrap_or(STATUS_TIMEOUT)).await?;
+        let mut held: BTreeMap<&Accusation, BTreeSet<usize>> = BTreeMap::new();
+        for (by, status) in rows.iter().filter_map(|row| row.status.as_ref().ok()).enumerate() {
+            let is_meant = |it: &&Accusation| {
+                it.file_name() == self.which || it.culprit.to_string() == self.which
+            };
+            for accusation in status.accusations.iter().filter(is_meant) {
+                held.entry(accusation).or_default().insert(by);
+            }
+        }
+        let mut held = Vec::from_iter(held);
+        held.sort_by_key(|(_, by)| std::cmp::Reverse(by.len()));
+        let mut fetched = Err(BrowseError::NotFound(format!(
+            "no replica holds evidence for {}; `conclave evidence list` shows what they hold",
+            shown(&self.which, 100)
+        )));
+        for (accusation, _) in held {
+            fetched = browser.evidence(accusation).await;
+            if fetched.is_ok() {
+                break;
+            }
+        }
+        warn_of_suspects(&browser);
+        fetched
     }
 }
 

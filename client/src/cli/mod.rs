@@ -2,6 +2,8 @@
 //! [`run`] turns the result into the exit code.
 
 pub mod bench;
+mod block;
+mod browsing;
 mod cas;
 mod cluster;
 mod common;
@@ -14,6 +16,7 @@ mod findings;
 #[doc(hidden)]
 pub mod for_demo;
 mod get;
+mod history;
 pub mod import;
 mod members;
 pub mod output;
@@ -22,6 +25,7 @@ pub mod proxy;
 mod put;
 mod receipt;
 mod receipt_file;
+mod receipt_get;
 mod status;
 mod txn;
 mod typed;
@@ -62,6 +66,10 @@ enum Command {
     Cas(cas::Cas),
     /// Writes the records of a CSV or JSON-lines file, each exactly once
     Import(import::Import),
+    /// Lists every version of a key with its author, time and block, and checks that none is missing
+    History(history::HistoryCommand),
+    /// Shows a block with its signers and transactions
+    Block(block::BlockCommand),
     /// A row per replica: role, height, lag
     Status(status::Status),
     /// Says in one sentence what is wrong with the cluster, and what to do
@@ -70,9 +78,9 @@ enum Command {
     View(view::View),
     /// Lists the replicas as the genesis names them: organization, addresses, key
     Members(members::Members),
-    /// Checks a receipt offline
+    /// Fetches the receipt of any version of a key, or checks a receipt offline
     Receipt(receipt::ReceiptCommand),
-    /// Proofs that a replica misbehaved: lists them, and checks a file offline
+    /// Proofs that a replica misbehaved: lists and fetches them, and checks a file offline
     Evidence(evidence::EvidenceCommand),
     /// Measures the cluster under load
     Bench(bench::Bench),
@@ -147,6 +155,8 @@ fn dispatch(arguments: Arguments) -> Result<ExitCode, Failure> {
         Command::Txn(command) => common.block_on(command.run(common)),
         Command::Cas(command) => common.block_on(command.run(common)),
         Command::Import(command) => common.block_on(command.run(common)),
+        Command::History(command) => common.block_on(command.run(common)),
+        Command::Block(command) => common.block_on(command.run(common)),
         Command::Status(command) => common.block_on(command.run(common)),
         Command::Doctor(command) => common.block_on(command.run(common)),
         Command::View(command) => common.serve(command.run(common)),

@@ -1,4 +1,4 @@
-//! `conclave receipt verify`: checks a receipt offline, with the genesis file alone.
+//! `conclave receipt`, and its action `verify`, which checks a receipt offline, with the genesis file alone.
 
 use clap::{Args, Subcommand};
 use conclave_config::{ExitCode, date, genesis};
@@ -18,6 +18,7 @@ use std::path::{Path, PathBuf};
 use super::common::{Common, require_proofs};
 use super::import::decode;
 use super::output::{Failure, Format, Table, print_json};
+use super::receipt_get::GetReceipt;
 use super::txn::{describe, result_json};
 use crate::text::insert_bytes;
 
@@ -30,6 +31,8 @@ pub(super) struct ReceiptCommand {
 
 #[derive(Debug, Subcommand)]
 enum Action {
+    /// Fetches the receipt of a version of a key from a running cluster; it discloses the whole transaction
+    Get(GetReceipt),
     /// Checks a receipt offline; exits 0 only if it proves what it says
     Verify(Verify),
 }
@@ -48,7 +51,10 @@ struct Verify {
 
 impl ReceiptCommand {
     pub(super) fn run(self, common: &Common) -> Result<ExitCode, Failure> {
-        let Action::Verify(verify) = self.action;
+        let verify = match self.action {
+            Action::Get(get) => return common.block_on(get.run(common)),
+            Action::Verify(verify) => verify,
+        };
         let genesis = genesis::load(&verify.genesis)?;
         require_proofs(&genesis, "receipts")?;
         let pins: Result<Vec<Receipt>, Failure> =
@@ -95,22 +101,26 @@ fn read(path: &Path) -> Result<Receipt, Failure> {
 
 /// The transaction as a receipt describes it.
 #[derive(Default)]
-struct Contents {
+pub(super) struct Contents {
     /// The compares, as a script writes them.
-    compares: Vec<String>,
+    pub(super) compares: Vec<String>,
     /// Whether all compares held; `None` if no transaction ran.
-    succeeded: Option<bool>,
+    pub(super) succeeded: Option<bool>,
     /// The operations that ran and their results, in pairs.
-    results: Vec<(String, Value)>,
+    pub(super) results: Vec<(String, Value)>,
 }
 
 impl Contents {
     fn of(receipt: &VerifiedReceipt) -> Self {
+        Self::new(&receipt.request.body, &receipt.outcome)
+    }
+
+    pub(super) fn new(body: &RequestBody, outcome: &Outcome) -> Self {
         let only = |what: &str, result| Self {
             results: vec![(what.to_owned(), result)],
             ..Self::default()
         };
-        let transaction = match &receipt.request.body {
+        let transaction = match body {
             RequestBody::Submit { operations, .. } => {
                 wire::decode::<Transaction>(operations, wire::FRAME_BYTES_MAX).ok()
             }
@@ -119,7 +129,7 @@ impl Contents {
         let Some(transaction) = transaction else {
             return only("operations that this version does not know", Value::Null);
         };
-        let answer = match &receipt.outcome {
+        let answer = match outcome {
             Outcome::Executed(bytes) => Answer::decode(bytes).ok(),
             Outcome::Refused(refusal) => Some(Answer::Refused(refusal.clone())),
             Outcome::Opened { .. } | Outcome::Duplicate { .. } => None,

@@ -13,7 +13,7 @@ use crate::client::Committed;
 
 /// Names of standard output. It is not opened a second time: if it is redirected to a file, a second handle would write
 /// from the start of that file.
-const STDOUT: [&str; 4] = ["-", "/dev/stdout", "/dev/fd/1", "/proc/self/fd/1"];
+pub(super) const STDOUT: [&str; 4] = ["-", "/dev/stdout", "/dev/fd/1", "/proc/self/fd/1"];
 
 /// Where a proof goes.
 #[derive(Debug, Args)]

@@ -5,6 +5,7 @@
 //! signs the requests. A signature is most of what an operation costs the client, so the driver lets the writers run
 //! after every few signatures.
 
+mod browsing;
 mod reads;
 mod replicas;
 
@@ -15,7 +16,7 @@ use conclave_consensus::clients::client_session::{
     SubmitError, Ticket,
 };
 use conclave_consensus::clients::client_wire::{ClientFrame, NodeFrame, StatusDetails};
-use conclave_consensus::clients::read_wire;
+use conclave_consensus::clients::{browse_wire, read_wire};
 use conclave_consensus::common::epoch_chain::EpochLink;
 use conclave_consensus::common::membership::Membership;
 use conclave_consensus::common::outcome::{Outcome, Refusal};
@@ -40,6 +41,8 @@ use crate::home::{Earlier, SLOTS_MAX, SessionFile, Turn};
 use crate::proven_height::{LedgerWentBack, ProvenHeight};
 use crate::socket::Sockets;
 use crate::status::DetailedStatus;
+use browsing::Queries;
+pub(crate) use browsing::{Browse, NotAsked};
 pub(crate) use reads::Read;
 use reads::{READS_MAX, Reads};
 use replicas::{PendingStatus, Replica};
@@ -75,6 +78,7 @@ const SLEEP_MAX: Duration = Duration::from_millis(500);
 pub(crate) enum Command {
     Transact(Transact),
     Read(Read),
+    Browse(Browse),
     Status { deadline: Instant, reply: oneshot::Sender<Vec<DetailedStatus>> },
     Close { done: oneshot::Sender<()> },
 }
@@ -144,6 +148,7 @@ pub(crate) struct Driver {
     deadlines: BTreeSet<(Instant, Ticket)>,
     pending_status: BTreeMap<u64, PendingStatus>,
     reads: Reads,
+    queries: Queries,
     next_token: u64,
     /// Whether something was queued since the last flush.
     dirty: bool,
@@ -185,6 +190,7 @@ impl Driver {
             deadlines: BTreeSet::new(),
             pending_status: BTreeMap::new(),
             reads: Reads::new(home.genesis.limits.view_change_timeout_ms),
+            queries: Queries::new(),
             next_token: 0,
             dirty: false,
             copies_due: None,
@@ -289,6 +295,7 @@ impl Driver {
                 self.waiting.push_back(transact);
             }
             Command::Read(read) => self.read(read),
+            Command::Browse(browse) => self.browse(browse),
             Command::Status { deadline, reply } => {
                 let token = self.next_token;
                 self.next_token += 1;
@@ -420,6 +427,7 @@ impl Driver {
                 replica.details_expected = version.has(Feature::StatusDetails);
                 replica.answers_reads = version.has(Feature::Reads);
                 replica.has_leases = version.has(Feature::Leases);
+                replica.can_be_browsed = version.has(Feature::Browsing);
                 replica.details = None;
                 replica.down = None;
                 replica.heard = Some(Instant::now());
@@ -446,6 +454,7 @@ impl Driver {
                     self.on_events(events);
                 }
                 self.ask_again(Some(id));
+                self.queries.retain(|(asked, _), _| *asked != id);
                 self.on_unreached(id, rejected);
                 self.fail_if_rejected();
             }
@@ -463,6 +472,9 @@ impl Driver {
     fn on_frame(&mut self, id: ReplicaId, bytes: &[u8], now_ms: u64) {
         if StatusDetails::is_in(bytes) {
             return self.on_details(id, bytes);
+        }
+        if browse_wire::is_in(bytes) {
+            return self.on_browse_reply(id, bytes);
         }
         if read_wire::is_in(bytes) {
             return self.on_read_answer(id, bytes);

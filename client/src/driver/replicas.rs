@@ -35,6 +35,8 @@ pub(super) struct Replica {
     pub(super) answers_reads: bool,
     /// Whether the current connection has the feature [`Leases`](conclave_crypto::versions::Feature::Leases).
     pub(super) has_leases: bool,
+    /// Whether the current connection has the feature [`Browsing`](conclave_crypto::versions::Feature::Browsing).
+    pub(super) can_be_browsed: bool,
     /// The details that came with the last status.
     pub(super) details: Option<StatusDetails>,
     pub(super) heard: Option<Instant>,
@@ -246,6 +248,7 @@ impl Driver {
             details_expected: false,
             answers_reads: false,
             has_leases: false,
+            can_be_browsed: false,
             details: None,
             heard: None,
             down: None,

@@ -9,6 +9,8 @@ use conclave_config::ConfigError;
 use conclave_config::client_config::ClientHome;
 use conclave_config::testnet::{Testnet, TestnetOptions, testnet};
 use conclave_consensus::agreement::engine::{Committed, EngineStatus};
+use conclave_consensus::clients::browse_server::BrowseServer;
+use conclave_consensus::clients::browse_wire::{self, Frame, Query, Reply};
 use conclave_consensus::clients::client_wire::{ClientFrame, NodeFrame, NodeStatus, StatusDetails};
 use conclave_consensus::common::message::{Batch, SignedRequest};
 use conclave_consensus::common::types::{ClientId, Epoch, ReplicaId, Sequence, Timestamp};
@@ -61,7 +63,11 @@ struct Replica {
     received: BTreeSet<Digest>,
 }
 
+/// Changes the reply of a replica to a query.
+type Lie = Box<dyn FnMut(ReplicaId, &Query, &mut Reply) + Send>;
+
 struct Shared {
+    lie: Option<Lie>,
     replicas: Vec<Replica>,
     height: u64,
     /// Every request that was ordered, in order.
@@ -82,6 +88,11 @@ pub(crate) struct Sequencer {
 
 impl Sequencer {
     pub(crate) fn start(modes: [Mode; 4]) -> Self {
+        Self::with_releases(modes, FIRST_OF_TODAY)
+    }
+
+    /// As [`Self::start`], with another first replica that speaks today's protocol.
+    pub(crate) fn with_releases(modes: [Mode; 4], first_of_today: ReplicaId) -> Self {
         let (network, host) = free_host();
         let directory = tempfile::tempdir().unwrap();
         let options = TestnetOptions {
@@ -107,7 +118,7 @@ impl Sequencer {
             endpoints.push((id, key, mode));
         }
         let (ordered, held) = (Vec::new(), Vec::new());
-        let shared = Shared { replicas, height: 0, ordered, held, block_min: 1 };
+        let shared = Shared { lie: None, replicas, height: 0, ordered, held, block_min: 1 };
         let shared = Arc::new(Mutex::new(shared));
         let (stop, stopped) = tokio::sync::oneshot::channel();
         let (genesis, state) = (testnet.genesis.clone(), Arc::clone(&shared));
@@ -123,7 +134,7 @@ impl Sequencer {
                     let clients: BTreeSet<ClientId> =
                         genesis.clients.iter().map(|client| client.key).collect();
                     let allowed = Arc::new(move |key: &ClientId| clients.contains(key));
-                    let today = id >= FIRST_OF_TODAY;
+                    let today = id >= first_of_today;
                     let alpn: Alpn =
                         if today { WireProtocol::Client.into() } else { ALPN_CLIENT.into() };
                     let mut config = server_config(&key, allowed, alpn).unwrap();
@@ -156,6 +167,11 @@ impl Sequencer {
 
     pub(crate) fn set_mode(&self, replica: usize, mode: Mode) {
         self.shared.lock().unwrap().replicas[replica].mode = mode;
+    }
+
+    /// Passes every later reply to a query through `lie`.
+    pub(crate) fn lie(&self, lie: impl FnMut(ReplicaId, &Query, &mut Reply) + Send + 'static) {
+        self.shared.lock().unwrap().lie = Some(Box::new(lie));
     }
 
     /// Lets the next block wait until it has this many requests.
@@ -237,12 +253,28 @@ async fn serve(
             connection.close(CloseCode::Malformed.code(), b"");
             return;
         }
+        for query in frames.extract_if(.., |frame| browse_wire::is_in(frame)) {
+            let _ = out.send(shared.lock().unwrap().on_query(id, &query));
+        }
+        if frames.is_empty() {
+            continue;
+        }
         let frames = frames.iter().map(|frame| wire::decode(frame, 4 << 20).unwrap()).collect();
         shared.lock().unwrap().on_frames(id, &out, details, frames);
     }
 }
 
 impl Shared {
+    fn on_query(&mut self, id: ReplicaId, frame: &[u8]) -> Vec<u8> {
+        let Frame { token, body: query } = Frame::decode(frame, 4 << 20).unwrap();
+        let ledger = self.replicas[usize::from(id.0)].executor.reader();
+        let mut reply = BrowseServer::open(ledger).unwrap().serve(&query, false).unwrap().reply;
+        if let Some(lie) = &mut self.lie {
+            lie(id, &query, &mut reply);
+        }
+        Frame { token, body: reply }.encode()
+    }
+
     fn on_frames(
         &mut self,
         id: ReplicaId,

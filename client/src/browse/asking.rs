@@ -1,0 +1,218 @@
+//! Asks one replica or all of them, and keeps track of those that gave no usable reply.
+
+use conclave_consensus::clients::browse_wire::{ITEMS_MAX, Query, Reply, Unavailable};
+use conclave_consensus::common::membership::Member;
+use conclave_consensus::common::types::ClientId;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::time::Duration;
+use tokio::sync::oneshot;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use super::{Author, BrowseError, Browser, Mark, Suspect};
+use crate::client::Client;
+use crate::connection::Down;
+use crate::driver::{Browse, NotAsked};
+use crate::error::ClientError;
+use crate::text::printable_start;
+
+/// The wait before a query is tried again while the first connection is being made.
+const CONNECTING: Duration = Duration::from_millis(2);
+
+/// A replica that is behind or busy is asked this many more times, after this wait each. A correct replica may execute
+/// a block a moment after the f+1 that proved it.
+const RETRIES: (u32, Duration) = (10, Duration::from_millis(20));
+
+/// The characters that are kept of an organization's name, which a faulty replica may choose freely.
+const NAME_MAX: usize = 200;
+
+/// The reason why a replica gave no usable reply. Its text follows the words "replica N".
+#[derive(Clone, Debug)]
+pub(super) enum NoReply {
+    Down(Down),
+    Silent,
+    OlderRelease,
+    Unavailable(Unavailable),
+    /// The reply is wrong, as this text says.
+    Wrong(String),
+}
+
+impl NoReply {
+    /// The reply is of another kind than the query.
+    pub(super) fn unfitting() -> Self {
+        Self::Wrong("sent a reply that does not fit the query".to_owned())
+    }
+}
+
+impl fmt::Display for NoReply {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Down(_) => f.write_str("cannot be reached"),
+            Self::Silent => f.write_str("did not reply in time"),
+            Self::OlderRelease => f.write_str("runs an older release"),
+            Self::Unavailable(why) => why.fmt(f),
+            Self::Wrong(fault) => f.write_str(fault),
+        }
+    }
+}
+
+/// The replies of all replicas to one query, as they arrive. Dropping it stops the wait.
+pub(super) type Replies = JoinSet<(Member, Result<Reply, NoReply>)>;
+
+impl Browser {
+    /// Asks one replica. It has half of the client's timeout, so that there is time to ask another one.
+    pub(super) async fn ask(&self, replica: &Member, query: &Query) -> Result<Reply, NoReply> {
+        ask(&self.client, replica, query, self.client.timeout() / 2).await
+    }
+
+    /// Asks all replicas at once.
+    pub(super) fn ask_all(&self, query: &Query) -> Replies {
+        let mut replies = JoinSet::new();
+        for replica in self.replicas.iter().cloned() {
+            let (client, query) = (self.client.clone(), query.clone());
+            replies.spawn(async move {
+                let reply = ask(&client, &replica, &query, client.timeout() / 2).await;
+                (replica, reply)
+            });
+        }
+        replies
+    }
+
+    /// The next usable reply; `None` when every replica has replied or failed.
+    pub(super) async fn next(&mut self, replies: &mut Replies) -> Option<(Member, Reply)> {
+        while let Some(Ok((replica, reply))) = replies.join_next().await {
+            match reply {
+                Ok(reply) => {
+                    self.failures.remove(&replica.id);
+                    return Some((replica, reply));
+                }
+                Err(why) => self.pass_over(&replica, why),
+            }
+        }
+        None
+    }
+
+    /// The reply that f+1 replicas give, or else that of one replica as its word.
+    pub(super) async fn agreed(&mut self, query: &Query) -> Option<(Reply, Mark)> {
+        let (mut replies, mut heard) = (self.ask_all(query), Vec::new());
+        while let Some((replica, reply)) = self.next(&mut replies).await {
+            heard.push((replica, reply.clone()));
+            let same = heard.iter().filter(|(_, other)| *other == reply);
+            if let Some(mark) = self.agreement(same.map(|(replica, _)| replica)) {
+                return Some((reply, mark));
+            }
+        }
+        heard.into_iter().next().map(|(_, reply)| (reply, Mark::Reported))
+    }
+
+    /// The mark of a fact that these distinct replicas state, if they are enough to include a correct member.
+    pub(super) fn agreement<'a>(&self, of: impl Iterator<Item = &'a Member>) -> Option<Mark> {
+        let members = self.chain.members();
+        let is_member = |it: &&Member| members.members().iter().any(|member| member.key == it.key);
+        if !self.replicas_may_lie() {
+            return Some(Mark::Reported);
+        }
+        (of.filter(is_member).count() >= members.sizes().f_plus_one()).then_some(Mark::Agreed)
+    }
+
+    /// Notes why a replica was of no use, and asks it last from now on.
+    pub(super) fn pass_over(&mut self, replica: &Member, why: NoReply) {
+        if let NoReply::Wrong(fault) = &why
+            && self.suspects.iter().all(|suspect| suspect.member.id != replica.id)
+        {
+            self.suspects.push(Suspect { member: replica.clone(), fault: fault.clone() });
+        }
+        self.failures.insert(replica.id, why);
+        self.replicas.sort_by_key(|other| other.id == replica.id);
+    }
+
+    /// The error after no replica gave a usable reply. `what` is the object of "cannot fetch".
+    pub(super) fn unavailable(&self, what: &str) -> BrowseError {
+        BrowseError::Unavailable(format!("cannot fetch {what}: {}", self.reasons()))
+    }
+
+    /// The error after no replica replied at all.
+    pub(super) fn unreachable(&self) -> BrowseError {
+        let mut failures = self.failures.values();
+        if failures.clone().any(|why| matches!(why, NoReply::OlderRelease)) {
+            return BrowseError::OlderRelease;
+        }
+        let rejection = failures.find_map(|why| {
+            let NoReply::Down(Down::Rejected { reason, foreign }) = why else { return None };
+            Some(ClientError::Rejected { reason: reason.clone(), foreign: *foreign }.into())
+        });
+        let none = "cannot reach any replica; `conclave doctor` says why";
+        rejection.unwrap_or_else(|| BrowseError::Unavailable(none.to_owned()))
+    }
+
+    /// Says for each replica why it was of no use.
+    pub(super) fn reasons(&self) -> String {
+        let mut by_reason: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for (id, why) in &self.failures {
+            by_reason.entry(why.to_string()).or_default().push(id.to_string());
+        }
+        let clauses = by_reason.iter().map(|(why, ids)| match ids.as_slice() {
+            [id] => format!("replica {id} {why}"),
+            ids => format!("each of replicas {} {why}", ids.join(", ")),
+        });
+        let clauses: Vec<String> = clauses.collect();
+        if clauses.is_empty() { "too few replicas have it".to_owned() } else { clauses.join("; ") }
+    }
+
+    /// Asks for the organizations of the clients that the genesis does not list.
+    pub(super) async fn learn_clients(&mut self, clients: impl IntoIterator<Item = ClientId>) {
+        let unknown = clients.into_iter().filter(|it| !self.organizations.contains_key(it));
+        let unknown = Vec::from_iter(unknown.collect::<BTreeSet<_>>());
+        for clients in unknown.chunks(ITEMS_MAX) {
+            let query = Query::Organizations(clients.to_vec());
+            if let Some((Reply::Organizations(names), mark)) = self.agreed(&query).await {
+                let marked = |name: String| (printable_start(&name, NAME_MAX), mark);
+                let names = names.into_iter().map(|name| name.map(marked));
+                self.organizations.extend(clients.iter().copied().zip(names));
+            }
+        }
+    }
+
+    pub(super) fn author(&self, client: ClientId) -> Author {
+        Author { client, organization: self.organizations.get(&client).cloned().flatten() }
+    }
+}
+
+/// The replicas to which a client connects.
+pub(super) async fn members(client: &Client) -> Result<Vec<Member>, ClientError> {
+    let (reply, members) = oneshot::channel();
+    client.browse(Browse::Members(reply)).await?;
+    members.await.map_err(|_| ClientError::Stopped)
+}
+
+async fn ask(
+    client: &Client,
+    replica: &Member,
+    query: &Query,
+    patience: Duration,
+) -> Result<Reply, NoReply> {
+    let lost = || NoReply::Down(Down::Lost("the connection ended".to_owned()));
+    let attempts = async {
+        let mut retries = 0;
+        loop {
+            let (reply, received) = oneshot::channel();
+            let command = Browse::Ask(replica.id, query.clone(), reply);
+            client.browse(command).await.map_err(|_| lost())?;
+            match received.await.map_err(|_| lost())? {
+                Ok(Reply::Unavailable(Unavailable::Behind(_) | Unavailable::Busy))
+                    if retries < RETRIES.0 =>
+                {
+                    retries += 1;
+                    sleep(RETRIES.1).await;
+                }
+                Ok(Reply::Unavailable(why)) => return Err(NoReply::Unavailable(why)),
+                Ok(reply) => return Ok(reply),
+                Err(NotAsked::Connecting) => sleep(CONNECTING).await,
+                Err(NotAsked::Down(down)) => return Err(NoReply::Down(down)),
+                Err(NotAsked::OlderRelease) => return Err(NoReply::OlderRelease),
+            }
+        }
+    };
+    timeout(patience, attempts).await.unwrap_or(Err(NoReply::Silent))
+}

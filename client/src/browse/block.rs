@@ -1,0 +1,219 @@
+//! Fetches blocks with their signers, and the receipts of their requests.
+
+use conclave_config::Protocol;
+use conclave_consensus::clients::browse_wire::{Entry, Query, Reply, Unavailable};
+use conclave_consensus::clients::receipt::Receipt;
+use conclave_consensus::common::membership::{Member, Membership};
+use conclave_consensus::common::message::{BlockHeader, SignedRequest};
+use conclave_consensus::common::types::Sequence;
+use conclave_consensus::execution::ledger::results_tree;
+use conclave_consensus::execution::sessions::RequestPosition;
+use conclave_crypto::signature::Signature;
+
+use super::asking::NoReply;
+use super::headers::Attested;
+use super::{Author, BrowseError, Browser, Mark};
+use crate::error::ClientError;
+
+/// A block, with all of its requests or some of them.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Block {
+    /// Its header.
+    pub header: BlockHeader,
+    /// The mark of the header, the count and the requests.
+    pub mark: Mark,
+    /// The quorum whose signatures decided the batch; this client checked them. Later votes are not kept, so a replica
+    /// that is not listed did nothing wrong. Empty where replicas sign nothing.
+    pub signers: Vec<Signer>,
+    /// The number of members in the block's epoch.
+    pub members: usize,
+    /// The number of requests in the block.
+    pub count: u32,
+    /// The requests that were asked for, in order.
+    pub requests: Vec<BlockRequest>,
+}
+
+/// A signature of a commit certificate.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Signer {
+    /// The replica that signed.
+    pub member: Member,
+    /// Its signature.
+    pub signature: Signature,
+}
+
+/// A request of a block.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct BlockRequest {
+    /// Its index in the block, from 0.
+    pub index: u32,
+    /// The client that signed it.
+    pub author: Author,
+    /// The request.
+    pub request: SignedRequest,
+    /// Its [`Outcome`](conclave_consensus::common::outcome::Outcome), in canonical encoding.
+    pub result: Vec<u8>,
+}
+
+impl Browser {
+    /// Fetches a block with at most `limit` of its requests, from the one at index `from` on.
+    ///
+    /// # Errors
+    /// [`BrowseError::NoBlock`] if the ledger has not reached the height, or when no replica has the block.
+    pub async fn block(
+        &mut self,
+        height: Sequence,
+        from: u32,
+        limit: u32,
+    ) -> Result<Block, BrowseError> {
+        let Attested { header, mark, .. } = self.header(height).await?;
+        // The path of the first request proves the count.
+        let mut signers = Vec::new();
+        let first = self.page(&header, 0, 1, |browser, certificate, _| {
+            signers = browser.signers(&header, certificate)?;
+            Ok(())
+        });
+        let count = first.await?.first().map_or(0, |entry| entry.path.count);
+        let (mut entries, mut next) = (Vec::new(), from);
+        let end = count.min(from.saturating_add(limit));
+        while next < end {
+            let page = self.page(&header, next, end - next, |_, _, _| Ok(())).await?;
+            next = page.last().map_or(end, |last| last.path.index + 1);
+            entries.extend(page);
+        }
+        let clients = entries.iter().map(|entry| entry.request.key().client);
+        self.learn_clients(Vec::from_iter(clients)).await;
+        let request = |Entry { request, result, path, .. }| {
+            let author = self.author(request.key().client);
+            BlockRequest { index: path.index, author, request, result }
+        };
+        let requests = entries.into_iter().map(request).collect();
+        let members = self.chain.members_of(header.epoch).members().len();
+        Ok(Block { header, mark, signers, members, count, requests })
+    }
+
+    /// Assembles and verifies the receipt of a request of any block. It discloses the whole transaction.
+    ///
+    /// # Errors
+    /// When the cluster has no receipts, or fewer than f+1 members of the block's epoch attest the block.
+    pub async fn receipt(&mut self, position: RequestPosition) -> Result<Receipt, BrowseError> {
+        let RequestPosition { height, index } = position;
+        if !self.replicas_may_lie() {
+            let why = "this cluster has no receipts: its replicas are trusted not to lie";
+            return Err(ClientError::Invalid(why.to_owned()).into());
+        }
+        let Attested { header, mark, attestations } = self.header(height).await?;
+        if mark == Mark::Agreed {
+            return Err(BrowseError::Unavailable(format!(
+                "too few of the replicas that decided block {height} are left to sign a new receipt for it"
+            )));
+        }
+        if mark == Mark::Reported {
+            return Err(self.unavailable(&format!("enough attestations of block {height}")));
+        }
+        let epochs = self.chain.links_before(header.epoch).to_vec();
+        let mut receipt = None;
+        let page = self.page(&header, index, 1, |browser, _, entries| {
+            let Some(Entry { request, result, path, .. }) = entries.first().cloned() else {
+                return Err(NoReply::Unavailable(Unavailable::Missing(height)));
+            };
+            let (header, attestations) = (header.clone(), attestations.clone());
+            let made =
+                Receipt { request, result, path, header, attestations, epochs: epochs.clone() };
+            // The path does not cover the client's signature, which the replica may have changed.
+            made.verify(browser.client.genesis(), &[]).map_err(|error| {
+                NoReply::Wrong(format!("sent a request that makes no receipt ({error})"))
+            })?;
+            receipt = Some(made);
+            Ok(())
+        });
+        page.await?;
+        receipt.ok_or_else(|| self.unavailable(&format!("request {index} of block {height}")))
+    }
+
+    /// All requests of a block, one page at a time, so that a large block is never in memory as a whole.
+    pub(super) async fn visit(
+        &mut self,
+        height: Sequence,
+        mut visitor: impl FnMut(&Entry),
+    ) -> Result<(), BrowseError> {
+        let header = self.header(height).await?.header;
+        let mut next = 0;
+        // Each page but that of an empty block ends at a higher index.
+        loop {
+            let page = self.page(&header, next, u32::MAX, |_, _, _| Ok(())).await?;
+            page.iter().for_each(&mut visitor);
+            match page.last() {
+                Some(last) if last.path.index + 1 < last.path.count => next = last.path.index + 1,
+                Some(_) | None => return Ok(()),
+            }
+        }
+    }
+
+    /// Asks one replica after another for consecutive requests of a block until a reply is right. It has at least one
+    /// request unless the block is empty. `accept` makes further checks of the certificate and the entries.
+    async fn page(
+        &mut self,
+        header: &BlockHeader,
+        index: u32,
+        limit: u32,
+        mut accept: impl FnMut(&Self, &[u8], &[Entry]) -> Result<(), NoReply>,
+    ) -> Result<Vec<Entry>, BrowseError> {
+        let height = header.height;
+        let query = Query::Block { from: RequestPosition { height, index }, limit };
+        let is_empty = header.results_root == results_tree(&[]).root();
+        for replica in self.replicas.clone() {
+            let why = match self.ask(&replica, &query).await {
+                Ok(Reply::Block { certificate, mut entries }) => {
+                    entries.truncate(limit as usize);
+                    let positions =
+                        (index..u32::MAX).map(|index| RequestPosition { height, index });
+                    let is_in_order =
+                        entries.iter().map(Entry::position).eq(positions.take(entries.len()));
+                    let why = if entries.is_empty() && !is_empty {
+                        Some(NoReply::Unavailable(Unavailable::Missing(height)))
+                    } else if is_in_order {
+                        self.check(&entries).await.1
+                    } else {
+                        Some(NoReply::Wrong(format!("left out a transaction of block {height}")))
+                    };
+                    match why.or_else(|| accept(self, &certificate, &entries).err()) {
+                        Some(why) => why,
+                        None => return Ok(entries),
+                    }
+                }
+                Ok(_) => NoReply::unfitting(),
+                Err(why) => why,
+            };
+            self.pass_over(&replica, why);
+        }
+        Err(self.unavailable(&format!("block {height}")))
+    }
+
+    /// Checks a commit certificate with the members of the block's epoch.
+    fn signers(&self, header: &BlockHeader, certificate: &[u8]) -> Result<Vec<Signer>, NoReply> {
+        let protocol = self.client.genesis().protocol.parse::<Protocol>();
+        let (Some(members), Ok(protocol)) = (self.members_at(header), protocol) else {
+            return Ok(Vec::new());
+        };
+        // A commit certificate does not depend on which replica led first.
+        let members = members.members().to_vec();
+        let membership = Membership { epoch: header.epoch, first: 0, members };
+        let height = header.height;
+        let signatures =
+            protocol.signers(&membership, header, certificate).map_err(|_| {
+                match self.headers.get(&height) {
+                    Some(attested) if attested.mark > Mark::Reported => {
+                        NoReply::Wrong(format!("forged the certificate of block {height}"))
+                    }
+                    Some(_) | None => NoReply::Unavailable(Unavailable::Missing(height)),
+                }
+            })?;
+        let signer =
+            |(id, signature)| Some(Signer { member: membership.member(id)?.clone(), signature });
+        Ok(signatures.into_iter().filter_map(signer).collect())
+    }
+}

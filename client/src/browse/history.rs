@@ -1,0 +1,353 @@
+//! Fetches the history of a key, and proves that no version is missing.
+//!
+//! An ordered read gives the key's version and the heights that created and last changed it. No delete lies between
+//! these heights, so every put of the key in between belongs to the present life, and its proven result holds its
+//! version. The history is complete if these versions fall to 1 without a gap. The replicas' links only say where to
+//! look. The creating block may also hold an earlier life with the same versions, so it is read whole.
+//!
+//! Nothing in the state tells how many lives a key had before, or at which version they ended. Their changes are
+//! proven one by one, but that none is missing is only agreed.
+
+use conclave_consensus::clients::browse_wire::{Entry, PageEnd, Query, Reply};
+use conclave_consensus::clients::read_wire::Consistency;
+use conclave_consensus::common::membership::Member;
+use conclave_consensus::common::types::{ClientId, Sequence, Timestamp};
+use conclave_consensus::execution::kv::{KeyChange, KeyValue, changes_of};
+use conclave_consensus::execution::sessions::RequestPosition;
+use serde_bytes::ByteBuf;
+
+use super::asking::NoReply;
+use super::{Author, BrowseError, Browser, Mark};
+
+/// How much of a history is wanted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct HistoryOptions {
+    /// The most versions of the present life, the newest first.
+    pub versions_max: u64,
+    /// The oldest version that is wanted.
+    pub oldest_version: u64,
+    /// The most changes of earlier lives. They are fetched only if the present life is listed down to version 1.
+    pub earlier_max: usize,
+}
+
+impl Default for HistoryOptions {
+    /// Up to 1,000 versions, and the last delete before them.
+    fn default() -> Self {
+        Self { versions_max: 1000, oldest_version: 1, earlier_max: 1 }
+    }
+}
+
+/// The history of a key.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct History {
+    /// The height at which the key was read.
+    pub height: Sequence,
+    /// The key's version then; 0 if it was absent.
+    pub version: u64,
+    /// The versions of the present life, the newest first and without a gap.
+    pub current: Vec<Change>,
+    /// The mark of the statement that `current` is right and has no gap.
+    pub mark: Mark,
+    /// The older versions that were wanted and that no replica could prove.
+    pub gap: Option<Gap>,
+    /// The lives that deletes ended, or why they cannot be listed; `None` if they were not asked for.
+    pub earlier: Option<Result<EarlierLives, String>>,
+}
+
+/// Versions that are missing from a history: all from 1 to `newest`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Gap {
+    /// The newest missing version.
+    pub newest: u64,
+    /// The reason, for each replica.
+    pub reason: String,
+}
+
+/// The changes of a key before its present life.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct EarlierLives {
+    /// The changes, the newest first. The first is a delete.
+    pub changes: Vec<Change>,
+    /// The mark of the statement that none of them is left out.
+    pub mark: Mark,
+    /// Whether older changes may exist.
+    pub more: bool,
+}
+
+/// One put or delete of a key.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Change {
+    /// The version and value, or the delete.
+    pub change: KeyChange,
+    /// The request that made it, for [`Browser::receipt`].
+    pub position: RequestPosition,
+    /// The ledger's time of its block.
+    pub timestamp: Timestamp,
+    /// The client that signed the request.
+    pub author: Author,
+    /// The mark of all of this but the organization.
+    pub mark: Mark,
+}
+
+/// A change from a checked entry.
+#[derive(Clone)]
+struct Found {
+    change: KeyChange,
+    position: RequestPosition,
+    client: ClientId,
+}
+
+/// The walk through the present life of a key.
+struct Walk<'a> {
+    key: &'a [u8],
+    created: Sequence,
+    /// The changes that are still wanted lie before this position.
+    before: RequestPosition,
+    /// The version that has to come next.
+    next: u64,
+    /// The oldest version that is wanted, at least 1.
+    oldest: u64,
+    found: Vec<Found>,
+}
+
+impl Browser {
+    /// Fetches the history of a key. Where replicas may lie, this orders one read, which adds a block.
+    ///
+    /// # Errors
+    /// When the key cannot be read. Versions that cannot be fetched are a [`Gap`] in the result.
+    pub async fn history(
+        &mut self,
+        key: &[u8],
+        options: HistoryOptions,
+    ) -> Result<History, BrowseError> {
+        let client = self.client.clone().with_consistency(Consistency::Linearizable);
+        let (row, read) = client.get(key).await?;
+        let height = read.height;
+        // The read may have shown the client new members.
+        let members = super::asking::members(&client).await?;
+        if members.iter().any(|member| !self.replicas.contains(member)) {
+            self.replicas = members;
+            self.learn_epochs().await?;
+        }
+        let mut walk = self.begin(key, row, height).await?;
+        let version = walk.next;
+        let fitting = version.saturating_sub(options.versions_max).saturating_add(1);
+        walk.oldest = options.oldest_version.max(fitting);
+        self.walk(&mut walk).await;
+        let gap = (!walk.is_done()).then(|| Gap { newest: walk.next, reason: self.reasons() });
+        let earlier = if walk.next == 0 && options.earlier_max > 0 {
+            let including = |RequestPosition { height, index }| RequestPosition {
+                height,
+                index: index.saturating_add(1),
+            };
+            let before = walk.found.last().map_or(end_of(height), |it| including(it.position));
+            Some(self.earlier_lives(key, before, options.earlier_max).await)
+        } else {
+            None
+        };
+        let current = self.described(walk.found).await;
+        let read = if self.replicas_may_lie() { Mark::Proven } else { Mark::Reported };
+        // The read's own block counts too, if it decided where the walk began.
+        let own = self.headers.get(&height).map(|attested| attested.mark);
+        let mark = current.iter().map(|change| change.mark).chain(own).fold(read, Mark::min);
+        Ok(History { height, version, current, mark, gap, earlier })
+    }
+
+    /// All changes of a key in one block, the newest first. This adds no block.
+    ///
+    /// # Errors
+    /// As [`Self::block`].
+    pub async fn changes_in(
+        &mut self,
+        key: &[u8],
+        height: Sequence,
+    ) -> Result<Vec<Change>, BrowseError> {
+        let found = self.found_in(key, height).await?;
+        Ok(self.described(found).await)
+    }
+
+    /// Finds the version and the heights with which the walk begins.
+    ///
+    /// A read reports heights that are one too low if its own block changes the key again. In that case the walk begins
+    /// at the end of that block.
+    async fn begin<'a>(
+        &mut self,
+        key: &'a [u8],
+        row: Option<KeyValue>,
+        height: Sequence,
+    ) -> Result<Walk<'a>, BrowseError> {
+        let (mut created, mut modified, mut version) = row.map_or((height, height, 0), |row| {
+            (row.create_revision, row.mod_revision, row.version)
+        });
+        if version > 0 && modified.next() >= height {
+            let own = self.found_in(key, height).await?;
+            if let Some(last) = own.first() {
+                (modified, version) = (height, last.change.version().unwrap_or(0));
+            }
+            if own.iter().any(|found| found.change.creates()) {
+                created = height;
+            }
+        }
+        let before = end_of(modified);
+        Ok(Walk { key, created, before, next: version, oldest: 1, found: Vec::new() })
+    }
+
+    /// Takes versions from one replica for as long as they hold, and then from the next one.
+    async fn walk(&mut self, walk: &mut Walk<'_>) {
+        let mut creating: Option<Vec<Found>> = None;
+        for replica in self.replicas.clone() {
+            let stopped = self.follow(&replica, walk).await;
+            if walk.is_done() {
+                return;
+            }
+            if creating.is_none() {
+                creating = self.found_in(walk.key, walk.created).await.ok();
+            }
+            // Of the creating block, only the changes from the last version 1 on belong to the present life.
+            let newest = creating.iter().flatten().next().map(|found| found.change.version());
+            if newest == Some(Some(walk.next)) {
+                return walk.take(creating.into_iter().flatten());
+            }
+            match stopped {
+                Err(why) => self.pass_over(&replica, why),
+                Ok(()) if newest.is_some() => self.pass_over(&replica, walk.left_out()),
+                Ok(()) => return,
+            }
+        }
+    }
+
+    /// Follows one replica's links until it claims that only the creating block is left.
+    async fn follow(&mut self, replica: &Member, walk: &mut Walk<'_>) -> Result<(), NoReply> {
+        // Each round takes at least one version, or ends.
+        while !walk.is_done() && walk.before.height > walk.created {
+            let limit = u32::try_from(walk.next - walk.oldest + 1).unwrap_or(u32::MAX);
+            let (key, before) = (ByteBuf::from(walk.key), walk.before);
+            let query = Query::Changes { key, before, limit, earlier_lives: false };
+            let Reply::Changes { mut entries, end } = self.ask(replica, &query).await? else {
+                return Err(NoReply::unfitting());
+            };
+            let above = entries.iter().take_while(|entry| entry.height > walk.created).count();
+            let is_last = entries.is_empty() || above < entries.len();
+            entries.truncate(above.min(limit as usize));
+            if entries.iter().any(|entry| entry.position() >= before) {
+                return Err(walk.left_out());
+            }
+            let (holding, fault) = self.check(&entries).await;
+            for entry in &entries[..holding] {
+                let changes = found_in_entry(walk.key, entry);
+                let newest = changes.first().and_then(|found| found.change.version());
+                if walk.is_done() {
+                    return Ok(());
+                } else if newest != Some(walk.next) {
+                    return Err(walk.left_out());
+                }
+                walk.take(changes);
+            }
+            match (fault, end) {
+                (Some(why), _) => return Err(why),
+                (None, PageEnd::Unavailable(why)) => return Err(NoReply::Unavailable(why)),
+                (None, PageEnd::More) if !is_last => {}
+                (None, PageEnd::More | PageEnd::Complete) => break,
+            }
+        }
+        Ok(())
+    }
+
+    /// Lists the changes from the last delete before a position on, from pages on which the replicas agree.
+    async fn earlier_lives(
+        &mut self,
+        key: &[u8],
+        mut before: RequestPosition,
+        changes_max: usize,
+    ) -> Result<EarlierLives, String> {
+        let (mut found, mut mark, mut more) = (Vec::new(), Mark::Agreed, true);
+        // Only the request that created the key and the read's own block add no change, so the list grows.
+        while more && found.len() < changes_max {
+            let limit = u32::try_from(changes_max - found.len()).unwrap_or(u32::MAX);
+            let (key_bytes, limit) = (ByteBuf::from(key), limit.saturating_add(1));
+            let query = Query::Changes { key: key_bytes, before, limit, earlier_lives: true };
+            let Some((Reply::Changes { entries, end }, agreed)) = self.agreed(&query).await else {
+                return Err(self.reasons());
+            };
+            let unproven = || "the replicas do not agree on them".to_owned();
+            let is_stuck = entries.is_empty() && end == PageEnd::More;
+            if is_stuck || self.check(&entries).await.1.is_some() {
+                return Err(unproven());
+            }
+            for entry in &entries {
+                let changes = found_in_entry(key, entry);
+                if changes.is_empty() || entry.position() >= before {
+                    return Err(unproven());
+                }
+                before = entry.position();
+                // The puts after the last delete belong to the present life.
+                let is_first = found.is_empty();
+                let is_present = |it: &Found| is_first && it.change != KeyChange::Delete;
+                found.extend(changes.into_iter().skip_while(is_present));
+            }
+            if let PageEnd::Unavailable(why) = end {
+                return Err(format!("each replica that replied {why}"));
+            }
+            (mark, more) = (mark.min(agreed), end == PageEnd::More);
+        }
+        more |= found.len() > changes_max;
+        found.truncate(changes_max);
+        Ok(EarlierLives { changes: self.described(found).await, mark, more })
+    }
+
+    /// Reads a whole block, and returns its changes of a key, the newest first.
+    async fn found_in(&mut self, key: &[u8], height: Sequence) -> Result<Vec<Found>, BrowseError> {
+        let mut found = Vec::new();
+        self.visit(height, |entry| found.extend(found_in_entry(key, entry).into_iter().rev()))
+            .await?;
+        found.reverse();
+        Ok(found)
+    }
+
+    async fn described(&mut self, found: Vec<Found>) -> Vec<Change> {
+        self.learn_clients(Vec::from_iter(found.iter().map(|found| found.client))).await;
+        let describe = |Found { change, position, client }| {
+            let attested = self.headers.get(&position.height)?;
+            let (timestamp, mark) = (attested.header.timestamp, attested.mark);
+            Some(Change { change, position, timestamp, author: self.author(client), mark })
+        };
+        found.into_iter().filter_map(describe).collect()
+    }
+}
+
+impl Walk<'_> {
+    fn is_done(&self) -> bool {
+        self.next < self.oldest
+    }
+
+    /// Takes changes, the newest first, for as long as each is the next version and is wanted.
+    fn take(&mut self, changes: impl IntoIterator<Item = Found>) {
+        for found in changes {
+            if self.is_done() || found.change.version() != Some(self.next) {
+                return;
+            }
+            (self.before, self.next) = (found.position, self.next - 1);
+            self.found.push(found);
+        }
+    }
+
+    fn left_out(&self) -> NoReply {
+        NoReply::Wrong(format!("left out version {}", self.next))
+    }
+}
+
+/// The changes of a key by one request, the newest first.
+fn found_in_entry(key: &[u8], entry: &Entry) -> Vec<Found> {
+    let (position, client) = (entry.position(), entry.request.key().client);
+    let changes = changes_of(key, &entry.request, &entry.result).into_iter();
+    changes.rev().map(|change| Found { change, position, client }).collect()
+}
+
+fn end_of(height: Sequence) -> RequestPosition {
+    RequestPosition { height, index: u32::MAX }
+}

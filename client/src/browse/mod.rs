@@ -1,0 +1,190 @@
+//! Fetches blocks, the histories of keys, receipts and evidence from a running cluster, and checks them.
+//!
+//! A [`Browser`] returns each fact with its [`Mark`]. It trusts no single replica: it takes contents from one, checks
+//! them against headers that f+1 attest, and turns to the next replica if they are wrong or incomplete. The replicas
+//! that it caught doing that are its [`Suspect`]s.
+//!
+//! ```no_run
+//! # async fn example(client: conclave_client::Client) -> Result<(), conclave_client::browse::BrowseError> {
+//! use conclave_client::browse::{Browser, HistoryOptions};
+//!
+//! let mut browser = Browser::open(&client).await?;
+//! let history = browser.history(b"shipment/7", HistoryOptions::default()).await?;
+//! for change in &history.current {
+//!     println!("{:?} in block {} ({})", change.change, change.position.height, change.mark);
+//! }
+//! # Ok(())
+//! # }
+//! ```
+
+mod asking;
+mod block;
+mod evidence;
+mod headers;
+mod history;
+mod keys;
+
+pub use block::{Block, BlockRequest, Signer};
+pub use history::{Change, EarlierLives, Gap, History, HistoryOptions};
+pub use keys::{Child, Children};
+
+use conclave_config::ExitCode;
+use conclave_consensus::common::epoch_chain::EpochChain;
+use conclave_consensus::common::membership::Member;
+use conclave_consensus::common::types::{ClientId, ReplicaId, Sequence};
+use std::collections::BTreeMap;
+use std::fmt;
+
+use crate::client::Client;
+use crate::error::ClientError;
+use asking::NoReply;
+use headers::Attested;
+
+/// How certain a fact is, from the least certain to the most.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Mark {
+    /// It is one replica's word. Where replicas are trusted not to lie, every fact is.
+    Reported,
+    /// f+1 replicas say the same.
+    Agreed,
+    /// This client checked the signatures.
+    Proven,
+}
+
+impl fmt::Display for Mark {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Reported => "reported",
+            Self::Agreed => "agreed",
+            Self::Proven => "proven",
+        })
+    }
+}
+
+/// The client that signed a request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Author {
+    /// Its key.
+    pub client: ClientId,
+    /// Its organization, which the genesis proves or the replicas name; `None` if neither knows the client.
+    pub organization: Option<(String, Mark)>,
+}
+
+/// A replica whose reply contradicts what was proven or agreed. Its reply was not used. Replies are not signed, so
+/// this is no evidence for others.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Suspect {
+    /// The replica.
+    pub member: Member,
+    /// Its fault, as the end of a sentence, such as `left out version 3`.
+    pub fault: String,
+}
+
+impl fmt::Display for Suspect {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "replica {} of {} {}", self.member.id, self.member.organization, self.fault)
+    }
+}
+
+/// The reason why a [`Browser`] has no result. Its text is one sentence.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum BrowseError {
+    /// The client failed.
+    #[error(transparent)]
+    Client(#[from] ClientError),
+    /// The ledger has not reached this height, or the height is 0.
+    #[error("there is no block {height}; {}", blocks_so_far(*.tip))]
+    NoBlock {
+        /// The height that was asked for.
+        height: Sequence,
+        /// The last block, as the replicas report it.
+        tip: Option<Sequence>,
+    },
+    /// The key, version or evidence does not exist, and the text says which.
+    #[error("{0}")]
+    NotFound(String),
+    /// No replica that can be reached knows these queries.
+    #[error(
+        "the replicas run an older release, which does not serve blocks, histories or evidence; upgrade them first"
+    )]
+    OlderRelease,
+    /// Too few replicas gave a usable reply, and the text says why.
+    #[error("{0}")]
+    Unavailable(String),
+}
+
+impl BrowseError {
+    /// The exit code of a process that ends with this error.
+    #[must_use]
+    pub fn exit_code(&self) -> ExitCode {
+        match self {
+            Self::Client(error) => error.exit_code(),
+            Self::NoBlock { .. } | Self::NotFound(_) | Self::OlderRelease => ExitCode::Error,
+            Self::Unavailable(_) => ExitCode::Unreachable,
+        }
+    }
+}
+
+fn blocks_so_far(tip: Option<Sequence>) -> String {
+    match tip {
+        Some(Sequence(0)) => "the ledger has no blocks yet".to_owned(),
+        Some(tip) => format!("the ledger ends at block {tip} so far"),
+        None => "the first block is 1".to_owned(),
+    }
+}
+
+/// A short visit to the ledger, such as one command or one request of a page. It remembers the members, clients and
+/// headers that it has learned, so open a new one for the next visit.
+#[derive(Debug)]
+pub struct Browser {
+    client: Client,
+    chain: EpochChain,
+    /// The replicas, in the order in which they are asked for contents.
+    replicas: Vec<Member>,
+    /// The reason why each replica's last reply was of no use, if it was not.
+    failures: BTreeMap<ReplicaId, NoReply>,
+    headers: BTreeMap<Sequence, Attested>,
+    organizations: BTreeMap<ClientId, Option<(String, Mark)>>,
+    suspects: Vec<Suspect>,
+}
+
+impl Browser {
+    /// Finds the replicas that serve queries, and learns from them how the members changed.
+    ///
+    /// # Errors
+    /// When no replica serves queries.
+    pub async fn open(client: &Client) -> Result<Self, BrowseError> {
+        let genesis = client.genesis();
+        let chain = EpochChain::new(genesis).map_err(|error| {
+            ClientError::Invalid(format!("the genesis cannot be used: {error}"))
+        })?;
+        let mark = if genesis.faults().replicas_may_lie() { Mark::Proven } else { Mark::Reported };
+        let clients = genesis.clients.iter();
+        let organizations =
+            clients.map(|entry| (entry.key, Some((entry.organization.clone(), mark)))).collect();
+        let mut browser = Self {
+            client: client.clone(),
+            chain,
+            replicas: asking::members(client).await?,
+            failures: BTreeMap::new(),
+            headers: BTreeMap::new(),
+            organizations,
+            suspects: Vec::new(),
+        };
+        browser.learn_epochs().await?;
+        Ok(browser)
+    }
+
+    /// The replicas that were caught omitting or inventing something so far, each with its first fault.
+    #[must_use]
+    pub fn suspects(&self) -> &[Suspect] {
+        &self.suspects
+    }
+
+    fn replicas_may_lie(&self) -> bool {
+        self.chain.members().faults().replicas_may_lie()
+    }
+}

@@ -1,0 +1,85 @@
+//! Carries queries for blocks, histories and evidence to single replicas. The caller chooses the replica, checks the
+//! reply and keeps the time.
+
+use conclave_consensus::clients::browse_wire::{Frame, Query, Reply};
+use conclave_consensus::common::membership::Member;
+use conclave_consensus::common::types::ReplicaId;
+use conclave_consensus::common::wire::FRAME_BYTES_MAX;
+use std::collections::BTreeMap;
+use tokio::sync::oneshot;
+use tracing::warn;
+
+use super::Driver;
+use crate::connection::Down;
+
+/// A message from a [`Browser`](crate::browse::Browser) to the driver.
+#[derive(Debug)]
+pub(crate) enum Browse {
+    /// Asks which replicas the driver connects to.
+    Members(oneshot::Sender<Vec<Member>>),
+    /// Sends a query. The channel is closed if the connection ends before the reply.
+    Ask(ReplicaId, Query, oneshot::Sender<Result<Reply, NotAsked>>),
+}
+
+/// The reason why a query was not sent.
+#[derive(Debug)]
+pub(crate) enum NotAsked {
+    /// The first attempt to connect has not ended yet.
+    Connecting,
+    /// There is no connection.
+    Down(Down),
+    /// The replica runs a release that does not know these queries.
+    OlderRelease,
+}
+
+/// The queries in flight, by replica and token. Each has a caller that waits, or is removed with the next query.
+pub(super) type Queries = BTreeMap<(ReplicaId, u64), oneshot::Sender<Result<Reply, NotAsked>>>;
+
+impl Driver {
+    pub(super) fn browse(&mut self, browse: Browse) {
+        // A caller that gave up has dropped its end of the channel.
+        match browse {
+            Browse::Members(reply) => {
+                let members = self.replicas.values().map(|replica| replica.member.clone());
+                let _ = reply.send(members.collect());
+            }
+            Browse::Ask(id, query, reply) => match self.send_query(id, query) {
+                Ok(token) => {
+                    self.queries.retain(|_, caller| !caller.is_closed());
+                    self.queries.insert((id, token), reply);
+                }
+                Err(why) => drop(reply.send(Err(why))),
+            },
+        }
+    }
+
+    fn send_query(&mut self, id: ReplicaId, query: Query) -> Result<u64, NotAsked> {
+        let left = || NotAsked::Down(Down::Lost("it is no longer a member".to_owned()));
+        let replica = self.replicas.get_mut(&id).ok_or_else(left)?;
+        if !replica.connected {
+            return Err(replica.down.clone().map_or(NotAsked::Connecting, NotAsked::Down));
+        }
+        if !replica.can_be_browsed {
+            return Err(NotAsked::OlderRelease);
+        }
+        let token = self.next_token;
+        self.next_token += 1;
+        replica.link.queue(&Frame { token, body: query }.encode());
+        (replica.urgent, self.dirty) = (true, true);
+        Ok(token)
+    }
+
+    pub(super) fn on_browse_reply(&mut self, id: ReplicaId, bytes: &[u8]) {
+        match Frame::<Reply>::decode(bytes, FRAME_BYTES_MAX) {
+            Ok(Frame { token, body }) => {
+                if let Some(caller) = self.queries.remove(&(id, token)) {
+                    let _ = caller.send(Ok(body));
+                }
+            }
+            Err(error) => {
+                warn!(replica = id.0, %error, "sent a frame that cannot be decoded");
+                self.reset(id);
+            }
+        }
+    }
+}
