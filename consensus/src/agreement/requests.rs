@@ -25,9 +25,11 @@ use std::sync::Arc;
 mod decided;
 mod forwarding;
 mod pace;
+mod restriction;
 mod share;
 
 use decided::Decided;
+use restriction::Restriction;
 use share::{Account, Route, Shares};
 
 pub use forwarding::{FORWARD_ITEMS_MAX, frames, slow_link_ms};
@@ -51,6 +53,8 @@ pub enum Offered {
     Known,
     /// A cap is reached.
     Full,
+    /// No leader may order the request, see [`RequestQueue::restrict`].
+    Refused,
 }
 
 /// Requests of one client that one origin may hold here. A client's window is 1,024.
@@ -125,6 +129,7 @@ pub struct RequestQueue {
     shares_suspended: bool,
     full: Arc<BTreeSet<ClientId>>,
     decided: Decided,
+    restriction: Option<Restriction>,
 }
 
 impl RequestQueue {
@@ -199,6 +204,9 @@ impl RequestQueue {
 
     /// Takes a request in. `clock_ms` is the request clock, see `pbft/suspect.rs`.
     pub fn offer(&mut self, request: Arc<SignedRequest>, origin: Origin, clock_ms: u64) -> Offered {
+        if self.restriction.as_ref().is_some_and(|restriction| !restriction.admits(&request)) {
+            return Offered::Refused;
+        }
         let RequestKey { client, session, number } = request.key();
         let usage = self.usage.entry(origin).or_default();
         let bytes = request.wire_bytes();
@@ -353,13 +361,8 @@ impl RequestQueue {
         gone.push((session, number));
         for key in gone {
             if let Some(pending) = lane.pending.remove(&key) {
-                lane.arrivals.remove(&pending.arrival);
                 release(&mut self.usage, lane, &pending);
-                if pending.proposed {
-                    lane.proposed[Route::of(pending.origin) as usize] -= 1;
-                } else {
-                    self.unproposed -= 1;
-                }
+                self.unproposed -= usize::from(!pending.proposed);
             }
         }
         lane.forget_gone();
@@ -409,7 +412,6 @@ impl RequestQueue {
                     Origin::Forwarded(_) if keep_forwarded => lane.forwarded.push_back(key),
                     Origin::Forwarded(_) => {
                         if let Some(pending) = lane.pending.remove(&key) {
-                            lane.arrivals.remove(&pending.arrival);
                             release(&mut self.usage, lane, &pending);
                         }
                         continue;
@@ -430,7 +432,7 @@ impl RequestQueue {
     /// without an answer sends its request again.
     pub fn forget_pending(&mut self) {
         let decided = std::mem::take(&mut self.decided);
-        *self = Self { decided, ..Self::default() };
+        *self = Self { decided, restriction: self.restriction.take(), ..Self::default() };
     }
 
     /// Marks a request as proposed, because an undecided batch holds it. It is not proposed again.
@@ -497,7 +499,10 @@ fn set_pending(
     }
 }
 
+/// Takes a request that has left its lane out of all counts.
 fn release(usage: &mut BTreeMap<Origin, Usage>, lane: &mut Lane, pending: &Pending) {
+    lane.arrivals.remove(&pending.arrival);
+    lane.proposed[Route::of(pending.origin) as usize] -= usize::from(pending.proposed);
     if let Some(used) = usage.get_mut(&pending.origin) {
         used.items -= 1;
         used.bytes -= pending.request.wire_bytes();

@@ -67,7 +67,7 @@ impl RequestQueue {
                 true
             }
             Offered::Known => self.forward_again(&key, now_ms, pause_ms),
-            Offered::Full => false,
+            Offered::Full | Offered::Refused => false,
         }
     }
 

@@ -1,0 +1,54 @@
+//! Keeps requests out of the queue that no leader may order: those of revoked keys, and those above a lowered limit.
+//!
+//! If such a request stayed, its timer would depose one correct leader after another.
+
+use super::{RequestQueue, release, set_pending};
+use crate::common::authorize;
+use crate::common::configuration::Configuration;
+use crate::common::message::SignedRequest;
+use crate::common::types::ClientId;
+use conclave_crypto::{mistake, reached};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// The keys whose requests are ordered, and the configuration that limits their size.
+pub(super) struct Restriction {
+    senders: Arc<BTreeSet<ClientId>>,
+    configuration: Arc<Configuration>,
+}
+
+impl Restriction {
+    pub(super) fn admits(&self, request: &SignedRequest) -> bool {
+        let is_known = authorize::is_registered(&self.senders, &request.key().client);
+        let fits = request.bytes().len() <= self.configuration.request_bytes_max(request);
+        (is_known || mistake!("revoked-requests-wait"))
+            && (fits || mistake!("oversized-requests-wait"))
+    }
+}
+
+impl RequestQueue {
+    /// Drops the requests that are not from one of `senders` or are larger than `configuration` allows, and refuses
+    /// such requests from now on.
+    pub fn restrict(
+        &mut self,
+        senders: Arc<BTreeSet<ClientId>>,
+        configuration: Arc<Configuration>,
+    ) {
+        let restriction = Restriction { senders, configuration };
+        self.lanes.retain(|client, lane| {
+            let refused = lane.pending.iter().filter(|(_, it)| !restriction.admits(&it.request));
+            for key in refused.map(|(key, _)| *key).collect::<Vec<_>>() {
+                let Some(pending) = lane.pending.remove(&key) else { continue };
+                reached!("a request that may no longer be ordered leaves the queue");
+                release(&mut self.usage, lane, &pending);
+                self.unproposed -= usize::from(!pending.proposed);
+            }
+            set_pending(&mut self.shares, &mut self.full, lane, *client);
+            if let Some(turn) = lane.turn.filter(|_| lane.pending.is_empty()) {
+                self.turns.remove(&turn);
+            }
+            !lane.pending.is_empty()
+        });
+        self.restriction = Some(restriction);
+    }
+}
