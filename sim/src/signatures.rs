@@ -82,6 +82,7 @@ pub fn of(message: &Message, sender: ReplicaId, members: &Membership) -> Option<
         | Message::EpochEnd(_)
         | Message::Rejoin(_)
         | Message::OwnVotesQuery { .. }
+        | Message::Consents(_)
         | Message::OwnVotes(_) => None,
     }
 }

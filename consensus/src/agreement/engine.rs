@@ -278,6 +278,8 @@ pub enum Reason {
     PrimaryAsks,
     /// A view change did not end in time.
     ViewChangeOverdue,
+    /// A switch or a change of members or limits is pending, and the primary does not propose it in time.
+    ChangeOverdue,
 }
 
 impl Reason {
@@ -297,6 +299,7 @@ impl Reason {
             Self::Joined => "joined",
             Self::PrimaryAsks => "primary_asks",
             Self::ViewChangeOverdue => "view_change_overdue",
+            Self::ChangeOverdue => "change_overdue",
         }
     }
 }
@@ -318,6 +321,7 @@ impl fmt::Display for Reason {
             Self::Joined => "f+1 other replicas want to leave the view",
             Self::PrimaryAsks => "the primary itself wants to leave the view",
             Self::ViewChangeOverdue => "the change to this view did not end in time",
+            Self::ChangeOverdue => "a change of the version, the members or the limits is overdue",
         })
     }
 }
@@ -439,7 +443,7 @@ pub struct DecodeContext<P> {
     pub limits: Arc<crate::common::membership::Limits>,
     /// Decompressed keys and remembered verified signatures, shared by all decoders.
     pub verifier: Arc<Verifier>,
-    /// The clients that the genesis names. Forwarded requests of others are refused.
+    /// The keys whose requests are ordered. Forwarded requests of others are refused.
     pub clients: Arc<BTreeSet<ClientId>>,
     /// Clients whose queue here is full: their requests are refused before their signatures are checked.
     pub full: Arc<BTreeSet<ClientId>>,

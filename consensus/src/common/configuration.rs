@@ -30,6 +30,20 @@ pub struct Configuration {
     pub shortest_timeout_ms: u64,
 }
 
+/// The first version with the default limits and no voters.
+impl Default for Configuration {
+    fn default() -> Self {
+        let limits = Arc::<Limits>::default();
+        Self {
+            version: ClusterVersion::FIRST,
+            members: Vec::new(),
+            members_digest: Digest::ZERO,
+            shortest_timeout_ms: limits.view_change_timeout_ms,
+            limits,
+        }
+    }
+}
+
 impl Configuration {
     /// The configuration of epoch 0.
     #[must_use]
@@ -84,7 +98,7 @@ impl Configuration {
     /// Whether this batch holds nothing but one governance request, and so may exceed `batch_bytes_max`.
     #[must_use]
     pub fn spares_batch(&self, batch: &Batch) -> bool {
-        matches!(&batch.requests[..], [only] if self.spares(only) && only.wire_bytes() <= GOVERNANCE_BYTES_MAX)
+        matches!(&batch.requests[..], [only] if self.spares(only) && only.bytes().len() <= GOVERNANCE_BYTES_MAX)
     }
 
     fn spares(&self, request: &SignedRequest) -> bool {

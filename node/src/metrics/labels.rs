@@ -5,7 +5,7 @@ use conclave_consensus::agreement::engine::{Reason, Reject};
 use conclave_consensus::clients::read_wire::Consistency;
 
 /// Every reason for leaving a view.
-pub(super) const SUSPICIONS: [Reason; 12] = [
+pub(super) const SUSPICIONS: [Reason; 13] = [
     Reason::Stalled,
     Reason::Silent,
     Reason::RequestOverdue,
@@ -18,6 +18,7 @@ pub(super) const SUSPICIONS: [Reason; 12] = [
     Reason::Joined,
     Reason::PrimaryAsks,
     Reason::ViewChangeOverdue,
+    Reason::ChangeOverdue,
 ];
 
 /// Every kind of read.

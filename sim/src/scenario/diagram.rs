@@ -302,6 +302,7 @@ impl Diagram {
             | Message::FetchViewChange { .. }
             | Message::FetchDecided { .. }
             | Message::OwnVotesQuery { .. }
+            | Message::Consents(_)
             | Message::OwnVotes(_) => return None,
         })
     }

@@ -158,6 +158,7 @@ fn sender(message: &Message, input: &[u8]) -> ReplicaId {
         | Message::EpochEnd(_)
         | Message::OwnVotesQuery { .. }
         | Message::OwnVotes(_)
+        | Message::Consents(_)
         | Message::Proposed(_) => ReplicaId(if input.len().is_multiple_of(2) { 2 } else { 3 }),
     }
 }
@@ -212,6 +213,7 @@ fn sign(maker: &Maker, input: &[u8]) -> Option<Vec<u8>> {
         | Message::Stable(_)
         | Message::EpochEnd(_)
         | Message::OwnVotesQuery { .. }
+        | Message::Consents(_)
         | Message::OwnVotes(_) => return None,
     }
     Some(Pbft::encode(&message))

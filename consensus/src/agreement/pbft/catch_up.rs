@@ -13,7 +13,7 @@ use crate::common::message::Batch;
 use crate::common::types::{Epoch, ReplicaId, Sequence};
 use crate::common::wire;
 use conclave_crypto::digest::Digest;
-use conclave_crypto::reached;
+use conclave_crypto::{mistake, reached};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
@@ -51,6 +51,8 @@ pub(super) struct Peer {
     /// The last epoch whose end the peer was sent, and when.
     sent_end: Option<(Epoch, u64)>,
     sent_report_ms: Option<u64>,
+    /// The last epoch in which both this replica and the peer were known to be.
+    met_in: Epoch,
 }
 
 /// A run of decided batches that one peer was asked for.
@@ -95,6 +97,11 @@ impl CatchUp {
     pub(super) fn hears(&self, peer: ReplicaId, now_ms: u64) -> bool {
         let reported = self.peers.get(&peer).and_then(|peer| peer.reported_ms);
         reported.is_some_and(|last| now_ms < last + 3 * STATUS_MS)
+    }
+
+    /// The last STATUS of this peer, if it sent one lately.
+    pub(super) fn recent_report(&self, peer: ReplicaId, now_ms: u64) -> Option<&Report> {
+        self.peers.get(&peer)?.report.as_ref().filter(|_| self.hears(peer, now_ms))
     }
 
     /// Keeps a decided batch until it can be handed to the ledger, if it is near enough.
@@ -246,6 +253,12 @@ impl Pbft {
         let report = self.own_report();
         self.send_after(To::One(peer), Message::Status(report), 0);
         self.ask_own_votes(peer);
+        self.relay_consents(To::One(peer));
+        self.forward_again_to(peer);
+    }
+
+    /// Forwards all requests again if this peer is the primary, because it may not have got them.
+    fn forward_again_to(&mut self, peer: ReplicaId) {
         if !self.is_primary() && self.active && self.primary() == peer {
             let requests = self.queue.to_forward(self.now_ms);
             self.forward(requests);
@@ -291,12 +304,20 @@ impl Pbft {
             }
             return;
         }
+        // The peer has refused whatever this replica sent it before it entered the epoch. Writes would pause until a
+        // timer repeats that.
+        let arrives = std::mem::replace(&mut peer.met_in, epoch) < epoch
+            && self.configuration.is_governed()
+            && !mistake!("late-entrant-not-helped");
+        if arrives {
+            self.forward_again_to(from);
+        }
         let entered = |before: &Report| !before.active || before.view != report.view;
         if report.active && before.as_ref().is_none_or(entered) {
             // The peer sent its SUSPECT while its change to this view was late, and has entered the view since.
             self.suspicion.forget_peer(from, report.view);
         }
-        if !self.helps(lately) {
+        if !self.helps(lately && !arrives) {
             return self.fetch_decided();
         }
         let to = To::One(from);
@@ -305,9 +326,10 @@ impl Pbft {
         {
             self.send(to, Message::Stable(stable));
         }
-        let stuck = before.is_none_or(|before| {
-            before.decided == report.decided && before.stable == report.stable
-        });
+        let stuck = arrives
+            || before.is_none_or(|before| {
+                before.decided == report.decided && before.stable == report.stable
+            });
         if stuck && self.can_sign() {
             for message in self.own_checkpoints() {
                 self.send(to, message);
@@ -315,7 +337,8 @@ impl Pbft {
         }
         self.help_with_view(from, &report);
         if stuck && self.active && report.active && report.view == self.view {
-            self.resend_votes(from, &report);
+            let patience_ms = if arrives { 0 } else { self.base_timeout_ms() / 2 };
+            self.resend_votes(from, &report, patience_ms);
         }
         self.fetch_decided();
     }
@@ -345,7 +368,7 @@ impl Pbft {
             return;
         }
         if self.active {
-            if let Some(new_view) = self.changes.new_view.clone() {
+            if let Some(new_view) = self.changes.new_view.clone().filter(|_| self.is_voter()) {
                 reached!("a laggard is sent the NEW-VIEW");
                 self.send(To::One(from), Message::NewView(new_view));
             }
@@ -357,12 +380,13 @@ impl Pbft {
         }
     }
 
-    /// Sends a stuck peer this replica's votes of this view again, at the sequences that the peer lacks.
-    fn resend_votes(&mut self, to: ReplicaId, report: &Report) {
+    /// Sends a stuck peer this replica's votes of this view again, at the sequences that the peer lacks. A
+    /// proposal is sent again only if it is `patience_ms` old.
+    fn resend_votes(&mut self, to: ReplicaId, report: &Report, patience_ms: u64) {
         if !self.can_sign() {
             return;
         }
-        let (id, primary, patience_ms) = (self.id(), self.is_primary(), self.base_timeout_ms() / 2);
+        let (id, primary) = (self.id(), self.is_primary());
         let first = report.decided.max(report.stable).next();
         let last = first.plus(BODIES_AHEAD);
         let mut messages = Vec::new();

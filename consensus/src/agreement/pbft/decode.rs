@@ -17,13 +17,16 @@ use super::{BODIES_AHEAD, rules, vouching};
 use crate::agreement::engine::{DecodeContext, Reject};
 use crate::agreement::requests::FORWARD_ITEMS_MAX;
 use crate::common::authorize;
-use crate::common::membership::{Limits, Membership};
+use crate::common::configuration::Configuration;
+use crate::common::limits::{self, REPLICAS_MAX};
+use crate::common::membership::Membership;
 use crate::common::message::{
-    Attestation, Batch, Change, Checkpoint, CheckpointCertificate, CheckpointVote, EpochEnd,
-    Rejoin, SignedRequest, kind,
+    Attestation, Batch, Change, Checkpoint, CheckpointCertificate, CheckpointVote, Configure,
+    EpochEnd, Rejoin, SignedRequest, kind,
 };
 use crate::common::quorum::Faults;
 use crate::common::types::{Epoch, ReplicaId, Sequence, View};
+use crate::common::version::{self, ClusterVersion, Consent, Switch};
 use crate::common::wire;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::VerifyingKey;
@@ -33,9 +36,6 @@ use std::sync::Arc;
 
 /// The bytes with which a frame of PRE-PREPARE, PREPARE or COMMIT begins: variant and vote.
 const VOTE_BYTES: usize = 4 + 8 + 8 + 8 + 32 + 64;
-
-/// The most members that an epoch can have.
-const MEMBERS_MAX: usize = 1_000;
 
 /// Bytes of the largest VIEW-CHANGE of `n` members over a window of `window`.
 pub(super) const fn view_change_bytes_max(n: usize, window: usize) -> usize {
@@ -76,8 +76,7 @@ pub(super) fn decode(
     if bytes.len() > limit {
         return Err(Reject::Malformed("larger than its kind allows"));
     }
-    let key = context.progress.keys.get(&from).ok_or(Reject::Sender)?;
-    let decoder = Decoder { context, from, key };
+    let decoder = Decoder { context, from };
     // Of PRE-PREPARE and DECIDED, the part before the batch is checked first.
     if large == Some(Large::PrePrepare) {
         let head = rest.get(..VOTE_BYTES - 4).ok_or(Reject::Malformed("PRE-PREPARE"))?;
@@ -93,6 +92,12 @@ pub(super) fn decode(
         return Err(Reject::View);
     }
     let mut message: Message = parse(bytes)?;
+    if rules::needs_a_vote(&message) {
+        decoder.key()?;
+    }
+    if let Message::Forward(requests) = &mut message {
+        decoder.skip_refused(requests);
+    }
     decoder.check(&message)?;
     if let Message::PrePrepare(message) = &mut message {
         message.unchecked = vouching::left_to_others(context, message);
@@ -107,7 +112,6 @@ fn parse<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Result<T, Reject> {
 struct Decoder<'a> {
     context: &'a DecodeContext<Progress>,
     from: ReplicaId,
-    key: &'a VerifyingKey,
 }
 
 impl Decoder<'_> {
@@ -124,10 +128,8 @@ impl Decoder<'_> {
                 if *view < self.context.progress.view { Err(Reject::View) } else { Ok(()) }
             }
             Message::Forward(requests) => self.forward(requests),
-            Message::Body { batch, .. } => {
-                check_batch_size(batch, &self.context.limits)?;
-                Ok(())
-            }
+            Message::Body { batch, .. } => check_batch_size(batch, self.configuration()),
+            Message::Consents(consents) => self.consents(consents),
             Message::Decided(message) => self.decided(message),
             Message::Stable(certificate) => self.stable(certificate),
             Message::EpochEnd(end) => self.epoch_end(end),
@@ -135,7 +137,7 @@ impl Decoder<'_> {
             Message::OwnVotes(own) => self.own_votes(own),
             Message::Proposed(vote) => self.proposed(vote),
             Message::Status(report) => {
-                if report.changes.len() > MEMBERS_MAX {
+                if report.changes.len() > REPLICAS_MAX {
                     return Err(Reject::Cap("senders of VIEW-CHANGEs"));
                 }
                 Ok(())
@@ -145,6 +147,15 @@ impl Decoder<'_> {
             | Message::FetchDecided { .. }
             | Message::OwnVotesQuery { .. } => Ok(()),
         }
+    }
+
+    /// The key of the sender, if it is a voter.
+    fn key(&self) -> Result<&VerifyingKey, Reject> {
+        self.context.progress.keys.get(&self.from).ok_or(Reject::Sender)
+    }
+
+    fn configuration(&self) -> &Configuration {
+        &self.context.progress.configuration
     }
 
     fn epoch(&self, epoch: Epoch) -> Result<(), Reject> {
@@ -196,7 +207,7 @@ impl Decoder<'_> {
         if mistake!("vote-signature-unchecked") {
             return Ok(());
         }
-        self.key
+        self.key()?
             .verify(&statement.covered(&self.context.cluster, kind), signature)
             .map_err(|_| Reject::Signature(name))
     }
@@ -219,15 +230,19 @@ impl Decoder<'_> {
 
     fn pre_prepare(&self, message: &PrePrepare) -> Result<(), Reject> {
         let batch = &message.batch;
-        check_batch_size(batch, &self.context.limits)?;
+        check_batch_size(batch, self.configuration())?;
         if batch.digest() != message.vote.statement.digest {
             return Err(Reject::Protocol("PRE-PREPARE names another batch"));
         }
-        if let Some(Change::Rejoin(rejoin)) = &batch.change {
+        if let Some(change) = &batch.change {
             if !batch.requests.is_empty() || !batch.checkpoint {
                 return Err(Reject::Protocol("a change stands alone in a marked batch"));
             }
-            self.rejoin(rejoin, None)?;
+            match change {
+                Change::Rejoin(rejoin) => self.rejoin(rejoin, None)?,
+                Change::Version(switch) => self.switch(switch)?,
+                Change::Configure(configure) => self.configure(configure)?,
+            }
         }
         if vouching::left_to_others(self.context, message) {
             return self.request_sizes(&batch.requests);
@@ -236,6 +251,43 @@ impl Decoder<'_> {
             let forged = matches!(reason, Reject::Signature(_));
             if forged { forged_request(self.from, message) } else { reason }
         })
+    }
+
+    /// Checks that a switch will take effect. A void one would stop the replicas that cannot decode it, although their
+    /// operators were not left behind.
+    fn switch(&self, switch: &Switch) -> Result<(), Reject> {
+        let Configuration { version, members, .. } = self.configuration();
+        if switch.is_valid(*version, members, Faults::Byzantine, &self.context.cluster)
+            || mistake!("switch-prepared-unchecked")
+        {
+            return Ok(());
+        }
+        Err(Reject::Protocol("a switch without the consents that it needs"))
+    }
+
+    /// Checks that the epoch's version knows this change, and that a cluster could run with its voters and limits.
+    fn configure(&self, Configure { members, limits, .. }: &Configure) -> Result<(), Reject> {
+        if !self.configuration().is_governed() && !mistake!("encoding-above-version-prepared") {
+            return Err(Reject::Protocol("a change that the cluster's version does not know"));
+        }
+        let fits = (Faults::Byzantine.voters_min()..=REPLICAS_MAX).contains(&members.len())
+            && members.is_sorted_by(|one, next| one.id < next.id)
+            && limits::check(limits, members.len()).is_ok();
+        if fits { Ok(()) } else { Err(Reject::Protocol("voters or limits that no cluster has")) }
+    }
+
+    fn consents(&self, consents: &[Signed<Consent>]) -> Result<(), Reject> {
+        let Configuration { version, members, .. } = self.configuration();
+        if *version >= ClusterVersion::NEWEST {
+            return Err(Reject::Known);
+        }
+        if !consents.is_sorted_by(|one, next| one.value.replica < next.value.replica) {
+            return Err(Reject::Protocol("consents that are not in id order"));
+        }
+        if !consents.iter().all(|it| version::is_authentic(it, members, &self.context.cluster)) {
+            return Err(Reject::Signature("consent"));
+        }
+        Ok(())
     }
 
     /// Checks a proposal that a peer says it got from the primary of this view.
@@ -263,11 +315,26 @@ impl Decoder<'_> {
     }
 
     fn request_sizes(&self, requests: &[Arc<SignedRequest>]) -> Result<(), Reject> {
-        let largest = self.context.limits.request_bytes_max as usize;
-        if requests.iter().any(|request| request.bytes().len() > largest) {
-            return Err(Reject::Protocol("a request larger than the genesis allows"));
+        if !requests.iter().all(|request| self.fits(request)) {
+            return Err(Reject::Protocol("a request larger than the limits allow"));
         }
         Ok(())
+    }
+
+    fn fits(&self, request: &SignedRequest) -> bool {
+        request.bytes().len() <= self.configuration().request_bytes_max(request)
+    }
+
+    fn is_registered(&self, request: &SignedRequest) -> bool {
+        authorize::is_registered(&self.context.clients, &request.key().client)
+    }
+
+    /// Takes the requests out of a FORWARD that may not be ordered. Once clients and limits can change, a correct peer
+    /// may forward such a request, and waits for the others beside it.
+    fn skip_refused(&self, requests: &mut Vec<Arc<SignedRequest>>) {
+        if self.configuration().is_governed() && !mistake!("forward-refused-whole") {
+            requests.retain(|request| self.is_registered(request) && self.fits(request));
+        }
     }
 
     fn requests(&self, requests: &[Arc<SignedRequest>]) -> Result<(), Reject> {
@@ -284,10 +351,8 @@ impl Decoder<'_> {
         if requests.len() > FORWARD_ITEMS_MAX {
             return Err(Reject::Cap("forwarded requests"));
         }
-        // A correct replica accepts no clients that the genesis does not name. In the queue each of them would get
-        // turns of its own.
-        let registered = &self.context.clients;
-        if !requests.iter().all(|it| authorize::is_registered(registered, &it.key().client)) {
+        // In the queue each unknown client would get turns of its own.
+        if !requests.iter().all(|request| self.is_registered(request)) {
             return Err(Reject::Protocol("forwards a request of nobody that the genesis names"));
         }
         self.requests(requests)
@@ -308,7 +373,7 @@ impl Decoder<'_> {
         if mistake!("attestation-taken-for-checkpoint") && self.attests(vote) {
             return Ok(());
         }
-        vote.verify(self.key, &self.context.cluster).map_err(|_| Reject::Signature("CHECKPOINT"))
+        vote.verify(self.key()?, &self.context.cluster).map_err(|_| Reject::Signature("CHECKPOINT"))
     }
 
     /// Whether the vote carries the signature of an attestation, which replicas put under replies of that block.
@@ -317,7 +382,7 @@ impl Decoder<'_> {
         let Checkpoint { epoch, height, header, .. } = *checkpoint;
         let value = Attestation { epoch, height, header, replica: *replica };
         let attestation = Signed { value, signature: vote.signature };
-        attestation.verify(self.key, &self.context.cluster).is_ok()
+        self.key().is_ok_and(|key| attestation.verify(key, &self.context.cluster).is_ok())
     }
 
     /// The signer need not be the sender: a replica fetches the V of a NEW-VIEW from the peer that sent the NEW-VIEW.
@@ -496,7 +561,7 @@ impl Decoder<'_> {
         check_epoch_end(
             end,
             &self.context.cluster,
-            &self.context.membership,
+            (&self.context.membership, self.configuration()),
             &self.context.progress.keys,
         )
     }
@@ -535,35 +600,45 @@ fn rejected(error: CertificateError, name: &'static str) -> Reject {
     }
 }
 
-fn check_batch_size(batch: &Batch, limits: &Limits) -> Result<(), Reject> {
+/// The limits spare changes and governance, or a limit that is too low would keep its correction from being ordered.
+fn check_batch_size(batch: &Batch, configuration: &Configuration) -> Result<(), Reject> {
+    let is_change = batch.change.is_some()
+        && batch.requests.is_empty()
+        && batch.bytes().len() <= wire::CONTROL_BYTES_MAX
+        && !mistake!("limits-bind-changes");
+    if is_change || batch.change.is_none() && configuration.spares_batch(batch) {
+        return Ok(());
+    }
+    let limits = &configuration.limits;
     if batch.requests.len() > limits.batch_requests_max as usize
         || batch.bytes().len() > limits.batch_bytes_max as usize + BATCH_OVERHEAD
     {
-        return Err(Reject::Protocol("a batch larger than the genesis allows"));
+        return Err(Reject::Protocol("a batch larger than the limits allow"));
     }
     Ok(())
 }
 
-/// The most bytes that a batch has beside its requests: timestamp, mark, a change, the count.
+/// The most bytes that a batch has beside its requests: timestamp, mark, the count. Rounded up.
 const BATCH_OVERHEAD: usize = 256;
 
 /// Whether this proves how `membership`'s epoch ended: a quorum of its CHECKPOINTs at a block whose
 /// batch carries a change, and the members that follow from it.
-pub(super) fn check_epoch_end(
+fn check_epoch_end(
     end: &EpochEnd,
     cluster: &Digest,
-    membership: &Membership,
+    (membership, configuration): (&Membership, &Configuration),
     keys: &Keys,
 ) -> Result<(), Reject> {
     let EpochEnd { header, certificate, next, batch } = end;
     let checkpoint = &certificate.checkpoint;
     let follows = batch.change.as_ref().and_then(|change| change.next(membership));
+    let digest = batch.change.as_ref().map(|change| configuration.after(change).members_digest);
     let fits = header.epoch == membership.epoch
         && header.next_epoch == membership.epoch.next()
         && header.height == checkpoint.height
         && header.hash() == checkpoint.header
         && header.batch == batch.digest()
-        && header.membership == next.digest()
+        && digest == Some(header.membership)
         && follows.as_ref() == Some(next);
     if !fits {
         return Err(Reject::Protocol("not the end of its epoch"));

@@ -1,4 +1,4 @@
-//! How an epoch ends and the next begins, and Rejoin, the first change that uses it.
+//! How an epoch ends and the next begins, and Rejoin, the change that keeps members and limits as they are.
 //!
 //! A block whose change took effect ends its epoch. From there on nothing is proposed or voted above it until a quorum
 //! of that epoch's CHECKPOINTs makes it stable; then the next epoch starts at the following sequence, in view 0, with
@@ -7,18 +7,17 @@
 //! A replica that lost its journal does not know what it signed. It holds a nonce, signs nothing but Rejoins with this
 //! nonce, and votes again in the epoch that one of them begins: in that epoch it has signed nothing before.
 //!
-//! # The first primary of an epoch
+//! # The first primary after a Rejoin
 //! It is the member after the one whose Rejoin began the epoch, see `Change::next`. The ledger stores this choice and
 //! the state root covers it, so replicas of all versions must compute it alike. The rule therefore holds even if that
 //! member lost its journal too. Two measures make up for this. Of several Rejoins the primary first proposes one after
 //! which a member leads that can vote. And a replica that knows that a primary cannot vote suspects it at once, see
 //! [`Pbft::cannot_lead`].
 
-use super::certificate::{CertificateError, Keys};
 use super::message::Message;
 use super::progress::PastEpoch;
 use super::record::{self, Marker};
-use super::{Pbft, RESERVE_AHEAD, certificate, rules};
+use super::{Pbft, RESERVE_AHEAD, rules};
 use crate::agreement::engine::{Committed, Effect, NextEpoch, Reject, To};
 use crate::common::message::{Change, EpochEnd, Rejoin};
 use crate::common::types::{Epoch, ReplicaId, Sequence, Timestamp, View};
@@ -133,11 +132,13 @@ impl Pbft {
 
     fn start_epoch(&mut self, end: Arc<EpochEnd>) {
         let last = end.header.height;
-        let keys = match self.keys_after(&end) {
-            Ok(keys) => keys,
+        if self.halts_at(&end) {
+            return;
+        }
+        if let Err(error) = self.follow(&end) {
             // Execution refuses weak keys, and a quorum executed this.
-            Err(error) => return self.halt(format!("the next epoch cannot start: {error}")),
-        };
+            return self.halt(format!("the next epoch cannot start: {error}"));
+        }
         let bytes = wire::encode(end.as_ref());
         self.journal_epoch_start(record::epoch_end(end.header.epoch), bytes.clone());
         self.journal_epoch_start(record::EPOCH, bytes);
@@ -146,20 +147,12 @@ impl Pbft {
             self.epochs.unable.remove(&rejoin.value.replica);
         }
         self.out.push(Effect::EpochEnded(Arc::clone(&end)));
-        let old = PastEpoch {
-            membership: Arc::clone(&self.membership),
-            keys: Arc::clone(&self.keys),
-            end: last,
-        };
-        Arc::make_mut(&mut self.epochs.past_epochs).push(old);
         self.raise_low(last.max(self.low));
-        self.await_own(Arc::new(end.certificate.clone()));
-        self.membership = Arc::new(end.next.clone());
-        self.keys = keys;
         self.epoch_ends.push(end);
         reached!("an epoch begins with a reservation of its own");
         self.reset_epoch(last);
-        let through = last.plus(RESERVE_AHEAD);
+        // A replica whose key has rotated starts again with its new key, and would have to abstain under a reservation.
+        let through = if self.is_voter() { last.plus(RESERVE_AHEAD) } else { last };
         let reserved = record::Reserved { epoch: self.epoch(), view: View(0), through };
         self.journal_epoch_start(record::RESERVED, wire::encode(&reserved));
         self.reserved.push_back((through, self.persists));
@@ -171,16 +164,9 @@ impl Pbft {
         self.due.replay = true;
         self.epochs.asked_ms = None;
         self.tick_rejoin();
+        self.probe_new_members();
         self.suspect();
         self.due.propose = true;
-    }
-
-    /// The keys of the members of the next epoch: the same ones if the members stay.
-    pub(super) fn keys_after(&self, end: &EpochEnd) -> Result<Arc<Keys>, CertificateError> {
-        if end.next.members == self.membership.members {
-            return Ok(Arc::clone(&self.keys));
-        }
-        certificate::keys_of(&end.next).map(Arc::new)
     }
 
     /// Resets the log and the view. Nothing of the old epoch counts any more.
@@ -202,6 +188,7 @@ impl Pbft {
         self.catch_up.start_epoch(last);
         self.epochs.ending = None;
         self.epochs.rejoins.clear();
+        self.epochs.unable.retain(|member| self.membership.contains(*member));
         self.epochs.delivered = None;
         self.accused.clear();
     }
@@ -263,10 +250,10 @@ impl Pbft {
         self.epochs.unable.remove(&member);
     }
 
-    /// The change that the primary proposes next: the Rejoin of the replica whose last one is longest ago, so that a
+    /// The Rejoin that the primary proposes next: that of the replica whose last one is longest ago, so that a
     /// replica that asks in every epoch holds up no other. The member after it leads the next epoch; if that member
     /// asks to rejoin as well, its Rejoin goes first.
-    pub(super) fn pending_change(&self) -> Option<Change> {
+    pub(super) fn pending_rejoin(&self) -> Option<Change> {
         let asking = self.epochs.rejoins.keys().map(|it| (self.accepts_rejoin_from(*it), *it));
         // The ledger's time never goes back, and may be ahead of the clocks.
         let now = self.wall.max(self.epochs.ledger_time);
@@ -313,8 +300,10 @@ impl Pbft {
             reached!("a change that was executed is handed over again");
             return;
         }
-        if let Some(Change::Rejoin(rejoin)) = &committed.batch.change {
+        if committed.batch.change.is_some() {
             self.await_change(committed.sequence);
+        }
+        if let Some(Change::Rejoin(rejoin)) = &committed.batch.change {
             self.epochs.delivered = Some((committed.sequence, rejoin.value.replica));
         }
     }
@@ -333,7 +322,7 @@ impl Pbft {
 
     /// Sends Rejoins while this replica waits for an epoch that one of them begins.
     pub(super) fn tick_rejoin(&mut self) {
-        if !self.rejoining() || !self.membership.contains(self.id()) {
+        if !self.rejoining() || !self.is_voter() {
             return;
         }
         let Some(Marker { nonce, .. }) = self.epochs.marker else { return };

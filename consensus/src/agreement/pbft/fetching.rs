@@ -190,8 +190,10 @@ impl Pbft {
     /// Asks the next peer in turn, without those that were much slower than the others lately. Peers that are only a
     /// little ahead are asked only if nothing arrives by itself.
     fn ask_next(&mut self, here: Sequence, idle: bool) {
+        // A replica with an empty ledger first enters its peers' epoch, where it may learn of a state to fetch instead.
+        let is_empty = self.delivered == Sequence(0);
         let promises = |report: &Report| {
-            report.epoch >= self.epoch()
+            (report.epoch == self.epoch() || report.epoch > self.epoch() && !is_empty)
                 && report.executed > here
                 && (idle || report.executed > here.plus(BODIES_AHEAD))
         };

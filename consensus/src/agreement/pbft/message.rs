@@ -5,9 +5,10 @@
 
 use super::certificate::{CommitCertificate, PreparedCertificate, Statement};
 use crate::common::message::{
-    Batch, CheckpointCertificate, CheckpointVote, EpochEnd, Rejoin, SignedRequest, kind,
+    Batch, Change, CheckpointCertificate, CheckpointVote, EpochEnd, Rejoin, SignedRequest, kind,
 };
 use crate::common::types::{Epoch, ReplicaId, Sequence, View};
+use crate::common::version::Consent;
 use crate::common::wire;
 use conclave_crypto::digest::{Digest, digest};
 use conclave_crypto::signature::{Signable, Signature, Signed};
@@ -253,6 +254,8 @@ pub enum Message {
     OwnVotes(Arc<OwnVotes>),
     /// The PRE-PREPARE that the sender accepted, for a replica that voted for another batch.
     Proposed(Vote),
+    /// The consents to a higher cluster version that the sender knows, in id order.
+    Consents(Vec<Signed<Consent>>),
 }
 
 /// Batches above this go on the stream of lower priority, bytes.
@@ -289,8 +292,36 @@ impl Message {
             | Message::EpochEnd(_)
             | Message::Rejoin(_)
             | Message::OwnVotesQuery { .. }
-            | Message::Proposed(_) => false,
+            | Message::Proposed(_)
+            | Message::Consents(_) => false,
         }
+    }
+
+    /// Whether the message has an encoding that releases without cluster versions cannot read.
+    pub(super) fn needs_governance(&self) -> bool {
+        let batch = match self {
+            Message::Consents(_) => return true,
+            Message::PrePrepare(PrePrepare { batch, .. }) | Message::Body { batch, .. } => batch,
+            Message::Decided(decided) => &decided.batch,
+            Message::EpochEnd(end) => &end.batch,
+            Message::Prepare(_)
+            | Message::Commit(_)
+            | Message::Checkpoint(_)
+            | Message::ViewChange(_)
+            | Message::NewView(_)
+            | Message::Suspect { .. }
+            | Message::Status(_)
+            | Message::Forward(_)
+            | Message::FetchBatch { .. }
+            | Message::FetchViewChange { .. }
+            | Message::FetchDecided { .. }
+            | Message::Stable(_)
+            | Message::Rejoin(_)
+            | Message::OwnVotesQuery { .. }
+            | Message::OwnVotes(_)
+            | Message::Proposed(_) => return false,
+        };
+        matches!(batch.change, Some(Change::Version(_) | Change::Configure(_)))
     }
 }
 
@@ -386,6 +417,7 @@ impl fmt::Display for Message {
             Message::OwnVotesQuery { .. } => write!(f, "OWN-VOTES?"),
             Message::OwnVotes(own) => write!(f, "OWN-VOTES votes={}", own.votes.len()),
             Message::Proposed(vote) => write!(f, "PROPOSED {}", vote.statement),
+            Message::Consents(consents) => write!(f, "CONSENTS count={}", consents.len()),
         }
     }
 }

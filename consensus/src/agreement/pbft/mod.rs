@@ -14,6 +14,9 @@
 //! | `vouching`                   | which backups check the clients' signatures in a batch                    |
 //! | `catch_up`, `fetching`       | §4.6 STATUS, what replicas that are behind are sent and ask for           |
 //! | `epoch`                      | how an epoch ends and the next begins; Rejoin                             |
+//! | `switch`                     | consents, and the switch to a higher cluster version                      |
+//! | `reconfiguration`            | pending changes of voters and limits; the configuration of an epoch       |
+//! | `seats`                      | learners, observers and leavers, which follow without a vote              |
 //! | `own_votes`                  | after a start: asking peers for this replica's earlier votes              |
 //! | `recovery`, `record`         | restoring this state from journal and ledger; the journal's records       |
 //! | `inspection`                 | what the journal of a stopped replica holds beyond a ledger               |
@@ -49,11 +52,14 @@ mod normal;
 mod own_votes;
 mod progress;
 mod proposals;
+mod reconfiguration;
 mod record;
 mod recovery;
 mod rules;
+mod seats;
 mod signer;
 mod suspect;
+mod switch;
 mod view_change;
 mod vouching;
 
@@ -64,24 +70,30 @@ use self::epoch::Epochs;
 use self::log::Instance;
 use self::message::Message;
 use self::own_votes::Probe;
+use self::seats::Seats;
 use self::signer::Signer;
 use self::suspect::Suspecting;
+use self::switch::Switching;
 use self::view_change::ViewChanges;
 use crate::agreement::checkpoint_lag::CheckpointLag;
 use crate::agreement::engine::{
     After, Committed, DecodeContext, Effect, Engine, EngineStatus, Input, JournalKey, Record,
-    Reject, ReplicaRole, SlotStep, StepKind, To, Verifier,
+    Reject, SlotStep, StepKind, To, Verifier,
 };
 use crate::agreement::evidence::Subject;
 use crate::agreement::requests::{Pace, RequestQueue};
+use crate::common::configuration::Configuration;
 use crate::common::epoch_ends::EpochEnds;
-use crate::common::membership::{Genesis, Limits, Membership};
+use crate::common::membership::{Genesis, Limits, Member, Membership};
 use crate::common::message::{Batch, EpochEnd};
 use crate::common::quorum::Quorums;
-use crate::common::types::{ClientId, Epoch, ReplicaId, Sequence, Timestamp, View};
+use crate::common::roster::Roster;
+use crate::common::types::{Epoch, ReplicaId, Sequence, Timestamp, View};
+use crate::common::version::Consent;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::reached;
+use conclave_crypto::versions::Feature;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::sync::Arc;
@@ -139,15 +151,18 @@ const DUE_ROUNDS_MAX: usize = 16;
 /// The PBFT state of one replica.
 pub struct Pbft {
     cluster: Digest,
-    limits: Arc<Limits>,
     verifier: Arc<Verifier>,
-    /// The clients that the genesis names. They never change.
-    clients: Arc<BTreeSet<ClientId>>,
+    /// The ledger's newest roster. It may be of an earlier or a later epoch than the engine.
+    roster: Arc<Roster>,
     signer: Signer,
 
     // The epoch.
     membership: Arc<Membership>,
     keys: Arc<Keys>,
+    configuration: Arc<Configuration>,
+    /// The limits of `configuration`.
+    limits: Arc<Limits>,
+    seats: Seats,
     /// The epoch's base: 0, or the last block of the epoch before.
     base: Sequence,
     /// How earlier epochs ended: the newest ones, and those whose batches the ledger lacks.
@@ -184,6 +199,7 @@ pub struct Pbft {
     suspicion: Suspecting,
     changes: ViewChanges,
     epochs: Epochs,
+    switching: Switching,
     /// Set after a start, while this replica asks its peers for its earlier votes. It signs nothing until a quorum has
     /// answered.
     probe: Option<Probe>,
@@ -228,10 +244,7 @@ impl Pbft {
 
     /// Whether this replica may sign anything but a Rejoin.
     fn can_sign(&self) -> bool {
-        self.probe.is_none()
-            && !self.rolled_back
-            && !self.rejoining()
-            && self.membership.contains(self.id())
+        self.probe.is_none() && !self.rolled_back && !self.rejoining() && self.is_voter()
     }
 
     fn high(&self) -> Sequence {
@@ -269,6 +282,10 @@ impl Pbft {
     }
 
     fn on_message(&mut self, from: ReplicaId, message: Message) {
+        // The message may have been decoded in an epoch in which its sender still had a vote.
+        if !self.membership.contains(from) && rules::needs_a_vote(&message) {
+            return self.reject(from, Reject::Sender);
+        }
         if from == self.primary() {
             self.heard_primary();
         }
@@ -293,6 +310,7 @@ impl Pbft {
             Message::OwnVotesQuery { token } => self.on_own_votes_query(from, token),
             Message::Proposed(vote) => self.on_proposed(from, vote),
             Message::OwnVotes(own) => self.on_own_votes(from, &own),
+            Message::Consents(consents) => self.on_consents(from, consents),
         }
     }
 
@@ -306,6 +324,9 @@ impl Pbft {
         self.tick_probe();
         self.finish_epoch();
         self.tick_rejoin();
+        self.tick_switch();
+        self.tick_leavers();
+        self.time_pending_change();
         self.tick_view_change();
         self.tick_new_view();
         self.tick_suspicion(step);
@@ -383,7 +404,8 @@ impl Engine for Pbft {
             Input::Connected(peer) => self.on_connected(peer),
             Input::Checked { batch, valid } => self.on_checked(&batch, valid),
             Input::Proven(culprit) => self.on_proven(culprit),
-            Input::Roster(_) | Input::Consent(_) => {}
+            Input::Roster(roster) => self.on_roster(roster),
+            Input::Consent(consent) => self.on_consent(consent),
         }
         self.checkpoint_lag.on_checkpoint(self.low, self.now_ms);
         self.do_what_is_due();
@@ -408,6 +430,10 @@ impl Engine for Pbft {
 
     fn bulky(message: &Message) -> bool {
         message.bulky()
+    }
+
+    fn feature(message: &Message) -> Option<Feature> {
+        message.needs_governance().then_some(Feature::Governance)
     }
 
     fn slot_step(message: &Message) -> Option<SlotStep> {
@@ -444,22 +470,29 @@ impl Engine for Pbft {
         Arc::clone(&self.membership)
     }
 
+    fn peers(&self) -> Vec<Member> {
+        let mut peers = Vec::new();
+        for member in self.known_replicas() {
+            if !peers.contains(member) {
+                peers.push(member.clone());
+            }
+        }
+        peers
+    }
+
+    fn consents(&self) -> Vec<Consent> {
+        self.switching.consents()
+    }
+
+    fn is_ready_to_vote(&self) -> bool {
+        !self.is_voter() && self.could_vote()
+    }
+
     fn status(&self) -> EngineStatus {
-        let role = if !self.membership.contains(self.id()) {
-            ReplicaRole::Removed
-        } else if self.rolled_back {
-            ReplicaRole::RolledBack
-        } else if self.rejoining() {
-            ReplicaRole::Rejoining
-        } else if self.is_primary() {
-            ReplicaRole::Primary
-        } else {
-            ReplicaRole::Backup
-        };
         EngineStatus {
             epoch: self.epoch(),
             view: self.view.0,
-            role: role.name().to_owned(),
+            role: self.role().name().to_owned(),
             primary: Some(self.primary()),
             normal: self.active && self.can_sign() && !self.halted,
             decided: self.decided_through.min(self.delivered.max(self.low)),
@@ -478,10 +511,11 @@ impl Engine for Pbft {
             membership: Arc::clone(&self.membership),
             limits: Arc::clone(&self.limits),
             verifier: Arc::clone(&self.verifier),
-            clients: Arc::clone(&self.clients),
+            clients: Arc::clone(&self.roster.senders),
             full: Arc::clone(self.queue.full()),
             progress: Progress {
                 keys: Arc::clone(&self.keys),
+                configuration: Arc::clone(&self.configuration),
                 epoch: self.epoch(),
                 view: self.view,
                 low: self.low,

@@ -67,6 +67,10 @@ impl Pbft {
         if !self.is_primary() {
             return self.reject(from, Reject::View);
         }
+        // Each peer that forwards has a share of the queue's memory.
+        if !self.known_replicas().any(|replica| replica.id == from) {
+            return self.reject(from, Reject::Sender);
+        }
         let clock = self.request_clock();
         if !self.queue.offer_forwarded(from, requests, clock) {
             self.reject(from, Reject::Cap("forwarded requests"));
@@ -371,6 +375,7 @@ impl Pbft {
         if instance.prepares.contains_key(&id)
             || !instance.holds(&digest)
             || !self.vouched(instance, &digest)
+            || self.lacks_consent_for(instance)
             || !self.signer.may_vote_for(self.view, sequence, &digest)
         {
             return;
@@ -400,6 +405,7 @@ impl Pbft {
             || instance.prepared_in(view)
             || log::count(&instance.prepares, &digest) < needed
             || !stored
+            || self.lacks_consent_for(instance)
         {
             return;
         }

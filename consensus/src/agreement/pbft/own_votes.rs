@@ -3,6 +3,8 @@
 //! A journal can be an old copy. Peers hold what this replica signed lately. A vote for which its journal does not
 //! account proves that the journal was rolled back, and then this replica may not vote before its Rejoin is ordered. It
 //! waits for quorum−1 answers: with itself that is a quorum, which meets every quorum that counted one of its votes.
+//!
+//! A replica without a vote asks only when an epoch gives it one. Its journal may be a copy from before that epoch.
 
 use super::Pbft;
 use super::certificate::{PreparedCertificate, Statement, primary};
@@ -68,7 +70,7 @@ impl Probe {
 
 impl Pbft {
     pub(super) fn probing(&self) -> bool {
-        self.probe.is_some()
+        self.probe.is_some() && self.is_voter()
     }
 
     pub(super) fn rolled_back_already(&self) -> bool {
@@ -100,8 +102,21 @@ impl Pbft {
         }
     }
 
+    /// Asks at once in an epoch that has just begun. The answers of those that have left count no longer.
+    pub(super) fn probe_new_members(&mut self) {
+        if let Some(probe) = &mut self.probe
+            && self.configuration.is_governed()
+        {
+            probe.answers.retain(|peer| self.membership.contains(*peer));
+            probe.asked_ms = None;
+            self.tick_probe();
+        }
+    }
+
     pub(super) fn ask_own_votes(&mut self, peer: ReplicaId) {
         if let Some(probe) = &self.probe
+            && self.is_voter()
+            && self.membership.contains(peer)
             && !probe.answers.contains(&peer)
         {
             let token = probe.token;

@@ -2,6 +2,7 @@
 //! signatures.
 
 use super::message::{Sealed, ViewChange};
+use crate::common::configuration::Configuration;
 use crate::common::membership::Membership;
 use crate::common::types::{Epoch, ReplicaId, Sequence, View};
 use conclave_crypto::digest::Digest;
@@ -25,6 +26,8 @@ pub enum Phase {
 pub struct Progress {
     /// Keys of the members, decompressed, by id.
     pub keys: Arc<BTreeMap<ReplicaId, VerifyingKey>>,
+    /// The version, limits and voters of the epoch in force.
+    pub configuration: Arc<Configuration>,
     /// The epoch in force.
     pub epoch: Epoch,
     /// The view in force.

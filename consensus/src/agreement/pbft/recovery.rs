@@ -10,18 +10,20 @@ use super::checkpoint::Checkpoints;
 use super::epoch::Epochs;
 use super::message::{Message, Sealed, ViewChange, Vote};
 use super::own_votes::Probe;
-use super::progress::PastEpoch;
 use super::record::{self, Initial, Marker, Reserved, StoredNewView};
+use super::seats::Seats;
 use super::signer::Signer;
 use super::suspect::Suspecting;
+use super::switch::Switching;
 use super::view_change::ViewChanges;
 use super::{Due, Pbft, PbftConfig};
 use crate::agreement::checkpoint_lag::CheckpointLag;
 use crate::agreement::engine::{Effect, JournalKey, Record, Verifier};
 use crate::agreement::requests::{Pace, RequestQueue};
-use crate::common::authorize;
 use crate::common::epoch_ends::EpochEnds;
+use crate::common::membership::Genesis;
 use crate::common::message::{Batch, Checkpoint, CheckpointCertificate, EpochEnd, LedgerTip};
+use crate::common::roster::Roster;
 use crate::common::types::{Epoch, Sequence, Timestamp, View};
 use crate::common::wire;
 use conclave_crypto::digest::{Digest, digest};
@@ -126,12 +128,14 @@ impl Pbft {
         if !journal.0.contains_key(&record::INITIAL) && marker.is_none() {
             return Err(RecoverError::Missing);
         }
-        let seed = config.seed;
+        let (seed, genesis) = (config.seed, Arc::clone(&config.genesis));
         let mut engine = Self::at_tip(config, &tip, now)?;
         engine.epochs.marker = marker;
-        engine.recover_epoch(&journal, tip.epoch_ends)?;
+        engine.take_seat();
+        engine.recover_epoch(&genesis, &journal, tip.epoch_ends)?;
         engine.epochs.ending = tip.pending_epoch.filter(|next| next.header.epoch == engine.epoch());
         engine.recover_stable(&journal, tip.stable)?;
+        engine.recover_leavers();
         engine.epochs.installed = Some((tip.height, tip.membership.epoch));
         engine.recover_view(&journal)?;
         engine.recover_log(&journal)?;
@@ -148,11 +152,14 @@ impl Pbft {
         let cluster = genesis.cluster();
         let membership = genesis.membership.clone();
         let timeout_ms = genesis.limits.view_change_timeout_ms;
+        let roster = Arc::new(Roster::of_genesis(&genesis));
         Ok(Self {
             cluster,
             limits: Arc::new(genesis.limits.clone()),
             verifier: Arc::new(Verifier::default()),
-            clients: Arc::new(authorize::registered_keys(&genesis)),
+            configuration: Arc::clone(&roster.configuration),
+            roster,
+            seats: Seats::default(),
             signer: Signer::new(id, key, cluster),
             keys: Arc::new(keys_of(&membership)?),
             membership: Arc::new(membership),
@@ -176,6 +183,7 @@ impl Pbft {
             suspicion: Suspecting::new(timeout_ms),
             changes: ViewChanges::default(),
             epochs: Epochs::default(),
+            switching: Switching::default(),
             probe: None,
             rolled_back: false,
             now_ms: 0,
@@ -193,16 +201,20 @@ impl Pbft {
 
     /// Goes through the epochs that ended: those the ledger knows, then those of the journal. The journal may be ahead,
     /// because a replica enters an epoch without the ledger's state.
-    fn recover_epoch(&mut self, journal: &Journal, ends: EpochEnds) -> Result<(), RecoverError> {
+    fn recover_epoch(
+        &mut self,
+        genesis: &Genesis,
+        journal: &Journal,
+        ends: EpochEnds,
+    ) -> Result<(), RecoverError> {
         if let Some(membership) = ends.before() {
-            self.keys = Arc::new(keys_of(membership)?);
-            self.membership = Arc::new(membership.clone());
+            self.configure(membership.clone(), ends.configuration(genesis, membership.epoch))?;
         }
         for end in ends.iter() {
             if end.header.epoch != self.epoch() {
                 return Err(RecoverError::Epochs);
             }
-            self.follow(end)?;
+            self.recover_end(end)?;
         }
         for end in ends.iter() {
             // Earlier releases dropped the ends of epochs from the journal.
@@ -225,7 +237,7 @@ impl Pbft {
             let end = journal.read::<EpochEnd>(record::end_at(sequence))?;
             if let Some(end) = end.filter(|it| it.header.epoch == self.epoch()) {
                 let end = Arc::new(end);
-                self.follow(&end)?;
+                self.recover_end(&end)?;
                 self.epoch_ends.push(Arc::clone(&end));
                 // The ledger did not store this end before the process stopped. It needs all ends without gaps, and
                 // later ones may follow.
@@ -238,20 +250,11 @@ impl Pbft {
         Ok(())
     }
 
-    /// Moves to the next epoch. Batches of the epoch before may still be missing here.
-    fn follow(&mut self, end: &EpochEnd) -> Result<(), RecoverError> {
-        let keys = self.keys_after(end)?;
-        let past_epoch = PastEpoch {
-            membership: Arc::clone(&self.membership),
-            keys: Arc::clone(&self.keys),
-            end: end.header.height,
-        };
-        Arc::make_mut(&mut self.epochs.past_epochs).push(past_epoch);
+    /// Moves to the epoch after this end.
+    fn recover_end(&mut self, end: &EpochEnd) -> Result<(), RecoverError> {
+        self.follow(end)?;
         self.base = end.header.height;
         self.low = self.base;
-        self.keys = keys;
-        self.membership = Arc::new(end.next.clone());
-        self.await_own(Arc::new(end.certificate.clone()));
         Ok(())
     }
 

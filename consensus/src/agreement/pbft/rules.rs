@@ -2,7 +2,7 @@
 //! that the handlers read as the paper does.
 
 use super::certificate::PreparedCertificate;
-use super::message::{Sealed, ViewChange};
+use super::message::{Message, Sealed, ViewChange};
 use super::{Pbft, record};
 use crate::agreement::engine::{After, Effect, JournalKey};
 use crate::agreement::evidence::Evidence;
@@ -135,6 +135,34 @@ impl Pbft {
     /// batches wait for the ledger.
     pub(super) fn request_clock_runs(&self, can_order: bool) -> bool {
         can_order && (self.decided_through == self.delivered || !mistake!("request-clock-stands"))
+    }
+}
+
+/// Whether only a voter may send this message. The others count for nothing, or prove themselves: a replica that was
+/// away may know none of the replicas that can tell it how its epoch ended.
+pub(super) fn needs_a_vote(message: &Message) -> bool {
+    match message {
+        Message::PrePrepare(_)
+        | Message::Prepare(_)
+        | Message::Commit(_)
+        | Message::Checkpoint(_)
+        | Message::ViewChange(_)
+        | Message::NewView(_)
+        | Message::Rejoin(_)
+        | Message::OwnVotes(_)
+        | Message::Proposed(_)
+        | Message::Consents(_) => true,
+        Message::Suspect { .. } => !mistake!("suspects-of-learners-counted"),
+        Message::EpochEnd(_) => mistake!("epoch-end-only-from-voters"),
+        Message::Status(_)
+        | Message::Forward(_)
+        | Message::FetchBatch { .. }
+        | Message::Body { .. }
+        | Message::FetchViewChange { .. }
+        | Message::FetchDecided { .. }
+        | Message::Decided(_)
+        | Message::Stable(_)
+        | Message::OwnVotesQuery { .. } => false,
     }
 }
 

@@ -10,7 +10,7 @@ use super::message::Vote;
 use crate::common::message::kind;
 use crate::common::types::{ReplicaId, Sequence, View};
 use conclave_crypto::digest::Digest;
-use conclave_crypto::keys::SecretKey;
+use conclave_crypto::keys::{PublicKey, SecretKey};
 use conclave_crypto::signature::{Signable, Signed};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,6 +31,10 @@ pub(super) struct Signer {
 impl Signer {
     pub(super) fn new(id: ReplicaId, key: Arc<SecretKey>, cluster: Digest) -> Self {
         Self { id, key, cluster, signed: BTreeMap::new(), found: None, named: BTreeMap::new() }
+    }
+
+    pub(super) fn public_key(&self) -> PublicKey {
+        self.key.public()
     }
 
     /// Notes the reservation that a start found.

@@ -43,7 +43,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 const TIMEOUT_FACTOR_MAX: u64 = 8;
 /// Samples of forwarding delay that a judgement on the primary rests on.
 const SAMPLES: usize = 64;
-/// The samples are divided equally among this many clients, or among all clients of the genesis if they are fewer. So a
+/// The samples are divided equally among this many clients, or among all registered clients if they are fewer. So a
 /// few clients among many cannot make a primary look slow: it is judged only when at least this many clients, or all,
 /// gave samples.
 const SAMPLED_CLIENTS: usize = 8;
@@ -67,13 +67,15 @@ pub(super) struct Suspecting {
     /// The newest SUSPECT of each peer, and until when it counts.
     heard: BTreeMap<ReplicaId, (View, u64)>,
     /// The request clock: this replica knows everything that was decided up to this time.
-    clock_ms: u64,
+    pub(super) clock_ms: u64,
     /// How far the request clock lags behind.
     lag_ms: u64,
     /// Once this sequence is delivered, the request clock advances by this much.
     clock_target: Option<(Sequence, u64)>,
     /// The earliest time from which request timers count, on the request clock.
-    from_ms: u64,
+    pub(super) from_ms: u64,
+    /// The number of the oldest pending change, and the time on the request clock from which it has waited.
+    pub(super) pending_change: Option<(u64, u64)>,
     /// The timeout in force.
     pub(super) timeout_ms: u64,
     /// For how long the log has not moved although the ledger waits for it.
@@ -227,9 +229,9 @@ impl Pbft {
         }
         if !self.is_primary() && self.can_sign() {
             self.suspicion.expired = self.overdue();
-            if runs {
-                self.remind();
-            }
+        }
+        if runs && !self.is_primary() && (self.can_sign() || !self.is_voter()) {
+            self.remind();
         }
         self.suspect();
     }
@@ -252,7 +254,10 @@ impl Pbft {
                 (false, false) => Reason::Stalled,
             });
         }
-        self.rejoin_overdue(clock_ms, from_ms, patience).then_some(Reason::RejoinOverdue)
+        if self.rejoin_overdue(clock_ms, from_ms, patience) {
+            return Some(Reason::RejoinOverdue);
+        }
+        self.reconfiguration_overdue(patience).then_some(Reason::ChangeOverdue)
     }
 
     /// Reminds the primary of requests that have waited for long: it may have lost them, or not know that this replica
@@ -445,7 +450,9 @@ impl Pbft {
         if self.is_primary() {
             return;
         }
-        let of_each = SAMPLES.div_ceil(self.clients.len().clamp(1, SAMPLED_CLIENTS));
+        // Owners send too few requests to give samples.
+        let clients = self.roster.clients.len().saturating_sub(self.roster.owner_notices.len());
+        let of_each = SAMPLES.div_ceil(clients.clamp(1, SAMPLED_CLIENTS));
         for request in &batch.requests {
             let Some(delay) = self.queue.seen_proposed(request, self.now_ms) else { continue };
             if self.checkpoint_lag.lags_at(sequence) {

@@ -1,0 +1,159 @@
+//! The switch to a higher cluster version: consents are relayed until a primary can order a complete set.
+//!
+//! A replica whose operator has not consented follows the votes on a switch, but neither votes for it nor journals it:
+//! the operator may still put an earlier release back, which would take the record for damage. Such a replica halts
+//! only when the switch is decided, so no liar's claim can stop it.
+
+use super::Pbft;
+use super::log::Instance;
+use super::message::Message;
+use crate::agreement::engine::{Effect, Reject, To};
+use crate::common::message::{Batch, Change, EpochEnd};
+use crate::common::quorum::Faults;
+use crate::common::types::ReplicaId;
+use crate::common::version::{self, ClusterVersion, Consent, Consents, Switch};
+use conclave_crypto::signature::Signed;
+use conclave_crypto::{mistake, reached};
+
+/// Consents are relayed at least this often until the cluster has switched, milliseconds.
+const RELAY_MS: u64 = 1_000;
+
+/// The consents that this replica knows, and the switch that they allow.
+#[derive(Default)]
+pub(super) struct Switching {
+    /// The version to which this replica's operator has consented.
+    consented: Option<ClusterVersion>,
+    heard: Consents,
+    /// The first complete set, and the time on the request clock from which it has waited.
+    complete: Option<(Switch, u64)>,
+    relayed_ms: u64,
+}
+
+impl Switching {
+    /// Forgets the consents of the voters, because the cluster has switched.
+    pub(super) fn switched(&mut self) {
+        *self = Self { consented: self.consented, ..Self::default() };
+    }
+
+    pub(super) fn consents(&self) -> Vec<Consent> {
+        self.heard.iter().map(|consent| consent.value.clone()).collect()
+    }
+
+    fn has_consented(&self, version: ClusterVersion) -> bool {
+        self.consented.is_some_and(|own| version <= own.min(ClusterVersion::NEWEST))
+    }
+}
+
+impl Pbft {
+    /// Takes the consent of this replica's operator.
+    pub(super) fn on_consent(&mut self, consent: Signed<Consent>) {
+        self.switching.consented = self.switching.consented.max(Some(consent.value.version));
+        if self.may_switch()
+            && version::is_authentic(&consent, &self.membership.members, &self.cluster)
+        {
+            self.switching.heard.insert(consent);
+            self.complete_switch(&self.switching.heard.clone());
+            self.relay_consents(To::Others);
+        }
+        // A switch may have been proposed already, and wait for this replica's vote.
+        for sequence in self.log.keys().copied().collect::<Vec<_>>() {
+            self.advance(sequence);
+        }
+        self.due.propose = true;
+    }
+
+    /// Takes the consents that a peer relays.
+    pub(super) fn on_consents(&mut self, from: ReplicaId, consents: Vec<Signed<Consent>>) {
+        if !self.may_switch() {
+            return self.reject(from, Reject::Known);
+        }
+        // A liar may have signed two consents of which neither replaces the other. So the peer's set is also tried by
+        // itself: if it is complete there, the peer's timer runs.
+        let mut theirs = Consents::default();
+        for consent in consents {
+            theirs.insert(consent.clone());
+            self.switching.heard.insert(consent);
+        }
+        if self.complete_switch(&self.switching.heard.clone()) || self.complete_switch(&theirs) {
+            self.relay_consents(To::Others);
+        }
+    }
+
+    /// Whether this build knows a higher version than the one in force.
+    fn may_switch(&self) -> bool {
+        self.configuration.version < ClusterVersion::NEWEST
+    }
+
+    /// Keeps the switch that these consents allow, unless one is known. Returns whether it did.
+    fn complete_switch(&mut self, consents: &Consents) -> bool {
+        if self.switching.complete.is_some() {
+            return false;
+        }
+        let (version, members) = (self.configuration.version, &self.membership.members);
+        let Some(switch) = consents.switch(version, members, Faults::Byzantine) else {
+            return false;
+        };
+        reached!("a set of consents is complete");
+        self.switching.complete = Some((switch, self.request_clock()));
+        self.due.propose = true;
+        true
+    }
+
+    /// Sends the complete set of consents, or else those that are known.
+    pub(super) fn relay_consents(&mut self, to: To) {
+        let mut consents: Vec<_> = match &self.switching.complete {
+            Some((switch, _)) => switch.consents.clone(),
+            None => self.switching.heard.iter().cloned().collect(),
+        };
+        if mistake!("consents-of-others-not-relayed") {
+            consents.retain(|consent| consent.value.replica == self.id());
+        }
+        if to == To::Others {
+            self.switching.relayed_ms = self.now_ms;
+        }
+        if !consents.is_empty() {
+            self.send_after(to, Message::Consents(consents), 0);
+        }
+    }
+
+    /// Relays the consents again. A complete set has a timer, so the primary is reminded of it before that expires.
+    pub(super) fn tick_switch(&mut self) {
+        let reminder_ms = self.switching.complete.as_ref().map(|_| self.base_timeout_ms() / 2);
+        if self.now_ms >= self.switching.relayed_ms + reminder_ms.unwrap_or(RELAY_MS).min(RELAY_MS)
+        {
+            self.relay_consents(To::Others);
+        }
+    }
+
+    /// The switch that waits to be ordered and since when it does, if this replica may vote for it.
+    pub(super) fn pending_switch(&self) -> Option<&(Switch, u64)> {
+        let complete = self.switching.complete.as_ref();
+        complete.filter(|(switch, _)| self.switching.has_consented(switch.version))
+    }
+
+    /// Whether the batch that is proposed for a slot switches to a version to which the operator has not consented.
+    pub(super) fn lacks_consent_for(&self, instance: &Instance) -> bool {
+        let lacks = instance.proposed_body().is_some_and(|it| self.unconsented(it).is_some());
+        if lacks {
+            reached!("a replica without consent does not vote for a switch");
+        }
+        lacks && !mistake!("switch-voted-without-consent")
+    }
+
+    /// Halts if this epoch ended with a switch to which the operator has not consented. Returns whether it did.
+    pub(super) fn halts_at(&mut self, end: &EpochEnd) -> bool {
+        let Some(version) = self.unconsented(&end.batch) else { return false };
+        if mistake!("switch-journaled-without-consent") {
+            return false;
+        }
+        reached!("a replica without consent halts at the end of the epoch");
+        self.halted = true;
+        self.out.push(Effect::Halt { reason: version.lacks_consent() });
+        true
+    }
+
+    fn unconsented(&self, batch: &Batch) -> Option<ClusterVersion> {
+        let Some(Change::Version(switch)) = &batch.change else { return None };
+        (!self.switching.has_consented(switch.version)).then_some(switch.version)
+    }
+}
