@@ -241,7 +241,12 @@ impl EpochChain {
         faults: Faults,
     ) -> Result<Self, ChainError> {
         let keys = Arc::new(MemberKeys::new(membership.members.clone(), faults)?);
-        Ok(Self { cluster, spans: vec![(Epoch(0), keys)], links: Vec::new(), newest: Epoch(0) })
+        Ok(Self::of_keys(cluster, keys))
+    }
+
+    /// Starts at the members of epoch 0 that have these keys.
+    pub(crate) fn of_keys(cluster: Digest, keys: Arc<MemberKeys>) -> Self {
+        Self { cluster, spans: vec![(Epoch(0), keys)], links: Vec::new(), newest: Epoch(0) }
     }
 
     /// The cluster id.

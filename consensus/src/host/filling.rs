@@ -114,8 +114,8 @@ impl<S: Storage> Filling<S> {
                     self.older.faulty(from);
                     return Ok(Filled::Refused(reason));
                 }
-                // The ends of earlier epochs, which prove the members, arrive a moment after the state. So the blocks
-                // are asked for again after a pause.
+                // An earlier release installed states before the ends of their epochs, which prove the members. The
+                // engine fetches those, so the blocks are asked for again after a pause.
                 None => {
                     self.older.stored(now_ms);
                     return Ok(Filled::Nothing);

@@ -1,23 +1,26 @@
 //! State transfer in a process: fetching certified states and the blocks below them from peers, and serving them to
 //! peers.
 //!
-//! While a state is fetched the ledger executes nothing. The fetch ends with a [`LedgerTask::Install`]. The blocks
+//! While a state is fetched the ledger executes nothing. The fetch ends with a [`LedgerTask::Install`], which comes
+//! after a [`LedgerTask::EpochEnds`] for each epoch up to the state that the ledger lacked. The blocks
 //! below the state follow in the background, from the certified one down to the first.
 
 use super::LedgerTask;
 use super::filling::{CertificateCheck, Filled, Filling};
 use crate::common::epoch_chain::{ChainError, MemberKeys};
 use crate::common::membership::Membership;
+use crate::common::message::EpochEnd;
 use crate::common::types::{ReplicaId, Sequence};
 use crate::execution::ledger::{LedgerHandle, StateAt};
 use crate::execution::staging::{FetchNumber, TransferTarget};
 use crate::execution::storage::{Durability, Storage, StorageError, Table};
 use crate::state_sync::{
-    Blame, FetchAction, Fetched, Progress, Serving, StateFetch, TransferMessage,
+    Blame, FetchAction, Fetched, Progress, ProvenEpochs, Serving, StateFetch, TransferMessage,
 };
 use conclave_crypto::digest::Digest;
-use conclave_crypto::versions::Version;
-use std::collections::VecDeque;
+use conclave_crypto::reached;
+use conclave_crypto::versions::{Feature, Version};
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 /// The time between two ticks while no block is missing. Milliseconds.
@@ -118,6 +121,12 @@ pub enum TransferNote {
 /// After each call of another method, the caller carries out what [`Self::poll`] returns, until that is `None`.
 pub struct TransferHost<S> {
     storage: Arc<S>,
+    ledger: LedgerHandle<S>,
+    epochs: ProvenEpochs,
+    /// The peers that can be asked.
+    peers: BTreeSet<ReplicaId>,
+    /// The peers whose connections can carry ends of epochs. From the others only the engine gets them.
+    governed_peers: BTreeSet<ReplicaId>,
     serving: Serving<S>,
     fetch: StateFetch,
     filling: Filling<S>,
@@ -139,6 +148,10 @@ impl<S: Storage> TransferHost<S> {
         check: CertificateCheck,
     ) -> Self {
         Self {
+            ledger: reader.clone(),
+            epochs: ProvenEpochs::new(cluster, members.clone(), Arc::clone(&keys)),
+            peers: BTreeSet::new(),
+            governed_peers: BTreeSet::new(),
             serving: Serving::new(reader.clone(), keys.sizes()),
             fetch: StateFetch::new(keys, cluster).with_storage(storage.clone()),
             storage,
@@ -148,8 +161,16 @@ impl<S: Storage> TransferHost<S> {
         }
     }
 
-    /// Adds a peer that can be asked.
+    /// Makes these the peers that can be asked, as [`Self::add_peer`] and [`Self::remove_peer`] do for each difference.
+    pub fn set_peers(&mut self, peers: impl IntoIterator<Item = ReplicaId>) {
+        let (before, peers) = (self.peers.clone(), peers.into_iter().collect());
+        before.difference(&peers).for_each(|peer| self.remove_peer(*peer));
+        peers.difference(&before).for_each(|peer| self.add_peer(*peer));
+    }
+
+    /// Adds a peer that can be asked, at any time. It need not be a member that this replica knows.
     pub fn add_peer(&mut self, peer: ReplicaId) {
+        self.peers.insert(peer);
         self.filling.add_peer(peer);
         self.fetch.add_peer(peer);
     }
@@ -158,10 +179,18 @@ impl<S: Storage> TransferHost<S> {
     /// every release knows.
     pub fn set_version(&mut self, peer: ReplicaId, version: Version) {
         self.fetch.set_version(peer, version);
+        if version.has(Feature::Governance) {
+            self.governed_peers.insert(peer);
+        } else {
+            self.governed_peers.remove(&peer);
+        }
     }
 
     /// Removes a peer that cannot be asked any more.
     pub fn remove_peer(&mut self, peer: ReplicaId) {
+        self.peers.remove(&peer);
+        self.governed_peers.remove(&peer);
+        self.epochs.forget(peer);
         self.filling.remove_peer(peer);
         self.fetch.remove_peer(peer);
     }
@@ -229,6 +258,10 @@ impl<S: Storage> TransferHost<S> {
         message: TransferMessage,
         now_ms: u64,
     ) -> Result<(), StorageError> {
+        if matches!(message, TransferMessage::AskTarget | TransferMessage::Target(Some(_))) {
+            self.epochs.load(&self.ledger)?;
+            self.serving.set_members(self.epochs.sizes());
+        }
         if let Some((message, frame)) = self.serving.answer(from, &message, now_ms)? {
             self.outputs.push_back(TransferOutput::Send { to: from, message, frame });
         } else if self.fetch.is_idle() {
@@ -241,10 +274,66 @@ impl<S: Storage> TransferHost<S> {
                     self.note(TransferNote::BlocksRefused { peer: from, reason });
                 }
             }
+        } else if let TransferMessage::Target(Some(target)) = message {
+            self.epochs.offer(from, target);
+            self.follow_targets(from, now_ms)?;
+        } else if let TransferMessage::EpochEnds(ends) = message {
+            self.on_epoch_ends(from, ends, now_ms)?;
         } else {
-            let reader = || self.storage.snapshot();
-            self.actions.extend(self.fetch.on_message(from, message, now_ms, reader)?);
+            self.pass_to_fetch(from, message, now_ms)?;
         }
+        Ok(())
+    }
+
+    fn on_epoch_ends(
+        &mut self,
+        from: ReplicaId,
+        ends: Vec<EpochEnd>,
+        now_ms: u64,
+    ) -> Result<(), StorageError> {
+        if !self.epochs.waits_for(from) {
+            return Ok(());
+        }
+        let (proven, error) = self.epochs.extend(ends);
+        if let Some(error) = error {
+            self.epochs.forget(from);
+            self.note(TransferNote::TargetRefused { peer: from, error });
+        }
+        if proven.is_empty() {
+            return Ok(());
+        }
+        reached!("ends of epochs are fetched before a state");
+        self.outputs.push_back(TransferOutput::Ledger(LedgerTask::EpochEnds(proven)));
+        self.follow_targets(from, now_ms)
+    }
+
+    /// Hands the fetch the targets whose epochs are proven. If that of this peer is not, asks it for the next ends.
+    fn follow_targets(&mut self, peer: ReplicaId, now_ms: u64) -> Result<(), StorageError> {
+        while let Some((from, target)) = self.epochs.pop_ready() {
+            match self.epochs.certifying(&target) {
+                Ok(members) => {
+                    self.fetch.set_members(members, self.epochs.sizes());
+                    self.pass_to_fetch(from, TransferMessage::Target(Some(target)), now_ms)?;
+                }
+                Err(error) => self.note(TransferNote::TargetRefused { peer: from, error }),
+            }
+        }
+        if !self.fetch.is_asking() {
+            self.epochs.forget(peer);
+        } else if self.epochs.waits_for(peer) && self.governed_peers.contains(&peer) {
+            self.send(peer, TransferMessage::AskEpochEnds(self.epochs.newest()));
+        }
+        Ok(())
+    }
+
+    fn pass_to_fetch(
+        &mut self,
+        from: ReplicaId,
+        message: TransferMessage,
+        now_ms: u64,
+    ) -> Result<(), StorageError> {
+        let reader = || self.storage.snapshot();
+        self.actions.extend(self.fetch.on_message(from, message, now_ms, reader)?);
         Ok(())
     }
 
@@ -318,3 +407,7 @@ impl<S: Storage> TransferHost<S> {
         self.outputs.push_back(TransferOutput::Note(note));
     }
 }
+
+#[cfg(test)]
+#[path = "transfer_tests.rs"]
+mod tests;

@@ -12,6 +12,7 @@ use super::{
     Blame, OlderAnswer, OlderBlocks, Progress, StateSync, SyncAction, TargetSearch, TransferMessage,
 };
 use crate::common::epoch_chain::{ChainError, MemberKeys};
+use crate::common::quorum::Quorums;
 use crate::common::types::{ReplicaId, Sequence};
 use crate::common::wire;
 use crate::execution::ledger::{height_key, results_key};
@@ -88,7 +89,10 @@ enum Step {
 
 /// Fetches certified states, one after the other.
 pub struct StateFetch {
+    /// The members that certify the next target.
     members: Arc<MemberKeys>,
+    /// The quorum sizes of the newest members.
+    sizes: Quorums,
     cluster: Digest,
     peers: Vec<ReplicaId>,
     /// The peers that serve whole subtrees, and rows by key.
@@ -108,6 +112,7 @@ impl StateFetch {
     #[must_use]
     pub fn new(members: Arc<MemberKeys>, cluster: Digest) -> Self {
         Self {
+            sizes: members.sizes(),
             members,
             cluster,
             peers: Vec::new(),
@@ -139,6 +144,19 @@ impl StateFetch {
         if let Step::Running(_, sync) | Step::Asking(_, Some(sync)) = &mut self.step {
             sync.bulk_peers.clone_from(&self.bulk_peers);
         }
+    }
+
+    /// Names the members that have to certify the next target, and the quorum sizes of the newest members.
+    pub(crate) fn set_members(&mut self, certifying: Arc<MemberKeys>, newest: Quorums) {
+        (self.members, self.sizes) = (certifying, newest);
+        if let Step::Asking(search, _) = &mut self.step {
+            search.set_members(newest);
+        }
+    }
+
+    /// Whether it waits for a peer to name a state.
+    pub(crate) fn is_asking(&self) -> bool {
+        matches!(self.step, Step::Asking(..))
     }
 
     /// Whether nothing is fetched.
@@ -206,7 +224,7 @@ impl StateFetch {
             Step::Proving(..) | Step::Idle => None,
         };
         self.number = number;
-        self.step = Step::Asking(TargetSearch::new(least, self.members.sizes()), before);
+        self.step = Step::Asking(TargetSearch::new(least, self.sizes), before);
         let mut actions = Vec::new();
         self.ask(now_ms, &mut actions);
         Some(actions)

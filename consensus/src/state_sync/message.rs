@@ -1,6 +1,7 @@
 //! The messages by which replicas transfer certified state and the blocks below it.
 
-use crate::common::types::Sequence;
+use crate::common::message::EpochEnd;
+use crate::common::types::{Epoch, Sequence};
 use crate::common::wire::{self, WireError};
 use crate::execution::staging::TransferTarget;
 use crate::execution::state_trie::Position;
@@ -20,6 +21,9 @@ pub const TRANSFER_BYTES_MAX: usize = 1 << 20;
 
 /// The most blocks in one answer, which the receiver stores one after the other.
 pub const BLOCKS_MAX: usize = 32;
+
+/// The most ends in one [`TransferMessage::EpochEnds`].
+pub(super) const EPOCH_ENDS_MAX: usize = 64;
 
 /// Bytes of one [`TransferMessage::Part`].
 pub const PART_BYTES_MAX: usize = 4 << 20;
@@ -150,6 +154,10 @@ pub enum TransferMessage {
         /// At least one, at most as many as were asked for.
         values: Vec<ByteBuf>,
     },
+    /// Asks how this epoch and the later ones ended.
+    AskEpochEnds(Epoch),
+    /// The ends of 1 to 64 epochs, in order, from the one that was asked for.
+    EpochEnds(Vec<EpochEnd>),
 }
 
 impl TransferMessage {
@@ -174,7 +182,9 @@ impl TransferMessage {
             Self::Subtrees { subtrees, .. } => (subtrees.len(), WANTS_MAX),
             Self::AskRows { rows, .. } => (rows.len(), ROWS_MAX),
             Self::Rows { values, .. } => (values.len(), ROWS_MAX),
+            Self::EpochEnds(ends) => (ends.len(), EPOCH_ENDS_MAX),
             Self::AskTarget
+            | Self::AskEpochEnds(_)
             | Self::Target(_)
             | Self::Unavailable { .. }
             | Self::Busy { .. }
@@ -194,7 +204,8 @@ impl TransferMessage {
     /// Whether it carries state or blocks, and belongs on the lower-priority stream.
     #[must_use]
     pub fn bulky(&self) -> bool {
-        self.carries_state() || matches!(self, Self::Blocks { .. } | Self::Part { .. })
+        self.carries_state()
+            || matches!(self, Self::Blocks { .. } | Self::Part { .. } | Self::EpochEnds(_))
     }
 
     /// Whether it carries nodes or rows of a state.
@@ -219,6 +230,7 @@ impl TransferMessage {
             | Self::Subtrees { .. }
             | Self::AskRows { .. }
             | Self::Rows { .. } => Some(Feature::BulkTransfer),
+            Self::AskEpochEnds(_) | Self::EpochEnds(_) => Some(Feature::Governance),
         }
     }
 }

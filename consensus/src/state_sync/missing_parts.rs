@@ -313,6 +313,8 @@ impl StateSync {
             | TransferMessage::AskSubtrees { .. }
             | TransferMessage::Subtrees { .. }
             | TransferMessage::AskRows { .. }
+            | TransferMessage::AskEpochEnds(_)
+            | TransferMessage::EpochEnds(_)
             | TransferMessage::Rows { .. } => return Ok(actions),
         }
         actions.append(&mut self.poll(now_ms)?);

@@ -6,6 +6,7 @@
 //! | `server`, `serve_parts`, `serve_bulk` | [`Serving`], the side of the peer that has the state |
 //! | `pins` | [`Pins`], the states that this peer keeps for others |
 //! | `fetch_lifecycle`, `target_search` | [`StateFetch`] and [`TargetSearch`] choose a state, and another if no peer serves it any more |
+//! | `proven_epochs` | the ends of the epochs before that state, which say whose signatures certify it |
 //! | `missing_parts`, `key_order` | [`StateSync`] finds out which parts of that state are missing |
 //! | `peer_choice`, `in_flight`, `request` | which peer is asked for them, and which requests wait for a reply |
 //! | `replies`, `check` | checking and staging the parts that peers send |
@@ -35,6 +36,7 @@ mod missing_parts;
 mod older_blocks;
 mod peer_choice;
 mod pins;
+mod proven_epochs;
 mod received;
 mod replies;
 mod request;
@@ -56,6 +58,7 @@ pub use message::{
 pub use missing_parts::{Progress, StateSync, SyncAction};
 pub use older_blocks::{OlderAnswer, OlderBlocks};
 pub use pins::{PIN_MS_MAX, Pins};
+pub(crate) use proven_epochs::ProvenEpochs;
 pub use serve_parts::{serve, serve_blocks};
 pub use server::Serving;
 pub use target_search::TargetSearch;

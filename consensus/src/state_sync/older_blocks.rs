@@ -258,6 +258,8 @@ impl OlderBlocks {
             | TransferMessage::Subtrees { .. }
             | TransferMessage::AskRows { .. }
             | TransferMessage::Rows { .. }
+            | TransferMessage::AskEpochEnds(_)
+            | TransferMessage::EpochEnds(_)
             | TransferMessage::Chunk { .. }
             | TransferMessage::AskBlocks { .. } => return OlderAnswer::Nothing,
         };

@@ -49,6 +49,11 @@ impl<S: Clone> Pins<S> {
         Self { newest: None, pins: Vec::new(), places: members.f_plus_one().max(2), state_bytes: 0 }
     }
 
+    /// Keeps states for a cluster with these quorum sizes from now on.
+    pub(super) fn set_members(&mut self, members: Quorums) {
+        self.places = members.f_plus_one().max(2);
+    }
+
     /// Keeps the state at a checkpoint that became stable; `snapshot` shows the state and the trie at it.
     pub fn offer(&mut self, target: TransferTarget, snapshot: S) {
         if self.newest.as_ref().is_none_or(|(newest, _)| newest.height() < target.height()) {

@@ -1,12 +1,13 @@
 //! Answering peers that lack state or blocks.
 
-use super::message::TransferMessage;
+use super::message::{EPOCH_ENDS_MAX, TRANSFER_BYTES_MAX, TransferMessage};
 use super::pins::Pins;
 use super::serve_bulk::{serve_rows, serve_subtrees};
 use super::serve_parts::{serve, serve_blocks};
 use crate::common::allowance::ByteRate;
 use crate::common::quorum::Quorums;
 use crate::common::types::ReplicaId;
+use crate::common::wire;
 use crate::execution::ledger::{LedgerHandle, StateAt};
 use crate::execution::staging::TransferTarget;
 use crate::execution::storage::{Storage, StorageError};
@@ -32,10 +33,15 @@ impl<S: Storage> Serving<S> {
     /// Serves this ledger to the other replicas of a cluster with these quorum sizes.
     #[must_use]
     pub fn new(ledger: LedgerHandle<S>, members: Quorums) -> Self {
-        let peers = members.n().saturating_sub(1).max(1);
-        let peer_bytes_per_second = SERVED_PER_SECOND_MAX / peers;
+        let peer_bytes_per_second = share_of(members);
         let pins = Pins::new(members);
         Self { pins, ledger, peer_bytes_per_second, rates: BTreeMap::new() }
+    }
+
+    /// Shares the bandwidth and the pinned states among the replicas of a cluster with these quorum sizes from now on.
+    pub(crate) fn set_members(&mut self, members: Quorums) {
+        self.peer_bytes_per_second = share_of(members);
+        self.pins.set_members(members);
     }
 
     /// Offers the state at a checkpoint that became stable.
@@ -90,11 +96,27 @@ impl<S: Storage> Serving<S> {
                     None => (TransferMessage::Unavailable { id: *id }, 0),
                 }
             }
+            TransferMessage::AskEpochEnds(first) if rate.is_open(now_ms) => {
+                let mut ends = self.ledger.epoch_ends(first.0, EPOCH_ENDS_MAX)?;
+                let (mut kept, mut read) = (0, 0);
+                for end in &ends {
+                    kept += usize::from(read < TRANSFER_BYTES_MAX);
+                    read += wire::encode(end).len();
+                }
+                if kept == 0 {
+                    return Ok(None);
+                }
+                ends.truncate(kept);
+                (TransferMessage::EpochEnds(ends), read)
+            }
             TransferMessage::Request(request) => (TransferMessage::Busy { id: request.id }, 0),
             TransferMessage::AskBlocks { id, .. }
             | TransferMessage::AskSubtrees { id, .. }
             | TransferMessage::AskRows { id, .. } => (TransferMessage::Busy { id: *id }, 0),
-            TransferMessage::Target(_)
+            // The asker of ends repeats its question with its next round of asking for a target.
+            TransferMessage::AskEpochEnds(_)
+            | TransferMessage::EpochEnds(_)
+            | TransferMessage::Target(_)
             | TransferMessage::Chunk { .. }
             | TransferMessage::Unavailable { .. }
             | TransferMessage::Busy { .. }
@@ -110,6 +132,11 @@ impl<S: Storage> Serving<S> {
         rate.spend(cost, self.peer_bytes_per_second, now_ms);
         Ok(Some((answer, frame)))
     }
+}
+
+/// The bytes that one peer is served in a second.
+fn share_of(members: Quorums) -> usize {
+    SERVED_PER_SECOND_MAX / members.n().saturating_sub(1).max(1)
 }
 
 #[cfg(test)]

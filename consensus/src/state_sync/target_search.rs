@@ -83,6 +83,11 @@ impl TargetSearch {
         }
     }
 
+    /// Counts peers by these quorum sizes from now on.
+    pub(super) fn set_members(&mut self, members: Quorums) {
+        self.members = members;
+    }
+
     /// Whether it is time to ask again.
     #[must_use]
     pub fn is_due(&self, now_ms: u64) -> bool {

@@ -1,0 +1,141 @@
+use super::*;
+use crate::common::membership::{Member, membership_change_digest};
+use crate::common::message::{
+    Batch, BlockHeader, Change, Checkpoint, CheckpointCertificate, CheckpointVote, Configure,
+};
+use crate::common::types::{Epoch, Timestamp};
+use crate::execution::executor::fixture::{genesis, key, open};
+use crate::execution::memory_storage::MemoryStorage;
+use conclave_crypto::signature::Signed;
+use conclave_crypto::versions::WireProtocol;
+
+type Host = TransferHost<MemoryStorage>;
+
+/// A quorum of the genesis, and one of the members that replace all of them.
+const OLD: [u8; 3] = [0, 1, 2];
+const NEW: [u8; 3] = [4, 5, 6];
+
+/// A host whose ledger has only these ends, and which looks for a state among the new members.
+fn searching(stored: &[EpochEnd]) -> Host {
+    let (storage, genesis) = (Arc::new(MemoryStorage::new()), genesis());
+    let mut ledger = open(&storage);
+    ledger.store_epoch_ends(stored).unwrap();
+    let keys = MemberKeys::new(genesis.membership.members.clone(), genesis.faults()).unwrap();
+    let members = (genesis.membership.clone(), Arc::new(keys));
+    let check = Box::new(|_: &_, _: &_| Ok(()));
+    let mut host = TransferHost::new(storage, ledger.reader(), members, genesis.cluster(), check);
+    host.set_peers((4..8).map(ReplicaId));
+    (4..8).for_each(|id| host.set_version(ReplicaId(id), WireProtocol::Peer.newest()));
+    host.handle(TransferTask::Fetch(Sequence(20), FetchNumber(1)), 0);
+    while host.poll().unwrap().is_some() {}
+    host
+}
+
+fn say(host: &mut Host, from: u16, message: TransferMessage) -> Vec<TransferOutput> {
+    host.on_message(ReplicaId(from), TransferMessage::decode(&message.encode()).unwrap(), 0)
+        .unwrap();
+    std::iter::from_fn(|| host.poll().unwrap()).collect()
+}
+
+fn header(epoch: u64, height: u64) -> BlockHeader {
+    let (epoch, zero) = (Epoch(epoch), Digest::ZERO);
+    BlockHeader {
+        cluster: genesis().cluster(),
+        epoch,
+        height: Sequence(height),
+        parent: zero,
+        timestamp: Timestamp(0),
+        batch: zero,
+        results_root: zero,
+        membership: zero,
+        next_epoch: epoch,
+    }
+}
+
+fn certificate(header: &BlockHeader, signers: [u8; 3]) -> CheckpointCertificate {
+    let BlockHeader { epoch, height, .. } = *header;
+    let checkpoint = Checkpoint { epoch, height, header: header.hash(), state_root: header.hash() };
+    let sign = |id: u8| {
+        let vote = CheckpointVote { checkpoint: checkpoint.clone(), replica: ReplicaId(id.into()) };
+        (vote.replica, Signed::sign(vote, &key(id), &header.cluster).signature)
+    };
+    CheckpointCertificate { signatures: signers.map(sign).to_vec(), checkpoint }
+}
+
+fn target(epoch: u64, signers: [u8; 3]) -> TransferMessage {
+    let header = header(epoch, 30);
+    let certificate = certificate(&header, signers);
+    TransferMessage::Target(Some(Box::new(TransferTarget { header, certificate })))
+}
+
+/// The end of epoch 0 at height 10.
+fn end(signers: [u8; 3]) -> EpochEnd {
+    let genesis = genesis();
+    let template = &genesis.membership.members[0];
+    let member =
+        |id: u8| Member { id: ReplicaId(id.into()), key: key(id).public(), ..template.clone() };
+    let members = (4..8).map(member).collect();
+    let change =
+        Change::Configure(Configure { pending: 1, members, limits: genesis.limits.clone() });
+    let next = change.next(&genesis.membership).unwrap();
+    let batch = Arc::new(Batch::new(Timestamp(0), false, Some(change), Vec::new()));
+    let membership = membership_change_digest(&genesis.membership.digest(), &next.members);
+    let header =
+        BlockHeader { batch: batch.digest(), membership, next_epoch: next.epoch, ..header(0, 10) };
+    EpochEnd { certificate: certificate(&header, signers), header, next, batch }
+}
+
+fn is_refusal(outputs: &[TransferOutput]) -> bool {
+    matches!(outputs, [TransferOutput::Note(TransferNote::TargetRefused { .. })])
+}
+
+#[test]
+fn a_joiner_stores_the_ends_of_epochs_before_it_fetches_from_todays_members() {
+    let mut joiner = searching(&[]);
+    let outputs = say(&mut joiner, 4, target(1, NEW));
+    let [TransferOutput::Send { message: question, .. }] = &outputs[..] else {
+        panic!("{outputs:?}")
+    };
+    assert!(!joiner.has_target());
+    let outputs = say(&mut searching(&[end(OLD)]), 7, question.clone());
+    let [TransferOutput::Send { message: reply, .. }] = &outputs[..] else { panic!("{outputs:?}") };
+    let outputs = say(&mut joiner, 4, reply.clone());
+    assert!(
+        matches!(&outputs[0], TransferOutput::Ledger(LedgerTask::EpochEnds(it)) if *it == [end(OLD)])
+    );
+    assert!(joiner.has_target());
+}
+
+#[test]
+fn an_end_that_its_epoch_did_not_certify_is_refused_and_holds_up_no_other_peer() {
+    let mut other_primary = end(OLD);
+    other_primary.next.first += 1;
+    let mut other_batch = end(OLD);
+    other_batch.batch =
+        Arc::new(Batch::new(Timestamp(1), false, end(OLD).batch.change.clone(), vec![]));
+    for forged in [end(NEW), other_primary, other_batch] {
+        let mut joiner = searching(&[]);
+        say(&mut joiner, 4, target(1, NEW));
+        say(&mut joiner, 5, target(1, NEW));
+        assert!(is_refusal(&say(&mut joiner, 4, TransferMessage::EpochEnds(vec![forged]))));
+        assert!(!joiner.has_target());
+        say(&mut joiner, 5, TransferMessage::EpochEnds(vec![end(OLD)]));
+        assert!(joiner.has_target());
+    }
+}
+
+#[test]
+fn former_members_certify_no_state_beyond_their_epoch() {
+    let mut host = searching(&[end(OLD)]);
+    assert!(is_refusal(&say(&mut host, 4, target(0, OLD))));
+    assert!(is_refusal(&say(&mut host, 5, target(1, OLD))));
+    say(&mut host, 6, target(1, NEW));
+    assert!(host.has_target());
+}
+
+#[test]
+fn a_peer_of_an_earlier_release_is_not_asked_for_ends() {
+    let mut host = searching(&[]);
+    host.set_version(ReplicaId(4), WireProtocol::Peer.first());
+    assert!(say(&mut host, 4, target(1, NEW)).is_empty());
+}
