@@ -7,11 +7,15 @@
     reason = "a test stops at surprises"
 )]
 
+mod changing;
+mod consenting;
 mod crash;
 mod elections;
 mod figures;
 mod golden;
+mod governed;
 mod installing;
+mod learners;
 mod lone;
 mod random;
 mod replication;

@@ -7,10 +7,14 @@ use crate::server::{EngineStart, LostJournal, Recovered, Recovery};
 use conclave_consensus::agreement::engine::{
     Committed, DecodeContext, Effect, Engine, EngineStatus, Input, Record, Reject,
 };
+use conclave_consensus::agreement::raft::BASE_EPOCH;
 use conclave_consensus::agreement::raft::message::Message;
 use conclave_consensus::agreement::raft::{Raft, RaftConfig};
+use conclave_consensus::common::configuration::Configuration;
 use conclave_consensus::common::membership::Membership;
+use conclave_consensus::common::types::Epoch;
 use conclave_consensus::common::types::ReplicaId;
+use conclave_consensus::common::wire;
 use conclave_crypto::versions::Feature;
 use std::fmt;
 use std::sync::Arc;
@@ -34,9 +38,15 @@ pub fn start() -> EngineStart<LoneLeader> {
 }
 
 fn recover(from: Recovery) -> Recovered<LoneLeader> {
-    let Recovery { id, genesis, seed, records, tip, now, .. } = from;
+    let Recovery { id, genesis, seed, mut records, tip, now, .. } = from;
     let mut alone = (*genesis).clone();
     alone.membership.members.retain(|member| member.id == id);
+    for (_, bytes) in records.iter_mut().filter(|(key, _)| *key == BASE_EPOCH) {
+        let mut base: (Epoch, Configuration) =
+            wire::decode(bytes, wire::FRAME_BYTES_MAX).map_err(|error| error.to_string())?;
+        base.1.members.retain(|member| member.id == id);
+        *bytes = wire::encode(&base);
+    }
     let config = RaftConfig { id, genesis: Arc::new(alone), seed };
     let (raft, effects) =
         Raft::recover(config, records, &tip, now).map_err(|error| error.to_string())?;
@@ -49,8 +59,12 @@ impl Engine for LoneLeader {
     type Progress = ();
 
     fn handle(&mut self, input: Input<Message>) -> Vec<Effect<Message>> {
-        // Messages of the other replicas could only depose this leader.
-        if matches!(input, Input::Message { .. }) { Vec::new() } else { self.raft.handle(input) }
+        // Messages of the other replicas could only depose this leader, and the roster would name them.
+        if matches!(input, Input::Message { .. } | Input::Roster(_)) {
+            Vec::new()
+        } else {
+            self.raft.handle(input)
+        }
     }
 
     fn decode(

@@ -66,7 +66,8 @@ impl Raft {
     /// The ledger's disk holds a checkpoint: the log may begin above it.
     pub(super) fn on_checkpointed(&mut self, checkpointed: &Checkpointed) {
         let Checkpointed { height, header, state_root, .. } = *checkpointed;
-        let checkpoint = Checkpoint { epoch: self.membership.epoch, height, header, state_root };
+        let checkpoint =
+            Checkpoint { epoch: self.epochs.deciding(height), height, header, state_root };
         self.checkpoints.remember(&checkpoint);
         self.marks = 0;
         self.compact_log_through(checkpoint);
@@ -83,6 +84,7 @@ impl Raft {
             self.checkpoints.stable = height;
             // Durable before the journal may drop what lies below it.
             self.persist(record::BASE, wire::encode(&base));
+            self.compact_epochs_through(height);
             let certificate = CheckpointCertificate { checkpoint, signatures: Vec::new() };
             self.out.push(Effect::Stable(certificate));
             self.log.forget(height);
@@ -103,9 +105,11 @@ impl Raft {
     }
 
     fn count_checkpoints(&mut self, height: Sequence) {
-        let Some(others) = self.checkpoints.others.get(&height) else { return };
-        let own = self.checkpoints.own.get(&height);
-        let vouched = || others.values().chain(own);
+        let others = self.checkpoints.others.get(&height).into_iter().flatten();
+        let own = self.checkpoints.own.get(&height).map(|digest| (&self.id, digest));
+        let counted = others.chain(own).filter(|(id, _)| self.counts(**id));
+        let digests: Vec<Digest> = counted.map(|(_, digest)| *digest).collect();
+        let vouched = || digests.iter();
         let majority = self.majority();
         let agreed =
             vouched().find(|it| vouched().filter(|other| other == it).count() >= majority).copied();

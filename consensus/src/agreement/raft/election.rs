@@ -22,6 +22,11 @@ const TERMS_IN_VAIN: u32 = 1;
 /// The election timeout doubles at most this often.
 const DOUBLINGS_MAX: u32 = 4;
 
+/// The election timeout that follows from a `view_change_timeout_ms`.
+pub(super) fn election_timeout_of(view_change_timeout_ms: u64) -> u64 {
+    (view_change_timeout_ms / 2).max(ELECTION_TIMEOUT_MIN_MS)
+}
+
 /// The role of a replica in its term.
 pub(super) enum Role {
     /// Takes entries from a leader, or waits for one.
@@ -60,10 +65,15 @@ impl Random {
 }
 
 impl Raft {
-    /// The election timeout: a follower gives up its leader after one to two of these. Two are as long as the genesis
-    /// lets a request wait before another replica leads.
+    /// The election timeout: a follower gives up its leader after one to two of these. Two are as long as the limits
+    /// let a request wait before another replica leads.
     pub(super) fn election_timeout_ms(&self) -> u64 {
-        (self.limits.view_change_timeout_ms / 2).max(ELECTION_TIMEOUT_MIN_MS)
+        election_timeout_of(self.roster.configuration.limits.view_change_timeout_ms)
+    }
+
+    /// The shortest election timeout that this replica's ledger ever had.
+    pub(super) fn shortest_election_timeout_ms(&self) -> u64 {
+        election_timeout_of(self.roster.configuration.shortest_timeout_ms)
     }
 
     /// The time between two heartbeats.
@@ -153,6 +163,9 @@ impl Raft {
     pub(super) fn tick_election(&mut self) {
         if self.now_ms >= self.election_due_ms && self.may_lead() {
             self.start_pre_vote();
+        } else if self.now_ms >= self.election_due_ms && !self.may_stand() {
+            self.leader = None;
+            self.restart_election_timer();
         } else if self.now_ms >= self.ask_again_ms {
             // The last request for votes may be lost, or came while another replica still heard the leader.
             self.ask_for_votes();
@@ -161,9 +174,15 @@ impl Raft {
 
     /// Whether this replica may lead. One that cannot execute what is decided would stop the cluster as its leader.
     pub(super) fn may_lead(&self) -> bool {
-        !self.stalled()
+        self.may_stand()
+            && !self.stalled()
             && !self.installation.is_under_way()
             && self.delivered >= self.log.base().index
+    }
+
+    /// Whether this replica is a voter, by its log and by all that it has heard.
+    fn may_stand(&self) -> bool {
+        self.is_voter(self.id) && !self.is_removed()
     }
 
     /// Whether the ledger stands still although there is something to execute.
@@ -273,8 +292,9 @@ impl Raft {
     /// Notes another candidate of this term. With enough of them no candidate can win it: then the next election begins
     /// after the plain election timeout, since no vote is left for which the backed-off timeout would wait.
     fn on_rival(&mut self, rival: ReplicaId) {
-        let (members, needed) = (self.membership.members.len(), self.votes_needed());
-        if let Role::Candidate { rivals, .. } = &mut self.role
+        let (members, needed) = (self.voters().count(), self.votes_needed());
+        if self.is_voter(rival)
+            && let Role::Candidate { rivals, .. } = &mut self.role
             && rivals.insert(rival)
             && members - rivals.len() < needed
         {
@@ -300,7 +320,8 @@ impl Raft {
     }
 
     pub(super) fn on_pre_voted(&mut self, from: ReplicaId, term: Term) {
-        if let Role::PreCandidate(votes) = &mut self.role
+        if self.counts(from)
+            && let Role::PreCandidate(votes) = &mut self.role
             && term == self.term
         {
             votes.insert(from);
@@ -309,7 +330,8 @@ impl Raft {
     }
 
     pub(super) fn on_voted(&mut self, from: ReplicaId, term: Term) {
-        if let Role::Candidate { votes, .. } = &mut self.role
+        if self.counts(from)
+            && let Role::Candidate { votes, .. } = &mut self.role
             && term == self.term
         {
             votes.insert(from);

@@ -174,7 +174,8 @@ impl Raft {
     pub(super) fn take_fetched(&mut self) {
         let known = self.decided_without_gap();
         let mut bytes = 0;
-        while self.takes_decided()
+        while !self.halted
+            && self.takes_decided()
             && let Some((index, (from, entry))) = self.fetching.waiting.pop_first()
         {
             let next = self.decided_without_gap().next();
@@ -198,7 +199,9 @@ impl Raft {
     }
 
     fn take_decided(&mut self, from: ReplicaId, index: Sequence, entry: Entry) {
-        if self.lacks_blocks() {
+        if let Some(version) = self.unconsented_switch(&entry) {
+            self.halt(version.lacks_consent());
+        } else if self.lacks_blocks() {
             self.hand_over(index, entry);
             self.deliver();
         } else if self.needs_comparison(&entry) {
@@ -261,7 +264,7 @@ impl Raft {
         let others = self.others().filter(|id| Some(*id) != self.leader);
         let all: Vec<ReplicaId> = self.leader.into_iter().chain(others).collect();
         self.fetching.turn += 1;
-        all.get((self.fetching.turn - 1) % all.len()).copied()
+        all.get((self.fetching.turn - 1).checked_rem(all.len())?).copied()
     }
 
     fn fetch_more(&mut self) {

@@ -48,6 +48,11 @@ impl Following {
         self.awaits_heartbeat = true;
     }
 
+    /// Whether the log was found to continue the leader's in this term.
+    pub(super) fn has_matched(&self) -> bool {
+        self.received.is_some()
+    }
+
     pub(super) fn leader_executed(&self) -> Sequence {
         self.executed
     }
@@ -183,7 +188,7 @@ impl Raft {
 
     /// §5.3: "the AppendEntries consistency check".
     fn take_entries(&mut self, from: ReplicaId, append: Append) {
-        if !self.accepts_history(from, &append) {
+        if !self.accepts_history(from, &append) || !self.consents_to(&append) {
             return;
         }
         let Append { mut previous, mut entries, executed, .. } = append;
@@ -226,7 +231,7 @@ impl Raft {
         let known = known_entries(known);
         entries.drain(..known);
         if !entries.is_empty() {
-            self.log.truncate(first.plus(known as u64));
+            self.truncate(first.plus(known as u64));
             self.append(entries);
         }
     }

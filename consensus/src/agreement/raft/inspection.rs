@@ -1,7 +1,8 @@
 //! Reads the journal of a stopped replica without starting an engine.
 
 use super::Raft;
-use super::record;
+use super::epochs::change_of;
+use super::record::{self, ReplicaList};
 use super::recovery::{Journal, RecoverError, position_of};
 use crate::agreement::engine::{Committed, JournalKey};
 use crate::agreement::journaled::{Journaled, JournaledBatch, Standing};
@@ -37,13 +38,21 @@ impl Raft {
             return Ok(found);
         };
         found.log_end = Some((log.last().term, log.last().index));
-        let alone = tip.membership.members.len() == 1;
+        // A learner's journal may hold entries that the only voter never wrote.
+        let list = journal.read::<ReplicaList>(record::REPLICAS)?;
+        let alone =
+            tip.membership.members.len() == 1 && list.is_none_or(|it| it.members.len() == 1);
+        let mut next_epoch = tip.membership.epoch;
         for (count, entry) in (1..).zip(entries) {
+            let epoch = next_epoch;
+            if change_of(&entry.batch).is_some() {
+                next_epoch = epoch.next();
+            }
             let standing =
                 if alone { Standing::Decided } else { Standing::Accepted(View(entry.term.0)) };
             let committed = Committed {
                 sequence: tip.height.plus(count),
-                epoch: tip.membership.epoch,
+                epoch,
                 batch: entry.batch,
                 proof: wire::encode(&entry.term),
             };

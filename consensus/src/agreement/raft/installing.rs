@@ -10,14 +10,14 @@ use super::message::Position;
 use super::{Raft, Role, record};
 use crate::agreement::engine::Effect;
 use crate::common::message::{Checkpoint, CheckpointCertificate};
-use crate::common::types::Sequence;
+use crate::common::types::{Epoch, Sequence};
 use crate::common::wire;
 
 impl Raft {
     /// Asks for the state of the checkpoint at this height, which a majority holds, if too many blocks lead to it.
     pub(super) fn consider_install(&mut self, height: Sequence) {
         let (delivered, executed) = (self.delivered, self.executed);
-        let interval = self.limits.checkpoint_interval;
+        let interval = self.roster.configuration.limits.checkpoint_interval;
         if self.installation.begin(height, delivered, executed, interval, self.now_ms) {
             self.out.push(Effect::FetchState(height));
         }
@@ -43,7 +43,12 @@ impl Raft {
     }
 
     /// Continues from an installed state: the ledger is at this checkpoint, durably.
-    pub(super) fn on_installed(&mut self, certificate: CheckpointCertificate, proof: &[u8]) {
+    pub(super) fn on_installed(
+        &mut self,
+        certificate: CheckpointCertificate,
+        next: Epoch,
+        proof: &[u8],
+    ) {
         let height = certificate.checkpoint.height;
         let Ok(term) = super::verify_proof(proof) else {
             let reason = format!(
@@ -56,7 +61,7 @@ impl Raft {
         // The state may contain the pending requests already; clients without an answer send theirs again.
         self.queue.forget_pending();
         self.checkpoints.remember(&certificate.checkpoint);
-        (self.delivered, self.executed) = (height, height);
+        (self.delivered, self.executed, self.delivering) = (height, height, next);
         let entry = Position { term, index: height };
         // If the ledger was lost, the log may begin above the state. The blocks between them are fetched.
         if self.log.holds(entry) {
@@ -77,6 +82,7 @@ impl Raft {
         self.adopt_term(entry.term);
         self.persist(record::LAST, wire::encode(&entry.index));
         self.log = Log::new(entry);
+        self.reset_epochs();
         self.compact_log_through(checkpoint);
     }
 }

@@ -4,17 +4,18 @@
 //! several APPENDs at a time. A follower that needs entries which the leader's log no longer has gets them from the
 //! ledger (`fetching`).
 
+use super::epochs::change_of;
 use super::lost_entries::LogQuery;
-use super::message::{Append, CheckpointDigest, Message, Position};
+use super::message::{Append, CheckpointDigest, Entry, Message, Position};
 use super::reading::Reads;
-use super::rules::{bytes, sends_again};
+use super::rules::{bytes, sends_again, withholds_removal};
 use super::transfer::Transfer;
 use super::{Raft, Role};
 use crate::agreement::engine::{After, Effect, Reject, To};
 use crate::agreement::requests::slow_link_ms;
 use crate::common::message::Batch;
 use crate::common::types::{ReplicaId, Sequence, Term};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 /// Bytes of entries in one APPEND, unless a single one is larger.
@@ -64,6 +65,8 @@ pub(super) struct Follower {
     /// Up to here the follower knows the log to be decided, as it last reported. It falls if the follower restarts.
     pub(super) decided: Sequence,
     pub(super) query: LogQuery,
+    /// The height of the newest list of replicas that the follower's disk holds.
+    pub(super) list_stored: Sequence,
 }
 
 impl Follower {
@@ -80,6 +83,7 @@ impl Follower {
             slowest_ms: 0,
             decided: Sequence(0),
             query: LogQuery::default(),
+            list_stored: Sequence(0),
         }
     }
 
@@ -168,9 +172,14 @@ impl Follower {
 
 /// The state of a leader, "reinitialized after election" (Figure 2).
 pub(super) struct Leadership {
+    /// All peers, whether they vote or not.
     pub(super) followers: BTreeMap<ReplicaId, Follower>,
     /// The first entry of its term.
     pub(super) first: Sequence,
+    /// When it was elected.
+    pub(super) since_ms: u64,
+    /// It hands over for the sake of a change no earlier than this.
+    pub(super) hand_over_ms: u64,
     heartbeat_due_ms: u64,
     pub(super) reads: Reads,
     pub(super) transfer: Option<Transfer>,
@@ -179,12 +188,39 @@ pub(super) struct Leadership {
 }
 
 impl Leadership {
+    /// Makes these replicas the followers of a log that ends at `last`.
+    pub(super) fn set_followers(&mut self, ids: &BTreeSet<ReplicaId>, last: Sequence, now_ms: u64) {
+        self.followers.retain(|id, _| ids.contains(id));
+        for id in ids {
+            self.followers.entry(*id).or_insert_with(|| Follower::new(last.next(), now_ms));
+        }
+    }
+
     /// The lowest entry that is due to any follower, and all followers to which it is due: they share one encoding.
-    fn next_to_send(&self, last: Sequence) -> Option<(Sequence, Vec<ReplicaId>)> {
-        let waiting = || self.followers.iter().filter(|(_, follower)| follower.wants(last));
+    /// `withheld` is an entry and the follower that is not sent it yet.
+    fn next_to_send(
+        &self,
+        last: Sequence,
+        withheld: Option<(Sequence, ReplicaId)>,
+    ) -> Option<(Sequence, Vec<ReplicaId>)> {
+        let waiting = || {
+            self.followers.iter().filter(|(id, follower)| {
+                follower.wants(last)
+                    && withheld
+                        .is_none_or(|(index, leaver)| **id != leaver || follower.next < index)
+            })
+        };
         let next = waiting().map(|(_, follower)| follower.next).min()?;
         let same = waiting().filter(|(_, follower)| follower.next == next);
         Some((next, same.map(|(id, _)| *id).collect()))
+    }
+}
+
+/// Shortens the entries of an APPEND so that a change travels alone. A follower that cannot decode what comes after a
+/// switch still gets the switch, and one that may not get a change still gets the entries before it.
+fn isolate_change(entries: &mut Vec<Entry>) {
+    if let Some(at) = entries.iter().position(|entry| change_of(&entry.batch).is_some()) {
+        entries.truncate(at.max(1));
     }
 }
 
@@ -201,6 +237,8 @@ impl Raft {
         self.role = Role::Leader(Box::new(Leadership {
             followers,
             first: last.next(),
+            since_ms: now_ms,
+            hand_over_ms: now_ms + self.election_timeout_ms(),
             heartbeat_due_ms: now_ms + self.heartbeat_ms(),
             reads: Reads::default(),
             transfer: None,
@@ -214,13 +252,12 @@ impl Raft {
     pub(super) fn tick_leader(&mut self) {
         let timeout_ms = self.backed_off_timeout_ms();
         let (majority, now_ms) = (self.majority(), self.now_ms);
-        let Role::Leader(leadership) = &mut self.role else { return };
-        let heard = leadership.followers.values();
-        let heard = heard.filter(|it| now_ms.saturating_sub(it.heard_ms) < timeout_ms).count();
+        let Role::Leader(leadership) = &self.role else { return };
+        let heard_ms = self.reached_by(majority, now_ms, |follower| follower.heard_ms);
         let heartbeat_due = now_ms >= leadership.heartbeat_due_ms;
         // Thesis §6.2: a leader that reaches no majority would hold its clients up for nothing; so would one that
         // cannot execute, for instance because its disk hangs.
-        let reaches_no_majority = heard + 1 < majority;
+        let reaches_no_majority = now_ms.saturating_sub(heard_ms) >= timeout_ms;
         if reaches_no_majority || (majority > 1 && self.stalled()) {
             self.become_follower();
             if reaches_no_majority {
@@ -252,13 +289,17 @@ impl Raft {
         let after = After::Persists(self.term_written);
         let (term, executed, now_ms) = (self.term, self.executed, self.now_ms);
         let last = self.log.last().index;
+        // A voter that holds its own removal does not stand for election, and refuses its vote to those that lack the
+        // entry. If it alone had the entry, the others might find no majority.
+        let removal = self.epochs.last_removal();
+        let withheld = removal.filter(|(index, _)| *index > executed && withholds_removal());
         while let Role::Leader(leadership) = &mut self.role
-            && let Some((next, ids)) = leadership.next_to_send(last)
+            && let Some((next, ids)) = leadership.next_to_send(last, withheld)
         {
             let all = ids.len() == leadership.followers.len();
             let kept = self.log.entries(next, APPEND_BYTES_MAX);
             let followers = &mut leadership.followers;
-            let Some((previous, entries)) = kept else {
+            let Some((previous, mut entries)) = kept else {
                 for to in ids {
                     let Some(follower) = followers.get_mut(&to) else { continue };
                     (follower.flow, follower.awaited_ms) = (Flow::Fetching, now_ms);
@@ -266,6 +307,7 @@ impl Raft {
                 }
                 continue;
             };
+            isolate_change(&mut entries);
             let bytes = entries.iter().map(|entry| entry.batch.bytes().len()).sum();
             let through = previous.index.plus(entries.len() as u64);
             for id in &ids {
@@ -366,7 +408,9 @@ impl Raft {
         let (now_ms, again_ms) = (self.now_ms, self.send_again_ms());
         let (timeout_ms, last) = (self.election_timeout_ms(), self.log.last().index);
         let kept = self.log.entries(decided.next(), 0).is_some();
+        let list_height = self.peers.list.height;
         let Some(follower) = self.follower_mut(from) else { return };
+        let lacks_list = follower.list_stored < list_height;
         follower.reported(decided, now_ms);
         let patience_ms = follower.patience_ms(again_ms);
         let fetching_ms = if kept { patience_ms.max(timeout_ms) } else { SUPPLY_AGAIN_MS };
@@ -392,6 +436,9 @@ impl Raft {
             Flow::Replicating | Flow::Probing { .. } | Flow::Fetching => {}
         }
         self.replicate();
+        if lacks_list {
+            self.send_list(To::One(from));
+        }
         if received == Sequence(0) {
             self.compare_idle_follower(from);
         }
@@ -442,15 +489,27 @@ impl Raft {
         }
     }
 
+    /// The highest value that so many voters have reached, of which this leader's is `own`; the default if this replica
+    /// does not lead.
+    pub(super) fn reached_by<T: Copy + Default + Ord>(
+        &self,
+        voters: usize,
+        own: T,
+        value: impl Fn(&Follower) -> T,
+    ) -> T {
+        let Role::Leader(leadership) = &self.role else { return T::default() };
+        let all = leadership.followers.iter().map(|(id, follower)| (*id, value(follower)));
+        let counted = all.chain([(self.id, own)]).filter(|(id, _)| self.counts(*id));
+        let mut values: Vec<T> = counted.map(|(_, value)| value).collect();
+        values.sort_unstable();
+        values.len().checked_sub(voters).map_or_else(T::default, |place| values[place])
+    }
+
     /// §5.3: an entry is committed once the leader "has replicated it on a majority of the servers";
     /// §5.4.2: "Only log entries from the leader's current term are committed by counting replicas".
     pub(super) fn count_matches(&mut self) {
-        let Role::Leader(leadership) = &self.role else { return };
-        let mut matched: Vec<Sequence> =
-            leadership.followers.values().map(|follower| follower.matched).collect();
-        matched.push(self.log.last().index);
-        matched.sort_unstable();
-        let index = matched[matched.len() - self.copies_needed()];
+        let last = self.log.last().index;
+        let index = self.reached_by(self.copies_needed(), last, |follower| follower.matched);
         if index > self.decided && self.is_committed_by_counting(index) {
             self.await_own_copy(index);
             self.decide(index);

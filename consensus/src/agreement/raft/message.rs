@@ -1,13 +1,17 @@
 //! The messages between Raft replicas.
 //!
 //! Messages are unsigned: each comes on a connection that its sender's key authenticated, and no replica lies. The
-//! encoding of a [`Message`] begins with the variant's position in the enum, so new variants go to the end. All but
-//! [`Message::Forward`], [`Message::Fetch`] and [`Message::Decided`] carry a term: their sender's, unless said
-//! otherwise.
+//! encoding of a [`Message`] begins with the variant's position in the enum, so new variants go to the end. Those
+//! before [`Message::Forward`] carry a term: their sender's, unless said otherwise.
 
+use super::epochs::change_of;
+use crate::common::membership::Member;
 use crate::common::message::{Batch, SignedRequest};
 use crate::common::types::{Sequence, Term};
+use crate::common::version::Consent;
 use conclave_crypto::digest::Digest;
+use conclave_crypto::signature::Signed;
+use conclave_crypto::versions::Feature;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::sync::Arc;
@@ -150,12 +154,38 @@ pub enum Message {
         /// The entry.
         entry: Entry,
     },
+    /// The voters' consents to a higher cluster version, as far as the sender knows them.
+    Consents(Vec<Signed<Consent>>),
+    /// The newest list of replicas that the sender knows.
+    Replicas {
+        /// The block after which the list holds. Some replica has executed it.
+        height: Sequence,
+        /// The voters, learners and observers, and the entries that pending changes will give them.
+        members: Vec<Member>,
+    },
+    /// The reply to a list of replicas.
+    ReplicasStored {
+        /// The sender's disk holds the list of this height.
+        height: Sequence,
+        /// The height of the sender's newest checkpoint.
+        checkpointed: Sequence,
+    },
 }
 
 impl Message {
     /// Whether the message carries batches or requests.
     pub(super) fn bulky(&self) -> bool {
         matches!(self, Self::Append(_) | Self::Forward(_) | Self::Decided { .. })
+    }
+
+    /// The feature that a connection needs to carry the message. Earlier releases cannot decode a change.
+    pub(super) fn feature(&self) -> Option<Feature> {
+        let is_change = |entry: &Entry| change_of(&entry.batch).is_some();
+        let is_new =
+            matches!(self, Self::Consents(_) | Self::Replicas { .. } | Self::ReplicasStored { .. })
+                || matches!(self, Self::Append(append) if append.entries.iter().any(is_change))
+                || matches!(self, Self::Decided { entry, .. } if is_change(entry));
+        is_new.then_some(Feature::Governance)
     }
 }
 
@@ -188,6 +218,11 @@ impl fmt::Display for Message {
             Self::Forward(requests) => write!(f, "FORWARD requests={}", requests.len()),
             Self::Fetch { after } => write!(f, "FETCH after {after}"),
             Self::Decided { index, entry } => write!(f, "DECIDED {index}@t{}", entry.term),
+            Self::Consents(consents) => write!(f, "CONSENTS count={}", consents.len()),
+            Self::Replicas { height, members } => {
+                write!(f, "REPLICAS after {height} count={}", members.len())
+            }
+            Self::ReplicasStored { height, .. } => write!(f, "REPLICAS-STORED after {height}"),
         }
     }
 }

@@ -16,6 +16,10 @@
 //! | `contradiction`, `lost_entries` | what follows when a replica forgot what it acknowledged  |
 //! | `reading`     | §8 linearizable reads without an entry, and the leader's lease            |
 //! | `transfer`    | thesis §3.10 handing leadership over before a leader stops                |
+//! | `changing`    | thesis §4 when a leader orders a change of voters, limits or version      |
+//! | `epochs`      | thesis §4.1 the voters that follow from the log                           |
+//! | `peers`       | the list of replicas that peers pass on; learning of one's own removal    |
+//! | `consenting`  | consents to a higher cluster version                                      |
 //! | `log`, `record`, `recovery` | the log in memory, on disk, and back                        |
 //! | `inspection`  | what the journal of a stopped replica holds beyond a ledger               |
 //! | `rules`       | the conditions of all these, in which the simulator can plant mistakes   |
@@ -35,12 +39,20 @@
 //! could execute an entry that the leader then loses in a power failure, and that no majority holds.
 //!
 //! # Members
-//! The members are those of genesis. A replica that lost its journal forgot its votes and must not
-//! vote again; see [`RecoverError`].
+//! Voters change one at a time, and a change is in force as soon as it is in the log. Learners and observers are
+//! followers that do not count and never stand for election. They do grant votes, because a candidate's log may hold a
+//! promotion that theirs lacks. Timeouts follow the ledger instead of the log: a leader knows every committed timeout,
+//! but not one that only a follower's log holds.
+//!
+//! A replica that lost its journal forgot its votes and must not vote again; see [`RecoverError`]. It is replaced by one
+//! with a new id.
 
+mod changing;
 mod checkpoint;
+mod consenting;
 mod contradiction;
 mod election;
+mod epochs;
 mod fetching;
 mod following;
 mod inspection;
@@ -49,6 +61,7 @@ mod leading;
 mod log;
 mod lost_entries;
 pub mod message;
+mod peers;
 mod proposing;
 mod reading;
 mod record;
@@ -57,11 +70,15 @@ mod rules;
 mod transfer;
 
 use self::checkpoint::Checkpoints;
+use self::consenting::Consenting;
 use self::election::{Random, Role};
+use self::epochs::Epochs;
 use self::fetching::Fetching;
 use self::following::Following;
 use self::log::Log;
 use self::message::{Append, Entry, Message};
+use self::peers::Peers;
+use self::proposing::{CHECKPOINTS_BEHIND_MAX, UNEXECUTED_MAX};
 use crate::agreement::checkpoint_lag::CheckpointLag;
 use crate::agreement::engine::{
     After, Committed, DecodeContext, Effect, Engine, EngineStatus, Input, JournalKey, Record,
@@ -69,16 +86,19 @@ use crate::agreement::engine::{
 };
 use crate::agreement::installation::Installation;
 use crate::agreement::requests::RequestQueue;
-use crate::common::membership::{Genesis, Limits, Membership};
-use crate::common::quorum::Faults;
-use crate::common::types::{ClientId, ReplicaId, Sequence, Term, Timestamp};
+use crate::common::membership::{Genesis, Member, Membership};
+use crate::common::roster::{Roster, Stage};
+use crate::common::types::{Epoch, ReplicaId, Sequence, Term, Timestamp};
+use crate::common::version::Consent;
 use crate::common::wire;
 use conclave_crypto::digest::Digest;
+use conclave_crypto::versions::Feature;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
 pub use self::message::Position;
+pub use self::record::BASE_EPOCH;
 pub use self::recovery::RecoverError;
 
 /// The configuration with which a replica recovers.
@@ -95,21 +115,26 @@ pub struct RaftConfig {
 pub struct Raft {
     id: ReplicaId,
     cluster: Digest,
-    limits: Arc<Limits>,
+    /// The ledger's roster. Its configuration may be older than that of the log.
+    roster: Arc<Roster>,
+    /// The voters of the ledger's epoch.
     membership: Arc<Membership>,
-    clients: Arc<BTreeSet<ClientId>>,
     verifier: Arc<Verifier>,
 
     // Persistent state on all servers (Figure 2).
     term: Term,
     vote: Option<ReplicaId>,
     log: Log,
+    epochs: Epochs,
+    peers: Peers,
 
     // Volatile state on all servers.
     /// The log is decided up to here.
     decided: Sequence,
     /// The last batch handed to the ledger.
     delivered: Sequence,
+    /// The epoch of the next batch that is handed to the ledger.
+    delivering: Epoch,
     /// The last batch executed. The log up to it is durable, in the journal or in the ledger.
     executed: Sequence,
     role: Role,
@@ -121,6 +146,7 @@ pub struct Raft {
     checkpoint_lag: CheckpointLag,
     installation: Installation,
     queue: RequestQueue,
+    consenting: Consenting,
     /// Followers that had less than they acknowledged while this replica led.
     lost_entries: BTreeSet<ReplicaId>,
     /// Whether this replica stopped because its ledger differs from another's.
@@ -171,12 +197,8 @@ impl Raft {
         self.log.last()
     }
 
-    fn majority(&self) -> usize {
-        Faults::Crash.of(self.membership.members.len()).quorum()
-    }
-
     fn others(&self) -> impl Iterator<Item = ReplicaId> + '_ {
-        self.membership.ids().filter(|id| *id != self.id)
+        self.peers.others.iter().copied()
     }
 
     fn is_leader(&self) -> bool {
@@ -189,7 +211,7 @@ impl Raft {
     }
 
     fn send_after(&mut self, to: To, message: Message, persists: u64) {
-        if to == To::Others && self.membership.members.len() == 1 {
+        if to == To::Others && self.peers.others.is_empty() {
             return;
         }
         let after = After::Persists(self.rests_on(persists));
@@ -213,8 +235,13 @@ impl Raft {
             self.persist(record::entry(index), wire::encode(entry));
         }
         self.persist(record::LAST, wire::encode(&index));
+        let mut has_change = false;
         for entry in entries {
+            has_change |= self.epochs.push(self.log.last().index.next(), &entry.batch);
             self.log.push(entry, self.persists);
+        }
+        if has_change {
+            self.on_configuration();
         }
     }
 
@@ -242,6 +269,11 @@ impl Raft {
             Message::Forward(requests) => self.on_forward(from, requests),
             Message::Fetch { after } => self.on_fetch(from, after),
             Message::Decided { index, entry } => self.on_decided(from, index, entry),
+            Message::Consents(consents) => self.on_consents(from, consents),
+            Message::Replicas { height, members } => self.on_replicas(from, height, members),
+            Message::ReplicasStored { height, checkpointed } => {
+                self.on_replicas_stored(from, height, checkpointed);
+            }
         }
     }
 
@@ -249,7 +281,7 @@ impl Raft {
         let step = self.tick_ms.map_or(0, |last| monotonic_ms.saturating_sub(last));
         self.tick_ms = Some(monotonic_ms);
         // After a pause nothing counts as late yet: the messages that came meanwhile still wait in the queues.
-        self.now_ms += step.min(self.election_timeout_ms() / 2);
+        self.now_ms += step.min(self.shortest_election_timeout_ms() / 2);
         self.wall = wall;
         if self.is_leader() {
             self.tick_leader();
@@ -259,10 +291,42 @@ impl Raft {
             self.tick_fetching();
             self.tick_election();
         }
+        self.tick_peers();
         self.propose();
     }
 
+    fn on_roster(&mut self, roster: Arc<Roster>) {
+        let configuration = &roster.configuration;
+        if roster.epoch != self.membership.epoch {
+            let members = configuration.members.clone();
+            self.membership = Arc::new(Membership { epoch: roster.epoch, first: 0, members });
+        }
+        let limits = &configuration.limits;
+        if *limits != self.roster.configuration.limits {
+            self.checkpoint_lag =
+                CheckpointLag::new(limits, CHECKPOINTS_BEHIND_MAX * limits.window);
+        }
+        self.roster = roster;
+        if self.roster.configuration.is_governed() {
+            self.list_roster();
+        }
+    }
+
+    fn reported_role(&self) -> ReplicaRole {
+        let observes = self.roster.learner(self.id).is_some_and(|it| it.stage == Stage::Observing);
+        match self.role {
+            Role::Leader(_) => ReplicaRole::Leader,
+            Role::PreCandidate(_) | Role::Candidate { .. } => ReplicaRole::Candidate,
+            Role::Follower if self.has_left() => ReplicaRole::Removed,
+            Role::Follower if observes || self.is_removed() => ReplicaRole::Observer,
+            Role::Follower if self.is_voter(self.id) => ReplicaRole::Follower,
+            Role::Follower => ReplicaRole::Learner,
+        }
+    }
+
     fn on_connected(&mut self, peer: ReplicaId) {
+        self.send_consents(To::One(peer));
+        self.send_list(To::One(peer));
         self.following.expect_heartbeat();
         self.resume_follower(peer);
         if self.leader == Some(peer) {
@@ -289,11 +353,14 @@ impl Engine for Raft {
             Input::Executed(sequence) => self.on_executed(sequence),
             Input::Checkpointed(checkpointed) => self.on_checkpointed(&checkpointed),
             Input::Connected(peer) => self.on_connected(peer),
-            Input::Installed { certificate, proof, .. } => self.on_installed(certificate, &proof),
+            Input::Installed { certificate, next, proof } => {
+                self.on_installed(certificate, next, &proof)
+            }
+            Input::Roster(roster) => self.on_roster(roster),
+            Input::Consent(consent) => self.on_own_consent(consent),
             Input::Unserved => self.on_unserved(),
             // This engine never emits a Check, and its `decode` proves nothing against anybody.
             Input::Checked { .. } | Input::Proven(_) => {}
-            Input::Roster(_) | Input::Consent(_) => {}
         }
         std::mem::take(&mut self.out)
     }
@@ -303,7 +370,8 @@ impl Engine for Raft {
         from: ReplicaId,
         bytes: &[u8],
     ) -> Result<Message, Reject> {
-        if !decode_context.membership.contains(from) {
+        // The sender may be a voter that this replica's log does not have yet. The transport has authenticated it.
+        if from == decode_context.me {
             return Err(Reject::Sender);
         }
         let message = wire::decode(bytes, wire::FRAME_BYTES_MAX)
@@ -318,6 +386,10 @@ impl Engine for Raft {
 
     fn bulky(message: &Message) -> bool {
         message.bulky()
+    }
+
+    fn feature(message: &Message) -> Option<Feature> {
+        message.feature()
     }
 
     fn slot_step(message: &Message) -> Option<SlotStep> {
@@ -344,16 +416,26 @@ impl Engine for Raft {
         Arc::clone(&self.membership)
     }
 
+    fn peers(&self) -> Vec<Member> {
+        self.peer_entries()
+    }
+
+    fn consents(&self) -> Vec<Consent> {
+        self.consenting.known.iter().map(|consent| consent.value.clone()).collect()
+    }
+
+    fn is_ready_to_vote(&self) -> bool {
+        self.leader.is_some()
+            && self.following.has_matched()
+            && !self.installation.is_under_way()
+            && self.executed.0 + UNEXECUTED_MAX >= self.following.leader_executed().0
+    }
+
     fn status(&self) -> EngineStatus {
-        let role = match self.role {
-            Role::Leader(_) => ReplicaRole::Leader,
-            Role::Follower => ReplicaRole::Follower,
-            Role::PreCandidate(_) | Role::Candidate { .. } => ReplicaRole::Candidate,
-        };
         EngineStatus {
             epoch: self.membership.epoch,
             view: self.term.0,
-            role: role.name().to_owned(),
+            role: self.reported_role().name().to_owned(),
             primary: self.leader,
             normal: self.leader.is_some(),
             decided: self.decided,
@@ -378,9 +460,9 @@ impl Engine for Raft {
             me: self.id,
             cluster: self.cluster,
             membership: Arc::clone(&self.membership),
-            limits: Arc::clone(&self.limits),
+            limits: Arc::clone(&self.roster.configuration.limits),
             verifier: Arc::clone(&self.verifier),
-            clients: Arc::clone(&self.clients),
+            clients: Arc::clone(&self.roster.senders),
             full: Arc::clone(self.queue.full()),
             progress: (),
         }

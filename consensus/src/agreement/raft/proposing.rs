@@ -1,5 +1,6 @@
 //! Turns requests into entries of the log, and hands decided batches to the ledger.
 
+use super::epochs::change_of;
 use super::message::{Entry, Message};
 use super::rules::bytes;
 use super::{Raft, Role};
@@ -115,9 +116,11 @@ impl Raft {
             return;
         }
         self.checkpoint_lag.on_checkpoint(self.checkpointed(), self.now_ms);
-        while self.may_propose() {
-            let items = self.limits.batch_requests_max as usize;
-            let bytes = self.limits.batch_bytes_max as usize;
+        let holds_requests = self.order_change();
+        while !holds_requests && self.may_propose() {
+            let limits = &self.epochs.last().limits;
+            let items = limits.batch_requests_max as usize;
+            let bytes = limits.batch_bytes_max as usize;
             let requests = self.queue.take(items, bytes);
             if requests.is_empty() {
                 break;
@@ -154,7 +157,7 @@ impl Raft {
         let Role::Leader(leadership) = &self.role else { return false };
         let last = self.log.last().index;
         leadership.transfer.is_none()
-            && last.0 - self.decided.0 < self.limits.in_flight_max
+            && last.0 - self.decided.0 < self.epochs.last().limits.in_flight_max
             && self.decided.0.saturating_sub(self.executed.0) < UNEXECUTED_MAX
             && self.checkpoint_lag.allows_batch(self.now_ms)
             && self.worth_a_batch(last)
@@ -163,7 +166,7 @@ impl Raft {
     fn worth_a_batch(&self, last: Sequence) -> bool {
         let on_their_way = (self.executed.0 + 1..=last.0).map(Sequence);
         let requests = on_their_way.filter_map(|it| self.log.batch(it)).map(|it| it.requests.len());
-        self.queue.worth_a_batch(requests, self.limits.batch_requests_max)
+        self.queue.worth_a_batch(requests, self.epochs.last().limits.batch_requests_max)
     }
 
     /// Notes that the log is decided up to this entry.
@@ -184,7 +187,7 @@ impl Raft {
             && !self.awaits_heartbeat()
             && self.delivered.0 - self.executed.0 < UNEXECUTED_MAX
             && self.delivered.0
-                < self.checkpointed().0 + CHECKPOINTS_BEHIND_MAX * self.limits.window
+                < self.checkpointed().0 + CHECKPOINTS_BEHIND_MAX * self.epochs.last().limits.window
             && let Some(entry) = self.log.position(self.delivered.next())
             && let Some(batch) = self.log.batch(entry.index).cloned()
         {
@@ -219,12 +222,11 @@ impl Raft {
             self.queue.decided(request, index, self.now_ms, timeout_ms);
         }
         self.queue.sample_demand();
-        let committed = Committed {
-            sequence: index,
-            epoch: self.membership.epoch,
-            batch,
-            proof: wire::encode(&term),
-        };
+        let epoch = self.delivering;
+        if change_of(&batch).is_some() {
+            self.delivering = epoch.next();
+        }
+        let committed = Committed { sequence: index, epoch, batch, proof: wire::encode(&term) };
         self.out.push(Effect::Commit { committed, after: After::Persists(self.executed_after()) });
     }
 

@@ -7,7 +7,8 @@
 //! A leader also has a lease (thesis §6.4.1), during which reads need no round. The followers that answered a heartbeat
 //! refuse their votes to others for an election timeout from then on. A follower's clock may have lagged by half of
 //! that when the heartbeat came, since it moves only with Ticks. So the lease lasts for half of the timeout, less what
-//! the clocks of two machines may drift apart.
+//! the clocks of two machines may drift apart. A follower whose ledger lags behind may have an earlier timeout, so the
+//! lease uses the shortest that was ever in force.
 
 use super::rules::{keeps_its_lease, knows_what_is_committed, promised_since_ms};
 use super::{Raft, Role};
@@ -127,23 +128,20 @@ impl Raft {
         {
             return 0;
         }
-        let followers = leadership.followers.values();
-        let mut confirmed: Vec<u64> = followers.map(|follower| follower.confirmed_ms).collect();
-        confirmed.push(self.tick_ms.unwrap_or_default());
-        confirmed.sort_unstable();
-        match confirmed[confirmed.len() - self.majority()] {
+        let own_ms = self.tick_ms.unwrap_or_default();
+        match self.reached_by(self.majority(), own_ms, |follower| follower.confirmed_ms) {
             0 => 0,
             // Clocks count whole milliseconds: one is lost to that.
             since_ms => since_ms + (self.lease_ms() - 1) * (100 - DRIFT_MAX) / 100,
         }
     }
 
-    fn finish_reading(&mut self) {
-        let majority = self.confirmations_needed();
+    pub(super) fn finish_reading(&mut self) {
+        let Role::Leader(leadership) = &self.role else { return };
+        let heard = leadership.reads.open.iter().flat_map(|open| &open.heard);
+        let confirmed = heard.filter(|id| self.counts(**id)).count() >= self.confirmations_needed();
         let Role::Leader(leadership) = &mut self.role else { return };
-        let Some(Round { height, reads, .. }) =
-            leadership.reads.open.take_if(|open| open.heard.len() >= majority)
-        else {
+        let Some(Round { height, reads, .. }) = leadership.reads.open.take_if(|_| confirmed) else {
             return;
         };
         let ready = |token| Effect::ReadReady { token, sequence: height };

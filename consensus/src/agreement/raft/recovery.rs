@@ -1,22 +1,27 @@
 //! Restores a replica's state from its journal and its ledger.
 
 use super::checkpoint::Checkpoints;
+use super::consenting::Consenting;
 use super::election::{Random, Role};
+use super::epochs::Epochs;
 use super::fetching::Fetching;
 use super::following::Following;
 use super::log::Log;
 use super::message::{Entry, Message, Position};
+use super::peers::Peers;
 use super::proposing::CHECKPOINTS_BEHIND_MAX;
 use super::proposing::KEPT_BYTES_MAX;
-use super::record::{self, Initial, TermAndVote};
+use super::record::{self, Initial, ReplicaList, TermAndVote};
 use super::{Raft, RaftConfig};
 use crate::agreement::checkpoint_lag::CheckpointLag;
 use crate::agreement::engine::{Effect, JournalKey, Record, Verifier};
 use crate::agreement::installation::Installation;
 use crate::agreement::requests::RequestQueue;
-use crate::common::authorize;
+use crate::common::configuration::Configuration;
+use crate::common::membership::Genesis;
 use crate::common::message::LedgerTip;
-use crate::common::types::{Sequence, Timestamp};
+use crate::common::roster::Roster;
+use crate::common::types::{ReplicaId, Sequence, Timestamp};
 use crate::common::wire;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -70,7 +75,7 @@ impl RecoverError {
 pub(super) struct Journal(pub(super) BTreeMap<JournalKey, Vec<u8>>);
 
 impl Journal {
-    fn read<T: serde::de::DeserializeOwned>(
+    pub(super) fn read<T: serde::de::DeserializeOwned>(
         &self,
         slot: JournalKey,
     ) -> Result<Option<T>, RecoverError> {
@@ -92,6 +97,20 @@ impl Journal {
             log.push(entry, 0);
         }
         Ok(log)
+    }
+
+    /// The epochs of this journal's log.
+    fn epochs(&self, genesis: &Genesis, log: &Log) -> Result<Epochs, RecoverError> {
+        let first = || (genesis.membership.epoch, Configuration::of_genesis(genesis));
+        Ok(Epochs::of(self.read(record::BASE_EPOCH)?.unwrap_or_else(first), log))
+    }
+
+    fn replicas(&self, genesis: &Genesis, id: ReplicaId) -> Result<ReplicaList, RecoverError> {
+        Ok(self.read(record::REPLICAS)?.unwrap_or_else(|| ReplicaList {
+            height: Sequence(0),
+            members: genesis.membership.members.clone(),
+            was_listed: genesis.membership.contains(id),
+        }))
     }
 }
 
@@ -141,10 +160,12 @@ impl Raft {
         if !known && installed.is_none() {
             return Err(RecoverError::RolledBack { journal: last, ledger: tip.height });
         }
-        if tip.height < base && config.genesis.membership.members.len() == 1 {
+        let epochs = journal.epochs(&config.genesis, &log)?;
+        let peers = Peers::new(journal.replicas(&config.genesis, config.id)?);
+        let mut engine = Self::at(config, term_and_vote, (log, epochs, peers), tip, now);
+        if tip.height < base && engine.peers.others.is_empty() {
             return Err(RecoverError::LedgerLost { journal: base, ledger: tip.height });
         }
-        let mut engine = Self::at(config, term_and_vote, log, tip, now);
         if let Some(checkpoint) = installed {
             engine.reset_log_to(executed, checkpoint);
         }
@@ -156,26 +177,34 @@ impl Raft {
     fn at(
         config: RaftConfig,
         term_and_vote: TermAndVote,
-        log: Log,
+        (log, epochs, peers): (Log, Epochs, Peers),
         tip: &LedgerTip,
         now: Timestamp,
     ) -> Self {
         let RaftConfig { id, genesis, seed } = config;
         let base = log.base().index;
+        // The ledger's whole roster comes as the first input.
+        let epoch = tip.membership.epoch;
+        let configuration = Arc::new(tip.epoch_ends.configuration(&genesis, epoch));
+        let limits = Arc::clone(&configuration.limits);
+        let roster =
+            Roster { height: tip.height, epoch, configuration, ..Roster::of_genesis(&genesis) };
         let mut engine = Self {
             id,
             cluster: genesis.cluster(),
-            limits: Arc::new(genesis.limits.clone()),
-            membership: Arc::new(genesis.membership.clone()),
-            clients: Arc::new(authorize::registered_keys(&genesis)),
+            roster: Arc::new(roster),
+            membership: Arc::new(tip.membership.clone()),
             verifier: Arc::new(Verifier::trusting()),
             term: term_and_vote.term,
             vote: term_and_vote.vote,
             log,
+            epochs,
+            peers,
             // Entries that the ledger executed are decided, and so are those below the log, which begins at a
             // checkpoint.
             decided: tip.height.max(base),
             delivered: tip.height,
+            delivering: epoch,
             executed: tip.height,
             role: Role::Follower,
             leader: None,
@@ -184,6 +213,7 @@ impl Raft {
             checkpoints: Checkpoints::recovered(base, tip.checkpoint.as_ref()),
             installation: Installation::default(),
             queue: RequestQueue::new(),
+            consenting: Consenting::default(),
             lost_entries: BTreeSet::new(),
             halted: false,
             now_ms: 0,
@@ -195,10 +225,7 @@ impl Raft {
             forward_again_ms: 0,
             executed_ms: 0,
             marked_ms: 0,
-            checkpoint_lag: CheckpointLag::new(
-                &genesis.limits,
-                CHECKPOINTS_BEHIND_MAX * genesis.limits.window,
-            ),
+            checkpoint_lag: CheckpointLag::new(&limits, CHECKPOINTS_BEHIND_MAX * limits.window),
             marks: 0,
             random: Random::new(seed, id),
             elections: 0,
@@ -210,8 +237,9 @@ impl Raft {
             delivered_written: 0,
             out: Vec::new(),
         };
-        // A replica that is alone in its cluster waits for no other.
-        if engine.majority() > 1 {
+        engine.update_peers();
+        // The only voter of a cluster waits for no other.
+        if !engine.voters().eq([id]) {
             engine.no_votes_before_ms = engine.no_votes_after_start_ms();
             engine.restart_election_timer();
         }

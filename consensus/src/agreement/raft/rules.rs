@@ -2,8 +2,10 @@
 //! read as the paper does.
 
 use super::Raft;
+use super::election::election_timeout_of;
 use super::message::Position;
 use super::record::TermAndVote;
+use crate::common::quorum::Faults;
 use crate::common::types::{ReplicaId, Sequence, Term};
 use conclave_crypto::{mistake, simulation};
 
@@ -81,7 +83,11 @@ impl Raft {
 
     /// The part of an election timeout that a lease may use: followers' clocks may lag by the other half.
     pub(super) fn lease_ms(&self) -> u64 {
-        let timeout_ms = self.election_timeout_ms();
+        let timeout_ms = if mistake!("raft-lease-by-the-present-timeout") {
+            self.election_timeout_ms()
+        } else {
+            election_timeout_of(self.epochs.last().shortest_timeout_ms)
+        };
         if mistake!("raft-lease-too-long") { 2 * timeout_ms } else { timeout_ms / 2 }
     }
 
@@ -104,8 +110,20 @@ impl Raft {
     /// Whether this replica grants no votes at the moment, except to a successor that its leader named. The leader's
     /// lease relies on that.
     pub(super) fn withholds_votes(&self) -> bool {
-        (self.is_leader() || self.now_ms < self.no_votes_before_ms)
-            && !mistake!("raft-votes-while-a-leader-is-heard")
+        let hears_leader = (self.is_leader() || self.now_ms < self.no_votes_before_ms)
+            && !mistake!("raft-votes-while-a-leader-is-heard");
+        // Thesis §4.1: a learner grants votes, since the candidate's log may hold its promotion.
+        hears_leader || (!self.is_voter(self.id) && mistake!("raft-learner-refuses-votes"))
+    }
+
+    /// Whether this replica counts for elections, commits, reads, leases and checkpoints.
+    pub(super) fn counts(&self, id: ReplicaId) -> bool {
+        self.is_voter(id) || mistake!("raft-learner-counted")
+    }
+
+    /// Whether this leader's ledger has executed the whole log, and so knows which change the next block may carry.
+    pub(super) fn has_executed_its_log(&self) -> bool {
+        self.executed == self.log.last().index || mistake!("raft-change-before-execution")
     }
 }
 
@@ -143,4 +161,45 @@ pub(super) fn verified(received: Sequence, last: Sequence) -> Sequence {
 /// Whether entries that were sent and not acknowledged for a while are sent again.
 pub(super) fn sends_again(waited_ms: u64, again_ms: u64) -> bool {
     waited_ms >= again_ms && !mistake!("raft-lost-entries-not-sent-again")
+}
+
+/// Thesis §4.1: whether a change that another leader's entries replace is no longer in force.
+pub(super) fn drops_truncated_changes() -> bool {
+    !mistake!("raft-overwritten-change-kept")
+}
+
+/// Whether a start takes the voters from the log's last change, and not from the record of its base alone.
+pub(super) fn reads_changes_at_start() -> bool {
+    !mistake!("raft-changes-forgotten-at-a-start")
+}
+
+/// Whether a voter is sent its own removal only once that is executed.
+pub(super) fn withholds_removal() -> bool {
+    !mistake!("raft-uncommitted-removal-sent")
+}
+
+/// Whether a leader lets another one order the change that removes or alters it.
+pub(super) fn hands_over_before_its_change() -> bool {
+    !mistake!("raft-leader-removes-itself")
+}
+
+/// Whether a replacement removes the old voter before it adds the new one.
+pub(super) fn removes_first(is_live: bool) -> bool {
+    is_live == mistake!("raft-replacement-in-the-wrong-order")
+}
+
+/// Whether a key or address becomes a voter's only after a majority has stored it.
+pub(super) fn awaits_stored_list() -> bool {
+    !mistake!("raft-promotion-before-the-list")
+}
+
+/// Whether a switch enters the log only with the operator's consent.
+pub(super) fn awaits_its_consent() -> bool {
+    !mistake!("raft-switch-journaled-without-consent")
+}
+
+/// Whether a change can be committed: a majority of its voters is live, and so is a voter that it adds.
+pub(super) fn hears_next_voters(live: usize, voters: usize, adds_silent: bool) -> bool {
+    (live >= Faults::Crash.of(voters).quorum() && !adds_silent)
+        || mistake!("raft-change-without-live-majority")
 }

@@ -17,10 +17,15 @@ pub(super) struct Transfer {
 
 impl Raft {
     pub(super) fn on_transfer_leadership(&mut self) {
+        self.transfer_to_one_of(&self.voters().collect::<Vec<_>>());
+    }
+
+    /// Lets the one of these voters take over that is best prepared, if any of them is heard.
+    pub(super) fn transfer_to_one_of(&mut self, voters: &[ReplicaId]) {
         let (now_ms, timeout_ms) = (self.now_ms, self.election_timeout_ms());
         let executed = self.executed;
         let Role::Leader(leadership) = &mut self.role else { return };
-        let alive = leadership.followers.iter();
+        let alive = leadership.followers.iter().filter(|(id, _)| voters.contains(id));
         let alive = alive.filter(|(_, it)| now_ms.saturating_sub(it.heard_ms) < timeout_ms / 2);
         if leadership.transfer.is_none()
             // A follower that lost its ledger has the whole log, and may not lead.
