@@ -2,7 +2,8 @@
 
 use crate::document::{Section, shown};
 use crate::error::ConfigError;
-use conclave_consensus::common::membership::Membership;
+use crate::members_file::MembersFile;
+use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::types::ReplicaId;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -94,7 +95,7 @@ impl FromStr for Address {
 }
 
 /// The replicas' current addresses, by id, as far as a home's file gives them. They take precedence over those in the
-/// genesis, which can never change. A replica's key, not its address, proves which replica it is.
+/// genesis and the members file. A replica's key, not its address, proves which replica it is.
 pub type Addresses = BTreeMap<ReplicaId, Address>;
 
 /// Reads `[addresses]` of a home's file.
@@ -122,20 +123,23 @@ pub(crate) fn addresses(file: &Section<'_>) -> Result<Addresses, ConfigError> {
     Ok(addresses)
 }
 
-/// Refuses addresses of replicas that the genesis does not have.
+/// Refuses addresses of replicas that neither the genesis nor the home's members file has.
 pub(crate) fn check_addresses(
     file: &Path,
     addresses: &Addresses,
-    membership: &Membership,
+    genesis: &Genesis,
+    members: &MembersFile,
 ) -> Result<(), ConfigError> {
-    let unknown = addresses.keys().find(|id| membership.member(**id).is_none());
+    let known = members.known_ids(genesis);
+    let unknown = addresses.keys().find(|id| !known.contains(id));
     unknown.map_or(Ok(()), |id| {
         Err(ConfigError::Invalid {
             path: file.to_path_buf(),
             line: None,
             message: format!(
-                "[addresses] names replica {id}, but the genesis has replicas 0 to {}; correct the id",
-                membership.members.len() - 1
+                "[addresses] names replica {id}, but the genesis has replicas 0 to {}; correct the id, or load newer \
+                 members with `conclave members --load FILE`",
+                genesis.membership.members.len() - 1
             ),
         })
     })

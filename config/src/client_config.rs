@@ -16,6 +16,7 @@ use crate::document::{self, Section, Source};
 use crate::error::ConfigError;
 use crate::file_names;
 use crate::genesis;
+use crate::members_file::MembersFile;
 use crate::node_config::{cluster, pinned};
 use conclave_consensus::common::membership::{ClientEntry, Genesis};
 use conclave_crypto::{Digest, SecretKey};
@@ -99,17 +100,20 @@ impl ClientHome {
     /// When one of them cannot be read or is wrong, or when they do not belong together.
     pub fn load(home: impl AsRef<Path>) -> Result<Self, ConfigError> {
         let path = home.as_ref().join(FILE_NAME);
-        let config = ClientConfig::load(home)?;
+        let config = ClientConfig::load(&home)?;
         let genesis = genesis::load(&config.genesis)?;
         let cluster = pinned(&path, config.cluster, &config.genesis, &genesis)?;
-        check_addresses(&path, &config.addresses, &genesis.membership)?;
+        if !config.addresses.is_empty() {
+            let members = MembersFile::of_home(&home, &genesis)?;
+            check_addresses(&path, &config.addresses, &genesis, &members)?;
+        }
         let key = SecretKey::read_pem(&config.key)?;
         if let Some(member) = genesis.membership.by_key(&key.public()) {
             return Err(ConfigError::Invalid {
                 path: config.key.clone(),
                 line: None,
                 message: format!(
-                    "this is the key of replica {}; a client needs a key of its own: make one with `conclave-node keygen --out FILE`",
+                    "this is the key of replica {}; a client needs a key of its own: make one with `conclave init`",
                     member.id
                 ),
             });

@@ -233,7 +233,8 @@ fn role(section: &Section<'_>) -> Result<Role, ConfigError> {
 }
 
 /// The name of a role in the file.
-pub(crate) fn role_name(role: Role) -> &'static str {
+#[must_use]
+pub fn role_name(role: Role) -> &'static str {
     ROLES.iter().find(|(_, known)| *known == role).map_or("reader", |(name, _)| name)
 }
 

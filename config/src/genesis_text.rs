@@ -54,7 +54,7 @@ fn write_all(out: &mut String, genesis: &Genesis) -> std::fmt::Result {
     }
     writeln!(
         out,
-        "# The clients. An admin also changes the cluster, a writer writes, a reader only reads; the keys\n\
+        "# The clients. An admin also manages clients, a writer writes, a reader only reads; the keys\n\
          # that a client writes must start with its prefix."
     )?;
     for client in &genesis.clients {

@@ -1,6 +1,6 @@
 //! What is valid in a genesis and probably not what its authors meant.
 //!
-//! A genesis never changes once its cluster runs, so these mistakes have to be found before. None of them is an error,
+//! Once a cluster runs, most of these mistakes take a vote to correct, so they are best found before. None of them is an error,
 //! because clusters with such a genesis may exist.
 
 use crate::address::Address;
@@ -28,15 +28,13 @@ pub fn warnings(genesis: &Genesis) -> Vec<String> {
     warnings
 }
 
+/// A genesis without any clients is not a mistake: an assembled one has none.
 fn no_writers(genesis: &Genesis) -> Option<String> {
-    let problem = if genesis.clients.is_empty() {
-        "the genesis has no [[clients]], so nobody can read or write"
-    } else if genesis.clients.iter().all(|client| client.role == Role::Reader) {
-        "every client is a reader, so nobody can write"
-    } else {
-        return None;
-    };
-    Some(format!("{problem}; add a writer now, since none can be added once the cluster runs"))
+    let only_read = genesis.clients.iter().all(|client| client.role == Role::Reader);
+    (only_read && !genesis.clients.is_empty()).then(|| {
+        "every client is a reader, so nobody can write until the owners have voted on prefixes and added a writer"
+            .to_owned()
+    })
 }
 
 fn odd_prefix(client: &ClientEntry) -> Option<String> {

@@ -6,25 +6,43 @@
 //! | `client.toml`     |      | yes    | see [`client_config`] |
 //! | `key`             | yes  | yes    | the private key, unless it lies elsewhere |
 //! | `data/`           | yes  |        | journal and ledger                        |
+//! | `members.json`    | yes  | yes    | see [`members_file`]; absent until the members change |
+//! | `consent.toml`    | yes  |        | see [`consent_file`] |
+//! | `owner.toml`, `owner/` | yes |    | see [`owner_file`] |
+//! | `replica.join`, `next-key` | yes | | see [`replica_keys`] |
 //!
 //! `node.toml` or `client.toml` gets its name last. So a directory that a crash or a full disk left half made is no
 //! home yet, and `init` does not refuse to make it again: `node.toml.partial` without `node.toml` tells that no replica
 //! ever ran on the journal beside it.
 
 use crate::client_config::{self, ClientConfig};
+use crate::consent_file::{self, ConsentFile};
 use crate::error::ConfigError;
-use crate::genesis;
+use crate::files::{
+    complete, create_directory, create_private_directory, is_of_the_file_system, partial,
+    write_file, write_partial,
+};
 use crate::genesis_text::quoted;
+use crate::members_file::{self, MembersFile};
 use crate::node_config::{self, NodeConfig};
+use crate::owner_file::{self, OwnerFile};
 use crate::protocol::Protocol;
+use crate::{genesis, join_file, replica_keys};
 use conclave_consensus::agreement::engine::Record;
+use conclave_consensus::common::join::{Join, Seat};
 use conclave_consensus::common::membership::{Genesis, Member};
+use conclave_consensus::common::types::ReplicaId;
+use conclave_consensus::common::version::{ClusterVersion, LeftBehind};
+use conclave_crypto::signature::Signed;
 use conclave_crypto::{Digest, SecretKey};
 use std::fs;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
+
+/// The entries of a node's home that hold its consent and its owner.
+const GOVERNANCE_FILES: [&str; 3] =
+    [consent_file::FILE_NAME, owner_file::FILE_NAME, owner_file::HOME_NAME];
 
 /// Bytes of all files below a directory. Files that cannot be read, or disappear meanwhile, are left out.
 #[must_use]
@@ -68,6 +86,40 @@ pub struct InitOptions {
     pub http_address: Option<SocketAddr>,
 }
 
+/// The consent and the owner with which a new replica's home begins.
+#[derive(Clone, Debug)]
+pub struct GovernanceOptions {
+    /// The version to which the replica consents. At version 1 the home has neither a consent nor an owner.
+    pub version: ClusterVersion,
+    /// The statement of its owner. Without one, a key and a home for the owner are made in `HOME/owner`.
+    pub owner: Option<Signed<Join>>,
+}
+
+impl Default for GovernanceOptions {
+    fn default() -> Self {
+        Self { version: ClusterVersion::NEWEST, owner: None }
+    }
+}
+
+/// The options of [`join`].
+#[derive(Clone, Debug)]
+pub struct JoinOptions {
+    /// The genesis file.
+    pub genesis: PathBuf,
+    /// A members file; needed once the members have changed.
+    pub members: Option<PathBuf>,
+    /// The organization that runs the replica.
+    pub organization: String,
+    /// Its id and addresses.
+    pub seat: Seat,
+    /// The home to make: absent, empty, or holding nothing but the genesis and the members file.
+    pub home: PathBuf,
+    /// Where to serve HTTP; by default on loopback, the port being the client port plus one.
+    pub http_address: Option<SocketAddr>,
+    /// The statement of its owner. Without one, a key and a home for the owner are made in `HOME/owner`.
+    pub owner: Option<Signed<Join>>,
+}
+
 /// The owner of a home that was made.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Owner {
@@ -81,13 +133,30 @@ pub enum Owner {
 }
 
 /// Makes the home of the replica or client that has this key in the genesis. `prepare` makes a new replica's journal.
+/// A replica consents to the newest version, and gets an owner in `HOME/owner`.
 ///
 /// # Errors
-/// When the key is not in the genesis, the home is taken, or `prepare` fails. Then nothing new stays behind.
+/// When the key is not in the genesis, the home is taken, or `prepare` fails. Then the home can be made again.
 pub fn init<E: From<ConfigError>>(
     options: &InitOptions,
     prepare: impl FnOnce(&NewReplica<'_>) -> Result<(), E>,
 ) -> Result<Owner, E> {
+    init_with(options, &GovernanceOptions::default(), prepare)
+}
+
+/// As [`init`], with another consent or owner.
+///
+/// # Errors
+/// As [`init`].
+pub fn init_with<E: From<ConfigError>>(
+    options: &InitOptions,
+    governance: &GovernanceOptions,
+    prepare: impl FnOnce(&NewReplica<'_>) -> Result<(), E>,
+) -> Result<Owner, E> {
+    // A consent is final and an owner outlives a journal, so a home that is made again keeps both.
+    let kept = GOVERNANCE_FILES.map(|name| options.home.join(name));
+    let given = [&options.genesis, &options.key].into_iter().chain(&kept);
+    let given: Vec<&Path> = given.map(PathBuf::as_path).collect();
     let genesis = genesis::load(&options.genesis)?;
     let key = SecretKey::read_pem(&options.key).map_err(ConfigError::from)?;
     let place = HomePaths {
@@ -95,13 +164,16 @@ pub fn init<E: From<ConfigError>>(
         key: reference(&options.key, &options.home)?,
     };
     if let Some(member) = genesis.membership.by_key(&key.public()) {
-        let _lock = lock_vacant(options)?;
+        let _lock = lock_vacant(&options.home, &given)?;
         let http = options.http_address.or_else(|| default_http(member));
-        write_node(&options.home, &genesis, member, &key, &place, http, prepare)?;
+        write_node(&options.home, &genesis, member, &key, &place, http, |replica| {
+            write_governance(&options.home, replica, governance)?;
+            prepare(replica)
+        })?;
         return Ok(Owner::Replica(member.clone()));
     }
     if let Some(client) = genesis.clients.iter().find(|client| client.key == key.public()) {
-        let _lock = lock_vacant(options)?;
+        let _lock = lock_vacant(&options.home, &given)?;
         write_client(&options.home, genesis.cluster(), &place)?;
         return Ok(Owner::Client { organization: client.organization.clone() });
     }
@@ -109,12 +181,77 @@ pub fn init<E: From<ConfigError>>(
         path: options.genesis.clone(),
         line: None,
         message: format!(
-            "no replica and no client has the key {} of {}; have it put into the genesis that all members share, or use the key that is there",
+            "no replica and no client has the key {} of {}; use the key that is there, or join the running cluster with `conclave-node init --join` or `conclave init`",
             key.public(),
             options.key.display()
         ),
     }
     .into())
+}
+
+/// Makes the home of a replica that joins a running cluster, and returns its statement, which is also in
+/// `HOME/replica.join`. The key is made together with the journal, so it cannot have voted before.
+///
+/// # Errors
+/// When an option is invalid, the id is known to be taken, the home is taken, or `prepare` fails. Then nothing new stays
+/// behind.
+pub fn join<E: From<ConfigError>>(
+    options: &JoinOptions,
+    prepare: impl FnOnce(&NewReplica<'_>) -> Result<(), E>,
+) -> Result<Signed<Join>, E> {
+    let (home, genesis) = (&options.home, genesis::load(&options.genesis)?);
+    let members = options.members.as_ref().map(|path| MembersFile::load(path, &genesis));
+    let members = members.transpose()?.unwrap_or_default();
+    require_new_id(options.seat.id, &genesis, &members)?;
+    let key = SecretKey::generate();
+    let join = join_file::sign(&key, &options.organization, Some(options.seat.clone()))?;
+    let member = join.value.member().expect("the statement has a seat");
+    let place = HomePaths { genesis: reference(&options.genesis, home)?, key: "key".to_owned() };
+    let given = std::iter::once(&options.genesis).chain(&options.members);
+    let _lock = lock_vacant(home, &given.map(PathBuf::as_path).collect::<Vec<_>>())?;
+    let http = options.http_address.or_else(|| default_http(&member));
+    let governance = GovernanceOptions { owner: options.owner.clone(), ..Default::default() };
+    write_node(home, &genesis, &member, &key, &place, http, |replica| {
+        // The join file comes before the key, because it tells `remove_new_files` that the key was made here.
+        join_file::save(home.join(replica_keys::JOIN_FILE_NAME), &join)?;
+        key.write_pem(home.join("key")).map_err(ConfigError::from)?;
+        members.store(home, &genesis)?;
+        write_governance(home, replica, &governance)?;
+        prepare(replica)
+    })?;
+    Ok(join)
+}
+
+fn require_new_id(
+    id: ReplicaId,
+    genesis: &Genesis,
+    members: &MembersFile,
+) -> Result<(), ConfigError> {
+    let known = members.known_ids(genesis);
+    match known.last() {
+        Some(highest) if known.contains(&id) => Err(ConfigError::Option(format!(
+            "the id {id} is or was that of a replica, and ids never return; choose one above {highest}"
+        ))),
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// Writes a new replica's consent, which leaves nobody behind, and names its owner.
+fn write_governance(
+    home: &Path,
+    replica: &NewReplica<'_>,
+    options: &GovernanceOptions,
+) -> Result<(), ConfigError> {
+    if options.version == ClusterVersion::FIRST {
+        return Ok(());
+    }
+    ConsentFile { version: options.version, leaves_behind: LeftBehind::Named(Vec::new()) }
+        .give(home)?;
+    match &options.owner {
+        Some(owner) => OwnerFile::first(home, replica.member, owner.clone()),
+        None => OwnerFile::ensure(home, replica.genesis, replica.member),
+    }
+    .map(drop)
 }
 
 /// The paths by which a home's file names the genesis and the key, which may lie outside of the home.
@@ -149,10 +286,7 @@ pub(crate) fn write_node<E: From<ConfigError>>(
         // The first error is the one that tells the operator something. A `node.toml` without its journal would look like a
         // replica that lost it.
         let _ = fs::rename(&file, partial(&file));
-        let _ = fs::remove_dir_all(&data);
-        if !data.exists() {
-            let _ = fs::remove_file(partial(&file));
-        }
+        let _ = remove_half_made(home);
     }
     made
 }
@@ -176,78 +310,21 @@ pub(crate) fn default_http(member: &Member) -> Option<SocketAddr> {
     Some(SocketAddr::new(ip.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST)), port))
 }
 
-pub(crate) fn create_directory(path: &Path) -> Result<(), ConfigError> {
-    fs::create_dir_all(path)
-        .map_err(|source| ConfigError::Write { path: path.to_path_buf(), source })
-}
-
-/// Makes a directory that only its user may read, for it will hold keys and values of the whole cluster. An existing
-/// directory keeps its mode.
-fn create_private_directory(path: &Path) -> Result<(), ConfigError> {
-    fs::DirBuilder::new()
-        .recursive(true)
-        .mode(0o700)
-        .create(path)
-        .map_err(|source| ConfigError::Write { path: path.to_path_buf(), source })
-}
-
-/// Writes a file whole or not at all, and durably.
-pub(crate) fn write_file(path: &Path, text: &str) -> Result<(), ConfigError> {
-    write_partial(path, text)?;
-    complete(path)
-}
-
-/// The name of a file until it is complete.
-fn partial(path: &Path) -> PathBuf {
-    let mut partial = path.as_os_str().to_owned();
-    partial.push(".partial");
-    partial.into()
-}
-
-/// Writes a file, durably, under the name that it has until [`complete`].
-fn write_partial(path: &Path, text: &str) -> Result<(), ConfigError> {
-    let partial = partial(path);
-    let write = || -> io::Result<()> {
-        fs::write(&partial, text)?;
-        fs::File::open(&partial)?.sync_all()?;
-        sync_parent(path)
-    };
-    write().map_err(|source| {
-        let _ = fs::remove_file(&partial);
-        ConfigError::Write { path: path.to_path_buf(), source }
-    })
-}
-
-/// Gives a file its own name, durably.
-fn complete(path: &Path) -> Result<(), ConfigError> {
-    let partial = partial(path);
-    fs::rename(&partial, path).and_then(|()| sync_parent(path)).map_err(|source| {
-        let _ = fs::remove_file(&partial);
-        ConfigError::Write { path: path.to_path_buf(), source }
-    })
-}
-
-/// Makes the name of a file durable, by syncing its directory.
-fn sync_parent(path: &Path) -> io::Result<()> {
-    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-    fs::File::open(parent.unwrap_or(Path::new(".")))?.sync_all()
-}
-
 /// Makes the home's directory, locks it against every other `init`, and refuses a home that is taken.
-fn lock_vacant(options: &InitOptions) -> Result<fs::File, ConfigError> {
-    let write = |source| ConfigError::Write { path: options.home.clone(), source };
-    create_directory(&options.home)?;
-    let directory = fs::File::open(&options.home).map_err(write)?;
+fn lock_vacant(home: &Path, given: &[&Path]) -> Result<fs::File, ConfigError> {
+    let write = |source| ConfigError::Write { path: home.to_path_buf(), source };
+    create_directory(home)?;
+    let directory = fs::File::open(home).map_err(write)?;
     // Some network file systems lock no directories, and there nothing is lost but this protection.
     if matches!(directory.try_lock(), Err(fs::TryLockError::WouldBlock)) {
         return Err(ConfigError::Exists {
-            path: options.home.clone(),
+            path: home.to_path_buf(),
             what: "is being made by another `init`",
             advice: "wait until that one has ended",
         });
     }
-    remove_half_made(&options.home).map_err(write)?;
-    require_vacant(options)?;
+    remove_half_made(home).map_err(write)?;
+    require_vacant(home, given)?;
     Ok(directory)
 }
 
@@ -257,10 +334,7 @@ fn remove_half_made(home: &Path) -> io::Result<()> {
     let [node, client] =
         [node_config::FILE_NAME, client_config::FILE_NAME].map(|name| home.join(name));
     if partial(&node).exists() && !node.exists() {
-        let data = home.join("data");
-        if data.exists() {
-            fs::remove_dir_all(&data)?;
-        }
+        remove_new_files(home)?;
         fs::remove_file(partial(&node))?;
     }
     if partial(&client).exists() {
@@ -269,18 +343,22 @@ fn remove_half_made(home: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Refuses a home that holds more than the key and the genesis it is made from.
-fn require_vacant(options: &InitOptions) -> Result<(), ConfigError> {
-    let given = [&options.genesis, &options.key].map(|path| fs::canonicalize(path).ok());
-    let entries = match fs::read_dir(&options.home) {
+/// Refuses a home that holds more than the files that it is made from.
+fn require_vacant(home: &Path, given: &[&Path]) -> Result<(), ConfigError> {
+    let given: Vec<_> = given.iter().filter_map(|path| fs::canonicalize(path).ok()).collect();
+    let entries = match fs::read_dir(home) {
         Ok(entries) => entries,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        Err(source) => return Err(ConfigError::Read { path: options.home.clone(), source }),
+        Err(source) => return Err(ConfigError::Read { path: home.to_path_buf(), source }),
     };
     for entry in entries {
         let entry =
-            entry.map_err(|source| ConfigError::Read { path: options.home.clone(), source })?;
-        if !given.contains(&fs::canonicalize(entry.path()).ok()) && !is_of_the_file_system(&entry) {
+            entry.map_err(|source| ConfigError::Read { path: home.to_path_buf(), source })?;
+        // A members file holds nothing of this replica's own, and is verified whenever it is read.
+        let is_harmless =
+            is_of_the_file_system(&entry) || entry.file_name() == members_file::FILE_NAME;
+        let is_given = fs::canonicalize(entry.path()).is_ok_and(|path| given.contains(&path));
+        if !is_given && !is_harmless {
             return Err(ConfigError::Exists {
                 path: entry.path(),
                 what: "is already there",
@@ -292,9 +370,17 @@ fn require_vacant(options: &InitOptions) -> Result<(), ConfigError> {
     Ok(())
 }
 
-/// Whether an entry is there because the directory is the root of a new file system, and nobody put it there.
-pub(crate) fn is_of_the_file_system(entry: &fs::DirEntry) -> bool {
-    entry.file_name() == "lost+found"
+/// Removes the journal of a replica that never ran, and everything that [`join`] made for it. [`init`] may have found the
+/// key and the owner there, so those stay.
+fn remove_new_files(home: &Path) -> io::Result<()> {
+    let mut names = vec!["data"];
+    if home.join(replica_keys::JOIN_FILE_NAME).exists() {
+        names.extend(GOVERNANCE_FILES.into_iter().chain(["key", replica_keys::JOIN_FILE_NAME]));
+    }
+    let paths = names.into_iter().flat_map(|name| [partial(&home.join(name)), home.join(name)]);
+    paths.filter(|path| path.exists()).try_for_each(|path| {
+        if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) }
+    })
 }
 
 /// How a file in `home` names `path`: relative where it lies inside, else from the root, since the file will be read
@@ -327,12 +413,12 @@ fn node_text(
     );
     format!(
         "# A replica of {organization}. Paths are relative to this file's directory.\n\n\
-         # The replica's id in the genesis.\n\
+         # The replica's id.\n\
          replica = {id}\n\
          # The genesis that all members share, and the cluster id that it must have.\n\
          genesis = {genesis}\n\
          cluster = \"{cluster}\"\n\
-         # The private key; its public key is in the genesis.\n\
+         # The replica's private key.\n\
          key = {key}\n\
          # Journal and ledger.\n\
          data = \"data\"\n\n\

@@ -12,6 +12,10 @@
 //! parsed values in canonical encoding: comments, order and spelling of numbers or addresses do not change it.
 //! `node.toml` and `client.toml` may pin it, and generated ones do.
 //!
+//! Members change after the genesis. A key enters with a [`join_file`], and a home learns the present replicas from its
+//! [`members_file`]. A node's home also has a [`consent_file`], an [`owner_file`] and the [`replica_keys`]. They are files
+//! of their own, because earlier releases refuse a `node.toml` or `client.toml` with keys that they do not know.
+//!
 //! [`dial`] looks up and connects to a `host:port`, for the node and the client alike.
 //!
 //! # Errors
@@ -22,24 +26,32 @@
 #![warn(missing_docs)]
 
 mod address;
+pub mod assemble;
 pub mod client_config;
+pub mod client_home;
 #[cfg(feature = "cli")]
 pub mod command_line;
+pub mod consent_file;
 mod date;
 pub mod dial;
 mod document;
 mod error;
 mod exit_code;
 mod file_names;
+mod files;
 pub mod genesis;
 pub mod genesis_text;
 pub mod genesis_warnings;
 pub mod home;
+pub mod join_file;
+pub mod members_file;
 mod name;
 mod nearest;
 pub mod node_config;
 pub mod output;
+pub mod owner_file;
 pub mod protocol;
+pub mod replica_keys;
 mod shell;
 pub mod terminal;
 pub mod testnet;

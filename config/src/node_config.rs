@@ -27,11 +27,13 @@ use crate::document::{self, Section, Source, shown};
 use crate::error::ConfigError;
 use crate::file_names;
 use crate::genesis;
+use crate::members_file::MembersFile;
 use crate::nearest::nearest;
 use crate::protocol::{Protocol, REPLICAS_MAX};
+use crate::replica_keys;
 use conclave_consensus::common::membership::{Genesis, Member};
 use conclave_consensus::common::types::ReplicaId;
-use conclave_crypto::{Digest, SecretKey};
+use conclave_crypto::{Digest, PublicKey, SecretKey};
 use std::net::{Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
@@ -179,7 +181,7 @@ impl NodeConfig {
 
 /// A replica's home with everything in it checked. A node starts from it.
 ///
-/// Invariants: the genesis has the pinned cluster id, `member` is in it, and `key` is the member's.
+/// Invariants: the genesis has the pinned cluster id, and `key` is that of `member`.
 #[derive(Debug)]
 pub struct NodeHome {
     /// The file's content.
@@ -190,7 +192,8 @@ pub struct NodeHome {
     pub cluster: Digest,
     /// The protocol that the genesis names.
     pub protocol: Protocol,
-    /// This replica as the genesis knows it.
+    /// The newest entry of this replica for which the home has a key: that of the members file, of the replica's own
+    /// join file, or of the genesis.
     pub member: Member,
     /// Its private key.
     pub key: SecretKey,
@@ -207,11 +210,13 @@ impl NodeHome {
     /// When one of them cannot be read or is wrong, or when they do not belong together.
     pub fn load(home: impl AsRef<Path>) -> Result<Self, ConfigError> {
         let path = home.as_ref().join(FILE_NAME);
-        let config = NodeConfig::load(home)?;
+        let config = NodeConfig::load(&home)?;
         let invalid = |message| ConfigError::Invalid { path: path.clone(), line: None, message };
         let genesis = genesis::load(&config.genesis)?;
         let cluster = pinned(&path, config.cluster, &config.genesis, &genesis)?;
-        let Some(member) = genesis.membership.member(config.replica).cloned() else {
+        let members = MembersFile::of_home(&home, &genesis)?;
+        let entries = replica_keys::entries(home.as_ref(), config.replica, &genesis, &members)?;
+        let Some(newest) = entries.first() else {
             return Err(invalid(format!(
                 "`replica` is {}, but {} has replicas 0 to {}; correct one of them",
                 config.replica,
@@ -219,28 +224,21 @@ impl NodeHome {
                 genesis.membership.members.len() - 1
             )));
         };
-        check_addresses(&path, &config.addresses, &genesis.membership)?;
-        let key = SecretKey::read_pem(&config.key)?;
-        if key.public() != member.key {
-            let owner = match genesis.membership.by_key(&key.public()) {
-                Some(other) => format!("that of replica {}", other.id),
-                None => "in no replica's entry".to_owned(),
-            };
-            return Err(ConfigError::Invalid {
-                path: config.key.clone(),
-                line: None,
-                message: format!(
-                    "the key's public half is {}, {owner}; {} expects {} for replica {}: use that key's file",
-                    key.public(),
-                    config.genesis.display(),
-                    member.key,
-                    member.id
-                ),
-            });
-        }
+        check_addresses(&path, &config.addresses, &genesis, &members)?;
+        let present = SecretKey::read_pem(&config.key)?;
+        let public = present.public();
+        let mut keys = vec![present];
+        keys.extend(replica_keys::next_key(&home)?);
+        let found = entries.iter().find_map(|member| {
+            Some((member.clone(), keys.iter().position(|key| key.public() == member.key)?))
+        });
+        let Some((member, index)) = found else {
+            return Err(wrong_key(&config, &genesis, public, newest));
+        };
+        let key = keys.swap_remove(index);
         Ok(Self {
-            listen_address: listening(config.listen_address, &member.address),
-            client_listen_address: listening(config.client_listen_address, &member.client_address),
+            listen_address: listening(config.listen_address, &member.address)?,
+            client_listen_address: listening(config.client_listen_address, &member.client_address)?,
             protocol: genesis.protocol.parse()?,
             config,
             genesis,
@@ -251,13 +249,47 @@ impl NodeHome {
     }
 }
 
-/// The address to listen on: the one in the home's file, else the one in the genesis. If the genesis has a DNS name,
+fn wrong_key(
+    config: &NodeConfig,
+    genesis: &Genesis,
+    key: PublicKey,
+    member: &Member,
+) -> ConfigError {
+    let owner = match genesis.membership.by_key(&key) {
+        Some(other) => format!("that of replica {}", other.id),
+        None => "in no replica's entry".to_owned(),
+    };
+    let source = if genesis.membership.members.contains(member) {
+        config.genesis.display().to_string()
+    } else {
+        "the cluster".to_owned()
+    };
+    ConfigError::Invalid {
+        path: config.key.clone(),
+        line: None,
+        message: format!(
+            "the key's public half is {key}, {owner}; {source} expects {} for replica {}: use that key's file",
+            member.key, member.id
+        ),
+    }
+}
+
+/// The address to listen on: the one in the home's file, else the one in the replica's entry. If that is a DNS name,
 /// the replica listens on all addresses of this machine, because others may resolve the name to any of them.
-fn listening(given: Option<SocketAddr>, address: &str) -> SocketAddr {
-    given.unwrap_or_else(|| {
-        let address: Address = address.parse().expect("the genesis was checked");
-        address.socket().unwrap_or((Ipv6Addr::UNSPECIFIED, address.port()).into())
-    })
+///
+/// # Errors
+/// When the entry's address is not valid. The cluster accepts any text as an address, so that can happen after a move.
+pub fn listening(given: Option<SocketAddr>, address: &str) -> Result<SocketAddr, ConfigError> {
+    if let Some(given) = given {
+        return Ok(given);
+    }
+    let address: Address = address.parse().map_err(|error| {
+        ConfigError::Option(format!(
+            "the replica's address is {}: {error}; set listen_address and client_listen_address in {FILE_NAME}",
+            shown(address)
+        ))
+    })?;
+    Ok(address.socket().unwrap_or((Ipv6Addr::UNSPECIFIED, address.port()).into()))
 }
 
 /// The id of a genesis, which must be the pinned one if one is pinned.

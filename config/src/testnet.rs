@@ -2,20 +2,25 @@
 //!
 //! ```text
 //! DIR/genesis.toml
-//! DIR/node0/   node.toml  key  data/
+//! DIR/node0/   node.toml  key  data/  consent.toml  owner.toml
+//! DIR/node0/owner/ client.toml  key  client.join
 //! DIR/client0/ client.toml  key
 //! ```
 //!
 //! Every key of the cluster is made here, on one machine, which is the opposite of what real organizations do: there,
-//! each makes its own key, the public halves are put into one genesis, and each runs [`init`](crate::home::init).
+//! each makes its own key, all assemble one genesis from their join files, and each runs [`init`](crate::home::init).
 
 use crate::address::{Address, AddressError};
+use crate::client_home::write_with_new_key;
+use crate::consent_file::ConsentFile;
 use crate::document::shown;
 use crate::error::ConfigError;
+use crate::files;
 use crate::genesis::{CLIENTS_MAX, ORGANIZATIONS_MAX};
 use crate::genesis_text;
 use crate::home::{self, HomePaths, NewReplica};
 use crate::name;
+use crate::owner_file::{self, OwnerFile};
 use crate::protocol::Protocol;
 use conclave_consensus::common::limits;
 use conclave_consensus::common::membership::{
@@ -23,6 +28,7 @@ use conclave_consensus::common::membership::{
 };
 use conclave_consensus::common::quorum::Faults;
 use conclave_consensus::common::types::{Epoch, ReplicaId};
+use conclave_consensus::common::version::{ClusterVersion, LeftBehind};
 use conclave_crypto::{Digest, SecretKey};
 use std::fs;
 use std::io;
@@ -105,13 +111,25 @@ pub struct Testnet {
     pub overweight: Vec<String>,
 }
 
-/// Makes a cluster. `prepare` makes each replica's journal.
+/// Makes a cluster that switches to the newest version in its first block. `prepare` makes each replica's journal.
 ///
 /// # Errors
 /// When an option is invalid, the directory is not empty, something cannot be written, or `prepare` fails. Then nothing
 /// stays behind.
 pub fn testnet<E: From<ConfigError>>(
     options: &TestnetOptions,
+    prepare: impl FnMut(&NewReplica<'_>) -> Result<(), E>,
+) -> Result<Testnet, E> {
+    testnet_at(options, ClusterVersion::NEWEST, prepare)
+}
+
+/// Makes a cluster whose replicas consent to this version. At version 1 they have neither consents nor owners.
+///
+/// # Errors
+/// As [`testnet`].
+pub fn testnet_at<E: From<ConfigError>>(
+    options: &TestnetOptions,
+    version: ClusterVersion,
     mut prepare: impl FnMut(&NewReplica<'_>) -> Result<(), E>,
 ) -> Result<Testnet, E> {
     let organizations = check(options)?;
@@ -120,7 +138,7 @@ pub fn testnet<E: From<ConfigError>>(
     let (replica_keys, client_keys) = keys.split_at(options.replicas);
     let genesis = genesis(options, &organizations, replica_keys, client_keys)?;
     let existed = require_vacant(&options.out)?;
-    let made = write(&options.out, &genesis, replica_keys, client_keys, &mut prepare);
+    let made = write(&options.out, &genesis, version, replica_keys, client_keys, &mut prepare);
     if made.is_err() {
         remove(&options.out, existed);
     }
@@ -280,16 +298,17 @@ type Homes = (Vec<PathBuf>, Vec<PathBuf>);
 fn write<E: From<ConfigError>>(
     out: &Path,
     genesis: &Genesis,
+    version: ClusterVersion,
     replica_keys: &[SecretKey],
     client_keys: &[SecretKey],
     prepare: &mut impl FnMut(&NewReplica<'_>) -> Result<(), E>,
 ) -> Result<Homes, E> {
-    home::create_directory(out)?;
-    home::write_file(&out.join("genesis.toml"), &genesis_text::render(genesis))?;
+    files::create_directory(out)?;
+    files::write_file(&out.join("genesis.toml"), &genesis_text::render(genesis))?;
     let place = HomePaths { genesis: "../genesis.toml".to_owned(), key: "key".to_owned() };
     let new_home = |name: String, key: &SecretKey| -> Result<PathBuf, ConfigError> {
         let path = out.join(name);
-        home::create_directory(&path)?;
+        files::create_directory(&path)?;
         key.write_pem(path.join("key"))?;
         Ok(path)
     };
@@ -298,6 +317,9 @@ fn write<E: From<ConfigError>>(
         let path = new_home(format!("node{}", member.id), key)?;
         let http = home::default_http(member);
         home::write_node(&path, genesis, member, key, &place, http, &mut *prepare)?;
+        if version != ClusterVersion::FIRST {
+            write_governance(&path, genesis, member, version)?;
+        }
         nodes.push(path);
     }
     let mut clients = Vec::with_capacity(client_keys.len());
@@ -309,12 +331,27 @@ fn write<E: From<ConfigError>>(
     Ok((nodes, clients))
 }
 
+/// Writes a replica's consent and makes its owner. The consent may leave anybody behind, so that a testnet also switches
+/// if only a quorum of its replicas is started.
+fn write_governance(
+    home: &Path,
+    genesis: &Genesis,
+    member: &Member,
+    version: ClusterVersion,
+) -> Result<(), ConfigError> {
+    ConsentFile { version, leaves_behind: LeftBehind::Anybody }.give(home)?;
+    let (directory, cluster) = (home.join(owner_file::HOME_NAME), genesis.cluster());
+    let owner =
+        write_with_new_key(&directory, cluster, "../../genesis.toml", &member.organization)?;
+    OwnerFile::first(home, member, owner).map(drop)
+}
+
 /// Refuses a directory that is not empty. Returns whether it exists.
 fn require_vacant(out: &Path) -> Result<bool, ConfigError> {
     match fs::read_dir(out) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
         Err(source) => Err(ConfigError::Write { path: out.to_path_buf(), source }),
-        Ok(entries) => match entries.flatten().find(|it| !home::is_of_the_file_system(it)) {
+        Ok(entries) => match entries.flatten().find(|it| !files::is_of_the_file_system(it)) {
             None => Ok(true),
             Some(_) => Err(ConfigError::Exists {
                 path: out.to_path_buf(),
@@ -333,7 +370,7 @@ fn remove(out: &Path, existed: bool) {
         return;
     }
     let entries = fs::read_dir(out).into_iter().flatten().flatten();
-    for entry in entries.filter(|it| !home::is_of_the_file_system(it)) {
+    for entry in entries.filter(|it| !files::is_of_the_file_system(it)) {
         let _ = fs::remove_dir_all(entry.path()).or_else(|_| fs::remove_file(entry.path()));
     }
 }

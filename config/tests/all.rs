@@ -3,4 +3,5 @@
 mod canonical;
 mod genesis;
 mod homes;
+mod joining;
 mod testnet;

@@ -121,9 +121,10 @@ fn names_that_earlier_releases_accept_are_not_normalized() {
 fn a_valid_genesis_with_a_probable_mistake_gets_one_warning() {
     let text = good();
     assert_eq!(warnings(&parse(&text).unwrap()), Vec::<String>::new());
+    let no_clients = &text[..text.find("[[clients]]").unwrap()];
+    assert_eq!(warnings(&parse(no_clients).unwrap()), Vec::<String>::new());
     let readers = text.replace("admin", "reader").replace("writer", "reader");
     for (text, said) in [
-        (text[..text.find("[[clients]]").unwrap()].to_owned(), "no [[clients]]"),
         (readers.replace("a/", ""), "nobody can write"),
         (text.replace("writer", "reader"), "a reader may read every key"),
         (text.replace("a/", "shipment/*"), "did you mean \"shipment/\"?"),

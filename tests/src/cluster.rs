@@ -360,8 +360,9 @@ fn agree_on(base: &Path, homes: &[PathBuf], setup: &Setup) {
     if before == after {
         return;
     }
-    for client in 0..setup.clients {
-        let file = base.join(format!("client{client}")).join("client.toml");
+    let clients = (0..setup.clients).map(|client| base.join(format!("client{client}")));
+    let owners = homes.iter().map(|home| home.join("owner")).filter(|home| home.exists());
+    for file in clients.chain(owners).map(|home| home.join("client.toml")) {
         let text = fs::read_to_string(&file).expect("testnet wrote it");
         fs::write(&file, text.replace(&before.to_string(), &after.to_string()))
             .expect("our own file");
