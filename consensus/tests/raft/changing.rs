@@ -251,3 +251,13 @@ fn batches_after_a_change_of_limits_keep_the_new_ones() {
     assert!(batches.all(|entry| entry.batch.requests.len() <= 1));
     assert_eq!(leader.engine.status().pending, 0);
 }
+
+#[test]
+fn the_requests_of_a_revoked_key_leave_the_queue() {
+    let mut follower = Governed::follower(1, 3);
+    follower.ask();
+    assert_eq!(follower.engine.status().pending, 1);
+    follower.roster.senders = Arc::default();
+    follower.publish();
+    assert_eq!(follower.engine.status().pending, 0);
+}

@@ -308,6 +308,8 @@ impl Raft {
         }
         self.roster = roster;
         if self.roster.configuration.is_governed() {
+            let Roster { senders, configuration, .. } = &*self.roster;
+            self.queue.restrict(Arc::clone(senders), Arc::clone(configuration));
             self.list_roster();
         }
     }
