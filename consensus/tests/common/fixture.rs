@@ -47,7 +47,7 @@ pub fn genesis(n: u16, limits: Limits) -> Genesis {
     }
 }
 
-fn member(id: u16) -> Member {
+pub fn member(id: u16) -> Member {
     Member {
         id: ReplicaId(id),
         organization: "one".to_owned(),

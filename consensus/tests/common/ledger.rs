@@ -1,11 +1,14 @@
-//! The smallest ledger that an engine can run with: it chains headers, and a Rejoin takes effect.
+//! The smallest ledger that an engine can run with: it chains headers, and changes take effect.
 
+use super::governance;
 use conclave_consensus::agreement::engine::{Checkpointed, Committed, NextEpoch};
 use conclave_consensus::common::epoch_ends::EpochEnds;
 use conclave_consensus::common::membership::{Genesis, Membership};
 use conclave_consensus::common::message::{
     BlockHeader, Change, Checkpoint, CheckpointCertificate, EpochEnd, LedgerTip,
 };
+use conclave_consensus::common::quorum::Faults;
+use conclave_consensus::common::roster::Roster;
 use conclave_consensus::common::types::{Epoch, Sequence, Timestamp};
 use conclave_crypto::digest::{Digest, digest};
 use std::collections::BTreeMap;
@@ -15,6 +18,8 @@ use std::sync::Arc;
 #[derive(Clone)]
 pub struct Ledger {
     pub cluster: Digest,
+    pub faults: Faults,
+    pub roster: Roster,
     pub interval: u64,
     pub rejoin_interval_ms: u64,
     pub blocks: BTreeMap<Sequence, (BlockHeader, Committed)>,
@@ -41,6 +46,8 @@ impl Ledger {
         let cluster = genesis.cluster();
         Self {
             cluster,
+            faults: genesis.faults(),
+            roster: Roster::of_genesis(genesis),
             interval: genesis.limits.checkpoint_interval,
             rejoin_interval_ms: genesis.limits.rejoin_interval_ms,
             blocks: BTreeMap::new(),
@@ -96,6 +103,7 @@ impl Ledger {
         for request in &batch.requests {
             if self.known.insert(request.digest()) {
                 self.executed.push(request.digest());
+                governance::edit(&mut self.roster, request);
             }
         }
         let results: Vec<u8> =
@@ -108,12 +116,13 @@ impl Ledger {
             timestamp: self.timestamp,
             batch: batch.digest(),
             results_root: digest("test-results", &[&results]),
-            membership: next.as_ref().unwrap_or(&self.membership).digest(),
+            membership: self.roster.configuration.members_digest,
             next_epoch: next.as_ref().map_or(committed.epoch, |next| next.epoch),
         };
         self.height = committed.sequence;
         self.header = header.hash();
         self.deciding = header.next_epoch;
+        (self.roster.height, self.roster.epoch) = (self.height, self.deciding);
         self.blocks.insert(self.height, (header.clone(), committed.clone()));
         let marked = batch.checkpoint && self.timestamp.0 >= self.checkpoint_time.0 + 1_000;
         let due = self.height.0.is_multiple_of(self.interval) || marked || batch.change.is_some();
@@ -139,7 +148,11 @@ impl Ledger {
     }
 
     fn takes_effect(&mut self, change: &Change) -> Option<Membership> {
-        let Change::Rejoin(rejoin) = change else { return None };
+        let Change::Rejoin(rejoin) = change else {
+            let accepted =
+                governance::reconfigure(&mut self.roster, change, self.faults, &self.cluster);
+            return change.next(&self.membership).filter(|_| accepted);
+        };
         let id = rejoin.value.replica;
         let recent = self
             .rejoined

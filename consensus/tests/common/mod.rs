@@ -9,6 +9,7 @@ pub mod cluster;
 pub mod driver;
 pub mod fixture;
 pub mod forge;
+pub mod governance;
 pub mod ledger;
 pub mod script;
 pub mod start;

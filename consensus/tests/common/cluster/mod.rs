@@ -93,6 +93,13 @@ pub struct Node<E: Engine> {
 }
 
 impl<E: Engine> Node<E> {
+    /// Gives the engine the ledger's roster. Before the switch it is that of the genesis, which the engine has.
+    fn publish_roster(&mut self) {
+        if self.ledger.roster.configuration.is_governed() {
+            self.replica.push(Input::Roster(Arc::new(self.ledger.roster.clone())));
+        }
+    }
+
     pub fn requests_executed(&self) -> usize {
         self.ledger.executed.len()
     }
@@ -141,6 +148,8 @@ pub struct Cluster<E: Clustered> {
     /// How far each replica's clock is ahead, milliseconds.
     pub skew_ms: BTreeMap<u16, i64>,
     pub sent: u64,
+    /// How many edits of the roster were sent.
+    pub edits: u64,
     /// When each replica's wire is free for the next batch.
     free_ms: BTreeMap<u16, u64>,
     /// When each replica's ledger is free for the next block.
@@ -185,6 +194,7 @@ impl<E: Clustered> Cluster<E> {
             serves_states: true,
             skew_ms: BTreeMap::new(),
             sent: 0,
+            edits: 0,
             free_ms: BTreeMap::new(),
             ledger_free_ms: BTreeMap::new(),
             boundaries: 0,
@@ -233,7 +243,7 @@ impl<E: Clustered> Cluster<E> {
             seed: E::seed(self, id),
             wall: self.wall(id),
         });
-        let node = Node {
+        let mut node = Node {
             id,
             replica: Driver::new(recovered),
             ledger: disk.ledger.clone(),
@@ -249,6 +259,7 @@ impl<E: Clustered> Cluster<E> {
             installs: 0,
             rejects: BTreeMap::new(),
         };
+        node.publish_roster();
         self.nodes.insert(id, node);
         self.drive(id);
         for peer in self.up().into_iter().filter(|peer| *peer != id) {

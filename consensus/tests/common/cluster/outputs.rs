@@ -127,6 +127,7 @@ impl<E: Clustered> Cluster<E> {
             return;
         }
         let checkpointed = node.ledger.execute(committed);
+        node.publish_roster();
         let input = match checkpointed {
             Some(checkpointed) => {
                 node.disk.ledger = node.ledger.clone();
@@ -161,6 +162,7 @@ impl<E: Clustered> Cluster<E> {
         self.installs += 1;
         let node = self.nodes.get_mut(&id).expect("the replica is up");
         (node.ledger, node.disk.ledger) = (ledger.clone(), ledger);
+        node.publish_roster();
         node.replica.push(installed);
     }
 }

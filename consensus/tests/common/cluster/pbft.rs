@@ -113,8 +113,10 @@ impl PbftCluster {
             header: header.hash(),
             state_root: digest("test-root", &[header.hash().as_bytes()]),
         };
-        let quorum = self.genesis.membership.sizes().quorum();
-        let signers = self.genesis.membership.ids().filter(|id| id.0 != asker).take(quorum);
+        let mut ends = others().flat_map(|node| &node.ledger.epoch_ends);
+        let began = ends.find(|end| end.next.epoch == header.epoch);
+        let members = began.map_or(&self.genesis.membership, |end| &end.next);
+        let signers = members.ids().filter(|id| id.0 != asker).take(members.sizes().quorum());
         let sign = |replica: ReplicaId| {
             let vote = CheckpointVote { checkpoint: checkpoint.clone(), replica };
             let cluster = self.genesis.cluster();

@@ -67,7 +67,10 @@ impl<E: Clustered> Cluster<E> {
         }
         let targets: Vec<u16> = match to {
             To::One(id) => vec![id.0],
-            To::Others => (0..self.size()).filter(|id| *id != from).collect(),
+            To::Others => {
+                let joiners = self.up().into_iter().filter(|id| *id >= self.size());
+                (0..self.size()).chain(joiners).filter(|id| *id != from).collect()
+            }
         };
         let bytes = Arc::new(E::encode(message));
         for target in targets {
