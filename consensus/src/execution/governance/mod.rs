@@ -12,12 +12,13 @@
 //! voters or the limits becomes [`Pending`], until the leader orders it as a
 //! [`Change::Configure`](crate::common::message::Change::Configure), which ends the epoch.
 //!
-//! This module has the types. The [`registry`](super::registry) holds the state and executes the operations.
+//! This module has the types, whose `Display` says them in words. The [`registry`](super::registry) holds the state and executes the operations.
 
 mod denial;
 mod operation;
 mod reply;
 mod state;
+mod words;
 
 pub use denial::Denial;
 pub use operation::{Motion, Notice, Operation, Seating};
