@@ -7,6 +7,7 @@ use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::message::RequestBody;
 use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::wire;
+use conclave_consensus::execution::governance::{self, Reply};
 use conclave_consensus::execution::kv::{
     Answer, Compare, Operation, OperationResult, Relation, Target, Transaction,
 };
@@ -122,6 +123,9 @@ impl Contents {
         };
         let transaction = match body {
             RequestBody::Submit { operations, .. } => {
+                if let Some(operation) = governance::Operation::decode(operations) {
+                    return only(&operation.to_string(), decision(outcome).into());
+                }
                 wire::decode::<Transaction>(operations, wire::FRAME_BYTES_MAX).ok()
             }
             RequestBody::OpenSession { .. } => return only("open a session", Value::Null),
@@ -148,6 +152,20 @@ impl Contents {
             Some(Answer::Refused(refusal)) => only("refused", refusal.to_string().into()),
             None => only("not a reply of the key-value store", Value::Null),
         }
+    }
+}
+
+/// The result of an operation of governance in words.
+fn decision(outcome: &Outcome) -> String {
+    match outcome {
+        Outcome::Executed(result) => match Reply::decode(result) {
+            Some(Reply::Denied(denial)) => format!("denied: {denial}"),
+            Some(reply) => reply.to_string(),
+            None => "refused: the cluster had not switched to version 2".to_owned(),
+        },
+        Outcome::Refused(refusal) => format!("refused: {refusal}"),
+        Outcome::Duplicate { height, .. } => format!("executed before, at height {height}"),
+        Outcome::Opened { .. } => "not a reply of governance".to_owned(),
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! | field          | content                                                                    |
 //! |----------------|----------------------------------------------------------------------------|
-//! | `format`       | [`FORMAT`]                                                                  |
+//! | `format`       | [`FORMAT`], or [`TAGGED_FORMAT`]                                           |
 //! | `reading`      | what it says, in words; follows from the rest                              |
 //! | `request`      | the request's fields; its signed bytes are their canonical encoding        |
 //! | `signature`    | the client's, over the request                                             |
@@ -19,6 +19,7 @@
 use super::{RECEIPT_BYTES_MAX, Receipt, ReceiptError, reading};
 use crate::common::epoch_chain::EpochLink;
 use crate::common::message::{BlockHeader, Request, RequestBody, SignedRequest};
+use crate::common::tagged;
 use crate::common::types::{ClientId, ReplicaId, RequestNumber, SessionId};
 use crate::common::wire;
 use conclave_crypto::merkle::MerklePath;
@@ -28,6 +29,9 @@ use serde_json::Value;
 
 /// Names the format and its version.
 const FORMAT: &str = "conclave receipt, version 1";
+
+/// The format of receipts of [`tagged`] operations, whose reading earlier releases would take for altered.
+const TAGGED_FORMAT: &str = "conclave receipt, version 2";
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -84,7 +88,9 @@ impl Receipt {
     #[must_use]
     pub fn to_json(&self) -> String {
         let mut text = self.text();
-        text.reading = text.reading.for_earlier_releases();
+        if text.format == FORMAT {
+            text.reading = text.reading.for_earlier_releases();
+        }
         let mut json = serde_json::to_string_pretty(&text).expect("strings, numbers and lists");
         json.push('\n');
         json
@@ -108,8 +114,9 @@ impl Receipt {
                 signature: *signature,
             })
             .collect();
+        let is_tagged = self.request.operations().and_then(tagged::split).is_some();
         Text {
-            format: FORMAT.to_owned(),
+            format: if is_tagged { TAGGED_FORMAT } else { FORMAT }.to_owned(),
             reading: reading::Reading::of(self),
             request: RequestText { client, body },
             signature: self.request.signature(),
@@ -132,8 +139,9 @@ impl Receipt {
         }
         let text: Text =
             serde_json::from_str(json).map_err(|error| ReceiptError::Text(error.to_string()))?;
-        if text.format != FORMAT {
-            return Err(ReceiptError::Text(format!("the format is not {FORMAT:?}")));
+        if text.format != FORMAT && text.format != TAGGED_FORMAT {
+            let known = format!("the format is not {FORMAT:?} or {TAGGED_FORMAT:?}");
+            return Err(ReceiptError::Text(known));
         }
         let body = match text.request.body {
             BodyText::Submit { session, number, acknowledged, operations } => {

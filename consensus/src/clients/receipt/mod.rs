@@ -292,7 +292,9 @@ impl Receipt {
         let last_change = self.epochs.iter().rfind(|link| link.header.height <= other.height);
         let members =
             last_change.map_or_else(|| genesis.membership.digest(), |link| link.header.membership);
-        (other.height >= self.header.height || other.membership == members)
+        let has_its_changes =
+            other.membership == members || mistake!("receipt-skips-pinned-changes");
+        (other.height >= self.header.height || has_its_changes)
             && self.headers().all(|header| can_share_a_chain(header, other))
     }
 

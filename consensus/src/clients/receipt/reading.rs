@@ -8,7 +8,8 @@
 
 use super::Receipt;
 use crate::common::outcome::Outcome;
-use crate::common::wire;
+use crate::common::{tagged, wire};
+use crate::execution::governance::{self, Reply};
 use crate::execution::kv::{Answer, Operation, OperationResult, Transaction};
 use serde::{Deserialize, Serialize};
 use std::ops::RangeInclusive;
@@ -44,6 +45,18 @@ pub(super) struct Reading {
 
 impl Reading {
     pub(super) fn of(receipt: &Receipt) -> Self {
+        if let Some(operations) = receipt.request.operations()
+            && let Some((tag, body)) = tagged::split(operations)
+        {
+            let unknown = || format!("{} bytes of an operation with the tag {tag}", body.len());
+            let asked =
+                governance::Operation::decode(operations).map_or_else(unknown, |it| it.to_string());
+            let decided = reply(&receipt.result).map(|reply| vec![reply.to_string()]);
+            return Self {
+                asked: vec![asked],
+                answered: decided.unwrap_or_else(|| answered(&receipt.result)),
+            };
+        }
         let asked = match receipt.request.operations() {
             Some(operations) => asked(operations),
             None => vec!["open a session".to_owned()],
@@ -65,6 +78,14 @@ impl Reading {
         };
         same(&self.asked, &today.asked) && same(&self.answered, &today.answered)
     }
+}
+
+/// The reply of governance in a result.
+fn reply(result: &[u8]) -> Option<Reply> {
+    let Outcome::Executed(reply) = wire::decode(result, wire::FRAME_BYTES_MAX).ok()? else {
+        return None;
+    };
+    Reply::decode(&reply)
 }
 
 fn asked(operations: &[u8]) -> Vec<String> {

@@ -64,6 +64,17 @@ fn receipt_of(header: BlockHeader, seeds: &[u8], attesters: &[u16]) -> Receipt {
 
 fn receipt_for(
     transaction: &Transaction,
+    header: BlockHeader,
+    seeds: &[u8],
+    attesters: &[u16],
+) -> Receipt {
+    let answer =
+        Answer::Done { succeeded: true, results: vec![OperationResult::Put { version: 1 }] };
+    receipt_with((transaction.encode(), wire::encode(&answer)), header, seeds, attesters)
+}
+
+fn receipt_with(
+    (operations, answer): (Vec<u8>, Vec<u8>),
     mut header: BlockHeader,
     seeds: &[u8],
     attesters: &[u16],
@@ -72,13 +83,11 @@ fn receipt_for(
         session: SessionId(3),
         number: RequestNumber(12),
         acknowledged: RequestNumber(11),
-        operations: transaction.encode(),
+        operations,
     };
     let request = Request { client: key(99).public(), body };
     let request = SignedRequest::sign(&request, &key(99), &header.cluster);
-    let answer =
-        Answer::Done { succeeded: true, results: vec![OperationResult::Put { version: 1 }] };
-    let result = wire::encode(&Outcome::Executed(wire::encode(&answer)));
+    let result = wire::encode(&Outcome::Executed(answer));
     let other = |byte| result_leaf(&Digest::from_bytes([byte; 32]), b"other");
     let leaf = result_leaf(&request.digest(), &result);
     let tree = MerkleTree::new(vec![other(1), leaf, other(2)]);
@@ -387,6 +396,41 @@ fn a_pinned_receipt_tells_the_members_of_every_height_below_it() {
     for honest in [plain(), between, after_two_changes()] {
         assert_eq!(against(&honest), Ok(()));
         assert!(pins[0].verify_against(&genesis(), &[honest]).is_ok());
+    }
+}
+
+#[test]
+fn a_receipt_above_a_pin_must_contain_the_changes_of_members_below_the_pin() {
+    let old = [1, 2, 3, 4];
+    let forged = receipt_of(header(99, 5_000, &old), &old, &[0, 1]);
+    let pinned = forged.verify_against(&genesis(), &[after_two_changes()]);
+    assert!(matches!(pinned, Err(ReceiptError::Pin { .. })), "{pinned:?}");
+}
+
+#[test]
+fn a_receipt_of_governance_has_version_2_and_says_what_was_decided() {
+    use crate::execution::governance::{Motion, Operation, Reply};
+    let motion = Motion::RemoveReplica { replica: ReplicaId(3), concentrates: false };
+    let asked = Operation::Propose { motion, evidence: Vec::new() };
+    let reply = Reply::Voted { proposal: Digest::ZERO, votes: 3, quorum: 3 };
+    let seeds = [1, 2, 3, 4];
+    let receipt =
+        receipt_with((asked.encode(), reply.encode()), header(1, 9, &seeds), &seeds, &[0, 1]);
+    let json = receipt.to_json();
+    for words in ["version 2", "propose to remove replica 3", "has passed with 3 of 3"] {
+        assert!(json.contains(words), "{json}");
+    }
+    assert!(Receipt::from_json(&json).unwrap().verify(&genesis(), &[]).is_ok());
+    let altered = [
+        json.replace("replica 3", "replica 2"),
+        json.replace("version 2", "version 1"),
+        plain().to_json().replace("version 1\"", "version 2\""),
+    ];
+    for text in altered {
+        assert!(
+            matches!(Receipt::from_json(&text), Err(ReceiptError::NotCanonical { .. })),
+            "{text}"
+        );
     }
 }
 
