@@ -5,12 +5,13 @@ use conclave_consensus::clients::client_session::Completion;
 use conclave_consensus::clients::client_session::Proof;
 use conclave_consensus::clients::read_wire::Consistency;
 use conclave_consensus::clients::receipt::Receipt;
-use conclave_consensus::common::epoch_chain::EpochLink;
-use conclave_consensus::common::membership::{ClientEntry, Genesis};
+use conclave_consensus::common::epoch_chain::{EpochChain, EpochLink};
+use conclave_consensus::common::membership::{ClientEntry, Genesis, Limits, Member};
 use conclave_consensus::common::message::{Request, RequestBody, SignedRequest};
 use conclave_consensus::common::outcome::{Outcome, State};
 use conclave_consensus::common::quorum::Faults;
-use conclave_consensus::common::types::{RequestNumber, Sequence, SessionId, Timestamp};
+use conclave_consensus::common::types::{ClientId, RequestNumber, Sequence, SessionId, Timestamp};
+use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::kv::{
     Answer, KeyValue, Operation, OperationResult, Target, Transaction, prefix_end,
@@ -19,10 +20,10 @@ use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::crowded_out::{ATTEMPTS_MAX, may_be_crowded_out};
-use crate::driver::{Browse, Command, Driver, Proven, Read, Transact};
+use crate::driver::{Browse, Command, Driver, Known, Proven, Read, Transact};
 use crate::error::ClientError;
 use crate::proven_height::LedgerWentBack;
 use crate::text::DURATION_MAX;
@@ -31,6 +32,10 @@ pub use crate::status::{DetailedStatus, ReplicaStatus};
 
 /// Commands queued for the task that serves this client; more callers wait in line.
 const COMMANDS_MAX: usize = 1024;
+
+/// The longest wait for the replicas to announce their members and limits. A liar may announce members that it never
+/// proves.
+const CATCH_UP_TIME: Duration = Duration::from_secs(1);
 
 /// A process's connection to a cluster: one session and one connection per replica, shared by all
 /// clones and by as many concurrent callers as there are. At most 1,024 requests are on their way at
@@ -49,10 +54,13 @@ pub struct Client {
 struct ClientInfo {
     genesis: Genesis,
     cluster: Digest,
-    entry: Option<ClientEntry>,
+    key: ClientId,
+    /// The entry in the genesis, and the one that the cluster has reported since.
+    entry: (Option<ClientEntry>, OnceLock<ClientEntry>),
     receipts: bool,
-    /// Bytes of a transaction that fits into a request.
-    transaction_bytes_max: usize,
+    /// The bytes of a request without its operations.
+    request_overhead: usize,
+    known: watch::Receiver<Known>,
     went_back: Arc<OnceLock<LedgerWentBack>>,
 }
 
@@ -146,7 +154,7 @@ impl Client {
     /// # Errors
     /// When the home's key cannot be used.
     pub fn connect(home: ClientHome) -> Result<Self, ClientError> {
-        Self::start(home, true)
+        Self::start(home, true, None)
     }
 
     /// As [`Self::connect`], for a program that needs no receipts. A result is still believed only when f+1 replicas
@@ -155,22 +163,38 @@ impl Client {
     /// # Errors
     /// As [`Self::connect`].
     pub fn connect_without_receipts(home: ClientHome) -> Result<Self, ClientError> {
-        Self::start(home, false)
+        Self::start(home, false, None)
     }
 
-    fn start(home: ClientHome, receipts: bool) -> Result<Self, ClientError> {
+    /// Starts to connect to one observer, and to no voter. Every read is [stale](Consistency::Stale), and its result is
+    /// that replica's word alone. Requests that have to be ordered fail. [`Self::overview`] lists the observers.
+    ///
+    /// # Errors
+    /// As [`Self::connect`].
+    pub fn connect_to_observer(home: ClientHome, observer: Member) -> Result<Self, ClientError> {
+        Ok(Self::start(home, false, Some(observer))?.with_consistency(Consistency::Stale))
+    }
+
+    fn start(
+        home: ClientHome,
+        receipts: bool,
+        observer: Option<Member>,
+    ) -> Result<Self, ClientError> {
         let (commands, receiver) = mpsc::channel(COMMANDS_MAX);
         let (urgent, urgent_receiver) = mpsc::channel(COMMANDS_MAX);
         let timeout = home.config.timeout;
         let (genesis, cluster, entry) = (home.genesis.clone(), home.cluster, home.entry.clone());
-        let transaction_bytes_max = transaction_bytes_max(&home);
-        let driver = Driver::new(home, receipts)?;
+        let request_overhead = request_overhead(&home.key);
+        let key = home.key.public();
+        let driver = Driver::new(home, receipts, observer)?;
         let about = ClientInfo {
-            transaction_bytes_max,
+            request_overhead,
+            known: driver.known(),
             receipts: receipts && genesis.faults().replicas_may_lie(),
             genesis,
             cluster,
-            entry,
+            key,
+            entry: (entry, OnceLock::new()),
             went_back: driver.went_back(),
         };
         tokio::spawn(driver.run(receiver, urgent_receiver));
@@ -198,10 +222,44 @@ impl Client {
         &self.about.genesis
     }
 
+    /// The voters of each epoch, as far as they are proven to this client. It follows changes by itself.
+    #[must_use]
+    pub fn epochs(&self) -> EpochChain {
+        self.about.known.borrow().chain.clone()
+    }
+
+    /// The limits that the replicas have last announced; those of the genesis until they have.
+    #[must_use]
+    pub fn limits(&self) -> Arc<Limits> {
+        Arc::clone(&self.about.known.borrow().limits)
+    }
+
+    /// The version of the cluster that the replicas have last announced; the first one until they have.
+    #[must_use]
+    pub fn cluster_version(&self) -> ClusterVersion {
+        self.about.known.borrow().version
+    }
+
+    /// Waits until [`Self::epochs`], [`Self::limits`] and [`Self::cluster_version`] are as new as those of the replicas that can be reached, but
+    /// no longer than a second. Transactions need no such call.
+    pub async fn catch_up(&self) {
+        let mut known = self.about.known.clone();
+        let current = async { drop(known.wait_for(|known| known.is_current).await) };
+        let _ = tokio::time::timeout(self.timeout.min(CATCH_UP_TIME), current).await;
+    }
+
     /// The most bytes of an encoded transaction.
-    #[cfg(feature = "cli")]
     pub(crate) fn transaction_bytes_max(&self) -> usize {
-        self.about.transaction_bytes_max
+        let limit = self.about.known.borrow().limits.request_bytes_max as usize;
+        limit.saturating_sub(self.request_overhead())
+    }
+
+    pub(crate) fn request_overhead(&self) -> usize {
+        self.about.request_overhead
+    }
+
+    pub(crate) fn has_receipts(&self) -> bool {
+        self.about.receipts
     }
 
     /// The cluster id.
@@ -217,10 +275,28 @@ impl Client {
         self.about.went_back.get()
     }
 
-    /// The prefix of all keys that this client may write; empty if it may write any key.
+    /// The prefix of all keys that this client may write; empty if it may write any key. For a client that is not
+    /// in the genesis it is known only after [`Self::learn_prefix`].
     #[must_use]
     pub fn prefix(&self) -> &[u8] {
-        self.about.entry.as_ref().map_or(&[], |entry| &entry.prefix)
+        let (in_genesis, reported) = &self.about.entry;
+        reported.get().or(in_genesis.as_ref()).map_or(&[], |entry| &entry.prefix)
+    }
+
+    /// Asks the cluster for this client's [prefix](Self::prefix), if clients can be added to it. Also
+    /// [catches up](Self::catch_up).
+    ///
+    /// # Errors
+    /// As [`Self::transact`].
+    pub async fn learn_prefix(&self) -> Result<(), ClientError> {
+        self.catch_up().await;
+        let (in_genesis, reported) = &self.about.entry;
+        if in_genesis.is_none() || self.cluster_version() >= ClusterVersion::GOVERNED {
+            let entry = self.entry_of(self.about.key).await?;
+            // An earlier call may have set it.
+            let _ = entry.map(|entry| reported.set(entry));
+        }
+        Ok(())
     }
 
     /// Runs one atomic transaction; returns when it is final and f+1 replicas have proven it.
@@ -235,7 +311,11 @@ impl Client {
     /// whether it may have run. [`ClientError::Refused`] when the cluster said no.
     pub async fn transact(&self, transaction: &Transaction) -> Result<Committed, ClientError> {
         let operations = wire::encode(transaction);
-        if operations.len() > self.about.transaction_bytes_max {
+        if operations.len() > self.transaction_bytes_max() {
+            // The limit may have been raised.
+            self.catch_up().await;
+        }
+        if operations.len() > self.transaction_bytes_max() {
             return Err(self.too_large(transaction, operations.len()));
         }
         let writes = writes(&transaction.then) || writes(&transaction.otherwise);
@@ -244,9 +324,9 @@ impl Client {
         let called = Instant::now();
         if !writes
             && !ordered
-            && let Some(found) = self.read(operations.clone(), called).await?
+            && let Some(state) = self.read_unordered(operations.clone(), called).await?
         {
-            return Ok(found);
+            return Committed::read(state);
         }
         let mut proven = self.order(operations, writes, called).await?;
         for _ in 1..ATTEMPTS_MAX {
@@ -259,7 +339,7 @@ impl Client {
     }
 
     /// Has the replicas order and execute a transaction.
-    async fn order(
+    pub(crate) async fn order(
         &self,
         operations: Vec<u8>,
         writes: bool,
@@ -275,7 +355,7 @@ impl Client {
     /// Returns an error that names the longest value if that value alone exceeds the limit, so that splitting the
     /// transaction would not help.
     fn too_large(&self, transaction: &Transaction, bytes: usize) -> ClientError {
-        let value_bytes_max = self.about.genesis.limits.value_bytes_max as usize;
+        let value_bytes_max = self.limits().value_bytes_max as usize;
         let value_bytes = |operation: &Operation| match operation {
             Operation::Put { value, .. } => value.len(),
             Operation::Get { .. } | Operation::Delete { .. } | Operation::Range { .. } => 0,
@@ -291,24 +371,25 @@ impl Client {
             }
             _ => format!(
                 "the transaction has {bytes} bytes; at most {} are allowed: split it",
-                self.about.transaction_bytes_max
+                self.transaction_bytes_max()
             ),
         })
     }
 
     /// Reads without ordering; `None` if the replicas have to order the read after all.
-    async fn read(
+    pub(crate) async fn read_unordered(
         &self,
         operations: Vec<u8>,
         called: Instant,
-    ) -> Result<Option<Committed>, ClientError> {
+    ) -> Result<Option<State>, ClientError> {
         let (reply, answer) = oneshot::channel();
-        let consistency = self.consistency;
+        // Where replicas may lie, none of them is trusted to know that its state is the newest.
+        let may_lie = self.about.genesis.faults().replicas_may_lie();
+        let consistency = if may_lie { Consistency::Stale } else { self.consistency };
         let deadline = called + self.timeout;
         let command = Command::Read(Read { consistency, operations, called, deadline, reply });
         self.commands.send(command).await.map_err(|_| ClientError::Stopped)?;
-        let state = answer.await.map_err(|_| ClientError::Stopped)??;
-        state.map(Committed::read).transpose()
+        answer.await.map_err(|_| ClientError::Stopped)?
     }
 
     /// Sets a key; returns its new version.
@@ -448,13 +529,14 @@ impl Client {
 }
 
 /// The most bytes of an encoded transaction of this client. The limit in the genesis applies to the whole request.
+#[cfg(feature = "cli")]
 pub(crate) fn transaction_bytes_max(home: &ClientHome) -> usize {
     let limit = home.genesis.limits.request_bytes_max as usize;
     limit.saturating_sub(request_overhead(&home.key))
 }
 
 /// The bytes of a request without its transaction.
-fn request_overhead(key: &SecretKey) -> usize {
+pub(crate) fn request_overhead(key: &SecretKey) -> usize {
     let (session, number, acknowledged) = (SessionId(1), RequestNumber(1), RequestNumber(0));
     let body = RequestBody::Submit { session, number, acknowledged, operations: Vec::new() };
     let empty = Request { client: key.public(), body };

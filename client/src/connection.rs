@@ -6,8 +6,11 @@
 //!
 //! Frames may be lost whenever a connection ends; the client's session sends its unanswered requests again.
 
+mod stranger;
+
 use bytes::Bytes;
 use conclave_config::dial::{ATTEMPT_DELAY, Host, Resolver, connect_first, in_turn};
+use conclave_consensus::common::message::EpochEnd;
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::common::wire::FRAME_BYTES_MAX;
 use conclave_crypto::TlsRefusal;
@@ -29,6 +32,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::socket::Sockets;
 use crate::text::printable_start;
+pub(crate) use stranger::Stranger;
 
 /// Bytes queued for one replica. A frame that does not fit is dropped; the session sends its request again later.
 const QUEUE_BYTES_MAX: usize = 32 << 20;
@@ -52,6 +56,13 @@ const WORDS_MAX: usize = 300;
 
 /// The wait before connecting again to a replica that rejected this client.
 const BACKOFF_REJECTED: Duration = Duration::from_secs(5);
+
+/// The reason for a rejection of this client's key. A replica does not tell a revoked key from an unknown one.
+const UNKNOWN_KEY: &str =
+    "does not know this client's key: it was revoked, or has not been added to the cluster";
+
+/// The beginning of the reason for a rejection of the replica's key, after its address.
+const OTHER_KEY: &str = "does not have the key that this client knows for it";
 
 /// The reason why there is no connection to a replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -83,6 +94,22 @@ pub(crate) enum Inbound {
     Disconnected(ReplicaId, Down),
     /// Complete frames, in the order in which the replica sent them.
     Frames(ReplicaId, Vec<Bytes>),
+    /// Ends of epochs that another key at the replica's address has sent.
+    Ends(ReplicaId, Vec<EpochEnd>),
+}
+
+/// A link's channel to the driver. Each event carries the link's number, by which the driver tells the last events of a
+/// link that it has dropped from those of the replica's next key or address.
+pub(crate) struct Reporter {
+    pub(crate) link: u64,
+    pub(crate) sender: mpsc::Sender<(u64, Inbound)>,
+}
+
+impl Reporter {
+    /// Returns `None` if the driver is gone.
+    async fn report(&self, event: Inbound) -> Option<()> {
+        self.sender.send((self.link, event)).await.ok()
+    }
 }
 
 /// The replica to connect to, with everything that a connection to it needs.
@@ -97,6 +124,8 @@ pub(crate) struct Target {
     /// The configuration with which a replica connects to another. If an address refuses clients, it shows whether
     /// replicas listen there for each other.
     pub(crate) peer_config: quinn::ClientConfig,
+    /// How to ask another key at this address for the ends of epochs, if those prove themselves.
+    pub(crate) stranger: Option<Stranger>,
 }
 
 /// A replica's connection and its queue of outgoing frames. Dropping it ends both.
@@ -108,11 +137,7 @@ pub(crate) struct Link {
 
 impl Link {
     /// Starts to connect. Must be called within a tokio runtime.
-    pub(crate) fn start(
-        target: Target,
-        sockets: Arc<Sockets>,
-        inbound: mpsc::Sender<Inbound>,
-    ) -> Self {
+    pub(crate) fn start(target: Target, sockets: Arc<Sockets>, inbound: Reporter) -> Self {
         let queue = Arc::new(Queue::default());
         let task = tokio::spawn(run(target, sockets, Arc::clone(&queue), inbound));
         Self { queue, task }
@@ -188,22 +213,23 @@ impl Queue {
     }
 }
 
-async fn run(
-    target: Target,
-    sockets: Arc<Sockets>,
-    queue: Arc<Queue>,
-    inbound: mpsc::Sender<Inbound>,
-) {
+async fn run(target: Target, sockets: Arc<Sockets>, queue: Arc<Queue>, inbound: Reporter) {
     let mut backoff = BACKOFF_MIN;
     let mut host = Host::new(&target.address, Arc::clone(&target.resolver));
     loop {
         let down = match open(&target, &sockets, &mut host).await {
-            Err(down) => down,
+            Err(down) => {
+                // The ends go first, so that the driver does not take a new key for a reason to give up.
+                if matches!(&down, Down::Rejected { reason, .. } if reason.contains(OTHER_KEY)) {
+                    let _ = stranger::fetch_ends(&target, &sockets, &mut host, &inbound).await;
+                }
+                down
+            }
             Ok(streams) => {
                 backoff = BACKOFF_MIN;
                 *queue.lock() = Waiting { open: true, ..Waiting::default() };
                 let version = WireProtocol::Client.version(&streams.connection);
-                if inbound.send(Inbound::Connected(target.replica, version)).await.is_err() {
+                if inbound.report(Inbound::Connected(target.replica, version)).await.is_none() {
                     return;
                 }
                 let down = serve(target.replica, streams, &queue, &inbound).await;
@@ -215,7 +241,7 @@ async fn run(
             Down::Rejected { .. } => BACKOFF_REJECTED,
             Down::Lost(_) => backoff,
         };
-        if inbound.send(Inbound::Disconnected(target.replica, down)).await.is_err() {
+        if inbound.report(Inbound::Disconnected(target.replica, down)).await.is_none() {
             return;
         }
         // Wait between half and all of the time, so that many clients do not reconnect at the same moment.
@@ -339,12 +365,7 @@ async fn hello(target: &Target, connection: &Connection) -> Result<Streams, Opti
 }
 
 /// Sends and receives frames until the connection ends, and returns why it ended.
-async fn serve(
-    replica: ReplicaId,
-    streams: Streams,
-    queue: &Queue,
-    inbound: &mpsc::Sender<Inbound>,
-) -> Down {
+async fn serve(replica: ReplicaId, streams: Streams, queue: &Queue, inbound: &Reporter) -> Down {
     let Streams { connection, mut send, mut receive } = streams;
     let fault = tokio::select! {
         fault = read(replica, &mut receive, queue, inbound) => fault,
@@ -365,7 +386,7 @@ async fn read(
     replica: ReplicaId,
     receive: &mut RecvStream,
     queue: &Queue,
-    inbound: &mpsc::Sender<Inbound>,
+    inbound: &Reporter,
 ) -> Option<CloseCode> {
     let mut assembler = FrameAssembler::new(FRAME_BYTES_MAX);
     let mut pieces: Vec<Bytes> = vec![Bytes::new(); PIECES];
@@ -385,7 +406,7 @@ async fn read(
             .filter(|_| frames.is_empty())
             .or_else(|| assembler.is_partial().then(Instant::now));
         if !frames.is_empty() {
-            inbound.send(Inbound::Frames(replica, frames)).await.ok()?;
+            inbound.report(Inbound::Frames(replica, frames)).await?;
         }
         if let Err(fault) = pushed {
             return Some(fault.into());
@@ -421,15 +442,12 @@ fn down(who: &str, error: &ConnectionError) -> Down {
     match TlsRefusal::of(error) {
         // In TLS 1.3 the server refuses a client's key only after the client has considered the connection established.
         Some(TlsRefusal::OwnKey) => {
-            let advice = "it must be in the cluster's genesis";
-            return rejected(format!("{who} does not know this client's key; {advice}"), false);
+            return rejected(format!("{who} {UNKNOWN_KEY}"), false);
         }
         Some(TlsRefusal::OtherKey) => {
-            let advice =
-                "another replica or another cluster is at this address; compare the genesis files";
-            let reason =
-                format!("{who} does not have the key that the genesis names for it: {advice}");
-            return rejected(reason, true);
+            let advice = "another replica or another cluster is at this address; compare the genesis files, or load \
+                          newer members with `conclave members --load FILE`";
+            return rejected(format!("{who} {OTHER_KEY}: {advice}"), true);
         }
         Some(refusal @ (TlsRefusal::Protocol | TlsRefusal::Other(_))) => {
             return Down::Lost(format!("{who}: {refusal}"));
@@ -441,6 +459,12 @@ fn down(who: &str, error: &ConnectionError) -> Down {
             let said = printable_start(&String::from_utf8_lossy(&close.reason), WORDS_MAX);
             let reason = format!("{who}: {}", if said.is_empty() { "closed" } else { &said });
             match CloseCode::of(error) {
+                Some(CloseCode::NotAllowed) if said == "no longer registered" => rejected(
+                    format!(
+                        "{who} has closed the connection because this client's key was revoked"
+                    ),
+                    false,
+                ),
                 Some(CloseCode::NotAllowed) => rejected(reason, false),
                 Some(CloseCode::Version | CloseCode::Cluster | CloseCode::Identity) => {
                     rejected(reason, true)

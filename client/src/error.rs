@@ -6,6 +6,9 @@ use conclave_consensus::common::types::Sequence;
 use std::io;
 use std::path::PathBuf;
 
+/// The end of the reason of a [`ClientError::Rejected`] for a write that had been sent.
+pub(crate) const IN_FLIGHT: &str = "; the request was in flight, and may have taken effect";
+
 /// The reason why a call has no result.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
@@ -114,7 +117,7 @@ impl ClientError {
         matches!(
             self,
             Self::Unreachable { unknown: true, .. } | Self::SessionClosed | Self::Answer(_)
-        )
+        ) || matches!(self, Self::Rejected { reason, .. } if reason.ends_with(IN_FLIGHT))
     }
 }
 

@@ -41,6 +41,7 @@ mod connection;
 mod crowded_out;
 mod driver;
 pub mod error;
+mod governing;
 pub mod home;
 mod proven_height;
 pub mod script;
@@ -50,4 +51,5 @@ pub mod text;
 
 pub use client::{Client, Committed, DetailedStatus, ReplicaStatus, Swapped};
 pub use error::ClientError;
+pub use governing::{GovernError, Governed};
 pub use proven_height::LedgerWentBack;

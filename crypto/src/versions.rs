@@ -42,6 +42,8 @@ pub enum Feature {
     Governance,
     /// A replica serves blocks, the changes of keys and evidence files to clients.
     Browsing,
+    /// A replica announces epochs to a client that asks for it, and accepts a hello that names no replica.
+    Epochs,
 }
 
 impl WireProtocol {
@@ -55,6 +57,7 @@ impl WireProtocol {
                 Feature::UnsignedAnswers,
                 Feature::Leases,
                 Feature::Browsing,
+                Feature::Epochs,
             ],
         }
     }
@@ -141,11 +144,12 @@ mod tests {
     #[test]
     fn a_protocol_version_has_its_own_features_and_those_of_earlier_versions() {
         for (feature, expected) in [
-            (Feature::StatusDetails, [true, true, true, true, true, false]),
-            (Feature::Reads, [true, true, true, true, false, false]),
-            (Feature::UnsignedAnswers, [true, true, true, false, false, false]),
-            (Feature::Leases, [true, true, false, false, false, false]),
-            (Feature::Browsing, [true, false, false, false, false, false]),
+            (Feature::StatusDetails, [true, true, true, true, true, true, false]),
+            (Feature::Reads, [true, true, true, true, true, false, false]),
+            (Feature::UnsignedAnswers, [true, true, true, true, false, false, false]),
+            (Feature::Leases, [true, true, true, false, false, false, false]),
+            (Feature::Browsing, [true, true, false, false, false, false, false]),
+            (Feature::Epochs, [true, false, false, false, false, false, false]),
         ] {
             let has = |version: Version| version.has(feature);
             let client: Vec<bool> = WireProtocol::Client.versions().map(has).collect();

@@ -19,6 +19,7 @@ use conclave_consensus::clients::client_session::{
     Ticket,
 };
 use conclave_consensus::clients::client_wire::{ClientFrame, NodeFrame};
+use conclave_consensus::clients::epoch_wire::{self, Announcement};
 use conclave_consensus::clients::read_wire;
 use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::types::ReplicaId;
@@ -158,8 +159,7 @@ impl Client {
         self.begin(fabric, history);
         for replica in 0..fabric.n {
             if self.connected[usize::from(replica)] {
-                let told = self.session.on_connected(ReplicaId(replica));
-                self.carry_out(fabric, history, told);
+                self.connected(fabric, history, replica);
             }
         }
         self.wake_later(fabric);
@@ -199,6 +199,7 @@ impl Client {
     /// Handles a new connection.
     pub fn connected(&mut self, fabric: &mut Fabric, history: &mut History, replica: u16) {
         self.connected[usize::from(replica)] = true;
+        fabric.send_ask(self.index, replica, &Arc::new(epoch_wire::FOLLOW.to_vec()));
         let told = self.session.on_connected(ReplicaId(replica));
         self.carry_out(fabric, history, told);
     }
@@ -217,6 +218,11 @@ impl Client {
             && read_wire::is_in(bytes)
         {
             reader.frame(fabric, history, from, bytes);
+            return self.wake_later(fabric);
+        }
+        if let Ok(announcement) = Announcement::decode(bytes) {
+            let told = self.session.on_announcement(ReplicaId(from), announcement, fabric.now_ms());
+            self.carry_out(fabric, history, told);
             return self.wake_later(fabric);
         }
         // A replica that sends anything else lies; the real client closes the connection.

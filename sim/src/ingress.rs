@@ -6,16 +6,15 @@ use super::fabric::{Fabric, Frame};
 use super::node::{Node, Task};
 use conclave_consensus::agreement::engine::Input;
 use conclave_consensus::clients::client_wire::{NodeFrame, NodeStatus};
+use conclave_consensus::clients::epoch_wire::{EPOCH_ENDS_MAX, ends_frame};
 use conclave_consensus::common::message::SignedRequest;
 use conclave_consensus::common::types::{ClientId, Sequence};
 use conclave_consensus::common::wire;
+use conclave_consensus::execution::storage::StorageError;
 use conclave_consensus::host::{self, IngressOutput, Offence, ReplicaEvent};
 use conclave_crypto::{PublicKey, simulation};
 use std::sync::Arc;
 use std::time::Duration;
-
-/// Ends of epochs in one answer, as in the node.
-const EPOCH_ENDS_MAX: usize = 64;
 
 /// Requests of clients that wait in front of a replica at most, as in the node.
 const REQUESTS_MAX: usize = 8192;
@@ -67,11 +66,30 @@ impl<E: Simulated> Node<E> {
             IngressOutput::EpochEnds(from) => {
                 let ends = process.reader.epoch_ends(from, EPOCH_ENDS_MAX);
                 let ends = ends.expect("memory can be read");
-                self.send_to_client(fabric, client, &NodeFrame::EpochEnds(ends));
+                self.send_to_client(fabric, client, &ends_frame(ends));
             }
+            IngressOutput::Announce(frame) => self.announce_to(fabric, &[client], frame),
         }
         if let Some(offence) = offence {
             self.charge(fabric, &id, offence);
+        }
+    }
+
+    /// Tells clients of a new epoch.
+    pub(super) fn announce(&mut self, fabric: &mut Fabric) -> Result<(), StorageError> {
+        if let Some(process) = &self.process
+            && let Some(announce) = process.ingress.announce(process.ledger.executor())?
+        {
+            self.announce_to(fabric, &announce.to, announce.frame);
+        }
+        Ok(())
+    }
+
+    /// A traitor announces nothing, since it gains from clients that know only earlier members.
+    fn announce_to(&self, fabric: &mut Fabric, clients: &[u16], frame: Vec<u8>) {
+        let frame: Frame = Arc::new(frame);
+        for client in clients.iter().filter(|_| self.traitor.is_none()) {
+            fabric.send_answer(self.id, *client, &frame);
         }
     }
 

@@ -76,9 +76,10 @@ impl<E: Simulated> Node<E> {
         while let Some(process) = &mut self.process
             && let Some(output) = process.ledger.poll()?
         {
+            self.announce(fabric)?;
             self.ledger_output(fabric, output)?;
         }
-        Ok(())
+        self.announce(fabric)
     }
 
     fn ledger_output(

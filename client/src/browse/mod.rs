@@ -158,9 +158,8 @@ impl Browser {
     /// When no replica serves queries.
     pub async fn open(client: &Client) -> Result<Self, BrowseError> {
         let genesis = client.genesis();
-        let chain = EpochChain::new(genesis).map_err(|error| {
-            ClientError::Invalid(format!("the genesis cannot be used: {error}"))
-        })?;
+        client.catch_up().await;
+        let chain = client.epochs();
         let mark = if genesis.faults().replicas_may_lie() { Mark::Proven } else { Mark::Reported };
         let clients = genesis.clients.iter();
         let organizations =

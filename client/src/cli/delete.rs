@@ -74,7 +74,8 @@ impl Delete {
 async fn delete_prefixed(client: &Client, prefix: &[u8]) -> Result<(u64, u64), ClientError> {
     // The limit for the keys in one transaction. It is half of what a request may have, which leaves room for the
     // encoding of the operations.
-    let bytes_max = client.genesis().limits.request_bytes_max as usize / 2;
+    client.catch_up().await;
+    let bytes_max = client.limits().request_bytes_max as usize / 2;
     let mut pages = Pages::new(client, prefix.to_vec(), prefix_end(prefix), None);
     let (mut deleted, mut height) = (0, 0);
     while let Some(page) = pages.next().await? {

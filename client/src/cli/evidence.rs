@@ -9,7 +9,8 @@ use conclave_config::{ExitCode, genesis};
 use conclave_consensus::agreement::evidence::{
     Accusation, EVIDENCE_BYTES_MAX, EvidenceFile, Proven, kind_name,
 };
-use conclave_consensus::common::membership::{Genesis, Membership};
+use conclave_consensus::common::epoch_chain::EpochChain;
+use conclave_consensus::common::membership::Genesis;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -183,9 +184,10 @@ fn table(proven: &Proven) -> Table {
     table
 }
 
-/// The organization of the accused replica, according to the genesis. Later changes of members are not known here.
-fn organization(members: &Membership, accusation: &Accusation) -> String {
-    let member = members.member(accusation.culprit);
+/// The organization of the accused replica, which may have left since.
+fn organization(epochs: &EpochChain, accusation: &Accusation) -> String {
+    let members = epochs.members_of(accusation.epoch).members();
+    let member = members.iter().find(|member| member.id == accusation.culprit);
     member.map_or_else(|| "-".to_owned(), |member| member.organization.clone())
 }
 
@@ -209,7 +211,7 @@ async fn ask(common: &Common) -> Result<ExitCode, Failure> {
         let message = "cannot reach any replica; give a node's home to list its files";
         return Err(Failure::new(ExitCode::Unreachable, message));
     }
-    let members = &client.genesis().membership;
+    let members = &client.epochs();
     match common.format(Format::Table) {
         Format::Json => {
             let rows = held.iter().map(|(accusation, by)| {

@@ -5,6 +5,7 @@ use conclave_config::{ConfigError, ExitCode};
 use std::io::{self, IsTerminal as _, Write as _};
 
 use crate::error::ClientError;
+use crate::governing::GovernError;
 pub use crate::text::{printable, printable_start};
 
 /// The shape of a command's output.
@@ -47,6 +48,12 @@ impl Failure {
 
 impl From<ClientError> for Failure {
     fn from(error: ClientError) -> Self {
+        Self::new(error.exit_code(), error.to_string())
+    }
+}
+
+impl From<GovernError> for Failure {
+    fn from(error: GovernError) -> Self {
         Self::new(error.exit_code(), error.to_string())
     }
 }

@@ -45,7 +45,7 @@ impl<'a> Pages<'a> {
             *left = left.saturating_sub(u32::try_from(entries.len()).unwrap_or(*left));
         }
         if more && self.left != Some(0) {
-            let key_bytes_max = self.client.genesis().limits.key_bytes_max as usize;
+            let key_bytes_max = self.client.limits().key_bytes_max as usize;
             let next = entries.last().and_then(|last| key_after(&last.key, key_bytes_max));
             self.from = next.filter(|next| self.to.as_ref().is_none_or(|to| next < to));
         }

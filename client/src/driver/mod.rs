@@ -6,6 +6,7 @@
 //! after every few signatures.
 
 mod browsing;
+mod epochs;
 mod reads;
 mod replicas;
 
@@ -16,12 +17,14 @@ use conclave_consensus::clients::client_session::{
     SubmitError, Ticket,
 };
 use conclave_consensus::clients::client_wire::{ClientFrame, NodeFrame, StatusDetails};
-use conclave_consensus::clients::{browse_wire, read_wire};
-use conclave_consensus::common::epoch_chain::EpochLink;
-use conclave_consensus::common::membership::Membership;
+use conclave_consensus::clients::epoch_follower::EpochFollower;
+use conclave_consensus::clients::{browse_wire, epoch_wire, read_wire};
+use conclave_consensus::common::epoch_chain::{EpochChain, EpochLink};
+use conclave_consensus::common::membership::{Member, Membership};
 use conclave_consensus::common::outcome::{Outcome, Refusal};
 use conclave_consensus::common::quorum::Faults;
 use conclave_consensus::common::types::ReplicaId;
+use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::common::wire::{self, FRAME_BYTES_MAX};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::framing::CloseCode;
@@ -32,9 +35,10 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 use tracing::{debug, warn};
 
+use crate::client::request_overhead;
 use crate::connection::{Down, Inbound};
 use crate::error::ClientError;
 use crate::home::{Earlier, SLOTS_MAX, SessionFile, Turn};
@@ -43,6 +47,7 @@ use crate::socket::Sockets;
 use crate::status::DetailedStatus;
 use browsing::Queries;
 pub(crate) use browsing::{Browse, NotAsked};
+pub(crate) use epochs::Known;
 pub(crate) use reads::Read;
 use reads::{READS_MAX, Reads};
 use replicas::{PendingStatus, Replica};
@@ -114,6 +119,14 @@ pub(crate) struct Driver {
     cluster: Digest,
     key: Arc<SecretKey>,
     genesis_members: Membership,
+    epochs: EpochFollower,
+    known: watch::Sender<Known>,
+    /// When replicas are next asked again for ends of epochs.
+    ask_ends_at: Instant,
+    /// Whether the only replica is an observer, which the caller trusts.
+    observes: bool,
+    /// The bytes of a request without its operations.
+    request_overhead: usize,
     view_change_timeout_ms: u64,
     session_file: PathBuf,
     /// The home's slot that this client holds, from its first transaction until it is closed.
@@ -140,8 +153,8 @@ pub(crate) struct Driver {
     /// Addresses from `client.toml`, which take precedence over those in the membership.
     addresses: Addresses,
     sockets: Arc<Sockets>,
-    inbound_sender: mpsc::Sender<Inbound>,
-    inbound: mpsc::Receiver<Inbound>,
+    inbound_sender: mpsc::Sender<(u64, Inbound)>,
+    inbound: mpsc::Receiver<(u64, Inbound)>,
     waiting: VecDeque<Transact>,
     waiting_bytes: usize,
     callers: BTreeMap<Ticket, Caller>,
@@ -157,15 +170,34 @@ pub(crate) struct Driver {
 }
 
 impl Driver {
-    /// Starts to connect. Must be called within a tokio runtime.
-    pub(crate) fn new(home: ClientHome, receipts: bool) -> Result<Self, ClientError> {
+    /// Starts to connect to the voters, or else to this observer. Must be called within a tokio runtime.
+    pub(crate) fn new(
+        home: ClientHome,
+        receipts: bool,
+        observer: Option<Member>,
+    ) -> Result<Self, ClientError> {
         let (inbound_sender, inbound) = mpsc::channel(INBOUND_MAX);
-        let (faults, needed) = (home.genesis.faults(), home.genesis.sizes().f_plus_one());
+        let chain = EpochChain::new(&home.genesis).map_err(|error| {
+            ClientError::Invalid(format!("the genesis cannot be used: {error}"))
+        })?;
+        let (faults, observes, voters) =
+            (home.genesis.faults(), observer.is_some(), chain.members());
+        let (members, needed) = match observer {
+            Some(observer) => (vec![observer], 1),
+            None => (voters.members().to_vec(), voters.sizes().f_plus_one()),
+        };
+        let (limits, version) = (Arc::new(home.genesis.limits.clone()), ClusterVersion::FIRST);
+        let known = Known { chain: chain.clone(), limits, version, is_current: observes };
         let membership = home.genesis.membership;
         let proven = ProvenHeight::load(&home.config.session, home.cluster);
         let mut driver = Self {
             start: Instant::now(),
             cluster: home.cluster,
+            epochs: EpochFollower::new(chain),
+            known: watch::Sender::new(known),
+            ask_ends_at: Instant::now(),
+            observes,
+            request_overhead: request_overhead(&home.key),
             key: Arc::new(home.key),
             view_change_timeout_ms: home.genesis.limits.view_change_timeout_ms,
             session_file: home.config.session,
@@ -196,7 +228,7 @@ impl Driver {
             copies_due: None,
             genesis_members: membership,
         };
-        driver.connect_to(&driver.genesis_members.members.clone())?;
+        driver.try_connect_to(&members)?;
         Ok(driver)
     }
 
@@ -221,8 +253,8 @@ impl Driver {
                 && self.reads.len() < READS_MAX;
             tokio::select! {
                 _ = self.inbound.recv_many(&mut inbound, 64) => {
-                    for event in inbound.drain(..) {
-                        self.on_inbound(event);
+                    for (link, event) in inbound.drain(..) {
+                        self.on_inbound(link, event);
                     }
                 }
                 count = commands.recv_many(&mut asked, SIGN_RUN), if room => {
@@ -290,6 +322,10 @@ impl Driver {
 
     fn on_command(&mut self, command: Command) -> Option<oneshot::Sender<()>> {
         match command {
+            Command::Transact(transact) if self.observes => {
+                let text = "an observer only serves stale reads; send this request to the voters";
+                let _ = transact.reply.send(Err(ClientError::Invalid(text.to_owned())));
+            }
             Command::Transact(transact) => {
                 self.waiting_bytes += transact.operations.len();
                 self.waiting.push_back(transact);
@@ -306,6 +342,8 @@ impl Driver {
             }
             Command::Close { done } => return Some(done),
         }
+        // A replica that has rejected this client is dialled again only after seconds.
+        self.fail_if_rejected();
         None
     }
 
@@ -328,6 +366,14 @@ impl Driver {
                 // The caller gave up before anything was sent.
                 continue;
             }
+            // The caller's check may have used a limit that has fallen since. No replica would ever order the request.
+            let limit = self.known.borrow().request_bytes_max(&operations);
+            let (bytes, limit) = (operations.len(), limit.saturating_sub(self.request_overhead));
+            if bytes > limit && session.session().is_some() {
+                let text = format!("the request has {bytes} bytes; at most {limit} are allowed");
+                let _ = reply.send(Err(ClientError::Invalid(text)));
+                continue;
+            }
             match session.submit(operations, now_ms) {
                 Ok((ticket, events)) => {
                     self.callers.insert(ticket, Caller { writes, called, deadline, reply });
@@ -338,9 +384,15 @@ impl Driver {
                     self.waiting_bytes += operations.len();
                     let transact = Transact { operations, writes, called, deadline, reply };
                     self.waiting.push_front(transact);
-                    // The cluster closed the session. Before another one is opened, the requests under way in this one
-                    // must be answered.
-                    if matches!(reason, SubmitError::Closed(_)) && self.callers.is_empty() {
+                    // The cluster closed the session, or its window is stuck behind a request that exceeds a lowered
+                    // limit. Before another one is opened, the requests in flight in this one must be answered.
+                    let limit = self.known.borrow().limits.request_bytes_max as usize;
+                    let is_stuck = reason == SubmitError::WindowFull
+                        && session.oldest_request_bytes().is_some_and(|bytes| bytes > limit);
+                    if (is_stuck || matches!(reason, SubmitError::Closed(_)))
+                        && self.callers.is_empty()
+                    {
+                        self.earlier.close = session.session();
                         self.session = None;
                         self.open_session();
                     }
@@ -407,9 +459,7 @@ impl Driver {
         rand::rng().fill_bytes(&mut nonce);
         let now_ms = self.now_ms();
         let (mut session, mut events) =
-            ClientSession::new(config, state, nonce, now_ms).map_err(|error| {
-                ClientError::Invalid(format!("the genesis cannot be used: {error}"))
-            })?;
+            ClientSession::resume(config, self.epochs.clone(), state, nonce, now_ms);
         let connected = self.replicas.iter().filter(|(_, replica)| replica.connected);
         for id in connected.map(|(id, _)| *id).collect::<Vec<_>>() {
             events.extend(session.on_connected(id));
@@ -418,7 +468,11 @@ impl Driver {
         Ok(events)
     }
 
-    fn on_inbound(&mut self, event: Inbound) {
+    fn on_inbound(&mut self, link: u64, event: Inbound) {
+        // A frame of a replica's former key must not count as one of its present key.
+        if !self.replicas.values().any(|replica| replica.link_number == link) {
+            return;
+        }
         let now_ms = self.now_ms();
         match event {
             Inbound::Connected(id, version) => {
@@ -432,6 +486,11 @@ impl Driver {
                 replica.down = None;
                 replica.heard = Some(Instant::now());
                 debug!(replica = id.0, "connected");
+                replica.will_announce = version.has(Feature::Epochs) && !self.observes;
+                if replica.will_announce {
+                    replica.link.queue(epoch_wire::FOLLOW);
+                    (replica.urgent, self.dirty) = (true, true);
+                }
                 if !self.receipts && version.has(Feature::UnsignedAnswers) {
                     self.send(Destination::One(id), &ClientFrame::SkipSignatures);
                 }
@@ -441,12 +500,15 @@ impl Driver {
                     self.send(Destination::One(id), &ClientFrame::Status { token });
                 }
                 self.ask_again(None);
+                self.follow();
             }
             Inbound::Disconnected(id, down) => {
                 let Some(replica) = self.replicas.get_mut(&id) else { return };
                 debug!(replica = id.0, reason = down.reason(), "disconnected");
                 let rejected = matches!(down, Down::Rejected { .. });
                 replica.down = Some(down);
+                replica.will_announce = false;
+                self.epochs.on_disconnected(id);
                 if std::mem::take(&mut replica.connected)
                     && let Some(session) = &mut self.session
                 {
@@ -455,6 +517,7 @@ impl Driver {
                 }
                 self.ask_again(Some(id));
                 self.queries.retain(|(asked, _), _| *asked != id);
+                self.follow();
                 self.on_unreached(id, rejected);
                 self.fail_if_rejected();
             }
@@ -463,9 +526,13 @@ impl Driver {
                     replica.heard = Some(Instant::now());
                 }
                 for frame in frames {
-                    self.on_frame(id, &frame, now_ms);
+                    // The frame before may have proven that this key has left.
+                    if self.replicas.get(&id).is_some_and(|it| it.link_number == link) {
+                        self.on_frame(id, &frame, now_ms);
+                    }
                 }
             }
+            Inbound::Ends(id, ends) => self.on_epoch_ends(id, &ends),
         }
     }
 
@@ -475,6 +542,9 @@ impl Driver {
         }
         if browse_wire::is_in(bytes) {
             return self.on_browse_reply(id, bytes);
+        }
+        if epoch_wire::is_in(bytes) {
+            return self.on_announcement(id, bytes);
         }
         if read_wire::is_in(bytes) {
             return self.on_read_answer(id, bytes);
@@ -487,6 +557,7 @@ impl Driver {
             }
         };
         match (&mut self.session, frame) {
+            (_, NodeFrame::EpochEnds(ends)) => self.on_epoch_ends(id, &ends),
             (Some(session), frame) => {
                 let events = session.on_frame(id, frame, now_ms);
                 self.on_events(events);
@@ -519,13 +590,8 @@ impl Driver {
                 Event::Status { token, replica, status } => {
                     self.on_status(token, replica, status);
                 }
-                Event::Members { members, .. } => {
-                    self.needed = members.sizes().f_plus_one();
-                    let members = members.members().to_vec();
-                    if let Err(error) = self.connect_to(&members) {
-                        warn!(%error, "cannot connect to the new members");
-                    }
-                }
+                // The session has learned of them from the driver.
+                Event::Members { .. } => {}
                 Event::Misbehaved { replica, what } => {
                     warn!(replica = replica.0, %what, "a replica misbehaves");
                     self.reset(replica);
@@ -617,6 +683,7 @@ impl Driver {
             }
         }
         self.reads_on_time(now);
+        self.epochs_on_time(now);
         let late = self.pending_status.iter().filter(|(_, question)| question.deadline <= now);
         for token in late.map(|(token, _)| *token).collect::<Vec<_>>() {
             self.answer_question(token);

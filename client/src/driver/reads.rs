@@ -75,6 +75,10 @@ impl Reads {
         }
     }
 
+    pub(super) fn set_timeout(&mut self, view_change_timeout_ms: u64) {
+        self.interval = ResendInterval::new(view_change_timeout_ms);
+    }
+
     pub(super) fn len(&self) -> usize {
         self.asked.len()
     }
@@ -276,6 +280,15 @@ impl Driver {
         }
     }
 
+    /// Sends all reads again after the members have changed. Answers of former members must not count among those of
+    /// the present ones.
+    pub(super) fn recount_reads(&mut self) {
+        (self.reads.leader, self.reads.unreachable_leader) = (None, None);
+        for token in self.reads.asked.keys().copied().collect::<Vec<_>>() {
+            self.ask(token);
+        }
+    }
+
     pub(super) fn reads_on_time(&mut self, now: Instant) {
         while let Some((due, token)) = self.reads.due.first().copied()
             && due <= now
@@ -358,7 +371,7 @@ mod tests {
         for member in &home.genesis.membership.members {
             home.config.addresses.insert(member.id, address.parse().unwrap());
         }
-        let mut driver = Driver::new(home, false).unwrap();
+        let mut driver = Driver::new(home, false, None).unwrap();
         for id in connected {
             let replica = driver.replicas.get_mut(id).unwrap();
             (replica.connected, replica.answers_reads) = (true, true);

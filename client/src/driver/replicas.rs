@@ -7,7 +7,7 @@ use conclave_consensus::clients::client_wire::{ClientFrame, NodeStatus, StatusDe
 use conclave_consensus::common::membership::Member;
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::common::wire;
-use conclave_crypto::tls::client_config;
+use conclave_crypto::tls::{client_config, unpinned_client_config};
 use conclave_crypto::transport_limits::TransportLimits;
 use conclave_crypto::versions::WireProtocol;
 use std::collections::BTreeMap;
@@ -17,14 +17,19 @@ use tokio::sync::oneshot;
 use tracing::warn;
 
 use super::Driver;
-use crate::connection::{Down, Link, Target};
-use crate::error::{ClientError, unreachable_advice};
+use super::epochs::is_behind;
+use crate::connection::{Down, Link, Reporter, Stranger, Target};
+use crate::error::{ClientError, IN_FLIGHT, unreachable_advice};
 use crate::status::{DetailedStatus, ReplicaStatus};
 
 /// One replica.
 pub(super) struct Replica {
     pub(super) member: Member,
     pub(super) link: Link,
+    /// The number in the events of that link.
+    pub(super) link_number: u64,
+    /// Whether its first announcement may still come: it has not failed to connect, and is not of an earlier release.
+    pub(super) will_announce: bool,
     /// Whether a frame is queued that has to be sent at the next flush.
     pub(super) urgent: bool,
     pub(super) connected: bool,
@@ -93,6 +98,10 @@ impl Driver {
             let failures = question.failures.entry(replica).or_default();
             *failures = if rejected { FAILURES_MAX } else { failures.saturating_add(1) };
         }
+        self.answer_settled_questions();
+    }
+
+    pub(super) fn answer_settled_questions(&mut self) {
         for token in self.pending_status.keys().copied().collect::<Vec<_>>() {
             self.answer_if_settled(token);
         }
@@ -101,7 +110,8 @@ impl Driver {
     fn answer_if_settled(&mut self, token: u64) {
         let Some(question) = self.pending_status.get(&token) else { return };
         let failed = |id| question.failures.get(id).is_some_and(|count| *count >= FAILURES_MAX);
-        if self.replicas.keys().all(|id| question.answers.contains_key(id) || failed(id)) {
+        let settled = |id| question.answers.contains_key(id) || failed(id);
+        if self.replicas.keys().all(settled) && !is_behind(&self.epochs) {
             self.answer_question(token);
         }
     }
@@ -151,6 +161,11 @@ impl Driver {
         if self.replicas.len() - rejections.len() >= self.needed {
             return;
         }
+        // One replica that still has its key is enough to prove the keys of the others.
+        let may_tell = self.replicas.values().any(|replica| replica.will_announce);
+        if rejections.iter().any(|(_, foreign)| *foreign) && (may_tell || is_behind(&self.epochs)) {
+            return;
+        }
         let Some((reason, foreign)) = rejections.into_iter().next_back() else { return };
         let error = || ClientError::Rejected { reason: reason.clone(), foreign };
         self.waiting_bytes = 0;
@@ -160,7 +175,8 @@ impl Driver {
         self.fail_reads(error);
         self.deadlines.clear();
         for (_, caller) in std::mem::take(&mut self.callers) {
-            let _ = caller.reply.send(Err(error()));
+            let reason = format!("{reason}{}", if caller.writes { IN_FLIGHT } else { "" });
+            let _ = caller.reply.send(Err(ClientError::Rejected { reason, foreign }));
         }
     }
 
@@ -201,7 +217,13 @@ impl Driver {
     }
 
     /// Starts or keeps a link to each of these members, and drops all other links.
-    pub(super) fn connect_to(&mut self, members: &[Member]) -> Result<(), ClientError> {
+    pub(super) fn connect_to(&mut self, members: &[Member]) {
+        if let Err(error) = self.try_connect_to(members) {
+            warn!(%error, "cannot connect to the new members");
+        }
+    }
+
+    pub(super) fn try_connect_to(&mut self, members: &[Member]) -> Result<(), ClientError> {
         let mut before = std::mem::take(&mut self.replicas);
         for member in members {
             let kept = before.remove(&member.id).filter(|replica| {
@@ -210,14 +232,20 @@ impl Driver {
             });
             let replica = match kept {
                 Some(replica) => Replica { member: member.clone(), ..replica },
-                None => self.start_link(member)?,
+                None => {
+                    for question in self.pending_status.values_mut() {
+                        question.failures.remove(&member.id);
+                        question.answers.remove(&member.id);
+                    }
+                    self.start_link(member)?
+                }
             };
             self.replicas.insert(member.id, replica);
         }
         Ok(())
     }
 
-    fn start_link(&self, member: &Member) -> Result<Replica, ClientError> {
+    fn start_link(&mut self, member: &Member) -> Result<Replica, ClientError> {
         let unusable = |error| {
             ClientError::Invalid(format!(
                 "the key of replica {} cannot be used: {error}",
@@ -231,7 +259,16 @@ impl Driver {
             Ok::<_, ClientError>(config)
         };
         let moved = self.addresses.get(&member.id).map(ToString::to_string);
+        let stranger = if self.faults.replicas_may_lie() && !self.observes {
+            let mut config =
+                unpinned_client_config(&self.key, WireProtocol::Client).map_err(unusable)?;
+            config.transport_config(Arc::clone(&transport));
+            Some(Stranger { config, from: self.epochs.chain().newest() })
+        } else {
+            None
+        };
         let target = Target {
+            stranger,
             replica: member.id,
             address: moved.unwrap_or_else(|| member.client_address.clone()),
             resolver: system_resolver(),
@@ -239,10 +276,15 @@ impl Driver {
             config: config(WireProtocol::Client)?,
             peer_config: config(WireProtocol::Peer)?,
         };
-        let link = Link::start(target, Arc::clone(&self.sockets), self.inbound_sender.clone());
+        let link_number = self.next_token;
+        self.next_token += 1;
+        let reporter = Reporter { link: link_number, sender: self.inbound_sender.clone() };
+        let link = Link::start(target, Arc::clone(&self.sockets), reporter);
         Ok(Replica {
             member: member.clone(),
             link,
+            link_number,
+            will_announce: !self.observes,
             urgent: false,
             connected: false,
             details_expected: false,

@@ -12,6 +12,7 @@ use conclave_consensus::agreement::engine::{Committed, EngineStatus};
 use conclave_consensus::clients::browse_server::BrowseServer;
 use conclave_consensus::clients::browse_wire::{self, Frame, Query, Reply};
 use conclave_consensus::clients::client_wire::{ClientFrame, NodeFrame, NodeStatus, StatusDetails};
+use conclave_consensus::clients::epoch_wire::{self, Announcement, Settings};
 use conclave_consensus::common::message::{Batch, SignedRequest};
 use conclave_consensus::common::types::{ClientId, Epoch, ReplicaId, Sequence, Timestamp};
 use conclave_consensus::common::wire;
@@ -256,6 +257,9 @@ async fn serve(
         for query in frames.extract_if(.., |frame| browse_wire::is_in(frame)) {
             let _ = out.send(shared.lock().unwrap().on_query(id, &query));
         }
+        for _ in frames.extract_if(.., |frame| epoch_wire::is_in(frame)) {
+            let _ = out.send(shared.lock().unwrap().announcement(id).encode());
+        }
         if frames.is_empty() {
             continue;
         }
@@ -265,6 +269,14 @@ async fn serve(
 }
 
 impl Shared {
+    /// No epoch ever ends here.
+    fn announcement(&self, id: ReplicaId) -> Announcement {
+        let configuration = self.replicas[usize::from(id.0)].executor.configuration();
+        let limits = Arc::clone(&configuration.limits);
+        let settings = Settings { epoch: Epoch(0), version: configuration.version, limits };
+        Announcement { settings, members: configuration.members_digest, end: None }
+    }
+
     fn on_query(&mut self, id: ReplicaId, frame: &[u8]) -> Vec<u8> {
         let Frame { token, body: query } = Frame::decode(frame, 4 << 20).unwrap();
         let ledger = self.replicas[usize::from(id.0)].executor.reader();

@@ -10,7 +10,9 @@
 use crate::agreement::engine::EngineStatus;
 use crate::agreement::evidence::Accusation;
 use crate::common::message::{BlockReplies, EpochEnd, SignedRequest};
+use crate::common::roster::Learner;
 use crate::common::types::{ReplicaId, Sequence, SessionId};
+use crate::common::version::{ClusterVersion, Consent};
 use conclave_crypto::digest::Digest;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -138,6 +140,14 @@ pub struct StatusDetails {
     pub requests: Option<u64>,
     /// The latest slots of the log. Empty unless somebody asked for them in the seconds before.
     pub slots: Vec<SlotHistory>,
+    /// The version of the cluster at its ledger's tip.
+    pub cluster_version: Option<ClusterVersion>,
+    /// The highest version of a cluster that its release executes.
+    pub newest_cluster_version: Option<ClusterVersion>,
+    /// The consents that it has heard of, its own included, in id order.
+    pub consents: Vec<Consent>,
+    /// The learners and observers at its ledger's tip, in id order.
+    pub learners: Vec<Learner>,
 }
 
 /// The history of one slot of the log, as one replica saw it. Times are microseconds since it first heard of the slot.

@@ -2,13 +2,16 @@
 //! connections get the answers of a block.
 
 use super::abuse::Offence;
+use super::announcing::{Announce, Announcer};
 use super::recent::{Arrival, RecentRequests};
 use super::routes::{Routes, Wanted};
 use super::{LedgerTask, Recorded};
 use crate::clients::client_wire::{ClientFrame, NodeFrame};
+use crate::clients::epoch_wire;
 use crate::clients::read_wire::{self, Consistency};
 use crate::clients::reads::{Read, Reads};
 use crate::common::authorize;
+use crate::common::configuration::GOVERNANCE_BYTES_MAX;
 use crate::common::membership::Limits;
 use crate::common::message::{BlockReplies, SignedRequest};
 use crate::common::outcome::{Outcome, Refusal};
@@ -16,7 +19,7 @@ use crate::common::types::{ClientId, ReadToken, Sequence};
 use crate::common::wire::{self, WireError};
 use crate::execution::executor::{Executed, Executor};
 use crate::execution::state_machine::StateMachine;
-use crate::execution::storage::Storage;
+use crate::execution::storage::{Storage, StorageError};
 use conclave_crypto::digest::Digest;
 use std::sync::Arc;
 
@@ -44,8 +47,10 @@ pub enum IngressOutput<C> {
     Elsewhere(Read<C>),
     /// Answer with the replica's status and this token.
     Status(u64),
-    /// Answer with the ends of epochs from this one on.
+    /// Answer with the ends of epochs from this one on, in an [`epoch_wire::ends_frame`].
     EpochEnds(u64),
+    /// Send this frame, which announces the present epoch.
+    Announce(Vec<u8>),
 }
 
 /// The knowledge of clients' connections and latest requests; `C` identifies connections. The thread that receives
@@ -54,6 +59,8 @@ pub struct IngressHost<C> {
     routes: Routes<C>,
     recent: RecentRequests,
     reads: Arc<Reads<C>>,
+    announcer: Announcer<C>,
+    /// The limit until the first call of [`Self::announce`].
     request_bytes_max: usize,
 }
 
@@ -65,6 +72,7 @@ impl<C: Copy + Ord> IngressHost<C> {
             routes: Routes::default(),
             recent: RecentRequests::default(),
             reads,
+            announcer: Announcer::new(),
             request_bytes_max: limits.request_bytes_max as usize,
         }
     }
@@ -77,6 +85,19 @@ impl<C: Copy + Ord> IngressHost<C> {
     /// Removes a connection.
     pub fn down(&self, connection: C) {
         self.routes.down(connection);
+        self.announcer.down(connection);
+    }
+
+    /// Takes the limits of the ledger's epoch, and returns the announcement of that epoch when it is due. The ledger's
+    /// owner calls this when it begins, after each task, and before it sends the replies of a block.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn announce<S: Storage, M: StateMachine>(
+        &self,
+        executor: &Executor<S, M>,
+    ) -> Result<Option<Announce<C>>, StorageError> {
+        self.announcer.update(executor)
     }
 
     /// Handles a frame of an authenticated client. Returns what to do, and what to charge the client for.
@@ -89,7 +110,17 @@ impl<C: Copy + Ord> IngressHost<C> {
         frame: &[u8],
         has_reads: impl FnOnce() -> bool,
     ) -> (IngressOutput<C>, Option<Offence>) {
-        let limit = self.request_bytes_max + ENVELOPE_BYTES_MAX;
+        if frame == epoch_wire::FOLLOW {
+            let present = self.announcer.follow(connection);
+            let output = present.map_or(IngressOutput::Done, IngressOutput::Announce);
+            return (output, Some(Offence::SessionAttachment));
+        }
+        let configuration = self.announcer.configuration();
+        let limit = ENVELOPE_BYTES_MAX
+            + configuration.map_or(self.request_bytes_max, |configuration| {
+                let spared = if configuration.is_governed() { GOVERNANCE_BYTES_MAX } else { 0 };
+                spared.max(configuration.limits.request_bytes_max as usize)
+            });
         let handled = if read_wire::is_in(frame) && has_reads() {
             read_wire::decode(frame, limit)
                 .map(|question| (self.on_read(Read { connection, client, question }), None))
@@ -182,8 +213,11 @@ impl<C: Copy + Ord> IngressHost<C> {
             let reason = "a connection carries only its own client's requests";
             return (IngressOutput::Refuse(busy(digest, reason)), Some(Offence::Forged));
         }
-        if request.wire_bytes() > self.request_bytes_max {
-            let reason = "the request is larger than the genesis allows (request_bytes_max)";
+        let configuration = self.announcer.configuration();
+        let limit =
+            configuration.map_or(self.request_bytes_max, |it| it.request_bytes_max(&request));
+        if request.wire_bytes() > limit {
+            let reason = "the request is larger than the cluster allows (request_bytes_max)";
             return (IngressOutput::Refuse(busy(digest, reason)), Some(Offence::Refused));
         }
         if resent {

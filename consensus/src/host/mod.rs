@@ -15,6 +15,7 @@
 //! one `match` in [`ReplicaHost::poll`].
 
 mod abuse;
+mod announcing;
 mod background;
 mod evidence;
 mod filling;
@@ -27,6 +28,7 @@ mod routes;
 mod transfer;
 
 pub use abuse::{Debts, Offence};
+pub use announcing::Announce;
 pub use background::{BackgroundHost, BackgroundTask};
 pub use evidence::{EvidenceKeeper, Examined, NewFault};
 pub use filling::CertificateCheck;

@@ -118,6 +118,26 @@ pub fn client_config(
     expected: PublicKey,
     alpn: impl Into<Alpn>,
 ) -> Result<quinn::ClientConfig, TlsError> {
+    connecting_config(key, Some(expected), alpn)
+}
+
+/// Settings for the connecting side, which accepts a server with any key. Such a connection authenticates nobody, and
+/// is only good for fetching data that proves itself.
+///
+/// # Errors
+/// When the key or the provider is unusable; see [`TlsError`].
+pub fn unpinned_client_config(
+    key: &SecretKey,
+    alpn: impl Into<Alpn>,
+) -> Result<quinn::ClientConfig, TlsError> {
+    connecting_config(key, None, alpn)
+}
+
+fn connecting_config(
+    key: &SecretKey,
+    expected: Option<PublicKey>,
+    alpn: impl Into<Alpn>,
+) -> Result<quinn::ClientConfig, TlsError> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let resolver = AlwaysResolvesClientRawPublicKeys::new(certified(key)?);
     let verifier = PinnedServer { expected, provider: Arc::clone(&provider) };
@@ -222,10 +242,10 @@ impl ClientCertVerifier for AllowedClients {
     }
 }
 
-/// Accepts one server key.
+/// Accepts one server key, or any if none is expected.
 #[derive(Debug)]
 struct PinnedServer {
-    expected: PublicKey,
+    expected: Option<PublicKey>,
     provider: Arc<CryptoProvider>,
 }
 
@@ -238,7 +258,8 @@ impl ServerCertVerifier for PinnedServer {
         _ocsp: &[u8],
         _now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        if shown_key(shown, intermediates)? != self.expected {
+        let shown = shown_key(shown, intermediates)?;
+        if self.expected.is_some_and(|expected| expected != shown) {
             return Err(CertificateError::ApplicationVerificationFailure.into());
         }
         Ok(ServerCertVerified::assertion())

@@ -173,6 +173,7 @@ impl<M: Send + 'static> ExecutorThread<M> {
         while let Some(output) = self.ledger.poll()? {
             match output {
                 LedgerOutput::Executed(block) => {
+                    self.announce()?;
                     self.executed(&block);
                     if self.reported.elapsed() >= REPORT {
                         self.reported = Instant::now();
@@ -187,6 +188,15 @@ impl<M: Send + 'static> ExecutorThread<M> {
                 LedgerOutput::Transfer(task) => self.transfer_task(task),
                 LedgerOutput::Elsewhere(read) => self.send_elsewhere(&read),
             }
+        }
+        self.announce()
+    }
+
+    /// Tells clients of a new epoch.
+    fn announce(&self) -> Result<(), StorageError> {
+        if let Some(announce) = self.ingress.announce(self.ledger.executor())? {
+            let frame = Bytes::from(announce.frame);
+            self.clients.reply_many(announce.to.into_iter().map(|to| (to, frame.clone())));
         }
         Ok(())
     }

@@ -99,6 +99,9 @@ impl Ingress {
                 let _ = self.executor.push(Source::Internal, 0, task.into());
             }
             IngressOutput::Elsewhere(read) => send_elsewhere(endpoint, &read),
+            IngressOutput::Announce(frame) => {
+                endpoint.reply(connection, Bytes::from(frame));
+            }
             IngressOutput::Status(token) => self.status_queue.status(connection, token),
             IngressOutput::EpochEnds(from) => self.status_queue.epoch_ends(connection, from),
         }

@@ -10,6 +10,7 @@ use crate::storage::RocksStorage;
 use crate::transport::{ClientEndpointHandle, ConnectionId};
 use bytes::Bytes;
 use conclave_consensus::clients::client_wire::NodeFrame;
+use conclave_consensus::clients::epoch_wire::{EPOCH_ENDS_MAX, ends_frame};
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::ledger::LedgerHandle;
 use conclave_consensus::execution::storage::StorageError;
@@ -24,9 +25,6 @@ pub(crate) const PACE: Duration = Duration::from_millis(100);
 
 /// The most status questions of one connection that wait.
 const QUESTIONS_MAX: usize = 16;
-
-/// The most ends of epochs in one answer.
-const EPOCH_ENDS_MAX: usize = 64;
 
 /// The longest sleep.
 const NAP: Duration = Duration::from_secs(3600);
@@ -196,7 +194,7 @@ impl StatusThread {
                 Some(frame) => frame.clone(),
                 None => {
                     let found = self.reader.epoch_ends(from, EPOCH_ENDS_MAX)?;
-                    let frame = encode(&NodeFrame::EpochEnds(found));
+                    let frame = encode(&ends_frame(found));
                     ends.insert(from, frame.clone());
                     frame
                 }

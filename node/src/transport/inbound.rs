@@ -179,15 +179,20 @@ impl From<HelloFault> for End {
 
 /// Reads the hello and requires it to be the expected one. The caller sets the deadline.
 pub(super) async fn read_hello(stream: &mut RecvStream, expected: &Hello) -> Result<(), End> {
+    Ok(expected.require(&read_first_frame(stream).await?)?)
+}
+
+/// Reads a stream's first frame, which has to be as short as a hello.
+pub(super) async fn read_first_frame(stream: &mut RecvStream) -> Result<Vec<u8>, End> {
     let mut header = [0; FRAME_HEADER];
     stream.read_exact(&mut header).await?;
     let length = u32::from_le_bytes(header) as usize;
     if length > HELLO_MAX {
         return Err(HelloFault::Malformed.into());
     }
-    let mut payload = [0; HELLO_MAX];
-    stream.read_exact(&mut payload[..length]).await?;
-    Ok(expected.require(&payload[..length])?)
+    let mut payload = vec![0; length];
+    stream.read_exact(&mut payload).await?;
+    Ok(payload)
 }
 
 /// Writes the hello, which is a stream's first frame, behind the bytes `tag`.

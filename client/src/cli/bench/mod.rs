@@ -134,7 +134,7 @@ impl Bench {
     }
 
     fn check_size(&self, client: &Client) -> Result<(), Failure> {
-        let limits = &client.genesis().limits;
+        let limits = client.limits();
         if self.size > limits.value_bytes_max as usize {
             return Err(Failure::invalid(format!(
                 "--size {}: the genesis allows values of {} bytes",
@@ -145,6 +145,7 @@ impl Bench {
     }
 
     async fn measure(&self, client: &Client) -> Result<Report, Failure> {
+        client.learn_prefix().await?;
         self.check_size(client)?;
         // The first transaction opens the session, and fails here if the cluster cannot be reached.
         client.get(&[client.prefix(), b"bench"].concat()).await?;

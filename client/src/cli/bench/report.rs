@@ -44,14 +44,14 @@ impl Report {
         after: &Usage,
         intervals: Vec<Interval>,
     ) -> Self {
-        let genesis = client.genesis();
+        let (genesis, sizes) = (client.genesis(), client.epochs().members().sizes());
         let own = after.client_cpu_ns.zip(before.client_cpu_ns);
         Self {
             recorder: measured.recorder,
             first_failure: measured.first_failure,
             protocol: genesis.protocol.clone(),
-            replicas: genesis.membership.members.len(),
-            f: genesis.sizes().f(),
+            replicas: sizes.n(),
+            f: sizes.f(),
             clients: bench.clients,
             size: bench.size,
             per_transaction: bench.ops_per_transaction,

@@ -35,7 +35,7 @@ impl Usage {
         let rows = client.status(PATIENCE).await.unwrap_or_default();
         let statuses = || rows.iter().filter_map(|row| row.status.as_ref().ok());
         let views = statuses().map(|status| status.engine.view).collect();
-        let view = reached_by(views, client.genesis().sizes().f_plus_one());
+        let view = reached_by(views, client.epochs().members().sizes().f_plus_one());
         let rss_bytes_max = statuses().map(|status| status.rss_bytes).max();
         let replicas = rows.iter().filter_map(|row| {
             let status = row.status.as_ref().ok()?;

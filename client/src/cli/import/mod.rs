@@ -233,7 +233,8 @@ impl Import {
         client: &Client,
         begun: impl FnOnce(String),
     ) -> Result<Finished, Failure> {
-        let limits = client.genesis().limits.clone();
+        client.learn_prefix().await?;
+        let limits = Limits::clone(&client.limits());
         let reading = self.reading(client.prefix(), limits, client.transaction_bytes_max())?;
         let input = open_checked(self.file.clone(), reading.clone()).await?;
         let checkpoint = self.checkpoint(client).await?;
@@ -258,8 +259,7 @@ impl Import {
         }
         let shape = Shape {
             records_max: usize::from(self.batch),
-            bytes_max: TRANSACTION_BYTES_MAX
-                .min(client.genesis().limits.request_bytes_max as usize / 2),
+            bytes_max: TRANSACTION_BYTES_MAX.min(client.limits().request_bytes_max as usize / 2),
             window: WINDOW,
         };
         let submit = |transaction: Transaction| {

@@ -101,6 +101,7 @@ fn target(address: &str, client: u8, replica: u8) -> Target {
         cluster: Digest::ZERO,
         config: config(ALPN_CLIENT),
         peer_config: config(ALPN_PEER),
+        stranger: None,
     }
 }
 
@@ -175,8 +176,12 @@ async fn a_link_notices_a_transfer_that_takes_long_in_either_direction() {
     for slow in [Slow::Reads, Slow::Writes] {
         let address = Replica { slow: Some(slow), ..Replica::RIGHT }.listen().to_string();
         let (sender, mut inbound) = mpsc::channel(8);
-        let link = Link::start(target(&address, CLIENT, REPLICA), Arc::default(), sender);
-        assert!(matches!(inbound.recv().await, Some(Inbound::Connected(..))));
+        let link = Link::start(
+            target(&address, CLIENT, REPLICA),
+            Arc::default(),
+            Reporter { link: 0, sender },
+        );
+        assert!(matches!(inbound.recv().await, Some((_, Inbound::Connected(..)))));
         assert_eq!(link.long_transfer_at(), None);
         if let Slow::Reads = slow {
             link.queue(&[0; 8 << 20]);

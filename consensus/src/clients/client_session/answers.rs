@@ -7,12 +7,10 @@ use super::{
     SessionState, Ticket, WindowEntry,
 };
 use crate::clients::client_wire::{ClientFrame, NodeStatus};
-use crate::common::epoch_chain::{EpochLink, MemberKeys};
-use crate::common::message::{
-    BlockHeader, BlockReplies, EpochEnd, RequestBody, ResultEntry, result_leaf,
-};
+use crate::common::epoch_chain::MemberKeys;
+use crate::common::message::{BlockHeader, BlockReplies, RequestBody, ResultEntry, result_leaf};
 use crate::common::outcome::{Outcome, Refusal};
-use crate::common::types::ReplicaId;
+use crate::common::types::{Epoch, ReplicaId};
 use crate::common::wire;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::mistake;
@@ -34,11 +32,7 @@ impl ClientSession {
         if replica != from || header.cluster != self.config.cluster {
             return self.misbehaved(from, Misbehaviour::Name);
         }
-        let members = self.chain.members_of(header.epoch).clone();
-        if self.unknown_members(&header, &members, from) {
-            self.ends_wanted = true;
-            return;
-        }
+        let Some(members) = self.attesters(&header, from) else { return };
         let hash = header.hash();
         let signed = self.config.receipts && self.config.faults.replicas_may_lie();
         let block = match self.tally.count_attestation(
@@ -51,7 +45,7 @@ impl ClientSession {
         ) {
             Ok(Some(block)) => block,
             Ok(None) => return self.listening.helped(from),
-            Err(_) if header.epoch > self.chain.newest() => {
+            Err(_) if header.epoch > self.chain().newest() => {
                 self.ends_wanted = true;
                 return;
             }
@@ -60,6 +54,7 @@ impl ClientSession {
         self.listening.helped(from);
         for entry in results {
             if let Some(number) = self.by_digest.get(&entry.request).copied()
+                && self.can_be_executed_in(number, header.epoch)
                 && let Err(what) = self.on_result(number, entry, &block, now_ms)
             {
                 return self.misbehaved(from, what);
@@ -67,11 +62,32 @@ impl ClientSession {
         }
     }
 
+    /// The members among which this replica's attestation of the header counts, if it counts.
+    fn attesters(&mut self, header: &BlockHeader, from: ReplicaId) -> Option<Arc<MemberKeys>> {
+        let (then, now) = (self.chain().members_of(header.epoch).clone(), self.members().clone());
+        let is_unknown = self.unknown_members(header, &then, from);
+        self.ends_wanted |= is_unknown;
+        if !self.config.faults.replicas_may_lie() {
+            // A replica that does not lie is right about every block, whoever voted for it.
+            return [now, then].into_iter().find(|members| members.key(from).is_some());
+        }
+        // A replica that has joined or has got another key since then was not among the members of that block.
+        let had_key = then.key(from).is_some_and(|key| now.key(from).is_none_or(|it| it == key));
+        (had_key && !is_unknown).then_some(then)
+    }
+
+    /// Whether this epoch had not ended when the request was first sent. After four members have grown to seven, two
+    /// liars are no longer too many, and would still be f+1 of the four.
+    fn can_be_executed_in(&mut self, number: u64, epoch: Epoch) -> bool {
+        self.pending_mut(number).is_some_and(|pending| pending.epoch <= epoch)
+            || mistake!("client-accepts-ended-epoch")
+    }
+
     /// Whether the header names members that are not proven here yet.
     fn unknown_members(&self, header: &BlockHeader, members: &MemberKeys, from: ReplicaId) -> bool {
         let within = header.next_epoch == header.epoch;
         (within && header.membership != members.digest())
-            || (members.key(from).is_none() && header.epoch >= self.chain.newest())
+            || (members.key(from).is_none() && header.epoch >= self.chain().newest())
     }
 
     /// Handles a result of a proven block.
@@ -198,26 +214,12 @@ impl ClientSession {
     }
 
     pub(super) fn on_status(&mut self, from: ReplicaId, token: u64, status: Box<NodeStatus>) {
-        let members = self.chain.members();
+        let members = self.epochs.chain().members();
         if members.key(from).is_some() {
             self.primary.claimed(from, token, &status, members.sizes().f_plus_one());
         }
         if token & OWN_TOKEN == 0 {
             self.out.push(Event::Status { token, replica: from, status });
-        }
-    }
-
-    pub(super) fn on_epoch_ends(&mut self, from: ReplicaId, ends: &[EpochEnd]) {
-        for end in ends {
-            match self.chain.extend(EpochLink::from(end)) {
-                Ok(true) => {
-                    self.listen_to_all();
-                    let members = self.chain.members().clone();
-                    self.out.push(Event::Members { epoch: self.chain.newest(), members });
-                }
-                Ok(false) => {}
-                Err(error) => return self.misbehaved(from, Misbehaviour::EpochEnd(error)),
-            }
         }
     }
 }

@@ -74,7 +74,7 @@ impl ClientSession {
         }
         let Some(session) = self.session() else { return };
         let Destination::One(primary) = self.primary.destination(now_ms) else { return };
-        let members = self.chain.members();
+        let members = self.chain().members();
         let enough = 2 * members.sizes().f_plus_one() - 1;
         let mut least = self.listening.least(members.members().iter().map(|it| it.id), primary);
         least.truncate(members.members().len().saturating_sub(enough));

@@ -11,11 +11,15 @@
 //! they are proven: the frame that completes the proof carries them, and so does each later one. A frame costs a
 //! look-up per result, and each completed request one Merkle path.
 //!
+//! The members are those of the block's epoch, and a request is never accepted as executed in an epoch whose end was
+//! proven before it was sent.
+//!
 //! Each request executes exactly once. Requests are numbered from 1 in a session, and `acknowledged` is the number up
 //! to which all are answered. The session resends a request with the same bytes until it is answered, without a time
 //! limit, because the request may be executed as long as its session is open. The caller decides how long a user waits.
 
 mod answers;
+mod epochs;
 mod event;
 mod listening;
 mod primary_guess;
@@ -34,6 +38,7 @@ pub use resend_interval::ResendInterval;
 pub use tally::ProvenBlock;
 
 use crate::clients::client_wire::{ClientFrame, NodeFrame};
+use crate::clients::epoch_follower::EpochFollower;
 use crate::common::epoch_chain::{ChainError, EpochChain, EpochLink, MemberKeys};
 use crate::common::message::{REQUEST_WINDOW, Request, RequestBody, ResultEntry, SignedRequest};
 use crate::common::outcome::Outcome;
@@ -52,6 +57,8 @@ pub const OUTSTANDING_BYTES_MAX: usize = 64 << 20;
 /// A request on its way.
 struct Pending {
     request: SignedRequest,
+    /// The newest epoch that was proven when the request was first sent.
+    epoch: Epoch,
     /// The replica, if the request was sent to one alone.
     sent_to: Option<ReplicaId>,
     sent_ms: u64,
@@ -87,7 +94,7 @@ const OPENING: u64 = 0;
 /// number of headers and signatures per replica.
 pub struct ClientSession {
     config: ClientConfig,
-    chain: EpochChain,
+    epochs: EpochFollower,
     primary: PrimaryGuess,
     listening: AnswerSelection,
     tally: Tally,
@@ -122,12 +129,24 @@ impl ClientSession {
         now_ms: u64,
     ) -> Result<(Self, Vec<Event>), ChainError> {
         let chain = EpochChain::of_members(config.cluster, &config.membership, config.faults)?;
+        Ok(Self::resume(config, EpochFollower::new(chain), state, nonce, now_ms))
+    }
+
+    /// As [`Self::new`], for a caller that knows later members than those of the genesis.
+    #[must_use]
+    pub fn resume(
+        config: ClientConfig,
+        epochs: EpochFollower,
+        state: SessionState,
+        nonce: [u8; 16],
+        now_ms: u64,
+    ) -> (Self, Vec<Event>) {
         let mut session = Self {
             primary: PrimaryGuess::new(config.view_change_timeout_ms.max(2)),
             interval: ResendInterval::new(config.view_change_timeout_ms),
             listening: AnswerSelection::default(),
             config,
-            chain,
+            epochs,
             tally: Tally::default(),
             state,
             nonce,
@@ -145,7 +164,7 @@ impl ClientSession {
         };
         session.open(state.session, 0, now_ms);
         let events = session.drain();
-        Ok((session, events))
+        (session, events)
     }
 
     /// The session's id, once it is open.
@@ -163,10 +182,20 @@ impl ClientSession {
         self.outstanding
     }
 
+    /// The bytes of the oldest request without an answer. If no replica accepts it any more because a limit has fallen,
+    /// the window cannot move past it.
+    #[must_use]
+    pub fn oldest_request_bytes(&self) -> Option<usize> {
+        match self.slots.front()? {
+            WindowEntry::Waiting(pending) => Some(pending.request.wire_bytes()),
+            WindowEntry::Answered => None,
+        }
+    }
+
     /// The newest proven members.
     #[must_use]
     pub fn members(&self) -> &Arc<MemberKeys> {
-        self.chain.members()
+        self.chain().members()
     }
 
     /// The replica that the session takes for the primary. A wrong guess costs only time.
@@ -178,7 +207,7 @@ impl ClientSession {
     /// The changes of members before this epoch, as a receipt needs them.
     #[must_use]
     pub fn links_before(&self, epoch: Epoch) -> &[EpochLink] {
-        self.chain.links_before(epoch)
+        self.chain().links_before(epoch)
     }
 
     /// When [`Self::on_tick`] next has something to do, if nothing else happens. Milliseconds.
@@ -272,6 +301,7 @@ impl ClientSession {
     pub fn on_disconnected(&mut self, replica: ReplicaId, now_ms: u64) -> Vec<Event> {
         self.primary.on_timeout(replica, now_ms);
         self.long_transfers.remove(&replica);
+        self.epochs.on_disconnected(replica);
         self.lost(replica);
         if self.config.faults == Faults::Crash {
             // A replica hands over leadership before it stops, and a crashed one does not lead, so there is nothing to
@@ -294,7 +324,7 @@ impl ClientSession {
             NodeFrame::Replies(replies) => self.on_replies(replica, *replies, now_ms),
             NodeFrame::Busy { request, reason } => self.on_busy(replica, &request, reason, now_ms),
             NodeFrame::Status { token, status } => self.on_status(replica, token, status),
-            NodeFrame::EpochEnds(ends) => self.on_epoch_ends(replica, &ends),
+            NodeFrame::EpochEnds(ends) => self.on_epoch_ends(replica, &ends, now_ms),
         }
         self.drain()
     }
@@ -317,7 +347,7 @@ impl ClientSession {
         if self.ends_wanted && now_ms >= self.ends_at_ms {
             self.ends_wanted = false;
             self.ends_at_ms = now_ms.saturating_add(self.config.view_change_timeout_ms / 2);
-            let from = self.chain.newest().0;
+            let from = self.chain().newest().0;
             self.send(Destination::All, ClientFrame::EpochEnds { from });
         }
         self.drain()

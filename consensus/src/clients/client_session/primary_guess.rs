@@ -45,6 +45,8 @@ pub(super) struct PrimaryGuess {
     believed: Option<Claim>,
     /// The newest claim of each replica since the question `counts_from`; one entry per member.
     claims: BTreeMap<ReplicaId, Claim>,
+    /// Claims about earlier epochs are out of date.
+    epoch: Epoch,
     token: u64,
     /// Claims count if they answer this question or a later one.
     counts_from: u64,
@@ -62,6 +64,7 @@ impl PrimaryGuess {
             timeout_ms,
             believed: None,
             claims: BTreeMap::new(),
+            epoch: Epoch(0),
             token: OWN_TOKEN,
             counts_from: OWN_TOKEN,
             ask_at_ms: 0,
@@ -70,6 +73,21 @@ impl PrimaryGuess {
             doubts: 0,
             all_until_ms: 0,
             sent: 0,
+        }
+    }
+
+    pub(super) fn set_timeout(&mut self, timeout_ms: u64) {
+        self.timeout_ms = timeout_ms.max(2);
+    }
+
+    /// Notes that this epoch has begun. Requests go to all replicas until f+1 name its primary.
+    pub(super) fn enter(&mut self, epoch: Epoch, now_ms: u64) {
+        self.epoch = epoch;
+        // A former member's claim must not count among those of the new members.
+        self.claims.clear();
+        if self.believed.is_none_or(|(believed, ..)| believed < epoch) {
+            (self.believed, self.doubt, self.all_until_ms) = (None, false, 0);
+            self.ask_at_ms = now_ms;
         }
     }
 
@@ -154,10 +172,8 @@ impl PrimaryGuess {
         f_plus_one: usize,
     ) {
         let engine = &status.engine;
-        let Some(primary) = engine.primary.filter(|_| token >= self.counts_from && engine.normal)
-        else {
-            return;
-        };
+        let counts = token >= self.counts_from && engine.normal && engine.epoch >= self.epoch;
+        let Some(primary) = engine.primary.filter(|_| counts) else { return };
         let claim = (engine.epoch, engine.view, primary);
         let said = self.claims.entry(from).or_insert(claim);
         *said = claim.max(*said);

@@ -36,6 +36,7 @@ impl ClientSession {
         self.timers.insert((due_ms, number));
         Pending {
             request,
+            epoch: self.chain().newest(),
             sent_to: single_replica(to),
             sent_ms: now_ms,
             due_ms,

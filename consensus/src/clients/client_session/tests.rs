@@ -2,6 +2,7 @@
 
 #![allow(clippy::wildcard_enum_match_arm, reason = "tests pick one kind of event out of many")]
 
+mod epochs;
 mod listening;
 mod primary_guess;
 

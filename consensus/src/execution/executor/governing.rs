@@ -5,7 +5,7 @@ use crate::common::authorize::Sender;
 use crate::common::configuration::{Configuration, GOVERNANCE_BYTES_MAX};
 use crate::common::message::{Batch, Change, SignedRequest};
 use crate::common::roster::Roster;
-use crate::common::types::{Sequence, Timestamp};
+use crate::common::types::{Epoch, Sequence, Timestamp};
 use crate::common::version::{ClusterVersion, Consent};
 use crate::common::{tagged, wire};
 use crate::execution::governance::{Denial, Operation, Reply};
@@ -19,6 +19,23 @@ use conclave_crypto::signature::Signed;
 use std::sync::Arc;
 
 impl<S: Storage, M: StateMachine> Executor<S, M> {
+    /// Whether clients count this replica's attestation of a block of this epoch.
+    pub(super) fn can_attest(&self, epoch: Epoch) -> Result<bool, StorageError> {
+        let configuration = self.configuration();
+        let never_changed = configuration.members_digest == self.first_configuration.members_digest;
+        if never_changed || !self.reader.faults().replicas_may_lie() {
+            return Ok(true);
+        }
+        if epoch == self.registry.membership().epoch {
+            return Ok(self.reader.is_among(&configuration.members));
+        }
+        let Some(before) = epoch.0.checked_sub(1) else {
+            return Ok(self.reader.is_among(&self.first_configuration.members));
+        };
+        let end = self.reader.epoch_ends(before, 1)?.pop();
+        Ok(end.is_some_and(|end| self.reader.is_among(&end.next.members)))
+    }
+
     /// The version, limits and voters in force.
     #[must_use]
     pub fn configuration(&self) -> &Arc<Configuration> {

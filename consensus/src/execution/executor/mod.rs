@@ -222,7 +222,12 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         if self.diverged.is_some() {
             return Ok(None);
         }
-        self.reader.lookup_measured(request)
+        // The attestation of a replica that joined or got its key later would not count. The request is ordered again
+        // then, and the present members prove that it was executed.
+        match self.reader.lookup_measured(request)? {
+            Some(found) if self.can_attest(found.replies.header.epoch)? => Ok(Some(found)),
+            Some(_) | None => Ok(None),
+        }
     }
 
     /// Executes the next block. Returns `None` if it was executed before, if the ledger has diverged, or if a state is

@@ -7,6 +7,7 @@ use super::{
 };
 use crate::agreement::engine::Committed;
 use crate::agreement::evidence::{Accusation, EvidenceFile};
+use crate::common::membership::Member;
 use crate::common::message::{
     Attestation, Batch, BlockHeader, CheckpointCertificate, EpochEnd, unsigned,
 };
@@ -106,6 +107,11 @@ impl<S: Storage> LedgerHandle<S> {
         let BlockHeader { epoch, height, .. } = *header;
         let value = Attestation { epoch, height, header: hash, replica: self.replica };
         (self.replica, Signed::sign(value, &self.key, &self.cluster).signature)
+    }
+
+    /// Whether this replica is among these members with the key that it has now.
+    pub(crate) fn is_among(&self, members: &[Member]) -> bool {
+        members.iter().any(|member| member.id == self.replica && member.key == self.key.public())
     }
 
     /// An attestation without a signature, for connections that authenticate this replica already.

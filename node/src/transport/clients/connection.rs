@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use conclave_crypto::framing::CloseCode;
+use conclave_crypto::framing::{CloseCode, Hello};
 use conclave_crypto::versions::WireProtocol;
 use conclave_crypto::{PublicKey, TlsRefusal, tls};
 use quinn::{Connection, ConnectionError, RecvStream, SendStream};
@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use super::super::admission::HalfOpenSlot;
 use super::super::counters::Refusals;
-use super::super::inbound::{End, FrameReader, Pools, read_hello, write_hello};
+use super::super::inbound::{End, FrameReader, Pools, read_first_frame, write_hello};
 use super::super::lane::{Lane, write_lane};
 use super::{ClientEvent, Connected, ConnectionId, ConnectionSlot, Shared};
 
@@ -76,8 +76,15 @@ async fn admit(shared: &Arc<Shared>, connection: &Connection) -> Result<Admitted
         .admit_key(client, connection)
         .map_err(|reason| End::Fault(CloseCode::Quota, reason))?;
     let (mut replies, mut requests) = connection.accept_bi().await.map_err(|_| End::Closed)?;
-    read_hello(&mut requests, &shared.expected()).await?;
-    write_hello(&mut replies, &[], &shared.answer()).await?;
+    let hello = read_first_frame(&mut requests).await?;
+    // A client that was away while this address changed hands names no replica, and asks for the ends of epochs.
+    let answer = if (Hello { to: Hello::NO_REPLICA, ..shared.expected() }).require(&hello).is_ok() {
+        Hello { from: Hello::NO_REPLICA, ..shared.answer() }
+    } else {
+        shared.expected().require(&hello)?;
+        shared.answer()
+    };
+    write_hello(&mut replies, &[], &answer).await?;
     Ok(Admitted { client, slot, replies, requests })
 }
 

@@ -1,0 +1,150 @@
+//! Operations of governance: proposals, votes, and changes of replicas and clients.
+
+use conclave_config::ExitCode;
+use conclave_consensus::clients::receipt::Receipt;
+use conclave_consensus::common::configuration::GOVERNANCE_BYTES_MAX;
+use conclave_consensus::common::membership::ClientEntry;
+use conclave_consensus::common::outcome::Outcome;
+use conclave_consensus::common::types::{ClientId, Sequence, Timestamp};
+use conclave_consensus::execution::governance::{Denial, Operation, Overview, Reply};
+use std::time::Instant;
+
+use crate::client::Client;
+use crate::driver::Proven;
+use crate::error::ClientError;
+
+/// The result of an operation of governance that was not denied.
+#[derive(Debug)]
+pub struct Governed {
+    /// The cluster's reply; never [`Reply::Denied`].
+    pub reply: Reply,
+    /// The height of the block that executed the operation, or of the ledger that an unordered read saw.
+    pub height: Sequence,
+    /// That block's time.
+    pub timestamp: Timestamp,
+    receipt: Option<Box<Receipt>>,
+}
+
+impl Governed {
+    /// The text of a receipt file, as [`Committed::receipt`](crate::Committed::receipt).
+    #[must_use]
+    pub fn receipt(&self) -> Option<Vec<u8>> {
+        Some(self.receipt.as_ref()?.to_json().into_bytes())
+    }
+
+    fn new(result: &[u8], height: Sequence, timestamp: Timestamp) -> Result<Self, GovernError> {
+        match Reply::decode(result).ok_or(GovernError::NotSwitched)? {
+            Reply::Denied(denial) => Err(GovernError::Denied(denial)),
+            reply => Ok(Self { reply, height, timestamp, receipt: None }),
+        }
+    }
+}
+
+/// The reason why an operation of governance has no result.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum GovernError {
+    /// The cluster is at version 1, and has changed nothing.
+    #[error(
+        "the cluster has not switched to version 2, which this needs; it switches once its operators have run \
+         `conclave-node consent 2`, and `conclave status` shows who has"
+    )]
+    NotSwitched,
+    /// The cluster denied the operation, and has changed nothing.
+    #[error("{0}")]
+    Denied(Denial),
+    /// As for a transaction.
+    #[error(transparent)]
+    Client(#[from] ClientError),
+}
+
+impl GovernError {
+    /// The exit code of a process that ends with this error.
+    #[must_use]
+    pub fn exit_code(&self) -> ExitCode {
+        match self {
+            Self::NotSwitched | Self::Denied(_) => ExitCode::Refused,
+            Self::Client(error) => error.exit_code(),
+        }
+    }
+}
+
+impl Client {
+    /// Has an operation ordered and executed; returns when it is final and proven. A read is ordered too.
+    ///
+    /// # Errors
+    /// [`GovernError::Denied`] or [`GovernError::NotSwitched`] when the cluster said no; otherwise as
+    /// [`Self::transact`].
+    pub async fn govern(&self, operation: &Operation) -> Result<Governed, GovernError> {
+        let operations = operation.encode();
+        let (bytes, limit) = (operations.len(), GOVERNANCE_BYTES_MAX - self.request_overhead());
+        if bytes > limit {
+            let text = format!("the operation has {bytes} bytes; at most {limit} are allowed");
+            return Err(ClientError::Invalid(text).into());
+        }
+        let ordered = self.order(operations, !operation.is_read(), Instant::now());
+        let Proven { completion, links } = ordered.await?;
+        let header = &completion.proof.block.header;
+        let governed = match &completion.outcome {
+            Outcome::Executed(result) => Governed::new(result, header.height, header.timestamp)?,
+            Outcome::Refused(refusal) => return Err(ClientError::Refused(refusal.clone()).into()),
+            Outcome::Duplicate { height, .. } => {
+                return Err(ClientError::answer_gone(*height).into());
+            }
+            Outcome::Opened { .. } => {
+                return Err(ClientError::unreadable("a session instead of a result").into());
+            }
+        };
+        let receipt =
+            self.has_receipts().then(|| Box::new(Receipt::new(&completion.proof, &links)));
+        Ok(Governed { receipt, ..governed })
+    }
+
+    /// Runs an operation that [only reads](Operation::is_read) without ordering it, so that it needs no session and
+    /// leaves no block. Any other operation is ordered as by [`Self::govern`].
+    ///
+    /// With PBFT the reply is one that f+1 replicas give, and may lag a moment behind the last write. With Raft it has
+    /// the client's [consistency](Self::with_consistency).
+    ///
+    /// # Errors
+    /// As [`Self::govern`].
+    pub async fn inquire(&self, operation: &Operation) -> Result<Governed, GovernError> {
+        if operation.is_read()
+            && let Some(state) = self.read_unordered(operation.encode(), Instant::now()).await?
+        {
+            return Governed::new(&state.answer, state.height, state.timestamp);
+        }
+        self.govern(operation).await
+    }
+
+    /// Reads the version, members, limits, owners, learners, proposals and pending changes, as [`Self::inquire`] does.
+    ///
+    /// # Errors
+    /// As [`Self::govern`].
+    pub async fn overview(&self) -> Result<Overview, GovernError> {
+        let Reply::Overview(overview) = self.inquire(&Operation::Show).await?.reply else {
+            return Err(ClientError::unreadable("a result that does not match the request").into());
+        };
+        Ok(*overview)
+    }
+
+    /// The entry of a client; `None` if the cluster has no such client, or has not switched.
+    pub(crate) async fn entry_of(&self, key: ClientId) -> Result<Option<ClientEntry>, ClientError> {
+        match self.inquire(&Operation::ListClients { after: key_before(key) }).await {
+            Ok(Governed { reply: Reply::Clients { clients, .. }, .. }) => {
+                Ok(clients.into_iter().map(|row| row.entry).find(|entry| entry.key == key))
+            }
+            Err(GovernError::Client(error)) => Err(error),
+            Ok(_) | Err(GovernError::NotSwitched | GovernError::Denied(_)) => Ok(None),
+        }
+    }
+}
+
+/// The highest bytes that sort before this key, so that a page of clients begins with it.
+fn key_before(key: ClientId) -> Option<ClientId> {
+    let mut bytes = *key.as_bytes();
+    let last = bytes.iter().rposition(|byte| *byte > 0)?;
+    bytes[last] -= 1;
+    bytes[last + 1..].fill(u8::MAX);
+    Some(ClientId::from_bytes(bytes))
+}
