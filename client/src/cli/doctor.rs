@@ -8,15 +8,16 @@ use std::path::{Path, PathBuf};
 
 use super::common::Common;
 use super::findings::{Cluster, Diagnosis, Finding, Severity, examine};
+use super::governance_status::Survey;
 use super::output::{Failure, Format, print, print_json};
-use super::status::{STATUS_TIMEOUT, json_rows};
+use super::status::json_rows;
 
 /// Arguments of `doctor`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 The first sentence says whether the cluster takes writes. \
 Exits 0 when nothing is wrong, 2 when too few replicas reply to decide anything, and 5 for everything else \
-that needs attention. The report has no keys and no values; organizations, versions and messages \
+that needs attention. The report has none of the ledger's keys and values; organizations, versions and messages \
 of the replicas are in it.")]
 pub(super) struct Doctor {
     /// Writes all findings to a new file, to attach to a support request
@@ -27,17 +28,19 @@ pub(super) struct Doctor {
 impl Doctor {
     pub(super) async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
         let client = common.connect()?;
-        let rows = client.detailed_status(common.timeout().unwrap_or(STATUS_TIMEOUT)).await;
-        client.close().await;
-        let rows = rows?;
+        let survey = Survey::take(&client, common).await?;
+        let rows = &survey.rows;
         let genesis = client.genesis();
-        let cluster = Cluster::now(genesis, &rows);
-        let Diagnosis { takes_writes, findings } = examine(&cluster);
+        let cluster = Cluster::now(genesis, rows);
+        let Diagnosis { takes_writes, mut findings } = examine(&cluster);
+        findings.extend(survey.findings());
+        findings.sort_by_key(|finding| finding.severity);
 
         let healthy = findings.iter().all(|finding| finding.severity == Severity::Notice);
         let report = json!({
             "healthy": healthy,
             "takes_writes": takes_writes,
+            "governance": survey.json(),
             "findings": findings.iter().map(Finding::to_json).collect::<Vec<Value>>(),
         });
         if let Some(path) = &self.bundle {
@@ -47,7 +50,7 @@ impl Doctor {
             bundle["time_ms"] = json!(cluster.now_ms);
             bundle["client_version"] = json!(env!("CARGO_PKG_VERSION"));
             bundle["client_system"] = json!([std::env::consts::OS, std::env::consts::ARCH]);
-            bundle["replicas"] = Value::from(json_rows(&rows, cluster.sizes));
+            bundle["replicas"] = Value::from(json_rows(rows, cluster.sizes));
             write_new(path, &bundle)?;
         }
         match common.format(Format::Simple) {

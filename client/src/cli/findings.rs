@@ -126,7 +126,7 @@ fn name(row: &DetailedStatus) -> String {
     format!("{} ({})", member.organization, member.id)
 }
 
-fn names<'a>(rows: impl IntoIterator<Item = &'a DetailedStatus>) -> String {
+pub(super) fn names<'a>(rows: impl IntoIterator<Item = &'a DetailedStatus>) -> String {
     rows.into_iter().map(name).collect::<Vec<_>>().join(", ")
 }
 
@@ -147,12 +147,12 @@ fn words(text: &str) -> String {
 }
 
 impl<'a> Cluster<'a> {
-    /// The cluster of this genesis, as its replicas report it now.
+    /// The cluster of this genesis, as its present voters report it now.
     pub(super) fn now(genesis: &Genesis, rows: &'a [DetailedStatus]) -> Self {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         Self {
             rows,
-            sizes: genesis.sizes(),
+            sizes: genesis.faults().of(rows.len()),
             // The genesis was checked when the client read it.
             protocol: genesis.protocol.parse().unwrap_or_default(),
             window: genesis.faults().replicas_may_lie().then_some(genesis.limits.window),

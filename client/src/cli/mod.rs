@@ -16,6 +16,7 @@ mod findings;
 #[doc(hidden)]
 pub mod for_demo;
 mod get;
+mod governance_status;
 mod history;
 pub mod import;
 mod members;

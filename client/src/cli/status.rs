@@ -12,7 +12,8 @@ use std::time::Duration;
 
 use super::common::Common;
 use super::connectivity::Connectivity;
-use super::output::{Failure, Format, Table, print_json, printable_start};
+use super::governance_status::Survey;
+use super::output::{Failure, Format, Table, print, print_json, printable_start};
 use crate::client::DetailedStatus;
 use crate::text::shown;
 
@@ -40,18 +41,24 @@ pub(super) struct Status {}
 impl Status {
     pub(super) async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
         let client = common.connect()?;
-        let rows = client.detailed_status(common.timeout().unwrap_or(STATUS_TIMEOUT)).await;
-        client.close().await;
-        let (rows, sizes) = (rows?, client.genesis().sizes());
+        let survey = Survey::take(&client, common).await?;
+        let (rows, sizes) = (&survey.rows, survey.sizes);
         match common.format(Format::Table) {
             Format::Simple | Format::Table => {
                 let protocol: Protocol = client.genesis().protocol.parse()?;
-                table(&rows, sizes, protocol.view_or_term()).print()?;
-                tell_reasons(&rows);
+                table(rows, sizes, protocol.view_or_term()).print()?;
+                print(survey.text().as_bytes())?;
+                tell_reasons(rows);
+                tell_reasons(&survey.learners);
             }
-            Format::Json => print_json(&Value::from(json_rows(&rows, sizes)))?,
+            Format::Json => {
+                // The document is a list of the voters, so each row repeats the facts about the whole cluster.
+                let (mut rows, governance) = (json_rows(rows, sizes), survey.json());
+                rows.iter_mut().for_each(|row| row["governance"] = governance.clone());
+                print_json(&Value::from(rows))?;
+            }
         }
-        verdict(&rows, client.genesis().faults()).map(|()| ExitCode::Ok)
+        verdict(rows, client.genesis().faults()).map(|()| ExitCode::Ok)
     }
 }
 
