@@ -13,6 +13,7 @@ mod frames;
 mod help;
 mod ledger_commands;
 mod lost_disks;
+mod lost_update;
 mod manual;
 mod monitoring;
 mod moved_replicas;
