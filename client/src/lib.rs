@@ -47,6 +47,7 @@ mod proven_height;
 pub mod script;
 mod socket;
 mod status;
+mod stored_members;
 pub mod text;
 
 pub use client::{Client, Committed, DetailedStatus, ReplicaStatus, Swapped};

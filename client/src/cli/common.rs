@@ -95,7 +95,8 @@ impl Common {
         Ok(self.patient(Client::connect(self.home()?)?))
     }
 
-    fn patient(&self, client: Client) -> Client {
+    /// The client with the timeout of the command line.
+    pub(super) fn patient(&self, client: Client) -> Client {
         match self.timeout {
             Some(timeout) => client.with_timeout(timeout),
             None => client,

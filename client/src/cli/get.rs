@@ -4,6 +4,7 @@ use clap::{Args, ValueEnum};
 use conclave_config::ExitCode;
 use conclave_consensus::clients::read_wire::Consistency;
 use conclave_consensus::common::membership::Genesis;
+use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::execution::kv::{KeyValue, prefix_end};
 use serde_json::{Value, json};
 use std::ffi::OsString;
@@ -12,6 +13,7 @@ use std::ops::RangeInclusive;
 use super::common::{
     Common, ENTRY_HEADER, closing, entry_json, entry_row, found_json, print_aside,
 };
+use super::observer::connect_to_observer;
 use super::output::{Failure, Format, Table, json_line, warn};
 use super::pages::Pages;
 use super::receipt_file::{ReceiptFile, ReceiptTo};
@@ -64,6 +66,9 @@ pub(super) struct Get {
     /// How fresh the result must be
     #[arg(long, value_name = "LEVEL", default_value = "linearizable")]
     consistency: Level,
+    /// Reads from this observer alone, and trusts its reply. Such a read is stale
+    #[arg(long, value_name = "ID", conflicts_with = "consistency")]
+    observer: Option<u16>,
     #[command(flatten)]
     typed: Typed,
     #[command(flatten)]
@@ -129,8 +134,11 @@ impl Get {
     pub(super) async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
         let key = self.typed.key(&self.key)?;
         let end = self.end.as_ref().map(|end| self.typed.key(end)).transpose()?;
-        let client = common.connect_for(&self.receipt)?;
-        let consistency = self.consistency.consistency(client.genesis())?;
+        let (client, level) = match self.observer {
+            Some(id) => (connect_to_observer(common, ReplicaId(id)).await?, Level::Stale),
+            None => (common.connect_for(&self.receipt)?, self.consistency),
+        };
+        let consistency = level.consistency(client.genesis())?;
         let client = client.with_consistency(consistency);
         let receipt = self.receipt.open(client.genesis()).await?;
         if consistency == Consistency::Stale && !matches!(receipt, ReceiptFile::None) {

@@ -20,6 +20,7 @@ mod governance_status;
 mod history;
 pub mod import;
 mod members;
+mod observer;
 pub mod output;
 mod pages;
 pub mod proxy;

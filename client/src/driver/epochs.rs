@@ -103,6 +103,7 @@ impl Driver {
             self.connect_to(members.members());
             self.queries.retain(|(id, _), _| members.key(*id).is_some());
             self.recount_reads();
+            self.stored.store(self.epochs.chain());
         }
         let now_ms = self.now_ms();
         let events = self.session.as_mut().map(|session| session.adopt(&self.epochs, now_ms));

@@ -19,7 +19,7 @@ use conclave_consensus::clients::client_session::{
 use conclave_consensus::clients::client_wire::{ClientFrame, NodeFrame, StatusDetails};
 use conclave_consensus::clients::epoch_follower::EpochFollower;
 use conclave_consensus::clients::{browse_wire, epoch_wire, read_wire};
-use conclave_consensus::common::epoch_chain::{EpochChain, EpochLink};
+use conclave_consensus::common::epoch_chain::EpochLink;
 use conclave_consensus::common::membership::{Member, Membership};
 use conclave_consensus::common::outcome::{Outcome, Refusal};
 use conclave_consensus::common::quorum::Faults;
@@ -45,6 +45,7 @@ use crate::home::{Earlier, SLOTS_MAX, SessionFile, Turn};
 use crate::proven_height::{LedgerWentBack, ProvenHeight};
 use crate::socket::Sockets;
 use crate::status::DetailedStatus;
+use crate::stored_members::StoredMembers;
 use browsing::Queries;
 pub(crate) use browsing::{Browse, NotAsked};
 pub(crate) use epochs::Known;
@@ -120,6 +121,7 @@ pub(crate) struct Driver {
     key: Arc<SecretKey>,
     genesis_members: Membership,
     epochs: EpochFollower,
+    stored: StoredMembers,
     known: watch::Sender<Known>,
     /// When replicas are next asked again for ends of epochs.
     ask_ends_at: Instant,
@@ -177,7 +179,8 @@ impl Driver {
         observer: Option<Member>,
     ) -> Result<Self, ClientError> {
         let (inbound_sender, inbound) = mpsc::channel(INBOUND_MAX);
-        let chain = EpochChain::new(&home.genesis).map_err(|error| {
+        let stored = StoredMembers::load(&home)?;
+        let chain = stored.chain().map_err(|error| {
             ClientError::Invalid(format!("the genesis cannot be used: {error}"))
         })?;
         let (faults, observes, voters) =
@@ -194,6 +197,7 @@ impl Driver {
             start: Instant::now(),
             cluster: home.cluster,
             epochs: EpochFollower::new(chain),
+            stored,
             known: watch::Sender::new(known),
             ask_ends_at: Instant::now(),
             observes,

@@ -1,0 +1,69 @@
+//! The members file of a client's home, with which a process begins where the last one ended.
+//!
+//! A client that knows only the genesis depends on the members of the genesis: they have to be reachable, and can
+//! deceive it after they have left. So every proven change is stored. A home that cannot be written works without.
+
+use conclave_config::ConfigError;
+use conclave_config::client_config::ClientHome;
+use conclave_config::members_file::MembersFile;
+use conclave_consensus::common::epoch_chain::{ChainError, EpochChain};
+use conclave_consensus::common::membership::Genesis;
+use std::path::{Path, PathBuf};
+
+#[cfg(feature = "cli")]
+use conclave_consensus::common::roster::{Learner, Stage};
+
+/// The members file, as it was read or last written.
+pub(crate) struct StoredMembers {
+    /// The directory of the session file, which is the one that the client may write.
+    directory: PathBuf,
+    genesis: Genesis,
+    file: MembersFile,
+}
+
+impl StoredMembers {
+    /// Reads and verifies the file beside the key and the one beside the session file, and takes the newer one. Usually
+    /// both are the same file.
+    pub(crate) fn load(home: &ClientHome) -> Result<Self, ConfigError> {
+        let directory_of = |file: &Path| file.parent().map(Path::to_owned).unwrap_or_default();
+        let (directory, of_key) =
+            (directory_of(&home.config.session), directory_of(&home.config.key));
+        let mut file = MembersFile::of_home(&directory, &home.genesis)?;
+        if of_key != directory {
+            let other = MembersFile::of_home(of_key, &home.genesis)?;
+            if other.links.len() > file.links.len() || file == MembersFile::default() {
+                file = other;
+            }
+        }
+        Ok(Self { directory, genesis: home.genesis.clone(), file })
+    }
+
+    /// The members that the file proves.
+    pub(crate) fn chain(&self) -> Result<EpochChain, ChainError> {
+        self.file.chain(&self.genesis)
+    }
+
+    /// Writes these members, unless another process has written later ones.
+    pub(crate) fn store(&mut self, chain: &EpochChain) {
+        let mut learners = std::mem::take(&mut self.file.learners);
+        learners.retain(|learner| chain.members().key(learner.member.id).is_none());
+        self.file = MembersFile::of_chain(chain, learners);
+        if let Err(error) = self.file.store(&self.directory, &self.genesis) {
+            tracing::debug!(%error, "the members file was not written");
+        }
+    }
+
+    /// The learners and observers that the file names.
+    #[cfg(feature = "cli")]
+    pub(crate) fn learners(&self) -> &[Learner] {
+        &self.file.learners
+    }
+
+    /// Replaces the observers for the next [`Self::store`].
+    #[cfg(feature = "cli")]
+    pub(crate) fn set_observers(&mut self, observers: impl Iterator<Item = Learner>) {
+        self.file.learners.retain(|learner| learner.stage != Stage::Observing);
+        self.file.learners.extend(observers);
+        self.file.learners.sort_by_key(|learner| learner.member.id);
+    }
+}
