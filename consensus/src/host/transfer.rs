@@ -291,7 +291,7 @@ impl<S: Storage> TransferHost<S> {
         ends: Vec<EpochEnd>,
         now_ms: u64,
     ) -> Result<(), StorageError> {
-        if !self.epochs.waits_for(from) {
+        if !self.epochs.takes_ends_from(from) {
             return Ok(());
         }
         let (proven, error) = self.epochs.extend(ends);
@@ -320,7 +320,7 @@ impl<S: Storage> TransferHost<S> {
         }
         if !self.fetch.is_asking() {
             self.epochs.forget(peer);
-        } else if self.epochs.waits_for(peer) && self.governed_peers.contains(&peer) {
+        } else if self.epochs.takes_ends_from(peer) && self.governed_peers.contains(&peer) {
             self.send(peer, TransferMessage::AskEpochEnds(self.epochs.newest()));
         }
         Ok(())

@@ -3,6 +3,7 @@ use crate::common::membership::{Member, membership_change_digest};
 use crate::common::message::{
     Batch, BlockHeader, Change, Checkpoint, CheckpointCertificate, CheckpointVote, Configure,
 };
+use crate::common::quorum::Faults;
 use crate::common::types::{Epoch, Timestamp};
 use crate::execution::executor::fixture::{genesis, key, open};
 use crate::execution::memory_storage::MemoryStorage;
@@ -12,15 +13,15 @@ use conclave_crypto::versions::WireProtocol;
 type Host = TransferHost<MemoryStorage>;
 
 /// A quorum of the genesis, and one of the members that replace all of them.
-const OLD: [u8; 3] = [0, 1, 2];
-const NEW: [u8; 3] = [4, 5, 6];
+const OLD: &[u8] = &[0, 1, 2];
+const NEW: &[u8] = &[4, 5, 6];
 
 /// A host whose ledger has only these ends, and which looks for a state among the new members.
-fn searching(stored: &[EpochEnd]) -> Host {
+fn searching(faults: Faults, stored: &[EpochEnd]) -> Host {
     let (storage, genesis) = (Arc::new(MemoryStorage::new()), genesis());
     let mut ledger = open(&storage);
     ledger.store_epoch_ends(stored).unwrap();
-    let keys = MemberKeys::new(genesis.membership.members.clone(), genesis.faults()).unwrap();
+    let keys = MemberKeys::new(genesis.membership.members.clone(), faults).unwrap();
     let members = (genesis.membership.clone(), Arc::new(keys));
     let check = Box::new(|_: &_, _: &_| Ok(()));
     let mut host = TransferHost::new(storage, ledger.reader(), members, genesis.cluster(), check);
@@ -52,24 +53,24 @@ fn header(epoch: u64, height: u64) -> BlockHeader {
     }
 }
 
-fn certificate(header: &BlockHeader, signers: [u8; 3]) -> CheckpointCertificate {
+fn certificate(header: &BlockHeader, signers: &[u8]) -> CheckpointCertificate {
     let BlockHeader { epoch, height, .. } = *header;
     let checkpoint = Checkpoint { epoch, height, header: header.hash(), state_root: header.hash() };
     let sign = |id: u8| {
         let vote = CheckpointVote { checkpoint: checkpoint.clone(), replica: ReplicaId(id.into()) };
         (vote.replica, Signed::sign(vote, &key(id), &header.cluster).signature)
     };
-    CheckpointCertificate { signatures: signers.map(sign).to_vec(), checkpoint }
+    CheckpointCertificate { signatures: signers.iter().copied().map(sign).collect(), checkpoint }
 }
 
-fn target(epoch: u64, signers: [u8; 3]) -> TransferMessage {
+fn target(epoch: u64, signers: &[u8]) -> TransferMessage {
     let header = header(epoch, 30);
     let certificate = certificate(&header, signers);
     TransferMessage::Target(Some(Box::new(TransferTarget { header, certificate })))
 }
 
 /// The end of epoch 0 at height 10.
-fn end(signers: [u8; 3]) -> EpochEnd {
+fn end(signers: &[u8]) -> EpochEnd {
     let genesis = genesis();
     let template = &genesis.membership.members[0];
     let member =
@@ -91,42 +92,52 @@ fn is_refusal(outputs: &[TransferOutput]) -> bool {
 
 #[test]
 fn a_joiner_stores_the_ends_of_epochs_before_it_fetches_from_todays_members() {
-    let mut joiner = searching(&[]);
-    let outputs = say(&mut joiner, 4, target(1, NEW));
+    let mut joiner = searching(Faults::Crash, &[]);
+    let outputs = say(&mut joiner, 4, target(1, &[]));
     let [TransferOutput::Send { message: question, .. }] = &outputs[..] else {
         panic!("{outputs:?}")
     };
     assert!(!joiner.has_target());
-    let outputs = say(&mut searching(&[end(OLD)]), 7, question.clone());
+    let outputs = say(&mut searching(Faults::Crash, &[end(&[])]), 7, question.clone());
     let [TransferOutput::Send { message: reply, .. }] = &outputs[..] else { panic!("{outputs:?}") };
     let outputs = say(&mut joiner, 4, reply.clone());
     assert!(
-        matches!(&outputs[0], TransferOutput::Ledger(LedgerTask::EpochEnds(it)) if *it == [end(OLD)])
+        matches!(&outputs[0], TransferOutput::Ledger(LedgerTask::EpochEnds(it)) if *it == [end(&[])])
     );
     assert!(joiner.has_target());
 }
 
 #[test]
-fn an_end_that_its_epoch_did_not_certify_is_refused_and_holds_up_no_other_peer() {
-    let mut other_primary = end(OLD);
+fn an_end_that_does_not_follow_from_its_batch_is_refused_and_holds_up_no_other_peer() {
+    let mut other_primary = end(&[]);
     other_primary.next.first += 1;
-    let mut other_batch = end(OLD);
+    let mut other_batch = end(&[]);
     other_batch.batch =
-        Arc::new(Batch::new(Timestamp(1), false, end(OLD).batch.change.clone(), vec![]));
-    for forged in [end(NEW), other_primary, other_batch] {
-        let mut joiner = searching(&[]);
-        say(&mut joiner, 4, target(1, NEW));
-        say(&mut joiner, 5, target(1, NEW));
+        Arc::new(Batch::new(Timestamp(1), false, end(&[]).batch.change.clone(), vec![]));
+    for forged in [other_primary, other_batch] {
+        let mut joiner = searching(Faults::Crash, &[]);
+        say(&mut joiner, 4, target(1, &[]));
+        say(&mut joiner, 5, target(1, &[]));
         assert!(is_refusal(&say(&mut joiner, 4, TransferMessage::EpochEnds(vec![forged]))));
         assert!(!joiner.has_target());
-        say(&mut joiner, 5, TransferMessage::EpochEnds(vec![end(OLD)]));
+        say(&mut joiner, 5, TransferMessage::EpochEnds(vec![end(&[])]));
         assert!(joiner.has_target());
     }
 }
 
 #[test]
+fn where_replicas_may_lie_a_target_waits_for_the_ends_that_the_engine_stores() {
+    let mut joiner = searching(Faults::Byzantine, &[]);
+    assert!(say(&mut joiner, 4, target(1, NEW)).is_empty());
+    assert!(say(&mut joiner, 4, TransferMessage::EpochEnds(vec![end(OLD)])).is_empty());
+    open(&joiner.storage).store_epoch_ends(&[end(OLD)]).unwrap();
+    say(&mut joiner, 5, target(1, NEW));
+    assert!(joiner.has_target());
+}
+
+#[test]
 fn former_members_certify_no_state_beyond_their_epoch() {
-    let mut host = searching(&[end(OLD)]);
+    let mut host = searching(Faults::Byzantine, &[end(OLD)]);
     assert!(is_refusal(&say(&mut host, 4, target(0, OLD))));
     assert!(is_refusal(&say(&mut host, 5, target(1, OLD))));
     say(&mut host, 6, target(1, NEW));
@@ -135,7 +146,7 @@ fn former_members_certify_no_state_beyond_their_epoch() {
 
 #[test]
 fn a_peer_of_an_earlier_release_is_not_asked_for_ends() {
-    let mut host = searching(&[]);
+    let mut host = searching(Faults::Crash, &[]);
     host.set_version(ReplicaId(4), WireProtocol::Peer.first());
-    assert!(say(&mut host, 4, target(1, NEW)).is_empty());
+    assert!(say(&mut host, 4, target(1, &[])).is_empty());
 }

@@ -2,8 +2,8 @@
 //!
 //! A state is certified by the members of its epoch, whom a replica that was away, or that has just joined, does not
 //! know. So a target waits until the ends of all epochs up to its block are proven. They come from this replica's
-//! ledger, or from the peer that named the target. Each target waits by itself, so a peer that names an invented epoch
-//! holds up no other peer's target.
+//! ledger or, where replicas do not lie, from the peer that named the target. Each target waits by itself, so a peer
+//! that names an invented epoch holds up no other peer's target.
 
 use super::message::EPOCH_ENDS_MAX;
 use crate::common::epoch_chain::{ChainError, EpochChain, EpochLink, MemberKeys};
@@ -113,9 +113,12 @@ impl ProvenEpochs {
         self.waiting.insert(from, target);
     }
 
-    /// Whether this peer's target waits for ends.
-    pub(crate) fn waits_for(&self, peer: ReplicaId) -> bool {
+    /// Whether the ends that this peer's target lacks are taken from the peer. Where replicas may lie, the engine gets
+    /// the ends and journals each before the ledger has it: a ledger with more ends proves the journal to be an old copy.
+    pub(crate) fn takes_ends_from(&self, peer: ReplicaId) -> bool {
         self.waiting.contains_key(&peer)
+            && (!self.chain.members().faults().replicas_may_lie()
+                || mistake!("ledger-gets-ends-before-journal"))
     }
 
     /// Drops this peer's target.
