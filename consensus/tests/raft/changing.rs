@@ -261,3 +261,17 @@ fn the_requests_of_a_revoked_key_leave_the_queue() {
     follower.publish();
     assert_eq!(follower.engine.status().pending, 0);
 }
+
+#[test]
+fn a_rotation_waits_until_a_majority_of_the_other_voters_has_stored_the_key() {
+    let mut leader = Governed::leader(3);
+    let mut rotation = voters(&[0, 1, 2]);
+    rotation.members[2].key = replica_key(9).public();
+    leader.ask();
+    leader.run(20, &[2]);
+    leader.offer(&[rotation]);
+    leader.run(100, &[2]);
+    assert!(!leader.has_sent_change(2), "without the leader, replica 1 would refuse the new key");
+    leader.run(20, &[1, 2]);
+    assert!(leader.has_sent_change(2));
+}

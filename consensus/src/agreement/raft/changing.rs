@@ -13,6 +13,7 @@ use super::rules::{
 use super::{Raft, Role};
 use crate::common::membership::Member;
 use crate::common::message::{Batch, Change, Configure};
+use crate::common::quorum::Faults;
 use crate::common::types::{ReplicaId, Timestamp};
 use crate::common::version::Switch;
 use conclave_crypto::reached;
@@ -97,9 +98,10 @@ impl Raft {
         let is_live = |member: &Member| self.keeps_up(leadership, member.id);
         let live = next.members.iter().filter(|member| is_live(member)).count();
         let adds_silent = next.members.iter().any(|it| !self.is_voter(it.id) && !is_live(it));
-        let has_new_entry = next.members.iter().any(|member| !present.contains(member));
+        let new_entry = next.members.iter().find(|member| !present.contains(member));
+        let is_unknown = |member: &Member| !self.is_known_enough(leadership, member.id, next);
         if !hears_next_voters(live, next.members.len(), adds_silent)
-            || (has_new_entry && awaits_stored_list() && !self.majority_has_list(leadership))
+            || (new_entry.is_some_and(is_unknown) && awaits_stored_list())
         {
             return None;
         }
@@ -122,14 +124,16 @@ impl Raft {
             })
     }
 
-    /// Whether every majority of the voters has one that knows all keys and addresses of the list (`peers`).
-    fn majority_has_list(&self, leadership: &Leadership) -> bool {
+    /// Whether every majority of the next voters has one that knows the new key and address of this replica and can tell
+    /// the rest (`peers`). The replica itself cannot, since they would refuse its connection.
+    fn is_known_enough(&self, leadership: &Leadership, id: ReplicaId, next: &Configure) -> bool {
         let height = self.peers.list.height;
-        let has_list = |id: &ReplicaId| {
-            *id == self.id
-                || leadership.followers.get(id).is_some_and(|it| it.list_stored >= height)
+        let has_list = |voter: &ReplicaId| {
+            leadership.followers.get(voter).is_some_and(|it| it.list_stored >= height)
         };
-        self.voters().filter(has_list).count() >= self.majority()
+        let others = self.voters().filter(|voter| ![self.id, id].contains(voter));
+        let unaware = others.filter(|voter| !has_list(voter)).count();
+        unaware == 0 || unaware + 1 < Faults::Crash.of(next.members.len()).quorum()
     }
 
     fn hand_over_for_change(&mut self, successors: &[ReplicaId]) {

@@ -82,6 +82,14 @@ impl Raft {
         ));
     }
 
+    /// Stops a replica whose log has other changes before this entry than its ledger, and so counts the wrong voters.
+    pub(super) fn halt_on_other_epoch(&mut self, index: Sequence) {
+        self.halt(format!(
+            "the journal and the ledger have different changes of members before block {index}, so one of them is \
+             damaged or is another replica's; `conclave-node ledger verify` checks the ledger"
+        ));
+    }
+
     /// Stops this replica: it handles no further input.
     pub(super) fn halt(&mut self, reason: String) {
         self.halted = true;

@@ -70,8 +70,8 @@ impl Epochs {
 }
 
 impl Raft {
-    /// The voters, in id order.
-    pub(super) fn voters(&self) -> impl Iterator<Item = ReplicaId> + '_ {
+    /// The voters by the log's last change, which may not be committed; in id order.
+    pub fn voters(&self) -> impl Iterator<Item = ReplicaId> + '_ {
         self.epochs.last().members.iter().map(|member| member.id)
     }
 

@@ -183,6 +183,7 @@ impl Raft {
     /// log order)". Each entry waits until the log up to it is durable here.
     pub(super) fn deliver(&mut self) {
         while self.delivered < self.decided
+            && !self.halted
             && !self.installation.is_under_way()
             && !self.awaits_heartbeat()
             && self.delivered.0 - self.executed.0 < UNEXECUTED_MAX
@@ -215,6 +216,9 @@ impl Raft {
 
     /// Hands the next batch to the ledger.
     pub(super) fn hand_over(&mut self, index: Sequence, entry: Entry) {
+        if index > self.checkpoints.stable() && self.epochs.deciding(index) != self.delivering {
+            return self.halt_on_other_epoch(index);
+        }
         self.delivered = index;
         let Entry { term, batch } = entry;
         let timeout_ms = self.election_timeout_ms();
