@@ -67,17 +67,23 @@ impl Common {
 
     /// Reads and checks the client's home.
     pub(super) fn home(&self) -> Result<ClientHome, Failure> {
-        let home = match &self.home {
-            Some(home) => home.as_path(),
-            None if Path::new(conclave_config::client_config::FILE_NAME).exists() => Path::new("."),
-            None => {
-                return Err(Failure::invalid(
-                    "no client home found; give --home DIR or set CONCLAVE_HOME to a directory with client.toml, such \
-                     as one that `conclave-node testnet` writes",
-                ));
-            }
-        };
-        Ok(ClientHome::load(home)?)
+        Ok(ClientHome::load(self.home_path()?)?)
+    }
+
+    /// The directory that the command line or the environment names.
+    pub(super) fn given_home(&self) -> Option<&Path> {
+        self.home.as_deref()
+    }
+
+    /// The directory of the client's home.
+    pub(super) fn home_path(&self) -> Result<&Path, Failure> {
+        let is_here = || Path::new(conclave_config::client_config::FILE_NAME).exists();
+        self.given_home().or_else(|| is_here().then(|| Path::new("."))).ok_or_else(|| {
+            Failure::invalid(
+                "no client home found; give --home DIR or set CONCLAVE_HOME to a directory with client.toml, such \
+                 as one that `conclave-node testnet` writes",
+            )
+        })
     }
 
     /// A client of the home, whose answers have no receipts. Must be called within the runtime.

@@ -15,10 +15,13 @@ mod evidence;
 mod findings;
 #[doc(hidden)]
 pub mod for_demo;
+mod genesis;
 mod get;
+mod governance;
 mod governance_status;
 mod history;
 pub mod import;
+mod init;
 mod members;
 mod observer;
 pub mod output;
@@ -78,8 +81,28 @@ enum Command {
     Doctor(doctor::Doctor),
     /// Shows the cluster at work on a page in your browser
     View(view::View),
-    /// Lists the replicas as the genesis names them: organization, addresses, key
+    /// Lists the replicas of the genesis or of the running cluster, and saves or loads a members file
     Members(members::Members),
+    /// Lists the organizations with their prefixes and quotas
+    Organizations,
+    /// Lists the limits in force
+    Limits,
+    /// Lists, adds and revokes clients
+    Clients(governance::clients::Clients),
+    /// Proposes a change of the replicas, organizations, limits or owners
+    Propose(governance::propose::Propose),
+    /// Says what the open proposals do, who has voted, and what passed changes wait for
+    Proposals(governance::proposals::Proposals),
+    /// Votes for a proposal, after verifying its evidence
+    Approve(governance::proposals::Approve),
+    /// Closes your own proposal, or takes back your vote for another's
+    Withdraw(governance::proposals::Withdraw),
+    /// Gives your own replica another key, address or owner, without a vote
+    Replica(governance::replica::Replica),
+    /// Makes the key, join file and home of a new client or owner
+    Init(init::Init),
+    /// Assembles the genesis of a new cluster
+    Genesis(genesis::GenesisCommand),
     /// Fetches the receipt of any version of a key, or checks a receipt offline
     Receipt(receipt::ReceiptCommand),
     /// Proofs that a replica misbehaved: lists and fetches them, and checks a file offline
@@ -163,6 +186,16 @@ fn dispatch(arguments: Arguments) -> Result<ExitCode, Failure> {
         Command::Doctor(command) => common.block_on(command.run(common)),
         Command::View(command) => common.serve(command.run(common)),
         Command::Members(command) => command.run(common),
+        Command::Organizations => common.block_on(governance::settings::organizations(common)),
+        Command::Limits => common.block_on(governance::settings::limits(common)),
+        Command::Clients(command) => common.block_on(command.run(common)),
+        Command::Propose(command) => common.block_on(command.run(common)),
+        Command::Proposals(command) => common.block_on(command.run(common)),
+        Command::Approve(command) => common.block_on(command.run(common)),
+        Command::Withdraw(command) => common.block_on(command.run(common)),
+        Command::Replica(command) => common.block_on(command.run(common)),
+        Command::Init(command) => command.run(common),
+        Command::Genesis(command) => command.run(common),
         Command::Receipt(command) => command.run(common),
         Command::Evidence(command) => command.run(common),
         Command::Bench(command) => common.block_on(command.run(common)),
@@ -209,6 +242,13 @@ mod tests {
             "conclave evidence",
             "conclave evidence verify f",
             "conclave evidence list --genesis g",
+            "conclave members --current --save m",
+            "conclave propose add-replica f --observer --replaces 1",
+            "conclave propose add-replica f --evidence e",
+            "conclave replica 0",
+            "conclave replica 0 --owner confirm --key k",
+            "conclave clients add f --role writer",
+            "conclave clients add f --role king --prefix a",
             "conclave bench --clients 0",
             "conclave bench --rate 0",
             "conclave bench --rate -5",

@@ -94,6 +94,12 @@ pub(super) fn warn(text: &str) {
     let _ = writeln!(io::stderr(), "warning: {}", for_terminal(text.as_bytes()));
 }
 
+/// Prints a remark to stderr, for a command whose standard output belongs to scripts.
+pub(super) fn note(text: &str) {
+    // The command continues even if the remark cannot be shown.
+    let _ = writeln!(io::stderr(), "{}", for_terminal(text.as_bytes()));
+}
+
 /// Whether messages on stderr may have colours: on a terminal, unless the user wants none anywhere (no-color.org).
 #[must_use]
 pub fn coloured() -> bool {

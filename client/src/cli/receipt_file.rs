@@ -64,10 +64,13 @@ impl ReceiptFile {
 
     /// Writes the receipt, if one was asked for.
     pub(super) async fn write(self, committed: &Committed) -> Result<(), Failure> {
-        let receipt = || {
-            let unproven = || Failure::new(ExitCode::Error, "the reply came without a proof");
-            committed.receipt().ok_or_else(unproven)
-        };
+        self.write_text(committed.receipt()).await
+    }
+
+    /// As [`Self::write`], for the text of a receipt.
+    pub(super) async fn write_text(self, receipt: Option<Vec<u8>>) -> Result<(), Failure> {
+        let unproven = || Failure::new(ExitCode::Error, "the reply came without a proof");
+        let receipt = || receipt.ok_or_else(unproven);
         match self {
             Self::None => Ok(()),
             Self::Stdout => print_aside(receipt()?).await.map(|_| ()),

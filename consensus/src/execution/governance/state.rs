@@ -2,6 +2,7 @@
 
 use super::operation::{Motion, Seating};
 use crate::common::membership::Member;
+use crate::common::roster::{Learner, Stage};
 use crate::common::types::{ClientId, ReplicaId, Timestamp};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::PublicKey;
@@ -122,6 +123,19 @@ pub struct Admitted {
     pub concentrates: bool,
     /// When it is removed unless it is ready; `None` for an observer, and once it is ready.
     pub expires: Option<Timestamp>,
+}
+
+impl Admitted {
+    /// The replica with its stage.
+    #[must_use]
+    pub fn learner(&self) -> Learner {
+        let stage = match (self.seating, self.expires) {
+            (Seating::Observer, _) => Stage::Observing,
+            (Seating::Voter | Seating::Replacing(_), Some(_)) => Stage::CatchingUp,
+            (Seating::Voter | Seating::Replacing(_), None) => Stage::Ready,
+        };
+        Learner { member: self.member.clone(), stage }
+    }
 }
 
 /// An open proposal.

@@ -6,12 +6,12 @@ use crate::common::configuration::Configuration;
 use crate::common::join::Join;
 use crate::common::membership::{ClientEntry, Member, Role};
 use crate::common::quorum::Faults;
-use crate::common::roster::{Learner, Roster, Stage};
+use crate::common::roster::Roster;
 use crate::common::types::{ClientId, ReplicaId, Sequence, Timestamp};
 use crate::common::wire;
 use crate::execution::governance::{
-    CLIENTS_PER_PAGE, ClientRow, Denial, Governance, Operation, Organization, Overview,
-    QUOTA_HEADROOM, Reply, Seating, Step, TEXT_BYTES_MAX,
+    Admitted, CLIENTS_PER_PAGE, ClientRow, Denial, Governance, Operation, Organization, Overview,
+    QUOTA_HEADROOM, Reply, Step, TEXT_BYTES_MAX,
 };
 use crate::execution::state_machine::StateView;
 use crate::execution::storage::{StorageError, Table, TableReader};
@@ -119,21 +119,13 @@ impl Registry {
         clients.extend(state.owners());
         let mut senders = clients.clone();
         senders.extend(self.governed.iter().flat_map(Governed::replicas).map(|member| member.key));
-        let learners = state.learners.values().map(|admitted| {
-            let stage = match (admitted.seating, admitted.expires) {
-                (Seating::Observer, _) => Stage::Observing,
-                (Seating::Voter | Seating::Replacing(_), Some(_)) => Stage::CatchingUp,
-                (Seating::Voter | Seating::Replacing(_), None) => Stage::Ready,
-            };
-            Learner { member: admitted.member.clone(), stage }
-        });
         Roster {
             height,
             epoch: self.membership.epoch,
             configuration: Arc::clone(self.configuration().unwrap_or(genesis)),
             clients: Arc::new(clients),
             senders: Arc::new(senders),
-            learners: learners.collect(),
+            learners: state.learners.values().map(Admitted::learner).collect(),
             leavers: state.leavers.clone(),
             pending: self.governed.as_ref().map_or_else(Vec::new, Governed::acceptable),
             owner_notices: state.ownerships.iter().map(|(id, it)| (*id, it.last_notice)).collect(),

@@ -1,0 +1,162 @@
+//! Requests of governance, with a sentence and an exit code for each way in which the cluster refuses them.
+
+use conclave_config::ExitCode;
+use conclave_consensus::common::version::ClusterVersion;
+use conclave_consensus::execution::governance::{
+    ClientRow, Denial, Operation, Overview, Proposal, Reply,
+};
+
+use crate::cli::output::Failure;
+use crate::client::Client;
+use crate::error::ClientError;
+use crate::governing::{GovernError, Governed};
+use crate::text::shown;
+
+/// The fewest digits that name a proposal or a key.
+const PREFIX_DIGITS_MIN: usize = 4;
+
+/// Reads the configuration and the state of governance, with every decision that was final before the call. With PBFT
+/// that takes a block; a page that polls uses [`Client::overview`] instead.
+pub(in crate::cli) async fn overview(client: &Client) -> Result<Overview, Failure> {
+    overview_if_switched(client).await?.ok_or_else(|| GovernError::NotSwitched.into())
+}
+
+/// As [`overview`]; `None` if the cluster has not switched.
+pub(in crate::cli) async fn overview_if_switched(
+    client: &Client,
+) -> Result<Option<Overview>, Failure> {
+    match client.govern(&Operation::Show).await {
+        Ok(Governed { reply: Reply::Overview(overview), .. }) => Ok(Some(*overview)),
+        Ok(_) => Err(unexpected()),
+        Err(GovernError::NotSwitched) => Ok(None),
+        Err(error) => Err(explain(error)),
+    }
+}
+
+/// Reads all clients, in the order of their keys. Many clients take several reads, which may see different heights.
+pub(in crate::cli) async fn clients(client: &Client) -> Result<Vec<ClientRow>, Failure> {
+    let mut all: Vec<ClientRow> = Vec::new();
+    loop {
+        let after = all.last().map(|row| row.entry.key);
+        let reply = send(client, &Operation::ListClients { after }).await?.reply;
+        let Reply::Clients { clients, more } = reply else { return Err(unexpected()) };
+        let goes_on = more && clients.last().map(|row| row.entry.key) > after;
+        all.extend(clients);
+        if !goes_on {
+            return Ok(all);
+        }
+    }
+}
+
+/// Sends an operation. A denial is a failure with exit code 4.
+pub(in crate::cli) async fn send(
+    client: &Client,
+    operation: &Operation,
+) -> Result<Governed, Failure> {
+    client.govern(operation).await.map_err(explain)
+}
+
+/// The open proposal whose id begins with these digits.
+pub(in crate::cli) fn open_proposal<'a>(
+    overview: &'a Overview,
+    digits: &str,
+) -> Result<&'a Proposal, Failure> {
+    let state = &overview.governance;
+    // Closed proposals count too. Otherwise a proposer could withdraw one, and catch its votes with a similar id.
+    let open = state.proposals.iter().map(|proposal| (proposal, None));
+    let closed = state.closed.iter().map(|closed| (&closed.proposal, Some(closed.closing)));
+    match unique("proposal", digits, open.chain(closed), |(it, _)| it.id.to_string())? {
+        Some((proposal, None)) => Ok(proposal),
+        Some((_, Some(closing))) => Err(denied(&Denial::Closed(closing))),
+        None => Err(denied(&Denial::UnknownProposal)),
+    }
+}
+
+/// The only item whose hexadecimal name begins with these digits, if there is any.
+pub(super) fn unique<T>(
+    what: &str,
+    digits: &str,
+    items: impl Iterator<Item = T>,
+    name: impl Fn(&T) -> String,
+) -> Result<Option<T>, Failure> {
+    if digits.len() < PREFIX_DIGITS_MIN || !digits.bytes().all(|digit| digit.is_ascii_hexdigit()) {
+        return Err(Failure::invalid(format!(
+            "{} does not name a {what}; expected at least its first {PREFIX_DIGITS_MIN} hexadecimal digits",
+            shown(digits, 80)
+        )));
+    }
+    let digits = digits.to_ascii_lowercase();
+    let mut matching = items.filter(|item| name(item).starts_with(&digits));
+    let first = matching.next();
+    if matching.next().is_some() {
+        return Err(Failure::invalid(format!(
+            "more than one {what} begins with {digits}; give more digits, which `-w json` shows"
+        )));
+    }
+    Ok(first)
+}
+
+/// The failure for a denial, with the command or flag that helps where the denial does not name it.
+pub(super) fn denied(denial: &Denial) -> Failure {
+    let advice = if matches!(denial, Denial::Concentrates(_)) {
+        ", with --allow-concentration"
+    } else if matches!(denial, Denial::UnknownProposal) {
+        "; `conclave proposals` lists them"
+    } else if matches!(denial, Denial::Prefix) {
+        "; `conclave organizations` and `conclave clients list` show the prefixes"
+    } else if matches!(denial, Denial::NotAuthorized | Denial::NoVote) {
+        "; give an owner's home with --home"
+    } else {
+        ""
+    };
+    Failure::new(ExitCode::Refused, format!("{denial}{advice}"))
+}
+
+/// The failure for a reply of another kind than the operation has.
+pub(super) fn unexpected() -> Failure {
+    ClientError::unreadable("it does not fit the request").into()
+}
+
+fn explain(error: GovernError) -> Failure {
+    if let GovernError::Denied(denial) = &error {
+        return denied(denial);
+    }
+    if !matches!(error, GovernError::Client(ClientError::Rejected { foreign: false, .. })) {
+        return error.into();
+    }
+    // Before the switch the replicas refuse an owner's connection, and so cannot tell it the reason.
+    let version = ClusterVersion::GOVERNED;
+    let message = format!(
+        "the cluster does not know this key: a client has to be added first, and an owner is known only once the \
+         cluster has switched to version {version}, which waits until every operator has run \
+         `conclave-node consent {version}`"
+    );
+    Failure::new(error.exit_code(), message)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::fixture::{limit, overview, proposal};
+    use super::*;
+    use conclave_consensus::common::types::Timestamp;
+    use conclave_consensus::execution::governance::{Closed, Closing};
+
+    #[test]
+    fn digits_name_an_open_proposal_only_if_no_other_begins_with_them() {
+        let mut overview = overview(4);
+        overview.governance.proposals = vec![proposal(1, limit()), proposal(2, limit())];
+        let (closing, at) = (Closing::Expired, Timestamp(0));
+        overview.governance.closed.push(Closed { proposal: proposal(3, limit()), closing, at });
+        assert_eq!(open_proposal(&overview, "ABAB02").unwrap(), &overview.governance.proposals[1]);
+        for (digits, code, words) in [
+            ("abab", ExitCode::InvalidInput, "more than one proposal"),
+            ("ab", ExitCode::InvalidInput, "at least its first 4"),
+            ("hello", ExitCode::InvalidInput, "does not name a proposal"),
+            ("abab03", ExitCode::Refused, "it has expired"),
+            ("abab04", ExitCode::Refused, "no open proposal with this id"),
+        ] {
+            let failure = open_proposal(&overview, digits).unwrap_err();
+            assert!(failure.code == code && failure.message.contains(words), "{failure:?}");
+        }
+    }
+}

@@ -1,0 +1,211 @@
+//! Precautions that execution cannot take, because they depend on what runs now, or on what people may not have meant.
+
+use conclave_config::ExitCode;
+use conclave_consensus::agreement::engine::ReplicaRole;
+use conclave_consensus::agreement::evidence::{EvidenceFile, Proven};
+use conclave_consensus::common::membership::{Genesis, Member};
+use conclave_consensus::common::types::ReplicaId;
+use conclave_consensus::execution::governance::{Motion, Overview, Seating};
+use std::time::Duration;
+
+use crate::cli::output::Failure;
+use crate::client::Client;
+use crate::status::ReplicaStatus;
+use crate::text::shown;
+
+/// A voter that does not reply for so long is taken for down.
+const SILENCE: Duration = Duration::from_secs(5);
+
+/// The voters once this motion has been carried out; `None` if it leaves them as they are.
+pub(super) fn next_voters(overview: &Overview, motion: &Motion) -> Option<Vec<Member>> {
+    let present = &overview.configuration.members;
+    let mut next = present.clone();
+    next.retain(|voter| Some(voter.id) != leaver(motion));
+    if let Motion::AddReplica { join, seating: Seating::Voter | Seating::Replacing(_), .. } = motion
+    {
+        next.extend(join.value.member());
+    }
+    (next != *present).then_some(next)
+}
+
+/// The replica that this motion removes or replaces.
+pub(super) fn leaver(motion: &Motion) -> Option<ReplicaId> {
+    match motion {
+        Motion::AddReplica { seating: Seating::Replacing(replica), .. }
+        | Motion::RemoveReplica { replica, .. } => Some(*replica),
+        Motion::AddReplica { .. }
+        | Motion::SetOrganization { .. }
+        | Motion::RemoveOrganization { .. }
+        | Motion::SetLimit { .. }
+        | Motion::SetOwner { .. } => None,
+    }
+}
+
+/// Refuses a change of the voters while one of them is down, unless `changed` is down itself. With one voter down, a
+/// newcomer that falls silent is enough to stop the cluster for good, since its removal needs a quorum too.
+pub(super) async fn require_live_voters(
+    client: &Client,
+    overview: &Overview,
+    changed: Option<ReplicaId>,
+) -> Result<(), Failure> {
+    let rows = client.status(SILENCE.min(client.timeout())).await?;
+    let is_up = |id| rows.iter().any(|row| row.member.id == id && can_vote(row));
+    let voters = overview.configuration.members.iter().map(|voter| voter.id);
+    refuse_beside(&voters.filter(|id| !is_up(*id)).collect::<Vec<_>>(), changed)
+}
+
+/// Verifies an evidence file, and that it accuses the replica which the motion removes.
+pub(super) fn verify_evidence(
+    genesis: &Genesis,
+    motion: &Motion,
+    evidence: &[u8],
+) -> Result<Proven, Failure> {
+    let unproven = |why: String| Failure::new(ExitCode::Error, format!("the evidence {why}"));
+    let proven = EvidenceFile::from_bytes(evidence).and_then(|file| file.verify(genesis));
+    let proven = proven.map_err(|error| unproven(format!("proves nothing: {error}")))?;
+    let culprit = proven.culprit.id;
+    if leaver(motion) != Some(culprit) {
+        return Err(unproven(format!(
+            "is against replica {culprit}, which the proposal does not remove"
+        )));
+    }
+    Ok(proven)
+}
+
+/// The consequences of a motion that its words do not show.
+pub(super) fn warnings(genesis: &Genesis, overview: &Overview, motion: &Motion) -> Vec<String> {
+    let next = next_voters(overview, motion);
+    let of_voters = next.map(|next| warnings_of_voters(genesis, overview, &next));
+    of_voters.into_iter().flatten().chain(lost_prefixes(overview, motion)).collect()
+}
+
+/// The consequences of a change from the present voters to these.
+pub(super) fn warnings_of_voters(
+    genesis: &Genesis,
+    overview: &Overview,
+    next: &[Member],
+) -> Vec<String> {
+    let present = &overview.configuration.members;
+    let mut warnings = Vec::new();
+    if !genesis.faults().replicas_may_lie() && next.len() == 2 && present.len() != 2 {
+        warnings.push(
+            "two voters tolerate no fault: if either is lost, the other can neither write nor replace it".to_owned(),
+        );
+    }
+    let is_kept = |voter: &&Member| {
+        let first = genesis.membership.member(voter.id);
+        first.is_some_and(|it| it.key == voter.key && it.client_address == voter.client_address)
+    };
+    let (before, after) =
+        (present.iter().filter(is_kept).count(), next.iter().filter(is_kept).count());
+    let needed = genesis.sizes().f_plus_one();
+    if before >= needed && after < needed {
+        warnings.push(format!(
+            "after this, fewer than {needed} replicas of the genesis keep their keys and addresses, so clients of \
+             release 0.3 and earlier stop working; upgrade them first, and give new homes a members file"
+        ));
+    }
+    warnings
+}
+
+fn lost_prefixes(overview: &Overview, motion: &Motion) -> Vec<String> {
+    let Motion::SetOrganization { name, prefixes: Some(next), .. } = motion else {
+        return Vec::new();
+    };
+    let present =
+        overview.governance.organizations.get(name).into_iter().flat_map(|it| &it.prefixes);
+    let lost = present.filter(|prefix| !next.iter().any(|kept| prefix.starts_with(kept)));
+    let warn = |prefix: &Vec<u8>| {
+        format!(
+            "{} loses the prefix {}; its writers and admins outside the new prefixes are revoked",
+            shown(name, 80),
+            shown(&String::from_utf8_lossy(prefix), 80)
+        )
+    };
+    lost.map(warn).collect()
+}
+
+fn can_vote(row: &ReplicaStatus) -> bool {
+    let idle = [ReplicaRole::Rejoining, ReplicaRole::RolledBack, ReplicaRole::Removed];
+    row.status.as_ref().is_ok_and(|status| !idle.into_iter().any(|it| status.engine.has_role(it)))
+}
+
+fn refuse_beside(down: &[ReplicaId], changed: Option<ReplicaId>) -> Result<(), Failure> {
+    match down.first() {
+        Some(first) if changed.is_none_or(|id| !down.contains(&id)) => Err(Failure::new(
+            ExitCode::Interrupted,
+            format!(
+                "replica {first} is down, so changing other voters could stop the cluster for good; start, remove or \
+                 replace it first, or add --force"
+            ),
+        )),
+        Some(_) | None => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::fixture::{add, genesis, limit, member, overview, remove};
+    use super::*;
+    use conclave_consensus::execution::governance::Organization;
+
+    #[test]
+    fn only_motions_on_voters_change_the_voters() {
+        let ids = |motion| {
+            let next = next_voters(&overview(4), &motion)?;
+            Some(next.iter().map(|voter| voter.id.0).collect::<Vec<_>>())
+        };
+        assert_eq!(ids(add(4, Seating::Voter)), Some(vec![0, 1, 2, 3, 4]));
+        assert_eq!(ids(add(4, Seating::Replacing(ReplicaId(1)))), Some(vec![0, 2, 3, 4]));
+        assert_eq!(ids(remove(3)), Some(vec![0, 1, 2]));
+        for motion in [add(4, Seating::Observer), remove(9), limit()] {
+            assert_eq!(ids(motion), None);
+        }
+    }
+
+    #[test]
+    fn beside_a_dead_voter_only_a_dead_one_may_change() {
+        let [a, b] = [ReplicaId(2), ReplicaId(3)];
+        assert!(refuse_beside(&[], None).is_ok() && refuse_beside(&[a, b], Some(b)).is_ok());
+        for changed in [None, Some(a)] {
+            assert_eq!(refuse_beside(&[b], changed).unwrap_err().code, ExitCode::Interrupted);
+        }
+    }
+
+    #[test]
+    fn two_raft_voters_get_a_warning() {
+        let raft = genesis("raft", 3);
+        assert!(warnings(&raft, &overview(3), &remove(2))[0].contains("tolerate no fault"));
+        assert!(warnings(&raft, &overview(3), &add(3, Seating::Voter)).is_empty());
+    }
+
+    #[test]
+    fn the_change_that_locks_released_clients_out_gets_a_warning_and_no_other_does() {
+        let (genesis, mut overview) = (genesis("pbft", 4), overview(4));
+        let mut warned = Vec::new();
+        for id in 0..4 {
+            let motion = add(4 + id, Seating::Replacing(ReplicaId(id.into())));
+            warned.push(warnings(&genesis, &overview, &motion).len());
+            overview.configuration.members[usize::from(id)] = member(4 + id);
+        }
+        assert_eq!(warned, [0, 0, 1, 0]);
+    }
+
+    #[test]
+    fn a_prefix_that_an_organization_loses_gets_a_warning() {
+        let mut overview = overview(4);
+        let prefixes = vec![b"a/x".to_vec(), b"b/".to_vec()];
+        let organization = Organization { prefixes, quota: 1, owner: None };
+        overview.governance.organizations.insert("acme".to_owned(), organization);
+        let (name, prefixes) = ("acme".to_owned(), Some(vec![b"a/".to_vec()]));
+        let motion = Motion::SetOrganization { name, prefixes, quota: None, owner: None };
+        let warnings = warnings(&genesis("pbft", 4), &overview, &motion);
+        assert!(matches!(&warnings[..], [one] if one.contains("b/")), "{warnings:?}");
+    }
+
+    #[test]
+    fn bytes_that_are_not_evidence_prove_nothing() {
+        let failure = verify_evidence(&genesis("pbft", 4), &remove(3), b"trust me").unwrap_err();
+        assert_eq!(failure.code, ExitCode::Error);
+    }
+}

@@ -1,0 +1,149 @@
+//! `conclave clients`: an organization adds and revokes its own clients, without a vote.
+
+use clap::builder::{PossibleValuesParser, TypedValueParser as _};
+use clap::{Args, Subcommand};
+use conclave_config::genesis::role_name;
+use conclave_config::{ExitCode, join_file};
+use conclave_consensus::common::membership::Role;
+use conclave_consensus::execution::governance::{ClientRow, Denial, Operation};
+use conclave_crypto::PublicKey;
+use serde_json::{Map, Value, json};
+use std::path::PathBuf;
+
+use super::ask;
+use super::decision::{Decision, decide};
+use crate::cli::common::{Common, closing};
+use crate::cli::output::{Failure, Format, Table, print_json};
+use crate::cli::receipt_file::ReceiptTo;
+use crate::client::Client;
+use crate::text::insert_bytes;
+
+const ROLES: [Role; 3] = [Role::Admin, Role::Writer, Role::Reader];
+/// The digits of the key that added a client, in a table.
+const ADDED_BY_DIGITS: usize = 16;
+
+/// Arguments of `clients`.
+#[derive(Debug, Args)]
+pub(in crate::cli) struct Clients {
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Debug, Subcommand)]
+enum Action {
+    /// Lists the clients of all organizations
+    List(List),
+    /// Registers a client of this admin's or owner's organization
+    Add(Add),
+    /// Revokes a client of this admin's or owner's organization
+    Remove(Remove),
+}
+
+#[derive(Debug, Args)]
+struct List {
+    /// Lists only the clients of this organization
+    #[arg(long, value_name = "NAME")]
+    organization: Option<String>,
+}
+
+#[derive(Debug, Args)]
+struct Add {
+    /// The client's join file, which `conclave init` has made
+    file: PathBuf,
+    /// Its permissions; only an owner adds an admin
+    #[arg(long, value_name = "ROLE", value_parser = PossibleValuesParser::new(ROLES.map(role_name)).map(role))]
+    role: Role,
+    /// The keys that it may write start with this; required unless it is a reader
+    #[arg(long, value_name = "PREFIX", required_if_eq_any = [("role", "admin"), ("role", "writer")])]
+    prefix: Option<String>,
+    #[command(flatten)]
+    receipt: ReceiptTo,
+}
+
+#[derive(Debug, Args)]
+struct Remove {
+    /// The client's public key, or its first digits
+    key: String,
+    /// Also revokes the clients that this key added, even if it was revoked before
+    #[arg(long)]
+    with_added: bool,
+    #[command(flatten)]
+    receipt: ReceiptTo,
+}
+
+impl Clients {
+    pub(in crate::cli) async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
+        match self.action {
+            Action::List(list) => list.run(common).await,
+            Action::Add(Add { file, role, prefix, receipt }) => {
+                let (join, prefix) =
+                    (join_file::load(file)?, prefix.unwrap_or_default().into_bytes());
+                let operation = Operation::AddClient { join, role, prefix };
+                decide(common, &receipt, async |_, _| Ok(Decision::of(operation))).await
+            }
+            Action::Remove(Remove { key, with_added, receipt }) => {
+                decide(common, &receipt, async |client, _| {
+                    let key = resolve(client, &key).await?;
+                    Ok(Decision::of(Operation::RemoveClient { key, with_added }))
+                })
+                .await
+            }
+        }
+    }
+}
+
+impl List {
+    async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
+        let only = self.organization.as_deref().map(join_file::organization_name).transpose()?;
+        let client = common.connect()?;
+        let mut rows = closing(&client, ask::clients(&client)).await?;
+        rows.retain(|row| only.as_ref().is_none_or(|name| row.entry.organization == *name));
+        rows.sort_by(|a, b| a.entry.organization.cmp(&b.entry.organization));
+        match common.format(Format::Table) {
+            Format::Json => print_json(&rows.iter().map(as_json).collect())?,
+            Format::Simple | Format::Table => table(&rows).print()?,
+        }
+        Ok(ExitCode::Ok)
+    }
+}
+
+fn role(name: String) -> Role {
+    ROLES.into_iter().find(|role| role_name(*role) == name).unwrap_or(Role::Reader)
+}
+
+/// The key that begins with these digits, among the clients and the keys that added them.
+async fn resolve(client: &Client, digits: &str) -> Result<PublicKey, Failure> {
+    if let Ok(key) = digits.parse() {
+        return Ok(key);
+    }
+    let rows = ask::clients(client).await?;
+    let keys = rows.iter().flat_map(|row| row.added_by.into_iter().chain([row.entry.key]));
+    let keys: std::collections::BTreeSet<PublicKey> = keys.collect();
+    let found = ask::unique("key", digits, keys.into_iter(), ToString::to_string)?;
+    found.ok_or_else(|| ask::denied(&Denial::UnknownClient))
+}
+
+fn as_json(ClientRow { entry, added_by }: &ClientRow) -> Value {
+    let mut object = Map::new();
+    object.insert("key".into(), json!(entry.key));
+    object.insert("organization".into(), json!(entry.organization));
+    object.insert("role".into(), json!(role_name(entry.role)));
+    insert_bytes(&mut object, "prefix", &entry.prefix);
+    object.insert("added_by".into(), json!(added_by));
+    object.into()
+}
+
+fn table(rows: &[ClientRow]) -> Table {
+    let mut table = Table::new(&["organization", "role", "prefix", "key", "added by"]);
+    for ClientRow { entry, added_by } in rows {
+        let added_by = added_by.map(|key| key.to_string().chars().take(ADDED_BY_DIGITS).collect());
+        table.row([
+            entry.organization.clone(),
+            role_name(entry.role).to_owned(),
+            format!("\"{}\"", String::from_utf8_lossy(&entry.prefix)),
+            entry.key.to_string(),
+            added_by.unwrap_or_else(|| "the genesis".to_owned()),
+        ]);
+    }
+    table
+}

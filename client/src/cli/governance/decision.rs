@@ -1,0 +1,101 @@
+//! The steps that every deciding command shares: open the receipt's file, send, write the receipt, print the result.
+
+use conclave_config::ExitCode;
+use conclave_consensus::execution::governance::{Operation, Overview, Reply};
+use serde_json::{Value, json};
+
+use super::vote::Vote;
+use super::{ask, report};
+use crate::cli::common::{Common, closing};
+use crate::cli::output::{Failure, Format, note, print, print_json, printable, warn};
+use crate::cli::receipt_file::ReceiptTo;
+use crate::client::Client;
+
+/// An operation to send, with what it does in words.
+pub(super) struct Decision {
+    operation: Operation,
+    subject: String,
+}
+
+impl Decision {
+    /// An operation that says itself what it does.
+    pub(super) fn of(operation: Operation) -> Self {
+        Self { subject: operation.to_string(), operation }
+    }
+
+    /// A vote for a motion. This prints what the evidence proves, and the warnings.
+    pub(super) fn of_vote(vote: Vote, subject: String) -> Self {
+        if let Some(proven) = &vote.proven {
+            let (id, name) = (proven.culprit.id, printable(&proven.culprit.organization));
+            note(&format!(
+                "verified the evidence: replica {id} of {name} signed {}",
+                proven.accusation
+            ));
+        }
+        vote.warnings.iter().for_each(|warning| warn(warning));
+        Self { operation: vote.operation, subject }
+    }
+}
+
+/// Sends the decision that `prepare` makes of the cluster's overview, and prints its result.
+pub(super) async fn decide(
+    common: &Common,
+    receipt: &ReceiptTo,
+    prepare: impl AsyncFnOnce(&Client, &Overview) -> Result<Decision, Failure>,
+) -> Result<ExitCode, Failure> {
+    let client = common.connect_for(receipt)?;
+    let receipt = receipt.open(client.genesis()).await?;
+    let sent = async {
+        let decision = prepare(&client, &ask::overview(&client).await?).await?;
+        common.writes();
+        let governed = ask::send(&client, &decision.operation).await?;
+        common.written(governed.height.0);
+        Ok::<_, Failure>((decision, governed))
+    };
+    let (decision, governed) = closing(&client, sent).await?;
+    let printed = !receipt.takes_stdout();
+    receipt.write_text(governed.receipt()).await?;
+    if printed {
+        match common.format(Format::Simple) {
+            Format::Json => print_json(&as_json(&decision, &governed.reply, governed.height.0))?,
+            Format::Simple | Format::Table => print_words(&decision, &governed.reply)?,
+        }
+    }
+    Ok(ExitCode::Ok)
+}
+
+fn as_json(decision: &Decision, reply: &Reply, height: u64) -> Value {
+    let mut object = json!({"decision": decision.subject, "height": height});
+    if let Reply::Voted { proposal, votes, quorum } = reply {
+        object["id"] = json!(proposal);
+        object["votes"] = json!(votes);
+        object["quorum"] = json!(quorum);
+        object["passed"] = json!(votes >= quorum);
+    }
+    if let Reply::Removed(keys) = reply {
+        object["revoked"] = json!(keys);
+    }
+    object
+}
+
+fn print_words(Decision { operation, subject }: &Decision, reply: &Reply) -> Result<(), Failure> {
+    if let Reply::Removed(keys) = reply {
+        return keys.iter().try_for_each(|key| print(format!("revoked {key}\n").as_bytes()));
+    }
+    let Reply::Voted { proposal, votes, quorum } = reply else {
+        return print(format!("OK: {subject}\n").as_bytes());
+    };
+    let id = report::short(proposal);
+    let state = if votes >= quorum {
+        format!("passed with {votes} of {quorum} required votes")
+    } else {
+        format!("{votes} of {quorum} required votes; other owners vote with: conclave approve {id}")
+    };
+    let words = format!("proposal {id}: {subject}\n{state}");
+    if matches!(operation, Operation::Propose { .. }) {
+        // Standard output has only the id, so that a script can take it.
+        note(&words);
+        return print(format!("{id}\n").as_bytes());
+    }
+    print(format!("{words}\n").as_bytes())
+}

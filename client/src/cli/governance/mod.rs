@@ -1,0 +1,25 @@
+//! The commands that change members, clients and limits.
+//!
+//! Four modules print nothing, so that a page can use them as the commands do:
+//!
+//! | module     | content                                                                   |
+//! |------------|---------------------------------------------------------------------------|
+//! | [`ask`]    | reads the overview and the clients, and sends a decision                  |
+//! | [`report`] | says what a proposal does, who has voted, and what passed changes wait for |
+//! | [`checks`] | the precautions that execution cannot take: dead voters, evidence, warnings |
+//! | [`vote`]   | proposes and approves, with these precautions                             |
+//!
+//! Each of the others has a command or two.
+
+pub(super) mod ask;
+mod checks;
+pub(super) mod clients;
+mod decision;
+#[cfg(test)]
+mod fixture;
+pub(super) mod proposals;
+pub(super) mod propose;
+pub(super) mod replica;
+pub(super) mod report;
+pub(super) mod settings;
+pub(super) mod vote;

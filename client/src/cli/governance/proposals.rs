@@ -1,0 +1,143 @@
+//! `conclave proposals`, `approve` and `withdraw`.
+
+use clap::Args;
+use conclave_config::ExitCode;
+use conclave_consensus::common::membership::Genesis;
+use conclave_consensus::execution::governance::{Operation, Overview};
+use serde_json::json;
+use std::time::Duration;
+use tokio::time::Instant;
+
+use super::decision::{Decision, decide};
+use super::{ask, report, vote};
+use crate::cli::common::{Common, closing};
+use crate::cli::output::{Failure, Format, print, print_json};
+use crate::cli::receipt_file::ReceiptTo;
+use crate::client::Client;
+
+/// The first pause between two reads of `--wait`. It doubles, because with PBFT each read adds a block.
+const FIRST_PAUSE: Duration = Duration::from_millis(100);
+const PAUSE_MAX: Duration = Duration::from_secs(2);
+
+/// Arguments of `proposals`.
+#[derive(Debug, Args)]
+pub(in crate::cli) struct Proposals {
+    /// Also lists the latest closed proposals
+    #[arg(long)]
+    all: bool,
+    /// Prints only the ids of the open proposals for which this owner has not voted
+    #[arg(long, conflicts_with = "all")]
+    ids: bool,
+    /// First waits until every passed change has taken effect; exits 5 if that takes longer than the timeout
+    #[arg(long)]
+    wait: bool,
+}
+
+/// Arguments of `approve`.
+#[derive(Debug, Args)]
+pub(in crate::cli) struct Approve {
+    /// The proposal's id, or its first digits
+    id: String,
+    /// Votes for a change of the voters even while another voter is down
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    receipt: ReceiptTo,
+}
+
+/// Arguments of `withdraw`.
+#[derive(Debug, Args)]
+pub(in crate::cli) struct Withdraw {
+    /// The proposal's id, or its first digits
+    id: String,
+    #[command(flatten)]
+    receipt: ReceiptTo,
+}
+
+impl Proposals {
+    pub(in crate::cli) async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
+        let own = common.home()?.key.public();
+        let client = common.connect()?;
+        let overview = closing(&client, self.read(&client)).await?;
+        let format = common.format(Format::Simple);
+        if !self.ids {
+            return self.print(client.genesis(), &overview, format).map(|()| ExitCode::Ok);
+        }
+        let open = overview.governance.proposals.iter();
+        let ids: Vec<_> = open.filter(|it| !it.approvals.contains(&own)).map(|it| it.id).collect();
+        match format {
+            Format::Json => print_json(&json!(ids))?,
+            Format::Simple | Format::Table => {
+                ids.iter().try_for_each(|id| print(format!("{id}\n").as_bytes()))?;
+            }
+        }
+        Ok(ExitCode::Ok)
+    }
+
+    async fn read(&self, client: &Client) -> Result<Overview, Failure> {
+        let (deadline, mut pause) = (Instant::now() + client.timeout(), FIRST_PAUSE);
+        loop {
+            let overview = ask::overview(client).await?;
+            let Some(first) = report::waiting(&overview).into_iter().find(|_| self.wait) else {
+                return Ok(overview);
+            };
+            if Instant::now() >= deadline {
+                let message =
+                    format!("the change to {} still waits for {}", first.change, first.waits_for);
+                return Err(Failure::new(ExitCode::Interrupted, message));
+            }
+            tokio::time::sleep_until(deadline.min(Instant::now() + pause)).await;
+            pause = PAUSE_MAX.min(2 * pause);
+        }
+    }
+
+    fn print(&self, genesis: &Genesis, overview: &Overview, format: Format) -> Result<(), Failure> {
+        let state = &overview.governance;
+        let open: Vec<_> =
+            state.proposals.iter().map(|it| report::open(genesis, overview, it)).collect();
+        let closed: Vec<_> = state.closed.iter().filter(|_| self.all).map(report::closed).collect();
+        let (waiting, notices) = (report::waiting(overview), report::owner_notices(overview));
+        if format == Format::Json {
+            let sizes = report::sizes(genesis, overview);
+            return print_json(&json!({
+                "epoch": overview.epoch,
+                "cluster_version": overview.configuration.version,
+                "n": sizes.n(),
+                "f": sizes.f(),
+                "quorum": sizes.quorum(),
+                "proposals": open,
+                "waiting": waiting,
+                "owner_notices": notices,
+                "closed": closed,
+            }));
+        }
+        let mut parts: Vec<String> = open.iter().map(ToString::to_string).collect();
+        if parts.is_empty() {
+            parts.push("No proposal is open.\n".to_owned());
+        }
+        parts.extend(waiting.iter().chain(&notices).map(ToString::to_string));
+        parts
+            .extend((!closed.is_empty()).then(|| closed.iter().map(ToString::to_string).collect()));
+        print(parts.join("\n").as_bytes())
+    }
+}
+
+impl Approve {
+    pub(in crate::cli) async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
+        decide(common, &self.receipt, async |client, overview| {
+            let proposal = ask::open_proposal(overview, &self.id)?;
+            let vote = vote::approval(client, overview, proposal, self.force).await?;
+            Ok(Decision::of_vote(vote, proposal.motion.to_string()))
+        })
+        .await
+    }
+}
+
+impl Withdraw {
+    pub(in crate::cli) async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
+        decide(common, &self.receipt, async |_, overview| {
+            Ok(Decision::of(Operation::Withdraw(ask::open_proposal(overview, &self.id)?.id)))
+        })
+        .await
+    }
+}

@@ -1,0 +1,196 @@
+//! `conclave propose`.
+
+use clap::{Args, Subcommand};
+use conclave_config::{ExitCode, join_file};
+use conclave_consensus::common::types::ReplicaId;
+use conclave_consensus::execution::governance::{Motion, Seating};
+use std::path::PathBuf;
+
+use super::decision::{Decision, decide};
+use super::settings::parse_limit;
+use super::vote;
+use crate::cli::common::{Common, read_file};
+use crate::cli::output::Failure;
+use crate::cli::receipt_file::ReceiptTo;
+
+/// Arguments of `propose`.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+--home is an owner's home. The proposal begins with this owner's vote, and passes with the votes of a quorum of the \
+replicas. Standard output gets its id.")]
+pub(in crate::cli) struct Propose {
+    #[command(subcommand)]
+    subject: Subject,
+}
+
+#[derive(Debug, Subcommand)]
+enum Subject {
+    /// Admits a replica, which votes once it has fetched the ledger
+    AddReplica(AddReplica),
+    /// Removes a voter, a learner or an observer for good
+    RemoveReplica(RemoveReplica),
+    /// Admits an organization, or changes its prefixes, quota or owner
+    Organization(Organization),
+    /// Removes an organization that has no replicas, with all its clients
+    RemoveOrganization(RemoveOrganization),
+    /// Changes a limit
+    Limit(Limit),
+    /// Gives a replica another owner
+    Owner(Owner),
+}
+
+#[derive(Debug, Args)]
+struct AddReplica {
+    /// The join file that `conclave-node init --join` has made
+    file: PathBuf,
+    /// The voter that is removed when the new replica is ready
+    #[arg(long, value_name = "ID")]
+    replaces: Option<u16>,
+    /// The replica holds and checks the ledger, and never votes
+    #[arg(long, conflicts_with = "replaces")]
+    observer: bool,
+    /// An evidence file against the replaced replica
+    #[arg(long, value_name = "FILE", requires = "replaces")]
+    evidence: Option<PathBuf>,
+    #[command(flatten)]
+    risks: Risks,
+    #[command(flatten)]
+    receipt: ReceiptTo,
+}
+
+#[derive(Debug, Args)]
+struct RemoveReplica {
+    /// The replica
+    id: u16,
+    /// An evidence file against it
+    #[arg(long, value_name = "FILE")]
+    evidence: Option<PathBuf>,
+    #[command(flatten)]
+    risks: Risks,
+    #[command(flatten)]
+    receipt: ReceiptTo,
+}
+
+#[derive(Debug, Args)]
+struct Risks {
+    /// Says in the proposal that one organization may then run more voters than may be faulty
+    #[arg(long)]
+    allow_concentration: bool,
+    /// Proposes even while another voter is down
+    #[arg(long)]
+    force: bool,
+}
+
+#[derive(Debug, Args)]
+struct Organization {
+    /// Its name
+    name: String,
+    /// A prefix under which its clients may write; repeat it for several. They replace the present ones
+    #[arg(long, value_name = "PREFIX")]
+    prefix: Vec<String>,
+    /// Takes all its prefixes away, so that only its readers remain
+    #[arg(long, conflicts_with = "prefix")]
+    no_prefix: bool,
+    /// The most clients that it may have
+    #[arg(long, value_name = "N")]
+    quota: Option<u32>,
+    /// The join file of a key that manages its clients, and has no vote
+    #[arg(long, value_name = "FILE")]
+    owner: Option<PathBuf>,
+    #[command(flatten)]
+    receipt: ReceiptTo,
+}
+
+#[derive(Debug, Args)]
+struct RemoveOrganization {
+    /// Its name, which can never be used again
+    name: String,
+    #[command(flatten)]
+    receipt: ReceiptTo,
+}
+
+#[derive(Debug, Args)]
+struct Limit {
+    /// The limit, as `conclave limits` names it, and its next value
+    #[arg(value_name = "NAME=VALUE")]
+    setting: String,
+    #[command(flatten)]
+    receipt: ReceiptTo,
+}
+
+#[derive(Debug, Args)]
+struct Owner {
+    /// The replica
+    id: u16,
+    /// The join file of its next owner, which `conclave init` has made
+    file: PathBuf,
+    #[command(flatten)]
+    receipt: ReceiptTo,
+}
+
+impl Propose {
+    pub(in crate::cli) async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
+        let motion = self.subject.motion()?;
+        let (receipt, evidence, force) = match self.subject {
+            Subject::AddReplica(AddReplica { receipt, evidence, risks, .. })
+            | Subject::RemoveReplica(RemoveReplica { receipt, evidence, risks, .. }) => {
+                (receipt, evidence, risks.force)
+            }
+            Subject::Organization(Organization { receipt, .. })
+            | Subject::RemoveOrganization(RemoveOrganization { receipt, .. })
+            | Subject::Limit(Limit { receipt, .. })
+            | Subject::Owner(Owner { receipt, .. }) => (receipt, None, false),
+        };
+        let evidence = match evidence {
+            Some(path) => Some(read_file("evidence", path).await?),
+            None => None,
+        };
+        decide(common, &receipt, async |client, overview| {
+            let subject = motion.to_string();
+            let vote = vote::proposal(client, overview, (motion, evidence), force).await?;
+            Ok(Decision::of_vote(vote, subject))
+        })
+        .await
+    }
+}
+
+impl Subject {
+    fn motion(&self) -> Result<Motion, Failure> {
+        Ok(match self {
+            Self::AddReplica(add) => Motion::AddReplica {
+                join: join_file::load(&add.file)?,
+                seating: match add.replaces {
+                    Some(id) => Seating::Replacing(ReplicaId(id)),
+                    None if add.observer => Seating::Observer,
+                    None => Seating::Voter,
+                },
+                concentrates: add.risks.allow_concentration,
+            },
+            Self::RemoveReplica(remove) => Motion::RemoveReplica {
+                replica: ReplicaId(remove.id),
+                concentrates: remove.risks.allow_concentration,
+            },
+            Self::Organization(Organization { name, prefix, no_prefix, quota, owner, .. }) => {
+                let prefixes = prefix.iter().map(|prefix| prefix.clone().into_bytes());
+                Motion::SetOrganization {
+                    name: join_file::organization_name(name)?,
+                    prefixes: (*no_prefix || !prefix.is_empty()).then(|| prefixes.collect()),
+                    quota: *quota,
+                    owner: owner.as_ref().map(join_file::load).transpose()?,
+                }
+            }
+            Self::RemoveOrganization(RemoveOrganization { name, .. }) => {
+                // Execution accepts more names than the commands do, and each of them must be removable.
+                let name = join_file::organization_name(name).unwrap_or_else(|_| name.clone());
+                Motion::RemoveOrganization { name }
+            }
+            Self::Limit(Limit { setting, .. }) => {
+                let (limit, value) = parse_limit(setting)?;
+                Motion::SetLimit { name: limit.key.to_owned(), value }
+            }
+            Self::Owner(Owner { id, file, .. }) => {
+                Motion::SetOwner { replica: ReplicaId(*id), owner: join_file::load(file)? }
+            }
+        })
+    }
+}

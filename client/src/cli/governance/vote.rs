@@ -1,0 +1,75 @@
+//! Proposing and approving. Each takes two steps, so that the owner can read the warnings before the vote is sent.
+
+use conclave_consensus::agreement::evidence::Proven;
+use conclave_consensus::execution::governance::{
+    EVIDENCE_BYTES_MAX, Motion, Operation, Overview, Proposal, Reply,
+};
+
+use super::{ask, checks};
+use crate::cli::common::require_proofs;
+use crate::cli::output::Failure;
+use crate::client::Client;
+
+/// A vote that has passed the precautions, and is ready for [`ask::send`].
+pub(in crate::cli) struct Vote {
+    pub(in crate::cli) operation: Operation,
+    /// The fault that the proposal's evidence proves, if it has any.
+    pub(in crate::cli) proven: Option<Proven>,
+    /// The consequences that the motion's words do not show.
+    pub(in crate::cli) warnings: Vec<String>,
+}
+
+/// Prepares a proposal. With `force` it may change the voters while one of them is down.
+pub(in crate::cli) async fn proposal(
+    client: &Client,
+    overview: &Overview,
+    (motion, evidence): (Motion, Option<Vec<u8>>),
+    force: bool,
+) -> Result<Vote, Failure> {
+    let proven = evidence.as_ref().map(|bytes| verify(client, &motion, bytes)).transpose()?;
+    let warnings = check(client, overview, &motion, force).await?;
+    let operation = Operation::Propose { motion, evidence: evidence.unwrap_or_default() };
+    Ok(Vote { operation, proven, warnings })
+}
+
+/// Prepares the approval of an open proposal. Execution only stores evidence, so this fetches and verifies it, and
+/// `force` does not skip that.
+pub(in crate::cli) async fn approval(
+    client: &Client,
+    overview: &Overview,
+    proposal: &Proposal,
+    force: bool,
+) -> Result<Vote, Failure> {
+    let mut proven = None;
+    if proposal.has_evidence {
+        let reply = ask::send(client, &Operation::ShowEvidence(proposal.id)).await?.reply;
+        let Reply::Evidence(bytes) = reply else { return Err(ask::unexpected()) };
+        proven = Some(verify(client, &proposal.motion, &bytes)?);
+    }
+    let warnings = check(client, overview, &proposal.motion, force).await?;
+    Ok(Vote { operation: Operation::Approve(proposal.id), proven, warnings })
+}
+
+fn verify(client: &Client, motion: &Motion, evidence: &[u8]) -> Result<Proven, Failure> {
+    require_proofs(client.genesis(), "evidence")?;
+    if evidence.len() > EVIDENCE_BYTES_MAX {
+        return Err(Failure::invalid(format!(
+            "a proposal holds at most {EVIDENCE_BYTES_MAX} bytes of evidence; propose without it, and send the file to \
+             the other owners"
+        )));
+    }
+    checks::verify_evidence(client.genesis(), motion, evidence)
+}
+
+/// Returns the warnings for a motion, unless a dead voter forbids it.
+async fn check(
+    client: &Client,
+    overview: &Overview,
+    motion: &Motion,
+    force: bool,
+) -> Result<Vec<String>, Failure> {
+    if !force && checks::next_voters(overview, motion).is_some() {
+        checks::require_live_voters(client, overview, checks::leaver(motion)).await?;
+    }
+    Ok(checks::warnings(client.genesis(), overview, motion))
+}
