@@ -250,6 +250,15 @@ pub enum StepKind {
     Committed,
 }
 
+/// The step that a replica takes by a message, towards another primary or leader.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ViewStep {
+    /// The name of the message, in lower case with dashes.
+    pub message: &'static str,
+    /// The view or term to which it leads.
+    pub view: u64,
+}
+
 /// Why a replica wants to leave a view.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Reason {
@@ -729,6 +738,11 @@ pub trait Engine: Send + fmt::Display {
 
     /// The step that the sender takes by this message, for displays of the cluster's work.
     fn slot_step(_message: &Self::Message) -> Option<SlotStep> {
+        None
+    }
+
+    /// The step that the sender takes by this message towards another view, for displays of the cluster's work.
+    fn view_step(_message: &Self::Message) -> Option<ViewStep> {
         None
     }
 

@@ -148,6 +148,26 @@ pub struct StatusDetails {
     pub consents: Vec<Consent>,
     /// The learners and observers at its ledger's tip, in id order.
     pub learners: Vec<Learner>,
+    /// Puts and deletes that it executed while it noted `slots`. Only differences of this count have a meaning.
+    pub writes: Option<u64>,
+    /// The round trip to each peer that it is connected to, microseconds.
+    pub round_trip_us: BTreeMap<ReplicaId, u64>,
+    /// The last change of primary or leader that it saw since it started.
+    pub view_change: Option<ViewChangeHistory>,
+}
+
+/// A change of primary or leader, as one replica saw it. Times are microseconds since it first heard of the change.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ViewChangeHistory {
+    /// The epoch of the change.
+    pub epoch: u64,
+    /// The view or term that began.
+    pub view: u64,
+    /// The time since this replica began to vote there, milliseconds.
+    pub age_ms: u64,
+    /// For each [message](crate::agreement::engine::ViewStep::message), the replicas that sent it, and when.
+    pub steps: BTreeMap<String, BTreeMap<u16, u64>>,
 }
 
 /// The history of one slot of the log, as one replica saw it. Times are microseconds since it first heard of the slot.

@@ -34,6 +34,7 @@ pub(crate) mod slots;
 pub(crate) mod status_queue;
 pub(crate) mod verify;
 pub(crate) mod verify_queue;
+pub(crate) mod view_changes;
 pub(crate) mod waiting_reads;
 pub(crate) mod waking;
 
@@ -60,6 +61,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
+use view_changes::ViewChanges;
 
 /// Why a run of the node ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -219,6 +221,8 @@ pub struct Shared {
     pub(crate) lease: Arc<Lease>,
     /// The history of the latest slots.
     pub(crate) slots: Arc<Slots>,
+    /// The history of the last change of view.
+    pub(crate) view_changes: Arc<ViewChanges>,
     /// The comparison of clocks.
     pub(crate) clocks: Arc<Clocks>,
     /// The peers that had less than they acknowledged, as of the last tick.
@@ -367,15 +371,17 @@ impl Shared {
     pub fn status_details(&self) -> StatusDetails {
         let mut details = StatusDetails::default();
         details.not_ready = self.not_ready();
-        let connections = (self.peers)().into_iter();
-        let disconnected = connections.filter(|(_, peer)| !peer.up).map(|(id, _)| id);
-        details.disconnected = Some(disconnected.collect());
+        let (up, down): (Vec<_>, Vec<_>) = (self.peers)().into_iter().partition(|(_, it)| it.up);
+        details.disconnected = Some(down.into_iter().map(|(id, _)| id).collect());
+        details.round_trip_us = up.into_iter().map(|(id, it)| (id, it.round_trip_us)).collect();
         details.lost_entries =
             self.lost_entries.lock().unwrap_or_else(PoisonError::into_inner).clone();
         details.disk_low = self.metrics.disk.is_low();
         details.small_socket_buffers = self.small_socket_buffers;
         details.requests = Some(self.metrics.requests.get());
         details.slots = self.slots.ask();
+        details.writes = Some(self.slots.writes());
+        details.view_change = self.view_changes.last();
         details.clocks_apart = self.clocks.trouble(self.peers_up() + 1, self.quorum);
         details.clock_ahead_ms = (self.clocks.peers)();
         details.last_suspicion = self.engine().suspicion.map(|suspicion| LastSuspicion {

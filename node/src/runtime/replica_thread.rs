@@ -11,6 +11,7 @@ use super::inbox::{Inbox, Source};
 use super::lease::Lease;
 use super::slots::Slots;
 use super::verify_queue::VerifyQueue;
+use super::view_changes::ViewChanges;
 use crate::journal::JournalThread;
 use crate::metrics::{Metrics, gauge, set_total};
 use crate::transport::{Class, PeerMeshHandle};
@@ -45,6 +46,7 @@ pub(crate) struct ReplicaThread<E: Engine> {
     pub failure: Arc<Failure>,
     pub lease: Arc<Lease>,
     pub slots: Arc<Slots>,
+    pub view_changes: Arc<ViewChanges>,
     /// How long blocks take.
     pub(crate) times: BlockTimes,
     pub clocks: Arc<Clocks>,
@@ -121,11 +123,14 @@ impl<E: Engine + 'static> ReplicaThread<E> {
         }
     }
 
-    /// Notes the step that a message takes for a slot, if it takes one; `from` is `None` for messages of this replica.
+    /// Notes the step that a message takes for a slot or a view; `from` is `None` for messages of this replica.
     fn note_step(&mut self, from: Option<ReplicaId>, message: &E::Message) {
         let step = E::slot_step(message);
         self.times.step(step.as_ref());
         self.slots.step(from, || step);
+        if let Some(step) = E::view_step(message) {
+            self.view_changes.step(from, step);
+        }
     }
 
     /// Publishes metrics and the engine's status.
@@ -133,6 +138,7 @@ impl<E: Engine + 'static> ReplicaThread<E> {
         self.slots.tick();
         self.show_lost_entries();
         let status = self.host.engine().status();
+        self.view_changes.tick(status.epoch, status.view, status.normal);
         self.metrics.view.set(gauge(status.view));
         self.metrics.stable.set(gauge(status.stable.0));
         self.metrics.pending.set(gauge(status.pending as u64));

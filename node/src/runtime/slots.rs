@@ -5,10 +5,13 @@
 
 use conclave_consensus::agreement::engine::{SlotStep, StepKind};
 use conclave_consensus::clients::client_wire::SlotHistory;
+use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::types::{ReplicaId, Sequence};
+use conclave_consensus::common::wire;
+use conclave_consensus::execution::kv::{Answer, OperationResult};
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 /// Slots that are remembered.
@@ -20,6 +23,7 @@ const WATCHED: Duration = Duration::from_secs(5);
 pub(crate) struct Slots {
     replica: ReplicaId,
     watched: AtomicBool,
+    writes: AtomicU64,
     notes: Mutex<Notes>,
 }
 
@@ -60,7 +64,12 @@ impl Notes {
 
 impl Slots {
     pub(crate) fn new(replica: ReplicaId) -> Self {
-        Self { replica, watched: AtomicBool::new(false), notes: Mutex::default() }
+        Self {
+            replica,
+            watched: AtomicBool::new(false),
+            writes: AtomicU64::new(0),
+            notes: Mutex::default(),
+        }
     }
 
     fn notes(&self) -> MutexGuard<'_, Notes> {
@@ -113,6 +122,19 @@ impl Slots {
         }
     }
 
+    /// Counts the puts and deletes in the encoded outcomes of a block.
+    pub(crate) fn count_writes<'a>(&self, outcomes: impl Iterator<Item = &'a [u8]>) {
+        if self.watched() {
+            let writes: usize = outcomes.filter_map(writes_in).sum();
+            self.writes.fetch_add(writes as u64, Ordering::Relaxed);
+        }
+    }
+
+    /// The puts and deletes that were counted.
+    pub(crate) fn writes(&self) -> u64 {
+        self.writes.load(Ordering::Relaxed)
+    }
+
     /// Returns the notes, the oldest slot first. From now on notes are taken.
     pub(crate) fn ask(&self) -> Vec<SlotHistory> {
         let mut notes = self.notes();
@@ -131,6 +153,17 @@ impl Slots {
             }
         }
     }
+}
+
+fn writes_in(outcome: &[u8]) -> Option<usize> {
+    let Outcome::Executed(answer) = wire::decode(outcome, wire::FRAME_BYTES_MAX).ok()? else {
+        return None;
+    };
+    let Answer::Done { results, .. } = Answer::decode(&answer).ok()? else { return None };
+    let is_write = |result: &&OperationResult| {
+        matches!(result, OperationResult::Put { .. } | OperationResult::Delete { deleted: true })
+    };
+    Some(results.iter().filter(is_write).count())
 }
 
 #[cfg(test)]
@@ -155,6 +188,17 @@ mod tests {
         assert_eq!((slot.sequence, slot.requests), (7, 3));
         assert!(slot.proposed.contains_key(&0) && slot.prepared.contains_key(&1));
         assert!(slot.committed.contains_key(&2) && slot.decided <= slot.executed);
+    }
+
+    #[test]
+    fn reads_do_not_count_as_writes() {
+        let results = vec![OperationResult::Put { version: 1 }, OperationResult::Get(None)];
+        let answer = wire::encode(&Answer::Done { succeeded: true, results });
+        let outcome = wire::encode(&Outcome::Executed(answer));
+        let slots = Slots::new(ReplicaId(1));
+        let _ = slots.ask();
+        slots.count_writes([outcome.as_slice(); 3].into_iter());
+        assert_eq!(slots.writes(), 3);
     }
 
     #[test]

@@ -21,6 +21,7 @@ use crate::runtime::replica_thread::ReplicaThread;
 use crate::runtime::slots::Slots;
 use crate::runtime::status_queue::{StatusQueue, StatusThread};
 use crate::runtime::verify::Verify;
+use crate::runtime::view_changes::ViewChanges;
 use crate::runtime::waiting_reads::WaitingReads;
 use crate::runtime::{Failure, Shared};
 use crate::storage::{Kind, RocksStorage};
@@ -177,6 +178,7 @@ pub(super) fn replica_thread<E: Engine + 'static>(
         failure: shared.failure.clone(),
         lease: shared.lease.clone(),
         slots: shared.slots.clone(),
+        view_changes: shared.view_changes.clone(),
         times: BlockTimes::default(),
         clocks: shared.clocks.clone(),
         lost_entries: shared.lost_entries.clone(),
@@ -292,6 +294,7 @@ pub(super) fn share(
         leadership,
         lease: Arc::new(Lease::none()),
         slots: Arc::new(Slots::new(node.id)),
+        view_changes: Arc::new(ViewChanges::new(node.id)),
         clocks,
         lost_entries: Arc::default(),
     })

@@ -78,7 +78,7 @@ use self::view_change::ViewChanges;
 use crate::agreement::checkpoint_lag::CheckpointLag;
 use crate::agreement::engine::{
     After, Committed, DecodeContext, Effect, Engine, EngineStatus, Input, JournalKey, Record,
-    Reject, SlotStep, StepKind, To, Verifier,
+    Reject, SlotStep, StepKind, To, Verifier, ViewStep,
 };
 use crate::agreement::evidence::Subject;
 use crate::agreement::requests::{Pace, RequestQueue};
@@ -434,6 +434,19 @@ impl Engine for Pbft {
 
     fn feature(message: &Message) -> Option<Feature> {
         message.needs_governance().then_some(Feature::Governance)
+    }
+
+    fn view_step(message: &Message) -> Option<ViewStep> {
+        let (message, view) = if let Message::Suspect { view, .. } = message {
+            ("suspect", view.0.saturating_add(1))
+        } else if let Message::ViewChange(change) = message {
+            ("view-change", change.value().view.0)
+        } else if let Message::NewView(new) = message {
+            ("new-view", new.value().view.0)
+        } else {
+            return None;
+        };
+        Some(ViewStep { message, view })
     }
 
     fn slot_step(message: &Message) -> Option<SlotStep> {

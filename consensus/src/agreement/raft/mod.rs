@@ -82,7 +82,7 @@ use self::proposing::{CHECKPOINTS_BEHIND_MAX, UNEXECUTED_MAX};
 use crate::agreement::checkpoint_lag::CheckpointLag;
 use crate::agreement::engine::{
     After, Committed, DecodeContext, Effect, Engine, EngineStatus, Input, JournalKey, Record,
-    Reject, ReplicaRole, SlotStep, StepKind, To, Verifier,
+    Reject, ReplicaRole, SlotStep, StepKind, To, Verifier, ViewStep,
 };
 use crate::agreement::installation::Installation;
 use crate::agreement::requests::RequestQueue;
@@ -392,6 +392,25 @@ impl Engine for Raft {
 
     fn feature(message: &Message) -> Option<Feature> {
         message.feature()
+    }
+
+    fn view_step(message: &Message) -> Option<ViewStep> {
+        let (message, view) = if let Message::PreVote { term, .. } = message {
+            ("pre-vote", term.0.saturating_add(1))
+        } else if let Message::PreVoted { term } = message {
+            ("pre-voted", term.0.saturating_add(1))
+        } else if let Message::RequestVote { term, .. } = message {
+            ("request-vote", term.0)
+        } else if let Message::Voted { term } = message {
+            ("voted", term.0)
+        } else if let Message::Append(Append { term, .. }) | Message::Heartbeat { term, .. } =
+            message
+        {
+            ("append", term.0)
+        } else {
+            return None;
+        };
+        Some(ViewStep { message, view })
     }
 
     fn slot_step(message: &Message) -> Option<SlotStep> {
