@@ -8,7 +8,7 @@ use conclave_config::Protocol;
 use conclave_config::node_config::NodeHome;
 use conclave_consensus::agreement::engine::Engine;
 use conclave_node::server::{self, EngineStart, Shutdown};
-use conclave_node::traitor::{self, Attack, lone_leader};
+use conclave_node::traitor::{self, Attack, lone_leader, lone_primary};
 use std::io::Read as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -37,6 +37,9 @@ enum Command {
         /// Attack only while this file is there, and be correct while it is not
         #[arg(long, value_name = "FILE")]
         signal: Option<PathBuf>,
+        /// Lie to clients as a replica of a Raft cluster does: confirm their writes, and tell no other replica
+        #[arg(long, conflicts_with_all = ["attack", "signal"])]
+        alone: bool,
     },
     /// The attacks
     List,
@@ -55,8 +58,8 @@ fn main() -> ExitCode {
             }
             ExitCode::SUCCESS
         }
-        Command::Start { home, stop_on_eof, attack, signal } => {
-            match start(&home, stop_on_eof, attack, signal) {
+        Command::Start { home, stop_on_eof, attack, signal, alone } => {
+            match start(&home, stop_on_eof, attack, signal, alone) {
                 Ok(()) => ExitCode::SUCCESS,
                 Err(error) => {
                     eprintln!("conclave-traitor: {error}");
@@ -72,10 +75,12 @@ fn start(
     until_eof: bool,
     attack: Attack,
     signal: Option<PathBuf>,
+    alone: bool,
 ) -> Result<(), String> {
     let home = NodeHome::load(home).map_err(|error| error.to_string())?;
     tracing_subscriber::fmt().with_writer(std::io::stderr).with_ansi(false).init();
     match home.protocol {
+        Protocol::Pbft if alone => run(home, until_eof, lone_primary::start()),
         Protocol::Pbft => run(home, until_eof, traitor::start(attack, signal)),
         Protocol::Raft => run(home, until_eof, lone_leader::start()),
     }

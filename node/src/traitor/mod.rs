@@ -7,6 +7,7 @@
 
 mod attacks;
 pub mod lone_leader;
+pub mod lone_primary;
 
 pub use attacks::{Attack, AttackContext};
 
