@@ -88,6 +88,12 @@ impl Committed {
         Some(Receipt::new(proof, links).to_json().into_bytes())
     }
 
+    /// The replicas whose attestations are in the receipt.
+    pub(crate) fn attesters(&self) -> Vec<u16> {
+        let attestations = self.proof.iter().flat_map(|proof| &proof.0.block.attestations);
+        attestations.map(|(replica, _)| replica.0).collect()
+    }
+
     /// A result without a proof, for tests of code that processes results.
     #[cfg(all(test, feature = "cli"))]
     pub(crate) fn unproven(

@@ -57,6 +57,8 @@ impl Browser {
             "--no-sandbox".to_owned(),
             "--disable-gpu".to_owned(),
             "--disable-dev-shm-usage".to_owned(),
+            "--disable-background-networking".to_owned(),
+            "--hide-scrollbars".to_owned(),
             format!("--window-size={width},{height}"),
         ];
         let wanted = json!({ "capabilities": { "alwaysMatch": {
@@ -68,6 +70,7 @@ impl Browser {
             Ok(made) => {
                 let id = made["sessionId"].as_str().expect("an id");
                 browser.session = format!("/session/{id}");
+                browser.resize(width, height);
                 Some(browser)
             }
             Err(error) => skip(&format!("the browser does not start here: {error}")),
@@ -78,6 +81,57 @@ impl Browser {
         let path = format!("{}{path}", self.session);
         exchange(&self.address, method, &path, body)
             .unwrap_or_else(|error| panic!("{path}: {error}"))
+    }
+
+    fn devtools(&self, command: &str, parameters: &Value) -> Value {
+        let body = json!({ "cmd": command, "params": parameters });
+        self.command("POST", "/goog/cdp/execute", Some(&body))
+    }
+
+    /// Gives the page exactly this size, and waits until it is drawn again.
+    pub fn resize(&self, width: u32, height: u32) {
+        let size =
+            json!({ "width": width, "height": height, "deviceScaleFactor": 1, "mobile": false });
+        self.devtools("Emulation.setDeviceMetricsOverride", &size);
+        self.run("new Promise(drawn => requestAnimationFrame(() => requestAnimationFrame(drawn)))");
+    }
+
+    /// Sets the user's preferences, such as `("prefers-reduced-motion", "reduce")`, in place of all earlier ones.
+    pub fn prefer(&self, features: &[(&str, &str)]) {
+        let feature = |(name, value): &(&str, &str)| json!({ "name": name, "value": value });
+        let features: Vec<Value> = features.iter().map(feature).collect();
+        self.devtools("Emulation.setEmulatedMedia", &json!({ "features": features }));
+    }
+
+    /// Clicks with the mouse on the first element that this selector finds, once it is shown and enabled.
+    pub fn click(&self, selector: &str) {
+        let find = json!({ "using": "css selector", "value": format!("{selector}:not([aria-disabled=true])") });
+        wait::until(&format!("a click on {selector}"), || {
+            let post = |path: &str, body| {
+                exchange(&self.address, "POST", &format!("{}{path}", self.session), Some(body))
+            };
+            let found = post("/element", &find)?;
+            let id = found
+                .as_object()
+                .and_then(|it| it.values().next()?.as_str())
+                .ok_or("no element")?;
+            post(&format!("/element/{id}/click"), &json!({})).map(drop)
+        });
+    }
+
+    /// Checks a screen of the console at the size of a phone and at 1280×720, in which the page stays, and keeps a
+    /// [screenshot](Self::screenshot) of each.
+    ///
+    /// # Panics
+    /// If texts overlap or are cut, if the page scrolls where it should not, or if the browser's console has a message.
+    pub fn inspect(&self, name: &str) {
+        for (width, height, suffix) in [(390, 844, "-phone"), (1280, 720, "")] {
+            self.resize(width, height);
+            self.screenshot(&format!("{name}{suffix}"));
+            let faults = self.value(&format!("(\n{}\n)", include_str!("layout.js")));
+            assert_eq!(faults, json!([]), "the layout of {name}{suffix}");
+        }
+        assert_eq!(self.complaints(), Vec::<String>::new(), "{name}");
     }
 
     /// Opens a page.
@@ -127,12 +181,8 @@ impl Browser {
     /// count.
     #[must_use]
     pub fn busy_seconds(&self) -> f64 {
-        let ask = |command, parameters| {
-            let body = json!({ "cmd": command, "params": parameters });
-            self.command("POST", "/goog/cdp/execute", Some(&body))
-        };
-        ask("Performance.enable", json!({ "timeDomain": "threadTicks" }));
-        let metrics = ask("Performance.getMetrics", json!({}));
+        self.devtools("Performance.enable", &json!({ "timeDomain": "threadTicks" }));
+        let metrics = self.devtools("Performance.getMetrics", &json!({}));
         let rows = metrics["metrics"].as_array().into_iter().flatten();
         let busy = rows.filter(|row| row["name"] == "TaskDuration");
         busy.filter_map(|row| row["value"].as_f64()).sum()
@@ -151,8 +201,12 @@ impl Browser {
     /// If it cannot be written.
     pub fn screenshot(&self, name: &str) {
         let Some(directory) = std::env::var_os("CONCLAVE_SCREENSHOTS") else { return };
-        let image = self.command("GET", "/screenshot", None);
-        let image = BASE64.decode(image.as_str().expect("text").as_bytes()).expect("base64");
+        let size = self.value("[innerWidth, document.documentElement.scrollHeight]");
+        let clip = json!({ "x": 0, "y": 0, "width": size[0], "height": size[1], "scale": 1 });
+        let whole = json!({ "clip": clip, "captureBeyondViewport": true });
+        let image = self.devtools("Page.captureScreenshot", &whole);
+        let image =
+            BASE64.decode(image["data"].as_str().expect("text").as_bytes()).expect("base64");
         let path = Path::new(&directory).join(format!("{name}.png"));
         std::fs::write(&path, image).expect("a directory to write to");
     }

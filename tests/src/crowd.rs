@@ -7,10 +7,14 @@ use std::net::{TcpListener, TcpStream};
 use std::thread;
 use std::time::Duration;
 
-const PAGE: &str = include_str!("../../client/src/cli/view/page.html");
+/// The directory of the page's files.
+pub const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../client/src/cli/view/page");
 
 /// Time between two pictures of the cluster that the page is sent; `conclave view` waits longer.
 const PAUSE: Duration = Duration::from_millis(100);
+
+/// The replica that does not reply.
+const SILENT: u16 = 9;
 
 /// Serves the page until the process ends, and returns its address.
 ///
@@ -30,63 +34,89 @@ pub fn serve(replicas: u16) -> String {
 }
 
 fn answer(mut stream: TcpStream, replicas: u16) -> std::io::Result<()> {
-    let mut request = String::new();
-    BufReader::new(stream.try_clone()?).read_line(&mut request)?;
-    if !request.contains("/events") {
-        let length = PAGE.len();
-        return write!(
-            stream,
-            "HTTP/1.1 200 OK\r\nContent-Type: text/html\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n{PAGE}"
-        );
-    }
+    let head: Vec<String> = BufReader::new(stream.try_clone()?)
+        .lines()
+        .map_while(Result::ok)
+        .take_while(|line| !line.is_empty())
+        .collect();
+    let path = head.first().and_then(|line| line.split(' ').nth(1)).unwrap_or_default();
+    let file = |name: &str| std::fs::read_to_string(format!("{PAGE}/{name}"));
+    let (kind, body) = match path {
+        "/events" => return send_pictures(stream, replicas),
+        "/" => ("text/html", file("index.html")?),
+        "/page/style.css" => ("text/css", file("style.css")?),
+        "/replay/block" => ("application/json", replay(replicas).to_string()),
+        _ => match path.strip_prefix("/page/").filter(|name| !name.contains('/')) {
+            Some(name) => ("text/javascript", file(name)?),
+            None => ("application/json", json!({ "error": "this cluster is made up" }).to_string()),
+        },
+    };
+    let length = body.len();
+    write!(
+        stream,
+        "HTTP/1.1 200 OK\r\nContent-Type: {kind}\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n{body}"
+    )
+}
+
+fn send_pictures(mut stream: TcpStream, replicas: u16) -> std::io::Result<()> {
     write!(
         stream,
         "HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\nConnection: close\r\n\r\n"
     )?;
     for number in 0.. {
-        write!(stream, "data: {}\n\n", picture(replicas, number))?;
+        write!(stream, "event: picture\ndata: {}\n\n", picture(replicas, number))?;
         thread::sleep(PAUSE);
     }
     Ok(())
 }
 
-/// Makes up a picture of a cluster under load: each has other blocks, and the replicas are at different heights.
+/// Makes up a picture of a cluster under load, in which replica 9 is silent and the link between 4 and 17 is broken.
+/// Its height is the picture's number.
 fn picture(replicas: u16, number: u64) -> Value {
-    let top = 1_000 + 40 * number;
-    let height = |id: u16| top - u64::from(id % 5);
     let rows = (0..replicas).map(|id| {
         json!({
-            "replica": id,
+            "id": id,
             "organization": format!("Cooperative Bank of the Southern Provinces {id}"),
+            "state": if id == SILENT { "silent" } else { "voting" },
             "role": if id == 0 { "primary" } else { "backup" },
-            "normal": true,
-            "view": 3,
-            "height": height(id),
-            "requests": 17 * top,
-        })
-    });
-    let votes: BTreeMap<u16, u64> = (0..replicas).map(|id| (id, 1_000 + u64::from(id))).collect();
-    let blocks = (top - 23..=top).map(|sequence| {
-        let reached = (0..replicas).map(|id| if height(id) >= sequence { 4 } else { 2 });
-        json!({
-            "sequence": sequence,
-            "reached": reached.collect::<Vec<_>>(),
-            "steps": {
-                "sequence": sequence, "requests": 17, "proposed": { "0": 0 }, "prepared": votes, "committed": votes,
-                "decided": 9_000, "executed": 9_500,
-            },
+            "unlinked": if [4, 17].contains(&id) { vec![21 - id] } else { Vec::new() },
+            "accusers": 0,
+            "writes": 40 * number + number % 3,
         })
     });
     json!({
         "name": "trade-ledger",
         "protocol": "pbft",
-        "reign": "view",
         "proves": true,
         "quorum": 2 * replicas / 3 + 1,
-        "height": top,
-        "blocks": blocks.collect::<Vec<_>>(),
+        "enough": (replicas - 1) / 3 + 1,
+        "voting": replicas - 1,
+        "takes_writes": true,
+        "primary": 0,
+        "view": 3,
+        "height": number,
         "time_ms": 1_700_000_000_000 + 100 * number,
+        "latency_us": 9_000 + 100 * (number % 7),
         "findings": [],
         "replicas": rows.collect::<Vec<_>>(),
     })
+}
+
+/// Makes up the messages of a block that the primary sent or received.
+fn replay(replicas: u16) -> Value {
+    let arrow = |message, from: u16, to: u16, sent_us: u16| {
+        let arrived_us = sent_us + 900 + 30 * (from + to);
+        json!({ "message": message, "from": from, "to": to, "sent_us": sent_us, "arrived_us": arrived_us })
+    };
+    let voting = || (0..replicas).filter(|id| *id != SILENT);
+    let arrows = voting().skip(1).flat_map(|id| {
+        let (prepared, committed) = (2_000 + 20 * id, 6_000 + 20 * id);
+        [
+            arrow("proposed", 0, id, 0),
+            arrow("prepared", id, 0, prepared),
+            arrow("committed", id, 0, committed),
+        ]
+    });
+    let voted_us: BTreeMap<u16, u16> = voting().map(|id| (id, 6_000 + 20 * id)).collect();
+    json!({ "kind": "block", "height": 7, "primary": 0, "arrows": arrows.collect::<Vec<_>>(), "voted_us": voted_us })
 }

@@ -106,7 +106,7 @@ impl Page {
     #[must_use]
     pub fn picture(&self) -> Value {
         let headers = format!("Host: {}\r\n", self.host);
-        let events = self.ask("GET", &format!("{}events", self.path), &headers, "", "\n\n");
+        let events = self.ask("GET", &format!("{}events", self.path), &headers, "", "}\n\n");
         let data = events.lines().find_map(|line| line.strip_prefix("data: ")).expect("a picture");
         serde_json::from_str(data).expect("it is JSON")
     }

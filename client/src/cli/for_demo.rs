@@ -10,7 +10,10 @@ pub use super::demo::{Demo, run_program};
 pub use super::evidence::check as check_evidence;
 pub use super::receipt::check as check_receipt;
 pub use super::view::Page;
-pub use super::view::demonstration::{Act, Ask, Board, Demonstration, Harm};
+pub use super::view::demonstration::{
+    Act, Ask, Board, Contender, Deceit, Demonstration, Exhibit, Figure, Harm, Outcome, Scene,
+    Slide, Step,
+};
 
 use std::path::PathBuf;
 
@@ -19,7 +22,12 @@ use super::import::pipeline::Imported;
 use super::output::Failure;
 use crate::client::Client;
 
-/// Imports a CSV file as `conclave import` does; `key` is the column with the key.
-pub async fn import_csv(client: &Client, file: PathBuf, key: &str) -> Result<Imported, Failure> {
-    Ok(Import::of(file, key).import(client, |_| {}).await?.imported)
+/// Imports a CSV file as `conclave import` does with `--key` and `--prefix`.
+pub async fn import_csv(
+    client: &Client,
+    file: PathBuf,
+    key: &str,
+    prefix: &str,
+) -> Result<Imported, Failure> {
+    Ok(Import::of(file, key, prefix).import(client, |_| {}).await?.imported)
 }

@@ -1,12 +1,13 @@
 //! `demo --view`: shows the story on a page, step by step, and then lets the audience break the cluster.
 
-use conclave_client::cli::for_demo::{Act, Ask, Board, Cluster, Harm, Page, find_program};
+use conclave_client::cli::for_demo::{Act, Ask, Cluster, Harm, Page, find_program};
 use conclave_client::cli::output::{Failure, print};
 use conclave_client::cli::proxy::{Link, Proxies};
 use conclave_config::ExitCode;
 use std::net::SocketAddr;
 use std::path::Path;
 
+use super::slides;
 use super::story::{ORGANIZATIONS, Story};
 use super::traitor::PROGRAM;
 
@@ -18,7 +19,7 @@ const REJOIN_INTERVAL_MS: u64 = 1_000;
 const PORTS_ABOVE: u16 = 500;
 
 /// Lines about the audience's actions that the page keeps.
-const LINES_MAX: usize = 12;
+const NEWS_MAX: usize = 3;
 
 impl Story {
     /// Shows the story on a page that this process serves, and then lets the audience break the cluster until the
@@ -29,18 +30,20 @@ impl Story {
         let homes: Vec<&Path> = cluster.nodes.iter().map(|node| node.home.as_path()).collect();
         let back = |_, front: SocketAddr| SocketAddr::new(front.ip(), front.port() + PORTS_ABOVE);
         let proxies = Proxies::before(&cluster.genesis, &homes, back)?;
+        let demonstration = self.stage.show_on_page();
         self.start(&mut cluster).await?;
+        self.traffic.start(&cluster.clients);
         print(format!("\nopen {} and press \"Next\" there\n", page.url()).as_bytes())?;
         if open && let Err(no_browser) = page.open() {
             self.stage.say(&no_browser.message)?;
         }
         let client = cluster.new_client(0)?;
-        let demonstration = self.stage.show_on_page();
         let told = async {
             let told = async {
                 self.survive(&mut cluster).await?;
                 self.compare().await?;
-                self.stage.summary()
+                self.stage.summary()?;
+                self.stage.wait_for_audience(slides::AUDIENCE).await
             };
             let told = told.await;
             if !self.stage.is_skipped() {
@@ -71,13 +74,13 @@ impl Audience {
                 self.repair(id).await?;
             }
         }
-        self.story.stage.show(|board| *board = Board::default());
+        self.story.stage.last_step(slides::AUDIENCE);
         loop {
             self.story.stage.show(|board| {
                 board.busy = false;
                 board.replicas = Some(self.harms.to_vec());
-                let old = board.lines.len().saturating_sub(LINES_MAX);
-                board.lines.drain(..old);
+                let old = board.news.len().saturating_sub(NEWS_MAX);
+                board.news.drain(..old);
             });
             let Some(ask) = self.story.stage.asked().await else { return Ok(()) };
             let Ask::Replica { id, act } = ask else { continue };
@@ -89,7 +92,12 @@ impl Audience {
                 Ok(said) => said.to_owned(),
                 Err(failure) => failure.message,
             };
-            self.story.stage.say(&format!("{}: {said}", ORGANIZATIONS[id]))?;
+            let said = format!("{}: {said}", ORGANIZATIONS[id]);
+            self.story.stage.say(&said)?;
+            // Further lines of a failure are a replica's log.
+            self.story
+                .stage
+                .show(|board| board.news.extend(said.lines().next().map(str::to_owned)));
         }
     }
 
@@ -98,16 +106,19 @@ impl Audience {
             self.repair(id).await?;
         }
         let (harm, said) = match act {
-            Act::Repair => (Harm::None, "runs as it should"),
+            Act::Repair => (Harm::None, "its replica runs as it should"),
             Act::Kill => {
                 self.cluster.nodes[id].kill();
-                (Harm::Killed, "its replica was killed with SIGKILL")
+                (Harm::Killed, "its replica was killed without warning")
             }
             Act::Cut => (Harm::Cut, "its network to the other replicas is cut"),
             Act::Wipe => (Harm::None, self.wipe(id).await?),
             Act::Flip => {
                 self.story.flip(&mut self.cluster, id).await?;
-                (Harm::None, "its ledger names the damaged block; the byte was put back")
+                (
+                    Harm::None,
+                    "the check of its ledger named the damaged block, and the byte was put back",
+                )
             }
             Act::Lie => (Harm::Lies, self.lie(id).await?),
         };
@@ -161,6 +172,8 @@ impl Audience {
             return Err(Failure::new(ExitCode::Io, format!("{PROGRAM} is not installed")));
         };
         let leads = self.cluster.primary().await? == id;
+        // While nobody writes, the others do not miss a primary that restarts.
+        let _paused = self.story.traffic.pause().await;
         let node = &mut self.cluster.nodes[id];
         node.stop().await?;
         node.use_program(&program);
@@ -168,9 +181,9 @@ impl Audience {
         node.arguments = if leads { Vec::new() } else { vec!["--attack", "checkpoints"] };
         node.start()?;
         Ok(if leads {
-            "its replica tells each of the others another batch, as soon as somebody writes"
+            "its replica now proposes different contents for one block"
         } else {
-            "its replica signs two different states for the same height"
+            "its replica now signs two different states of the ledger for one block"
         })
     }
 }

@@ -4,8 +4,10 @@
 mod audience;
 mod data;
 mod price;
+mod slides;
 mod stage;
 mod story;
+mod traffic;
 mod traitor;
 
 use conclave_client::cli::for_demo::{Demo, run_program};

@@ -1,14 +1,17 @@
 //! The last two steps of the story. The first runs the same load on two clusters, of which one tolerates lies and the
-//! other only crashes, to show what tolerating lies costs. In the second, the leader of the cluster that tolerates only
-//! crashes lies, and its clients lose writes.
+//! other only crashes, to show what tolerating lies costs. In the second, the leader of each confirms writes that it
+//! tells no other replica, and the clients of the second cluster lose them.
 
-use conclave_client::cli::for_demo::{Cluster, Shape, Writers, find_program};
+use conclave_client::cli::for_demo::{Cluster, Contender, Deceit, Shape, Writers, find_program};
 use conclave_client::cli::output::Failure;
 use conclave_client::text::thousands;
 use conclave_config::Protocol;
+use conclave_consensus::clients::client_wire::NodeStatus;
 use conclave_consensus::common::quorum::Faults;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
+use super::slides;
 use super::story::{ORGANIZATIONS, Story, count_written, wrong};
 use super::traitor::PROGRAM;
 
@@ -26,24 +29,34 @@ const ABOVE: &[u8] = b"trusted0";
 /// The most attempts to let a client write to the lying leader.
 const ATTEMPTS: usize = 3;
 
+/// The two clusters, still running, and their measurements.
+pub(super) struct Measured {
+    signed: (Cluster, Contender),
+    trusting: (Cluster, Contender),
+}
+
 impl Story {
-    /// Measures both clusters. Returns the one that tolerates only crashes, still running.
-    pub(super) async fn price(&mut self) -> Result<Cluster, Failure> {
-        self.stage.step("The same load where replicas may crash, but must not lie").await?;
-        let (signed, cluster) = self.measure(Faults::Byzantine).await?;
-        cluster.stop().await?;
-        let (trusting, cluster) = self.measure(Faults::Crash).await?;
-        self.stage.done(&format!(
+    /// Measures both clusters.
+    pub(super) async fn price(&mut self) -> Result<Measured, Failure> {
+        self.stage
+            .step(slides::PRICE, "The same load where replicas may crash, but must not lie")
+            .await?;
+        let _paused = self.traffic.pause().await;
+        let signed = self.measure(Faults::Byzantine).await?;
+        let trusting = self.measure(Faults::Crash).await?;
+        let (slower, faster) = (signed.1.writes_per_second, trusting.1.writes_per_second);
+        let result = format!(
             "one replica may lie: {} writes/s; it may only crash: {} writes/s, {:.1} times as many",
-            thousands(signed),
-            thousands(trusting),
-            trusting as f64 / signed.max(1) as f64
-        ))?;
-        Ok(cluster)
+            thousands(slower),
+            thousands(faster),
+            faster as f64 / slower.max(1) as f64
+        );
+        self.stage.done(slides::priced(vec![signed.1.clone(), trusting.1.clone()]), &result)?;
+        Ok(Measured { signed, trusting })
     }
 
-    /// Starts a cluster in which one replica may fail in this way, and measures how many writes a second it answers.
-    async fn measure(&mut self, faults: Faults) -> Result<(u64, Cluster), Failure> {
+    /// Starts a cluster in which one replica may fail in this way, and measures it under load.
+    async fn measure(&mut self, faults: Faults) -> Result<(Cluster, Contender), Failure> {
         let tolerates = |protocol: &Protocol| Faults::tolerated_by(protocol.name()) == faults;
         let protocol = Protocol::ALL.into_iter().find(tolerates).unwrap_or_default();
         let replicas = *protocol.replicas().start().max(&3);
@@ -64,9 +77,11 @@ impl Story {
         cluster.all_caught_up("the new replicas to see each other").await?;
         let load = Writers::start(&cluster.clients[1], "load/");
         tokio::time::sleep(WARM_UP).await;
+        let cpu_before_us = cpu_us(&mut cluster).await?;
         let (before, started) = (load.count(), Instant::now());
         tokio::time::sleep(MEASURED).await;
         let (written, seconds) = (load.count() - before, started.elapsed().as_secs_f64());
+        let used_us = cpu_us(&mut cluster).await?.saturating_sub(cpu_before_us);
         let answered = load.finish().await;
         if let Some(failure) = answered.failed.first() {
             return Err(wrong(format!("{} writers failed: {failure}", answered.failed.len())));
@@ -74,20 +89,84 @@ impl Story {
         let rate = (written as f64 / seconds) as u64;
         self.stage
             .say(&format!("{replicas} replicas, {protocol}: {} writes/s", thousands(rate)))?;
-        Ok((rate, cluster))
+        let contender = Contender {
+            protocol: protocol.name(),
+            tolerates_lies: faults.replicas_may_lie(),
+            replicas,
+            writes_per_second: rate,
+            latency_us: u64::try_from(answered.latency.as_micros()).unwrap_or(u64::MAX),
+            cpu_us: used_us / written.max(1) as u64,
+            deceit: None,
+        };
+        Ok((cluster, contender))
     }
 
-    /// Lets the leader of a cluster that tolerates only crashes lie to its clients, and shows how many writes are lost.
-    pub(super) async fn deceive(&mut self, mut cluster: Cluster) -> Result<(), Failure> {
-        self.stage.step("There, the replica that leads lies to its clients").await?;
-        let Some(program) = find_program(&self.binary, PROGRAM) else {
-            return self.stage.done(&format!(
-                "skipped: {PROGRAM} is missing, which is installed with conclave-node"
-            ));
+    /// Lets the leader of each cluster tell the same lie to its clients, and shows how many writes are lost.
+    pub(super) async fn deceive(&mut self, measured: Measured) -> Result<(), Failure> {
+        self.stage
+            .step(slides::DECEIT, "In both, the replica that leads lies to its clients")
+            .await?;
+        let Some(program) = find_program(&self.binary, PROGRAM) else { return self.skip_lie() };
+        let Measured { signed: (signing, mut signed), trusting: (trusted, mut trusting) } =
+            measured;
+        self.stage.say(
+            "it tells writers that their writes are safe, and no other replica what they wrote",
+        )?;
+        let resisted = self.lie_in_vain(signing, &program).await?;
+        let deceit = self.lie_unnoticed(trusted, &program).await?;
+        (signed.deceit, trusting.deceit) = (Some(resisted), Some(deceit));
+        let result = format!(
+            "{} of {} acknowledged writes are gone, and nobody noticed; where lies are tolerated none of {} was lost",
+            thousands(deceit.lost as u64),
+            thousands(deceit.confirmed as u64),
+            thousands(resisted.confirmed as u64)
+        );
+        self.stage.done(slides::deceived(vec![signed, trusting]), &result)
+    }
+
+    /// Tells the lie where clients wait for a second reply, and stops the cluster.
+    async fn lie_in_vain(
+        &mut self,
+        mut cluster: Cluster,
+        program: &Path,
+    ) -> Result<Deceit, Failure> {
+        let liar = self.traitor_leads(&mut cluster, program, &["--alone"]).await?;
+        let height = |rows: &[Option<NodeStatus>]| rows[liar].as_ref().map(|row| row.height);
+        let before = height(&cluster.status().await?);
+        let (load, started) = (Writers::start(&cluster.clients[1], PREFIX), Instant::now());
+        self.stage.waiting("32 writers wait for a second reply");
+        let replaced = |rows: &[Option<NodeStatus>]| {
+            let mut named = rows
+                .iter()
+                .flatten()
+                .filter(|row| row.engine.normal)
+                .filter_map(|row| row.engine.primary);
+            (height(rows) > before && named.any(|id| usize::from(id.0) != liar)).then_some(())
         };
+        cluster.until("the liar to confirm writes alone and to be replaced", replaced).await?;
+        let replaced_ms = u64::try_from(started.elapsed().as_millis()).ok();
+        tokio::time::sleep(DECEIVED).await;
+        let confirmed = load.finish().await.count();
+        cluster.nodes[liar].kill();
+        let kept = count_written(&cluster.clients[0], PREFIX.as_bytes(), ABOVE).await?;
+        if confirmed == 0 || kept < confirmed {
+            return Err(wrong(format!(
+                "{confirmed} writes were acknowledged and {kept} are there"
+            )));
+        }
+        cluster.stop().await?;
+        Ok(Deceit { confirmed, lost: confirmed.saturating_sub(kept), replaced_ms })
+    }
+
+    /// Tells the lie where clients trust the leader, and stops the cluster.
+    async fn lie_unnoticed(
+        &mut self,
+        mut cluster: Cluster,
+        program: &Path,
+    ) -> Result<Deceit, Failure> {
         let liar = cluster.primary().await?;
         cluster.nodes[liar].stop().await?;
-        cluster.nodes[liar].use_program(&program);
+        cluster.nodes[liar].use_program(program);
         let (mut written, mut kept) = (0, 0);
         // A client may hear of an honest leader first. It then writes there and loses nothing, so another attempt is
         // made.
@@ -105,16 +184,8 @@ impl Story {
         if lost == 0 {
             return Err(wrong(format!("all {kept} writes survived a liar that kept them")));
         }
-        self.stage.say(&format!(
-            "{} tells writers that their writes are safe, and no other replica what they wrote",
-            ORGANIZATIONS[liar],
-        ))?;
-        self.stage.done(&format!(
-            "{} of {} acknowledged writes are gone, and nobody noticed; where lies are tolerated none was lost",
-            thousands(lost as u64),
-            thousands(written as u64)
-        ))?;
-        cluster.stop().await
+        cluster.stop().await?;
+        Ok(Deceit { confirmed: written, lost, replaced_ms: None })
     }
 
     /// Starts the lying replica, writes these keys to it for a while, and kills it. Returns how many writes were
@@ -127,7 +198,7 @@ impl Story {
     ) -> Result<usize, Failure> {
         cluster.nodes[liar].start()?;
         self.stage.waiting("until the liar says that it leads");
-        let named = |row: &conclave_consensus::clients::client_wire::NodeStatus| row.engine.primary;
+        let named = |row: &NodeStatus| row.engine.primary;
         cluster
             .until("the liar to say that it leads", |rows| {
                 let leads = rows[liar].as_ref().and_then(named)?;
@@ -146,4 +217,10 @@ impl Story {
         cluster.nodes[liar].kill();
         Ok(answered.count())
     }
+}
+
+/// The CPU time that all replicas have used.
+async fn cpu_us(cluster: &mut Cluster) -> Result<u64, Failure> {
+    let sum = |rows: &[Option<NodeStatus>]| rows.iter().map(|row| Some(row.as_ref()?.cpu_us)).sum();
+    cluster.until("the status of all replicas", sum).await
 }

@@ -1,12 +1,15 @@
 //! The output of the demonstration: numbered steps, the result of each, and a table at the end.
 
-use conclave_client::cli::for_demo::{Ask, Board, Demonstration};
+use conclave_client::cli::for_demo::{Ask, Board, Demonstration, Outcome, Slide, Step};
 use conclave_client::cli::output::{Failure, Table, print};
 use conclave_config::ExitCode;
 use indicatif::{ProgressBar, ProgressStyle};
 use std::io::IsTerminal as _;
 use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, watch};
+
+/// Lines of a step that the page keeps. The audience's step has no end.
+const LINES_MAX: usize = 24;
 
 /// The story's end of the channels to the demonstration's page.
 struct Screen {
@@ -43,9 +46,9 @@ impl Stage {
     }
 
     /// Lets a page show all further output too. From now on its audience decides when each step
-    /// begins.
+    /// but the first begins. The page has one more step than the terminal, in which the audience has the buttons.
     pub(super) fn show_on_page(&mut self) -> Demonstration {
-        let (board, shown) = watch::channel(Board::default());
+        let (board, shown) = watch::channel(Board { total: self.steps + 1, ..Board::default() });
         let (asks, asked) = mpsc::channel(1);
         self.screen = Some(Screen { board, asked, skipped: false });
         Demonstration { board: shown, asked: asks }
@@ -69,14 +72,14 @@ impl Stage {
     }
 
     /// Waits until the audience wants to see this step.
-    async fn wait_for_audience(&mut self, title: &str) -> Result<(), Failure> {
-        let Some(screen) = &mut self.screen else { return Ok(()) };
+    pub(super) async fn wait_for_audience(&mut self, slide: Slide) -> Result<(), Failure> {
+        let Some(screen) = self.screen.as_mut().filter(|_| self.step > 0) else { return Ok(()) };
         // Discard buttons that were pressed during the last step.
         while screen.asked.try_recv().is_ok() {}
-        screen.board.send_modify(|board| board.next = Some(title.to_owned()));
+        screen.board.send_modify(|board| board.next = Some(slide.title));
         loop {
             match screen.asked.recv().await {
-                Some(Ask::Next) => break,
+                Some(Ask::Next) => return Ok(()),
                 Some(Ask::Skip) | None => {
                     screen.skipped = true;
                     return Err(Failure::new(ExitCode::Interrupted, "the story was skipped"));
@@ -84,25 +87,45 @@ impl Stage {
                 Some(Ask::Replica { .. }) => {}
             }
         }
-        Ok(())
     }
 
-    /// Begins a step, once the audience of the page asks for it.
-    pub(super) async fn step(&mut self, title: &str) -> Result<(), Failure> {
-        self.wait_for_audience(title).await?;
-        self.show(|board| {
-            *board = Board { title: title.to_owned(), ..Board::default() };
-        });
+    /// Begins a step, once the audience of the page asks for it. The page shows `slide`, and the terminal `title`.
+    pub(super) async fn step(&mut self, slide: Slide, title: &str) -> Result<(), Failure> {
+        self.wait_for_audience(slide).await?;
         self.step += 1;
+        self.show_step(self.step, slide);
         self.step_started = Instant::now();
         self.title = title.to_owned();
         print(format!("\n[{}/{}] {title}\n", self.step, self.steps).as_bytes())
     }
 
+    /// Begins the page's last step.
+    pub(super) fn last_step(&self, slide: Slide) {
+        self.show_step(self.steps + 1, slide);
+    }
+
+    fn show_step(&self, number: usize, slide: Slide) {
+        self.show(|board| {
+            board.next = None;
+            board.steps.push(Step { number, slide, lines: Vec::new(), outcome: None });
+        });
+    }
+
+    fn change_step(&self, change: impl FnOnce(&mut Step)) {
+        self.show(|board| {
+            if let Some(step) = board.steps.last_mut() {
+                change(step);
+            }
+        });
+    }
+
     /// Prints one line about the step.
     pub(super) fn say(&mut self, line: &str) -> Result<(), Failure> {
         self.quiet();
-        self.show(|board| board.lines.push(line.to_owned()));
+        self.change_step(|step| {
+            step.lines.push(line.to_owned());
+            step.lines.drain(..step.lines.len().saturating_sub(LINES_MAX));
+        });
         print(format!("      {line}\n").as_bytes())
     }
 
@@ -126,8 +149,9 @@ impl Stage {
         }
     }
 
-    /// Ends the step and prints its result.
-    pub(super) fn done(&mut self, result: &str) -> Result<(), Failure> {
+    /// Ends the step. The page shows `outcome`, and the terminal `result`.
+    pub(super) fn done(&mut self, outcome: Outcome, result: &str) -> Result<(), Failure> {
+        self.change_step(|step| step.outcome = Some(outcome));
         let seconds = format!("{:.1} s", self.step_started.elapsed().as_secs_f64());
         self.say(&format!("{result} ({seconds})"))?;
         self.rows.push([std::mem::take(&mut self.title), result.to_owned(), seconds]);

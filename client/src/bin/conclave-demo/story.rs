@@ -11,12 +11,16 @@ use conclave_config::{ExitCode, Protocol, genesis};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use super::data;
 use super::stage::Stage;
+use super::traffic::Traffic;
+use super::{data, slides};
 
 /// The organizations, each of which runs a replica.
 pub(super) const ORGANIZATIONS: [&str; 4] =
     ["Harbor Logistics", "Meridian Freight", "Nordsee Customs", "Atlas Marine Insurance"];
+
+/// The prefix of the imported keys.
+const RECORDS: &str = "records/";
 
 /// Records that `--fast` imports.
 const FAST_RECORDS: usize = 3_000;
@@ -34,12 +38,20 @@ pub(super) struct Story {
     pub(super) directory: PathBuf,
     fast: bool,
     pub(super) stage: Stage,
+    /// It runs only while a page tells the story.
+    pub(super) traffic: Traffic,
 }
 
 impl Story {
     pub(super) fn new(binary: &Path, directory: &Path, fast: bool) -> Self {
         let stage = Stage::new(11);
-        Self { binary: binary.to_path_buf(), directory: directory.to_path_buf(), fast, stage }
+        Self {
+            binary: binary.to_path_buf(),
+            directory: directory.to_path_buf(),
+            fast,
+            stage,
+            traffic: Traffic::default(),
+        }
     }
 
     /// Runs all steps on the terminal, and stops the clusters.
@@ -81,13 +93,16 @@ impl Story {
     /// Runs the steps with two more clusters, which show what it costs to tolerate lies, and how many writes a lying
     /// leader loses where lies are not tolerated.
     pub(super) async fn compare(&mut self) -> Result<(), Failure> {
-        let cluster = self.price().await?;
-        self.deceive(cluster).await
+        let measured = self.price().await?;
+        self.deceive(measured).await
     }
 
     pub(super) async fn start(&mut self, cluster: &mut Cluster) -> Result<(), Failure> {
         self.stage
-            .step("Four organizations start a ledger that none of them has to trust alone")
+            .step(
+                slides::START,
+                "Four organizations start a ledger that none of them has to trust alone",
+            )
             .await?;
         cluster.run()?;
         for (id, organization) in ORGANIZATIONS.iter().enumerate() {
@@ -95,30 +110,40 @@ impl Story {
         }
         self.stage.waiting("waiting until all four see each other");
         cluster.all_caught_up("the four replicas to see each other").await?;
-        self.stage.done("4 replicas agree by votes that they sign; any one of them may fail or lie")
+        self.stage.done(
+            slides::started(),
+            "4 replicas agree by votes that they sign; any one of them may fail or lie",
+        )
     }
 
     /// Imports the data; returns the key of one of its records.
     async fn import(&mut self, cluster: &mut Cluster) -> Result<String, Failure> {
-        self.stage.step("One of them imports a data set").await?;
+        self.stage.step(slides::IMPORT, "One of them imports a data set").await?;
         let records_max = self.fast.then_some(FAST_RECORDS);
         let data = data::prepare(&self.directory, records_max)
             .map_err(|error| Failure::file("write to", &self.directory, &error))?;
         self.stage.say(&data.about)?;
         let started = Instant::now();
-        let imported = import_csv(&cluster.clients[0], data.path, data.key).await?;
-        let rate = imported.records as f64 / started.elapsed().as_secs_f64();
-        self.stage.done(&format!(
-            "{} records in {} signed transactions, {rate:.0} records/s, each final and proven",
-            thousands(imported.records),
-            imported.transactions
-        ))?;
-        Ok(data.sample)
+        let imported = import_csv(&cluster.clients[0], data.path, data.key, RECORDS).await?;
+        let took = started.elapsed();
+        let rate = imported.records as f64 / took.as_secs_f64();
+        let outcome = slides::imported(ORGANIZATIONS[0], imported.records, took);
+        self.stage.done(
+            outcome,
+            &format!(
+                "{} records in {} signed transactions, {rate:.0} records/s, each final and proven",
+                thousands(imported.records),
+                imported.transactions
+            ),
+        )?;
+        Ok(format!("{RECORDS}{}", data.sample))
     }
 
     async fn read(&mut self, cluster: &Cluster, key: &str) -> Result<(), Failure> {
-        self.stage.step(&format!("Each organization reads '{key}' with a key of its own")).await?;
-        let mut answers = Vec::new();
+        self.stage
+            .step(slides::READ, &format!("Each organization reads '{key}' with a key of its own"))
+            .await?;
+        let (mut answers, mut values) = (Vec::new(), Vec::new());
         for (client, organization) in cluster.clients.iter().zip(ORGANIZATIONS) {
             let (found, committed) = client.get(key.as_bytes()).await?;
             let found =
@@ -130,16 +155,23 @@ impl Story {
                 found.version, committed.height
             ))?;
             answers.push(found);
+            values.push((organization, text));
         }
         if answers.iter().any(|answer| *answer != answers[0]) {
             return Err(wrong("the answers differ".to_owned()));
         }
-        self.stage.done("the same answer four times, each attested by 2 replicas or more")
+        self.stage.done(
+            slides::read(key, values),
+            "the same answer four times, each attested by 2 replicas or more",
+        )
     }
 
     async fn prove(&mut self, cluster: &Cluster) -> Result<(), Failure> {
         self.stage
-            .step("A receipt proves a write to anybody who has the genesis file, offline")
+            .step(
+                slides::RECEIPT,
+                "A receipt proves a write to anybody who has the genesis file, offline",
+            )
             .await?;
         let path = self.directory.join("receipt.json");
         let (_, committed) = cluster.clients[1].put(b"bill-of-lading/7", b"released").await?;
@@ -151,11 +183,9 @@ impl Story {
         let genesis = genesis::load(&cluster.genesis)?;
         let proven = check_receipt(&path, &genesis, &[])?;
         let who: Vec<&str> = proven.attested_by.iter().map(|m| m.organization.as_str()).collect();
-        self.stage.say(&format!(
-            "verified: height {}, attested by {}",
-            proven.height,
-            who.join(" and ")
-        ))?;
+        let who = who.join(" and ");
+        self.stage.say(&format!("verified: height {}, attested by {who}", proven.height))?;
+        let outcome = slides::receipt(ORGANIZATIONS[1], committed.height.0, &who);
         // Change one letter wherever the receipt has the value: as text and in hexadecimal.
         let text = String::from_utf8_lossy(&text).into_owned();
         let tampered =
@@ -169,14 +199,14 @@ impl Story {
             Err(refused) => {
                 let reason = refused.message.split_once("nothing: ").map_or("", |(_, why)| why);
                 self.stage.say(&format!("one letter changed: {reason}"))?;
-                self.stage.done("receipt verified offline; the tampered one refused")
+                self.stage.done(outcome, "receipt verified offline; the tampered one refused")
             }
         }
     }
 
     /// Kills the primary under load; returns its number.
     async fn kill_primary(&mut self, cluster: &mut Cluster) -> Result<usize, Failure> {
-        self.stage.step("The primary is killed with SIGKILL under load").await?;
+        self.stage.step(slides::KILL, "The primary is killed with SIGKILL under load").await?;
         let primary = cluster.primary().await?;
         let load = Writers::start(&cluster.clients[2], "load/");
         self.stage.waiting("32 writers at work");
@@ -216,23 +246,32 @@ impl Story {
                 answered.count()
             )));
         }
+        let outcome =
+            slides::killed(ORGANIZATIONS[primary], ORGANIZATIONS[next], pause, answered.count());
         let kept = if pause <= promised { "at most" } else { "more than the promised" };
-        self.stage.done(&format!(
-            "writes paused {:.2} s ({kept} {:.2} s); none was lost",
-            pause.as_secs_f64(),
-            promised.as_secs_f64()
-        ))?;
+        self.stage.done(
+            outcome,
+            &format!(
+                "writes paused {:.2} s ({kept} {:.2} s); none was lost",
+                pause.as_secs_f64(),
+                promised.as_secs_f64()
+            ),
+        )?;
         Ok(primary)
     }
 
     async fn restart(&mut self, cluster: &mut Cluster, killed: usize) -> Result<(), Failure> {
-        self.stage.step(&format!("{} starts its replica again", ORGANIZATIONS[killed])).await?;
+        self.stage
+            .step(slides::RESTART, &format!("{} starts its replica again", ORGANIZATIONS[killed]))
+            .await?;
         let behind = highest(&cluster.status().await?);
         let started = Instant::now();
         cluster.nodes[killed].start()?;
         self.stage.waiting("it catches up from its journal and from the others");
         let all = cluster.all_caught_up("the killed replica to catch up").await?;
-        self.stage.done(&format!(
+        let outcome =
+            slides::restarted(ORGANIZATIONS[killed], started.elapsed(), all[killed].height.0);
+        self.stage.done(outcome, &format!(
             "replica {killed} is at height {} (the others were at {behind}) after {:.1} s, as a {}",
             all[killed].height,
             started.elapsed().as_secs_f64(),
@@ -244,7 +283,7 @@ impl Story {
     async fn wipe(&mut self, cluster: &mut Cluster, killed: usize) -> Result<usize, Failure> {
         let primary = cluster.primary().await?;
         let victim = (0..4).find(|id| *id != killed && *id != primary).unwrap_or(3);
-        self.stage.step(&format!("{} loses its disk", ORGANIZATIONS[victim])).await?;
+        self.stage.step(slides::WIPE, &format!("{} loses its disk", ORGANIZATIONS[victim])).await?;
         let epoch = highest_epoch(&cluster.status().await?);
         cluster.nodes[victim].kill();
         let data = cluster.nodes[victim].data();
@@ -264,7 +303,7 @@ impl Story {
                 "replica {victim} votes again without a Rejoin: the epoch is still {now}"
             )));
         }
-        self.stage.done(&format!(
+        self.stage.done(slides::wiped(ORGANIZATIONS[victim], started.elapsed(), size), &format!(
             "state transferred and checked ({:.1} MiB on disk), rejoined in epoch {now} after {:.1} s",
             bytes_below(&data) as f64 / f64::from(1 << 20),
             started.elapsed().as_secs_f64()
@@ -277,10 +316,15 @@ impl Story {
         let victim = (0..4).find(|id| !used.contains(id) && *id != primary);
         let victim = victim.or_else(|| (0..4).find(|id| *id != primary)).unwrap_or(0);
         let organization = ORGANIZATIONS[victim];
-        self.stage.step(&format!("One byte flips on the disk of {organization}")).await?;
+        self.stage
+            .step(slides::FLIP, &format!("One byte flips on the disk of {organization}"))
+            .await?;
         let height = self.flip(cluster, victim).await?;
         cluster.all_caught_up("the repaired replica to come back").await?;
-        self.stage.done(&format!("`ledger verify` names the block of height {height}"))
+        self.stage.done(
+            slides::flipped(organization, height),
+            &format!("`ledger verify` names the block of height {height}"),
+        )
     }
 
     /// Writes a block, damages it on the disk of this replica, has `ledger verify` find the damage, and undoes it.

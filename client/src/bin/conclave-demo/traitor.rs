@@ -7,6 +7,7 @@ use conclave_config::genesis;
 use conclave_consensus::agreement::evidence::Proven;
 use std::path::Path;
 
+use super::slides;
 use super::story::{LOAD_AFTER, ORGANIZATIONS, Story, count_written, wrong};
 
 /// The program of a replica that lies; it is installed with `conclave-node`.
@@ -21,13 +22,13 @@ const ABOVE: &[u8] = b"liar0";
 
 impl Story {
     pub(super) async fn run_lying_primary(&mut self, cluster: &mut Cluster) -> Result<(), Failure> {
-        self.stage.step("The replica that leads tells each of the others another batch").await?;
-        let Some(program) = find_program(&self.binary, PROGRAM) else {
-            return self.stage.done(&format!(
-                "skipped: {PROGRAM} is missing, which is installed with conclave-node"
-            ));
-        };
-        let traitor = self.traitor_leads(cluster, &program).await?;
+        self.stage
+            .step(slides::LIE, "The replica that leads tells each of the others another batch")
+            .await?;
+        let Some(program) = find_program(&self.binary, PROGRAM) else { return self.skip_lie() };
+        let paused = self.traffic.pause().await;
+        let traitor = self.traitor_leads(cluster, &program, &[]).await?;
+        drop(paused);
         let organization = ORGANIZATIONS[traitor];
         self.stage.say(&format!("replica {traitor} ({organization}) runs a program that lies"))?;
         let load = Writers::start(&cluster.clients[(traitor + 1) % 4], PREFIX);
@@ -67,22 +68,30 @@ impl Story {
         if proven.culprit.organization != organization {
             return Err(wrong(format!("{} is accused", proven.culprit.organization)));
         }
-        self.stage.done(&format!(
+        self.stage.done(slides::lied(organization, ORGANIZATIONS[next], found, answered.count()), &format!(
             "the ledger stays right; {found} files prove to anybody with the genesis that {organization} lied"
         ))
     }
 
+    /// Ends a step that needs the program that lies, where that is not installed.
+    pub(super) fn skip_lie(&mut self) -> Result<(), Failure> {
+        let reason = format!("{PROGRAM} is missing, which is installed with conclave-node");
+        self.stage.done(slides::skipped(&reason), &format!("skipped: {reason}"))
+    }
+
     /// Replaces the leading replica by a traitor. The replica is stopped in order and while nobody writes, so that the
     /// traitor goes on leading. Returns its number.
-    async fn traitor_leads(
+    pub(super) async fn traitor_leads(
         &mut self,
         cluster: &mut Cluster,
         program: &Path,
+        arguments: &[&'static str],
     ) -> Result<usize, Failure> {
         for _ in 0..TRIES {
             let id = cluster.primary().await?;
             cluster.nodes[id].stop().await?;
             let honest = cluster.nodes[id].use_program(program);
+            cluster.nodes[id].arguments = arguments.to_vec();
             cluster.nodes[id].start()?;
             self.stage.waiting("until the traitor leads");
             cluster.all_caught_up("the traitor to be let in").await?;
@@ -91,6 +100,7 @@ impl Story {
             }
             cluster.nodes[id].stop().await?;
             cluster.nodes[id].use_program(&honest);
+            cluster.nodes[id].arguments.clear();
             cluster.nodes[id].start()?;
             cluster.all_caught_up("the replica to be itself again").await?;
         }

@@ -24,13 +24,16 @@ pub struct Writers {
 #[derive(Default)]
 struct Notes {
     stop: AtomicBool,
-    answered: Mutex<Vec<Instant>>,
+    /// When each write was answered, and how long it took.
+    answered: Mutex<Vec<(Instant, Duration)>>,
 }
 
 /// The result of a load.
 pub struct Answered {
     /// The times of the answers, in order.
     times: Vec<Instant>,
+    /// The median time that a write took.
+    pub latency: Duration,
     /// The errors of the writers that failed.
     pub failed: Vec<String>,
     /// When the writers were stopped.
@@ -51,10 +54,11 @@ impl Writers {
                         break;
                     }
                     let key = format!("{prefix}{number:08}");
+                    let began = Instant::now();
                     client.put(key.as_bytes(), b"written while replicas fail").await?;
                     let mut answered = notes.answered.lock();
                     if answered.len() < NOTES_MAX {
-                        answered.push(Instant::now());
+                        answered.push((Instant::now(), began.elapsed()));
                     }
                 }
                 Ok(())
@@ -79,9 +83,12 @@ impl Writers {
                 Err(error) => failed.push(error.to_string()),
             }
         }
-        let mut times = std::mem::take(&mut *self.notes.answered.lock());
+        let (mut times, mut took): (Vec<_>, Vec<_>) =
+            std::mem::take(&mut *self.notes.answered.lock()).into_iter().unzip();
+        took.sort_unstable();
+        let latency = took.get(took.len() / 2).copied().unwrap_or_default();
         times.sort_unstable();
-        Answered { times, failed, ended: Instant::now() }
+        Answered { times, latency, failed, ended: Instant::now() }
     }
 }
 
@@ -128,7 +135,8 @@ mod tests {
         let start = Instant::now();
         let at = |ms: u64| start + Duration::from_millis(ms);
         let times = vec![at(0), at(900), at(1000), at(1010), at(1410), at(1420)];
-        let mut answered = Answered { times, failed: Vec::new(), ended: at(9420) };
+        let mut answered =
+            Answered { times, latency: Duration::ZERO, failed: Vec::new(), ended: at(9420) };
         assert_eq!(answered.pause_after(at(1005)), Duration::from_millis(400));
         assert_eq!(answered.pause_after(at(0)), Duration::from_millis(900));
         assert_eq!(answered.pause_after(at(2000)), Duration::ZERO);

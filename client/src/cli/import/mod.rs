@@ -138,7 +138,7 @@ struct Checkpoint {
 
 impl Import {
     /// The import of a CSV file that another command starts; `key` is the column with the key.
-    pub(in crate::cli) fn of(file: PathBuf, key: &str) -> Self {
+    pub(in crate::cli) fn of(file: PathBuf, key: &str, prefix: &str) -> Self {
         Self {
             file,
             resume: false,
@@ -151,7 +151,7 @@ impl Import {
             layout: Some(Layout::Csv),
             delimiter: None,
             encoding: None,
-            prefix: None,
+            prefix: Some(prefix.to_owned()),
             batch: 200,
             name: None,
         }

@@ -1,15 +1,26 @@
-//! `conclave view`: a page on this machine that shows the cluster at work.
+//! `conclave view`: the console, a page on this machine that shows the cluster at work.
 //!
-//! | file            | what                                                    |
-//! |-----------------|---------------------------------------------------------|
-//! | `feed`          | asks the replicas, and makes one picture of the answers |
-//! | `server`        | the page and its guards                                 |
-//! | `demonstration` | the story and the buttons of `conclave demo --view`     |
-//! | `page.html`     | all that the browser runs; it loads nothing else        |
+//! | file            | what                                                            |
+//! |-----------------|-----------------------------------------------------------------|
+//! | `server`        | the guards and the list of routes                               |
+//! | `site`          | the state of the routes, and the form of their replies          |
+//! | `assets`        | embeds `page/`, which is all that the browser runs              |
+//! | `feed`          | asks the replicas while a page is open, and sends it events     |
+//! | `picture`       | combines their status for the verdict, the ring and the charts  |
+//! | `replay`        | the messages of a write, and of a change of primary             |
+//! | `timeline`      | puts these messages on one axis of time                         |
+//! | `demonstration` | the story and the buttons of `conclave demo --view`             |
+//!
+//! All signatures are checked here and none in the browser.
 
+mod assets;
 pub(in crate::cli) mod demonstration;
 mod feed;
+mod picture;
+mod replay;
 mod server;
+mod site;
+mod timeline;
 
 use clap::Args;
 use conclave_config::ExitCode;

@@ -13,32 +13,28 @@ use axum::http::header::{
 use axum::http::{HeaderValue, StatusCode};
 use axum::middleware::{self, Next};
 use axum::response::sse::{Event, KeepAlive, Sse};
-use axum::response::{Html, IntoResponse, Response};
+use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use conclave_config::ExitCode;
-use futures_util::stream::{self, Stream};
-use serde::Deserialize;
-use serde_json::{Value, json};
+use futures_util::stream::Stream;
+use serde_json::Value;
 use std::convert::Infallible;
 use std::io::{self, Write as _};
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
-use std::time::Instant;
 use tempfile::NamedTempFile;
 use tokio::net::TcpListener;
-use tokio::sync::{mpsc, watch};
 
 use super::demonstration::{Ask, Demonstration};
-use super::feed;
+use super::site::{Reply, Site};
+use super::{assets, replay};
 use crate::cli::output::Failure;
 use crate::client::Client;
 
-const PAGE: &str = include_str!("page.html");
-
-/// Scripts and styles are in the page itself, and it talks to nobody but this server.
-const POLICY: &str = "default-src 'none'; script-src 'unsafe-inline'; style-src 'unsafe-inline'; \
-     connect-src 'self'; img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
+/// The page loads nothing but its own files, and talks to nobody but this server.
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; \
+     img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
 /// A page that opens only under the address with its token.
 pub struct Page {
@@ -47,13 +43,6 @@ pub struct Page {
     token: String,
     /// The file that leads a browser to the page. It is removed when the page ends.
     redirect: OnceLock<NamedTempFile>,
-}
-
-#[derive(Clone)]
-struct Site {
-    client: Arc<Client>,
-    pictures: Arc<watch::Sender<Arc<str>>>,
-    asked: Option<mpsc::Sender<Ask>>,
 }
 
 impl Page {
@@ -116,30 +105,29 @@ impl Page {
         client: Client,
         demonstration: Option<Demonstration>,
     ) -> Result<(), Failure> {
-        let (board, asked) = match demonstration {
-            Some(Demonstration { board, asked }) => (Some(board), Some(asked)),
-            None => (None, None),
-        };
-        let site = Site {
-            client: Arc::new(client),
-            pictures: Arc::new(watch::channel(Arc::from("")).0),
-            asked,
-        };
+        let site = Site { client: Arc::new(client), feed: Arc::default(), demonstration };
         let token = &self.token;
         let router = Router::new()
-            .route(&format!("/{token}/"), get(|| async { Html(PAGE) }))
-            .route(&format!("/{token}/events"), get(events))
-            .route(&format!("/{token}/put"), post(put))
-            .route(&format!("/{token}/ask"), post(ask))
+            .route(&format!("/{token}/"), get(assets::index))
+            .nest(&format!("/{token}"), routes())
             .layer(middleware::from_fn(guard))
             .with_state(site.clone());
         tokio::select! {
             ended = async { axum::serve(self.listener, router).await } => {
                 ended.map_err(|error| Failure::new(ExitCode::Io, format!("the page stopped: {error}")))
             }
-            () = feed::run(&site.client, board.as_ref(), &site.pictures) => Ok(()),
+            () = site.feed.run(&site.client) => Ok(()),
         }
     }
+}
+
+/// Everything below the token. A screen that needs routes of its own merges them here.
+fn routes() -> Router<Site> {
+    Router::new()
+        .route("/page/{name}", get(assets::file))
+        .route("/events", get(events))
+        .route("/ask", post(ask))
+        .merge(replay::routes())
 }
 
 /// Whether a request comes from the page itself, or from a user who opens it.
@@ -175,45 +163,15 @@ async fn guard(request: Request<Body>, next: Next) -> Response {
 
 /// Sends each new picture to the browser, as long as it listens.
 async fn events(State(site): State<Site>) -> Sse<impl Stream<Item = Result<Event, Infallible>>> {
-    let stream = stream::unfold(site.pictures.subscribe(), |mut pictures| async move {
-        pictures.changed().await.ok()?;
-        let picture = pictures.borrow_and_update().to_string();
-        Some((Ok(Event::default().data(picture)), pictures))
-    });
-    Sse::new(stream).keep_alive(KeepAlive::default())
-}
-
-/// The fields of the page's form.
-#[derive(Deserialize)]
-struct Put {
-    key: String,
-    value: String,
-}
-
-/// Writes a key. Returns the height of the block with the write, and the receipt.
-async fn put(
-    State(site): State<Site>,
-    Json(Put { key, value }): Json<Put>,
-) -> Result<Json<Value>, (StatusCode, String)> {
-    let began = Instant::now();
-    match site.client.put(key.as_bytes(), value.as_bytes()).await {
-        Ok((version, committed)) => Ok(Json(json!({
-            "version": version,
-            "height": committed.height.0,
-            "ms": began.elapsed().as_secs_f64() * 1000.0,
-            "receipt": committed.receipt().and_then(|receipt| String::from_utf8(receipt).ok()),
-        }))),
-        Err(error) => Err((StatusCode::BAD_GATEWAY, error.to_string())),
-    }
+    let board = site.demonstration.map(|demonstration| demonstration.board);
+    Sse::new(site.feed.events(board)).keep_alive(KeepAlive::default())
 }
 
 /// Passes a pressed button on to the demonstration, which takes one at a time.
-async fn ask(State(site): State<Site>, Json(ask): Json<Ask>) -> StatusCode {
-    match site.asked.map(|asked| asked.try_send(ask)) {
-        None => StatusCode::NOT_FOUND,
-        Some(Ok(())) => StatusCode::ACCEPTED,
-        Some(Err(_)) => StatusCode::CONFLICT,
-    }
+async fn ask(State(site): State<Site>, Json(ask): Json<Ask>) -> Reply {
+    let demonstration = site.demonstration.ok_or("only a demonstration has buttons")?;
+    demonstration.asked.try_send(ask).map_err(|_| "the last button's work is not done yet")?;
+    Ok(Json(Value::Null))
 }
 
 #[cfg(test)]

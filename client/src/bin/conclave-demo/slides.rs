@@ -1,0 +1,265 @@
+//! The words of the story on the page. They are for people who do not run servers; the terminal's lines, which are for
+//! those who do, are folded away there. A headline has its emphasis between asterisks.
+
+use conclave_client::cli::for_demo::{Contender, Exhibit, Figure, Outcome, Scene, Slide};
+use conclave_client::text::thousands;
+use std::time::Duration;
+
+const fn slide(scene: Scene, title: &'static str, intro: &'static str) -> Slide {
+    Slide { scene, title, intro }
+}
+
+pub(super) const START: Slide =
+    slide(Scene::Block, "Four organizations start", "Each of them starts a replica of its own.");
+pub(super) const IMPORT: Slide = slide(
+    Scene::Charts,
+    "One of them imports its records",
+    "The others check and sign every block.",
+);
+pub(super) const READ: Slide = slide(
+    Scene::Exhibits,
+    "Everybody reads the same",
+    "Each organization asks with a key of its own.",
+);
+pub(super) const RECEIPT: Slide =
+    slide(Scene::Exhibits, "A receipt, and a forged one", "A receipt needs no running replica.");
+pub(super) const KILL: Slide = slide(
+    Scene::Change,
+    "The primary’s server dies",
+    "32 writers are at work, and the process that leads is killed without warning.",
+);
+pub(super) const RESTART: Slide = slide(
+    Scene::Charts,
+    "It comes back",
+    "The replica starts again and fetches what it has missed.",
+);
+pub(super) const WIPE: Slide = slide(
+    Scene::Charts,
+    "A disk is lost",
+    "One organization loses all of its data, and has no backup.",
+);
+pub(super) const FLIP: Slide =
+    slide(Scene::Exhibits, "A byte flips on a disk", "One bit of one stored block is changed.");
+pub(super) const LIE: Slide = slide(
+    Scene::Proof,
+    "The primary lies",
+    "It runs another program, which tells its partners different things.",
+);
+pub(super) const PRICE: Slide = slide(
+    Scene::Comparison,
+    "The same load, two protocols",
+    "Two new clusters start on this machine, and 32 writers load each in turn.",
+);
+pub(super) const DECEIT: Slide = slide(
+    Scene::Comparison,
+    "The same lie, two protocols",
+    "Each leader will tell writers that their writes are safe, and tell no other replica.",
+);
+pub(super) const AUDIENCE: Slide =
+    slide(Scene::Faults, "Your turn: break something", "Each button acts on a real process.");
+
+pub(super) fn started() -> Outcome {
+    outcome(
+        "Four organizations keep one ledger, and *none has to trust another*.",
+        "Each runs its own replica. A write counts only when three of them have signed it.",
+        [
+            figure("4", "replicas, one at each organization"),
+            figure("3", "signatures make a block final"),
+            figure("1", "may fail or lie without harm"),
+        ],
+    )
+}
+
+pub(super) fn imported(organization: &str, records: u64, took: Duration) -> Outcome {
+    outcome(
+        format!("{organization} imported *{} records*, and all are final.", thousands(records)),
+        "Every organization now has its own copy, and none can change it alone.",
+        [
+            proven(thousands(records), "records confirmed"),
+            figure(seconds(took), "for all of them"),
+            figure(thousands((records as f64 / took.as_secs_f64()) as u64), "records a second"),
+        ],
+    )
+}
+
+/// `values` has each organization with the value that it read.
+pub(super) fn read(key: &str, values: Vec<(&str, String)>) -> Outcome {
+    let exhibit = |(organization, value): (&str, String)| Exhibit {
+        title: organization.to_owned(),
+        text: value,
+        note: format!("The value of {key}"),
+        holds: true,
+    };
+    let figures =
+        [proven("4 of 4", "read the same value"), figure("2", "replicas signed each reply")];
+    Outcome {
+        exhibits: values.into_iter().map(exhibit).collect(),
+        ..outcome(
+            "Four organizations ask, and *all get the same answer*.",
+            "Nobody takes one replica’s word. A reply counts when two replicas sign the same.",
+            figures,
+        )
+    }
+}
+
+pub(super) fn receipt(writer: &str, height: u64, attesters: &str) -> Outcome {
+    let text = |value| format!("{writer} set bill-of-lading/7 to “{value}”.");
+    let exhibits = vec![
+        Exhibit {
+            title: "The receipt is genuine".to_owned(),
+            text: text("released"),
+            note: format!("It is in block {}, and {attesters} attest it.", thousands(height)),
+            holds: true,
+        },
+        Exhibit {
+            title: "The copy is refused".to_owned(),
+            text: text("deleased"),
+            note: "One letter was changed, so the signatures no longer match.".to_owned(),
+            holds: false,
+        },
+    ];
+    Outcome {
+        exhibits,
+        ..outcome(
+            "A receipt proves a write to anybody, and *a forgery fails*.",
+            "An auditor or a court needs only the receipt and the genesis file, which lists the members’ keys.",
+            [
+                proven("2", "replicas signed the receipt"),
+                figure("0", "replicas were asked to check it"),
+            ],
+        )
+    }
+}
+
+pub(super) fn killed(dead: &str, next: &str, pause: Duration, written: usize) -> Outcome {
+    outcome(
+        format!("{dead} died in mid-work, and *no write was lost*."),
+        format!("The others noticed its silence and let {next} lead. No person had to act."),
+        [
+            figure(seconds(pause), "writes were paused"),
+            read_back(written),
+            proven("0", "writes lost"),
+        ],
+    )
+}
+
+pub(super) fn restarted(organization: &str, took: Duration, height: u64) -> Outcome {
+    outcome(
+        format!("{organization} is back, and *caught up by itself*."),
+        "It fetched the blocks that it had missed, and checked the signatures on them.",
+        [
+            figure(seconds(took), "until it voted again"),
+            figure(thousands(height), "blocks in its ledger"),
+        ],
+    )
+}
+
+pub(super) fn wiped(organization: &str, took: Duration, bytes: u64) -> Outcome {
+    let size = format!("{:.1} MiB", bytes as f64 / f64::from(1 << 20));
+    outcome(
+        format!("{organization} lost its disk, and *needed no backup*."),
+        "It fetched the ledger from the others and checked it. Then they agreed to let it vote again.",
+        [figure(size, "of data were deleted"), figure(seconds(took), "until it voted again")],
+    )
+}
+
+pub(super) fn flipped(organization: &str, height: u64) -> Outcome {
+    let exhibits = vec![
+        Exhibit {
+            title: "Before".to_owned(),
+            text: "Every block is sound.".to_owned(),
+            note: format!("{organization} checked its whole ledger, block by block."),
+            holds: true,
+        },
+        Exhibit {
+            title: "After one bit changed".to_owned(),
+            text: format!("Block {} is damaged.", thousands(height)),
+            note: "The same check fails, and names the block.".to_owned(),
+            holds: false,
+        },
+    ];
+    Outcome {
+        exhibits,
+        ..outcome(
+            format!(
+                "One bit changed on a disk, and *the check names block {}*.",
+                thousands(height)
+            ),
+            "A failing disk and a tampering administrator are found in the same way. The bit was then put back.",
+            [figure("1", "bit was changed"), figure("3", "other copies were untouched")],
+        )
+    }
+}
+
+pub(super) fn lied(liar: &str, next: &str, holders: usize, written: usize) -> Outcome {
+    Outcome {
+        is_alarming: true,
+        ..outcome(
+            format!("*{liar} lied*, and its own signatures prove it."),
+            format!(
+                "As primary it proposed different contents for one block. The others let {next} lead."
+            ),
+            [
+                proven(holders.to_string(), "organizations hold the proof"),
+                read_back(written),
+                proven("0", "writes lost"),
+            ],
+        )
+    }
+}
+
+pub(super) fn priced(contenders: Vec<Contender>) -> Outcome {
+    Outcome {
+        contenders,
+        ..outcome(
+            "Tolerating a liar *has a price*.",
+            "Raft, which many databases use, survives crashes. PBFT also survives lies, so it signs and checks everything.",
+            [],
+        )
+    }
+}
+
+pub(super) fn deceived(contenders: Vec<Contender>) -> Outcome {
+    Outcome {
+        contenders,
+        is_alarming: true,
+        ..outcome(
+            "The leader told the same lie twice. *Only Raft lost writes.*",
+            "It told writers that their writes were safe, and told no other replica. Then the confirmed writes were read back.",
+            [],
+        )
+    }
+}
+
+pub(super) fn skipped(reason: &str) -> Outcome {
+    outcome("This step was *skipped*.", format!("{reason}."), [])
+}
+
+fn outcome(
+    headline: impl Into<String>,
+    text: impl Into<String>,
+    figures: impl Into<Vec<Figure>>,
+) -> Outcome {
+    Outcome {
+        headline: headline.into(),
+        text: text.into(),
+        figures: figures.into(),
+        ..Outcome::default()
+    }
+}
+
+fn figure(value: impl Into<String>, label: &'static str) -> Figure {
+    Figure { value: value.into(), label, is_proven: false }
+}
+
+fn proven(value: impl Into<String>, label: &'static str) -> Figure {
+    Figure { is_proven: true, ..figure(value, label) }
+}
+
+fn read_back(written: usize) -> Figure {
+    proven(thousands(written as u64), "confirmed writes read back")
+}
+
+fn seconds(time: Duration) -> String {
+    format!("{:.1} s", time.as_secs_f64())
+}

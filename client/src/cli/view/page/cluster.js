@@ -1,0 +1,57 @@
+// The screen "Cluster": the verdict, the ring, a replay, the charts and the latest blocks.
+
+import { call } from "./api.js";
+import { latencyChart, writesChart } from "./charts.js";
+import { h } from "./dom.js";
+import { legend, openDialog, verdict } from "./frame.js";
+import { replay } from "./replay.js";
+import { ring } from "./ring.js";
+import { openAdvice, sentences } from "./verdict.js";
+
+export const cluster = { id: "cluster", title: "Cluster", create };
+
+function create() {
+  let picture = null;
+  const advice = h("button", { onclick: () => openAdvice(picture) }, "What to do");
+  const head = verdict(advice, h("button.main", { id: "write", onclick: () => openForm(player.showWrite) }, "Write something"));
+  const player = replay(["block", "change"]);
+  const [upper, lower] = [[ring(), player], [writesChart(), latencyChart()]];
+  const foot = legend();
+  const row = (name, cards) => h(`.cards.${name}`, cards.map(it => it.element));
+  const element = h(".screen.cluster", head.element, row("upper", upper), row("lower", lower), foot.element);
+
+  function show(state) {
+    picture = state.picture;
+    const [headline, text] = sentences(picture);
+    head.show(headline, text);
+    advice.hidden = picture.findings.length === 0;
+    for (const part of [...upper, ...lower]) part.show(picture);
+    foot.show(picture, "conclave status");
+  }
+
+  return { element, show };
+}
+
+/** Asks for a key and a value, writes them, and passes the server's reply on. */
+function openForm(onWritten) {
+  const field = (name, more) => h("input", { name, autocomplete: "off", spellcheck: "false", ...more });
+  const key = field("key", { value: "greeting", required: true, maxlength: 4096 });
+  const value = field("value", { value: "hello" });
+  const [button, problem] = [h("button.main", "Write"), h("p.alarm", { role: "alert" })];
+  const onsubmit = async event => {
+    event.preventDefault();
+    const write = { key: key.value, value: value.value };
+    [button.disabled, button.textContent, problem.textContent] = [true, "Writing…", ""];
+    try {
+      onWritten({ ...write, ...await call("put", write) });
+      if (button.isConnected) dialog.close();
+    } catch (error) {
+      [button.disabled, button.textContent, problem.textContent] = [false, "Write", error.message];
+    }
+  };
+  const dialog = openDialog("Write something", h("form", { onsubmit },
+    h("p.soft", "This is a real write with this client’s key. The ledger keeps it for good."),
+    h("label", "Key", key), h("label", "Value", value), problem, button));
+  key.focus();
+  key.select();
+}

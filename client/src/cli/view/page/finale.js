@@ -1,0 +1,70 @@
+// The story's comparison of protocols: what each costs, and what the same lie does to each.
+
+import { h, icon, redraw } from "./dom.js";
+import { protocol } from "./protocols.js";
+import { millis, number, spelled } from "./words.js";
+
+const COSTS = [
+  { label: "Writes a second", of: it => it.writes_per_second, format: number },
+  { label: "Median latency", of: it => it.latency_us, format: us => `${millis(us)} ms` },
+  { label: "CPU for one write", of: it => it.cpu_us, format: us => `${number(us)} µs` },
+];
+
+/** The scene. */
+export function comparison() {
+  const element = h(".comparison");
+  const show = (_, { outcome }) => redraw(element, Boolean(outcome), () => {
+    const all = outcome?.contenders ?? [];
+    if (all.length === 0) return h(".card", !outcome && h("p.empty.running", "The step is running on real processes."));
+    return [h(".cards", all.map(it => column(it, all))), h(".row.moral", h("p", moral(all)), all[0].deceit && key())];
+  });
+  return { element, show };
+}
+
+function column(contender, all) {
+  const { tolerates_lies, replicas, deceit } = contender;
+  const { name } = protocol(contender.protocol);
+  const cost = ({ label, of, format }) => h(".cost", h("span.soft", label),
+    h("i", { style: { width: `${(100 * of(contender)) / Math.max(1, ...all.map(of))}%` } }), h("b", format(of(contender))));
+  return h("section.card.contender", { "aria-label": name },
+    h(".row", h("h2", name), h("span.soft", tolerates_lies ? "tolerates a liar" : "tolerates only crashes"),
+      deceit && (deceit.lost ? h("b.end.alarm", icon("warn"), " Deceived") : h("b.end.accent", icon("check"), " Safe"))),
+    deceit ? losses(deceit) : speed(contender),
+    h(".costs", h("b", "What it costs while nobody lies"),
+      h(".cost", h("span.soft", "Replicas"), h("span.row.dots", Array.from({ length: replicas }, () => h("span"))), h("b", replicas)),
+      COSTS.map(cost)));
+}
+
+const large = (tone, value, what, more) => h(".row.large", h(`span.${tone}`, number(value)), h("div", h("b", what), h(".soft", more)));
+
+function speed({ writes_per_second, tolerates_lies }) {
+  const points = tolerates_lies
+    ? [[true, "Survives a crash"], [true, "Survives a member that lies"], [true, "Gives receipts that prove a write to others"]]
+    : [[true, "Survives a crash"], [false, "Trusts every member"], [false, "Gives no receipts"]];
+  return [
+    large("accent", writes_per_second, "writes a second", "with all replicas on this machine"),
+    h("ul.points", points.map(([has, text]) => h(has ? "li.row" : "li.row.soft", icon(has ? "check" : "cross"), text))),
+  ];
+}
+
+function losses({ confirmed, lost, replaced_ms }) {
+  const percent = Math.ceil((100 * lost) / confirmed);
+  const why = lost
+    ? "Writers trusted the leader’s word alone. Their writes are gone, and nobody noticed."
+    : `Writers waited for a second signature. The others replaced the leader after ${(replaced_ms / 1000).toFixed(1)} s.`;
+  const marks = Array.from({ length: 100 }, (_, i) => (i < 100 - percent ? h("i") : icon("cross")));
+  return [
+    large(lost ? "alarm" : "accent", lost, "writes lost", `of ${number(confirmed)} confirmed`),
+    h(".waffle", { role: "img", "aria-label": `${percent} percent were lost` }, marks),
+    h("p", why),
+  ];
+}
+
+function moral(all) {
+  const [signed, trusting] = [true, false].map(lies => all.find(it => it.tolerates_lies === lies));
+  const share = Math.round(100 * (1 - signed.writes_per_second / trusting.writes_per_second));
+  const speed = share > 0 ? ` and ${share}% of the throughput` : "";
+  return `Here, surviving a liar costs ${spelled(signed.replicas - trusting.replicas)} more replica${speed}.`;
+}
+
+const key = () => h("span.row.end.soft.small.key", h("i"), "kept", icon("cross"), "lost", h("span", "Each mark is 1% of the writes."));

@@ -1,0 +1,69 @@
+// Starts the console: the tabs, the theme, and the events that keep the open screen up to date.
+//
+// A screen is an object in SCREENS, and opens at `#id` or `#id/anything`:
+//   id, title         its address and its tab
+//   exists(state)     whether it has a tab; optional
+//   create()          called when it is first opened; returns `{ element, show(state, rest) }`
+// `show` is called while the screen is open, for each event and each change of the address. `rest` is the address after
+// `#id/`, still percent-encoded. `state.picture` is made by picture.rs, and `state.board` by a demonstration.
+
+import { listen } from "./api.js";
+import { record } from "./charts.js";
+import { cluster } from "./cluster.js";
+import { fill, h, redraw } from "./dom.js";
+import { story } from "./story.js";
+import { summary } from "./verdict.js";
+import { named } from "./words.js";
+
+const SCREENS = [cluster, story];
+
+const state = { picture: null, board: null };
+const created = new Map();
+const byId = id => document.getElementById(id);
+
+function show() {
+  if (!state.picture) return;
+  const screens = SCREENS.filter(screen => screen["exists"]?.(state) ?? true);
+  const [, id, rest] = location.hash.match(/^#([^/]*)\/?(.*)/) ?? [];
+  const open = screens.find(screen => screen.id === (id ?? "story")) ?? screens[0];
+  if (!created.has(open)) created.set(open, open.create());
+  const screen = created.get(open);
+  if (!screen.element.isConnected) fill(byId("screens"), screen.element);
+  screen.show(state, rest ?? "");
+
+  const tab = it => h("a", { href: `#${it.id}`, "data-screen": it.id }, it.title);
+  redraw(byId("tabs"), screens.map(it => it.id), () => screens.map(tab));
+  for (const link of byId("tabs").querySelectorAll("a")) link.ariaCurrent = link.dataset.screen === open.id ? "page" : null;
+  byId("name").textContent = state.picture.name;
+  byId("state").textContent = summary(state.picture);
+  document.title = `${open.title} – ${state.picture.name} – Conclave`;
+}
+
+/** Adds what only a series of pictures shows: since when each replica is in its state, if the page saw it begin. */
+function onPicture(picture) {
+  const since = replica => {
+    const before = state.picture?.replicas.find(it => it.id === replica.id);
+    return before && (before.state === replica.state ? before.since_ms : picture.time_ms);
+  };
+  picture.replicas = named(picture.replicas).map(replica => ({ ...replica, since_ms: since(replica) }));
+  record(state.picture, picture);
+  state.picture = picture;
+  show();
+}
+
+function switchTheme() {
+  const { dataset } = document.documentElement;
+  const isDark = dataset.theme ? dataset.theme === "dark" : matchMedia("(prefers-color-scheme: dark)").matches;
+  dataset.theme = isDark ? "light" : "dark";
+}
+
+byId("theme").addEventListener("click", switchTheme);
+addEventListener("hashchange", show);
+listen({
+  picture: onPicture,
+  board: board => {
+    state.board = board;
+    show();
+  },
+  link: isUp => { byId("offline").hidden = isUp; },
+});

@@ -1,0 +1,46 @@
+// The words of each protocol. A phase has the name under which the server reports its messages, a plain name, the name
+// in the protocol's paper, and a caption.
+
+import { capital, spelled } from "./words.js";
+
+const phase = (message, plain, paper, caption) => ({ message, plain, paper, caption });
+
+const PROTOCOLS = {
+  pbft: {
+    name: "PBFT",
+    leader: "primary",
+    view: "view",
+    block: ({ quorum, enough }) => [
+      phase("request", "Ask", "request", "You sign the write and send it to the primary."),
+      phase("proposed", "Propose", "pre-prepare", "The primary puts the write into a block and proposes it to the others."),
+      phase("prepared", "Check", "prepare", "The others tell each other which proposal they received."),
+      phase("committed", "Decide", "commit", `Each saves the block to its disk and signs it. ${capital(spelled(quorum))} signatures make it final.`),
+      phase("reply", "Confirm", "reply", `${capital(spelled(enough))} equal replies are enough, because at most ${spelled(enough - 1)} may lie.`),
+    ],
+    change: ({ quorum }) => [
+      phase("suspect", "Complain", "suspect", "Each tells the others that the primary has failed it."),
+      phase("view-change", "Vote", "view-change", `Each signs a list of the blocks that may be final. ${capital(spelled(quorum))} lists are needed.`),
+      phase("new-view", "Take over", "new-view", "The next primary shows these lists and carries their blocks over, so none is lost."),
+    ],
+  },
+  raft: {
+    name: "Raft",
+    leader: "leader",
+    view: "term",
+    block: ({ quorum }) => [
+      phase("request", "Ask", "request", "You send the write to the leader."),
+      phase("proposed", "Copy", "append", "The leader puts the write into a block and sends it to the others."),
+      phase("committed", "Save", "appended", `Each saves the block to its disk and says so. ${capital(spelled(quorum))} copies make it final.`),
+      phase("reply", "Confirm", "reply", "The leader alone replies, and you trust it."),
+    ],
+    change: ({ quorum }) => [
+      phase("pre-vote", "Ask around", "pre-vote", "A replica that misses the leader asks whether the others would elect it."),
+      phase("pre-voted", "Agree", "pre-voted", "Those that miss the leader too say yes."),
+      phase("request-vote", "Stand", "request-vote", "The candidate begins a new term and asks for votes."),
+      phase("voted", "Vote", "voted", `Each saves its one vote to its disk and sends it. ${capital(spelled(quorum))} votes elect.`),
+      phase("append", "Take over", "append", "The new leader tells the others that it leads."),
+    ],
+  },
+};
+
+export const protocol = name => PROTOCOLS[name];

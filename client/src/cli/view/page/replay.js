@@ -1,0 +1,188 @@
+// The card that replays a block or a change of primary in slow motion, with play, step and scrub.
+
+import { call } from "./api.js";
+import { download, foreign, h, icon, onResize, redraw, svg } from "./dom.js";
+import { card } from "./frame.js";
+import { protocol } from "./protocols.js";
+import { axis, sequence } from "./sequence.js";
+import { capital, cut, duration, millis, number, spelled } from "./words.js";
+
+/** The times that a replay takes at each of its speeds. */
+const LENGTHS_MS = [8000, 16_000, 4000];
+
+/** A larger cluster has thin lanes without names. */
+const NAMED_MAX = 7;
+
+/** The time between two questions for a replay while there is none. */
+const RETRY_MS = 1500;
+
+/** The card. It shows the `kinds` "block" and "change", with a switch if it has both. */
+export function replay(kinds) {
+  const drawing = svg("svg", { role: "img" });
+  const area = h(".drawing", drawing);
+  const [names, side, caption, ticks] = [h("ol.names"), h(".side"), h("p.caption", { "aria-live": "polite" }), h(".ticks", { "aria-hidden": "true" })];
+  const scrub = h("input", { type: "range", min: 0, max: 1000, step: 5, "aria-label": "Time", oninput: () => pause(scrub.value / 1000) });
+  const run = h("button.main.run", { onclick: () => (frame ? pause(now) : play()) });
+  const speed = h("button.speed", { title: "Change the speed", onclick: () => { length = (length + 1) % LENGTHS_MS.length; draw(); } });
+  const stepper = (name, symbol, by) => h("button.icon", { "aria-label": name, onclick: () => step(by) }, icon(symbol));
+  const player = h(".player", names, area, side, caption, run, h(".scrub", scrub, ticks),
+    h(".row.steps", stepper("Step back", "prev", -1), stepper("Step forward", "next", 1), speed));
+  const empty = h("p.empty");
+  const choices = kinds.map(it => h("button", { onclick: () => choose(it) }));
+  const { element, head } = card("replay", kinds.length > 1 && h(".switch", choices), player, empty);
+
+  let picture = null, kind = kinds[0], shown = null, write = null;
+  let now = 1, frame = 0, length = 0, askedAt = -Infinity, questions = 0;
+
+  function show(next) {
+    picture = next;
+    if (!shown && !write && performance.now() - askedAt > RETRY_MS) load();
+    draw();
+  }
+
+  function choose(next) {
+    kind = next;
+    write = null;
+    begin(null);
+    load();
+  }
+
+  async function load() {
+    const question = ++questions;
+    askedAt = Infinity;
+    const found = await call(`replay/${kind}`).catch(() => null);
+    askedAt = performance.now();
+    if (question === questions) begin(found);
+  }
+
+  /** Replays the page's own write, given as the reply of `put` with its `key` and `value`. */
+  function showWrite(written) {
+    questions++;
+    kind = "block";
+    write = written;
+    begin(written.replay);
+  }
+
+  function begin(found) {
+    const phases = found ? protocol(picture.protocol)[found.kind](picture) : [];
+    const arrows = found?.arrows.filter(arrow => phases.some(phase => phase.message === arrow.message)) ?? [];
+    shown = arrows.length > 0 ? { ...found, arrows, scale: axis(phases, arrows), lanes: lanesOf(found, picture), block: null } : null;
+    pause(1);
+    if (shown && !matchMedia("(prefers-reduced-motion: reduce)").matches) play();
+  }
+
+  function play() {
+    if (now >= 1) now = 0;
+    let before = performance.now();
+    const advance = () => {
+      const time = performance.now();
+      now = Math.min(1, now + (time - before) / LENGTHS_MS[length]);
+      before = time;
+      frame = now < 1 ? requestAnimationFrame(advance) : 0;
+      draw();
+    };
+    advance();
+  }
+
+  function pause(at) {
+    cancelAnimationFrame(frame);
+    frame = 0;
+    now = at;
+    draw();
+  }
+
+  function step(by) {
+    const stops = [0, ...shown.scale.phases.map(phase => phase.right)];
+    pause(by > 0 ? stops.find(stop => stop > now) ?? 1 : stops.filter(stop => stop < now).pop() ?? 0);
+  }
+
+  function draw() {
+    if (!picture) return;
+    const words = protocol(picture.protocol);
+    const [title, note] = heading(kind, shown, write, words);
+    head(title, note, "reported", kinds.length > 1 ? "Reported" : "Arrows and times are reported");
+    choices.forEach((choice, i) => {
+      redraw(choice, words.leader, () => (kinds[i] === "block" ? "Latest block" : `Change of ${words.leader}`));
+      choice.ariaPressed = String(kinds[i] === kind && !write);
+    });
+    [player.hidden, empty.hidden] = [!shown, Boolean(shown)];
+    if (!shown) return redraw(empty, [kind, write?.height], () => absence(kind, write, words));
+
+    const { scale, lanes, arrows } = shown;
+    const { clientWidth: width, clientHeight: height } = area;
+    const phase = scale.phaseAt(now);
+    redraw(names, lanes, () => lanes.map(lane => nameOf(lane, lanes.length)));
+    redraw(drawing, [questions, width, height, now], () => sequence({ lanes, arrows, scale, now, width, height }));
+    drawing.ariaLabel = `${arrows.length} messages in ${millis(scale.last - scale.first)} ms`;
+    redraw(caption, phase.caption, () => phase.caption);
+    redraw(run, Boolean(frame), () => (frame ? [icon("pause"), "Pause"] : [icon("play"), "Play"]));
+    const slower = Number(((LENGTHS_MS[length] * 1000) / (scale.last - scale.first)).toPrecision(2));
+    redraw(speed, slower, () => (slower >= 1 ? `${number(slower)}× slower` : `${number(1 / slower)}× faster`));
+    redraw(ticks, questions, () => [...scale.phases.map(it => [it.left, it.from]), [1, scale.last]].map(([place, us]) =>
+      h("span", { style: { left: `${place * 100}%` } }, place === 0 ? "0" : millis(us - scale.first), place === 1 && " ms")));
+    scrub.value = now * 1000;
+    scrub.style.setProperty("--at", `${now * 100}%`);
+    scrub.ariaValueText = `${millis(scale.timeAt(now) - scale.first)} ms, ${phase.plain}`;
+    const votes = tally(shown, picture, now);
+    redraw(side, [questions, votes, now >= 1], () => sideOf(votes, shown, write, picture, now >= 1));
+  }
+
+  onResize(area, draw);
+  return { element, show, showWrite };
+}
+
+function heading(kind, shown, write, { leader, view }) {
+  if (write) return ["Your write in slow motion", `${cut(write.key, 24)} = “${cut(write.value, 24)}”`];
+  if (kind === "block") return ["One block in slow motion", shown && `block ${number(shown.height)}`];
+  return [`The last change of ${leader}`, shown && `to ${view} ${shown.view}, ${duration(shown.age_ms)} before this replay`];
+}
+
+function absence(kind, write, { leader }) {
+  if (write) return [`Your write is in block ${number(write.height)}, but the replicas have no notes of its messages.`, write.receipt && receiptButton(write)];
+  return kind === "block" ? "No block was written since this page was opened. Write something to watch it." : `The replicas remember no change of ${leader}.`;
+}
+
+const receiptButton = ({ height, receipt }) =>
+  h("button.link.receipt", { onclick: () => download(`receipt-${height}.json`, receipt) }, icon("down"), "Get your receipt");
+
+function lanesOf({ arrows, primary, kind }, { replicas, protocol: name }) {
+  const { leader } = protocol(name);
+  const lanes = replicas.map(({ id, short, letter, state }) => {
+    const isAbsent = !arrows.some(arrow => arrow.from === id || arrow.to === id);
+    const away = state === "silent" ? "no answer" : "no messages";
+    return { id, short, letter, isAbsent, note: id === primary ? (kind === "change" ? `new ${leader}` : leader) : isAbsent ? away : "" };
+  });
+  const client = { id: null, short: "You", letter: "", isAbsent: false, note: "client" };
+  return arrows.some(arrow => arrow.from === null) ? [client, ...lanes] : lanes;
+}
+
+function nameOf({ id, short, note, isAbsent }, count) {
+  if (count > NAMED_MAX + 1) return h("li.thin", id !== null && !isAbsent && note && h("b", capital(note)), id === null && h("b", "You"));
+  return h(isAbsent ? "li.soft" : "li", h("b.cut", { title: short }, foreign(short)), count <= 5 && note && h("span.soft", note));
+}
+
+/** For each replica, whether it has cast its deciding vote by `now`. */
+function tally({ kind, arrows, voted_us, primary, scale }, { replicas, proves }, now) {
+  const isPast = us => us !== undefined && (now >= 1 || scale.placeOf(us) < now);
+  const sent = (id, ...messages) => arrows.some(it => it.from === id && messages.includes(it.message) && isPast(it.sent_us));
+  return replicas.map(({ id }) => {
+    if (kind === "change") return { id, voted: sent(id, "view-change", "voted") || (id === primary && sent(id, "request-vote", "new-view")) };
+    // A leader that is trusted tells nobody when its own disk has the block.
+    return { id, voted: isPast(voted_us[id]) || (!proves && id === primary && isPast(Math.min(...Object.values(voted_us)))) };
+  });
+}
+
+/** The column beside the lanes. */
+function sideOf(votes, { kind, lanes }, write, { quorum, enough, proves, protocol: name }, isOver) {
+  const count = votes.filter(vote => vote.voted).length;
+  const [verb, reached] = kind === "change" ? ["voted", `That elects the ${protocol(name).leader}.`] : [proves ? "signed" : "saved it", "That decides the block."];
+  const top = h(".total", h("b", `${count} of ${votes.length} ${count === 1 ? "has" : "have"} ${verb}`),
+    h("span.soft", count < quorum ? `${capital(spelled(quorum))} are needed.` : reached));
+  const yours = write && h("li.yours", !write.receipt ? "There is no receipt." : isOver ? receiptButton(write) : [icon("file"), `A receipt takes ${enough} replies.`]);
+  const replicas = lanes.filter(lane => lane.id !== null).map(lane => ({ ...lane, ...votes.find(vote => vote.id === lane.id) }));
+  if (replicas.length > NAMED_MAX) {
+    return [top, h("ol", yours, h("li.pips", replicas.map(it => h(it.voted ? "span" : "span.none", { title: it.short }, it.letter))))];
+  }
+  const row = ({ short, voted }) => h("li", voted ? h(".vote", icon("check"), h("bdi.hand.cut", short)) : h(".vote.none"));
+  return [top, h("ol", yours, replicas.map(row))];
+}

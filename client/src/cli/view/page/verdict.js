@@ -1,0 +1,70 @@
+// The state of the cluster in sentences for people who do not operate it. Advice for operators is in a dialog.
+
+import { foreign, h } from "./dom.js";
+import { openDialog } from "./frame.js";
+import { protocol } from "./protocols.js";
+import { cut, duration, number, spelled } from "./words.js";
+
+/** Characters of a name in a sentence. */
+const NAME_MAX = 32;
+
+/** The headline and the sentences below it. */
+export function sentences(picture) {
+  const { voting, quorum, replicas, takes_writes } = picture;
+  const votes = `${voting} of ${replicas.length} ${voting === 1 ? "votes" : "vote"}`;
+  const needed = `, and ${quorum} ${quorum === 1 ? "is" : "are"} needed.`;
+  if (replicas.every(replica => replica.state === "silent")) {
+    return [[h("em.alarm", "No replica answers"), " this console."], "Either the cluster is down, or this machine cannot reach it."];
+  }
+  if (takes_writes) return [["The ledger is writing: ", h("em", votes), needed], [trouble(picture), margin(picture)]];
+  if (takes_writes === null) {
+    return [[h("em.alarm", "Writes may be paused"), `: ${votes} from here${needed}`], [trouble(picture), "This console cannot tell more."]];
+  }
+  const safe = "Nothing is lost, and writes go on once enough replicas agree again.";
+  return [[h("em.alarm", "Stopped to stay safe"), voting < quorum ? `: ${votes}${needed}` : "."], [trouble(picture), safe]];
+}
+
+/** The verdict in a few words, for the page's header. */
+export function summary({ takes_writes, voting, replicas, view, height, protocol: name }) {
+  const words = protocol(name);
+  const writes = takes_writes ? "Writing" : takes_writes === null ? "Unknown" : "Stopped";
+  const parts = [`${writes}: ${voting} of ${replicas.length} vote`, words.name, view !== null && `${words.view} ${view}`, height > 0 && `block ${number(height)}`];
+  return parts.filter(Boolean).join(" · ");
+}
+
+/** Opens the findings of `conclave doctor`. */
+export function openAdvice({ findings }) {
+  const item = ({ problem, advice }) => h("li", h("b", foreign(problem)), advice && h("p.soft", advice));
+  openDialog("What an operator should do", h("ul.advice", findings.map(item)), h("code.soft", "$ conclave doctor"));
+}
+
+/** The gravest thing that is wrong with replicas, as a sentence. */
+function trouble(picture) {
+  const { leader } = protocol(picture.protocol);
+  const silence = ({ since_ms }) => (since_ms ? `has not answered for ${duration(picture.time_ms - since_ms)}` : "does not answer");
+  const troubles = [
+    { has: it => it.state === "silent", one: silence, many: "do not answer" },
+    { has: it => it.state === "cut", one: () => "is cut off from the others", many: "are cut off" },
+    { has: it => it.lied, one: () => "is proven to have lied", many: "are proven to have lied" },
+    { has: it => it.state === "catching_up", one: () => "is catching up", many: "are catching up" },
+    { has: it => it.state === "waiting", one: () => "does not vote at the moment", many: `are choosing a new ${leader}` },
+  ];
+  for (const { has, one, many } of troubles) {
+    const found = picture.replicas.filter(has);
+    const [first, second] = found.map(it => foreign(cut(found.length > 1 ? it.short : it.name, NAME_MAX)));
+    if (found.length === 1) return [first, ` ${one(found[0])}. `];
+    if (found.length === 2) return [first, " and ", second, ` ${many}. `];
+    if (found.length > 2) return `${found.length} replicas ${many}. `;
+  }
+  return null;
+}
+
+/** How many more replicas may fail. A proven liar counts as failed, whatever it does now. */
+function margin({ voting, quorum, replicas, proves }) {
+  const liars = replicas.filter(it => it.lied && it.state === "voting").length;
+  const spare = voting - quorum - liars;
+  if (liars > 0 && spare <= 0) return "The ledger is intact, but it has no margin left for another fault.";
+  if (spare <= 0) return "Nothing is lost, but one more failure would pause all writes.";
+  if (voting < replicas.length || liars > 0) return `Nothing is lost, and ${spelled(spare)} more may fail.`;
+  return `Any ${spelled(spare)} of them may ${proves ? "fail or lie" : "fail"}, and no confirmed write would be lost.`;
+}

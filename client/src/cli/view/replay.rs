@@ -1,0 +1,216 @@
+//! The routes that replay messages: those of the page's own write, of the latest block, and of the last change of
+//! primary.
+
+use axum::extract::State;
+use axum::routing::{get, post};
+use axum::{Json, Router};
+use conclave_consensus::clients::client_wire::{SlotHistory, StatusDetails};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use super::picture::{leading, median};
+use super::site::{Reply, Site};
+use super::timeline::{Arrow, Lane, Timeline, bounded};
+use crate::cli::findings::Cluster;
+use crate::client::DetailedStatus;
+
+/// The longest wait for the replicas' status. It is short because a replica that is down makes every question last
+/// that long, and its lane is empty anyway.
+const STATUS_TIMEOUT: Duration = Duration::from_millis(400);
+
+/// The pause between a write and the question about it, in which the slower replicas execute its block.
+const SETTLE: Duration = Duration::from_millis(30);
+
+/// In a larger cluster only the primary's messages are shown: 31 replicas send 1,860 for each block.
+const ALL_ARROWS_MAX: usize = 7;
+
+/// A replica that ended a change of primary this much later than most took no part in it. Milliseconds.
+const LATE_MS: u64 = 1000;
+
+pub(super) fn routes() -> Router<Site> {
+    Router::new()
+        .route("/put", post(put))
+        .route("/replay/block", get(latest_block))
+        .route("/replay/change", get(last_change))
+}
+
+/// The fields of the page's form.
+#[derive(Deserialize)]
+struct Put {
+    key: String,
+    value: String,
+}
+
+/// The page's own write, as its client saw it.
+struct Write {
+    took: Duration,
+    /// The replicas whose replies the client accepted; empty if the leader's is enough.
+    attesters: Vec<u16>,
+}
+
+/// Writes a key. Replies with the height of its block, the receipt and the messages.
+async fn put(State(site): State<Site>, Json(Put { key, value }): Json<Put>) -> Reply {
+    let began = Instant::now();
+    let (version, committed) = site.client.put(key.as_bytes(), value.as_bytes()).await?;
+    let write = Write { took: began.elapsed(), attesters: committed.attesters() };
+    tokio::time::sleep(SETTLE).await;
+    let rows = site.client.detailed_status(STATUS_TIMEOUT).await?;
+    let cluster = Cluster::now(site.client.genesis(), &rows);
+    Ok(Json(json!({
+        "version": version,
+        "height": committed.height.0,
+        "receipt": committed.receipt().and_then(|receipt| String::from_utf8(receipt).ok()),
+        "replay": block(&cluster, committed.height.0, Some(&write)),
+    })))
+}
+
+/// Replies with the messages of the latest block that has requests, or with `null`.
+async fn latest_block(State(site): State<Site>) -> Reply {
+    let rows = site.client.detailed_status(STATUS_TIMEOUT).await?;
+    let cluster = Cluster::now(site.client.genesis(), &rows);
+    let slots = details(&rows).flat_map(|(_, details)| &details.slots);
+    // The slower replicas may not have finished the newest block.
+    let done = slots.filter(|slot| slot.requests > 0 && slot.sequence <= cluster.height());
+    let heights: BTreeSet<u64> = done.map(|slot| slot.sequence).collect();
+    let is_finished =
+        |height: &&u64| histories(&rows, **height).all(|(.., it)| it.executed.is_some());
+    let finished = heights.iter().rev().find(is_finished).or(heights.last());
+    Ok(Json(json!(finished.and_then(|height| block(&cluster, *height, None)))))
+}
+
+/// Replies with the messages of the last change of primary, or with `null`.
+async fn last_change(State(site): State<Site>) -> Reply {
+    let rows = site.client.detailed_status(STATUS_TIMEOUT).await?;
+    Ok(Json(json!(change(&Cluster::now(site.client.genesis(), &rows)))))
+}
+
+fn details(rows: &[DetailedStatus]) -> impl Iterator<Item = (u16, &StatusDetails)> {
+    rows.iter().filter_map(|row| Some((row.replica.member.id.0, row.details.as_ref()?)))
+}
+
+fn histories(
+    rows: &[DetailedStatus],
+    height: u64,
+) -> impl Iterator<Item = (u16, &StatusDetails, &SlotHistory)> {
+    details(rows).filter_map(move |(id, details)| {
+        Some((id, details, details.slots.iter().find(|slot| slot.sequence == height)?))
+    })
+}
+
+fn lane<'a>(
+    replica: u16,
+    details: &StatusDetails,
+    steps: BTreeMap<&'a str, &'a BTreeMap<u16, u64>>,
+) -> Lane<'a> {
+    let round_trip_us = details.round_trip_us.iter().map(|(peer, us)| (peer.0, *us)).collect();
+    Lane { replica, steps, round_trip_us }
+}
+
+/// The messages of a block. A slot's history names no view, so there are none unless today's primary alone proposed it.
+fn block(cluster: &Cluster<'_>, height: u64, write: Option<&Write>) -> Option<Value> {
+    let primary = leading(cluster)?.0.0;
+    let reports: Vec<_> = histories(cluster.rows, height)
+        .filter(|(.., slot)| slot.proposed.keys().eq([&primary]))
+        .collect();
+    let lanes = reports.iter().map(|(id, details, slot)| {
+        let SlotHistory { proposed, prepared, committed, .. } = slot;
+        let steps = [("proposed", proposed), ("prepared", prepared), ("committed", committed)];
+        lane(*id, details, steps.into())
+    });
+    let timeline = Timeline::of(&lanes.collect::<Vec<_>>());
+    let times = |time: &dyn Fn(u16, &SlotHistory) -> Option<u64>| -> BTreeMap<u16, i64> {
+        let placed = |(id, _, slot): &(u16, _, &SlotHistory)| timeline.place(*id, time(*id, slot)?);
+        reports.iter().filter_map(|report| Some((report.0, placed(report)?))).collect()
+    };
+    let voted = times(&|id, slot| slot.committed.get(&id).copied());
+    let executed = times(&|_, slot| slot.executed);
+    let mut arrows = shown(cluster, primary, timeline.arrows);
+    let proposals = arrows.iter().filter(|arrow| arrow.message == "proposed");
+    let flight_us = proposals.map(|arrow| arrow.arrived_us - arrow.sent_us).max()?;
+    if let Some(write) = write {
+        arrows.extend(client_arrows(write, primary, &executed, flight_us));
+    }
+    Some(json!({
+        "kind": "block",
+        "height": height,
+        "primary": primary,
+        "arrows": arrows,
+        "voted_us": voted,
+    }))
+}
+
+/// The request and the replies, of which only the sum of the times is known. A reply is taken to need no longer than
+/// the proposal did, so the request gets all waiting, such as that for the client's session.
+fn client_arrows(
+    write: &Write,
+    primary: u16,
+    executed: &BTreeMap<u16, i64>,
+    proposal_us: i64,
+) -> Vec<Arrow<'static>> {
+    let repliers = if write.attesters.is_empty() { &[primary][..] } else { &write.attesters };
+    let replies = repliers.iter().filter_map(|id| Some((*id, *executed.get(id)?)));
+    let last_us = replies.clone().map(|(_, sent_us)| sent_us).max().unwrap_or(0);
+    let took_us = bounded(u64::try_from(write.took.as_micros()).unwrap_or(u64::MAX));
+    let both_us = (took_us - last_us).max(2);
+    let flight_us = proposal_us.min(both_us / 2);
+    let request = Arrow {
+        message: "request",
+        from: None,
+        to: Some(primary),
+        sent_us: flight_us - both_us,
+        arrived_us: 0,
+    };
+    let replies = replies.map(|(id, sent_us)| Arrow {
+        message: "reply",
+        from: Some(id),
+        to: None,
+        sent_us,
+        arrived_us: sent_us + flight_us,
+    });
+    replies.chain([request]).collect()
+}
+
+/// The messages of the latest change of primary that f+1 replicas report.
+fn change(cluster: &Cluster<'_>) -> Option<Value> {
+    let mut reports: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for (id, details) in details(cluster.rows) {
+        if let Some(change) = &details.view_change {
+            reports.entry((change.epoch, change.view)).or_default().push((id, details, change));
+        }
+    }
+    let ((_, view), mut reports) =
+        reports.into_iter().rfind(|(_, reports)| reports.len() >= cluster.sizes.f_plus_one())?;
+    let age_ms = median(reports.iter().map(|(.., change)| change.age_ms).collect())?;
+    reports.retain(|(.., change)| change.age_ms.abs_diff(age_ms) <= LATE_MS);
+    let lanes = reports.iter().map(|(id, details, change)| {
+        lane(
+            *id,
+            details,
+            change.steps.iter().map(|(name, times)| (name.as_str(), times)).collect(),
+        )
+    });
+    let arrows = Timeline::of(&lanes.collect::<Vec<_>>()).arrows;
+    // Every protocol ends a change with a message from the new primary alone.
+    let mut begun: BTreeMap<&str, (i64, Option<u16>)> = BTreeMap::new();
+    for arrow in &arrows {
+        let first = begun.entry(arrow.message).or_insert((arrow.sent_us, arrow.from));
+        *first = (*first).min((arrow.sent_us, arrow.from));
+    }
+    let primary = begun.into_values().max()?.1?;
+    Some(json!({
+        "kind": "change",
+        "view": view,
+        "age_ms": age_ms,
+        "primary": primary,
+        "arrows": shown(cluster, primary, arrows),
+    }))
+}
+
+fn shown<'a>(cluster: &Cluster<'_>, primary: u16, mut arrows: Vec<Arrow<'a>>) -> Vec<Arrow<'a>> {
+    if cluster.rows.len() > ALL_ARROWS_MAX {
+        arrows.retain(|arrow| [arrow.from, arrow.to].contains(&Some(primary)));
+    }
+    arrows
+}

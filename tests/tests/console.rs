@@ -1,0 +1,269 @@
+//! The screens of the console in a browser. `make screenshots` keeps a picture of each state that is inspected here.
+
+use conclave_config::Protocol;
+use conclave_tests::browser::Browser;
+use conclave_tests::cluster::{Cluster, Setup};
+use conclave_tests::page::Page;
+use conclave_tests::{crowd, skipped, wait};
+use std::process::Command;
+
+use crate::view::open;
+
+const TAB: char = '\u{e004}';
+const ENTER: char = '\u{e006}';
+const ESCAPE: &str = "\u{e00c}";
+const PAGE_UP: &str = "\u{e00e}";
+const PAGE_DOWN: &str = "\u{e00f}";
+const RIGHT: &str = "\u{e014}";
+
+/// With this preference a replay waits at its end, so that a test sees all of it.
+const STILL: (&str, &str) = ("prefers-reduced-motion", "reduce");
+
+#[test]
+fn the_modules_pass_the_checks_of_typescript() {
+    let checked = match Command::new("tsc")
+        .arg("-p")
+        .arg(format!("{}/jsconfig.json", crowd::PAGE))
+        .output()
+    {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
+            return skipped(
+                "the console's JavaScript",
+                "there is no tsc (Debian: node-typescript)",
+            );
+        }
+        checked => checked.expect("it runs"),
+    };
+    assert!(checked.status.success(), "{}", String::from_utf8_lossy(&checked.stdout));
+}
+
+#[test]
+fn a_write_is_replayed_with_play_step_and_scrub_and_stays_text() {
+    let Some(browser) = Browser::start(1280, 720) else { return };
+    let cluster = Cluster::start();
+    cluster.wait_ready();
+    let page = open(&cluster);
+    browser.prefer(&[STILL]);
+    browser.open(&page.url());
+    browser.until_text("h1", "The ledger is writing: 4 of 4 vote, and 3 are needed.");
+    browser.until_text(".replay", "Write something to watch it.");
+    browser.inspect("idle");
+
+    let value = format!("<img src=x onerror=alert(1)>\u{202e}{}", "W".repeat(100));
+    write(&browser, "<b>key</b>", &value);
+    browser.until_text(".replay .head", "<b>key</b> = “<img src=x");
+    assert!(cluster.conclave(0, &["get", "<b>key</b>"]).succeeds().stdout.contains(&value));
+    assert_eq!(count(&browser, "img"), 0);
+    browser.until_text(".side", "That decides the block.");
+    browser.until_text(".side", "Get your receipt");
+    assert_eq!(browser.text(".run"), "Play", "nothing moves unasked");
+    browser.inspect("hostile");
+
+    for caption in ["Three signatures", "tell each other", "proposes it", "You sign"] {
+        browser.click("[aria-label='Step back']");
+        browser.until_text(".caption", caption);
+    }
+    browser.until_text(".side", "0 of 4 have signed");
+    assert!(count(&browser, ".arrow.future") >= 10 && count(&browser, ".arrow.past") == 0);
+    browser.run("document.querySelector('.scrub input').focus()");
+    browser.press(&RIGHT.repeat(2));
+    browser.until_text(".caption", "proposes it");
+    browser.click(".run");
+    browser.until_text(".side", "Get your receipt");
+    assert_eq!(count(&browser, ".arrow.future"), 0);
+
+    write(&browser, &"k".repeat(40), &"v".repeat(40));
+    browser.until_text(".replay .head", "kkk");
+    browser.click("#theme");
+    assert_eq!(
+        browser.value("getComputedStyle(document.documentElement).backgroundColor"),
+        "rgb(14, 17, 23)"
+    );
+    browser.inspect("dark");
+}
+
+#[test]
+fn the_verdict_follows_a_cluster_until_it_is_down() {
+    let Some(browser) = Browser::start(1280, 720) else { return };
+    let mut cluster = Cluster::start();
+    cluster.wait_ready();
+    let page = open(&cluster);
+    browser.prefer(&[STILL]);
+    browser.open(&page.url());
+    browser.until_text("h1", "4 of 4 vote");
+    let primary = cluster.primary();
+    cluster.nodes[primary].kill();
+    cluster.conclave(0, &["--timeout", "60s", "put", "k", "v"]).succeeds();
+    browser.until_text("h1", "The ledger is writing: 3 of 4 vote");
+    browser.until_text(".verdict p", "has not answered for");
+    browser.until_text(".verdict p", "one more failure would pause all writes");
+    assert_eq!(count(&browser, ".link.broken"), 3);
+    browser.click(".switch button:last-child");
+    browser.until_text(".side", "3 of 4 have voted");
+    browser.until_text(".names", "new primary");
+    browser.inspect("change-of-primary");
+
+    cluster.nodes[(primary + 2) % 4].kill();
+    browser.until_text("h1", "Stopped to stay safe: 2 of 4 vote, and 3 are needed.");
+    browser.inspect("stopped");
+    browser.click(".verdict button");
+    browser.until_text("dialog", "Start these replicas");
+    browser.inspect("advice");
+    browser.press(ESCAPE);
+    cluster.nodes.iter_mut().for_each(|node| node.kill());
+    browser.until_text("h1", "No replica answers");
+    browser.inspect("down");
+    drop(page);
+    wait::until("the page to miss its server", || {
+        match browser.value("offline.hidden").as_bool() {
+            Some(false) => Ok(()),
+            hidden => Err(format!("{hidden:?}")),
+        }
+    });
+}
+
+#[test]
+fn raft_draws_its_own_messages_and_proves_nothing() {
+    let Some(browser) = Browser::start(1280, 720) else { return };
+    let setup = Setup { protocol: Protocol::Raft, replicas: 7, ..Setup::default() };
+    let mut cluster = Cluster::start_with(&setup);
+    cluster.wait_ready();
+    let page = open(&cluster);
+    browser.prefer(&[STILL]);
+    browser.open(&page.url());
+    browser.until_text("h1", "7 of 7 vote, and 4 are needed.");
+    browser.until_text(".legend", "a lie would go unnoticed");
+    write(&browser, "shipment/7", "delivered");
+    browser.until_text(".caption", "The leader alone replies");
+    browser.until_text(".side", "There is no receipt.");
+    assert_eq!(count(&browser, ".mark.proven, .mark.agreed"), 0);
+    browser.inspect("raft");
+
+    let leader = cluster.primary();
+    cluster.nodes[leader].kill();
+    cluster.conclave(0, &["--timeout", "60s", "put", "k", "v"]).succeeds();
+    browser.until_text("h1", "6 of 7 vote");
+    browser.click(".switch button:last-child");
+    browser.until_text(".side", "That elects the leader.");
+    browser.inspect("raft-election");
+}
+
+#[test]
+fn a_page_with_31_replicas_stays_smooth() {
+    let Some(browser) = Browser::start(1280, 720) else { return };
+    browser.prefer(&[STILL]);
+    browser.open(&crowd::serve(31));
+    browser.until_text("h1", "30 of 31 vote, and 21 are needed.");
+    browser.until_text(".side", "30 of 31 have signed");
+    assert_eq!(count(&browser, ".link.broken"), 1);
+    let pictures = || -> u64 {
+        browser.text("#state").rsplit(' ').next().and_then(|it| it.parse().ok()).unwrap_or(0)
+    };
+    let (busy, before) = (browser.busy_seconds(), pictures());
+    let shown = wait::until("fifty more pictures", || match pictures() - before {
+        shown if shown >= 50 => Ok(shown),
+        shown => Err(shown.to_string()),
+    });
+    // A user notices a task of 50 ms.
+    let each = (browser.busy_seconds() - busy) / shown as f64;
+    assert!(each < 0.05, "a picture takes {each} s");
+    browser.inspect("crowd");
+}
+
+#[test]
+fn a_presenter_tells_the_whole_story_with_a_clicker() {
+    let Some(browser) = Browser::start(1280, 720) else { return };
+    let page = Page::of(&["demo", "--view", "--fast"], None);
+    browser.prefer(&[STILL]);
+    browser.open(&page.url());
+    let steps = [
+        ("start", "none has to trust another", "That decides the block."),
+        ("import", "3,000 records", "records a second"),
+        ("read", "all get the same answer", "The value of records/"),
+        ("receipt", "a forgery fails", "The copy is refused"),
+        ("kill", "no write was lost", "That elects the primary."),
+        ("restart", "caught up by itself", "until it voted again"),
+        ("wipe", "needed no backup", "of data were deleted"),
+        ("flip", "the check names block", "is damaged."),
+        ("lie", "its own signatures prove it", "hold the proof"),
+        ("price", "has a price", "CPU for one write"),
+        ("finale", "Only Raft lost writes.", "Writers waited for a second signature."),
+    ];
+    let place = || browser.value("JSON.stringify(next.getBoundingClientRect())");
+    let mut places = Vec::new();
+    for (number, (name, headline, shown)) in (1..).zip(steps) {
+        browser.until_text("h1", headline);
+        browser.until_text(".stage", shown);
+        assert_eq!(browser.text(".counter"), format!("Step {number} of 12"));
+        assert!(!browser.text("main").contains("Corruption"), "RocksDB's words are folded away");
+        browser.inspect(&format!("story-{number:02}-{name}"));
+        places.push(place());
+        if name == "flip" {
+            browser.click("#details");
+            browser.until_text("dialog", "blocks checked, all sound");
+            browser.press(ESCAPE);
+            browser.press(PAGE_UP);
+            browser.until_text("h1", "needed no backup");
+            browser.press(RIGHT);
+            browser.until_text("h1", headline);
+        }
+        wait::until("the next step to be ready", || match browser.value("next.ariaDisabled") {
+            disabled if disabled == "false" => Ok(()),
+            disabled => Err(disabled.to_string()),
+        });
+        browser.press(PAGE_DOWN);
+    }
+    places.dedup();
+    assert_eq!(places.len(), 1, "the button Next moves");
+    browser.until_text(".log", "Your turn");
+    browser.click("#back");
+    browser.until_text("h1", "Only Raft lost writes.");
+}
+
+#[test]
+fn an_audience_breaks_the_cluster_of_a_demonstration_and_repairs_it() {
+    let Some(browser) = Browser::start(1280, 720) else { return };
+    let page = Page::of(&["demo", "--view", "--fast"], None);
+    browser.prefer(&[STILL]);
+    browser.open(&page.url());
+    browser.click("#skip");
+    browser.until_text(".counter", "Step 12 of 12");
+    let press = |button: &str, result: &str| {
+        browser.click(&format!("[data-act={button}]"));
+        browser.until_text(".news li", result);
+    };
+    press("kill-2", "Nordsee Customs: its replica was killed");
+    browser.until_text(".verdict p", "Nordsee Customs has not answered");
+    press("cut-1", "Meridian Freight: its network");
+    browser.until_text("h1", "Stopped to stay safe");
+    browser.until_text(".labels", "Cut off");
+    browser.inspect("story-12-stopped");
+    press("repair-1", "Meridian Freight: its replica runs");
+    browser.until_text("h1", "The ledger is writing: 3 of 4");
+
+    browser.click("#tabs [href='#cluster']");
+    write(&browser, "shipment/7", "delivered");
+    browser.until_text(".side", "Get your receipt");
+    browser.click("[aria-label='Step back']");
+    browser.inspect("cluster");
+
+    browser.click("#tabs [href='#story']");
+    press("repair-2", "Nordsee Customs: its replica runs");
+    browser.until_text("h1", "4 of 4 vote");
+    press("lie-3", "Atlas Marine Insurance: its replica now");
+    browser.until_text(".labels", "Accused of lying");
+    browser.inspect("story-12-lie");
+}
+
+/// Fills in and sends the form with the keyboard.
+fn write(browser: &Browser, key: &str, value: &str) {
+    browser.click("#write");
+    browser.press(&format!("{key}{TAB}{value}{ENTER}"));
+}
+
+fn count(browser: &Browser, selector: &str) -> u64 {
+    browser
+        .value(&format!("document.querySelectorAll({selector:?}).length"))
+        .as_u64()
+        .expect("a length")
+}
