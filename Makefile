@@ -33,12 +33,12 @@ SIM ?= hunt --for 10m
 # Options for `make compare`, as in `make compare COMPARE="--faults 2"`.
 COMPARE ?=
 
-.PHONY: help build test demo bench compare fuzz sim siege dist tools
+.PHONY: help build test demo screenshots bench compare fuzz sim siege dist tools
 
 ## help: this list
 help:
 	echo "Usage: make TARGET"
-	sed -n 's/^## \([a-z]*\): \(.*\)/  \1\t\2/p' $(MAKEFILE_LIST) | expand -t 12
+	sed -n 's/^## \([a-z]*\): \(.*\)/  \1\t\2/p' $(MAKEFILE_LIST) | expand -t 15
 
 ## build: all programs, optimized
 build:
@@ -60,6 +60,14 @@ demo:
 	$(ROCKSDB)
 	$(CARGO) build --release --locked --workspace $(addprefix --bin ,conclave conclave-node conclave-demo conclave-traitor)
 	exec "$(BIN)/conclave" demo $(DEMO)
+
+## screenshots: pictures of every screen of the console from real clusters, in target/screenshots
+screenshots: build
+	command -v chromedriver >/dev/null || { echo "chromedriver is missing; run: sudo apt-get install chromium-driver" >&2; exit 1; }
+	$(ROCKSDB)
+	mkdir -p "$(TARGET)/screenshots"
+	CONCLAVE_SCREENSHOTS="$(TARGET)/screenshots" $(CARGO) test --release --locked --workspace --test all -- --test-threads 1 console::
+	echo "the pictures are in $(TARGET)/screenshots"
 
 ## bench: micro-benchmarks (criterion); for a cluster's throughput see `conclave bench`
 bench:

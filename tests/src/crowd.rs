@@ -46,6 +46,7 @@ fn answer(mut stream: TcpStream, replicas: u16) -> std::io::Result<()> {
         "/" => ("text/html", file("index.html")?),
         "/page/style.css" => ("text/css", file("style.css")?),
         "/replay/block" => ("application/json", replay(replicas).to_string()),
+        _ if path.starts_with("/chain/") => ("application/json", chain(replicas).to_string()),
         _ => match path.strip_prefix("/page/").filter(|name| !name.contains('/')) {
             Some(name) => ("text/javascript", file(name)?),
             None => ("application/json", json!({ "error": "this cluster is made up" }).to_string()),
@@ -119,4 +120,19 @@ fn replay(replicas: u16) -> Value {
     });
     let voted_us: BTreeMap<u16, u16> = voting().map(|id| (id, 6_000 + 20 * id)).collect();
     json!({ "kind": "block", "height": 7, "primary": 0, "arrows": arrows.collect::<Vec<_>>(), "voted_us": voted_us })
+}
+
+/// Makes up five blocks, each signed by a quorum.
+fn chain(replicas: u16) -> Value {
+    let hex = |number: u64| format!("{:016x}", number.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+    let signers = (0..replicas).filter(|id| *id != SILENT).take(usize::from(2 * replicas / 3 + 1));
+    let signers: Vec<Value> =
+        signers.map(|id| json!({ "id": id, "signature": hex(id.into()) })).collect();
+    let block = |height: u64| {
+        json!({
+            "height": height, "hash": hex(height), "parent": hex(height - 1), "requests": 17, "mark": "proven",
+            "members": replicas, "signers": signers,
+        })
+    };
+    (3..=7).map(block).collect()
 }

@@ -56,6 +56,10 @@ fn a_write_is_replayed_with_play_step_and_scrub_and_stays_text() {
     assert_eq!(count(&browser, "img"), 0);
     browser.until_text(".side", "That decides the block.");
     browser.until_text(".side", "Get your receipt");
+    browser.until_text(".chain", "with your write");
+    browser.until_text(".chain .mark", "Proven");
+    browser.until_text(".side", "Not needed");
+    assert_eq!(count(&browser, ".vote code"), 3, "the signatures of the certificate");
     assert_eq!(browser.text(".run"), "Play", "nothing moves unasked");
     browser.inspect("hostile");
 
@@ -136,6 +140,7 @@ fn raft_draws_its_own_messages_and_proves_nothing() {
     write(&browser, "shipment/7", "delivered");
     browser.until_text(".caption", "The leader alone replies");
     browser.until_text(".side", "There is no receipt.");
+    browser.until_text(".chain", "with your write");
     assert_eq!(count(&browser, ".mark.proven, .mark.agreed"), 0);
     browser.inspect("raft");
 
@@ -154,7 +159,7 @@ fn a_page_with_31_replicas_stays_smooth() {
     browser.prefer(&[STILL]);
     browser.open(&crowd::serve(31));
     browser.until_text("h1", "30 of 31 vote, and 21 are needed.");
-    browser.until_text(".side", "30 of 31 have signed");
+    browser.until_text(".side", "21 of 31 have signed");
     assert_eq!(count(&browser, ".link.broken"), 1);
     let pictures = || -> u64 {
         browser.text("#state").rsplit(' ').next().and_then(|it| it.parse().ok()).unwrap_or(0)
@@ -185,7 +190,7 @@ fn a_presenter_tells_the_whole_story_with_a_clicker() {
         ("restart", "caught up by itself", "until it voted again"),
         ("wipe", "needed no backup", "of data were deleted"),
         ("flip", "the check names block", "is damaged."),
-        ("lie", "its own signatures prove it", "hold the proof"),
+        ("lie", "its own signatures prove it", "Message B"),
         ("price", "has a price", "CPU for one write"),
         ("finale", "Only Raft lost writes.", "Writers waited for a second signature."),
     ];
@@ -196,8 +201,17 @@ fn a_presenter_tells_the_whole_story_with_a_clicker() {
         browser.until_text(".stage", shown);
         assert_eq!(browser.text(".counter"), format!("Step {number} of 12"));
         assert!(!browser.text("main").contains("Corruption"), "RocksDB's words are folded away");
+        browser.prefer(&[
+            STILL,
+            ("prefers-color-scheme", if name == "lie" { "dark" } else { "light" }),
+        ]);
         browser.inspect(&format!("story-{number:02}-{name}"));
         places.push(place());
+        if name == "lie" {
+            let hashes =
+                "new Set([...document.querySelectorAll('.differs code')].map(it => it.title)).size";
+            assert_eq!((browser.value(hashes), count(&browser, ".node.liar")), (2.into(), 1));
+        }
         if name == "flip" {
             browser.click("#details");
             browser.until_text("dialog", "blocks checked, all sound");
@@ -244,6 +258,7 @@ fn an_audience_breaks_the_cluster_of_a_demonstration_and_repairs_it() {
     browser.click("#tabs [href='#cluster']");
     write(&browser, "shipment/7", "delivered");
     browser.until_text(".side", "Get your receipt");
+    browser.until_text(".chain", "with your write");
     browser.click("[aria-label='Step back']");
     browser.inspect("cluster");
 
@@ -251,8 +266,15 @@ fn an_audience_breaks_the_cluster_of_a_demonstration_and_repairs_it() {
     press("repair-2", "Nordsee Customs: its replica runs");
     browser.until_text("h1", "4 of 4 vote");
     press("lie-3", "Atlas Marine Insurance: its replica now");
-    browser.until_text(".labels", "Accused of lying");
+    browser.until_text(".labels", "Proven liar");
+    browser.until_text(".proof", "CHECKPOINT");
     browser.inspect("story-12-lie");
+    browser.click("#tabs [href='#cluster']");
+    browser.until_text(".verdict p", "Atlas Marine Insurance is proven to have lied.");
+    browser.click("#proofs");
+    browser.click("dialog .verify");
+    browser.until_text("dialog", "Checked again");
+    browser.inspect("proof");
 }
 
 /// Fills in and sends the form with the keyboard.

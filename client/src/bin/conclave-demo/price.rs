@@ -65,6 +65,7 @@ impl Story {
             .map_err(|error| Failure::file("make", &directory, &error))?;
         let organizations = &ORGANIZATIONS[..replicas];
         let shape = Shape {
+            name: "comparison",
             protocol,
             replicas,
             clients: 2,

@@ -3,6 +3,7 @@
 
 use conclave_client::cli::for_demo::{Contender, Exhibit, Figure, Outcome, Scene, Slide};
 use conclave_client::text::thousands;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 const fn slide(scene: Scene, title: &'static str, intro: &'static str) -> Slide {
@@ -86,7 +87,7 @@ pub(super) fn imported(organization: &str, records: u64, took: Duration) -> Outc
 pub(super) fn read(key: &str, values: Vec<(&str, String)>) -> Outcome {
     let exhibit = |(organization, value): (&str, String)| Exhibit {
         title: organization.to_owned(),
-        text: value,
+        text: fields(&value).unwrap_or(value),
         note: format!("The value of {key}"),
         holds: true,
     };
@@ -133,8 +134,8 @@ pub(super) fn receipt(writer: &str, height: u64, attesters: &str) -> Outcome {
 
 pub(super) fn killed(dead: &str, next: &str, pause: Duration, written: usize) -> Outcome {
     outcome(
-        format!("{dead} died in mid-work, and *no write was lost*."),
-        format!("The others noticed its silence and let {next} lead. No person had to act."),
+        "The primary died under load, and *no write was lost*.",
+        format!("{dead} went silent, so the others let {next} lead. No person had to act."),
         [
             figure(seconds(pause), "writes were paused"),
             read_back(written),
@@ -246,6 +247,15 @@ fn outcome(
         figures: figures.into(),
         ..Outcome::default()
     }
+}
+
+/// A line for each field of an imported record, the shortest first.
+fn fields(record: &str) -> Option<String> {
+    let fields: BTreeMap<String, String> = serde_json::from_str(record).ok()?;
+    let mut lines: Vec<String> =
+        fields.iter().map(|(name, value)| format!("{name}: {value}")).collect();
+    lines.sort_by_key(String::len);
+    Some(lines.join("\n"))
 }
 
 fn figure(value: impl Into<String>, label: &'static str) -> Figure {

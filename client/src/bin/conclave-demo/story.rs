@@ -67,6 +67,7 @@ impl Story {
     /// Makes the cluster of the story, without starting its replicas.
     pub(super) fn make(&self, rejoin_interval_ms: Option<u64>) -> Result<Cluster, Failure> {
         let shape = Shape {
+            name: "trade-ledger",
             protocol: Protocol::default(),
             replicas: ORGANIZATIONS.len(),
             clients: ORGANIZATIONS.len(),

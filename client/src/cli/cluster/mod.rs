@@ -33,6 +33,8 @@ const WORDS_MAX: usize = 40;
 /// The size and the settings of a new cluster.
 #[derive(Clone, Copy, Debug)]
 pub struct Shape<'a> {
+    /// The cluster's name.
+    pub name: &'a str,
     /// The protocol by which the replicas agree.
     pub protocol: Protocol,
     /// The number of replicas.
@@ -84,7 +86,7 @@ impl Cluster {
         let to = out.to_string_lossy();
         let mut arguments = vec!["testnet", "--protocol", shape.protocol.name()];
         arguments.extend(["--replicas", &replicas, "--clients", &clients]);
-        arguments.extend(["--hosts", &host, "--out", &to]);
+        arguments.extend(["--name", shape.name, "--hosts", &host, "--out", &to]);
         if !shape.organizations.is_empty() {
             arguments.extend(["--organizations", &organizations]);
         }

@@ -12,6 +12,7 @@ macro_rules! embed {
 /// Every style sheet and module in `page/`, by its name.
 const FILES: &[(&str, &str)] = embed![
     "api.js",
+    "chain.js",
     "charts.js",
     "cluster.js",
     "dom.js",
@@ -19,6 +20,7 @@ const FILES: &[(&str, &str)] = embed![
     "finale.js",
     "frame.js",
     "main.js",
+    "proof.js",
     "protocols.js",
     "replay.js",
     "ring.js",

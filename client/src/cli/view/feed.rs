@@ -8,6 +8,7 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 
 use super::demonstration::Board;
+use super::liars::Liars;
 use super::picture::picture;
 use crate::cli::findings::Cluster;
 use crate::client::Client;
@@ -23,18 +24,24 @@ pub(super) struct Feed {
     pictures: watch::Sender<Arc<str>>,
     /// Ends the pause, so that a page that was just opened need not wait for it.
     opened: Notify,
+    pub liars: Liars,
 }
 
 impl Feed {
-    /// Makes pictures while a browser receives them. Never returns.
+    /// Makes pictures while a browser receives them, and proves the accusations in them. Never returns.
     pub(super) async fn run(&self, client: &Client) {
+        tokio::join!(self.make_pictures(client), self.liars.prove(client));
+    }
+
+    async fn make_pictures(&self, client: &Client) {
         let mut height = 0;
         loop {
             if self.pictures.receiver_count() > 0
                 && let Ok(rows) = client.detailed_status(STATUS_TIMEOUT).await
             {
                 let cluster = Cluster::now(client.genesis(), &rows);
-                let picture = picture(&client.genesis().name, &cluster, height);
+                let picture =
+                    picture(&client.genesis().name, &cluster, &self.liars.hear(&rows), height);
                 height = cluster.height();
                 self.pictures.send_replace(picture.to_string().into());
             }

@@ -9,13 +9,17 @@
 //! | `picture`       | combines their status for the verdict, the ring and the charts  |
 //! | `replay`        | the messages of a write, and of a change of primary             |
 //! | `timeline`      | puts these messages on one axis of time                         |
+//! | `chain`         | the latest blocks with their signers                            |
+//! | `liars`         | fetches and verifies the evidence behind accusations            |
 //! | `demonstration` | the story and the buttons of `conclave demo --view`             |
 //!
 //! All signatures are checked here and none in the browser.
 
 mod assets;
+mod chain;
 pub(in crate::cli) mod demonstration;
 mod feed;
+mod liars;
 mod picture;
 mod replay;
 mod server;

@@ -34,13 +34,19 @@ enum State {
 }
 
 /// The picture of a cluster. Its latency is that of the blocks above `height_before`.
-pub(super) fn picture(name: &str, cluster: &Cluster<'_>, height_before: u64) -> Value {
+pub(super) fn picture(
+    name: &str,
+    cluster: &Cluster<'_>,
+    liars: &BTreeSet<ReplicaId>,
+    height_before: u64,
+) -> Value {
     let diagnosis = examine(cluster);
     let faults = Faults::tolerated_by(cluster.protocol.name());
     let states: Vec<State> = cluster.rows.iter().map(|row| state(cluster, row)).collect();
     let connected = Connectivity::new(cluster.rows, faults).group(|_, status| status.engine.normal);
     let voting = states.iter().filter(|state| **state == State::Voting).count();
-    let replicas = cluster.rows.iter().zip(states).map(|(row, state)| replica(cluster, row, state));
+    let replicas =
+        cluster.rows.iter().zip(states).map(|(row, state)| replica(cluster, row, state, liars));
     let leading = leading(cluster);
     json!({
         "name": name,
@@ -82,7 +88,12 @@ fn status(row: &DetailedStatus) -> Option<&NodeStatus> {
     row.replica.status.as_deref().ok()
 }
 
-fn replica(cluster: &Cluster<'_>, row: &DetailedStatus, state: State) -> Value {
+fn replica(
+    cluster: &Cluster<'_>,
+    row: &DetailedStatus,
+    state: State,
+    liars: &BTreeSet<ReplicaId>,
+) -> Value {
     let member = &row.replica.member;
     let accuses = |other: &&DetailedStatus| {
         let mut accusations = status(other).into_iter().flat_map(|status| &status.accusations);
@@ -95,6 +106,7 @@ fn replica(cluster: &Cluster<'_>, row: &DetailedStatus, state: State) -> Value {
         "role": status(row).map(|status| printable_start(&status.engine.role, ROLE_MAX)),
         "unlinked": unlinked(cluster, row),
         "accusers": cluster.rows.iter().filter(accuses).count(),
+        "lied": liars.contains(&member.id),
         "writes": row.details.as_ref().and_then(|details| details.writes),
     })
 }
@@ -146,7 +158,12 @@ mod tests {
 
     fn of(rows: &[DetailedStatus]) -> Value {
         let (sizes, protocol) = (Faults::Byzantine.of(4), Protocol::Pbft);
-        picture("test", &Cluster { rows, sizes, protocol, window: None, now_ms: 0 }, 100)
+        picture(
+            "test",
+            &Cluster { rows, sizes, protocol, window: None, now_ms: 0 },
+            &BTreeSet::new(),
+            100,
+        )
     }
 
     fn states(picture: &Value) -> Vec<&str> {

@@ -6,7 +6,7 @@
 //! itself, as its `Origin` header shows.
 
 use axum::body::Body;
-use axum::extract::{Request, State};
+use axum::extract::{Path, Request, State};
 use axum::http::header::{
     CACHE_CONTROL, CONTENT_SECURITY_POLICY, HOST, ORIGIN, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS,
 };
@@ -17,6 +17,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use conclave_config::ExitCode;
+use conclave_consensus::common::types::ReplicaId;
 use futures_util::stream::Stream;
 use serde_json::Value;
 use std::convert::Infallible;
@@ -28,7 +29,7 @@ use tokio::net::TcpListener;
 
 use super::demonstration::{Ask, Demonstration};
 use super::site::{Reply, Site};
-use super::{assets, replay};
+use super::{assets, chain, replay};
 use crate::cli::output::Failure;
 use crate::client::Client;
 
@@ -127,6 +128,8 @@ fn routes() -> Router<Site> {
         .route("/page/{name}", get(assets::file))
         .route("/events", get(events))
         .route("/ask", post(ask))
+        .route("/proof/{replica}", get(proof))
+        .merge(chain::routes())
         .merge(replay::routes())
 }
 
@@ -165,6 +168,11 @@ async fn guard(request: Request<Body>, next: Next) -> Response {
 async fn events(State(site): State<Site>) -> Sse<impl Stream<Item = Result<Event, Infallible>>> {
     let board = site.demonstration.map(|demonstration| demonstration.board);
     Sse::new(site.feed.events(board)).keep_alive(KeepAlive::default())
+}
+
+/// Replies with the proof that a replica lied.
+async fn proof(State(site): State<Site>, Path(replica): Path<u16>) -> Reply {
+    Ok(Json(site.feed.liars.proof(ReplicaId(replica), site.client.genesis())?))
 }
 
 /// Passes a pressed button on to the demonstration, which takes one at a time.

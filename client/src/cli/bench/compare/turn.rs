@@ -41,6 +41,7 @@ pub(super) async fn measure(
     say: impl Fn(String),
 ) -> Result<Turn, Failure> {
     let shape = Shape {
+        name: "comparison",
         protocol,
         replicas: replicas(protocol, bench.faults),
         clients: 1,

@@ -1,9 +1,11 @@
 // The screen "Cluster": the verdict, the ring, a replay, the charts and the latest blocks.
 
 import { call } from "./api.js";
+import { chain } from "./chain.js";
 import { latencyChart, writesChart } from "./charts.js";
 import { h } from "./dom.js";
 import { legend, openDialog, verdict } from "./frame.js";
+import { proof } from "./proof.js";
 import { replay } from "./replay.js";
 import { ring } from "./ring.js";
 import { openAdvice, sentences } from "./verdict.js";
@@ -13,9 +15,10 @@ export const cluster = { id: "cluster", title: "Cluster", create };
 function create() {
   let picture = null;
   const advice = h("button", { onclick: () => openAdvice(picture) }, "What to do");
-  const head = verdict(advice, h("button.main", { id: "write", onclick: () => openForm(player.showWrite) }, "Write something"));
-  const player = replay(["block", "change"]);
-  const [upper, lower] = [[ring(), player], [writesChart(), latencyChart()]];
+  const proofs = h("button", { id: "proofs", onclick: () => openProofs(picture) }, "See the proof");
+  const head = verdict(proofs, advice, h("button.main", { id: "write", onclick: () => openForm(onWritten) }, "Write something"));
+  const [player, blocks] = [replay(["block", "change"]), chain()];
+  const [upper, lower] = [[ring(), player], [writesChart(), latencyChart(), blocks]];
   const foot = legend();
   const row = (name, cards) => h(`.cards.${name}`, cards.map(it => it.element));
   const element = h(".screen.cluster", head.element, row("upper", upper), row("lower", lower), foot.element);
@@ -25,11 +28,26 @@ function create() {
     const [headline, text] = sentences(picture);
     head.show(headline, text);
     advice.hidden = picture.findings.length === 0;
+    proofs.hidden = !picture.replicas.some(replica => replica.lied);
     for (const part of [...upper, ...lower]) part.show(picture);
     foot.show(picture, "conclave status");
   }
 
+  function onWritten(write) {
+    player.showWrite(write);
+    blocks.hold(write.height);
+  }
+
   return { element, show };
+}
+
+function openProofs({ replicas }) {
+  const cards = replicas.filter(replica => replica.lied).map(replica => {
+    const { element, show } = proof();
+    show(replica);
+    return element;
+  });
+  openDialog("Its own signatures prove the lie", cards);
 }
 
 /** Asks for a key and a value, writes them, and passes the server's reply on. */

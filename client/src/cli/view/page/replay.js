@@ -66,9 +66,17 @@ export function replay(kinds) {
   function begin(found) {
     const phases = found ? protocol(picture.protocol)[found.kind](picture) : [];
     const arrows = found?.arrows.filter(arrow => phases.some(phase => phase.message === arrow.message)) ?? [];
-    shown = arrows.length > 0 ? { ...found, arrows, scale: axis(phases, arrows), lanes: lanesOf(found, picture), block: null } : null;
+    shown = arrows.length > 0 ? { ...found, arrows, scale: axis(phases, arrows), lanes: lanesOf(found, picture), signers: null, loadedAt: performance.now() } : null;
+    if (shown?.kind === "block" && picture.proves) loadSigners(shown);
     pause(1);
     if (shown && !matchMedia("(prefers-reduced-motion: reduce)").matches) play();
+  }
+
+  /** Without its certificate, a block is shown with the votes that the replicas report. */
+  async function loadSigners(block) {
+    const found = await call(`chain/${block.height}/1`).catch(() => null);
+    if (found?.[0].signers.length > 0) block.signers = found[0].signers;
+    draw();
   }
 
   function play() {
@@ -112,7 +120,7 @@ export function replay(kinds) {
     const { clientWidth: width, clientHeight: height } = area;
     const phase = scale.phaseAt(now);
     redraw(names, lanes, () => lanes.map(lane => nameOf(lane, lanes.length)));
-    redraw(drawing, [questions, width, height, now], () => sequence({ lanes, arrows, scale, now, width, height }));
+    if (width > 0) redraw(drawing, [questions, width, height, now], () => sequence({ lanes, arrows, scale, now, width, height }));
     drawing.ariaLabel = `${arrows.length} messages in ${millis(scale.last - scale.first)} ms`;
     redraw(caption, phase.caption, () => phase.caption);
     redraw(run, Boolean(frame), () => (frame ? [icon("pause"), "Pause"] : [icon("play"), "Play"]));
@@ -134,7 +142,7 @@ export function replay(kinds) {
 function heading(kind, shown, write, { leader, view }) {
   if (write) return ["Your write in slow motion", `${cut(write.key, 24)} = “${cut(write.value, 24)}”`];
   if (kind === "block") return ["One block in slow motion", shown && `block ${number(shown.height)}`];
-  return [`The last change of ${leader}`, shown && `to ${view} ${shown.view}, ${duration(shown.age_ms)} before this replay`];
+  return [`The last change of ${leader}`, shown && `to ${view} ${shown.view}, ${duration(shown.age_ms + performance.now() - shown.loadedAt)} ago`];
 }
 
 function absence(kind, write, { leader }) {
@@ -162,11 +170,15 @@ function nameOf({ id, short, note, isAbsent }, count) {
 }
 
 /** For each replica, whether it has cast its deciding vote by `now`. */
-function tally({ kind, arrows, voted_us, primary, scale }, { replicas, proves }, now) {
+function tally({ kind, arrows, voted_us, primary, scale, signers }, { replicas, proves }, now) {
   const isPast = us => us !== undefined && (now >= 1 || scale.placeOf(us) < now);
   const sent = (id, ...messages) => arrows.some(it => it.from === id && messages.includes(it.message) && isPast(it.sent_us));
   return replicas.map(({ id }) => {
     if (kind === "change") return { id, voted: sent(id, "view-change", "voted") || (id === primary && sent(id, "request-vote", "new-view")) };
+    if (signers) {
+      const signature = signers.find(signer => signer.id === id)?.signature;
+      return { id, signature, voted: Boolean(signature) && (now >= 1 || isPast(voted_us[id])) };
+    }
     // A leader that is trusted tells nobody when its own disk has the block.
     return { id, voted: isPast(voted_us[id]) || (!proves && id === primary && isPast(Math.min(...Object.values(voted_us)))) };
   });
@@ -183,6 +195,8 @@ function sideOf(votes, { kind, lanes }, write, { quorum, enough, proves, protoco
   if (replicas.length > NAMED_MAX) {
     return [top, h("ol", yours, h("li.pips", replicas.map(it => h(it.voted ? "span" : "span.none", { title: it.short }, it.letter))))];
   }
-  const row = ({ short, voted }) => h("li", voted ? h(".vote", icon("check"), h("bdi.hand.cut", short)) : h(".vote.none"));
+  const row = ({ short, voted, signature, isAbsent }) => h("li", voted
+    ? h(".vote", icon(signature ? "proven" : "reported"), h("bdi.hand.cut", short), signature && h("code.soft.end", `${signature.slice(0, 4)}…`))
+    : h(".vote.none", h("span.cut", isAbsent ? ["Nothing from ", foreign(short)] : count >= quorum && !signature && "Not needed")));
   return [top, h("ol", yours, replicas.map(row))];
 }

@@ -6,6 +6,7 @@ import { fill, h, icon, redraw } from "./dom.js";
 import { faults } from "./faults.js";
 import { comparison } from "./finale.js";
 import { card, mark, openDialog, verdict } from "./frame.js";
+import { proofOr } from "./proof.js";
 import { replay } from "./replay.js";
 import { ring } from "./ring.js";
 import { sentences } from "./verdict.js";
@@ -21,9 +22,9 @@ const SCENES = {
   change: () => besideRing(replayOf("change")),
   charts: () => besideRing(charts()),
   exhibits: () => besideRing(exhibits()),
-  proof: () => besideRing(charts()),
+  proof: () => besideRing(proofOr(firstLiar(), charts())),
   comparison,
-  faults: () => faults(charts()),
+  faults: () => faults(proofOr(({ picture, board }) => picture.replicas.find(it => it.lied && board.replicas?.[it.id] === "lies"), charts())),
 };
 
 function create() {
@@ -114,6 +115,12 @@ function besideRing(panel) {
     panel.show(state, step);
   };
   return { element, show };
+}
+
+/** Finds the first liar, and stays with it when the audience makes others lie later. */
+function firstLiar() {
+  let liar = null;
+  return ({ picture }) => (liar ??= picture.replicas.find(it => it.lied));
 }
 
 function charts() {

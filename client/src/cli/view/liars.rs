@@ -1,0 +1,140 @@
+//! Turns the replicas' accusations into proofs. An accusation is only a replica's word, so the page calls nobody a liar
+//! before this client has fetched and verified an evidence file.
+
+use conclave_consensus::agreement::evidence::{
+    Accusation, EvidenceFile, Proven, SignedBody, kind_name,
+};
+use conclave_consensus::common::membership::Genesis;
+use conclave_consensus::common::message::{Attestation, kind};
+use conclave_consensus::common::types::ReplicaId;
+use conclave_consensus::common::wire;
+use conclave_crypto::digest::digest;
+use data_encoding::HEXLOWER;
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use tokio::sync::Notify;
+
+use crate::browse::Browser;
+use crate::client::{Client, DetailedStatus};
+use crate::text::to_base64;
+
+/// The pause after an accusation that no file proves. A liar can make up any number of them.
+const PAUSE: Duration = Duration::from_secs(2);
+
+/// The replicas that are accused, and those that are proven to have lied.
+#[derive(Default)]
+pub(super) struct Liars {
+    /// The accusations against members that have no proof yet, those that most replicas make first.
+    open: Mutex<Vec<Accusation>>,
+    accused: Notify,
+    /// One file for each liar.
+    files: Mutex<BTreeMap<ReplicaId, EvidenceFile>>,
+}
+
+impl Liars {
+    /// Takes the accusations from the replicas' status, and returns the replicas that are proven to have lied.
+    pub(super) fn hear(&self, rows: &[DetailedStatus]) -> BTreeSet<ReplicaId> {
+        let proven: BTreeSet<ReplicaId> = self.files.lock().keys().copied().collect();
+        let is_open =
+            |id| !proven.contains(&id) && rows.iter().any(|row| row.replica.member.id == id);
+        let mut accusers: BTreeMap<&Accusation, usize> = BTreeMap::new();
+        for status in rows.iter().filter_map(|row| row.replica.status.as_ref().ok()) {
+            let open = status.accusations.iter().filter(|it| is_open(it.culprit));
+            for accusation in open.collect::<BTreeSet<_>>() {
+                *accusers.entry(accusation).or_default() += 1;
+            }
+        }
+        let mut open: Vec<_> = accusers.into_iter().collect();
+        open.sort_by_key(|(_, accusers)| Reverse(*accusers));
+        *self.open.lock() = open.into_iter().map(|(accusation, _)| accusation.clone()).collect();
+        self.accused.notify_one();
+        proven
+    }
+
+    /// Tries one open accusation after each call of [`Self::hear`]. Never returns.
+    pub(super) async fn prove(&self, client: &Client) {
+        let mut failures = 0;
+        loop {
+            self.accused.notified().await;
+            let next = self.open.lock().iter().cycle().nth(failures).cloned();
+            let Some(accusation) = next else { continue };
+            match async { Browser::open(client).await?.evidence(&accusation).await }.await {
+                Ok((file, proven)) => {
+                    self.files.lock().entry(proven.culprit.id).or_insert(file);
+                    failures = 0;
+                }
+                Err(_) => {
+                    failures += 1;
+                    tokio::time::sleep(PAUSE).await;
+                }
+            }
+        }
+    }
+
+    /// Verifies the file against a replica once more, and describes it for the page.
+    pub(super) fn proof(&self, replica: ReplicaId, genesis: &Genesis) -> Result<Value, String> {
+        let file = self.files.lock().get(&replica).cloned();
+        let file = file.ok_or_else(|| format!("there is no proof against replica {replica}"))?;
+        let Proven { culprit, accusation } =
+            file.verify(genesis).map_err(|error| error.to_string())?;
+        let statement = |it: &SignedBody| json!({ "content": content(accusation.kind, &it.body), "signature": it.signature.to_string() });
+        Ok(json!({
+            "replica": replica.0,
+            "organization": culprit.organization,
+            "key": culprit.key.to_string(),
+            "type": kind_name(accusation.kind),
+            "epoch": accusation.epoch.0,
+            "view": accusation.subject.view.0,
+            "height": accusation.subject.sequence.0,
+            "statements": file.evidence.statements().into_iter().map(statement).collect::<Vec<_>>(),
+            "file_name": accusation.file_name(),
+            "file": to_base64(&file.to_bytes()),
+        }))
+    }
+}
+
+/// The hash that a statement vouches for, in hexadecimal. A statement that has several is named by a hash of its own,
+/// so that two which differ anywhere look different.
+fn content(kind: u8, body: &[u8]) -> String {
+    let named = match kind {
+        // A vote ends with the digest of its batch.
+        kind::PRE_PREPARE | kind::PREPARE | kind::COMMIT => {
+            body.last_chunk::<32>().map(|batch| HEXLOWER.encode(batch))
+        }
+        kind::ATTESTATION => {
+            wire::decode::<Attestation>(body, body.len()).ok().map(|it| it.header.to_string())
+        }
+        _ => None,
+    };
+    named.unwrap_or_else(|| digest("statement", &[body]).to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::findings::tests::healthy;
+    use conclave_consensus::agreement::evidence::Subject;
+    use conclave_consensus::common::types::{Epoch, Sequence, View};
+
+    #[test]
+    fn an_accusation_marks_nobody_and_the_one_that_most_replicas_make_is_tried_first() {
+        let against = |culprit| Accusation {
+            culprit: ReplicaId(culprit),
+            epoch: Epoch(0),
+            kind: kind::COMMIT,
+            unfounded: false,
+            subject: Subject { view: View(0), sequence: Sequence(7) },
+        };
+        let mut rows = healthy(100);
+        for (row, culprits) in rows.iter_mut().zip([&[3][..], &[3], &[], &[0, 0, 0, 99]]) {
+            let accusations = culprits.iter().copied().map(against).collect();
+            row.replica.status.as_mut().unwrap().accusations = accusations;
+        }
+        let liars = Liars::default();
+        assert_eq!(liars.hear(&rows), BTreeSet::new());
+        assert_eq!(*liars.open.lock(), [against(3), against(0)]);
+    }
+}

@@ -1,0 +1,64 @@
+// The card with the latest blocks and their signers.
+
+import { call } from "./api.js";
+import { h, redraw } from "./dom.js";
+import { card } from "./frame.js";
+import { counted, number } from "./words.js";
+
+const BLOCKS = 5;
+
+/** The least time between two questions. Each costs every replica five signatures. */
+const REFRESH_MS = 2000;
+
+/** The time for which the card stays with the block of the page's own write. */
+const HOLD_MS = 30_000;
+
+/** A block has a letter for each replica up to this many, and otherwise their number. */
+const LETTERS_MAX = 4;
+
+export function chain() {
+  const list = h("ol.blocks");
+  const { element, head } = card("chain", list);
+  let blocks = [], problem = null, askedAt = -Infinity, isAsking = false;
+  let own = { height: null, until: 0 };
+
+  function show(picture) {
+    const isHeld = performance.now() < own.until;
+    const last = isHeld ? Math.max(own.height, Math.min(picture.height, own.height + 2)) : picture.height;
+    if (last > 0 && last !== blocks.at(-1)?.height && !isAsking && performance.now() - askedAt > REFRESH_MS) load(last);
+    const weakest = ["reported", "agreed", "proven"].find(kind => blocks.some(block => block.mark === kind));
+    head(isHeld ? "Around your write" : "Latest blocks", "Each holds the hash of the one before.", weakest);
+    const absence = problem ?? (picture.takes_writes && last === 0 ? "The ledger has no block yet." : "No block is known.");
+    redraw(list, [blocks, own.height, absence], () =>
+      (blocks.length > 0 ? blocks.map((block, i) => item(block, blocks[i - 1], own.height, picture)) : h("li.empty", absence)));
+  }
+
+  async function load(last) {
+    isAsking = true;
+    try {
+      [blocks, problem] = [await call(`chain/${last}/${BLOCKS}`), null];
+    } catch (error) {
+      [blocks, problem] = [[], error.message];
+    }
+    [isAsking, askedAt] = [false, performance.now()];
+  }
+
+  /** Stays with the block of this height for a while. */
+  function hold(height) {
+    own = { height, until: performance.now() + HOLD_MS };
+    askedAt = -Infinity;
+  }
+
+  return { element, show, hold };
+}
+
+function item({ height, hash, parent, requests, signers, members }, before, own, { replicas }) {
+  const signed = replicas.filter(replica => signers.some(signer => signer.id === replica.id));
+  const letters = () => h(".pips", { role: "img", "aria-label": `Signed by ${signed.map(it => it.name).join(", ")}` },
+    replicas.map(it => h(signed.includes(it) ? "span" : "span.none", it.letter)));
+  return h(before?.hash === parent ? "li.linked" : "li", h(height === own ? ".block.own" : ".block",
+    h("b", number(height)),
+    h("code", `${hash.slice(0, 4)} ${hash.slice(4, 8)}…`),
+    height === own ? h("span.accent", "with your write") : h("span", counted(requests, "request")),
+    signers.length > 0 && (replicas.length <= LETTERS_MAX ? letters() : h("span.accent", `${signers.length} of ${members} signed`))));
+}

@@ -1,0 +1,83 @@
+// The card with the proof of a lie: the messages that the liar signed, side by side.
+
+import { call } from "./api.js";
+import { download, fill, foreign, h, icon } from "./dom.js";
+import { card, mark } from "./frame.js";
+import { hash, number } from "./words.js";
+
+const PER_TURN = "A correct replica signs only one such message for each block and turn.";
+const PER_BLOCK = "A correct replica signs only one such message for each block.";
+const PER_VIEW = "A correct replica signs only one such message for each turn.";
+
+/** For each type of message: the rows that it has, the rule that two of them break, and the fault of a single one. */
+const TYPES = {
+  "PRE-PREPARE": { rows: ["Block", "Turn"], rule: PER_TURN, alone: "It proposes a request that its client never signed." },
+  PREPARE: { rows: ["Block", "Turn"], rule: PER_TURN },
+  COMMIT: { rows: ["Block", "Turn"], rule: PER_TURN },
+  CHECKPOINT: { rows: ["Block", "Epoch"], rule: PER_BLOCK },
+  attestation: { rows: ["Block", "Epoch"], rule: PER_BLOCK },
+  "VIEW-CHANGE": { rows: ["Turn"], rule: PER_VIEW },
+  "NEW-VIEW": { rows: ["Turn"], rule: PER_VIEW, alone: "Its blocks do not follow from the votes that it cites." },
+};
+
+/** The card. `show` takes the replica that is proven to have lied. */
+export function proof() {
+  const [messages, foot] = [h(".messages"), h(".row.foot")];
+  const { element, head } = card("proof", messages, foot);
+  let culprit = null;
+
+  async function show(replica) {
+    if (replica.id === culprit) return;
+    culprit = replica.id;
+    head("The proof");
+    try {
+      draw(await call(`proof/${replica.id}`));
+    } catch (error) {
+      fill(messages, h("p.empty", error.message));
+    }
+  }
+
+  function draw(found) {
+    const { rule, alone, rows } = TYPES[found.type];
+    const isPair = found.statements.length === 2;
+    head("The proof", isPair ? rule : alone, "proven");
+    const [first, second] = found.statements.map((statement, i) => message(found, statement, isPair ? `Message ${"AB"[i]}` : "The message"));
+    const signs = h(".signs", { "aria-hidden": "true" }, [...rows, "key"].map(() => h("span", "=")), h("span.alarm", "≠"));
+    fill(messages, first, isPair && [signs, second]);
+
+    const result = h("span.soft", { role: "status" }, "Anybody with the genesis file can check this offline.");
+    const verify = () => call(`proof/${found.replica}`).then(
+      () => fill(result, mark("proven", `Checked again at ${new Date().toLocaleTimeString("en-GB")}.`)),
+      error => fill(result, error.message));
+    const save = () => download(found.file_name, Uint8Array.from(atob(found.file), it => it.charCodeAt(0)));
+    fill(foot,
+      h("div", h("b", `${isPair ? "Both signatures match" : "The signature matches"} the replica’s key.`), h("br"), result),
+      h("button.end.verify", { onclick: verify }, icon("check"), "Verify"),
+      h("button", { onclick: save }, icon("down"), "Download"));
+  }
+
+  return { element, show };
+}
+
+function message({ type, height, view, epoch, key, organization }, { content, signature }, title) {
+  const values = { Block: h("b", number(height)), Turn: `view ${view} of epoch ${epoch}`, Epoch: epoch };
+  const row = (label, value) => h("div", h("span.soft", label), h("span", value));
+  return h(".signed", { role: "group", "aria-label": title },
+    h("div", h("b.title", title), h("code.soft", type)),
+    TYPES[type].rows.map(label => row(label, values[label])),
+    row("Signer’s key", h("code", { title: key }, hash(key))),
+    h(".differs", h("b", "Content hash"), h("code", { title: content }, hash(content))),
+    h(".signature", h("span.hand.cut", foreign(organization)), mark("proven", h("code", `${signature.slice(0, 4)}…`))));
+}
+
+/** The proof against the replica that `choose(state)` returns, and the panel `otherwise` while it returns none. */
+export function proofOr(choose, otherwise) {
+  const shown = proof();
+  const show = (state, step) => {
+    const liar = choose(state);
+    [shown.element.hidden, otherwise.element.hidden] = [!liar, Boolean(liar)];
+    if (liar) shown.show(liar);
+    else otherwise.show(state, step);
+  };
+  return { element: h(".cards", shown.element, otherwise.element), show };
+}
