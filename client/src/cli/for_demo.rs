@@ -29,5 +29,5 @@ pub async fn import_csv(
     key: &str,
     prefix: &str,
 ) -> Result<Imported, Failure> {
-    Ok(Import::of(file, key, prefix).import(client, |_| {}).await?.imported)
+    Ok(Import::of(file, key).with_prefix(prefix).import(client, |_| {}).await?.imported)
 }

@@ -335,6 +335,9 @@ impl Story {
         cluster: &mut Cluster,
         victim: usize,
     ) -> Result<u64, Failure> {
+        // The value is in the block and in the state. Damage to the state is reported at the ledger's last block, so
+        // no block may follow.
+        let paused = self.traffic.pause().await;
         let mut mark = vec![0; MARK_BYTES];
         rand::Rng::fill_bytes(&mut rand::rng(), &mut mark);
         let (_, committed) = cluster.clients[3].put(b"inspection/1", &mark).await?;
@@ -346,6 +349,7 @@ impl Story {
             })
             .await?;
         cluster.nodes[victim].stop().await?;
+        drop(paused);
         let home = cluster.nodes[victim].home.clone();
         self.stage.waiting("checking the whole ledger, block by block");
         let (ok, said) = verify(&cluster.binary, &home)?;

@@ -138,7 +138,7 @@ struct Checkpoint {
 
 impl Import {
     /// The import of a CSV file that another command starts; `key` is the column with the key.
-    pub(in crate::cli) fn of(file: PathBuf, key: &str, prefix: &str) -> Self {
+    pub(in crate::cli) fn of(file: PathBuf, key: &str) -> Self {
         Self {
             file,
             resume: false,
@@ -151,10 +151,15 @@ impl Import {
             layout: Some(Layout::Csv),
             delimiter: None,
             encoding: None,
-            prefix: Some(prefix.to_owned()),
+            prefix: None,
             batch: 200,
             name: None,
         }
+    }
+
+    /// The same import with a prefix for every key.
+    pub(in crate::cli) fn with_prefix(self, prefix: &str) -> Self {
+        Self { prefix: Some(prefix.to_owned()), ..self }
     }
 
     pub(super) async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
