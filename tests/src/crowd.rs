@@ -99,6 +99,10 @@ fn picture(replicas: u16, number: u64) -> Value {
         "time_ms": 1_700_000_000_000 + 100 * number,
         "latency_us": 9_000 + 100 * (number % 7),
         "findings": [],
+        "followers": [
+            { "id": replicas, "organization": "<i>Auditors</i>", "observes": true },
+            { "id": replicas + 1, "organization": "Baltic Port Authority", "observes": false },
+        ],
         "replicas": rows.collect::<Vec<_>>(),
     })
 }

@@ -161,6 +161,10 @@ fn a_page_with_31_replicas_stays_smooth() {
     browser.until_text("h1", "30 of 31 vote, and 21 are needed.");
     browser.until_text(".side", "21 of 31 have signed");
     assert_eq!(count(&browser, ".link.broken"), 1);
+    assert_eq!(
+        browser.text(".followers"),
+        "Observing: <i>Auditors</i>\nJoining: Baltic Port Authority"
+    );
     let pictures = || -> u64 {
         browser.text("#state").rsplit(' ').next().and_then(|it| it.parse().ok()).unwrap_or(0)
     };

@@ -1,6 +1,7 @@
 //! Combines the replicas' status into one picture: a JSON document with the verdict, the ring and the charts' figures.
 
 use conclave_consensus::clients::client_wire::NodeStatus;
+use conclave_consensus::common::roster::Stage;
 use conclave_consensus::common::types::ReplicaId;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -62,6 +63,7 @@ pub(super) fn picture(
         "time_ms": cluster.now_ms,
         "latency_us": latency_us(cluster, height_before),
         "findings": diagnosis.findings.iter().map(Finding::to_json).collect::<Vec<_>>(),
+        "followers": followers(cluster),
         "replicas": replicas.collect::<Vec<_>>(),
     })
 }
@@ -109,6 +111,22 @@ fn replica(
         "lied": liars.contains(&member.id),
         "writes": row.details.as_ref().and_then(|details| details.writes),
     })
+}
+
+/// The learners and observers that f+1 replicas name.
+fn followers(cluster: &Cluster<'_>) -> Vec<Value> {
+    let mut named: BTreeMap<(u16, &str, bool), usize> = BTreeMap::new();
+    for details in cluster.rows.iter().filter_map(|row| row.details.as_ref()) {
+        let listed = details.learners.iter().map(|it| {
+            (it.member.id.0, it.member.organization.as_str(), it.stage == Stage::Observing)
+        });
+        for follower in listed.collect::<BTreeSet<_>>() {
+            *named.entry(follower).or_default() += 1;
+        }
+    }
+    let agreed = named.into_iter().filter(|(_, count)| *count >= cluster.sizes.f_plus_one());
+    let follower = |((id, organization, observes), _)| json!({ "id": id, "organization": organization, "observes": observes });
+    agreed.map(follower).collect()
 }
 
 fn state(cluster: &Cluster<'_>, row: &DetailedStatus) -> State {

@@ -17,7 +17,8 @@ export function ring(controls) {
   const area = h(".drawing", drawing);
   const labels = h("ul.labels");
   const body = h(".body", area, labels);
-  const { element, head } = card("ring", body);
+  const others = h("ul.followers");
+  const { element, head } = card("ring", body, others);
   let picture = null;
 
   function show(next, note = "") {
@@ -27,6 +28,8 @@ export function ring(controls) {
     const noun = organizations === replicas.length ? "organization" : "replica";
     head(`${capital(spelled(replicas.length))} ${noun}${replicas.length > 1 ? "s" : ""}`, note, proves && primary !== null ? "agreed" : "reported");
     body.classList.toggle("corners", replicas.length === 4);
+    others.hidden = picture.followers.length === 0;
+    redraw(others, picture.followers, () => [true, false].map(observes => followers(picture.followers, observes)));
     showLabels(labels, picture, controls);
     draw();
   }
@@ -40,6 +43,13 @@ export function ring(controls) {
 
   onResize(area, draw);
   return { element, show };
+}
+
+/** A line about the observers or the learners, which stand outside the ring because they have no vote. */
+function followers(all, observes) {
+  const names = all.filter(it => it.observes === observes).map(it => it.organization);
+  const label = observes ? "Observing: " : "Joining: ";
+  return names.length > 0 && h("li.cut", { title: names.join(", ") }, h("span.soft", label), names.map((name, i) => [i > 0 && ", ", foreign(name)]));
 }
 
 function look(replica, { primary }) {
