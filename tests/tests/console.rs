@@ -110,7 +110,7 @@ fn the_verdict_follows_a_cluster_until_it_is_down() {
     cluster.nodes[(primary + 2) % 4].kill();
     browser.until_text("h1", "Stopped to stay safe: 2 of 4 vote, and 3 are needed.");
     browser.inspect("stopped");
-    browser.click(".verdict button");
+    browser.click("#advice");
     browser.until_text("dialog", "Start these replicas");
     browser.inspect("advice");
     browser.press(ESCAPE);

@@ -14,9 +14,9 @@ export const cluster = { id: "cluster", title: "Cluster", create };
 
 function create() {
   let picture = null;
-  const advice = h("button", { onclick: () => openAdvice(picture) }, "What to do");
+  const advice = h("button", { id: "advice", onclick: () => openAdvice(picture) }, "What to do");
   const proofs = h("button", { id: "proofs", onclick: () => openProofs(picture) }, "See the proof");
-  const head = verdict(proofs, advice, h("button.main", { id: "write", onclick: () => openForm(onWritten) }, "Write something"));
+  const head = verdict(advice, proofs, h("button.main", { id: "write", onclick: () => openForm(onWritten) }, "Write something"));
   const [player, blocks] = [replay(["block", "change"]), chain()];
   const [upper, lower] = [[ring(), player], [writesChart(), latencyChart(), blocks]];
   const foot = legend();

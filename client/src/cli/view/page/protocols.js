@@ -34,11 +34,11 @@ const PROTOCOLS = {
       phase("reply", "Confirm", "reply", "The leader alone replies, and you trust it."),
     ],
     change: ({ quorum }) => [
-      phase("pre-vote", "Ask around", "pre-vote", "A replica that misses the leader asks whether the others would elect it."),
+      phase("pre-vote", "Poll", "pre-vote", "A replica that misses the leader asks whether the others would elect it."),
       phase("pre-voted", "Agree", "pre-voted", "Those that miss the leader too say yes."),
       phase("request-vote", "Stand", "request-vote", "The candidate begins a new term and asks for votes."),
       phase("voted", "Vote", "voted", `Each saves its one vote to its disk and sends it. ${capital(spelled(quorum))} votes elect.`),
-      phase("append", "Take over", "append", "The new leader tells the others that it leads."),
+      phase("append", "Lead", "append", "The new leader tells the others that it leads."),
     ],
   },
 };
