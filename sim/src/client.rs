@@ -8,6 +8,7 @@
 //! of processes, like a script that runs one command after the other: each connects anew, opens a session, and ends
 //! with its last answer.
 
+use super::adversary::former_members;
 use super::check::Fact;
 use super::fabric::{Event, Fabric, Frame};
 use super::history::{Action, Found, History, Operation};
@@ -19,12 +20,17 @@ use conclave_consensus::clients::client_session::{
     Ticket,
 };
 use conclave_consensus::clients::client_wire::{ClientFrame, NodeFrame};
+use conclave_consensus::clients::epoch_follower::EpochFollower;
 use conclave_consensus::clients::epoch_wire::{self, Announcement};
 use conclave_consensus::clients::read_wire;
+use conclave_consensus::common::epoch_chain::EpochChain;
+use conclave_consensus::common::message::EpochEnd;
 use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::kv::{Answer, KeyValue, OperationResult, Transaction};
+use conclave_crypto::PublicKey;
+use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -91,7 +97,7 @@ impl Client {
     pub fn new(fabric: &mut Fabric, index: u16, habit: Habit, mut random: Random) -> Self {
         let key = keys::client(index);
         let state = SessionState::default();
-        let (session, told) = open(fabric, &key, state, &mut random);
+        let (session, told) = open(fabric, &key, (state, None), &mut random);
         let reader = (!fabric.genesis.faults().replicas_may_lie())
             .then(|| Reader::new(index, habit.keys, habit.requests, random.fork()));
         let mut client = Self {
@@ -131,7 +137,13 @@ impl Client {
     #[must_use]
     pub fn waits_since(&self) -> Option<u64> {
         let reads = self.reader.as_ref().and_then(Reader::waits_since);
-        self.asked.values().map(|asked| asked.called).chain(reads).min()
+        self.writes_since().into_iter().chain(reads).min()
+    }
+
+    /// Since when it has waited for the oldest answer to a request that is ordered, microseconds.
+    #[must_use]
+    pub fn writes_since(&self) -> Option<u64> {
+        self.asked.values().map(|asked| asked.called).min()
     }
 
     /// Whether it has waited at least `long` for something, or got an answer at `lately` or later for which it had to
@@ -156,7 +168,11 @@ impl Client {
 
     /// Replaces the client's process by a new one. The outcome of requests without an answer stays unknown.
     pub fn restart(&mut self, fabric: &mut Fabric, history: &mut History) {
+        let known: Vec<u16> = self.members().collect();
         self.begin(fabric, history);
+        if !self.members().eq(known) {
+            self.follow_members(fabric, history);
+        }
         for replica in 0..fabric.n {
             if self.connected[usize::from(replica)] {
                 self.connected(fabric, history, replica);
@@ -172,7 +188,14 @@ impl Client {
         self.copies_due = None;
         self.lives_for = self.habit.life;
         self.began = fabric.now;
-        let (session, told) = open(fabric, &self.key, self.state, &mut self.random);
+        // Most processes find the members in their home. The others begin with the genesis, as after a month away.
+        let is_kept = fabric.links.follow_members() && self.random.chance(800);
+        if fabric.links.follow_members() && !is_kept {
+            // The ends that the last process has asked for would not follow on the genesis.
+            fabric.end_connections(|client, _| client == self.index);
+        }
+        let kept = (self.state, is_kept.then(|| self.session.epochs().chain().clone()));
+        let (session, told) = open(fabric, &self.key, kept, &mut self.random);
         self.session = session;
         self.carry_out(fabric, history, told);
     }
@@ -196,10 +219,63 @@ impl Client {
         }
     }
 
+    /// The newest voters that it knows of.
+    pub fn members(&self) -> impl Iterator<Item = u16> + '_ {
+        self.session.members().members().iter().map(|member| member.id.0)
+    }
+
+    /// Whether it knows this voter by another key.
+    #[must_use]
+    pub fn expects_another_key(&self, replica: u16, key: &PublicKey) -> bool {
+        let mut members = self.session.members().members().iter();
+        members.any(|member| member.id.0 == replica && member.key != *key)
+    }
+
+    /// Handles a frame of another key than it expects at this replica's address. It takes only what proves itself.
+    pub fn strangers_frame(
+        &mut self,
+        fabric: &mut Fabric,
+        history: &mut History,
+        from: u16,
+        bytes: &[u8],
+    ) {
+        let is_proof = Announcement::decode(bytes).is_ok()
+            || matches!(wire::decode(bytes, wire::FRAME_BYTES_MAX), Ok(NodeFrame::EpochEnds(_)));
+        if is_proof && fabric.genesis.faults().replicas_may_lie() {
+            self.frame(fabric, history, from, bytes);
+        }
+    }
+
+    /// Loads a members file with these ends of epochs.
+    pub fn load(&mut self, fabric: &mut Fabric, history: &mut History, ends: Vec<EpochEnd>) {
+        let Some(from) = self.members().next() else { return };
+        self.frame(fabric, history, from, &wire::encode(&NodeFrame::EpochEnds(ends)));
+    }
+
+    /// Closes the connections to former members, and dials the new ones.
+    fn follow_members(&mut self, fabric: &mut Fabric, history: &mut History) {
+        let (client, members) = (self.index, self.members().collect::<Vec<_>>());
+        fabric.trace.line(fabric.now, format_args!("c{client} follows the voters {members:?}"));
+        for replica in 0..fabric.n {
+            if !members.contains(&replica) {
+                self.disconnected(fabric, history, replica);
+            } else if !self.connected[usize::from(replica)] {
+                let after = self.random.between(CONNECT.0, CONNECT.1);
+                fabric.schedule(after, Event::Dialled { client, replica });
+            }
+        }
+    }
+
     /// Handles a new connection.
     pub fn connected(&mut self, fabric: &mut Fabric, history: &mut History, replica: u16) {
+        if !self.members().any(|member| member == replica) {
+            return;
+        }
         self.connected[usize::from(replica)] = true;
-        fabric.send_ask(self.index, replica, &Arc::new(epoch_wire::FOLLOW.to_vec()));
+        // The clients of a cluster that stays at version 1 are those of a release without announcements.
+        if fabric.links.follow_members() {
+            fabric.send_ask(self.index, replica, &Arc::new(epoch_wire::FOLLOW.to_vec()));
+        }
         let told = self.session.on_connected(ReplicaId(replica));
         self.carry_out(fabric, history, told);
     }
@@ -249,7 +325,7 @@ impl Client {
         }
         self.ask(fabric, history);
         if let Some(reader) = &mut self.reader {
-            reader.wake(fabric, history);
+            reader.wake(fabric, history, self.session.members().members());
         }
         self.wake_later(fabric);
     }
@@ -294,7 +370,32 @@ impl Client {
         history.operations.extend(operations);
         let records = (first..history.operations.len()).collect();
         self.asked.insert(ticket, PendingRequest { records, called: fabric.now });
+        let request = told.iter().find_map(|event| match event {
+            Told::Send { frame: ClientFrame::Submit { request, .. }, .. } => Some(request.digest()),
+            _ => None,
+        });
         self.carry_out(fabric, history, told);
+        request.into_iter().for_each(|request| self.hear_former_members(fabric, request));
+    }
+
+    /// Lets the members of the genesis that it knows to be removed answer a new request falsely.
+    fn hear_former_members(&mut self, fabric: &mut Fabric, request: Digest) {
+        let founders = fabric.genesis.membership.ids().map(|id| id.0);
+        let former: Vec<u16> = founders.filter(|id| self.members().all(|it| it != *id)).collect();
+        if former.is_empty() || !fabric.genesis.faults().replicas_may_lie() {
+            return;
+        }
+        for replies in former_members::replies(&fabric.genesis, &former, request) {
+            let from = replies.replica;
+            let frame = NodeFrame::Replies(Box::new(replies));
+            let told = self.session.on_frame(from, frame, fabric.now_ms());
+            for event in told {
+                if let Told::Completed(_) = event {
+                    let what = format!("c{} believes the former members {former:?}", self.index);
+                    fabric.checks.report("former members have no say", what, fabric.now);
+                }
+            }
+        }
     }
 
     fn invent(&mut self, called: u64) -> (Transaction, Vec<Operation>) {
@@ -351,7 +452,8 @@ impl Client {
                     let (client, what) = (self.index, &what);
                     fabric.saw(&Fact::Caught { client, replica: replica.0, what });
                 }
-                Told::Busy { .. } | Told::Status { .. } | Told::Members { .. } => {}
+                Told::Members { .. } => self.follow_members(fabric, history),
+                Told::Busy { .. } | Told::Status { .. } => {}
             }
         }
     }
@@ -398,7 +500,8 @@ impl Client {
         if fabric.now - called >= timeout / 2 {
             self.long_waits.push((fabric.now, fabric.now - called));
         }
-        fabric.saw(&Fact::Answered { client, completion, called });
+        let links = self.session.links_before(completion.proof.block.header.epoch);
+        fabric.saw(&Fact::Answered { client, completion, links, called });
         let now = fabric.now;
         fabric
             .trace
@@ -415,7 +518,7 @@ impl Client {
 fn open(
     fabric: &Fabric,
     key: &Arc<SecretKey>,
-    state: SessionState,
+    (state, chain): (SessionState, Option<EpochChain>),
     random: &mut Random,
 ) -> (ClientSession, Vec<Told>) {
     let config = ClientConfig {
@@ -429,8 +532,11 @@ fn open(
     };
     let mut nonce = [0; 16];
     nonce.copy_from_slice(&random.bytes()[..16]);
-    ClientSession::new(config, state, nonce, fabric.now_ms())
-        .expect("keys made from seeds are usable")
+    match chain.map(EpochFollower::new) {
+        Some(epochs) => ClientSession::resume(config, epochs, state, nonce, fabric.now_ms()),
+        None => ClientSession::new(config, state, nonce, fabric.now_ms())
+            .expect("keys made from seeds are usable"),
+    }
 }
 
 /// The answer to a transaction.

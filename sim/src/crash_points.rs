@@ -7,6 +7,7 @@
 use super::client::Habit;
 use super::fabric::Conditions;
 use super::node::{Fate, Speed};
+use super::plan::members::Changes;
 use super::plan::{Attackers, Fault, Options, Plan};
 use super::world::{Outcome, World};
 use conclave_crypto::simulation;
@@ -37,8 +38,13 @@ pub enum Victim {
 const LOSER: u16 = 3;
 
 fn plan(scene: CrashScene) -> Plan {
-    let options =
-        Options { replicas: Some(4), attackers: Attackers::None, calm: true, ..Options::default() };
+    let options = Options {
+        replicas: Some(4),
+        attackers: Attackers::None,
+        calm: true,
+        changes: Changes::Never,
+        ..Options::default()
+    };
     let mut plan = Plan::new(7, &options);
     let requests = if scene == CrashScene::StateTransfer { 14 } else { 5 };
     plan.clients =

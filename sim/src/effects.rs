@@ -14,6 +14,7 @@ use conclave_consensus::agreement::pbft::message::Message;
 use conclave_consensus::agreement::raft;
 use conclave_consensus::agreement::replica::JournalWrite;
 use conclave_consensus::common::types::{ReplicaId, Sequence, Term};
+use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::host::{BackgroundTask, LedgerTask, Offence, ReplicaEvent, ReplicaOutput};
 use conclave_crypto::simulation;
 use std::sync::Arc;
@@ -66,6 +67,8 @@ impl<E: Simulated> Node<E> {
             Ok(message) => message,
             Err(reason) => {
                 observed::refused(&reason);
+                let (epoch, frame) = (process.decode_context.membership.epoch, bytes);
+                fabric.saw(&Fact::Undecoded { replica, epoch, from, frame, reason: &reason });
                 if let Some(offence) = Offence::of_peer(ReplicaId(from), &reason) {
                     self.charge(fabric, &keys::replica(from).public(), offence);
                 }
@@ -77,6 +80,9 @@ impl<E: Simulated> Node<E> {
                 return;
             }
         };
+        if let AnyMessage::Pbft(Message::PrePrepare(proposal)) = E::said(&message) {
+            fabric.saw(&Fact::Proposed { batch: &proposal.batch });
+        }
         let waiting = &mut process.waiting[usize::from(from)];
         if *waiting >= PEER_ITEMS_MAX {
             return;
@@ -155,6 +161,9 @@ impl<E: Simulated> Node<E> {
         self.epoch = self.epoch.max(status.epoch.0);
         process.status = status;
         let (replica, boot) = (self.id, process.boot);
+        if !fabric.chronicle.is_voter(replica) && process.replica.engine().is_ready_to_vote() {
+            fabric.saw(&Fact::Ready { replica, has_journal: self.lost != Some(Loss::Known) });
+        }
         let waiting = process.replica.waiting();
         let height = process.ledger.executor().height();
         fabric.saw(&Fact::Stepped {
@@ -280,6 +289,13 @@ impl<E: Simulated> Node<E> {
                 fabric.saw(&Fact::RolledBack { replica, lost: self.is_faulty(), reason: &reason });
                 self.end(Ended::RolledBack(reason));
             }
+            ReplicaOutput::Halted { reason }
+                if self.process.as_ref().is_some_and(|process| !process.began_consented)
+                    && reason == ClusterVersion::NEWEST.lacks_consent() =>
+            {
+                fabric.saw(&Fact::LeftBehind { replica });
+                self.end(Ended::LeftBehind);
+            }
             ReplicaOutput::Halted { reason } => {
                 fabric.saw(&Fact::Halted { replica, reason: &reason });
                 self.end(Ended::Halted(reason));
@@ -317,7 +333,9 @@ impl<E: Simulated> Node<E> {
         let feature = E::feature(message);
         let targets: Vec<u16> = targets
             .filter(|target| {
-                *target != replica && fabric.version(replica, *target).carries(feature)
+                *target != replica
+                    && fabric.links.are_connected(replica, *target)
+                    && fabric.version(replica, *target).carries(feature)
             })
             .collect();
         let now = fabric.now;
@@ -349,7 +367,7 @@ impl<E: Simulated> Node<E> {
             && let Some(members) = members
             && let Some(signed) = signatures::of(message, ReplicaId(replica), members)
         {
-            fabric.saw(&Fact::Signed { replica, signed });
+            fabric.saw(&Fact::Signed { replica, key: self.home.key.public(), signed });
         }
         match message {
             Message::Checkpoint(vote) => {

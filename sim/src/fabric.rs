@@ -1,6 +1,7 @@
 //! The surroundings of the simulated processes: virtual time, the queue of events, the links, and the observers.
 
 use super::check::{Checks, Fact};
+use super::chronicle::Chronicle;
 use super::observed;
 use super::old_frames::OldFrames;
 use super::random::Random;
@@ -10,7 +11,7 @@ use conclave_consensus::common::types::Timestamp;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::versions::{Version, WireProtocol};
 use std::cmp::Ordering;
-use std::collections::{BTreeMap, BinaryHeap};
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::sync::Arc;
 
 /// Bytes on a wire; shared by all copies.
@@ -66,6 +67,8 @@ pub enum Event {
     Held { from: u16, to: u16, bulk: bool, bytes: Frame },
     /// A fault of the plan happens.
     Fault { index: usize },
+    /// The operators and the transports take a turn, in a run whose members change.
+    Turn,
     /// The faults are over.
     Heal,
     /// The run checks whether it is over.
@@ -150,6 +153,8 @@ impl Conditions {
 pub struct Links {
     ends: usize,
     cut: Vec<bool>,
+    /// The pairs of replicas that accept each other, the lower id first; `None` where all do.
+    connected: Option<BTreeSet<(u16, u16)>>,
     /// Added to each frame's delay on this link, microseconds.
     slow: BTreeMap<(End, End), u64>,
     /// Added to each frame's delay because the ends are far apart, microseconds. This is no fault and is never mended.
@@ -167,6 +172,7 @@ impl Links {
         Self {
             ends,
             cut: vec![false; ends * ends],
+            connected: None,
             slow: BTreeMap::new(),
             far: BTreeMap::new(),
             votes_only_to: None,
@@ -184,6 +190,31 @@ impl Links {
     #[must_use]
     pub fn is_cut(&self, from: End, to: End) -> bool {
         self.cut[from * self.ends + to]
+    }
+
+    /// From now on replicas exchange frames only after [`Self::set_connected`].
+    pub fn connect_only_known(&mut self) {
+        self.connected = Some(BTreeSet::new());
+    }
+
+    /// Notes whether two replicas accept each other. Returns whether that is news.
+    pub fn set_connected(&mut self, one: u16, other: u16, connects: bool) -> bool {
+        let pair = (one.min(other), one.max(other));
+        let set =
+            |all: &mut BTreeSet<_>| if connects { all.insert(pair) } else { all.remove(&pair) };
+        self.connected.as_mut().is_some_and(set)
+    }
+
+    /// Whether connections follow changes of members.
+    #[must_use]
+    pub fn follow_members(&self) -> bool {
+        self.connected.is_some()
+    }
+
+    /// Whether two replicas accept each other. Their link may be cut all the same.
+    #[must_use]
+    pub fn are_connected(&self, one: u16, other: u16) -> bool {
+        self.connected.as_ref().is_none_or(|all| all.contains(&(one.min(other), one.max(other))))
     }
 
     /// Makes one direction slower, by microseconds.
@@ -241,11 +272,13 @@ pub struct Fabric {
     pub trace: Trace,
     /// The checks of all properties.
     pub checks: Checks,
+    /// The newest state of governance.
+    pub chronicle: Chronicle,
     /// The cluster's genesis.
     pub genesis: Arc<Genesis>,
     /// The cluster id.
     pub cluster: Digest,
-    /// The number of replicas.
+    /// The number of replicas, spare ones included.
     pub n: u16,
     /// The newest version of the protocol between replicas that each of them speaks.
     versions: Vec<Version>,
@@ -264,20 +297,21 @@ pub struct Fabric {
 }
 
 impl Fabric {
-    /// A quiet network for the replicas of this genesis and a number of clients.
+    /// A quiet network for the replicas that `checks` know of, and a number of clients.
     #[must_use]
     pub fn new(genesis: Arc<Genesis>, clients: usize, random: Random, checks: Checks) -> Self {
-        let n = genesis.membership.members.len();
+        let n = usize::from(checks.roles().replicas);
         Self {
             listener: None,
             now: 0,
             order: 0,
             queue: BinaryHeap::new(),
             random,
-            links: Links::new(n + clients),
+            links: Links::new(n + clients + 1),
             old_frames: OldFrames::default(),
             trace: Trace::default(),
             checks,
+            chronicle: Chronicle::new(&genesis),
             cluster: genesis.cluster(),
             genesis,
             n: n as u16,
@@ -296,9 +330,33 @@ impl Fabric {
     pub fn mix_versions(&mut self, seed: u64) {
         let mut random = Random::new(seed ^ u64::from_be_bytes(*b"versions"));
         if random.chance(333) {
-            let known: Vec<Version> = WireProtocol::Peer.versions().collect();
-            self.versions.fill_with(|| *random.pick(&known));
+            let ends = [WireProtocol::Peer.newest(), WireProtocol::Peer.first()];
+            self.versions.fill_with(|| *random.pick(&ends));
+            // The versions in between are drawn last, so that a new one changes no earlier draw.
+            let later: Vec<Version> =
+                WireProtocol::Peer.versions().filter(|it| *it != ends[1]).collect();
+            for version in self.versions.iter_mut().filter(|it| **it == ends[0]) {
+                *version = *random.pick(&later);
+            }
         }
+    }
+
+    /// Lets a replica run any release.
+    pub fn run_older(&mut self, id: u16, random: &mut Random) {
+        let known: Vec<Version> = WireProtocol::Peer.versions().collect();
+        self.versions[usize::from(id)] = *random.pick(&known);
+    }
+
+    /// Lets a replica run the newest release. Returns whether it ran an older one.
+    pub fn run_newest(&mut self, id: u16) -> bool {
+        let newest = WireProtocol::Peer.newest();
+        std::mem::replace(&mut self.versions[usize::from(id)], newest) != newest
+    }
+
+    /// The connection of the operators, which follows those of the clients. No partition cuts it.
+    #[must_use]
+    pub fn operators(&self) -> u16 {
+        self.clients
     }
 
     /// The version that the connection between two replicas speaks: the newest that both have.
@@ -312,6 +370,15 @@ impl Fabric {
     pub fn schedule(&mut self, after: u64, event: Event) {
         self.order += 1;
         self.queue.push(Scheduled { at: self.now + after, order: self.order, event });
+    }
+
+    /// Drops the frames in flight between clients and replicas whose connections have ended.
+    pub fn end_connections(&mut self, has_ended: impl Fn(u16, u16) -> bool) {
+        self.queue.retain(|it| match it.event {
+            Event::Ask { client, to: replica, .. }
+            | Event::Answer { from: replica, client, .. } => !has_ended(client, replica),
+            _ => true,
+        });
     }
 
     /// When the next event is due.
@@ -371,7 +438,7 @@ impl Fabric {
         };
         let unheard =
             self.links.transfer_only_from.is_some_and(|(deaf, but)| deaf == other && but != one);
-        if lost || bulk && unheard {
+        if lost || bulk && unheard || !self.links.are_connected(from, to) {
             return;
         }
         if !bulk && !self.links.is_cut(one, other) {

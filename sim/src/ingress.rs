@@ -152,6 +152,8 @@ impl<E: Simulated> Node<E> {
         }
         if let NodeFrame::Replies(replies) = frame {
             fabric.saw(&Fact::Attested { replica: self.id, header: &replies.header });
+        } else if let NodeFrame::EpochEnds(ends) = frame {
+            fabric.saw(&Fact::ToldEnds { replica: self.id, ends });
         }
         let bytes: Frame = Arc::new(wire::encode(frame));
         fabric.send_answer(self.id, client, &bytes);

@@ -15,6 +15,8 @@ use std::sync::Arc;
 enum Holder {
     Replica(u16),
     Client(u16),
+    Owner(u16),
+    Later(u16),
 }
 
 thread_local! {
@@ -28,6 +30,8 @@ fn key(holder: Holder) -> Arc<SecretKey> {
             let (tag, id) = match holder {
                 Holder::Replica(id) => (7, id),
                 Holder::Client(id) => (9, id),
+                Holder::Owner(id) => (11, id),
+                Holder::Later(number) => (13, number),
             };
             let mut seed = [tag; 32];
             seed[..2].copy_from_slice(&id.to_le_bytes());
@@ -49,17 +53,40 @@ pub fn client(id: u16) -> Arc<SecretKey> {
     key(Holder::Client(id))
 }
 
-/// A cluster of one organization per replica, and its clients.
+/// The key of a replica's first owner.
 #[must_use]
-pub fn genesis(n: u16, clients: u16, limits: Limits) -> Genesis {
-    let organization = |id: u16| format!("org{id}");
-    let members = (0..n).map(|id| Member {
+pub fn owner(id: u16) -> Arc<SecretKey> {
+    key(Holder::Owner(id))
+}
+
+/// A key that is made during a run: for a client, a later owner or a rotation.
+#[must_use]
+pub fn later(number: u16) -> Arc<SecretKey> {
+    key(Holder::Later(number))
+}
+
+/// The name of a replica's own organization.
+#[must_use]
+pub fn organization(id: u16) -> String {
+    format!("org{id}")
+}
+
+/// The first entry of a replica.
+#[must_use]
+pub fn member(id: u16) -> Member {
+    Member {
         id: ReplicaId(id),
         organization: organization(id),
         key: replica(id).public(),
         address: format!("127.0.0.1:{}", 7000 + id),
         client_address: format!("127.0.0.1:{}", 8000 + id),
-    });
+    }
+}
+
+/// A cluster of one organization per replica, and its clients.
+#[must_use]
+pub fn genesis(n: u16, clients: u16, limits: Limits) -> Genesis {
+    let members = (0..n).map(member);
     let mut entries: Vec<ClientEntry> = (0..clients)
         .map(|id| ClientEntry {
             key: client(id).public(),
@@ -79,7 +106,7 @@ pub fn genesis(n: u16, clients: u16, limits: Limits) -> Genesis {
     }
 }
 
-/// The members' keys, decompressed; runs of one size share them.
+/// The keys of the genesis's members, decompressed; runs of one size share them.
 #[must_use]
 pub fn members(genesis: &Genesis) -> Arc<MemberKeys> {
     thread_local! {

@@ -9,7 +9,7 @@ use conclave_consensus::clients::client_wire::NodeFrame;
 use conclave_consensus::clients::read_wire::{self, Answer};
 use conclave_consensus::clients::reads::Read;
 use conclave_consensus::common::epoch_chain::EpochChain;
-use conclave_consensus::common::message::{BlockReplies, SignedRequest};
+use conclave_consensus::common::message::{BlockReplies, Change, SignedRequest};
 use conclave_consensus::common::outcome::Found;
 use conclave_consensus::execution::executor::Executed;
 use conclave_consensus::execution::staging::TransferTarget;
@@ -93,6 +93,8 @@ impl<E: Simulated> Node<E> {
             LedgerOutput::News(news) => {
                 if let LedgerNews::Installed { target, .. } = &news {
                     self.installed(fabric, target);
+                } else if let LedgerNews::Consented(consent) = &news {
+                    self.consented(fabric, consent);
                 }
                 self.queue(fabric, news.into());
             }
@@ -115,12 +117,23 @@ impl<E: Simulated> Node<E> {
     fn executed(&mut self, fabric: &mut Fabric, executed: &Executed) {
         let (replica, now, height) = (self.id, fabric.now, executed.header.height);
         fabric.saw(&Fact::Executed { replica, executed });
+        if let Some(process) = &self.process
+            && fabric.checks.roles().is_sound(replica)
+            && fabric.chronicle.follow(process.ledger.executor(), executed, now)
+            && let Some(state) = process.ledger.executor().registry().governance()
+        {
+            fabric.saw(&Fact::Governed { state });
+        }
         fabric.trace.fold(height.0);
         fabric.trace.bytes(executed.hash.as_bytes());
         fabric.trace.line(
             now,
             format_args!("r{replica} executed {height} with {} requests", executed.keys.len()),
         );
+        if let Some(change) = &executed.batch.change {
+            let (change, next) = (describe(change), executed.header.next_epoch);
+            fabric.trace.line(now, format_args!("r{replica} executed {change}; epoch {next}"));
+        }
         self.answer(fabric, executed);
     }
 
@@ -261,5 +274,17 @@ impl<E: Simulated> Node<E> {
             }
         }
         Ok(())
+    }
+}
+
+/// A change in words, for the trace.
+fn describe(change: &Change) -> String {
+    match change {
+        Change::Rejoin(rejoin) => format!("a Rejoin of r{}", rejoin.value.replica),
+        Change::Version(switch) => format!("a switch to version {}", switch.version),
+        Change::Configure(configure) => {
+            let voters: Vec<u16> = configure.members.iter().map(|member| member.id.0).collect();
+            format!("change {} with the voters {voters:?}", configure.pending)
+        }
     }
 }

@@ -17,6 +17,7 @@
 //! | [`engine`]    | what differs between the protocols                                                 |
 //! | [`disk`]      | what survives a process                                                            |
 //! | [`client`]    | correct clients, with `reader`; [`history`] keeps what they saw                    |
+//! | [`operators`] | owners and admins, who read the [`chronicle`] and write into each replica's [`home`] |
 //! | [`adversary`] | traitors and hostile clients                                                       |
 //! | [`check`]     | the properties                                                                     |
 //! | [`coverage`]  | marks in the product, and in `observed`: which rules and rare branches runs reach    |
@@ -32,6 +33,7 @@
 
 pub mod adversary;
 pub mod check;
+pub mod chronicle;
 pub mod client;
 pub mod coverage;
 pub mod crash_points;
@@ -39,6 +41,7 @@ pub mod disk;
 mod effects;
 pub mod engine;
 pub mod fabric;
+pub mod home;
 pub mod hunt;
 mod ingress;
 pub mod keys;
@@ -48,6 +51,7 @@ pub mod mutants;
 pub mod node;
 mod observed;
 pub mod old_frames;
+pub mod operators;
 mod order;
 pub mod plan;
 pub mod random;

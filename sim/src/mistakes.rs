@@ -3,6 +3,10 @@
 //! A guard `mistake!("name")` stands at each of these places and is the constant `false` in every build but the
 //! simulator's. [`super::mutants`] hunts them all; a test compares this list with the sources.
 
+mod members;
+
+use super::operators::Wish;
+use super::plan::members::Changes;
 use super::plan::{Attackers, Options, StoryChoice};
 use conclave_config::Protocol;
 
@@ -21,6 +25,10 @@ pub struct Shape {
     pub story: StoryChoice,
     /// The number of replicas; the seed decides where there is none.
     pub replicas: Option<u16>,
+    /// Whether the members change.
+    pub changes: Changes,
+    /// The name of the change that the operators try first.
+    pub wish: Option<&'static str>,
 }
 
 /// The attackers in a [`Shape`].
@@ -43,8 +51,9 @@ impl Shape {
             Who::None => Attackers::None,
             Who::Named(name) => Attackers::Named(name.to_owned()),
         };
-        let Self { protocol, calm, hasty, story, replicas, .. } = *self;
-        Options { protocol, replicas, attackers, mistake, calm, hasty, story }
+        let Self { protocol, calm, hasty, story, replicas, changes, .. } = *self;
+        let wish = self.wish.and_then(|name| Wish::named(name).ok());
+        Options { wish, protocol, replicas, attackers, mistake, calm, hasty, story, changes }
     }
 
     /// The arguments that ask `conclave-sim` for this shape.
@@ -63,7 +72,9 @@ impl Shape {
             Protocol::Pbft => "",
             Protocol::Raft => " --protocol raft",
         };
-        format!("{protocol}{replicas}{attack}{calm}{hasty}{story}")
+        let changes = self.changes.arguments();
+        let wish = self.wish.map_or(String::new(), |name| format!(" --wish {name}"));
+        format!("{protocol}{replicas}{attack}{calm}{hasty}{story}{changes}{wish}")
     }
 }
 
@@ -89,6 +100,8 @@ const SEED: Shape = Shape {
     hasty: false,
     story: StoryChoice::Nothing,
     replicas: None,
+    changes: Changes::Never,
+    wish: None,
 };
 
 /// Faults, and nobody lies.
@@ -159,11 +172,16 @@ const fn mistake(
 /// The mistake of this name.
 #[must_use]
 pub fn named(name: &str) -> Option<&'static Mistake> {
-    ALL.iter().find(|mistake| mistake.name == name)
+    all().find(|mistake| mistake.name == name)
 }
 
 /// Every mistake.
-pub const ALL: &[Mistake] = &[
+pub fn all() -> impl Iterator<Item = &'static Mistake> {
+    ALL.iter().chain(members::ALL)
+}
+
+/// The mistakes that need no change of members.
+const ALL: &[Mistake] = &[
     mistake(
         "commit-quorum-too-small",
         "a batch is decided on one COMMIT too few",
@@ -715,17 +733,22 @@ mod tests {
         for part in ["consensus/src", "crypto/src/signature.rs", "node/src"] {
             names_below(part, "mistake!(\"", &mut found);
         }
-        let listed: BTreeSet<String> = ALL.iter().map(|it| it.name.to_owned()).collect();
-        assert_eq!(listed.len(), ALL.len(), "a mistake is listed twice");
+        let listed: BTreeSet<String> = all().map(|it| it.name.to_owned()).collect();
+        assert_eq!(listed.len(), all().count(), "a mistake is listed twice");
         assert_eq!(found, listed);
         assert!(ALL.len() >= 40);
     }
 
     #[test]
     fn every_mistake_has_shapes_and_their_attacks_exist() {
-        for mistake in ALL {
+        for mistake in all() {
             assert!(!mistake.shapes.is_empty(), "{}", mistake.name);
             for shape in mistake.shapes {
+                assert!(
+                    shape.wish.is_none_or(|wish| Wish::named(wish).is_ok()),
+                    "{}",
+                    mistake.name
+                );
                 if let Who::Named(name) = shape.attack {
                     assert!(adversary::named(name).is_some(), "{}: {name}", mistake.name);
                 }

@@ -1,4 +1,4 @@
-//! The hunt for planted mistakes: for each of [`super::mistakes::ALL`], how many seeds it takes until a property
+//! The hunt for planted mistakes: for each of [`super::mistakes::all`], how many seeds it takes until a property
 //! breaks.
 //!
 //! A seed catches a mistake only if it breaks a property that the mistake is listed with, and if every property holds

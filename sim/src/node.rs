@@ -5,12 +5,14 @@
 //! [`super::transfer`] with the real state transfer. In place of the node's threads and their queues a process has
 //! inboxes and wake-ups, so that the seed decides in which order threads run.
 
+mod membership;
+
 use super::adversary::Traitor;
 use super::check::Fact;
 use super::disk::{JournalDisk, LedgerDisk};
 use super::engine::{Recovery, Simulated, StartError};
 use super::fabric::{Event, Fabric, Wake};
-use super::keys;
+use super::home::{Home, Standing};
 use super::order::{Counted, Shared};
 use super::transfer::transfer_of;
 use conclave_consensus::agreement::engine::{
@@ -26,8 +28,8 @@ use conclave_consensus::common::types::{ClientId, ReplicaId, Sequence};
 use conclave_consensus::execution::executor::{Executor, LedgerHandle};
 use conclave_consensus::execution::kv::KeyValueStore;
 use conclave_consensus::host::{
-    BackgroundHost, BackgroundTask, Debts, EvidenceKeeper, IngressHost, LedgerHost, LedgerTask,
-    ReplicaEvent, ReplicaHost, TransferHost,
+    BackgroundHost, BackgroundTask, Debts, EvidenceKeeper, IngressHost, LedgerHost, LedgerNews,
+    LedgerTask, Notices, ReplicaEvent, ReplicaHost, TransferHost,
 };
 use conclave_crypto::digest::Digest;
 use std::collections::{BTreeMap, VecDeque};
@@ -63,6 +65,8 @@ pub enum Ended {
     RolledBack(String),
     /// More than f faults are proven.
     Halted(String),
+    /// The cluster has switched to a version without the consent of its operator.
+    LeftBehind,
     /// It cannot start from what its disks hold.
     Failed(StartError),
 }
@@ -145,6 +149,8 @@ pub(super) struct Process<E: Simulated> {
     pub accusations: Vec<Accusation>,
     /// The end of its lease, on its monotonic clock. Until then no other replica leads.
     pub lease_until_ms: u64,
+    /// Whether it started with its operator's consent.
+    pub began_consented: bool,
     pub ended: Option<Ended>,
 }
 
@@ -155,6 +161,8 @@ pub struct Node<E: Simulated = Pbft> {
     pub(super) process: Option<Process<E>>,
     /// Counts the starts.
     pub boot: u64,
+    /// Its keys and the files of its operator.
+    pub home: Home,
     /// The journal's disk.
     pub journal: JournalDisk,
     pub(super) ledger: Arc<LedgerDisk>,
@@ -219,6 +227,7 @@ impl<E: Simulated> Node<E> {
             id,
             process: None,
             boot: 0,
+            home: Home::new(id),
             journal: JournalDisk::initial(E::PROTOCOL),
             ledger: Arc::new(LedgerDisk::new(Arc::clone(&durable))),
             durable,
@@ -277,19 +286,28 @@ impl<E: Simulated> Node<E> {
         self.process.as_ref().is_some_and(|process| {
             let waits = process.status.view > view && !process.status.is_rejoining();
             let votes = process.status.normal && process.status.view == view;
-            let stands = votes || waits;
-            stands
-                && !process.ledger.executor().is_fetching()
-                && process.ledger.executor().diverged().is_none()
+            (votes || waits) && self.follows()
         })
+    }
+
+    /// Whether it runs and has nothing to fetch, which is all that is asked of a replica without a vote.
+    #[must_use]
+    pub fn follows(&self) -> bool {
+        self.process
+            .as_ref()
+            .map(|process| process.ledger.executor())
+            .is_some_and(|executor| !executor.is_fetching() && executor.diverged().is_none())
     }
 
     /// Tells the replica that a connection to this peer came up.
     pub fn connected(&mut self, fabric: &mut Fabric, peer: u16) {
+        if let Some(process) = &mut self.process {
+            process.transfer.set_version(ReplicaId(peer), fabric.version(self.id, peer));
+        }
         self.queue(fabric, ReplicaEvent::Input(Input::Connected(ReplicaId(peer))));
     }
 
-    /// Removes a peer that is gone for good, so that the replica does not ask it for state.
+    /// Removes a peer that is gone or refused, so that the replica does not ask it for state.
     pub fn lost_peer(&mut self, peer: u16) {
         if let Some(process) = &mut self.process {
             process.transfer.remove_peer(ReplicaId(peer));
@@ -400,6 +418,9 @@ impl<E: Simulated> Node<E> {
         let mind = if self.traitor.is_some() { " traitor" } else { "" };
         let lost = self.lost.map_or(String::new(), |lost| format!(" lost {lost:?}"));
         match &self.process {
+            None if self.home.standing != Standing::Serving => {
+                format!("r{} {:?}", self.id, self.home.standing)
+            }
             None => format!("r{}{mind}{lost} down (ended: {:?})", self.id, self.last_end),
             Some(process) => format!(
                 "{}{mind}{lost} {} {} pending={} fetching={} height={}",
@@ -481,13 +502,19 @@ impl<E: Simulated> Node<E> {
         fabric: &mut Fabric,
         records: Records,
     ) -> Result<Recovered<E, E::Message>, Ended> {
-        let key = keys::replica(self.id);
+        let key = Arc::clone(&self.home.key);
         let id = ReplicaId(self.id);
         let ledger = Arc::clone(&self.ledger);
         fabric.saw(&Fact::Recovered { replica: self.id, records: &records });
         let genesis = &fabric.genesis;
-        let executor = Executor::open(ledger, KeyValueStore, genesis, id, Arc::clone(&key))
+        let mut executor = Executor::open(ledger, KeyValueStore, genesis, id, Arc::clone(&key))
             .map_err(|_| Ended::Disk("the ledger does not open".to_owned()))?;
+        if let Some(consent) = &self.home.consent {
+            executor
+                .store_consent(consent.clone())
+                .map_err(|error| Ended::Disk(error.to_string()))?;
+            self.consented(fabric, consent);
+        }
         let seed = fabric.random.draw();
         let tip = executor.tip().expect("memory can be read");
         let now = fabric.wall(self.skew_ms);
@@ -510,12 +537,20 @@ impl<E: Simulated> Node<E> {
         let order = Shared::default();
         order.lock().emitted(&effects);
         let reads = Arc::new(Reads::new(boot << 32));
+        let (key, faults) = (Arc::clone(&self.home.key), fabric.genesis.faults());
+        let (decode_context, status) = (engine.decode_context(), engine.status());
+        let mut replica = ReplicaHost::new(Counted::new(engine, order.clone()), effects)
+            .with_notices(Notices::new(ReplicaId(id), key, fabric.cluster, faults));
+        LedgerNews::at_start(&executor).into_iter().for_each(|news| replica.handle(news.into()));
+        if let Some((number, owner)) = self.home.owner.clone() {
+            replica.handle(ReplicaEvent::Owner(number, Box::new(owner)));
+        }
         self.process = Some(Process {
             boot,
             started_ms: fabric.now_ms(),
-            decode_context: engine.decode_context(),
-            status: engine.status(),
-            replica: ReplicaHost::new(Counted::new(engine, order.clone()), effects),
+            decode_context,
+            status,
+            replica,
             order,
             inbox: VecDeque::new(),
             waiting: vec![0; usize::from(fabric.n)],
@@ -537,6 +572,7 @@ impl<E: Simulated> Node<E> {
             debts: Debts::default(),
             evidence: None,
             lease_until_ms: 0,
+            began_consented: self.home.consent.is_some(),
             ended: None,
         });
         // An earlier process may have left blocks to be fetched.

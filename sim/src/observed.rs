@@ -7,7 +7,7 @@ use conclave_consensus::agreement::engine::Reject;
 use conclave_consensus::agreement::pbft::message::Message;
 use conclave_consensus::agreement::raft;
 use conclave_consensus::clients::read_wire::Consistency;
-use conclave_consensus::common::message::kind;
+use conclave_consensus::common::message::{Change, kind};
 use conclave_consensus::common::outcome::Outcome;
 use conclave_crypto::reached;
 
@@ -81,7 +81,9 @@ fn sent_by_raft(message: &raft::message::Message) {
 
 fn sent(message: &Message) {
     match message {
-        Message::PrePrepare(it) if it.batch.change.is_some() => reached!("a Rejoin is proposed"),
+        Message::PrePrepare(it) if matches!(it.batch.change, Some(Change::Rejoin(_))) => {
+            reached!("a Rejoin is proposed")
+        }
         Message::PrePrepare(it) if it.batch.requests.is_empty() => {
             reached!("an idle primary proposes a checkpoint");
         }

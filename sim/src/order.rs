@@ -8,8 +8,9 @@ use conclave_consensus::agreement::engine::{
     After, Committed, DecodeContext, Effect, Engine, EngineStatus, Input, Record, Reject,
 };
 use conclave_consensus::agreement::replica::JournalWrite;
-use conclave_consensus::common::membership::Membership;
+use conclave_consensus::common::membership::{Member, Membership};
 use conclave_consensus::common::types::ReplicaId;
+use conclave_consensus::common::version::Consent;
 use conclave_crypto::versions::Feature;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::VecDeque;
@@ -133,6 +134,18 @@ impl<E: Engine> Engine for Counted<E> {
 
     fn membership(&self) -> Arc<Membership> {
         self.engine.membership()
+    }
+
+    fn peers(&self) -> Vec<Member> {
+        self.engine.peers()
+    }
+
+    fn consents(&self) -> Vec<Consent> {
+        self.engine.consents()
+    }
+
+    fn is_ready_to_vote(&self) -> bool {
+        self.engine.is_ready_to_vote()
     }
 
     fn status(&self) -> EngineStatus {

@@ -6,13 +6,17 @@
 
 mod crashes;
 mod everyday;
+pub mod members;
 pub mod rare;
 
 use self::everyday::Everyday;
+use self::members::{Changes, MemberPlan};
 use super::adversary::{self, Make};
+use super::check::keeping;
 use super::client::Habit;
 use super::fabric::{Conditions, End, Votes};
 use super::node::Speed;
+use super::operators::Wish;
 use super::random::Random;
 use super::story::{self, StoryEntry};
 use conclave_config::Protocol;
@@ -48,6 +52,10 @@ pub struct Options {
     pub hasty: bool,
     /// The faults that come together in every seed, beside its other faults.
     pub story: StoryChoice,
+    /// Whether the cluster switches its version and changes its members.
+    pub changes: Changes,
+    /// The change that the operators of every seed try first.
+    pub wish: Option<Wish>,
 }
 
 /// Faults that come together.
@@ -75,6 +83,7 @@ impl StoryChoice {
             story::ALL
                 .iter()
                 .chain(story::OF_RAFT)
+                .chain(story::OF_MEMBERS)
                 .map(|tale| tale.name)
                 .collect::<Vec<_>>()
                 .join(", ")
@@ -173,6 +182,30 @@ pub enum Fault {
     TransferOnlyFrom { to: u16, but: u16 },
     /// Every client makes `more` further requests.
     Ask { more: u64 },
+    /// The operators want a change, in a run whose members change.
+    Wish(Wish),
+}
+
+impl Fault {
+    /// The one replica whose process or disks it affects.
+    pub(crate) fn replica_mut(&mut self) -> Option<&mut u16> {
+        match self {
+            Self::Crash { id, .. }
+            | Self::TornLedger { id, .. }
+            | Self::Stop { id, .. }
+            | Self::Pause { id, .. }
+            | Self::Clock { id, .. }
+            | Self::SlowDisk { id, .. }
+            | Self::FullDisk { id, .. }
+            | Self::LoseBoth { id }
+            | Self::GarbleJournal { id }
+            | Self::LoseLedger { id }
+            | Self::FlipBit { id, .. }
+            | Self::Copy { id }
+            | Self::Restore { id, .. } => Some(id),
+            _ => None,
+        }
+    }
 }
 
 impl PartialEq for Conditions {
@@ -189,13 +222,15 @@ pub struct Plan {
     pub seed: u64,
     /// The protocol by which the replicas agree.
     pub protocol: Protocol,
-    /// The number of replicas.
+    /// The number of replicas in the genesis.
     pub n: u16,
+    /// The changes of versions and members, if the run has any.
+    pub members: Option<MemberPlan>,
     /// The limits in the genesis.
     pub limits: Limits,
     /// Time between two ticks of a process, microseconds.
     pub tick: u64,
-    /// How fast each replica is.
+    /// How fast each replica is, spare ones included.
     pub speeds: Vec<Speed>,
     /// How far each clock is off, milliseconds.
     pub skews: Vec<i64>,
@@ -249,8 +284,14 @@ impl Plan {
         let n = if liars { drawn } else { crashes::replicas(seed) };
         let n = options.replicas.unwrap_or(n).max(if liars { 4 } else { 1 });
         let mut limits = limits(&mut random);
-        let mut speeds: Vec<Speed> = (0..n).map(|_| speed(&mut random)).collect();
-        let skews = (0..n).map(|_| random.between(0, 400) as i64 - 200).collect();
+        let is_plain = keyed
+            && (options.story_of(seed).is_none()
+                || !liars && options.story == StoryChoice::Nothing);
+        let mut members = MemberPlan::draw(seed, n, is_plain, options);
+        let keyed = keyed || members.is_some();
+        let all = n + members.as_ref().map_or(0, |members| members.spares.len() as u16);
+        let mut speeds: Vec<Speed> = (0..all).map(|_| speed(&mut random)).collect();
+        let skews = (0..all).map(|_| random.between(0, 400) as i64 - 200).collect();
         let mut clients = clients(&mut random);
         let Everyday { healthy, rests, far } = everyday::draw(seed, n, &mut clients, options);
         if healthy && !options.hasty {
@@ -261,15 +302,20 @@ impl Plan {
         if !keyed {
             shorten(&mut clients, &mut heal_at);
         }
+        if let Some(members) = &mut members {
+            members.stretch(&mut heal_at, &mut clients, &mut limits);
+            members.disturbed *= u64::from(!calm);
+        }
         // Attackers are drawn from a generator of their own, so that a new attack changes only the runs in which it
         // takes part.
         let attacking = if healthy || !liars { &Attackers::None } else { &options.attackers };
         let (mut traitors, hostile) = attackers(&mut random.fork(), n, attacking);
-        let ends = usize::from(n) + clients.len() + hostile.len();
+        let ends = usize::from(all) + clients.len() + hostile.len();
         let conditions = weather(&mut random, calm);
         let mut faults = Vec::new();
         if !calm {
-            let mut drawn = FaultPicker { random: &mut random, n, clients: clients.len(), ends };
+            let mut drawn =
+                FaultPicker { random: &mut random, n: all, clients: clients.len(), ends };
             faults = drawn.all(heal_at);
         }
         let tick = *random.pick(&[10_000, 10_000, 20_000]);
@@ -283,7 +329,12 @@ impl Plan {
         if options.hasty {
             limits.view_change_timeout_ms = rare::haste(seed, &mut clients, &mut faults);
         }
-        let story = if keyed && !healthy { options.story_of(seed) } else { None };
+        let mut story = if keyed && !healthy { options.story_of(seed) } else { None };
+        if let Some(members) = &mut members {
+            members.arm(&mut traitors, options);
+            // The stories of PBFT that seeds draw need fixed members.
+            story = story.filter(|_| !liars || matches!(options.story, StoryChoice::Story(_)));
+        }
         if !liars {
             crashes::adapt(seed, n, heal_at, &mut limits, &mut faults);
         }
@@ -293,11 +344,12 @@ impl Plan {
             seed,
             protocol: options.protocol,
             n,
+            members,
             limits,
             tick,
             speeds,
             skews,
-            paces: if liars { vec![1000; usize::from(n)] } else { crashes::paces(seed, n) },
+            paces: if liars { vec![1000; usize::from(all)] } else { crashes::paces(seed, all) },
             conditions,
             clients,
             traitors,
@@ -311,6 +363,23 @@ impl Plan {
             keyed,
             random,
         }
+    }
+
+    /// Whether nothing fails: there are no faults, no story, and no attackers but those that must not be noticed.
+    #[must_use]
+    pub fn is_quiet(&self) -> bool {
+        let joiners = self.members.iter().flat_map(|members| &members.spares);
+        let attacks = self.traitors.iter().map(|(_, attacks)| attacks).chain(joiners).flatten();
+        attacks.chain(&self.hostile).all(|attack| keeping::MODEST.contains(attack))
+            && self.faults.is_empty()
+            && self.conditions.are_fair()
+            && self.story.is_none()
+            && !self.hasty
+            && self.members.as_ref().is_none_or(|members| {
+                members.disturbed == 0
+                    && members.upgrades.iter().all(|upgrade| upgrade.at == 0)
+                    && self.speeds.iter().all(|speed| speed.checkpoint == 0)
+            })
     }
 
     /// How many replicas may be faulty.

@@ -8,6 +8,7 @@ use super::fabric::Fabric;
 use super::history::{Action, Found as Saw, History, Operation};
 use super::random::Random;
 use conclave_consensus::clients::read_wire::{self, Answer, Consistency, Question};
+use conclave_consensus::common::membership::Member;
 use conclave_consensus::common::outcome::{Found, Outcome};
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::kv::Transaction;
@@ -69,7 +70,7 @@ impl Reader {
     }
 
     /// Does everything that is due.
-    pub(super) fn wake(&mut self, fabric: &mut Fabric, history: &mut History) {
+    pub(super) fn wake(&mut self, fabric: &mut Fabric, history: &mut History, voters: &[Member]) {
         if self.due().is_none_or(|due| due > fabric.now) {
             return;
         }
@@ -94,15 +95,15 @@ impl Reader {
             // The replica that was asked did not answer.
             self.leader = None;
         }
-        self.ask(fabric);
+        self.ask(fabric, voters);
     }
 
-    fn ask(&mut self, fabric: &mut Fabric) {
+    fn ask(&mut self, fabric: &mut Fabric, voters: &[Member]) {
         let Some(asked) = &mut self.asked else { return };
         self.token += 1;
         asked.token = self.token;
         asked.due = fabric.now + fabric.genesis.limits.view_change_timeout_ms * 500;
-        let to = self.leader.unwrap_or_else(|| self.random.below(fabric.n.into()) as u16);
+        let to = self.leader.unwrap_or_else(|| self.random.pick(voters).id.0);
         let operations = Transaction::get(asked.key.clone()).encode();
         let question = Question { token: asked.token, consistency: asked.consistency, operations };
         fabric.send_ask(self.client, to, &Arc::new(read_wire::encode(&question)));

@@ -18,6 +18,7 @@ use super::client::Habit;
 use super::engine::Simulated;
 use super::fabric::Conditions;
 use super::node::Speed;
+use super::plan::members::Changes;
 use super::plan::{Attackers, Fault, Options, Plan};
 use super::story::Story;
 use super::world::World;
@@ -98,6 +99,7 @@ fn plan(scenario: &Scenario, seed: u64) -> Plan {
         replicas: Some(4),
         attackers: Attackers::None,
         calm: true,
+        changes: Changes::Never,
         ..Options::default()
     };
     let mut plan = Plan::new(seed, &options);

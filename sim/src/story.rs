@@ -65,6 +65,10 @@ pub const ALL: &[StoryEntry] =
 /// All stories of Raft. Seeds draw the first only.
 pub const OF_RAFT: &[StoryEntry] = &[elections::TALE, figure_8::TALE, old_replies::TALE];
 
+/// All stories about changes of members. Their clusters switch at the start and have spare replicas, and their
+/// operators want nothing but what the story asks for by [`Fault::Wish`]. No seed draws them.
+pub const OF_MEMBERS: &[StoryEntry] = &[];
+
 /// Blocks between two checkpoints, in a story about state transfer.
 pub const INTERVAL: u64 = 4;
 
@@ -74,7 +78,13 @@ const PERMILLE: u64 = 50;
 /// The story of this name.
 #[must_use]
 pub fn named(name: &str) -> Option<StoryEntry> {
-    ALL.iter().chain(OF_RAFT).find(|tale| tale.name == name).copied()
+    ALL.iter().chain(OF_RAFT).chain(OF_MEMBERS).find(|tale| tale.name == name).copied()
+}
+
+/// Whether the story of this name is about changes of members.
+#[must_use]
+pub fn changes_members(name: &str) -> bool {
+    OF_MEMBERS.iter().any(|tale| tale.name == name)
 }
 
 /// Returns the story of this seed, if it has one, and its source of random numbers. Both come from a generator of their

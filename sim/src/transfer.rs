@@ -29,7 +29,7 @@ pub(super) fn transfer_of<E: Simulated>(
         E::PROTOCOL.verify_certificate(&cluster, members, committed)
     });
     let mut host = TransferHost::new(storage, reader, members, cluster, check);
-    for peer in (0..fabric.n).filter(|peer| *peer != id) {
+    for peer in (0..fabric.n).filter(|peer| *peer != id && fabric.links.are_connected(id, *peer)) {
         host.add_peer(ReplicaId(peer));
         host.set_version(ReplicaId(peer), fabric.version(id, peer));
     }
@@ -111,7 +111,7 @@ impl<E: Simulated> Node<E> {
         frame: Vec<u8>,
     ) {
         let (now, from) = (fabric.now, self.id);
-        // The node's mesh would drop the message. Versions do not change in a run, so here it shows a bug.
+        // The node's mesh would drop the message. Versions only rise in a run, so here it shows a bug.
         let is_known = fabric.version(from, to.0).carries(message.feature());
         assert!(is_known, "r{from} sends r{} a message that their connection lacks", to.0);
         if fabric.trace.is_read() {

@@ -4,8 +4,11 @@
 //! replicas run, clocks are nearly right; attackers go on. Every correct client's request must be answered within
 //! [`liveness::bound_ms`], and every correct replica must catch up.
 
+mod members;
+mod quiet;
 mod strikes;
 
+use self::members::Changing;
 use super::adversary::{self, HostileClient, Make, Traitor};
 use super::check::keeping::{self, Stability};
 use super::check::{Checks, Fact, Roles, Violation, linearizable, liveness};
@@ -13,6 +16,7 @@ use super::client::Client;
 use super::engine::Simulated;
 use super::fabric::{Conditions, Event, Fabric};
 use super::history::History;
+use super::home::Standing;
 use super::keys;
 use super::node::{Ended, Loss, Node};
 use super::plan::{Fault, Plan};
@@ -80,6 +84,8 @@ pub struct World<E: Simulated = Pbft> {
     pub nodes: Vec<Node<E>>,
     clients: Vec<Client>,
     hostile: Vec<HostileClient>,
+    /// The operators and their plans, in a run whose members change.
+    changing: Option<Changing>,
     /// The operations of correct clients.
     pub history: History,
     faults: Vec<Option<Fault>>,
@@ -116,22 +122,20 @@ impl<E: Simulated> World<E> {
         let f = plan.f();
         let overload_after = keeping::overload_after(&plan);
         let stability = Stability::of(&plan);
+        let is_quiet = plan.is_quiet();
         let Plan { n, limits, tick, speeds, skews, paces, conditions, faults, .. } = plan;
         let connections = plan.clients.len() + plan.hostile.len();
         let genesis = Arc::new(genesis::<E>(n, connections as u16, limits));
         let mut random = plan.random;
-        let roles = Roles {
-            genesis: Arc::clone(&genesis),
-            traitors: plan.traitors.iter().map(|(id, _)| *id).collect(),
-            clients: (0..plan.clients.len() as u16)
-                .map(|c| (keys::client(c).public(), c))
-                .collect(),
-            forgetful: BTreeSet::new(),
-            damaged: BTreeSet::new(),
-        };
+        let n = n + plan.members.as_ref().map_or(0, |members| members.spares.len() as u16);
+        let traitors = plan.traitors.iter().map(|(id, _)| *id).collect();
+        let roles = Roles::new(Arc::clone(&genesis), traitors, plan.clients.len() as u16);
+        let roles = Roles { replicas: n, ..roles };
         let mut fabric = Fabric::new(genesis, connections, random.fork(), Checks::all(roles));
         fabric.links.conditions = conditions;
-        fabric.mix_versions(plan.seed);
+        if plan.members.is_none() {
+            fabric.mix_versions(plan.seed);
+        }
         for (client, replica, by) in &plan.far {
             let end = fabric.client_end(*client);
             fabric.links.move_apart(end, (*replica).into(), *by);
@@ -142,7 +146,7 @@ impl<E: Simulated> World<E> {
             (node.skew_ms, node.pace) = (*skew, pace);
         }
         for (id, names) in &plan.traitors {
-            nodes[usize::from(*id)].traitor = Some(traitor(&mut random, names));
+            nodes[usize::from(*id)].traitor = Some(Traitor::playing(&mut random, names));
             fabric.schedule(TRAITOR_TICK, Event::Traitor { id: *id });
         }
         let clients = (0u16..).zip(&plan.clients);
@@ -165,6 +169,7 @@ impl<E: Simulated> World<E> {
             nodes,
             clients,
             hostile,
+            changing: None,
             history: History::default(),
             faults,
             story,
@@ -182,6 +187,9 @@ impl<E: Simulated> World<E> {
             content_at: None,
             done: false,
         };
+        if let Some(members) = plan.members {
+            world.prepare_changes(members, is_quiet);
+        }
         for id in 0..n {
             world.start(id);
         }
@@ -234,9 +242,9 @@ impl<E: Simulated> World<E> {
         }
     }
 
-    /// The view-change timeout, microseconds.
+    /// The longest view-change timeout so far, microseconds.
     fn timeout(&self) -> u64 {
-        self.fabric.genesis.limits.view_change_timeout_ms * 1000
+        self.fabric.chronicle.longest_timeout_ms * 1000
     }
 
     /// Shows the cluster to the story, and causes the faults that it asks for.
@@ -294,10 +302,14 @@ impl<E: Simulated> World<E> {
                 self.fabric.send_peer(from, to, bulk, &bytes);
             }
             Event::Fault { index } => {
-                if let Some(fault) = self.faults[index].take() {
+                // The faults that follow a change may be due after the others have ended.
+                let is_late = self.changing.is_some() && self.healed_at.is_some();
+                if let Some(mut fault) = self.faults[index].take().filter(|_| !is_late) {
+                    self.aim(&mut fault);
                     self.strike(fault);
                 }
             }
+            Event::Turn => self.turn(),
             Event::Heal => self.heal(),
             Event::Watch => self.watch(),
         }
@@ -341,6 +353,8 @@ impl<E: Simulated> World<E> {
         let after = match &ended {
             Ended::RolledBack(_) => 1_000,
             Ended::Power | Ended::Disk(_) => self.fabric.random.between(1, 300) * 1000,
+            // A service manager starts it again and again, until its operator has consented.
+            Ended::LeftBehind => 200_000,
             // A halted replica waits for its operators. For a correct replica this is a violation.
             Ended::Halted(_) | Ended::Failed(_) => END,
         };
@@ -383,7 +397,7 @@ impl<E: Simulated> World<E> {
 
     fn start(&mut self, id: u16) {
         let node = &mut self.nodes[usize::from(id)];
-        if node.is_up() {
+        if node.is_up() || node.home.standing != Standing::Serving {
             return;
         }
         let trusted = node.is_faulty();
@@ -409,6 +423,9 @@ impl<E: Simulated> World<E> {
 
     fn peer_frame(&mut self, from: u16, to: u16, bulk: bool, bytes: &[u8]) {
         self.fabric.trace.fold(u64::from(from) << 16 | u64::from(to));
+        if !self.fabric.links.are_connected(from, to) {
+            return;
+        }
         let node = &mut self.nodes[usize::from(to)];
         if node.traitor.is_some() && !bulk && !node.traitor_receives(&mut self.fabric, from, bytes)
         {
@@ -424,6 +441,9 @@ impl<E: Simulated> World<E> {
     }
 
     fn ask(&mut self, client: u16, to: u16, bytes: &[u8]) {
+        if client == self.fabric.operators() {
+            return self.operators_frame(to, bytes);
+        }
         let node = &mut self.nodes[usize::from(to)];
         if node.traitor.is_some() && !node.traitor_is_asked(&mut self.fabric, client, bytes) {
             return;
@@ -433,16 +453,24 @@ impl<E: Simulated> World<E> {
 
     fn answer(&mut self, from: u16, client: u16, bytes: &[u8]) {
         let index = usize::from(client);
-        if index < self.clients.len() {
-            self.clients[index].frame(&mut self.fabric, &mut self.history, from, bytes);
-        } else {
-            self.hostile[index - self.clients.len()].frame(&mut self.fabric, from, bytes);
+        if let Some(client) = self.clients.get_mut(index) {
+            let key = self.nodes[usize::from(from)].home.key.public();
+            if client.expects_another_key(from, &key) {
+                client.strangers_frame(&mut self.fabric, &mut self.history, from, bytes);
+            } else {
+                client.frame(&mut self.fabric, &mut self.history, from, bytes);
+            }
+        } else if let Some(hostile) = self.hostile.get_mut(index - self.clients.len()) {
+            hostile.frame(&mut self.fabric, from, bytes);
         }
     }
 
     fn connect(&mut self, at: u16, peer: u16, boot: u64) {
         let both = [at, peer].map(|id| self.nodes[usize::from(id)].is_up());
-        if both != [true, true] || self.nodes[usize::from(at)].boot != boot {
+        if both != [true, true]
+            || self.nodes[usize::from(at)].boot != boot
+            || !self.fabric.links.are_connected(at, peer)
+        {
             return;
         }
         let (one, other) = (usize::from(at), usize::from(peer));
@@ -467,15 +495,17 @@ impl<E: Simulated> World<E> {
         }
     }
 
-    /// Replicas that count as faulty now: liars, and those whose disks lost something.
+    /// Replicas that count as faulty now: liars, and those whose disks lost something and that were not replaced.
     fn faulty(&self) -> usize {
-        self.nodes.iter().filter(|node| node.is_faulty()).count()
+        let is_replaced =
+            |node: &Node<E>| node.is_gone() && self.fabric.chronicle.is_former(node.id);
+        self.nodes.iter().filter(|node| node.is_faulty() && !is_replaced(node)).count()
     }
 
     /// Whether this replica may lose data: it is not faulty yet, and fewer than f replicas are.
     fn may_lose(&self, id: u16) -> bool {
         let node = &self.nodes[usize::from(id)];
-        !node.is_faulty() && self.faulty() < self.f
+        !node.is_faulty() && self.faulty() < self.tolerated()
     }
 
     fn heal(&mut self) {
@@ -505,8 +535,8 @@ impl<E: Simulated> World<E> {
     fn watch(&mut self) {
         let Some(healed) = self.healed_at else { return };
         let now = self.fabric.now;
-        let timeout_ms = self.fabric.genesis.limits.view_change_timeout_ms;
-        let bound_ms = liveness::bound_ms(self.f, timeout_ms) * self.patience;
+        let bound_ms = liveness::bound_ms(self.f, self.timeout() / 1000) * self.patience;
+        self.watch_changes(healed, (bound_ms + CATCH_UP_MS + self.ahead_ms) * 1000);
         for client in &self.clients {
             let since = client.waits_since();
             if since.is_some_and(|since| liveness::overdue(since, healed, now, bound_ms)) {
@@ -514,15 +544,27 @@ impl<E: Simulated> World<E> {
                 return self.report("liveness", what);
             }
         }
-        if self.content_at.is_none() && self.clients.iter().all(Client::is_content) {
+        if self.content_at.is_none()
+            && self.clients.iter().all(Client::is_content)
+            && self.changes_are_over()
+        {
             self.content_at = Some(now);
         }
         match self.content_at {
-            Some(since) if self.all_caught_up() => self.rest(since),
-            Some(since) if now > since + (bound_ms + CATCH_UP_MS + self.ahead_ms) * 1000 => {
-                self.report("catching up", "a correct replica stays behind or silent".to_owned());
+            Some(since)
+                if self.all_caught_up()
+                    && self.changes_are_over()
+                    && self.clients_are_informed() =>
+            {
+                self.rest(since)
             }
-            None if now > healed + (bound_ms * 20) * 1000 => {
+            Some(since) if now > since + (bound_ms + CATCH_UP_MS + self.ahead_ms) * 1000 => {
+                self.report(
+                    "catching up",
+                    "a correct replica or client stays behind or silent".to_owned(),
+                );
+            }
+            None if now > healed + (bound_ms * 20) * 1000 && self.changes_are_over() => {
                 self.report("liveness", "clients never get all their answers".to_owned());
             }
             Some(_) | None => {}
@@ -548,13 +590,17 @@ impl<E: Simulated> World<E> {
         }
     }
 
-    /// Whether every correct replica votes, is at the same height as all others, and has nothing to fetch.
+    /// Whether every correct member votes if it is a voter, is at the same height as all others, and has nothing to fetch.
     fn all_caught_up(&self) -> bool {
-        let mut correct =
-            self.nodes.iter().filter(|node| node.traitor.is_none() && !node.is_gone());
-        let voting = correct.clone().filter_map(Node::status).filter(|status| status.normal);
+        let chronicle = &self.fabric.chronicle;
+        let mut correct = self.nodes.iter().filter(|node| {
+            node.traitor.is_none() && !node.is_gone() && chronicle.replica(node.id).is_some()
+        });
+        let voters = correct.clone().filter(|node| chronicle.is_voter(node.id));
+        let voting = voters.clone().filter_map(Node::status).filter(|status| status.normal);
         let view = voting.map(|status| status.view).max().unwrap_or(u64::MAX);
-        let settled = correct.clone().all(|node| node.is_settled(view));
+        let settled =
+            voters.clone().all(|node| node.is_settled(view)) && correct.clone().all(Node::follows);
         let heights: BTreeSet<Option<Sequence>> = correct.by_ref().map(Node::height).collect();
         settled && heights.len() == 1
     }
@@ -562,7 +608,9 @@ impl<E: Simulated> World<E> {
     /// Compares ledgers, rows and histories at the end of a run.
     fn judge(&mut self) {
         for node in &self.nodes {
-            let Some(process) = node.process.as_ref().filter(|_| node.traitor.is_none()) else {
+            let is_judged =
+                node.traitor.is_none() && self.fabric.chronicle.replica(node.id).is_some();
+            let Some(process) = node.process.as_ref().filter(|_| is_judged) else {
                 continue;
             };
             let replica = node.id;
@@ -600,16 +648,6 @@ impl<E: Simulated> World<E> {
 
 fn genesis<E: Simulated>(n: u16, clients: u16, limits: Limits) -> Genesis {
     Genesis { protocol: E::PROTOCOL.name().to_owned(), ..keys::genesis(n, clients, limits) }
-}
-
-/// Makes a traitor that plays these attacks.
-fn traitor(random: &mut Random, names: &[&str]) -> Traitor {
-    let adversaries = names.iter().filter_map(|name| match adversary::named(name)?.make {
-        Make::Replica(make) => Some(make(random)),
-        Make::Client(_) => None,
-    });
-    let adversaries = adversaries.collect();
-    Traitor::new(adversaries, random.fork())
 }
 
 /// Makes a hostile client that plays this attack on this connection, and schedules its first turn.

@@ -1,7 +1,7 @@
 //! Mistakes that are planted in the product: the simulator catches each within few seeds.
 #![allow(clippy::unwrap_used, reason = "a test stops at surprises")]
 
-use conclave_sim::mistakes::{ALL, Mistake};
+use conclave_sim::mistakes::{self, Mistake};
 use conclave_sim::mutants::{median, search_all};
 
 /// Seeds for each mistake at most.
@@ -13,7 +13,7 @@ const MEDIAN_MAX: u64 = 500;
 #[test]
 fn every_seeded_mistake_is_caught() {
     let jobs = std::thread::available_parallelism().map_or(1, usize::from);
-    let all: Vec<&'static Mistake> = ALL.iter().collect();
+    let all: Vec<&'static Mistake> = mistakes::all().collect();
     let found = search_all(&all, SEEDS_MAX, jobs, &|_| ());
     assert_eq!(found.len(), all.len());
     let survivors: Vec<&str> =

@@ -68,6 +68,10 @@ pub const CATALOGUE: &[Entry] = &[
     run(39, "backups first", &["backups-first"]),
     run(40, "refused changes without end", &["change-pipeliner"]),
     run(41, "old requests to backups alone", &["backup-replayer"]),
+    run(42, "votes of learners and former members", &["outsider"]),
+    run(43, "forged and withheld changes", &["change-forger"]),
+    run(44, "ignored and split consents", &["consent-ignorer", "consent-splitter"]),
+    elsewhere(45, "former members", "sim/src/adversary/former_members.rs"),
 ];
 
 /// The number of an attack.

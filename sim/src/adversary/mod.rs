@@ -18,11 +18,13 @@ mod backup_replayer;
 mod body_hoarder;
 pub mod catalogue;
 mod censor;
+mod change_forger;
 pub(super) mod change_pipeliner;
 mod checkpoint_liar;
 mod checkpoint_withholder;
 mod clock_liar;
 mod colluders;
+mod consent_liars;
 mod dying;
 mod epoch_liar;
 mod equivocating_primary;
@@ -31,6 +33,7 @@ mod fetch_spammer;
 pub mod forge;
 mod forged_batch;
 mod fork;
+pub mod former_members;
 mod hostile;
 mod hostile_sessions;
 mod kept_view_change;
@@ -40,6 +43,7 @@ mod lone_suspect;
 mod malformed;
 mod mutator;
 mod new_view_liar;
+mod outsider;
 mod raft_liars;
 pub mod receipt_tamperer;
 mod reconfigurer;
@@ -96,13 +100,19 @@ pub fn late() -> Vec<Attack> {
     ]
 }
 
+/// Attacks on changes of versions and members. Only seeds with such changes draw them.
+#[must_use]
+pub fn of_members() -> Vec<Attack> {
+    [[outsider::attack(), change_forger::attack()], consent_liars::attacks()].concat()
+}
+
 /// Every attack.
 #[must_use]
 pub fn all() -> Vec<Attack> {
-    [early(), late()].concat()
+    [early(), late(), of_members()].concat()
 }
 
-/// All attacks but the late ones.
+/// All attacks but the late ones and those on members.
 #[must_use]
 pub fn early() -> Vec<Attack> {
     let mut attacks = vec![

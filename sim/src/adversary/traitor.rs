@@ -1,9 +1,8 @@
 //! The interface of a traitor, and the honest half with which it works.
 
-use super::forge;
+use super::{Make, forge, named};
 use crate::engine::{AnyMessage, Simulated};
 use crate::fabric::{Event, Fabric};
-use crate::keys;
 use crate::node::Node;
 use crate::random::Random;
 use conclave_consensus::agreement::engine::Engine;
@@ -163,9 +162,9 @@ impl TraitorContext<'_> {
         self.knows.primary == self.id
     }
 
-    /// The other replicas.
+    /// The other voters.
     pub fn others(&self) -> Vec<ReplicaId> {
-        self.genesis.membership.ids().filter(|id| *id != self.id).collect()
+        self.knows.membership.ids().filter(|id| *id != self.id).collect()
     }
 
     /// Sends a message now.
@@ -266,6 +265,16 @@ impl Traitor {
     pub fn new(adversaries: Vec<Box<dyn Adversary>>, random: Random) -> Self {
         Self { adversaries, random }
     }
+
+    /// A traitor that plays the attacks of these names.
+    #[must_use]
+    pub fn playing(random: &mut Random, names: &[&str]) -> Self {
+        let adversaries = names.iter().filter_map(|name| match named(name)?.make {
+            Make::Replica(make) => Some(make(random)),
+            Make::Client(_) => None,
+        });
+        Self::new(adversaries.collect(), random.fork())
+    }
 }
 
 impl<E: Simulated> Node<E> {
@@ -286,7 +295,7 @@ impl<E: Simulated> Node<E> {
             knows: self.knowledge(&genesis),
             random: &mut traitor.random,
             clients: fabric.clients,
-            key: keys::replica(self.id),
+            key: Arc::clone(&self.home.key),
             deeds: Vec::new(),
         };
         let done = act(&mut traitor.adversaries, &mut context);

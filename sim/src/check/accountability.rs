@@ -5,7 +5,6 @@
 //! A replica whose disk was replaced by an old copy may have contradicted itself, and may be named.
 
 use super::{Check, Fact, Roles};
-use crate::keys;
 use conclave_consensus::agreement::engine::{Evidence, Reject};
 use conclave_consensus::agreement::evidence::EvidenceFile;
 use std::collections::BTreeSet;
@@ -22,7 +21,7 @@ pub(super) struct Accountability {
 const TWO_VOTES: Reject = Reject::Protocol("two votes for one slot");
 
 fn holds(evidence: &Evidence, roles: &Roles) -> Result<(), String> {
-    let members = keys::members(&roles.genesis);
+    let members = roles.epochs.voters(evidence.epoch);
     let culprit = evidence.culprit;
     let key =
         members.key(culprit).ok_or_else(|| format!("evidence names a stranger, {culprit}"))?;

@@ -3,9 +3,7 @@
 //! signatures from different replicas).
 
 use super::{Check, Fact, Roles};
-use crate::keys;
 use conclave_consensus::common::message::{Attestation, result_leaf};
-use conclave_consensus::common::quorum::Faults;
 use conclave_crypto::signature::Signed;
 use std::collections::BTreeSet;
 
@@ -22,8 +20,8 @@ impl Check for Acknowledged {
         let Fact::Answered { client, completion, .. } = fact else { return Ok(()) };
         let proof = &completion.proof;
         let header = &proof.block.header;
-        let members = keys::members(&roles.genesis);
-        let f_plus_one = Faults::Byzantine.of(members.members().len()).f_plus_one();
+        let members = roles.epochs.voters(header.epoch);
+        let f_plus_one = roles.epochs.f(header.epoch) + 1;
         let mut signers = BTreeSet::new();
         for (replica, signature) in &proof.block.attestations {
             let hash = header.hash();

@@ -6,7 +6,6 @@
 
 use super::{Check, Fact, Roles};
 use crate::engine::AnyMessage;
-use crate::keys;
 use conclave_consensus::agreement::engine::Committed;
 use conclave_consensus::agreement::pbft::certificate::CommitCertificate;
 use conclave_consensus::agreement::pbft::message::{Message, NewView};
@@ -34,13 +33,13 @@ fn commits(committed: &Committed, roles: &Roles) -> Result<(), String> {
         return Err(format!("the certificate of block {sequence} is about another one"));
     }
     let covered = statement.covered(&roles.genesis.cluster(), kind::COMMIT);
-    let members = keys::members(&roles.genesis);
+    let members = roles.epochs.voters(*epoch);
     let signed = |(id, signature): &&(ReplicaId, Signature)| {
         members.key(*id).is_some_and(|key| key.verify(&covered, signature).is_ok())
     };
     let signers: BTreeSet<ReplicaId> =
         certificate.commits.iter().filter(signed).map(|(id, _)| *id).collect();
-    if signers.len() < roles.quorum() {
+    if signers.len() < roles.epochs.quorum(*epoch) {
         return Err(format!("block {sequence} is executed on {} COMMITs", signers.len()));
     }
     Ok(())
@@ -48,7 +47,7 @@ fn commits(committed: &Committed, roles: &Roles) -> Result<(), String> {
 
 fn checkpoints(certificate: &CheckpointCertificate, roles: &Roles) -> Result<(), String> {
     let checkpoint = &certificate.checkpoint;
-    let members = keys::members(&roles.genesis);
+    let members = roles.epochs.voters(checkpoint.epoch);
     let cluster = roles.genesis.cluster();
     let signed = |(id, signature): &&(ReplicaId, Signature)| {
         let value = CheckpointVote { checkpoint: checkpoint.clone(), replica: *id };
@@ -57,7 +56,7 @@ fn checkpoints(certificate: &CheckpointCertificate, roles: &Roles) -> Result<(),
     };
     let signers: BTreeSet<ReplicaId> =
         certificate.signatures.iter().filter(signed).map(|(id, _)| *id).collect();
-    if signers.len() < roles.quorum() {
+    if signers.len() < roles.epochs.quorum(checkpoint.epoch) {
         let (height, found) = (checkpoint.height, signers.len());
         return Err(format!("the journal is cut at {height} on {found} CHECKPOINTs"));
     }
@@ -82,10 +81,11 @@ impl Check for Certificates {
                 if self.judged.insert(name) { checkpoints(certificate, roles) } else { Ok(()) }
             }
             Fact::Sent { replica, message: AnyMessage::Pbft(Message::NewView(sealed)) } => {
-                let NewView { view, changes, .. } = sealed.value();
+                let NewView { epoch, view, changes, .. } = sealed.value();
                 let senders: BTreeSet<ReplicaId> = changes.iter().map(|(id, _)| *id).collect();
-                let found = senders.len();
-                if found < roles.quorum() {
+                let voters = roles.epochs.voters(*epoch);
+                let found = senders.iter().filter(|id| voters.key(**id).is_some()).count();
+                if found < roles.epochs.quorum(*epoch) {
                     return Err(format!("r{replica} is in view {view} on {found} VIEW-CHANGEs"));
                 }
                 Ok(())
@@ -99,6 +99,7 @@ impl Check for Certificates {
 mod tests {
     use super::super::testing::roles;
     use super::*;
+    use crate::keys;
     use conclave_consensus::agreement::pbft::certificate::Statement;
     use conclave_consensus::agreement::pbft::message::Sealed;
     use conclave_consensus::common::message::{Batch, Checkpoint};

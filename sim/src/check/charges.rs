@@ -4,6 +4,7 @@
 //! A replica whose disk was replaced by an old copy may have contradicted itself, and may be charged.
 
 use super::{Check, Fact, Roles};
+use crate::keys;
 use conclave_consensus::host::Offence;
 use conclave_crypto::PublicKey;
 
@@ -34,15 +35,15 @@ fn correct_holder(key: &PublicKey, roles: &Roles) -> Option<String> {
     if let Some(client) = roles.clients.get(key) {
         return Some(format!("c{client}"));
     }
-    let member = roles.genesis.membership.members.iter().find(|member| member.key == *key)?;
-    roles.unreliable().all(|id| id != member.id.0).then(|| format!("r{}", member.id))
+    // The simulator keeps a peer's debts under its first key.
+    let holder = (0..roles.replicas).find(|id| keys::replica(*id).public() == *key)?;
+    roles.unreliable().all(|id| id != holder).then(|| format!("r{holder}"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::super::testing::roles;
     use super::*;
-    use crate::keys;
 
     #[test]
     fn only_attackers_are_throttled_or_charged_for_forgeries() {

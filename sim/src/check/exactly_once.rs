@@ -6,6 +6,7 @@ use conclave_consensus::common::message::RequestKey;
 use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::common::wire;
+use conclave_consensus::execution::governance::Operation;
 use std::collections::BTreeMap;
 
 /// The height and the index at which each request was executed.
@@ -31,6 +32,11 @@ impl Check for ExactlyOnce {
         for (index, (key, result)) in (0u32..).zip(executed.keys.iter().zip(&executed.results)) {
             let outcome = wire::decode::<Outcome>(&result.outcome, wire::FRAME_BYTES_MAX)
                 .map_err(|_| format!("block {height} holds a result that is no outcome"))?;
+            let request = &executed.batch.requests[index as usize];
+            // A replica's notice has no session, because executing it again changes nothing.
+            if let Some(Operation::Notice(_)) = request.operations().and_then(Operation::decode) {
+                continue;
+            }
             match outcome {
                 Outcome::Executed(_) => {
                     if let Some((before, _)) = self.executed.insert(*key, (height, index)) {

@@ -11,8 +11,9 @@ use conclave_config::Protocol;
 /// The property's name.
 pub const NAME: &str = "a healthy cluster keeps its primary";
 
-/// Hostile clients that ask for no more than others do: their requests must not lead to a view change either.
-const MODEST: [&str; 1] = ["backup-replayer"];
+/// Attackers that must not bring about a view change either: a client that asks for no more than others do, and liars
+/// that vote and propose as correct replicas do.
+pub const MODEST: [&str; 3] = ["backup-replayer", "outsider", "consent-splitter"];
 
 /// How long a request has to wait to show an overload, microseconds. Waiting for a slow checkpoint is no reason for a view
 /// change, because the next primary would wait for it too.
@@ -41,10 +42,11 @@ impl Stability {
     #[must_use]
     pub fn of(plan: &Plan) -> Self {
         let modest = plan.hostile.iter().all(|name| MODEST.contains(name));
-        if !plan.traitors.is_empty() || !modest || plan.hasty {
+        let sound = plan.is_quiet();
+        let joiners_lie = plan.members.iter().flat_map(|it| &it.spares).any(|it| !it.is_empty());
+        if !sound && (!plan.traitors.is_empty() || joiners_lie || !modest || plan.hasty) {
             return Self::Never;
         }
-        let sound = plan.faults.is_empty() && plan.conditions.are_fair() && plan.story.is_none();
         match (sound, plan.rests) {
             // A cluster with Raft begins with an election.
             (true, _) if plan.protocol == Protocol::Raft => Self::Later,
@@ -72,6 +74,7 @@ impl Stability {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::plan::members::Changes;
     use crate::plan::{Attackers, Options};
 
     #[test]
@@ -86,7 +89,12 @@ mod tests {
     #[test]
     fn stable_views_are_required_only_without_faults_traitors_and_floods() {
         let attackers = |name: &str| Attackers::Named(name.to_owned());
-        let calm = |attackers| Options { attackers, calm: true, ..Options::default() };
+        let calm = |attackers| Options {
+            attackers,
+            calm: true,
+            changes: Changes::Never,
+            ..Options::default()
+        };
         let of = |options: &Options| Stability::of(&Plan::new(1, options));
         assert_eq!(of(&calm(Attackers::None)), Stability::Since(0));
         assert_eq!(of(&calm(attackers("backup-replayer"))), Stability::Since(0));

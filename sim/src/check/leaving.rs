@@ -7,7 +7,7 @@
 use super::{Check, Fact, Roles};
 use crate::engine::AnyMessage;
 use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::common::types::{Epoch, View};
+use conclave_consensus::common::types::{Epoch, ReplicaId, View};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The SUSPECTs and the VIEW-CHANGEs of each replica.
@@ -23,7 +23,8 @@ impl Leaving {
     fn asked(&self, epoch: Epoch, view: View, roles: &Roles) -> BTreeSet<u16> {
         let asked =
             self.changes.iter().filter(|((of, _), newest)| *of == epoch && **newest >= view);
-        asked.map(|((_, replica), _)| *replica).chain(roles.unreliable()).collect()
+        let asked = asked.map(|((_, replica), _)| *replica).chain(roles.unreliable());
+        asked.filter(|id| roles.epochs.voters(epoch).key(ReplicaId(*id)).is_some()).collect()
     }
 
     fn judge(&self, replica: u16, epoch: Epoch, view: View, roles: &Roles) -> Result<(), String> {
@@ -34,7 +35,7 @@ impl Leaving {
         suspecting.insert(replica);
         let mut waited = self.asked(epoch, left, roles);
         waited.insert(replica);
-        let (quorum, f_plus_one) = (roles.quorum(), roles.f() + 1);
+        let (quorum, f_plus_one) = (roles.epochs.quorum(epoch), roles.epochs.f(epoch) + 1);
         if suspecting.len() >= quorum || above.len() >= f_plus_one || waited.len() >= quorum {
             return Ok(());
         }
@@ -77,7 +78,6 @@ mod tests {
     use super::*;
     use crate::adversary::forge;
     use crate::keys;
-    use conclave_consensus::common::types::ReplicaId;
 
     fn suspect(view: u64) -> Message {
         Message::Suspect { epoch: Epoch(0), view: View(view) }

@@ -12,7 +12,11 @@ mod certificates;
 mod charges;
 mod checkpoints;
 mod durability;
+mod encodings;
+mod epochs;
 mod exactly_once;
+mod forwards;
+mod governance;
 pub mod keeping;
 mod leaving;
 pub mod liveness;
@@ -20,15 +24,20 @@ mod monotonic;
 pub(super) mod raft;
 mod receipts;
 mod rejoins;
+mod revisions;
+mod seats;
 mod signatures;
 mod state;
+mod switches;
 #[cfg(test)]
 pub(crate) mod testing;
 mod validity;
 
 pub use conclave_linearizability::linearizable;
+pub use epochs::Epochs;
 
 use super::engine::AnyMessage;
+use super::keys;
 use super::signatures::SignedSlot;
 use conclave_consensus::agreement::engine::{
     Checkpointed, Committed, EngineStatus, Evidence, JournalKey, Reject,
@@ -36,14 +45,19 @@ use conclave_consensus::agreement::engine::{
 use conclave_consensus::agreement::replica::JournalWrite;
 use conclave_consensus::clients::client_session::{Completion, Misbehaviour};
 use conclave_consensus::clients::read_wire::Consistency;
+use conclave_consensus::common::epoch_chain::EpochLink;
 use conclave_consensus::common::membership::Genesis;
-use conclave_consensus::common::message::{BlockHeader, CheckpointCertificate, SignedRequest};
-use conclave_consensus::common::types::{ClientId, Sequence, Term};
+use conclave_consensus::common::message::{
+    Batch, BlockHeader, CheckpointCertificate, EpochEnd, SignedRequest,
+};
+use conclave_consensus::common::types::{ClientId, Epoch, Sequence, Term};
 use conclave_consensus::execution::executor::Executed;
+use conclave_consensus::execution::governance::Governance;
 use conclave_consensus::execution::staging::TransferTarget;
 use conclave_consensus::host::{NewFault, Offence};
 use conclave_crypto::PublicKey;
 use conclave_crypto::digest::Digest;
+use conclave_crypto::signature::Signature;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
@@ -65,7 +79,7 @@ pub enum Fact<'a> {
         journal: usize,
     },
     /// A replica that has its whole journal signed a message and sent it.
-    Signed { replica: u16, signed: SignedSlot },
+    Signed { replica: u16, key: PublicKey, signed: SignedSlot },
     /// A replica that is no traitor sends this.
     Sent { replica: u16, message: AnyMessage<'a> },
     /// An effect left before `records` of the records that it has to wait for were on the disk.
@@ -115,10 +129,24 @@ pub enum Fact<'a> {
     RolledBack { replica: u16, lost: bool, reason: &'a str },
     /// A replica stops because more than f faults are proven.
     Halted { replica: u16, reason: &'a str },
+    /// A replica's ledger, which has this format, holds its operator's consent.
+    Consented { replica: u16, format: u32, signature: Signature },
+    /// A replica decoded a PRE-PREPARE with this batch.
+    Proposed { batch: &'a Batch },
+    /// A replica in this epoch refused to decode a peer's frame.
+    Undecoded { replica: u16, epoch: Epoch, from: u16, frame: &'a [u8], reason: &'a Reject },
+    /// A replica without a vote would report that it is ready for one.
+    Ready { replica: u16, has_journal: bool },
+    /// A replica that is no traitor sends these ends of epochs to a client.
+    ToldEnds { replica: u16, ends: &'a [EpochEnd] },
+    /// A replica halts at a switch to which its operator has not consented.
+    LeftBehind { replica: u16 },
+    /// The state of governance after the highest block that a sound replica executed.
+    Governed { state: &'a Governance },
     /// A correct client sent a request.
     Asked { client: u16, request: &'a SignedRequest },
-    /// A correct client believes an answer.
-    Answered { client: u16, completion: &'a Completion, called: u64 },
+    /// A correct client believes an answer; `links` are the changes of members before it.
+    Answered { client: u16, completion: &'a Completion, links: &'a [EpochLink], called: u64 },
     /// A correct client found a replica lying.
     Caught { client: u16, replica: u16, what: &'a Misbehaviour },
     /// The run is over, and this replica's ledger ends here. Blocks below a transferred state may be missing.
@@ -132,6 +160,10 @@ pub enum Fact<'a> {
 pub struct Roles {
     /// The cluster's genesis.
     pub genesis: Arc<Genesis>,
+    /// The voters of each epoch.
+    pub epochs: Epochs,
+    /// The number of replicas, spare ones included.
+    pub replicas: u16,
     /// Replicas that may break the protocol.
     pub traitors: BTreeSet<u16>,
     /// Correct clients, by key.
@@ -143,23 +175,24 @@ pub struct Roles {
 }
 
 impl Roles {
+    /// The roles at the start of a run without spare replicas, whose first `clients` clients are correct.
+    #[must_use]
+    pub fn new(genesis: Arc<Genesis>, traitors: BTreeSet<u16>, clients: u16) -> Self {
+        Self {
+            epochs: Epochs::new(&genesis),
+            replicas: genesis.membership.members.len() as u16,
+            genesis,
+            traitors,
+            clients: (0..clients).map(|id| (keys::client(id).public(), id)).collect(),
+            forgetful: BTreeSet::new(),
+            damaged: BTreeSet::new(),
+        }
+    }
+
     /// Whether this replica keeps to the protocol.
     #[must_use]
     pub fn is_correct(&self, replica: u16) -> bool {
         !self.traitors.contains(&replica)
-    }
-
-    /// How many replicas may be faulty, ⌊(n−1)/3⌋, computed without the product's code.
-    #[must_use]
-    pub fn f(&self) -> usize {
-        (self.genesis.membership.members.len() - 1) / 3
-    }
-
-    /// The size of a quorum, any two of which share a correct replica: ⌈(n+f+1)/2⌉, computed without the product's
-    /// code.
-    #[must_use]
-    pub fn quorum(&self) -> usize {
-        (self.genesis.membership.members.len() + self.f() + 1).div_ceil(2)
     }
 
     /// Replicas that lie, and those whose disks were ever lost.
@@ -255,6 +288,10 @@ group! {
         order: durability::Order,
         caps: caps::Caps,
         charges: charges::FairCharges,
+        switches: switches::Switches,
+        encodings: encodings::Encodings,
+        governance: governance::Governance,
+        revisions: revisions::Revisions,
     }
 }
 
@@ -263,6 +300,8 @@ group! {
     PbftChecks {
         certificates: certificates::Certificates,
         leaving: leaving::Leaving,
+        seats: seats::Seats,
+        forwards: forwards::Forwards,
         rejoins: rejoins::Rejoins,
         signatures: signatures::OneSignature,
         acknowledged: acknowledged::Acknowledged,
@@ -310,6 +349,12 @@ impl Checks {
         Self { roles, groups: Vec::new(), violation: None }
     }
 
+    /// The roles.
+    #[must_use]
+    pub fn roles(&self) -> &Roles {
+        &self.roles
+    }
+
     /// The roles, some of which change during a run.
     pub fn roles_mut(&mut self) -> &mut Roles {
         &mut self.roles
@@ -320,6 +365,11 @@ impl Checks {
         let seen = self.groups.iter_mut().try_for_each(|group| group.see(fact, &self.roles));
         if let Err((property, what)) = seen {
             self.report(property, what, now);
+        }
+        if let Fact::Executed { replica, executed } = fact
+            && self.roles.is_sound(*replica)
+        {
+            self.roles.epochs.follow(executed);
         }
     }
 

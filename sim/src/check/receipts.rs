@@ -2,6 +2,7 @@
 //! changed receipt does not verify.
 
 use super::{Check, Fact, Roles};
+use crate::adversary::former_members;
 use crate::adversary::receipt_tamperer::tampered;
 use conclave_consensus::clients::receipt::Receipt;
 use conclave_consensus::common::types::Epoch;
@@ -36,12 +37,12 @@ impl Check for Receipts {
     }
 
     fn see(&mut self, fact: &Fact<'_>, roles: &Roles) -> Result<(), String> {
-        let Fact::Answered { completion, .. } = fact else { return Ok(()) };
+        let Fact::Answered { completion, links, .. } = fact else { return Ok(()) };
         let epoch = completion.proof.block.header.epoch;
         if self.kept.contains_key(&epoch) || self.kept.len() >= KEPT_MAX {
             return Ok(());
         }
-        let receipt = Receipt::new(&completion.proof, &[]);
+        let receipt = Receipt::new(&completion.proof, links);
         Self::verify(&receipt, roles)?;
         self.kept.insert(epoch, receipt);
         Ok(())
@@ -49,6 +50,14 @@ impl Check for Receipts {
 
     fn end(&mut self, roles: &Roles) -> Result<(), String> {
         self.kept.values().try_for_each(|receipt| Self::verify(receipt, roles))?;
+        if let Some(pin) = self.kept.values().rfind(|receipt| !receipt.epochs.is_empty()) {
+            let forged = former_members::receipt_above(&roles.genesis, pin);
+            if forged.verify_against(&roles.genesis, std::slice::from_ref(pin)).is_ok() {
+                return Err(
+                    "a receipt without the changes of members below its pin is believed".to_owned()
+                );
+            }
+        }
         let receipts = self.kept.values();
         let pair = receipts.clone().next().zip(receipts.last());
         let changed = pair.map_or(Vec::new(), |(good, other)| tampered(good, other));

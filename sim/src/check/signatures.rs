@@ -2,11 +2,14 @@
 //! NEW-VIEWs or CHECKPOINTs for one view or height, across all its restarts (OSDI'99 §4.2: a PRE-PREPARE is accepted
 //! only if no other with the same view and sequence was).
 //!
+//! It signs only with the key that a voter has in that epoch.
+//!
 //! A replica that knows that it lost its journal signs nothing but its Rejoin until the epoch that this begins. A
 //! replica whose disk was replaced by an old copy unnoticed counts among the f until then, and is not judged.
 
 use super::{Check, Fact, Roles};
 use crate::signatures::SignedSlot;
+use conclave_consensus::common::types::Epoch;
 use conclave_crypto::digest::Digest;
 use std::collections::BTreeMap;
 
@@ -25,11 +28,16 @@ impl Check for OneSignature {
     }
 
     fn see(&mut self, fact: &Fact<'_>, roles: &Roles) -> Result<(), String> {
-        let Fact::Signed { replica, signed } = fact else { return Ok(()) };
+        let Fact::Signed { replica, key, signed } = fact else { return Ok(()) };
         if !roles.is_correct(*replica) {
             return Ok(());
         }
         let SignedSlot { epoch, view, sequence, kind, digest } = *signed;
+        if roles.epochs.voters(Epoch(epoch)).members().iter().all(|voter| voter.key != *key) {
+            return Err(format!(
+                "r{replica} signs kind {kind} in epoch {epoch}, where its key has no vote"
+            ));
+        }
         let slot = (*replica, epoch, view, sequence, kind);
         if *self.signed.entry(slot).or_insert(digest) != digest {
             return Err(format!(
@@ -52,7 +60,7 @@ mod tests {
         let signed = |replica, view, byte| {
             let digest = Digest::from_bytes([byte; 32]);
             let signed = SignedSlot { epoch: 0, view, sequence: 1, kind: 3, digest };
-            Fact::Signed { replica, signed }
+            Fact::Signed { replica, key: crate::keys::replica(replica).public(), signed }
         };
         assert!(check.see(&signed(0, 0, 1), &roles).is_ok());
         assert!(check.see(&signed(0, 0, 1), &roles).is_ok());

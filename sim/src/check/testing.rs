@@ -19,19 +19,12 @@ use conclave_crypto::digest::Digest;
 use conclave_crypto::merkle::MerkleTree;
 use conclave_crypto::signature::{Signed, signing_bytes};
 use std::cell::OnceCell;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Returns the roles of a run with two correct clients, 0 and 1. Client 9 is a hostile one.
 pub(crate) fn roles(n: u16, traitors: &[u16]) -> Roles {
     let genesis = Arc::new(keys::genesis(n, 10, Limits::default()));
-    Roles {
-        genesis,
-        traitors: traitors.iter().copied().collect(),
-        clients: (0..2).map(|id| (keys::client(id).public(), id)).collect(),
-        forgetful: BTreeSet::new(),
-        damaged: BTreeSet::new(),
-    }
+    Roles::new(genesis, traitors.iter().copied().collect(), 2)
 }
 
 pub(crate) fn request(client: u16, number: u64) -> SignedRequest {
@@ -103,7 +96,7 @@ pub(crate) fn completion(block: &Executed, position: usize) -> Completion {
 }
 
 pub(crate) fn answered(client: u16, completion: &Completion) -> Fact<'_> {
-    Fact::Answered { client, completion, called: 0 }
+    Fact::Answered { client, completion, links: &[], called: 0 }
 }
 
 pub(crate) fn status(epoch: u64, view: u64) -> EngineStatus {

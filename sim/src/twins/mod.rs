@@ -44,7 +44,6 @@ use conclave_consensus::common::types::View;
 use conclave_consensus::common::wire;
 use conclave_crypto::simulation;
 use std::cell::RefCell;
-use std::collections::BTreeSet;
 use std::io::Write;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
@@ -143,13 +142,7 @@ impl Stage {
         let Scenario { n, twins, .. } = *scenario;
         let genesis = Arc::new(genesis(scenario));
         let clients = 2 * scenario.rounds.len() as u16;
-        let roles = Roles {
-            genesis: Arc::clone(&genesis),
-            traitors: (0..twins).collect(),
-            clients: (0..clients).map(|c| (keys::client(c).public(), c)).collect(),
-            forgetful: BTreeSet::new(),
-            damaged: BTreeSet::new(),
-        };
+        let roles = Roles::new(Arc::clone(&genesis), (0..twins).collect(), clients);
         let process = |index: u16| {
             let id = index % n;
             let checks = Checks::none(roles.clone());

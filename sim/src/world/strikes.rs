@@ -5,6 +5,7 @@ use crate::engine::Simulated;
 use crate::fabric::Event;
 use crate::node::{Node, Speed};
 use crate::plan::Fault;
+use conclave_consensus::agreement::engine::EngineStatus;
 
 impl<E: Simulated> World<E> {
     /// Causes a fault.
@@ -58,6 +59,7 @@ impl<E: Simulated> World<E> {
             Fault::KeepFrames => self.fabric.old_frames.start_keeping(),
             Fault::OldFrames => self.fabric.deliver_old_frames(),
             Fault::Ask { more } => self.ask_for(more),
+            Fault::Wish(wish) => self.changing.iter_mut().for_each(|it| it.operators.wish(wish)),
             Fault::Cut { .. }
             | Fault::TransferOnlyFrom { .. }
             | Fault::Partition { .. }
@@ -90,9 +92,11 @@ impl<E: Simulated> World<E> {
         }
     }
 
-    /// The leader that the replica with the highest view or term names.
-    fn leader(&self) -> Option<u16> {
-        let newest = self.nodes.iter().filter_map(Node::status).max_by_key(|status| status.view)?;
+    /// The leader that the replica with the highest view or term names. Views begin again with each epoch, and terms
+    /// do not.
+    pub(super) fn leader(&self) -> Option<u16> {
+        let age = |it: &&EngineStatus| (E::PROTOCOL.rejoins().then_some(it.epoch), it.view);
+        let newest = self.nodes.iter().filter_map(Node::status).max_by_key(age)?;
         newest.primary.map(|leader| leader.0)
     }
 

@@ -9,6 +9,8 @@ use conclave_sim::coverage;
 use conclave_sim::hunt::{self, Found, Hunt, Until};
 use conclave_sim::mistakes::{self, Mistake};
 use conclave_sim::mutants::{self, Searched};
+use conclave_sim::operators::Wish;
+use conclave_sim::plan::members::Changes;
 use conclave_sim::plan::{Attackers, Options, Plan, StoryChoice};
 use conclave_sim::run;
 use conclave_sim::scenario;
@@ -144,6 +146,12 @@ struct Setting {
         value_parser = StoryChoice::named
     )]
     story: Option<StoryChoice>,
+    /// Whether the cluster switches its version and changes its members, clients and limits
+    #[arg(long, value_enum, default_value_t)]
+    changes: Changes,
+    /// The change that the operators of every seed try first, such as `rotate` or `two-observers`
+    #[arg(long, value_name = "NAME", value_parser = Wish::named)]
+    wish: Option<Wish>,
     /// A mistake to make in the product; `conclave-sim mutants` tries all
     #[arg(long, value_name = "NAME", value_parser = mistake)]
     mistake: Option<&'static Mistake>,
@@ -153,10 +161,10 @@ impl Setting {
     fn options(&self) -> Options {
         let (replicas, attackers) = (self.replicas, self.attack.clone());
         let mistake = self.mistake.map(|mistake| mistake.name);
-        let Self { calm, hasty, .. } = *self;
+        let Self { calm, hasty, changes, wish, .. } = *self;
         let story = self.story.unwrap_or_default();
         let protocol = self.protocol;
-        Options { protocol, replicas, attackers, mistake, calm, hasty, story }
+        Options { protocol, replicas, attackers, mistake, calm, hasty, story, changes, wish }
     }
 
     /// Returns the command-line arguments that give these settings again.
@@ -175,7 +183,10 @@ impl Setting {
             Protocol::Pbft => "",
             Protocol::Raft => " --protocol raft",
         };
-        format!("{protocol}{replicas}{attack}{calm}{hasty}{story}{mistake}")
+        let changes = self.changes.arguments();
+        let wish =
+            self.wish.and_then(Wish::name).map_or(String::new(), |it| format!(" --wish {it}"));
+        format!("{protocol}{replicas}{attack}{calm}{hasty}{story}{changes}{wish}{mistake}")
     }
 }
 
@@ -189,7 +200,7 @@ fn attackers(text: &str) -> Result<Attackers, String> {
 }
 
 fn mistake(text: &str) -> Result<&'static Mistake, String> {
-    let names = || mistakes::ALL.iter().map(|it| it.name).collect::<Vec<_>>().join(", ");
+    let names = || mistakes::all().map(|it| it.name).collect::<Vec<_>>().join(", ");
     mistakes::named(text).ok_or_else(|| format!("not a mistake; there are {}", names()))
 }
 
@@ -229,7 +240,7 @@ fn main() -> ExitCode {
         Command::Mutants { only, seeds, jobs } => {
             let all: Vec<&'static Mistake> = match only {
                 Some(mistake) => vec![mistake],
-                None => mistakes::ALL.iter().collect(),
+                None => mistakes::all().collect(),
             };
             let found = mutants::search_all(&all, seeds, jobs.unwrap_or_else(cores), &show);
             judge(&found)
@@ -308,6 +319,10 @@ fn run_one(seed: u64, setting: &Setting, trace: Option<PathBuf>) -> ExitCode {
         plan.faults.len(),
         if plan.keyed { "keyed hashes" } else { "real signatures" },
     );
+    if let Some(members) = &plan.members {
+        let wishes: Vec<_> = members.wishes.iter().map(|(_, wish)| wish).collect();
+        print_line!("changes: {wishes:?}");
+    }
     let writer = match writer(trace.as_ref()) {
         Ok(writer) => writer,
         Err(code) => return code,

@@ -44,7 +44,7 @@ impl Check for LogMatching {
 
     fn see(&mut self, fact: &Fact<'_>, roles: &Roles) -> Result<(), String> {
         self.logs.see(fact);
-        if matches!(fact, Fact::Recovered { .. }) && roles.genesis.membership.members.len() == 1 {
+        if matches!(fact, Fact::Recovered { .. }) && roles.epochs.fewest_voters() == 1 {
             // A replica that is a cluster by itself may lose entries and the record of its term with its power. It then
             // writes other entries of the same index and term, and nobody saw the lost ones.
             self.entries.clear();

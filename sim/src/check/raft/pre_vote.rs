@@ -30,7 +30,10 @@ impl Check for PreVote {
                 // The check does not see the messages of liars, and counts them as if they had granted their pre-votes.
                 agree.extend(&roles.traitors);
                 agree.insert(*replica);
-                if agree.len() <= roles.genesis.membership.members.len() / 2 {
+                // The candidate's log may end in any epoch, and with a removal that is not executed yet.
+                let fewest =
+                    roles.epochs.fewest_voters() - usize::from(roles.epochs.has_switched());
+                if agree.len() <= fewest / 2 {
                     return Err(format!(
                         "r{replica} begins term {term}, for which only {agree:?} are"
                     ));

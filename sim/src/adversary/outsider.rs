@@ -1,0 +1,62 @@
+//! The outsider: a learner, an observer or a former member that votes.
+//!
+//! Tries: answers every proposal, vote and CHECKPOINT that reaches it with its own, in whatever epoch and with the key
+//! that it first had, and suspects every view.
+//! Stopped by: a vote counts only if it is signed with the key that a voter has in the vote's epoch.
+
+use super::{Adversary, Attack, Make, TraitorContext, forge};
+use crate::keys;
+use conclave_consensus::agreement::pbft::certificate::Statement;
+use conclave_consensus::agreement::pbft::message::Message;
+use conclave_consensus::common::message::{CheckpointVote, kind};
+use conclave_consensus::common::types::ReplicaId;
+use conclave_crypto::signature::Signed;
+
+pub(super) fn attack() -> Attack {
+    Attack {
+        name: "outsider",
+        tries: "votes as a learner, after its removal, and with a key that was replaced",
+        make: Make::Replica(|_| Box::new(Outsider { answered: None })),
+    }
+}
+
+struct Outsider {
+    /// The statement that it voted for last.
+    answered: Option<Statement>,
+}
+
+impl Adversary for Outsider {
+    fn receiving(
+        &mut self,
+        context: &mut TraitorContext<'_>,
+        from: ReplicaId,
+        _: &[u8],
+        message: Option<&Message>,
+    ) -> bool {
+        let (key, cluster) = (keys::replica(context.id.0), context.cluster);
+        let own = context.knows.membership.member(context.id);
+        // Two outsiders must not answer each other for ever.
+        if own.is_some_and(|own| own.key == key.public()) || !context.random.chance(500) {
+            return true;
+        }
+        let statement = match message {
+            Some(Message::PrePrepare(proposal)) => proposal.vote.statement,
+            Some(Message::Prepare(vote) | Message::Commit(vote)) => vote.statement,
+            Some(Message::Checkpoint(vote)) => {
+                let checkpoint = vote.value.checkpoint.clone();
+                let vote = CheckpointVote { checkpoint, replica: context.id };
+                context.send(from, &Message::Checkpoint(Signed::sign(vote, &key, &cluster)));
+                return true;
+            }
+            _ => return true,
+        };
+        if self.answered.replace(statement) != Some(statement) {
+            let Statement { epoch, view, sequence, digest } = statement;
+            let vote = |kind| forge::vote(&key, &cluster, kind, epoch, view, sequence, digest);
+            context.send_all(&Message::Prepare(vote(kind::PREPARE)));
+            context.send_all(&Message::Commit(vote(kind::COMMIT)));
+            context.send_all(&Message::Suspect { epoch, view });
+        }
+        true
+    }
+}

@@ -1,0 +1,89 @@
+//! Encodings: earlier releases never meet a change that they cannot decode, unless their operators were left behind.
+//!
+//! A replica votes for a switch only if that will take effect, and neither votes for nor journals one without its
+//! operator's consent. It votes for a change of members only after the switch. Clients are sent no change but a Rejoin.
+
+use super::switches::is_complete;
+use super::{Check, Fact, Roles};
+use conclave_consensus::common::message::{Change, kind};
+use conclave_consensus::common::types::Epoch;
+use conclave_crypto::digest::Digest;
+use conclave_crypto::signature::Signature;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The consents, and the changes that were proposed.
+#[derive(Default)]
+pub(super) struct Encodings {
+    consented: BTreeSet<u16>,
+    /// The signature of each consent, by which a switch is recognized in any record.
+    signatures: Vec<Signature>,
+    /// The changes by the digests of their batches.
+    proposed: BTreeMap<Digest, Change>,
+}
+
+impl Check for Encodings {
+    fn name(&self) -> &'static str {
+        "earlier releases can follow"
+    }
+
+    fn see(&mut self, fact: &Fact<'_>, roles: &Roles) -> Result<(), String> {
+        match *fact {
+            Fact::Consented { replica, signature, .. } => {
+                self.consented.insert(replica);
+                if !self.signatures.contains(&signature) {
+                    self.signatures.push(signature);
+                }
+            }
+            Fact::Proposed { batch } => {
+                self.proposed.extend(batch.change.clone().map(|change| (batch.digest(), change)));
+            }
+            Fact::Journals { replica, write }
+                if !self.consented.contains(&replica)
+                    && roles.is_correct(replica)
+                    && write.records.iter().any(|record| self.has_a_consent(&record.bytes)) =>
+            {
+                return Err(format!("r{replica} journals a switch without its operator's consent"));
+            }
+            Fact::Signed { replica, signed, .. }
+                if roles.is_correct(replica) && signed.kind == kind::PREPARE =>
+            {
+                let judged = self.vote(replica, Epoch(signed.epoch), &signed.digest, roles);
+                return judged.map_err(|what| format!("r{replica} votes for a change: {what}"));
+            }
+            Fact::ToldEnds { replica, ends } => {
+                let mut changes = ends.iter().filter_map(|end| end.batch.change.as_ref());
+                if changes.any(|change| !matches!(change, Change::Rejoin(_))) {
+                    return Err(format!("r{replica} sends a client a change of a later release"));
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+impl Encodings {
+    fn has_a_consent(&self, record: &[u8]) -> bool {
+        let mut signatures = self.signatures.iter().map(Signature::as_bytes);
+        signatures.any(|signature| record.windows(signature.len()).any(|it| it == signature))
+    }
+
+    fn vote(
+        &self,
+        replica: u16,
+        epoch: Epoch,
+        batch: &Digest,
+        roles: &Roles,
+    ) -> Result<(), String> {
+        match self.proposed.get(batch) {
+            Some(Change::Version(_)) if !self.consented.contains(&replica) => {
+                Err("its operator has not consented".to_owned())
+            }
+            Some(Change::Version(switch)) => is_complete(switch, epoch, roles),
+            Some(Change::Configure(_)) if !roles.epochs.is_governed(epoch) => {
+                Err("the cluster has not switched".to_owned())
+            }
+            Some(Change::Configure(_) | Change::Rejoin(_)) | None => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! The voters and limits of each epoch, as the checks derive them from the executed blocks.
+
+use crate::keys;
+use conclave_consensus::common::epoch_chain::MemberKeys;
+use conclave_consensus::common::membership::{Genesis, Limits};
+use conclave_consensus::common::message::Change;
+use conclave_consensus::common::types::{Epoch, Sequence};
+use conclave_consensus::execution::executor::Executed;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The history of a cluster's configuration.
+#[derive(Clone, Debug)]
+pub struct Epochs {
+    /// The voters of each epoch.
+    voters: Vec<Arc<MemberKeys>>,
+    /// The limits of the newest epoch.
+    pub limits: Limits,
+    /// For each former voter, the first epoch without it and the height after which that began.
+    left: BTreeMap<u16, (Epoch, Sequence)>,
+    /// The first epoch with governance.
+    switched: Option<Epoch>,
+}
+
+impl Epochs {
+    pub(super) fn new(genesis: &Genesis) -> Self {
+        Self {
+            voters: vec![keys::members(genesis)],
+            limits: genesis.limits.clone(),
+            left: BTreeMap::new(),
+            switched: None,
+        }
+    }
+
+    /// Takes in a block of a sound replica, which may be the first to end the newest epoch.
+    pub(super) fn follow(&mut self, block: &Executed) {
+        let header = &block.header;
+        if header.next_epoch.0 != self.voters.len() as u64 {
+            return;
+        }
+        let mut voters = Arc::clone(self.newest());
+        match &block.batch.change {
+            Some(Change::Configure(configure)) => {
+                let next = MemberKeys::new(configure.members.clone(), voters.faults());
+                voters = next.map_or(voters, Arc::new);
+                self.limits = configure.limits.clone();
+            }
+            Some(Change::Version(_)) => self.switched = self.switched.or(Some(header.next_epoch)),
+            Some(Change::Rejoin(_)) | None => {}
+        }
+        let before = Arc::clone(self.newest());
+        let gone = before.members().iter().filter(|it| voters.key(it.id).is_none());
+        self.left.extend(gone.map(|it| (it.id.0, (header.next_epoch, header.height))));
+        self.voters.push(voters);
+    }
+
+    /// The voters of an epoch; those of the newest if it has not begun.
+    #[must_use]
+    pub fn voters(&self, epoch: Epoch) -> &Arc<MemberKeys> {
+        self.voters.get(epoch.0 as usize).unwrap_or_else(|| self.newest())
+    }
+
+    /// The voters of the newest epoch.
+    #[must_use]
+    pub fn newest(&self) -> &Arc<MemberKeys> {
+        self.voters.last().expect("the epoch of the genesis is always there")
+    }
+
+    /// The first epoch without this former voter, and the height after which that began.
+    #[must_use]
+    pub fn left(&self, replica: u16) -> Option<(Epoch, Sequence)> {
+        self.left.get(&replica).copied()
+    }
+
+    /// The fewest voters that any epoch had.
+    #[must_use]
+    pub fn fewest_voters(&self) -> usize {
+        self.voters.iter().map(|voters| voters.members().len()).min().unwrap_or(0)
+    }
+
+    /// Whether this epoch is of a version with governance.
+    #[must_use]
+    pub fn is_governed(&self, epoch: Epoch) -> bool {
+        self.switched.is_some_and(|first| first <= epoch)
+    }
+
+    /// Whether the cluster has switched to a version with governance.
+    #[must_use]
+    pub fn has_switched(&self) -> bool {
+        self.switched.is_some()
+    }
+
+    /// How many voters of an epoch may lie, ⌊(n−1)/3⌋, computed without the product's code.
+    #[must_use]
+    pub fn f(&self, epoch: Epoch) -> usize {
+        (self.voters(epoch).members().len() - 1) / 3
+    }
+
+    /// The size of a quorum, computed without the product's code: ⌈(n+f+1)/2⌉, so that any two share a correct
+    /// replica, or a majority where nobody lies.
+    #[must_use]
+    pub fn quorum(&self, epoch: Epoch) -> usize {
+        let voters = self.voters(epoch);
+        let liars = if voters.faults().replicas_may_lie() { self.f(epoch) } else { 0 };
+        (voters.members().len() + liars + 1).div_ceil(2)
+    }
+}

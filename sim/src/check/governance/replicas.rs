@@ -1,0 +1,203 @@
+//! The model of replicas and limits: the decisions that have passed, and the changes that may follow from them.
+
+use crate::check::Roles;
+use conclave_consensus::common::join::Join;
+use conclave_consensus::common::limits::LIMIT_KEYS;
+use conclave_consensus::common::membership::{Genesis, Limits, Member};
+use conclave_consensus::common::message::Configure;
+use conclave_consensus::common::types::ReplicaId;
+use conclave_consensus::execution::governance::Seating;
+use conclave_crypto::PublicKey;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The fewest voters that tolerate a liar.
+const BYZANTINE_VOTERS_MIN: usize = 4;
+
+/// The replicas, and the decisions about them that have not taken effect.
+#[derive(Default)]
+pub(super) struct Replicas {
+    /// Voters, learners and observers.
+    present: BTreeMap<ReplicaId, Member>,
+    used_ids: BTreeSet<ReplicaId>,
+    used_keys: BTreeSet<PublicKey>,
+    /// The place of each learner, and whether its proposal said that it concentrates the votes.
+    learners: BTreeMap<ReplicaId, (Seating, bool)>,
+    ready: BTreeSet<ReplicaId>,
+    /// The voters that may be removed, and whether the proposal said that this concentrates the votes.
+    removals: BTreeMap<ReplicaId, bool>,
+    /// The removals that no later change can have made void.
+    due_removals: BTreeSet<ReplicaId>,
+    /// The next entries of voters.
+    updates: BTreeMap<ReplicaId, Member>,
+    rotated: BTreeSet<ReplicaId>,
+    limits: Vec<(String, u64)>,
+}
+
+impl Replicas {
+    pub(super) fn of(genesis: &Genesis) -> Self {
+        let members = &genesis.membership.members;
+        Self {
+            present: members.iter().map(|member| (member.id, member.clone())).collect(),
+            used_ids: members.iter().map(|member| member.id).collect(),
+            used_keys: members.iter().map(|member| member.key).collect(),
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn get(&self, id: ReplicaId) -> Option<&Member> {
+        self.present.get(&id)
+    }
+
+    pub(super) fn with_key(&self, key: &PublicKey) -> Option<ReplicaId> {
+        self.present.values().find(|member| member.key == *key).map(|member| member.id)
+    }
+
+    pub(super) fn admit(
+        &mut self,
+        join: &Join,
+        seating: Seating,
+        concentrates: bool,
+    ) -> Result<(), String> {
+        let member = join.member().ok_or("a replica without an id is admitted")?;
+        if !self.used_ids.insert(member.id) || !self.used_keys.insert(member.key) {
+            return Err(format!("r{} is admitted with an id or a key that was used", member.id));
+        }
+        self.learners.insert(member.id, (seating, concentrates));
+        self.present.insert(member.id, member);
+        Ok(())
+    }
+
+    /// Notes a learner's report that it is ready, which lets it replace its leaver.
+    pub(super) fn ready(&mut self, id: ReplicaId) {
+        self.ready.insert(id);
+        if let Some((Seating::Replacing(leaver), concentrates)) = self.learners.get(&id) {
+            *self.removals.entry(*leaver).or_default() |= concentrates;
+        }
+    }
+
+    pub(super) fn remove(&mut self, id: ReplicaId, concentrates: bool, roles: &Roles) {
+        if roles.epochs.newest().key(id).is_some() {
+            *self.removals.entry(id).or_default() |= concentrates;
+            self.due_removals.insert(id);
+        } else {
+            self.learners.remove(&id);
+            self.present.remove(&id);
+        }
+    }
+
+    pub(super) fn change(
+        &mut self,
+        id: ReplicaId,
+        key: Option<PublicKey>,
+        address: Option<String>,
+        client_address: Option<String>,
+    ) -> Result<(), String> {
+        let present = self.present.get(&id).ok_or("a replica that has left is changed")?.clone();
+        if key.is_some_and(|key| !self.used_keys.insert(key) || !self.rotated.insert(id)) {
+            return Err(format!("r{id} gets a key that was used, or its second on one day"));
+        }
+        let next = Member {
+            key: key.unwrap_or(present.key),
+            address: address.unwrap_or(present.address),
+            client_address: client_address.unwrap_or(present.client_address),
+            ..present
+        };
+        let is_learner = self.learners.contains_key(&id);
+        (if is_learner { &mut self.present } else { &mut self.updates }).insert(id, next);
+        Ok(())
+    }
+
+    pub(super) fn set_limit(&mut self, name: String, value: u64) {
+        self.limits.push((name, value));
+    }
+
+    /// Judges a change that took effect; `roles` still has the epoch that it ended.
+    pub(super) fn configure(&mut self, next: &Configure, roles: &Roles) -> Result<(), String> {
+        self.change_limits(&roles.epochs.limits, &next.limits)?;
+        let (before, after) = (roles.epochs.newest().members(), &next.members[..]);
+        let lacks = |members: &[Member], id| members.iter().all(|member| member.id != id);
+        let (mut added, mut removed, mut concentrates) = (0, 0, false);
+        for member in after.iter().filter(|member| !before.contains(member)) {
+            if lacks(before, member.id) {
+                added += 1;
+                concentrates |= self.promote(member)?;
+            } else if self.updates.remove(&member.id).as_ref() != Some(member) {
+                return Err(format!(
+                    "r{} changes in a way that its owner did not ask for",
+                    member.id
+                ));
+            }
+            self.present.insert(member.id, member.clone());
+        }
+        for id in before.iter().map(|member| member.id).filter(|id| lacks(after, *id)) {
+            removed += 1;
+            concentrates |= self.removals.remove(&id).ok_or(format!("r{id} is removed unasked"))?;
+            self.present.remove(&id);
+            self.updates.remove(&id);
+            self.due_removals.remove(&id);
+        }
+        let may_lie = roles.genesis.faults().replicas_may_lie();
+        let least = if may_lie { BYZANTINE_VOTERS_MIN } else { 1 };
+        if after.len() < least {
+            return Err(format!("only {} voters are left", after.len()));
+        }
+        if added > 1 || removed > 1 || !may_lie && added + removed > 1 {
+            return Err(format!("{added} voters come and {removed} go in one step"));
+        }
+        let newly = after.iter().find(|it| exceeds_f(it, after) && !exceeds_f(it, before));
+        if let Some(member) = newly.filter(|_| may_lie && !concentrates) {
+            return Err(format!("{} gets more than f voters unsaid", member.organization));
+        }
+        let organizations: BTreeSet<_> = after.iter().map(|it| &it.organization).collect();
+        if after.len() == least || organizations.len() < after.len() {
+            self.due_removals.clear();
+        }
+        Ok(())
+    }
+
+    /// Checks at the end of a run that the passed removals and the owners' changes have taken effect.
+    pub(super) fn have_changed(&self, roles: &Roles) -> Result<(), String> {
+        let voters = roles.epochs.newest();
+        let mut due = self.due_removals.iter().chain(self.updates.keys());
+        match due.find(|id| voters.key(**id).is_some()) {
+            Some(id) => Err(format!("a decided change of r{id} never takes effect")),
+            None => Ok(()),
+        }
+    }
+
+    /// Makes a learner a voter, and returns whether its proposal said that this concentrates the votes.
+    fn promote(&mut self, member: &Member) -> Result<bool, String> {
+        let id = member.id;
+        match self.learners.remove(&id) {
+            Some((Seating::Observer, _)) | None => Err(format!("r{id} gets a vote unasked")),
+            Some(_) if self.present.get(&id) != Some(member) => {
+                Err(format!("r{id} gets a vote with another key or address than it has"))
+            }
+            Some(_) if !self.ready.contains(&id) => {
+                Err(format!("r{id} gets a vote before it is ready"))
+            }
+            Some((_, concentrates)) => Ok(concentrates),
+        }
+    }
+
+    fn change_limits(&mut self, before: &Limits, after: &Limits) -> Result<(), String> {
+        for limit in &LIMIT_KEYS {
+            let (name, old, new) = (limit.key, (limit.get)(before), (limit.get)(after));
+            if old == new {
+                continue;
+            }
+            let passed = self.limits.iter().position(|it| (it.0.as_str(), it.1) == (name, new));
+            self.limits.remove(passed.ok_or(format!("{name} becomes {new} unasked"))?);
+            if name == "view_change_timeout_ms" && 2 * new < old {
+                return Err(format!("{name} falls from {old} to {new}"));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Whether this member's organization has more of these voters than may lie.
+fn exceeds_f(member: &Member, voters: &[Member]) -> bool {
+    let own = voters.iter().filter(|voter| voter.organization == member.organization);
+    own.count() > (voters.len() - 1) / 3
+}

@@ -1,0 +1,76 @@
+//! Switches: a cluster changes its version only with the consents of all voters, or of a quorum that each name the
+//! missing ones. A replica consents only with a ledger that earlier releases refuse, executes a switch only with its
+//! operator's consent, and halts only at a switch that enough others can have decided.
+
+use super::{Check, Fact, Roles};
+use conclave_consensus::common::message::Change;
+use conclave_consensus::common::types::Epoch;
+use conclave_consensus::common::version::{LeftBehind, Switch};
+use std::collections::BTreeSet;
+
+/// The newest format of a ledger that releases without versions open.
+const RELEASED_FORMAT: u32 = 2;
+
+/// The replicas that have consented.
+#[derive(Default)]
+pub(super) struct Switches {
+    consented: BTreeSet<u16>,
+}
+
+impl Check for Switches {
+    fn name(&self) -> &'static str {
+        "switches need consent"
+    }
+
+    fn see(&mut self, fact: &Fact<'_>, roles: &Roles) -> Result<(), String> {
+        match *fact {
+            Fact::Consented { replica, format, .. } => {
+                self.consented.insert(replica);
+                if format <= RELEASED_FORMAT {
+                    return Err(format!("r{replica} consents with a ledger of format {format}"));
+                }
+            }
+            Fact::LeftBehind { replica } if roles.is_correct(replica) => {
+                let willing = self.consented.union(&roles.traitors).count();
+                if willing < roles.epochs.quorum(Epoch(0)) {
+                    return Err(format!("r{replica} halts at a switch that only {willing} want"));
+                }
+            }
+            Fact::Executed { replica, executed } if roles.is_sound(replica) => {
+                let header = &executed.header;
+                if let Some(Change::Version(switch)) = &executed.batch.change
+                    && header.next_epoch != header.epoch
+                {
+                    if !self.consented.contains(&replica) {
+                        return Err(format!("r{replica} switches without its operator's consent"));
+                    }
+                    return is_complete(switch, header.epoch, roles);
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+/// Checks the consents of a switch that ends this epoch.
+pub(super) fn is_complete(switch: &Switch, epoch: Epoch, roles: &Roles) -> Result<(), String> {
+    let (voters, cluster) = (roles.epochs.voters(epoch), roles.genesis.cluster());
+    let valid = switch.consents.iter().filter(|consent| {
+        let key = voters.key(consent.value.replica);
+        consent.value.version >= switch.version
+            && key.is_some_and(|key| consent.verify(key, &cluster).is_ok())
+    });
+    let given: BTreeSet<_> = valid.clone().map(|consent| consent.value.replica).collect();
+    if given.len() < roles.epochs.quorum(epoch) {
+        return Err(format!("a switch has only {} consents", given.len()));
+    }
+    for missing in voters.members().iter().map(|it| it.id).filter(|id| !given.contains(id)) {
+        let waits =
+            |left: &LeftBehind| matches!(left, LeftBehind::Named(it) if !it.contains(&missing));
+        if valid.clone().any(|consent| waits(&consent.value.leaves_behind)) {
+            return Err(format!("a switch leaves r{missing} behind against a consent"));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,287 @@
+//! The mistakes in versions, governance and changes of members.
+
+use super::{FAULTS, Mistake, Shape, Who, mistake};
+use crate::plan::members::Changes;
+use conclave_config::Protocol;
+
+/// The members change during faults, and nobody lies.
+const FAULTY: Shape = Shape { changes: Changes::Always, ..FAULTS };
+
+/// The members of a small cluster change, and nothing fails.
+const QUIET: Shape = Shape { calm: true, replicas: Some(4), ..FAULTY };
+
+const CALM: &[Shape] = &[QUIET];
+
+const FORGED: &[Shape] = &[lying("change-forger")];
+
+const fn wanting(wish: &'static str) -> Shape {
+    Shape { wish: Some(wish), ..QUIET }
+}
+
+const fn lying(attack: &'static str) -> Shape {
+    Shape { attack: Who::Named(attack), ..QUIET }
+}
+
+pub(super) const ALL: &[Mistake] = &[
+    mistake(
+        "consent-without-format",
+        "a consent leaves a ledger that earlier releases open",
+        &["switches need consent"],
+        CALM,
+    ),
+    mistake(
+        "switch-without-consents",
+        "a switch takes effect with any consents",
+        &["earlier releases can follow", "switches need consent"],
+        FORGED,
+    ),
+    mistake(
+        "switch-prepared-unchecked",
+        "backups vote for a switch without checking its consents",
+        &["earlier releases can follow"],
+        FORGED,
+    ),
+    mistake(
+        "encoding-above-version-prepared",
+        "backups vote for a change of members before the switch",
+        &["earlier releases can follow"],
+        FORGED,
+    ),
+    mistake(
+        "switch-voted-without-consent",
+        "a replica votes for a switch without its operator's consent",
+        &["earlier releases can follow"],
+        CALM,
+    ),
+    mistake(
+        "switch-journaled-without-consent",
+        "a replica enters the next version without its operator's consent",
+        &["earlier releases can follow", "switches need consent"],
+        &[QUIET, FAULTY],
+    ),
+    mistake(
+        "switch-has-no-timer",
+        "a primary may ignore a complete set of consents",
+        &["changes take effect"],
+        &[lying("consent-ignorer")],
+    ),
+    mistake(
+        "pending-change-has-no-timer",
+        "a primary may ignore a pending change",
+        &["changes take effect"],
+        FORGED,
+    ),
+    mistake(
+        "consents-of-others-not-relayed",
+        "a replica relays only its own consent",
+        &["a healthy cluster keeps its primary"],
+        &[lying("consent-splitter")],
+    ),
+    mistake(
+        "released-client-gets-new-change",
+        "clients are sent changes that released ones cannot decode",
+        &["earlier releases can follow"],
+        CALM,
+    ),
+    mistake(
+        "ambiguous-revision-reported",
+        "a read reports the revision of a block that writes its key again",
+        &["no lost update"],
+        CALM,
+    ),
+    mistake(
+        "former-owners-vote",
+        "the votes of former owners count",
+        &["governance"],
+        &[wanting("new-owner")],
+    ),
+    mistake(
+        "owner-notice-at-once",
+        "a replica's key alone changes its owner",
+        &["governance"],
+        &[wanting("new-owner")],
+    ),
+    mistake(
+        "removal-below-minimum",
+        "a removal may leave fewer than four voters",
+        &["changes take effect", "governance", "liveness"],
+        &[wanting("remove")],
+    ),
+    mistake(
+        "rotations-unlimited",
+        "a replica gets any number of keys a day",
+        &["governance"],
+        &[wanting("two-rotations")],
+    ),
+    mistake(
+        "admin-reaches-beyond-its-prefix",
+        "an admin adds a writer outside its own prefix",
+        &["governance"],
+        &[wanting("clients")],
+    ),
+    mistake(
+        "former-name-returns",
+        "the name of a removed organization is given again",
+        &["governance"],
+        &[wanting("clients")],
+    ),
+    mistake(
+        "former-replica-returns",
+        "the id or the key of a removed replica is admitted again",
+        &["governance"],
+        &[wanting("return")],
+    ),
+    mistake(
+        "revoked-client-forgets-its-sessions",
+        "a client that is added again counts its sessions from the start",
+        &["exactly once"],
+        &[wanting("clients")],
+    ),
+    mistake(
+        "join-signature-unchecked",
+        "a key enters without its own signature",
+        &["governance"],
+        &[wanting("altered-join")],
+    ),
+    mistake(
+        "concentration-unsaid",
+        "an organization gets more than f voters, and no proposal says so",
+        &["governance"],
+        &[wanting("concentration")],
+    ),
+    mistake(
+        "timeout-falls-freely",
+        "a proposal lowers a timeout to any value",
+        &["governance"],
+        &[wanting("short-timeout")],
+    ),
+    mistake(
+        "promoted-before-ready",
+        "a learner gets its vote without being ready",
+        &["governance"],
+        &[wanting("add")],
+    ),
+    mistake(
+        "raft-swaps-in-one-step",
+        "with Raft, one change adds a voter and removes another",
+        &["governance", "changes take effect"],
+        &[Shape { protocol: Protocol::Raft, ..wanting("replace") }],
+    ),
+    mistake(
+        "limits-bind-governance",
+        "the limits of size apply to proposals",
+        &["changes take effect"],
+        &[wanting("small-requests")],
+    ),
+    mistake(
+        "limits-bind-changes",
+        "the limit of a batch applies to a change",
+        &[
+            "changes take effect",
+            "a healthy cluster keeps its primary",
+            "liveness",
+            "writes pause briefly",
+        ],
+        &[wanting("small-requests")],
+    ),
+    mistake(
+        "limits-of-genesis-kept",
+        "an engine keeps the limits of the genesis",
+        &[
+            "changes take effect",
+            "a healthy cluster keeps its primary",
+            "liveness",
+            "writes pause briefly",
+        ],
+        &[wanting("limit")],
+    ),
+    mistake(
+        "oversized-requests-wait",
+        "requests above a lowered limit stay in the queue",
+        &[
+            "changes take effect",
+            "a healthy cluster keeps its primary",
+            "liveness",
+            "writes pause briefly",
+        ],
+        &[wanting("small-requests")],
+    ),
+    mistake(
+        "revoked-requests-wait",
+        "requests of a revoked key stay in the queue",
+        &["a healthy cluster keeps its primary"],
+        &[wanting("clients")],
+    ),
+    mistake(
+        "forward-refused-whole",
+        "one unknown key makes a replica refuse a whole FORWARD",
+        &["forwarded requests arrive"],
+        &[Shape { calm: false, ..wanting("add") }, Shape { calm: false, ..wanting("clients") }],
+    ),
+    mistake(
+        "learner-ready-far-behind",
+        "a learner is ready wherever it stands",
+        &["learners and leavers wait for a quorum"],
+        &[wanting("add")],
+    ),
+    mistake(
+        "learner-ready-without-journal",
+        "a learner is ready although it has lost its journal",
+        &["learners and leavers wait for a quorum"],
+        &[Shape { calm: false, ..wanting("observer") }],
+    ),
+    mistake(
+        "leaver-exits-at-once",
+        "a removed replica goes before the next voters have entered their epoch",
+        &["learners and leavers wait for a quorum"],
+        &[Shape { calm: false, ..wanting("replace") }],
+    ),
+    mistake(
+        "rotated-key-signs-on",
+        "a replica signs with a key that was replaced",
+        &["one signature for one slot"],
+        &[wanting("rotate")],
+    ),
+    mistake(
+        "suspects-of-learners-counted",
+        "the SUSPECTs of replicas without a vote count",
+        &["a healthy cluster keeps its primary", "leaving a view takes a quorum"],
+        &[Shape { wish: Some("two-observers"), ..lying("outsider") }],
+    ),
+    mistake(
+        "epoch-end-only-from-voters",
+        "a replica takes the end of an epoch only from voters that it knows",
+        &["changes take effect", "catching up"],
+        CALM,
+    ),
+    mistake(
+        "late-entrant-not-helped",
+        "a replica that enters an epoch late is not sent what it has refused",
+        &["a healthy cluster keeps its primary", "writes pause briefly"],
+        CALM,
+    ),
+    mistake(
+        "state-before-its-epochs",
+        "a state is fetched before the ends of the epochs below it",
+        &["changes take effect", "catching up", "nothing panics", "accountability"],
+        &[FAULTY, Shape { protocol: Protocol::Raft, ..FAULTY }],
+    ),
+    mistake(
+        "client-ignores-announcements",
+        "a client learns of new voters only from replies",
+        &["catching up", "writes pause briefly"],
+        CALM,
+    ),
+    mistake(
+        "client-accepts-ended-epoch",
+        "a client believes the members of an epoch that it knows to have ended",
+        &["former members have no say"],
+        CALM,
+    ),
+    mistake(
+        "receipt-skips-pinned-changes",
+        "a receipt above a pin may leave out the pin's changes of members",
+        &["receipts"],
+        CALM,
+    ),
+];

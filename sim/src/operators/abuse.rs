@@ -1,0 +1,86 @@
+//! Changes that governance has to deny. Operators try them like any others, and the checks judge what is accepted.
+
+use super::errand::Errand;
+use super::wishes::{decide, join_replica, set_limit};
+use super::{Operators, Scene, Whom};
+use crate::engine::Simulated;
+use crate::keys;
+use conclave_consensus::common::types::ReplicaId;
+use conclave_consensus::execution::governance::{Motion, Seating};
+
+/// An id that no replica of a simulation has.
+const UNUSED_ID: u16 = 900;
+
+/// A change that breaks a rule of governance.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Abuse {
+    /// A join file is altered after it was signed.
+    AlteredJoin,
+    /// An observer is admitted and removed, and then its id or its key is offered again.
+    Return,
+    /// A second replica of one organization joins, and the proposal does not say that this may be more than f.
+    Concentration,
+    /// The timeout falls to less than half.
+    ShortTimeout,
+    /// A replica gets two new keys on one day.
+    TwoRotations,
+}
+
+impl Abuse {
+    /// All of them.
+    pub const ALL: &[Self] = &[
+        Self::AlteredJoin,
+        Self::Return,
+        Self::Concentration,
+        Self::ShortTimeout,
+        Self::TwoRotations,
+    ];
+}
+
+impl Operators {
+    pub(super) fn abuse<E: Simulated>(
+        &mut self,
+        abuse: Abuse,
+        scene: &mut Scene<'_, E>,
+    ) -> Option<Errand> {
+        let observe = |join| {
+            decide(Motion::AddReplica { join, seating: Seating::Observer, concentrates: false })
+        };
+        let id = UNUSED_ID + 2 * self.keys_made;
+        let steps = match abuse {
+            Abuse::AlteredJoin => {
+                let mut join = join_replica(id, &self.new_key(), "stranger");
+                join.value.organization.push('s');
+                observe(join)
+            }
+            Abuse::Return => {
+                let (key, other) = (self.new_key(), self.new_key());
+                let removal = Motion::RemoveReplica { replica: ReplicaId(id), concentrates: false };
+                let again = if self.random.chance(500) {
+                    join_replica(id, &other, "stranger")
+                } else {
+                    join_replica(id + 1, &key, "stranger")
+                };
+                let first = join_replica(id, &key, "stranger");
+                [observe(first), decide(removal), observe(again)].into_iter().flatten().collect()
+            }
+            Abuse::Concentration => {
+                let organization = keys::organization(scene.chronicle().voters()[0].id.0);
+                self.admission(Seating::Voter, Some(organization), scene)?
+            }
+            Abuse::ShortTimeout => {
+                // Limits below 50 ms are out of range, and would be denied for that reason.
+                let present = scene.chronicle().roster.configuration.limits.view_change_timeout_ms;
+                (present > 100).then(|| set_limit("view_change_timeout_ms", 50, 0))?
+            }
+            Abuse::TwoRotations => {
+                let id = self.subject(Whom::Anybody, scene)?;
+                [self.rotation(id, scene)?, self.rotation(id, scene)?]
+                    .into_iter()
+                    .flatten()
+                    .collect()
+            }
+        };
+        Some(Errand::new(steps, scene.fabric.now))
+    }
+}

@@ -1,0 +1,248 @@
+//! The steps by which operators pursue a wish.
+
+use super::Scene;
+use super::senders::{Senders, Ticket};
+use crate::engine::Simulated;
+use crate::fabric::Event;
+use crate::home::Standing;
+use crate::random::Random;
+use conclave_consensus::common::join::Join;
+use conclave_consensus::common::roster::Stage;
+use conclave_consensus::common::types::{ClientId, ReplicaId};
+use conclave_consensus::execution::governance::{Closing, Motion, Operation, Reply};
+use conclave_crypto::digest::Digest;
+use conclave_crypto::signature::Signed;
+use std::collections::VecDeque;
+use std::fmt;
+
+/// Time for which operators wait for a faulty replica, microseconds.
+const FAULTY_WAIT: u64 = 1_000_000;
+
+/// The longest time for which an owner sends large requests, microseconds.
+const LOAD_TIME: u64 = 50_000;
+
+/// One step of an errand.
+#[derive(Debug)]
+pub(super) enum Step {
+    /// A key sends a request, and waits for its result.
+    Send(ClientId, Vec<u8>),
+    /// A key sends a request, and the next step begins at once.
+    SendAside(ClientId, Vec<u8>),
+    /// A key's old request of this number is sent again.
+    Replay(ClientId, usize),
+    /// A key sends a request outside its session, once and to the backups only.
+    Stray(ClientId),
+    /// An owner proposes a motion with so many bytes of evidence. The errand ends if that is denied.
+    Propose(Box<Motion>, usize),
+    /// The present owner of this replica approves the proposal.
+    Approve(u16),
+    /// All owners approve the proposal. The errand ends unless it passes.
+    Pass,
+    /// The proposer withdraws the proposal.
+    Withdraw,
+    /// The operator of a spare replica loads the newest members file and starts it.
+    Start(u16),
+    /// The operator of a replica names an owner, and waits until the ledger has the notice.
+    NameOwner(u16, u64, Box<Signed<Join>>),
+    /// Waits until this learner is ready.
+    Ready(u16),
+    /// Waits until no change is pending.
+    Settle,
+    /// The same, while an owner sends requests of so many bytes outside its session.
+    SettleUnderLoad(usize),
+    /// Waits for so many microseconds.
+    Pause(u64),
+}
+
+/// The state of a step after a turn.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Progress {
+    Waits,
+    Done,
+    /// The whole errand has ended.
+    Over,
+}
+
+/// A wish in progress.
+pub(super) struct Errand {
+    steps: VecDeque<Step>,
+    /// When the first of the steps began, microseconds.
+    pub since: u64,
+    /// The replica that it removes or replaces.
+    pub leaver: Option<u16>,
+    /// The voter by which the cluster may shrink, if only for one epoch.
+    pub shrinks_by: Option<u16>,
+    /// The requests that the step waits for.
+    tickets: Vec<Ticket>,
+    proposal: Digest,
+}
+
+impl Errand {
+    pub(super) fn new(steps: Vec<Step>, now: u64) -> Self {
+        let (steps, tickets, proposal) = (steps.into(), Vec::new(), Digest::ZERO);
+        Self { steps, since: now, leaver: None, shrinks_by: None, tickets, proposal }
+    }
+
+    /// Takes all steps that do not have to wait.
+    pub(super) fn advance<E: Simulated>(
+        &mut self,
+        senders: &mut Senders,
+        random: &mut Random,
+        scene: &mut Scene<'_, E>,
+    ) -> Progress {
+        while self.tickets.iter().all(|ticket| senders.result(*ticket).is_some()) {
+            let Some(step) = self.steps.pop_front() else { return Progress::Over };
+            let results = std::mem::take(&mut self.tickets);
+            let reply = results.first().and_then(|it| senders.result(*it)).map(Reply::decode);
+            if let Some(Some(reply)) = &reply {
+                let now = scene.fabric.now;
+                scene.fabric.trace.line(now, format_args!("the operators get {reply:?}"));
+            }
+            match self.take(&step, reply, senders, random, scene) {
+                Progress::Done => self.since = scene.fabric.now,
+                Progress::Over => return Progress::Over,
+                Progress::Waits => {
+                    self.steps.push_front(step);
+                    break;
+                }
+            }
+        }
+        Progress::Waits
+    }
+
+    /// Takes a turn of a step. `reply` is `Some` if the step's requests have ended, and holds the first one's reply.
+    fn take<E: Simulated>(
+        &mut self,
+        step: &Step,
+        reply: Option<Option<Reply>>,
+        senders: &mut Senders,
+        random: &mut Random,
+        scene: &mut Scene<'_, E>,
+    ) -> Progress {
+        let waited = scene.fabric.now - self.since;
+        let chronicle = scene.chronicle();
+        let governance = &chronicle.governance;
+        let open = governance.proposals.iter().find(|it| it.id == self.proposal);
+        let approval = || Operation::Approve(self.proposal).encode();
+        let (from, operations) = match (step, reply) {
+            (Step::Propose(..), Some(Some(Reply::Voted { proposal, .. }))) => {
+                self.proposal = proposal;
+                return Progress::Done;
+            }
+            (Step::Propose(..), Some(_)) => return Progress::Over,
+            (Step::Send(..) | Step::Approve(_) | Step::Withdraw, Some(_)) => return Progress::Done,
+            (Step::Send(key, operations), None) => (vec![*key], operations.clone()),
+            (Step::Propose(motion, evidence), None) => {
+                let mut owners = owners(scene);
+                let proposer = owners.drain(..).nth(random.index(chronicle.voters().len()));
+                let (motion, evidence) = (Motion::clone(motion), vec![0; *evidence]);
+                (proposer.into_iter().collect(), Operation::Propose { motion, evidence }.encode())
+            }
+            (Step::Approve(id), None) => match governance.owner_of(ReplicaId(*id)) {
+                Some(owner) => (vec![owner], approval()),
+                None => return Progress::Done,
+            },
+            (Step::Withdraw, None) => match open {
+                Some(open) => (vec![open.proposer], Operation::Withdraw(open.id).encode()),
+                None => return Progress::Done,
+            },
+            (Step::Pass, _) => {
+                let Some(open) = open else {
+                    let closed =
+                        governance.closed.iter().find(|it| it.proposal.id == self.proposal);
+                    let passed = closed.is_some_and(|it| it.closing == Closing::Passed);
+                    return if passed { Progress::Done } else { Progress::Over };
+                };
+                // A proposal that has come to have enough votes by a change passes with its next approval.
+                let quorum = scene.faults().of(chronicle.voters().len()).quorum();
+                let has_enough = governance.votes(open, chronicle.voters()) >= quorum;
+                let mut owners = owners(scene);
+                owners.retain(|owner| has_enough || !open.approvals.contains(owner));
+                (owners, approval())
+            }
+            (Step::SendAside(key, operations), _) => {
+                senders.submit(*key, operations.clone());
+                return Progress::Done;
+            }
+            (Step::Replay(key, number), _) => {
+                senders.replay(*key, *number, scene.fabric);
+                return Progress::Done;
+            }
+            (Step::Stray(key), _) => {
+                senders.stray(*key, 0, scene.leader, scene.fabric);
+                return Progress::Done;
+            }
+            (Step::SettleUnderLoad(bytes), _) => {
+                let is_settled = governance.pending.is_empty();
+                if let Some(owner) = owners(scene).first().filter(|_| waited < LOAD_TIME) {
+                    senders.stray(*owner, *bytes, None, scene.fabric);
+                }
+                return done_if(is_settled);
+            }
+            (Step::Start(id), _) => return start(*id, scene),
+            (Step::NameOwner(id, number, owner), _) => {
+                return name_owner(*id, (*number, Signed::clone(owner)), waited, scene);
+            }
+            (Step::Ready(id), _) => {
+                let learner = chronicle.roster.learner(ReplicaId(*id));
+                let is_ready = learner.is_none_or(|it| it.stage != Stage::CatchingUp);
+                return done_if(is_ready || gives_up(*id, waited, scene));
+            }
+            (Step::Settle, _) => return done_if(governance.pending.is_empty()),
+            (Step::Pause(length), _) => return done_if(waited >= *length),
+        };
+        self.tickets =
+            from.into_iter().map(|key| senders.submit(key, operations.clone())).collect();
+        Progress::Waits
+    }
+}
+
+impl fmt::Display for Errand {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.steps.front() {
+            Some(Step::Ready(id)) => write!(out, "r{id} to be ready"),
+            Some(Step::NameOwner(id, ..)) => write!(out, "the owner notice of r{id}"),
+            Some(Step::Settle | Step::SettleUnderLoad(_)) => {
+                write!(out, "the pending changes to take effect")
+            }
+            Some(Step::Pass) => write!(out, "a proposal to pass"),
+            Some(_) | None => write!(out, "a request to be executed"),
+        }
+    }
+}
+
+/// The owners of the voters.
+fn owners<E: Simulated>(scene: &Scene<'_, E>) -> Vec<ClientId> {
+    let chronicle = scene.chronicle();
+    chronicle.voters().iter().filter_map(|it| chronicle.governance.owner_of(it.id)).collect()
+}
+
+fn start<E: Simulated>(id: u16, scene: &mut Scene<'_, E>) -> Progress {
+    let members = scene.chronicle().roster.replicas();
+    let home = &mut scene.nodes[usize::from(id)].home;
+    (home.standing, home.members) = (Standing::Serving, members);
+    scene.fabric.schedule(0, Event::Start { id });
+    Progress::Done
+}
+
+fn name_owner<E: Simulated>(
+    id: u16,
+    owner: (u64, Signed<Join>),
+    waited: u64,
+    scene: &mut Scene<'_, E>,
+) -> Progress {
+    let number = owner.0;
+    scene.nodes[usize::from(id)].name_owner(scene.fabric, owner);
+    let noted = scene.chronicle().roster.owner_notices.get(&ReplicaId(id));
+    done_if(noted.is_none_or(|noted| *noted >= number) || gives_up(id, waited, scene))
+}
+
+/// Whether operators stop waiting for this replica, because it may never do its part.
+fn gives_up<E: Simulated>(id: u16, waited: u64, scene: &Scene<'_, E>) -> bool {
+    let node = &scene.nodes[usize::from(id)];
+    (node.traitor.is_some() || node.lost.is_some()) && waited >= FAULTY_WAIT
+}
+
+fn done_if(is_done: bool) -> Progress {
+    if is_done { Progress::Done } else { Progress::Waits }
+}

@@ -1,0 +1,217 @@
+//! The part of a plan in which the cluster switches its version and changes its members.
+//!
+//! It is drawn from a generator of its own, so that the seeds without changes stay as they are.
+
+use super::{Attackers, Options, StoryChoice};
+use crate::adversary::{self, Make};
+use crate::client::Habit;
+use crate::operators::{Abuse, Whom, Wish};
+use crate::random::Random;
+use crate::story;
+use conclave_config::Protocol;
+use conclave_consensus::common::membership::Limits;
+use conclave_consensus::common::quorum::Faults;
+use conclave_consensus::common::types::ReplicaId;
+use conclave_consensus::common::version::LeftBehind;
+
+/// Seeds of a thousand whose members change, among those that may.
+const PERMILLE: u64 = 350;
+
+/// Seeds of a thousand with changes in which every replica of the genesis is replaced.
+const RENEWALS_PERMILLE: u64 = 120;
+
+/// Spare replicas of a story about members.
+const STORY_SPARES: u16 = 3;
+
+/// The lowest checkpoint interval with which governance accepts a change.
+const INTERVAL_MIN: u64 = 8;
+
+/// Whether the members of a cluster change.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
+pub enum Changes {
+    /// The seed decides; about a third of the runs have changes
+    #[default]
+    Random,
+    /// In every run
+    Always,
+    /// In no run; the cluster stays at version 1
+    Never,
+}
+
+impl Changes {
+    /// The command-line arguments that ask for this.
+    #[must_use]
+    pub fn arguments(self) -> &'static str {
+        match self {
+            Self::Random => "",
+            Self::Always => " --changes always",
+            Self::Never => " --changes never",
+        }
+    }
+}
+
+/// The consent of one operator of the genesis.
+#[derive(Clone, Debug)]
+pub struct Upgrade {
+    /// When it is given, microseconds; 0 if before the first start.
+    pub at: u64,
+    /// The replicas that it does not wait for.
+    pub leaves_behind: LeftBehind,
+}
+
+/// Everything that a seed decides about versions and members.
+#[derive(Clone, Debug)]
+pub struct MemberPlan {
+    /// The consent of each replica of the genesis.
+    pub upgrades: Vec<Upgrade>,
+    /// The changes that the operators try, in this order, each not before its time in microseconds.
+    pub wishes: Vec<(u64, Wish)>,
+    /// How many wishes are pursued at once.
+    pub together: usize,
+    /// The attacks of each spare replica, which it plays if the cluster tolerates another liar. Most have none.
+    pub spares: Vec<Vec<&'static str>>,
+    /// Whether the members files keep the replicas of the genesis, so that former members stay connected.
+    pub stale_files: bool,
+    /// Pending changes of a thousand that a fault follows at once.
+    pub disturbed: u64,
+    /// The operators' source of random numbers.
+    pub random: Random,
+}
+
+impl MemberPlan {
+    /// Draws the changes of a seed, if it has any. `is_plain` says whether the seed has neither real signatures nor a
+    /// story that needs fixed members.
+    pub(super) fn draw(seed: u64, n: u16, is_plain: bool, options: &Options) -> Option<Self> {
+        let mut random = Random::new(seed ^ u64::from_le_bytes(*b"members."));
+        let is_told =
+            matches!(options.story, StoryChoice::Story(name) if story::changes_members(name));
+        let is_drawn = random.chance(PERMILLE) && is_plain && !options.hasty;
+        let needs = matches!(&options.attackers, Attackers::Named(name)
+            if adversary::of_members().iter().any(|attack| attack.name == name));
+        let changes = match options.changes {
+            Changes::Random => is_drawn || needs || options.wish.is_some(),
+            Changes::Always => true,
+            Changes::Never => false,
+        };
+        if is_told {
+            return Some(Self {
+                upgrades: new_cluster(n),
+                wishes: Vec::new(),
+                together: usize::MAX,
+                spares: vec![Vec::new(); STORY_SPARES.into()],
+                stale_files: false,
+                disturbed: 0,
+                random,
+            });
+        }
+        changes.then(|| Self::of(random, n, options))
+    }
+
+    fn of(mut random: Random, n: u16, options: &Options) -> Self {
+        let wishes = wishes(&mut random, n, options.wish);
+        // One more replaces a replica that lost its journal.
+        let spares = 1 + wishes.iter().map(|(_, wish)| wish.spares()).sum::<usize>();
+        Self {
+            upgrades: upgrades(&mut random, n, options.protocol),
+            wishes,
+            together: *random.pick(&[1, 1, 2, 3]),
+            spares: (0..spares).map(|_| attacks_of_joiner(&mut random, options)).collect(),
+            stale_files: random.chance(400),
+            disturbed: *random.pick(&[0, 300, 800]),
+            random,
+        }
+    }
+
+    /// Lets the faults and the clients' requests last as long as the changes do.
+    pub(super) fn stretch(&self, heal_at: &mut u64, clients: &mut [Habit], limits: &mut Limits) {
+        *heal_at += 250_000 * self.wishes.len() as u64;
+        limits.checkpoint_interval = limits.checkpoint_interval.max(INTERVAL_MIN);
+        limits.window = 2 * limits.checkpoint_interval;
+        if let Some(steady) = clients.first_mut() {
+            steady.requests += 8;
+            steady.pause = (100, 2 * *heal_at / steady.requests);
+        }
+    }
+
+    /// Lets some liars of the genesis attack the changes too.
+    pub(super) fn arm(&mut self, traitors: &mut [(u16, Vec<&'static str>)], options: &Options) {
+        for (_, attacks) in traitors {
+            if options.attackers == Attackers::Random && self.random.chance(500) {
+                attacks.insert(0, self.random.pick(&adversary::of_members()).name);
+            }
+        }
+    }
+}
+
+/// The consents that `testnet` writes.
+fn new_cluster(n: u16) -> Vec<Upgrade> {
+    vec![Upgrade { at: 0, leaves_behind: LeftBehind::Anybody }; n.into()]
+}
+
+/// A new cluster that may or may not leave replicas behind, an upgrade of one replica after the other, or one that leaves a replica behind.
+fn upgrades(random: &mut Random, n: u16, protocol: Protocol) -> Vec<Upgrade> {
+    let kind = random.below(10);
+    if kind < 5 {
+        return new_cluster(n);
+    }
+    if kind == 5 {
+        return vec![Upgrade { at: 0, leaves_behind: LeftBehind::Named(Vec::new()) }; n.into()];
+    }
+    let f = Faults::tolerated_by(protocol.name()).of(n.into()).f();
+    let late = (kind >= 8 && f > 0).then(|| ReplicaId(random.below(n.into()) as u16));
+    let upgrade = |id| {
+        let until = if late == Some(ReplicaId(id)) { 2_000_000 } else { 400_000 };
+        Upgrade {
+            at: random.between(1, until),
+            leaves_behind: LeftBehind::Named(late.into_iter().collect()),
+        }
+    };
+    (0..n).map(upgrade).collect()
+}
+
+fn wishes(random: &mut Random, n: u16, first: Option<Wish>) -> Vec<(u64, Wish)> {
+    let mut wishes: Vec<Wish> = (0..random.between(1, 5)).map(|_| wish(random)).collect();
+    if random.chance(RENEWALS_PERMILLE) {
+        wishes.truncate(1);
+        wishes.extend((0..n).map(|id| Wish::Replace(Whom::Replica(id))));
+    }
+    wishes.splice(0..0, first);
+    let mut at = 0;
+    let timed = |wish| {
+        at += random.below(300_000);
+        (at, wish)
+    };
+    wishes.into_iter().map(timed).collect()
+}
+
+fn wish(random: &mut Random) -> Wish {
+    let whom = *random.pick(&[Whom::Anybody, Whom::Leader, Whom::Liar]);
+    match random.below(24) {
+        0..=3 => Wish::Add,
+        4 => *random.pick(&[Wish::Observe, Wish::ObserveTwice]),
+        5..=8 => Wish::Remove(whom),
+        9..=12 => Wish::Replace(whom),
+        13..=15 => Wish::Rotate(whom),
+        16 => Wish::Move(whom),
+        17 => Wish::Limit,
+        18 => *random.pick(&[Wish::DoubleTimeout, Wish::HalveTimeout, Wish::SmallRequests]),
+        19..=20 => Wish::Clients,
+        21 => Wish::NewOwner,
+        _ => Wish::Abuse(*random.pick(Abuse::ALL)),
+    }
+}
+
+fn attacks_of_joiner(random: &mut Random, options: &Options) -> Vec<&'static str> {
+    if options.protocol != Protocol::Pbft || !random.chance(400) {
+        return Vec::new();
+    }
+    let attacks = match &options.attackers {
+        Attackers::None => Vec::new(),
+        Attackers::Named(name) => adversary::named(name).into_iter().collect(),
+        Attackers::Random => {
+            vec![*random.pick(&adversary::of_members()), *random.pick(&adversary::early())]
+        }
+    };
+    let of_replicas = attacks.iter().filter(|attack| matches!(attack.make, Make::Replica(_)));
+    of_replicas.map(|attack| attack.name).collect()
+}

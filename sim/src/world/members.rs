@@ -1,0 +1,378 @@
+//! A world whose members change: upgrades, the connections between replicas that know each other, new keys, exits, and
+//! the members files that operators load for replicas and clients that are locked out.
+
+use super::World;
+use crate::client::Client;
+use crate::engine::Simulated;
+use crate::fabric::Event;
+use crate::home::Standing;
+use crate::keys;
+use crate::node::Node;
+use crate::operators::{Operators, Scene};
+use crate::plan::Fault;
+use crate::plan::members::{MemberPlan, Upgrade};
+use crate::random::Random;
+use conclave_consensus::agreement::engine::ReplicaRole;
+use conclave_consensus::clients::client_wire::ClientFrame;
+use conclave_consensus::common::join::Join;
+use conclave_consensus::common::membership::Member;
+use conclave_consensus::common::types::ReplicaId;
+use conclave_consensus::common::version::{ClusterVersion, Consent, LeftBehind};
+use conclave_consensus::common::wire;
+use conclave_crypto::PublicKey;
+use conclave_crypto::signature::Signed;
+use conclave_crypto::versions::Feature;
+
+/// Time between two turns of the operators and the transports, microseconds.
+const TURN: u64 = 5_000;
+
+/// Time after the faults until operators help a cluster that waits for a consent or has a replica locked out,
+/// microseconds.
+const HELP_AFTER: u64 = 1_000_000;
+
+/// The state of a run with changes.
+pub(super) struct Changing {
+    pub operators: Operators,
+    /// The consents of the genesis's operators that are still to come.
+    upgrades: Vec<Option<Upgrade>>,
+    /// The peers that each engine named when its process last ran.
+    peers: Vec<Vec<Member>>,
+    /// Whether nothing fails in this run.
+    is_quiet: bool,
+    /// Pending changes of a thousand that a fault follows at once.
+    disturbed: u64,
+    /// The number of changes that had become pending at the last turn.
+    pending_count: u64,
+    /// When operators next look for somebody who needs their help, microseconds.
+    help_at: u64,
+    random: Random,
+}
+
+impl<E: Simulated> World<E> {
+    /// Prepares the homes, before any replica starts.
+    pub(super) fn prepare_changes(&mut self, mut plan: MemberPlan, is_quiet: bool) {
+        let founders = self.fabric.genesis.membership.members.clone();
+        let n = founders.len() as u16;
+        for id in 0..self.fabric.n {
+            let home = &mut self.nodes[usize::from(id)].home;
+            if id >= n {
+                home.standing = Standing::Spare;
+            } else if plan.stale_files {
+                home.members.clone_from(&founders);
+            }
+            match plan.upgrades.get(usize::from(id)) {
+                Some(Upgrade { at: 1.., .. }) => self.fabric.run_older(id, &mut plan.random),
+                Some(upgrade) => self.consent(id, upgrade.leaves_behind.clone()),
+                None => self.consent(id, LeftBehind::Anybody),
+            }
+        }
+        // Each epoch begins with another primary, which may be a liar or a replica that is just starting.
+        self.patience *= 2;
+        self.f = self.f.max(1);
+        self.fabric.links.connect_only_known();
+        self.fabric.schedule(0, Event::Turn);
+        self.changing = Some(Changing {
+            operators: Operators::new(&mut plan, n),
+            upgrades: plan.upgrades.into_iter().map(|it| (it.at > 0).then_some(it)).collect(),
+            peers: vec![Vec::new(); self.nodes.len()],
+            is_quiet,
+            disturbed: plan.disturbed,
+            pending_count: 0,
+            help_at: 0,
+            random: plan.random,
+        });
+    }
+
+    /// Lets the operators, the nodes and their transports do what is due.
+    pub(super) fn turn(&mut self) {
+        self.fabric.schedule(TURN, Event::Turn);
+        for id in 0..self.fabric.n {
+            if self.nodes[usize::from(id)].paused_until <= self.fabric.now {
+                self.upgrade(id);
+                self.take_next_key(id);
+                self.retire(id);
+            }
+        }
+        self.help();
+        self.reconnect();
+        self.disturb();
+        if self.changing.as_ref().is_some_and(|it| it.is_quiet) {
+            self.watch_pauses();
+        }
+        let leader = self.leader();
+        if let Some(changing) = &mut self.changing {
+            let (nodes, fabric) = (&mut self.nodes[..], &mut self.fabric);
+            changing.operators.act(&mut Scene { nodes, fabric, leader });
+        }
+    }
+
+    /// Passes on a request of the operators, if the replica would accept a connection of its key.
+    pub(super) fn operators_frame(&mut self, to: u16, bytes: &[u8]) {
+        let Ok(ClientFrame::Submit { request, .. }) = wire::decode(bytes, wire::FRAME_BYTES_MAX)
+        else {
+            return;
+        };
+        let (connection, key) = (self.fabric.operators(), request.key().client);
+        let node = &mut self.nodes[usize::from(to)];
+        if node.admits(&key) && node.client_up(connection, key, node.boot) {
+            self.with(to, |node, fabric| node.client_frame(fabric, connection, bytes));
+        }
+    }
+
+    /// Whether the cluster has switched, and every change has ended.
+    pub(super) fn changes_are_over(&self) -> bool {
+        let chronicle = &self.fabric.chronicle;
+        self.changing.as_ref().is_none_or(|changing| {
+            chronicle.is_governed()
+                && chronicle.governance.pending.is_empty()
+                && changing.operators.are_content()
+        })
+    }
+
+    /// Whether clients know what they have to. An announcement is not repeated, so a link that loses frames excuses
+    /// them.
+    pub(super) fn clients_are_informed(&self) -> bool {
+        self.changing.as_ref().is_none_or(|it| !it.is_quiet || self.clients_have_followed())
+    }
+
+    /// Reports a change that has waited longer than `bound` microseconds since the faults ended.
+    pub(super) fn watch_changes(&mut self, healed: u64, bound: u64) {
+        let Some(changing) = &self.changing else { return };
+        let switch = || (0, "the switch of versions".to_owned());
+        let is_governed = self.fabric.chronicle.is_governed();
+        let waits = if is_governed { changing.operators.longest_wait() } else { Some(switch()) };
+        if let Some((since, what)) = waits
+            && self.fabric.now > since.max(healed) + bound
+        {
+            let what = format!("the operators wait longer than {} ms for {what}", bound / 1000);
+            self.report("changes take effect", what);
+        }
+    }
+
+    /// How many replicas may be faulty in every epoch that has a say, and in those that the operators work towards.
+    pub(super) fn tolerated(&self) -> usize {
+        let Some(changing) = &self.changing else { return self.f };
+        let (chronicle, faults) = (&self.fabric.chronicle, self.fabric.genesis.faults());
+        let next = changing.operators.fewest_voters(chronicle);
+        // An old copy of a disk can take a replica back into any earlier epoch.
+        let fewest =
+            if faults.replicas_may_lie() { next.min(chronicle.fewest_voters) } else { next };
+        faults.of(fewest).f()
+    }
+
+    /// Turns a fault that was drawn for a replica which does not run towards one that does.
+    pub(super) fn aim(&self, fault: &mut Fault) {
+        let serves = |node: &&Node<E>| node.home.standing == Standing::Serving;
+        let serving: Vec<u16> = self.nodes.iter().filter(serves).map(|node| node.id).collect();
+        if let Some(id) = fault.replica_mut()
+            && !serving.contains(id)
+        {
+            *id = serving[usize::from(*id) % serving.len()];
+        }
+    }
+
+    /// Writes a consent into a replica's home, with its owner if it has none.
+    fn consent(&mut self, id: u16, leaves_behind: LeftBehind) {
+        let (replica, version) = (ReplicaId(id), ClusterVersion::NEWEST);
+        let node = &mut self.nodes[usize::from(id)];
+        let consent = Consent { replica, version, leaves_behind };
+        let consent = Signed::sign(consent, &node.home.key, &self.fabric.cluster);
+        node.consent(&mut self.fabric, consent);
+        let owner = Join::sign(&keys::owner(id), &keys::organization(id), None);
+        node.name_owner(&mut self.fabric, (1, owner));
+    }
+
+    /// Gives an operator's consent when it is due, after the newest release is installed.
+    fn upgrade(&mut self, id: u16) {
+        let (now, is_healed) = (self.fabric.now, self.healed_at.is_some());
+        let upgrade = self.changing.as_mut().and_then(|it| it.upgrades.get_mut(usize::from(id)));
+        let Some(upgrade) = upgrade.and_then(|it| it.take_if(|it| it.at <= now || is_healed))
+        else {
+            return;
+        };
+        self.fabric.trace.line(now, format_args!("r{id} consents: {:?}", upgrade.leaves_behind));
+        if self.fabric.run_newest(id) {
+            self.restart(id);
+        }
+        self.consent(id, upgrade.leaves_behind);
+    }
+
+    /// Starts a replica again with its next key, once the epoch with that key has begun.
+    fn take_next_key(&mut self, id: u16) {
+        let node = &self.nodes[usize::from(id)];
+        // A node does not notice it at once.
+        if let Some(key) = node.home.next_keys.first().and_then(|_| node.key_in_force())
+            && self.fabric.random.chance(300)
+        {
+            self.change_key(id, key);
+        }
+    }
+
+    fn change_key(&mut self, id: u16, key: PublicKey) {
+        let keys = &mut self.nodes[usize::from(id)].home.next_keys;
+        let Some(at) = keys.iter().position(|next| next.public() == key) else { return };
+        let next = keys.remove(at);
+        let now = self.fabric.now;
+        self.fabric.trace.line(now, format_args!("r{id} takes its next key"));
+        self.restart(id);
+        self.nodes[usize::from(id)].home.key = next;
+        self.fabric.end_connections(|_, replica| replica == id);
+    }
+
+    /// Ends a removed replica for good, unless it lies.
+    fn retire(&mut self, id: u16) {
+        let node = &mut self.nodes[usize::from(id)];
+        let is_removed = node.status().is_some_and(|it| it.has_role(ReplicaRole::Removed));
+        if !is_removed || node.traitor.is_some() {
+            return;
+        }
+        node.home.standing = Standing::Retired;
+        let now = self.fabric.now;
+        self.fabric.trace.line(now, format_args!("r{id} exits"));
+        if self.fabric.chronicle.replica(id).is_some() || !self.fabric.chronicle.is_former(id) {
+            self.report("members", format!("r{id} exits, and was not removed"));
+        }
+        self.restart(id);
+    }
+
+    /// Stops a replica, and starts it again if it still serves.
+    fn restart(&mut self, id: u16) {
+        if self.nodes[usize::from(id)].traitor.is_some() {
+            self.nodes[usize::from(id)].crash(&mut self.fabric);
+            self.fabric.schedule(TURN, Event::Start { id });
+        } else {
+            self.strike(Fault::Stop { id, down: TURN });
+        }
+    }
+
+    /// Does what operators do when the faults have ended and somebody still waits.
+    fn help(&mut self) {
+        let (Some(healed), Some(changing)) = (self.healed_at, &mut self.changing) else { return };
+        let now = self.fabric.now;
+        if now < changing.help_at.max(healed + HELP_AFTER) {
+            return;
+        }
+        changing.help_at = now + HELP_AFTER;
+        // A liar may never consent, and a replica without its journal cannot.
+        let is_stuck = !self.fabric.chronicle.is_governed()
+            && self.nodes.iter().any(|node| node.traitor.is_some() || node.lost.is_some());
+        for id in 0..self.fabric.n {
+            if is_stuck {
+                self.consent(id, LeftBehind::Anybody);
+            }
+            if self.is_locked_out(id) {
+                self.fabric.trace.line(now, format_args!("r{id} loads a members file"));
+                let chronicle = &self.fabric.chronicle;
+                self.nodes[usize::from(id)].home.members = chronicle.roster.replicas();
+                if let Some(key) = chronicle.replica(id).map(|member| member.key) {
+                    self.change_key(id, key);
+                }
+            }
+        }
+    }
+
+    /// Whether a member is in an earlier epoch, and has no connection to some correct voter.
+    fn is_locked_out(&self, id: u16) -> bool {
+        let chronicle = &self.fabric.chronicle;
+        let epoch = self.nodes[usize::from(id)].roster().map(|roster| roster.epoch);
+        let mut voters = chronicle.voters().iter().map(|voter| voter.id.0);
+        chronicle.replica(id).is_some()
+            && epoch.is_some_and(|epoch| epoch < chronicle.roster.epoch)
+            && voters.any(|voter| {
+                let is_correct = self.nodes[usize::from(voter)].traitor.is_none();
+                voter != id && is_correct && !self.fabric.links.are_connected(id, voter)
+            })
+    }
+
+    /// Connects the replicas that know each other's keys, and disconnects all others.
+    pub(super) fn reconnect(&mut self) {
+        let Some(changing) = &mut self.changing else { return };
+        for (known, node) in changing.peers.iter_mut().zip(&self.nodes) {
+            if let Some(peers) = node.peers() {
+                *known = peers;
+            }
+        }
+        for one in 0..self.fabric.n {
+            for other in 0..one {
+                let connects = self.accepts(one, other) && self.accepts(other, one);
+                if self.fabric.links.set_connected(one, other, connects) {
+                    self.connection_changed(one, other, connects);
+                }
+            }
+        }
+        self.load_clients_files();
+    }
+
+    fn accepts(&self, id: u16, peer: u16) -> bool {
+        let (node, key) =
+            (&self.nodes[usize::from(id)], self.nodes[usize::from(peer)].home.key.public());
+        let peers = self.changing.iter().flat_map(|it| &it.peers[usize::from(id)]);
+        let knows = peers.chain(&node.home.members).any(|it| it.id.0 == peer && it.key == key);
+        let is_too_old = !self.fabric.version(id, peer).has(Feature::Governance)
+            && node.roster().is_some_and(|roster| roster.configuration.is_governed());
+        node.home.standing == Standing::Serving
+            && !node.is_gone()
+            && (node.traitor.is_some() || knows && !is_too_old)
+    }
+
+    fn connection_changed(&mut self, one: u16, other: u16, connects: bool) {
+        let (now, does) = (self.fabric.now, if connects { "accept" } else { "refuse" });
+        self.fabric.trace.line(now, format_args!("r{one} and r{other} {does} each other"));
+        if connects {
+            let boot = self.nodes[usize::from(one)].boot;
+            self.fabric.schedule(TURN / 5, Event::Connected { at: one, peer: other, boot });
+        }
+        for (id, peer) in [(one, other), (other, one)] {
+            let node = &mut self.nodes[usize::from(id)];
+            if connects { node.found_peer(peer) } else { node.lost_peer(peer) }
+        }
+    }
+
+    /// Gives the ends of all epochs to each client that knows no correct voter any more.
+    fn load_clients_files(&mut self) {
+        let chronicle = &self.fabric.chronicle;
+        let serves = |client: &Client, id: u16| {
+            let node = &self.nodes[usize::from(id)];
+            // Only PBFT's ends of epochs prove themselves to a client that expects another key.
+            let is_trusted =
+                E::PROTOCOL.rejoins() || !client.expects_another_key(id, &node.home.key.public());
+            chronicle.is_voter(id) && node.traitor.is_none() && !node.is_gone() && is_trusted
+        };
+        let locked_out = |client: &Client| !client.members().any(|id| serves(client, id));
+        let locked_out: Vec<usize> =
+            (0..self.clients.len()).filter(|it| locked_out(&self.clients[*it])).collect();
+        for index in locked_out {
+            let correct = self.nodes.iter().filter(|node| node.traitor.is_none());
+            let ends = correct.map(Node::epoch_ends).max_by_key(Vec::len).unwrap_or_default();
+            self.clients[index].load(&mut self.fabric, &mut self.history, ends);
+        }
+    }
+
+    /// Causes a fault soon after a change has become pending, so that changes meet view changes and power losses.
+    fn disturb(&mut self) {
+        let count = self.fabric.chronicle.governance.pending_count;
+        let Some(changing) = &mut self.changing else { return };
+        let random = &mut changing.random;
+        if std::mem::replace(&mut changing.pending_count, count) == count
+            || self.healed_at.is_some()
+            || !random.chance(changing.disturbed)
+        {
+            return;
+        }
+        let (at, down) = (random.below(15_000), random.between(1, 400) * 1000);
+        let id = random.below(self.fabric.n.into()) as u16;
+        let fault = match random.below(8) {
+            0 | 1 => Fault::CrashLeader { boundary: random.below(30), down },
+            2 => Fault::Isolate { places: &[0] },
+            3 => Fault::Isolate { places: &[0, 1] },
+            4 => Fault::Blackout { down },
+            5 => Fault::Tear { id: None, syncs: random.below(3) },
+            6 => Fault::Crash { id, boundary: Some(random.below(30)), down },
+            _ => Fault::Partition { side: vec![id.into()], one_way: false },
+        };
+        for (after, fault) in [(at, fault), (at + 3 * down, Fault::Mend)] {
+            self.fabric.schedule(after, Event::Fault { index: self.faults.len() });
+            self.faults.push(Some(fault));
+        }
+    }
+}
