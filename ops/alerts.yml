@@ -89,7 +89,7 @@ groups:
         annotations:
           summary: "The clocks of {{ $labels.instance }} and of replica {{ $labels.peer }} are {{ $value }} s apart"
           runbook: docs/operations.md#clocks-differ
-          action: Synchronize them. Beyond `clock_window_ms` of the genesis the two refuse each other's blocks.
+          action: Synchronize them. Beyond the limit `clock_window_ms` the two refuse each other's blocks.
 
       - alert: ConclaveEvidence
         expr: conclave_evidence > 0
@@ -107,3 +107,40 @@ groups:
           summary: "The ledger of {{ $labels.instance }} differed from the certified state"
           runbook: docs/operations.md#a-ledger-differs-from-the-certified-state
           action: The replica replaced it by itself. Test the machine's memory and disk, then start the replica again.
+
+      - alert: ConclaveSwitchWaits
+        expr: conclave_consented_version > conclave_cluster_version
+        for: 1d
+        labels: { severity: info }
+        annotations:
+          summary: "{{ $labels.instance }} has consented to version {{ $value }}, and the cluster has not switched"
+          runbook: docs/upgrade.md#switch-the-clusters-version
+          action: "`conclave status` names the replicas whose consent is missing."
+
+      - alert: ConclaveProposalOpen
+        expr: conclave_open_proposals > 0
+        for: 10m
+        labels: { severity: info }
+        annotations:
+          summary: "Proposals wait for the owners' votes in the cluster of {{ $labels.instance }}"
+          runbook: docs/operations.md#a-decision-waits
+          action: "`conclave proposals` says what they do and who has not voted. A proposal expires after 7 days."
+
+      - alert: ConclaveOwnerNotice
+        expr: conclave_owner_notices > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "A replica in the cluster of {{ $labels.instance }} has named another owner"
+          runbook: docs/operations.md#a-decision-waits
+          action: >-
+            `conclave doctor` names the replica. Unless its present owner refuses, the notice takes effect after 14 days. If its
+            operator did not send it, the replica's key is stolen.
+
+      - alert: ConclaveLearnerWaits
+        expr: conclave_learners > 0
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "An admitted replica in the cluster of {{ $labels.instance }} does not vote yet"
+          runbook: docs/operations.md#a-decision-waits
+          action: "`/readyz` of the learner says why. It is removed unless it has caught up 7 days after its admission."

@@ -2,6 +2,39 @@
 rule_files: [alerts.yml]
 evaluation_interval: 15s
 tests:
+  - interval: 1m
+    input_series:
+      - { series: 'conclave_consented_version{instance="a"}', values: '2x1500' }
+      - { series: 'conclave_cluster_version{instance="a"}', values: '1x1500' }
+    promql_expr_test:
+      - expr: ALERTS{alertname="ConclaveSwitchWaits", alertstate="firing"}
+        eval_time: 1445m
+        exp_samples:
+          - { labels: 'ALERTS{alertname="ConclaveSwitchWaits", alertstate="firing", instance="a", severity="info"}', value: 1 }
+  - interval: 1m
+    input_series:
+      - { series: 'conclave_open_proposals{instance="a"}', values: '1x20' }
+    promql_expr_test:
+      - expr: ALERTS{alertname="ConclaveProposalOpen", alertstate="firing"}
+        eval_time: 11m
+        exp_samples:
+          - { labels: 'ALERTS{alertname="ConclaveProposalOpen", alertstate="firing", instance="a", severity="info"}', value: 1 }
+  - interval: 1m
+    input_series:
+      - { series: 'conclave_owner_notices{instance="a"}', values: '0 1x5' }
+    promql_expr_test:
+      - expr: ALERTS{alertname="ConclaveOwnerNotice", alertstate="firing"}
+        eval_time: 2m
+        exp_samples:
+          - { labels: 'ALERTS{alertname="ConclaveOwnerNotice", alertstate="firing", instance="a", severity="warning"}', value: 1 }
+  - interval: 1m
+    input_series:
+      - { series: 'conclave_learners{instance="a"}', values: '1x70' }
+    promql_expr_test:
+      - expr: ALERTS{alertname="ConclaveLearnerWaits", alertstate="firing"}
+        eval_time: 62m
+        exp_samples:
+          - { labels: 'ALERTS{alertname="ConclaveLearnerWaits", alertstate="firing", instance="a", severity="warning"}', value: 1 }
   - interval: 15s
     input_series:
       - { series: 'up{job="conclave",instance="a"}', values: '0x20' }

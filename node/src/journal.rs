@@ -262,6 +262,11 @@ impl Journal {
         self.damaged
     }
 
+    /// The RocksDB instance that holds it; `None` for a journal in another storage.
+    pub(crate) fn instance(&self) -> Option<Arc<RocksStorage>> {
+        self.ahead.as_ref().map(|ahead| Arc::clone(&ahead.storage))
+    }
+
     /// Returns every record in the order of keys: the named ones, then by sequence and part.
     ///
     /// # Errors

@@ -9,7 +9,8 @@ use conclave_config::{ExitCode, Protocol};
 use conclave_consensus::agreement::pbft::{Pbft, PbftConfig};
 use conclave_consensus::agreement::raft::{Raft, RaftConfig};
 use conclave_node::commands::{
-    CommandError, check_genesis, init, keygen, ledger, recover, testnet, transfer_leadership,
+    CommandError, check_genesis, consent, init, join_file, keygen, ledger, recover, testnet,
+    transfer_leadership,
 };
 use conclave_node::log::{self, LineFormat};
 use conclave_node::process;
@@ -50,7 +51,7 @@ enum Command {
     Testnet(testnet::TestnetArgs),
     /// Check a genesis file and print its cluster id; needs no key.
     CheckGenesis(check_genesis::CheckGenesisArgs),
-    /// Make the home of one replica or client from a genesis file and a key.
+    /// Make the home of one replica or client from a genesis file and a key, or of a replica that joins.
     Init(init::InitArgs),
     /// Run the replica of a home.
     Start(StartArgs),
@@ -58,6 +59,12 @@ enum Command {
     Keygen(keygen::KeygenArgs),
     /// Print the public half of a private key.
     ShowKey(keygen::ShowKeyArgs),
+    /// Print the join file of a key, with which it enters a cluster.
+    JoinFile(join_file::JoinFileArgs),
+    /// Make the key to which a replica rotates.
+    NextKey(join_file::NextKeyArgs),
+    /// Consent that the cluster switches to a version, and name the replica's owner.
+    Consent(consent::ConsentArgs),
     /// Let another replica lead.
     TransferLeadership(transfer_leadership::TransferLeadershipArgs),
     /// Inspect the ledger of a stopped node.
@@ -123,6 +130,9 @@ fn run(command: Command) -> Result<ExitCode, CommandError> {
         Command::Init(args) => init::run(args).map(|()| ExitCode::Ok),
         Command::Keygen(args) => keygen::run(args).map(|()| ExitCode::Ok),
         Command::ShowKey(args) => keygen::show(args).map(|()| ExitCode::Ok),
+        Command::JoinFile(args) => join_file::run(args).map(|()| ExitCode::Ok),
+        Command::NextKey(args) => join_file::next_key(args).map(|()| ExitCode::Ok),
+        Command::Consent(args) => consent::run(args).map(|()| ExitCode::Ok),
         Command::TransferLeadership(args) => transfer_leadership::run(args).map(|()| ExitCode::Ok),
         Command::Ledger(args) => ledger::run(args),
         Command::Recover(args) => recover::run(args, &mut std::io::stdout()).map(|()| ExitCode::Ok),
@@ -167,12 +177,12 @@ fn start(args: StartArgs) -> Result<(), CommandError> {
         Protocol::Pbft => {
             let lost_journal = LostJournal::Rejoin(Pbft::rejoin_marker);
             let start = EngineStart { lost_journal, hands_over: false, recover: recover_pbft };
-            server::run(home, &shutdown, start)
+            server::run_in(args.home, home, &shutdown, start)
         }
         Protocol::Raft => {
             let lost_journal = LostJournal::Refuse;
             let start = EngineStart { lost_journal, hands_over: true, recover: recover_raft };
-            server::run(home, &shutdown, start)
+            server::run_in(args.home, home, &shutdown, start)
         }
     };
     ended.map_err(|error: NodeError| CommandError::new(error.exit_code(), error.to_string()))

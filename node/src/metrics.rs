@@ -2,6 +2,7 @@
 
 mod disk;
 mod endpoints;
+mod governance;
 mod labels;
 mod peers;
 
@@ -26,6 +27,7 @@ use std::time::Duration;
 
 pub use disk::DiskMetrics;
 pub use endpoints::EndpointMetrics;
+use governance::GovernanceMetrics;
 pub use peers::PeerMetrics;
 
 /// Labels of the counters of refused messages.
@@ -106,6 +108,8 @@ pub struct Metrics {
     pub endpoints: EndpointMetrics,
     /// The disk that holds ledger and journal.
     pub disk: DiskMetrics,
+    /// The cluster's version, replicas and open decisions.
+    pub(crate) governance: GovernanceMetrics,
     /// The size of a quorum.
     pub quorum: Gauge,
     /// Whether the ledger differs from the certified state.
@@ -137,7 +141,7 @@ pub struct Metrics {
     pub stable: Gauge,
     /// Requests waiting to be ordered.
     pub pending: Gauge,
-    /// Peers with a live connection.
+    /// Other voters with a live connection.
     pub peers_up: Gauge,
     /// Whether `/readyz` answers 200.
     pub ready: Gauge,
@@ -170,6 +174,7 @@ impl Default for Metrics {
             peers: PeerMetrics::default(),
             endpoints: EndpointMetrics::default(),
             disk: DiskMetrics::default(),
+            governance: GovernanceMetrics::default(),
             quorum: Gauge::default(),
             differs: Gauge::default(),
             differences: Counter::default(),
@@ -206,6 +211,7 @@ impl Default for Metrics {
         metrics.peers.register(conclave);
         metrics.endpoints.register(conclave);
         metrics.disk.register(conclave);
+        metrics.governance.register(conclave);
         metrics.register_process(&mut registry);
         metrics.start_at_zero();
         Self { registry, ..metrics }
@@ -254,7 +260,7 @@ impl Metrics {
         conclave.register("view", "Current view", m.view.clone());
         conclave.register("stable_checkpoint", "Height of the stable checkpoint", m.stable.clone());
         conclave.register("pending_requests", "Requests waiting to be ordered", m.pending.clone());
-        conclave.register("peers_up", "Peers with a live connection", m.peers_up.clone());
+        conclave.register("peers_up", "Other voters with a live connection", m.peers_up.clone());
         conclave.register("quorum", "Replicas in a quorum", m.quorum.clone());
         conclave.register(
             "ledger_differs",

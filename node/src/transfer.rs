@@ -17,8 +17,6 @@ use conclave_consensus::common::wire::WireError;
 use conclave_consensus::execution::storage::StorageError;
 use conclave_consensus::host::{TransferHost, TransferNote, TransferOutput, TransferTask};
 use conclave_consensus::state_sync::TransferMessage;
-use conclave_crypto::PublicKey;
-use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -73,7 +71,6 @@ pub(crate) struct TransferConfig {
     /// The budgets that limit how much useless work each peer can cause.
     pub abuse_budget: Arc<AbuseBudget>,
     pub metrics: Arc<Metrics>,
-    pub peer_keys: BTreeMap<ReplicaId, PublicKey>,
 }
 
 /// The running thread.
@@ -86,14 +83,13 @@ pub(crate) struct Transfer {
 impl Transfer {
     /// Starts the thread; it sends nothing before [`Self::attach`].
     pub(crate) fn start(config: TransferConfig) -> Result<Self, std::io::Error> {
-        let TransferConfig { host, executor, failure, abuse_budget, metrics, peer_keys } = config;
+        let TransferConfig { host, executor, failure, abuse_budget, metrics } = config;
         let inbox = Arc::new(Inbox::new(QUOTA));
         let mesh: Arc<OnceLock<PeerMeshHandle>> = Arc::default();
         let worker = Worker {
             inbox: inbox.clone(),
             mesh: mesh.clone(),
             executor,
-            peer_keys,
             abuse_budget,
             metrics,
             host,
@@ -129,7 +125,6 @@ struct Worker {
     inbox: Arc<Inbox<Event>>,
     mesh: Arc<OnceLock<PeerMeshHandle>>,
     executor: Arc<Inbox<Task>>,
-    peer_keys: BTreeMap<ReplicaId, PublicKey>,
     abuse_budget: Arc<AbuseBudget>,
     metrics: Arc<Metrics>,
     host: TransferHost<RocksStorage>,
@@ -197,9 +192,7 @@ impl Worker {
     fn refuse(&self, from: ReplicaId, error: &WireError) {
         tracing::debug!(%from, %error, "refused a frame of state transfer");
         self.metrics.peer_rejected(from, &Reject::Malformed("a frame of state transfer"));
-        if let Some(key) = self.peer_keys.get(&from) {
-            self.abuse_budget.spend(key, Offence::Broken);
-        }
+        self.abuse_budget.spend_peer(from, Offence::Broken);
     }
 
     fn carry_out(&mut self) -> Result<(), StorageError> {

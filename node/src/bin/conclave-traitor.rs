@@ -10,7 +10,7 @@ use conclave_consensus::agreement::engine::Engine;
 use conclave_node::server::{self, EngineStart, Shutdown};
 use conclave_node::traitor::{self, Attack, lone_leader, lone_primary};
 use std::io::Read as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 /// A replica that lies to its peers.
@@ -71,22 +71,23 @@ fn main() -> ExitCode {
 }
 
 fn start(
-    home: &std::path::Path,
+    directory: &Path,
     until_eof: bool,
     attack: Attack,
     signal: Option<PathBuf>,
     alone: bool,
 ) -> Result<(), String> {
-    let home = NodeHome::load(home).map_err(|error| error.to_string())?;
+    let home = NodeHome::load(directory).map_err(|error| error.to_string())?;
     tracing_subscriber::fmt().with_writer(std::io::stderr).with_ansi(false).init();
     match home.protocol {
-        Protocol::Pbft if alone => run(home, until_eof, lone_primary::start()),
-        Protocol::Pbft => run(home, until_eof, traitor::start(attack, signal)),
-        Protocol::Raft => run(home, until_eof, lone_leader::start()),
+        Protocol::Pbft if alone => run(directory, home, until_eof, lone_primary::start()),
+        Protocol::Pbft => run(directory, home, until_eof, traitor::start(attack, signal)),
+        Protocol::Raft => run(directory, home, until_eof, lone_leader::start()),
     }
 }
 
 fn run<E: Engine + 'static>(
+    directory: &Path,
     home: NodeHome,
     until_eof: bool,
     engine: EngineStart<E>,
@@ -101,5 +102,5 @@ fn run<E: Engine + 'static>(
             shutdown.request();
         });
     }
-    server::run(home, &shutdown, engine).map_err(|error| error.to_string())
+    server::run_in(directory.to_owned(), home, &shutdown, engine).map_err(|error| error.to_string())
 }

@@ -1,22 +1,28 @@
 //! `conclave-node init`: an organization joins with a key of its own.
 
-use super::{CommandError, create_journal, warn_of};
-use conclave_config::home::{InitOptions, Owner, init};
-use conclave_config::{ExitCode, Protocol, genesis, shell_word};
+use super::join_file::SeatArgs;
+use super::{CommandError, cluster_version, create_journal, warn_of};
+use conclave_config::home::{GovernanceOptions, InitOptions, JoinOptions, Owner, init_with, join};
+use conclave_config::{
+    ExitCode, Protocol, genesis, join_file, owner_file, replica_keys, shell_word,
+};
+use conclave_consensus::common::version::ClusterVersion;
 use conclave_crypto::SecretKey;
-use std::io::Write as _;
+use std::io::Write;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-/// Makes the home of the replica or client that has this key in the genesis; a new replica's journal as well.
+/// Makes the home of the replica or client that has this key in the genesis; a new replica's journal as well. With
+/// `--join`, makes the home and the key of a replica that joins a running cluster.
 #[derive(Clone, Debug, clap::Args)]
 pub struct InitArgs {
     /// The genesis file that all members share.
     #[arg(long, value_name = "FILE")]
     genesis: PathBuf,
     /// The private key, as `keygen` makes it.
-    #[arg(long, value_name = "FILE")]
-    key: PathBuf,
+    #[arg(long, value_name = "FILE", required_unless_present = "join")]
+    #[arg(conflicts_with_all = ["join", "id", "organization", "members"])]
+    key: Option<PathBuf>,
     /// The home to make: absent, empty, or holding nothing but the key and the genesis.
     #[arg(long, value_name = "DIR")]
     home: PathBuf,
@@ -27,6 +33,23 @@ pub struct InitArgs {
     /// would let it vote twice.
     #[arg(long)]
     new_cluster: bool,
+    /// The version to which the replica consents; with 1 it gives no consent and has no owner.
+    #[arg(long, default_value_t = ClusterVersion::NEWEST, value_name = "N", value_parser = cluster_version)]
+    cluster_version: ClusterVersion,
+    /// The join file of the key that votes for the replica [default: a new key in HOME/owner].
+    #[arg(long, value_name = "FILE")]
+    owner: Option<PathBuf>,
+    /// Make a replica that joins a running cluster, with a new key.
+    #[arg(long, requires_all = ["id", "organization"], conflicts_with_all = ["new_cluster", "cluster_version"])]
+    join: bool,
+    /// With --join: the cluster's members, from `conclave members --save`; needed once they have changed.
+    #[arg(long, value_name = "FILE")]
+    members: Option<PathBuf>,
+    /// With --join: the organization that runs the replica.
+    #[arg(long, value_name = "NAME")]
+    organization: Option<String>,
+    #[command(flatten)]
+    seat: SeatArgs,
 }
 
 /// Refuses a new journal, which has no votes, to a replica that may have voted before, if its protocol does not let it
@@ -53,16 +76,20 @@ fn refuse_to_return(options: &InitOptions) -> Result<(), CommandError> {
 /// # Errors
 /// When the key is not in the genesis, the place is taken, or something cannot be written.
 pub fn run(args: InitArgs) -> Result<(), CommandError> {
-    let options = InitOptions {
-        genesis: args.genesis,
-        key: args.key,
-        home: args.home,
-        http_address: args.http_address,
-    };
+    let owner = args.owner.map(join_file::load).transpose()?;
+    let InitArgs { genesis, home, http_address, members, .. } = args;
+    if let (Some(seat), Some(organization)) = (args.seat.seat(), args.organization) {
+        let options =
+            JoinOptions { genesis, members, organization, seat, home, http_address, owner };
+        return join_cluster(&options);
+    }
+    let key = args.key.expect("clap asks for a key unless a replica joins");
+    let options = InitOptions { genesis, key, home, http_address };
+    let governance = GovernanceOptions { version: args.cluster_version, owner };
     if !args.new_cluster {
         refuse_to_return(&options)?;
     }
-    let owner = init(&options, create_journal)?;
+    let owner = init_with(&options, &governance, create_journal)?;
     let genesis = genesis::load(&options.genesis)?;
     warn_of(&genesis);
     let home = shell_word(&options.home);
@@ -80,5 +107,29 @@ pub fn run(args: InitArgs) -> Result<(), CommandError> {
         }
     }
     writeln!(out, "cluster {}; every member must have this id", genesis.cluster())?;
-    Ok(())
+    Ok(print_owner(&options.home, &mut out)?)
+}
+
+/// Makes the home of a replica that joins a running cluster, and says how it is admitted.
+fn join_cluster(options: &JoinOptions) -> Result<(), CommandError> {
+    let organization = join(options, create_journal)?.value.organization;
+    let (id, home) = (options.seat.id, shell_word(&options.home));
+    let file = shell_word(&options.home.join(replica_keys::JOIN_FILE_NAME));
+    let mut out = std::io::stdout().lock();
+    writeln!(out, "replica {id} of {organization}: conclave-node start --home {home}")?;
+    writeln!(out, "an owner proposes it with: conclave propose add-replica {file}")?;
+    Ok(print_owner(&options.home, &mut out)?)
+}
+
+/// Names the owner's home, if one was made within the replica's.
+fn print_owner(home: &Path, out: &mut impl Write) -> std::io::Result<()> {
+    let directory = home.join(owner_file::HOME_NAME);
+    if !directory.exists() {
+        return Ok(());
+    }
+    let directory = shell_word(&directory);
+    writeln!(
+        out,
+        "move the owner's home {directory} to another machine: it casts this replica's votes"
+    )
 }

@@ -5,7 +5,9 @@
 //! into the process's exit code.
 
 pub mod check_genesis;
+pub mod consent;
 pub mod init;
+pub mod join_file;
 pub mod keygen;
 pub mod ledger;
 pub mod recover;
@@ -19,6 +21,7 @@ use conclave_config::home::NewReplica;
 use conclave_config::{ConfigError, ExitCode, key_exit_code};
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::quorum::Faults;
+use conclave_consensus::common::version::ClusterVersion;
 use conclave_crypto::KeyError;
 use std::io::{self, Write as _};
 
@@ -102,6 +105,13 @@ fn create_journal(replica: &NewReplica<'_>) -> Result<(), CommandError> {
     let resources = SharedResources::default();
     Journal::create(&path, &replica.cluster, &resources, layout, 0, replica.records)?;
     Ok(())
+}
+
+/// Parses `--cluster-version`.
+fn cluster_version(text: &str) -> Result<ClusterVersion, String> {
+    let known = ClusterVersion::FIRST..=ClusterVersion::NEWEST;
+    let version = text.parse().ok().map(ClusterVersion).filter(|version| known.contains(version));
+    version.ok_or_else(|| format!("expected {} to {}", known.start(), known.end()))
 }
 
 /// Warns on stderr of what is valid in a genesis and probably not wanted.

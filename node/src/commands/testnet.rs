@@ -1,8 +1,9 @@
 //! `conclave-node testnet`: a whole cluster in one directory.
 
-use super::{CommandError, create_journal, warn_of};
-use conclave_config::testnet::{TestnetOptions, testnet};
+use super::{CommandError, cluster_version, create_journal, warn_of};
+use conclave_config::testnet::{TestnetOptions, testnet_at};
 use conclave_config::{Address, AddressError, Protocol, shell_word};
+use conclave_consensus::common::version::ClusterVersion;
 use std::io::Write as _;
 use std::path::PathBuf;
 
@@ -36,6 +37,9 @@ pub struct TestnetArgs {
     /// The minimum time between two rejoins of a replica that lost its journal [default: 600000].
     #[arg(long, value_name = "MS")]
     rejoin_interval_ms: Option<u64>,
+    /// The version to which the cluster switches in its first block; with 1 it does not switch.
+    #[arg(long, default_value_t = ClusterVersion::NEWEST, value_name = "N", value_parser = cluster_version)]
+    cluster_version: ClusterVersion,
     /// The directory to make; absent or empty.
     #[arg(long, value_name = "DIR")]
     out: PathBuf,
@@ -67,7 +71,7 @@ pub fn run(args: TestnetArgs) -> Result<(), CommandError> {
         args.view_change_timeout_ms.unwrap_or(limits.view_change_timeout_ms);
     limits.rejoin_interval_ms = args.rejoin_interval_ms.unwrap_or(limits.rejoin_interval_ms);
 
-    let net = testnet(&options, create_journal)?;
+    let net = testnet_at(&options, args.cluster_version, create_journal)?;
     warn_of(&net.genesis);
     let mut out = std::io::stdout().lock();
     writeln!(out, "cluster {} in {}", net.cluster, options.out.display())?;

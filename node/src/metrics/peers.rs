@@ -1,6 +1,7 @@
 //! Metrics of the connections to the other replicas.
 
 use conclave_consensus::common::types::ReplicaId;
+use parking_lot::Mutex;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -25,6 +26,8 @@ pub struct PeerMetrics {
     round_trip: Seconds,
     silent: Seconds,
     clock_ahead: Seconds,
+    /// The peers that have series.
+    shown: Mutex<Vec<ReplicaId>>,
 }
 
 impl PeerMetrics {
@@ -46,6 +49,15 @@ impl PeerMetrics {
 
     /// Takes over the transport's numbers. A peer without a connection has no round trip and no clock.
     pub fn show(&self, peers: &BTreeMap<ReplicaId, PeerCounters>) {
+        let mut shown = self.shown.lock();
+        for gone in shown.iter().filter(|id| !peers.contains_key(id)) {
+            let peer = PeerLabel { peer: u32::from(gone.0) };
+            self.connected.remove(&peer);
+            for family in [&self.round_trip, &self.silent, &self.clock_ahead] {
+                family.remove(&peer);
+            }
+        }
+        *shown = peers.keys().copied().collect();
         for (id, counters) in peers {
             let peer = PeerLabel { peer: u32::from(id.0) };
             self.connected.get_or_create(&peer).set(i64::from(counters.up));

@@ -5,8 +5,10 @@
 //! Where no replica checks the time of a proposal, the proposer checks its own clock against those of its peers.
 
 use conclave_config::date;
+use conclave_consensus::common::membership::Limits;
 use conclave_consensus::common::message::{Change, EpochEnd};
 use conclave_consensus::common::types::{ReplicaId, Timestamp};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -16,26 +18,44 @@ pub(crate) struct Clocks {
     pub(crate) replica: ReplicaId,
     /// By how much each peer's clock is ahead, milliseconds, where it says so.
     pub(crate) peers: Box<dyn Fn() -> BTreeMap<ReplicaId, i64> + Send + Sync>,
-    /// The size of a quorum.
-    pub(crate) quorum: usize,
-    /// The most by which two clocks may differ, milliseconds.
-    pub(crate) window_ms: u64,
-    /// Whether backups refuse a proposal whose time differs by more from their own.
+    /// The rules that follow from the present configuration.
+    pub(crate) rules: Mutex<ClockRules>,
+    /// Whether backups refuse a proposal whose time is too far from their own.
     pub(crate) proposals_are_checked: bool,
-    /// The least time between two Rejoins of one replica, milliseconds of ledger time.
-    pub(crate) rejoin_interval_ms: u64,
-    /// When the ledger accepts this replica's next Rejoin.
-    pub(crate) rejoins_from: AtomicU64,
+    /// The ledger's time at this replica's last Rejoin; 0 if it never rejoined.
+    pub(crate) rejoined: AtomicU64,
     /// The time of the last executed block.
     pub(crate) ledger: AtomicU64,
     /// Whether the log already has the warning that the ledger's time is in the future.
     pub(crate) ledger_ahead: AtomicBool,
 }
 
+/// The part of a cluster's configuration that concerns clocks.
+#[derive(Clone, Copy)]
+pub(crate) struct ClockRules {
+    /// The size of a quorum.
+    quorum: usize,
+    /// The most by which two clocks may differ, milliseconds.
+    window_ms: u64,
+    /// The least time between two Rejoins of one replica, milliseconds of ledger time.
+    rejoin_interval_ms: u64,
+}
+
+impl ClockRules {
+    pub(crate) fn new(limits: &Limits, quorum: usize) -> Self {
+        let (window_ms, rejoin_interval_ms) = (limits.clock_window_ms, limits.rejoin_interval_ms);
+        Self { quorum, window_ms, rejoin_interval_ms }
+    }
+}
+
 impl Clocks {
+    fn rules(&self) -> ClockRules {
+        *self.rules.lock()
+    }
+
     /// The time for the blocks that this replica proposes.
     pub(crate) fn for_blocks(&self) -> Timestamp {
-        if self.proposals_are_checked || self.quorum == 1 {
+        if self.proposals_are_checked || self.rules().quorum == 1 {
             return wall();
         }
         // The clock may be set while the differences are read.
@@ -52,8 +72,8 @@ impl Clocks {
         }
         let mut ahead: Vec<i64> = peers.values().copied().chain([0]).collect();
         ahead.sort_unstable();
-        let reached_ms = ahead[ahead.len().saturating_sub(self.quorum)];
-        if reached_ms.unsigned_abs() <= self.window_ms {
+        let reached_ms = ahead[ahead.len().saturating_sub(self.rules().quorum)];
+        if reached_ms.unsigned_abs() <= self.rules().window_ms {
             own
         } else {
             Timestamp(own.0.saturating_add_signed(reached_ms))
@@ -63,7 +83,7 @@ impl Clocks {
     /// Explains why nothing may be decided, if too few of the connected replicas agree on the time. `connected`
     /// includes this replica.
     pub(crate) fn trouble(&self, connected: usize, quorum: usize) -> Option<String> {
-        let window_ms = self.window_ms;
+        let window_ms = self.rules().window_ms;
         let mut apart = (self.peers)();
         apart.retain(|_, ahead| ahead.unsigned_abs() > window_ms);
         if !self.proposals_are_checked
@@ -94,14 +114,14 @@ impl Clocks {
         if let Some(Change::Rejoin(rejoin)) = &end.batch.change
             && rejoin.value.replica == self.replica
         {
-            let from = end.header.timestamp.plus(self.rejoin_interval_ms);
-            self.rejoins_from.fetch_max(from.0, Ordering::Relaxed);
+            self.rejoined.fetch_max(end.header.timestamp.0, Ordering::Relaxed);
         }
     }
 
     /// Says until when this replica has to wait before the ledger accepts its Rejoin, if it has to.
     pub(crate) fn rejoin_waits(&self) -> Option<String> {
-        let from = Timestamp(self.rejoins_from.load(Ordering::Relaxed));
+        let from = Timestamp(self.rejoined.load(Ordering::Relaxed));
+        let from = from.plus(self.rules().rejoin_interval_ms);
         let now = wall().0.max(self.ledger.load(Ordering::Relaxed));
         (from.0 > now)
             .then(|| format!("; the ledger accepts its request to rejoin from {}", date(from)))
@@ -111,7 +131,7 @@ impl Clocks {
     pub(crate) fn executed(&self, time: Timestamp) {
         self.ledger.store(time.0, Ordering::Relaxed);
         let ahead_ms = time.0.saturating_sub(wall().0);
-        let is_ahead = ahead_ms > self.window_ms;
+        let is_ahead = ahead_ms > self.rules().window_ms;
         if self.ledger_ahead.swap(is_ahead, Ordering::Relaxed) != is_ahead {
             if is_ahead {
                 let who_waits = if self.proposals_are_checked {
@@ -148,11 +168,9 @@ mod tests {
         Clocks {
             replica: ReplicaId(0),
             peers: Box::new(move || peers.clone()),
-            quorum: 2,
-            window_ms: 10_000,
+            rules: Mutex::new(ClockRules::new(&Limits::default(), 2)),
             proposals_are_checked: true,
-            rejoin_interval_ms: 600_000,
-            rejoins_from: AtomicU64::new(0),
+            rejoined: AtomicU64::new(0),
             ledger: AtomicU64::new(0),
             ledger_ahead: AtomicBool::new(false),
         }
@@ -206,7 +224,7 @@ mod tests {
         let clocks = clocks(&[]);
         assert_eq!(clocks.rejoin_waits(), None);
         let day = wall().plus(86_400_000);
-        clocks.rejoins_from.store(day.0, Ordering::Relaxed);
+        clocks.rejoined.store(day.0 - Limits::default().rejoin_interval_ms, Ordering::Relaxed);
         let waits = clocks.rejoin_waits().expect("the next rejoin has to wait");
         assert!(waits.contains(&date(day)), "{waits}");
         clocks.executed(day);

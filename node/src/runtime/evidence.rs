@@ -54,7 +54,7 @@ impl EvidenceFiles {
         let accusation = self.keeper.keep(fault)?;
         tracing::warn!(
             culprit = %accusation.culprit,
-            organization = self.shared.organizations.get(&accusation.culprit),
+            organization = self.shared.members.organization(accusation.culprit),
             statement = %accusation,
             file = %path.display(),
             "a replica signed what no correct replica signs"

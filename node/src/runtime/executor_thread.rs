@@ -1,11 +1,14 @@
 //! The executor thread owns the ledger: it executes, attests and answers, in order.
 
+use super::clocks::ClockRules;
+use super::home::{HomeEvent, HomeHandle};
 use super::inbox::{Inbox, Portion, Source};
 use super::waiting_reads::WaitingReads;
 use super::{Failure, Shared};
+use crate::metrics::gauge;
 use crate::storage::RocksStorage;
 use crate::transfer::TransferHandle;
-use crate::transport::{ClientEndpointHandle, ConnectionId};
+use crate::transport::{ClientEndpointHandle, ConnectionId, PeerMeshHandle, client_frame_max};
 use bytes::Bytes;
 use conclave_consensus::agreement::engine::Input;
 use conclave_consensus::clients::client_wire::NodeFrame;
@@ -13,6 +16,7 @@ use conclave_consensus::clients::read_wire::{self, Answer};
 use conclave_consensus::clients::reads::Read;
 use conclave_consensus::common::message::{BlockReplies, SignedRequest};
 use conclave_consensus::common::outcome::{Found, Outcome};
+use conclave_consensus::common::roster::Roster;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::executor::Executed;
@@ -23,6 +27,7 @@ use conclave_consensus::host::{
     ReadOutput, ReadPermission, Recorded, ReplicaEvent, TransferTask,
 };
 use conclave_crypto::cpu_time::Purpose;
+use conclave_crypto::versions::Feature;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -53,6 +58,8 @@ pub(crate) struct ExecutorThread<M> {
     pub background: Arc<Inbox<BackgroundTask>>,
     pub ingress: Arc<IngressHost<ConnectionId>>,
     pub clients: ClientEndpointHandle,
+    pub mesh: PeerMeshHandle,
+    pub home: HomeHandle,
     pub waiting_reads: WaitingReads,
     /// Passes on a request to which the ledger has no answer at this height; false when there is no room for it.
     pub requests: Box<dyn Fn(SignedRequest, Sequence) -> bool + Send>,
@@ -159,8 +166,12 @@ impl<M: Send + 'static> ExecutorThread<M> {
     fn carry_out(&mut self, task: Task) -> Result<bool, StorageError> {
         match task {
             Task::Ledger(task) => {
+                let ends_epoch = matches!(task, LedgerTask::Stable(_) | LedgerTask::EpochEnds(_));
                 self.ledger.handle(task)?;
                 self.carry_out_outputs()?;
+                if ends_epoch {
+                    self.home.send(HomeEvent::Changed);
+                }
             }
             Task::Lookup(connection, request) => self.lookup(connection, *request)?,
             Task::ReadMore => {}
@@ -215,13 +226,50 @@ impl<M: Send + 'static> ExecutorThread<M> {
         self.transfer.task(task);
     }
 
+    /// Passes news of the ledger on to the parts of the node that it concerns, other than the replica.
+    pub(crate) fn share_news(&self, news: &LedgerNews) {
+        if let LedgerNews::Roster(roster) = news {
+            self.publish(roster);
+        } else if let LedgerNews::Consented(consent) = news {
+            self.shared.metrics.governance.consented.set(consent.value.version.0.into());
+        }
+    }
+
     fn tell_news(&self, news: LedgerNews) {
+        self.share_news(&news);
         if let LedgerNews::Installed { target, .. } = &news {
             tracing::info!(height = target.height().0, "the certified state is in place");
             self.failure.recovered();
             self.show();
         }
         self.tell(news.into());
+    }
+
+    /// Brings the endpoints, the clocks and the metrics in line with a roster.
+    fn publish(&self, roster: &Arc<Roster>) {
+        let Shared { members, metrics, clocks, .. } = &*self.shared;
+        let (before, configuration) = (members.roster(), &roster.configuration);
+        members.set_roster(Arc::clone(roster));
+        *clocks.rules.lock() = ClockRules::new(&configuration.limits, members.quorum());
+        self.mesh.set_clock_window_ms(configuration.limits.clock_window_ms);
+        self.clients.set_frame_max(client_frame_max(configuration));
+        let version = configuration.version;
+        if configuration.is_governed() {
+            let reason = format!(
+                "the cluster has switched to version {version}, which the release of one side lacks; install a newer \
+                 release there and run `conclave-node consent {version}`"
+            );
+            self.mesh.require(Feature::Governance, &reason);
+        }
+        if before.configuration != *configuration {
+            let (epoch, voters) = (roster.epoch.0, configuration.members.len());
+            tracing::info!(epoch, %version, voters, "the cluster has another configuration");
+        }
+        metrics.quorum.set(gauge(members.quorum() as u64));
+        metrics.governance.show(roster, self.ledger.executor().registry().governance());
+        let peers = roster.replicas().into_iter().filter(|peer| peer.id != self.shared.replica);
+        peers.for_each(|peer| metrics.add_peer(peer.id));
+        self.home.send(HomeEvent::Changed);
     }
 
     fn executed(&self, executed: &Executed) {

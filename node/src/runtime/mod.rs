@@ -11,6 +11,7 @@
 //! | transfer    | fetches and serves state, older blocks | its queue, its pace|
 //! | status      | answers to clients' questions          | questions, its pace|
 //! | browse      | replies with blocks and histories      | queries, the disk  |
+//! | home        | the members file                       | its pace, the ledger|
 //! | http        | its listener                           | sockets            |
 //!
 //! If the replica's or the executor's thread sleeps, the thread that brings it work may do this work itself, see `cells`.
@@ -26,9 +27,12 @@ pub(crate) mod cells;
 pub(crate) mod clocks;
 pub(crate) mod evidence;
 pub(crate) mod executor_thread;
+pub(crate) mod home;
 pub(crate) mod inbox;
 pub(crate) mod ingress;
 pub(crate) mod lease;
+pub(crate) mod members;
+pub(crate) mod peer_directory;
 pub(crate) mod replica_thread;
 pub(crate) mod slots;
 pub(crate) mod status_queue;
@@ -53,9 +57,13 @@ use conclave_consensus::agreement::evidence::Accusation;
 use conclave_consensus::clients::client_wire::{
     ACCUSATIONS_MAX, LastSuspicion, NodeStatus, StatusDetails,
 };
+use conclave_consensus::common::membership::Member;
+use conclave_consensus::common::roster::Stage;
 use conclave_consensus::common::types::{ReplicaId, Sequence};
+use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::storage::StorageError;
 use lease::Lease;
+use members::Members;
 use slots::Slots;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -76,6 +84,10 @@ pub enum Ended {
     Panicked(String),
     /// The engine cannot go on.
     Halted(String),
+    /// This replica has another key or address from now on; the next run begins with this entry.
+    EntryChanged(Box<Member>),
+    /// The cluster has removed this replica, and needs it no longer.
+    Removed,
 }
 
 impl std::fmt::Display for Ended {
@@ -86,6 +98,8 @@ impl std::fmt::Display for Ended {
             Ended::Storage(reason) => write!(f, "the storage failed: {reason}"),
             Ended::Panicked(thread) => write!(f, "its {thread} thread panicked"),
             Ended::Halted(reason) => write!(f, "{reason}"),
+            Ended::EntryChanged(_) => write!(f, "it starts again with its new key or address"),
+            Ended::Removed => write!(f, "the cluster has removed it"),
         }
     }
 }
@@ -195,10 +209,8 @@ pub struct Shared {
     pub status: Arc<Mutex<EngineStatus>>,
     /// The accusations that are proven by the evidence kept here.
     pub accusations: Mutex<Vec<Accusation>>,
-    /// Organizations by replica, to name the accused.
-    pub organizations: BTreeMap<ReplicaId, String>,
-    /// The size of a quorum.
-    pub quorum: usize,
+    /// The replicas and clients of the cluster.
+    pub(crate) members: Arc<Members>,
     /// The explanation that this replica gives while it rejoins.
     pub why_rejoining: String,
     /// Reads each peer's traffic and connection from the transport.
@@ -279,20 +291,25 @@ impl Shared {
         }
         if self.rejoining() {
             let waits = self.clocks.rejoin_waits().unwrap_or_default();
-            return Some(format!("{}{waits}", self.why_rejoining));
+            let (why, quorum) = (&self.why_rejoining, self.members.quorum());
+            return Some(format!("{why}, which they do as soon as {quorum} of them vote{waits}"));
         }
-        let connected = self.peers_up() + 1;
-        if connected < self.quorum {
+        if let Some(reason) = self.members.why_no_vote() {
+            return Some(reason.to_owned());
+        }
+        let observes = self.members.stage() == Some(Stage::Observing);
+        let (connected, quorum) = (self.voters_up(), self.members.quorum());
+        if connected < quorum {
+            let included = if observes { "" } else { ", this one included" };
             return Some(format!(
-                "{connected} of {} replicas are connected, this one included, and {} decide",
-                self.organizations.len(),
-                self.quorum
+                "{connected} of {} replicas are connected{included}, and {quorum} decide",
+                self.members.voters()
             ));
         }
-        if let Some(trouble) = self.clocks.trouble(connected, self.quorum) {
+        if let Some(trouble) = self.clocks.trouble(connected, quorum) {
             return Some(trouble);
         }
-        if !engine.normal {
+        if !engine.normal && !observes {
             return Some(format!("the replica is {} and casts no votes yet", engine.role));
         }
         let height = self.progress.height();
@@ -300,6 +317,11 @@ impl Shared {
             return Some(format!("catching up: at height {height} of {}", engine.proven));
         }
         None
+    }
+
+    /// The voters that this replica reaches, itself included if it is one.
+    fn voters_up(&self) -> usize {
+        self.peers_up() + usize::from(self.members.is_voter(self.replica))
     }
 
     fn peers_up(&self) -> usize {
@@ -371,18 +393,25 @@ impl Shared {
     pub fn status_details(&self) -> StatusDetails {
         let mut details = StatusDetails::default();
         details.not_ready = self.not_ready();
-        let (up, down): (Vec<_>, Vec<_>) = (self.peers)().into_iter().partition(|(_, it)| it.up);
+        let roster = self.members.roster();
+        let is_member = |id| self.members.is_voter(id) || roster.learner(id).is_some();
+        let connections = (self.peers)().into_iter().filter(|(id, _)| is_member(*id));
+        let (up, down): (Vec<_>, Vec<_>) = connections.partition(|(_, it)| it.up);
         details.disconnected = Some(down.into_iter().map(|(id, _)| id).collect());
         details.round_trip_us = up.into_iter().map(|(id, it)| (id, it.round_trip_us)).collect();
         details.lost_entries =
             self.lost_entries.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        details.cluster_version = Some(roster.configuration.version);
+        details.newest_cluster_version = Some(ClusterVersion::NEWEST);
+        details.consents = self.members.consents.lock().clone();
+        details.learners.clone_from(&roster.learners);
         details.disk_low = self.metrics.disk.is_low();
         details.small_socket_buffers = self.small_socket_buffers;
         details.requests = Some(self.metrics.requests.get());
         details.slots = self.slots.ask();
         details.writes = Some(self.slots.writes());
         details.view_change = self.view_changes.last();
-        details.clocks_apart = self.clocks.trouble(self.peers_up() + 1, self.quorum);
+        details.clocks_apart = self.clocks.trouble(self.voters_up(), self.members.quorum());
         details.clock_ahead_ms = (self.clocks.peers)();
         details.last_suspicion = self.engine().suspicion.map(|suspicion| LastSuspicion {
             reason: suspicion.reason.name().to_owned(),
@@ -404,7 +433,7 @@ impl Shared {
             .map(|accusation| {
                 serde_json::json!({
                     "replica": accusation.culprit.0,
-                    "organization": self.organizations.get(&accusation.culprit),
+                    "organization": self.members.organization(accusation.culprit),
                     "statement": accusation.to_string(),
                     "file": accusation.file_name(),
                 })
@@ -423,6 +452,7 @@ impl Shared {
             "organization": status.organization,
             "role": status.engine.role,
             "epoch": status.engine.epoch.0,
+            "cluster_version": self.members.roster().configuration.version.0,
             "view": status.engine.view,
             "primary": status.engine.primary.map(|p| p.0),
             "height": status.height.0,

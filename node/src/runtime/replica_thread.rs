@@ -3,20 +3,22 @@
 //! It never waits for a socket, and waits for the disk only when the journal is far behind. [`ReplicaHost`] decides
 //! what is sent, and when.
 
-use super::Failure;
 use super::block_times::BlockTimes;
 use super::clocks::Clocks;
 use super::executor_thread::Task;
 use super::inbox::{Inbox, Source};
 use super::lease::Lease;
+use super::members::Members;
+use super::peer_directory::PeerDirectory;
 use super::slots::Slots;
 use super::verify_queue::VerifyQueue;
 use super::view_changes::ViewChanges;
+use super::{Ended, Failure};
 use crate::journal::JournalThread;
 use crate::metrics::{Metrics, gauge, set_total};
 use crate::transport::{Class, PeerMeshHandle};
 use bytes::Bytes;
-use conclave_consensus::agreement::engine::{Engine, EngineStatus, Input, To};
+use conclave_consensus::agreement::engine::{Engine, EngineStatus, Input, ReplicaRole, To};
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::host::{
     BackgroundTask, LedgerTask, ReplicaEvent, ReplicaHost, ReplicaOutput,
@@ -38,6 +40,8 @@ pub(crate) struct ReplicaThread<E: Engine> {
     pub inbox: Arc<Inbox<ReplicaEvent<E::Message>>>,
     pub verify: Arc<VerifyQueue<E>>,
     pub mesh: PeerMeshHandle,
+    pub directory: Arc<PeerDirectory>,
+    pub members: Arc<Members>,
     pub journal: JournalThread,
     pub executor: Arc<Inbox<Task>>,
     pub background: Arc<Inbox<BackgroundTask>>,
@@ -110,6 +114,9 @@ impl<E: Engine + 'static> ReplicaThread<E> {
         self.host.step(tick.then_some(|| (clock.now_ms(), self.clocks.for_blocks())));
         self.lease.set(self.host.engine().lease_until_ms());
         self.verify.publish(self.host.engine().decode_context());
+        if tick {
+            self.show_members();
+        }
         self.carry_out();
     }
 
@@ -143,12 +150,22 @@ impl<E: Engine + 'static> ReplicaThread<E> {
         self.metrics.stable.set(gauge(status.stable.0));
         self.metrics.pending.set(gauge(status.pending as u64));
         set_total(&self.metrics.view_changes, status.view_changes);
-        self.metrics.peers_up.set(gauge(self.mesh.peers_up().len() as u64));
         let mut shown = self.status.lock().unwrap_or_else(PoisonError::into_inner);
         if shown.view != status.view || shown.epoch != status.epoch {
             tracing::info!(view = status.view, epoch = status.epoch.0, primary = ?status.primary, "entered a view");
         }
         *shown = status;
+    }
+
+    /// Publishes the engine's peers and consents, and ends the run of a replica that has left the cluster.
+    fn show_members(&self) {
+        self.directory.set_engine(self.host.engine().peers());
+        *self.members.consents.lock() = self.host.engine().consents();
+        let voters = self.mesh.peers_up().into_iter().filter(|id| self.members.is_voter(*id));
+        self.metrics.peers_up.set(gauge(voters.count() as u64));
+        if self.host.engine().status().has_role(ReplicaRole::Removed) {
+            self.failure.end(Ended::Removed);
+        }
     }
 
     /// Publishes and logs the peers that the engine has found to hold less than they acknowledged.

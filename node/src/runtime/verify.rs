@@ -211,10 +211,8 @@ impl<E: Engine + 'static> Verify<E> {
             }
             Err(reason) => {
                 self.rejected(from, &reason);
-                if let Some(offence) = Offence::of_peer(from, &reason)
-                    && let Some(member) = decode_context.membership.member(from)
-                {
-                    self.peers.spend(&member.key, offence);
+                if let Some(offence) = Offence::of_peer(from, &reason) {
+                    self.peers.spend_peer(from, offence);
                 }
                 if let Reject::Proven(_, evidence) = reason {
                     let proven = ReplicaEvent::Input(Input::Proven(evidence.culprit));

@@ -6,18 +6,17 @@ use crate::metrics::Sent;
 use crate::runtime::clocks::wall;
 use crate::runtime::inbox::{Inbox, Source};
 use crate::runtime::ingress::Ingress;
+use crate::runtime::peer_directory::PeerSources;
 use crate::runtime::verify::Verify;
 use crate::transfer::Transfer;
 use crate::transport::{
     Class, ClientEndpoint, ClientEndpointConfig, ClientEndpointHandle, ClientEvent, ClientLimits,
-    Peer, PeerEvent, PeerLimits, PeerMesh, PeerMeshConfig, PeerMeshHandle, Port, TransportThread,
+    PeerEvent, PeerLimits, PeerMesh, PeerMeshConfig, PeerMeshHandle, Port, TransportThread,
+    client_frame_max,
 };
 use conclave_consensus::agreement::engine::{Engine, Input};
-use conclave_consensus::common::authorize;
-use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::host::ReplicaEvent;
 use parking_lot::RwLock;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// A handle that is set after its user was created. The stop of a run empties the cell, because the
@@ -48,25 +47,24 @@ impl<T: Clone> HandleCell<T> {
 pub(super) fn start_mesh<E: Engine + 'static>(
     node: &Node,
     transport: &TransportThread,
-    port: Port,
+    (port, peers): (Port, &PeerSources),
     verify: &Verify<E>,
     replica: &Arc<Inbox<ReplicaEvent<E::Message>>>,
     transfer: &Transfer,
 ) -> Result<PeerMeshHandle, NodeError> {
+    // Peers may be dialling already, so the mesh knows them from its first packet on.
+    let preferred = |(id, entries): (_, Vec<_>)| Some((id, entries.into_iter().next()?));
     let config = PeerMeshConfig {
         id: node.id,
         key: node.key.clone(),
         port,
-        peers: node.peers(),
+        peers: peers.peers().into_iter().filter_map(preferred).collect(),
         cluster: node.cluster,
         version: conclave_crypto::framing::PROTOCOL_VERSION,
         abuse_budget: verify.peer_abuse_budget(),
         resolver: conclave_config::dial::system_resolver(),
         clock: wall,
-        limits: PeerLimits {
-            clock_window_ms: node.genesis.limits.clock_window_ms,
-            ..PeerLimits::default()
-        },
+        limits: PeerLimits::default(),
     };
     let (verify, replica, transfer) = (verify.clone(), replica.clone(), transfer.handle());
     let sink = move |event: PeerEvent| match event {
@@ -97,16 +95,17 @@ pub(super) fn start_clients(
     ingress: Ingress,
     late: &HandleCell<ClientEndpointHandle>,
 ) -> Result<ClientEndpointHandle, NodeError> {
-    let registered = authorize::registered_keys(&node.genesis);
+    let members = ingress.shared.members.clone();
+    let frame_max = client_frame_max(&members.roster().configuration);
     let config = ClientEndpointConfig {
         id: node.id,
         key: node.key.clone(),
         port,
         cluster: node.cluster,
         version: conclave_crypto::framing::PROTOCOL_VERSION,
-        allowed: Arc::new(move |key| authorize::is_registered(&registered, key)),
+        allowed: Arc::new(move |key| members.roster().clients.contains(key)),
         abuse_budget: ingress.shared.abuse_budget.clone(),
-        limits: node.client_limits(),
+        limits: ClientLimits { frame_max, ..ClientLimits::default() },
     };
     // The sink replies through the handle that the start returns. Frames come later, since a
     // client's handshake comes first.
@@ -139,25 +138,4 @@ pub(super) fn sent(mesh: &PeerMeshHandle, clients: &ClientEndpointHandle) -> Sen
         sent.frames += peer.frames_sent;
     }
     sent
-}
-
-impl Node {
-    fn client_limits(&self) -> ClientLimits {
-        let mut limits = ClientLimits::default();
-        limits.frame_max = self.genesis.limits.request_bytes_max as usize + 1024;
-        limits
-    }
-
-    fn peers(&self) -> BTreeMap<ReplicaId, Peer> {
-        self.genesis
-            .membership
-            .members
-            .iter()
-            .filter(|m| m.id != self.id)
-            .map(|m| {
-                let moved = self.addresses.get(&m.id).map(ToString::to_string);
-                (m.id, Peer { key: m.key, address: moved.unwrap_or_else(|| m.address.clone()) })
-            })
-            .collect()
-    }
 }

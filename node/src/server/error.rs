@@ -4,13 +4,16 @@ use crate::commands::open_exit_code;
 use crate::journal::JournalError;
 use crate::storage::{Cause, OpenError};
 use crate::transport::TransportError;
-use conclave_config::ExitCode;
+use conclave_config::{ConfigError, ExitCode};
 use conclave_consensus::execution::executor::OpenError as LedgerError;
 use conclave_consensus::execution::storage::StorageError;
 
 /// An error that ended a node or kept it from starting.
 #[derive(Debug, thiserror::Error)]
 pub enum NodeError {
+    /// A file of the home cannot be read or is invalid.
+    #[error(transparent)]
+    Home(#[from] ConfigError),
     /// A database cannot be opened.
     #[error(transparent)]
     Open(#[from] OpenError),
@@ -32,8 +35,8 @@ pub enum NodeError {
     /// The journal is lost or cannot be trusted, and the protocol has no way to let this replica vote again.
     #[error(
         "{0}; this replica may have forgotten votes and writes that it acknowledged, so it does not start and leaves its \
-         files as they are: see whether its disk is mounted, and never make its home again; if the other replicas \
-         are no majority, see `conclave-node recover --help`"
+         files as they are: see whether its disk is mounted, and never make its home again; a new replica \
+         can take its place (`conclave propose add-replica --help`); if the other replicas are no majority, see `conclave-node recover --help`"
     )]
     Forgotten(String),
     /// The storage failed.
@@ -91,6 +94,7 @@ impl NodeError {
     #[must_use]
     pub fn exit_code(&self) -> ExitCode {
         match self {
+            NodeError::Home(error) => error.exit_code(),
             NodeError::Open(error) => open_exit_code(error),
             NodeError::Journal(JournalError::Open(error)) => open_exit_code(error),
             NodeError::Ledger(LedgerError::Storage(_)) => ExitCode::Io,

@@ -2,13 +2,15 @@
 //!
 //! [`run`] takes the ports, opens ledger and journal, recovers the engine, starts the threads, and waits for the end. A
 //! replica whose journal is lost or proven rolled back goes on at once with a new journal, whose only record makes it
-//! ask to rejoin, if its protocol allows that.
+//! ask to rejoin, if its protocol allows that. A replica that gets another key or address also starts a new run.
 //!
-//! Reading order: `opening` (ports, ledger, journal), `threads` (their start and their end), `endpoints` (the
+//! Reading order: `opening` (ports, ledger, journal), `identity` (key, addresses, consent),
+//! `threads` (their start and their end), `endpoints` (the
 //! transport's configuration and the receivers of its events), `wiring` (the queues and handles of each thread).
 
 mod endpoints;
 mod error;
+mod identity;
 mod opening;
 mod thread;
 mod threads;
@@ -20,22 +22,23 @@ use crate::http;
 use crate::metrics::Metrics;
 use crate::runtime::clocks::wall;
 use crate::runtime::{Ended, Failure};
-use crate::storage::SharedResources;
+use crate::storage::{RocksStorage, SharedResources};
 use conclave_config::Addresses;
 use conclave_config::Protocol;
 use conclave_config::node_config::NodeHome;
 use conclave_consensus::agreement::engine::{Effect, Engine, JournalKey, Record};
-use conclave_consensus::common::membership::Genesis;
+use conclave_consensus::common::membership::{Genesis, Member};
 use conclave_consensus::common::message::LedgerTip;
 use conclave_consensus::common::types::{ReplicaId, Timestamp};
 use conclave_consensus::execution::executor::Executor;
 use conclave_consensus::execution::kv::KeyValueStore;
 use conclave_crypto::digest::Digest;
-use conclave_crypto::keys::SecretKey;
+use conclave_crypto::keys::{PublicKey, SecretKey};
 use opening::Ports;
 use parking_lot::Mutex;
 use sd_notify::NotifyState;
-use std::path::PathBuf;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use threads::{Start, Threads};
 
@@ -129,7 +132,7 @@ pub struct EngineStart<E: Engine> {
     pub recover: fn(Recovery) -> Recovered<E>,
 }
 
-/// Runs the node of this home until it is asked to stop or cannot go on.
+/// As [`run_in`], for a home that holds its data directory.
 ///
 /// # Errors
 /// [`NodeError`].
@@ -138,14 +141,38 @@ pub fn run<E: Engine + 'static>(
     shutdown: &Shutdown,
     start: EngineStart<E>,
 ) -> Result<(), NodeError> {
-    let node = Node::new(home);
+    let directory = home.config.data.parent().unwrap_or(Path::new(".")).to_owned();
+    run_in(directory, home, shutdown, start)
+}
+
+/// Runs the node of the home that was loaded from this directory, until it is asked to stop, the cluster has removed it,
+/// or it cannot go on.
+///
+/// # Errors
+/// [`NodeError`].
+pub fn run_in<E: Engine + 'static>(
+    directory: PathBuf,
+    home: NodeHome,
+    shutdown: &Shutdown,
+    start: EngineStart<E>,
+) -> Result<(), NodeError> {
+    let mut node = Node::new(directory, home);
     let mut rolled_back = None;
     let mut ports = node.bind()?;
+    node.finish_rotation();
     node.serve_http()?;
     node.metrics.disk.watch(node.data.clone())?;
     loop {
         match node.run_once(ports, shutdown, rolled_back.take(), &start)? {
             Ended::Stopped => return Ok(()),
+            Ended::Removed => {
+                tracing::warn!("the cluster has removed this replica, so it stops for good");
+                return Ok(());
+            }
+            Ended::EntryChanged(member) => {
+                ports = node.take_entry(*member)?;
+                continue;
+            }
             Ended::RolledBack(reason) => rolled_back = Some(reason),
             Ended::Storage(reason) => return Err(NodeError::DiskFailed(reason)),
             Ended::Panicked(thread) => return Err(NodeError::Panicked(thread)),
@@ -155,37 +182,46 @@ pub fn run<E: Engine + 'static>(
     }
 }
 
-/// The parts of a node that stay the same when a rolled-back replica starts again.
+/// The parts of a node that outlive a run.
 struct Node {
     id: ReplicaId,
-    organization: String,
+    /// The directory of the home.
+    home: PathBuf,
+    /// The entry with which this replica runs.
+    member: Member,
     genesis: Arc<Genesis>,
     cluster: Digest,
     protocol: Protocol,
     key: Arc<SecretKey>,
+    /// The key before the last rotation, if this process ran with it.
+    former_key: Option<PublicKey>,
     data: PathBuf,
     resources: SharedResources,
-    listen: std::net::SocketAddr,
-    client_listen: std::net::SocketAddr,
+    listen: SocketAddr,
+    client_listen: SocketAddr,
+    /// The same two addresses as far as `node.toml` gives them.
+    given_listen: (Option<SocketAddr>, Option<SocketAddr>),
     /// Addresses of other replicas, where they differ from the genesis.
     addresses: Addresses,
     metrics: Arc<Metrics>,
     /// Size of a socket's buffers, bytes, if the kernel gives less than half of what the node asks for.
     small_socket_buffers: OnceLock<u64>,
-    http: Option<std::net::SocketAddr>,
+    http: Option<SocketAddr>,
     /// The run that HTTP reports on. The HTTP server outlives a run.
     current_run: http::CurrentRun,
 }
 
 impl Node {
-    fn new(home: NodeHome) -> Self {
+    fn new(directory: PathBuf, home: NodeHome) -> Self {
         Self {
             id: home.member.id,
-            organization: home.member.organization.clone(),
+            home: directory,
+            member: home.member,
             genesis: Arc::new(home.genesis),
             cluster: home.cluster,
             protocol: home.protocol,
             key: Arc::new(home.key),
+            former_key: None,
             data: home.config.data.clone(),
             resources: SharedResources::new(
                 home.config.block_cache_mb,
@@ -193,6 +229,7 @@ impl Node {
             ),
             listen: home.listen_address,
             client_listen: home.client_listen_address,
+            given_listen: (home.config.listen_address, home.config.client_listen_address),
             addresses: home.config.addresses,
             metrics: Arc::new(Metrics::default()),
             small_socket_buffers: OnceLock::new(),
@@ -212,20 +249,23 @@ impl Node {
         shutdown.watch(&failure);
         let distrusted = rolled_back.is_some();
         let mut ledger = self.open_ledger(start.lost_journal)?;
-        let replica = self.key.public();
-        let copied = ledger.is_copied(&replica)?;
+        let mut known = self.known_members()?;
+        let copied = self.is_copied(&ledger, &known)?;
         let recorded = if copied { 0 } else { ledger.recorded_journal_number()? };
         let (journal, records) = self.open_journal(recorded, rolled_back, start.lost_journal)?;
         ledger.record_journal_number(journal.durable_number());
         ledger.watch(self.metrics.ledger_disk.clone());
         let ledger = Arc::new(ledger);
-        let executor = Executor::open(
+        let mut executor = Executor::open(
             ledger.clone(),
             KeyValueStore,
             &self.genesis,
             self.id,
             self.key.clone(),
         )?;
+        let instances: Vec<_> = journal.instance().into_iter().chain([ledger.clone()]).collect();
+        self.store_consent(&mut executor, &instances)?;
+        known.follow_ledger(&executor.reader(), &executor.roster())?;
         let recovery = Recovery {
             id: self.id,
             key: self.key.clone(),
@@ -247,7 +287,7 @@ impl Node {
                 return Err(NodeError::Recover(reason));
             }
         };
-        ledger.record_replica(&replica)?;
+        ledger.record_replica(&self.key.public())?;
         tracing::info!(height = executor.height().0, engine = %engine, "recovered");
         let hands_over = start.hands_over;
         let start = Start {
@@ -257,18 +297,31 @@ impl Node {
             executor,
             ledger: ledger.clone(),
             journal,
+            instances,
+            known,
             hands_over,
         };
         let threads = Threads::start(self, start, &failure)?;
+        self.serve(threads, &failure, &ledger)
+    }
+
+    /// Waits for the end of a run, and stops its threads.
+    fn serve<M: Clone + Send + Sync + std::fmt::Debug + 'static>(
+        &self,
+        threads: Threads<M>,
+        failure: &Failure,
+        ledger: &RocksStorage,
+    ) -> Result<Ended, NodeError> {
         tell_systemd(NotifyState::Ready);
         let ended = failure.wait();
         tracing::info!(?ended, "stopping");
-        let goes_on = matches!(ended, Ended::RolledBack(_));
+        let goes_on = matches!(ended, Ended::RolledBack(_) | Ended::EntryChanged(_));
         if !goes_on {
             // Once told that a service is stopping, systemd kills it if it does not end in time.
             tell_systemd(NotifyState::Stopping);
         }
-        let stopped = threads.stop(self, matches!(ended, Ended::Stopped));
+        let clean = matches!(ended, Ended::Stopped | Ended::EntryChanged(_) | Ended::Removed);
+        let stopped = threads.stop(self, clean);
         // If the storage failed or a thread panicked, that is reported, and not an error of the stop that follows from
         // it.
         if !matches!(ended, Ended::Storage(_) | Ended::Panicked(_)) {

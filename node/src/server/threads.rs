@@ -4,16 +4,17 @@ use super::endpoints::{HandleCell, start_clients, start_mesh};
 use super::opening::Ports;
 use super::thread::Thread;
 use super::wiring::{
-    background, browse_thread, executor_thread, ingress, leadership, replica_thread, resume, share,
-    start_journal, start_transfer, status_thread,
+    LedgerFacts, background, browse_thread, executor_thread, home_thread, ingress, leadership,
+    replica_host, replica_thread, resume, share, start_journal, start_transfer, status_thread,
 };
 use super::{Node, NodeError};
 use crate::journal::{Journal, JournalThread};
 use crate::runtime::browse::BrowseQueue;
 use crate::runtime::cells::{ExecutorCell, ReplicaCell};
-use crate::runtime::evidence::{add_from_files, is_explained};
 use crate::runtime::executor_thread::Task;
+use crate::runtime::home::{HomeHandle, KnownMembers};
 use crate::runtime::inbox::{Inbox, Quota, Source, TURN_ITEMS};
+use crate::runtime::peer_directory::PeerDirectory;
 use crate::runtime::status_queue::StatusQueue;
 use crate::runtime::verify::Verify;
 use crate::runtime::{Failure, Shared};
@@ -28,7 +29,7 @@ use conclave_consensus::clients::reads::Reads;
 use conclave_consensus::common::message::REQUEST_WINDOW;
 use conclave_consensus::execution::executor::Executor;
 use conclave_consensus::execution::kv::KeyValueStore;
-use conclave_consensus::host::{BackgroundTask, ReplicaEvent, ReplicaHost};
+use conclave_consensus::host::{BackgroundTask, ReplicaEvent};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -83,6 +84,7 @@ pub(super) struct Threads<M> {
     background: Thread<()>,
     status_queue: Thread<()>,
     browse: Thread<()>,
+    home: Thread<()>,
 }
 
 /// Creates the pool that verifies for this replica; it has no threads yet.
@@ -117,16 +119,18 @@ pub(super) struct Queues<M> {
     pub(super) background: Arc<Inbox<BackgroundTask>>,
     pub(super) reads: Arc<Reads<ConnectionId>>,
     pub(super) browse: Arc<BrowseQueue>,
+    pub(super) home: HomeHandle,
 }
 
 impl<M> Queues<M> {
-    fn new() -> Self {
+    fn new(home: HomeHandle) -> Self {
         Self {
             replica: Arc::new(Inbox::new(REPLICA_QUOTA)),
             executor: Arc::new(Inbox::new(LOOKUP_QUOTA)),
             background: Arc::new(Inbox::new(BACKGROUND_QUOTA)),
             reads: Arc::new(Reads::new(rand::random())),
             browse: Arc::new(BrowseQueue::new()),
+            home,
         }
     }
 }
@@ -139,6 +143,9 @@ pub(super) struct Start<E: Engine> {
     pub(super) executor: Executor<RocksStorage, KeyValueStore>,
     pub(super) ledger: Arc<RocksStorage>,
     pub(super) journal: Journal,
+    /// The RocksDB instances of the journal and the ledger.
+    pub(super) instances: Vec<Arc<RocksStorage>>,
+    pub(super) known: KnownMembers,
     pub(super) hands_over: bool,
 }
 
@@ -148,26 +155,27 @@ impl<M: Clone + Send + Sync + std::fmt::Debug + 'static> Threads<M> {
         start: Start<E>,
         failure: &Arc<Failure>,
     ) -> Result<Self, NodeError> {
-        let Start { ports, engine, recovered, executor, ledger, journal, hands_over } = start;
-        let queues: Queues<M> = Queues::new();
+        let Start { ports, engine, recovered, executor, ledger, journal, known, .. } = start;
+        let (home, events) = HomeHandle::new();
+        let queues: Queues<M> = Queues::new(home);
         let status = Arc::new(Mutex::new(engine.status()));
         let (replica_cell, executor_cell) = create_cells::<E>(&queues);
         let budget = Arc::new(AbuseBudget::default());
         let verify = verify(node, engine.decode_context(), &replica_cell, &queues, &budget);
-        let mut accusations = executor.reader().accusations()?;
-        add_from_files(&node.data, &node.genesis, &mut accusations);
-        accusations.retain(|accusation| !is_explained(&node.data, accusation));
-        let known = (accusations, executor.tip()?.epoch_ends);
+        let facts = LedgerFacts::read(node, &executor, &known)?;
         let transport = start_transport(&replica_cell, failure)?;
         let peers = (failure, &verify.peer_abuse_budget());
         let transfer = start_transfer(node, &ledger, &executor, &queues, peers)?;
-        let mesh = start_mesh(node, &transport, ports.peers, &verify, &queues.replica, &transfer)?;
+        let sources = node.peer_sources(&known, engine.peers());
+        let port = (ports.peers, &sources);
+        let mesh = start_mesh(node, &transport, port, &verify, &queues.replica, &transfer)?;
+        let directory = Arc::new(PeerDirectory::new(sources, mesh.clone()));
         transfer.attach(mesh.clone());
         let (endpoint, traffic) = (HandleCell::new(), HandleCell::new());
-        let leadership = hands_over.then(|| leadership(node, &queues));
-        let shared = share(node, leadership, known, &status, &traffic, failure, budget);
+        let leadership = start.hands_over.then(|| leadership(node, &queues));
+        let shared = share(node, leadership, facts, &status, &traffic, failure, budget);
         let status_queue = Arc::new(StatusQueue::default());
-        let ingress = ingress(node, &verify, &replica_cell, &queues, &status_queue, &shared);
+        let ingress = ingress(&verify, &replica_cell, &queues, &status_queue, &shared);
         let ingress_host = ingress.host.clone();
         let clients = start_clients(node, &transport, ports.clients, ingress, &endpoint)?;
         traffic.set(Some((mesh.clone(), clients.clone())));
@@ -176,10 +184,12 @@ impl<M: Clone + Send + Sync + std::fmt::Debug + 'static> Threads<M> {
         resume(&executor, &queues, failure)?;
         let status_thread = status_thread(&status_queue, &executor, &clients, &shared);
         let browse = browse_thread(node, &queues, &executor, &clients, &shared)?;
+        let ends = (&mesh, &clients);
         let executor =
-            executor_thread(executor, &verify, &queues, ingress_host, &clients, &shared, &transfer);
-        let host = ReplicaHost::new(engine, recovered);
-        let replica = replica_thread(host, &verify, &mesh, journal, &queues, &shared);
+            executor_thread(executor, &verify, &queues, ingress_host, ends, &shared, &transfer);
+        let host = replica_host(node, (engine, recovered), &executor);
+        let replica = replica_thread(host, &verify, (&mesh, &directory), journal, &queues, &shared);
+        let home = home_thread(node, (known, events), start.instances, directory, &executor);
         node.current_run.show(Some(&shared));
         // If one of these threads cannot be started, dropping the handles ends those before it, the transport's last.
         let verify = verify_threads(&verify, failure)?;
@@ -199,6 +209,8 @@ impl<M: Clone + Send + Sync + std::fmt::Debug + 'static> Threads<M> {
         )?;
         let queue = queues.browse.clone();
         let browse = Thread::spawn("browse", failure, move || queue.close(), move || browse.run())?;
+        let handle = queues.home.clone();
+        let home = Thread::spawn("home", failure, move || handle.stop(), move || home.run())?;
         let release_handles = Box::new(move || {
             endpoint.set(None);
             traffic.set(None);
@@ -217,6 +229,7 @@ impl<M: Clone + Send + Sync + std::fmt::Debug + 'static> Threads<M> {
             background,
             status_queue,
             browse,
+            home,
         })
     }
 
@@ -224,12 +237,13 @@ impl<M: Clone + Send + Sync + std::fmt::Debug + 'static> Threads<M> {
     /// for an election. Then waits a moment for the replies to earlier requests.
     fn hand_over(&self, node: &Node) {
         let Some(leadership) = &self.shared.leadership else { return };
-        if self.shared.leader() != Some(node.id) || node.genesis.membership.members.len() == 1 {
+        if self.shared.leader() != Some(node.id) || self.shared.members.voters() == 1 {
             return;
         }
         (leadership.transfer)();
         // If this replica stopped without a transfer, the others would elect another leader after about this time.
-        let patience = Duration::from_millis(node.genesis.limits.view_change_timeout_ms);
+        let limits = &self.shared.members.roster().configuration.limits;
+        let patience = Duration::from_millis(limits.view_change_timeout_ms);
         let follows = || self.shared.leader().is_some_and(|leader| leader != node.id);
         if wait_until(patience, follows) {
             wait_until(REPLIES_MAX, || self.shared.pending() == 0);
@@ -245,6 +259,7 @@ impl<M: Clone + Send + Sync + std::fmt::Debug + 'static> Threads<M> {
         if clean {
             self.hand_over(node);
         }
+        self.home.end()?;
         self.mesh.shutdown();
         self.clients.shutdown();
         self.transfer.stop().map_err(|_| NodeError::Panicked("transfer".to_owned()))?;

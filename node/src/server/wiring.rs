@@ -5,18 +5,21 @@ use super::threads::Queues;
 use super::{Node, NodeError};
 use crate::http::leadership::Leadership;
 use crate::journal::{Journal, JournalThread};
-use crate::metrics::{Progress, Sent, gauge};
+use crate::metrics::{Progress, Sent};
 use crate::process;
 use crate::runtime::background::Background;
 use crate::runtime::block_times::BlockTimes;
 use crate::runtime::browse::BrowseThread;
 use crate::runtime::cells::ReplicaCell;
-use crate::runtime::clocks::Clocks;
+use crate::runtime::clocks::{ClockRules, Clocks};
 use crate::runtime::evidence::{self, EvidenceFiles};
 use crate::runtime::executor_thread::ExecutorThread;
+use crate::runtime::home::{HomeEvent, HomeThread, KnownMembers, Lockout};
 use crate::runtime::inbox::Source;
 use crate::runtime::ingress::Ingress;
 use crate::runtime::lease::Lease;
+use crate::runtime::members::Members;
+use crate::runtime::peer_directory::PeerDirectory;
 use crate::runtime::replica_thread::ReplicaThread;
 use crate::runtime::slots::Slots;
 use crate::runtime::status_queue::{StatusQueue, StatusThread};
@@ -30,7 +33,7 @@ use crate::transport::{
     AbuseBudget, ClientEndpointHandle, ConnectionId, PeerCounters, PeerMeshHandle,
 };
 use conclave_config::date;
-use conclave_consensus::agreement::engine::{Engine, EngineStatus, Input};
+use conclave_consensus::agreement::engine::{Effect, Engine, EngineStatus, Input};
 use conclave_consensus::agreement::evidence::Accusation;
 use conclave_consensus::clients::browse_server::BrowseServer;
 use conclave_consensus::common::epoch_chain::{EpochChain, MemberKeys};
@@ -40,26 +43,27 @@ use conclave_consensus::execution::executor::Executor;
 use conclave_consensus::execution::kv::KeyValueStore;
 use conclave_consensus::execution::storage::StorageError;
 use conclave_consensus::host::{
-    BackgroundHost, BackgroundTask, EvidenceKeeper, IngressHost, LedgerHost, LedgerTask,
-    ReplicaEvent, ReplicaHost, TransferHost,
+    BackgroundHost, BackgroundTask, EvidenceKeeper, IngressHost, LedgerHost, LedgerNews,
+    LedgerTask, Notices, ReplicaEvent, ReplicaHost, TransferHost,
 };
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
 use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::mpsc::Receiver;
 use std::sync::{Arc, Mutex};
 use std::time::{Instant, UNIX_EPOCH};
 
 pub(super) fn ingress<E: Engine + 'static>(
-    node: &Node,
     verify: &Verify<E>,
     replica_cell: &Arc<ReplicaCell<E>>,
     queues: &Queues<E::Message>,
     status_queue: &Arc<StatusQueue>,
     shared: &Arc<Shared>,
 ) -> Ingress {
+    let limits = &shared.members.roster().configuration.limits;
     let (submit, replica_cell) = (verify.clone(), replica_cell.clone());
     Ingress {
-        host: Arc::new(IngressHost::new(&node.genesis.limits, queues.reads.clone())),
+        host: Arc::new(IngressHost::new(limits, queues.reads.clone())),
         executor: queues.executor.clone(),
         verify: Box::new(move |index, request| submit.request(index, request)),
         reads: queues.reads.clone(),
@@ -135,7 +139,7 @@ pub(super) fn executor_thread<E: Engine + 'static>(
     verify: &Verify<E>,
     queues: &Queues<E::Message>,
     ingress: Arc<IngressHost<ConnectionId>>,
-    clients: &ClientEndpointHandle,
+    (mesh, clients): (&PeerMeshHandle, &ClientEndpointHandle),
     shared: &Arc<Shared>,
     transfer: &Transfer,
 ) -> ExecutorThread<E::Message> {
@@ -147,6 +151,8 @@ pub(super) fn executor_thread<E: Engine + 'static>(
         background: queues.background.clone(),
         ingress,
         clients: clients.clone(),
+        mesh: mesh.clone(),
+        home: queues.home.clone(),
         waiting_reads: WaitingReads::new(queues.reads.clone()),
         // The verify pool checks the request's signature, so that the executor's thread can go on executing blocks.
         requests: Box::new(move |request, executed| resubmit.unanswered(request, executed)),
@@ -157,10 +163,49 @@ pub(super) fn executor_thread<E: Engine + 'static>(
     }
 }
 
+/// Creates the replica's host. Before any other event it gets the ledger's roster and consent, as the rest of the node does.
+pub(super) fn replica_host<E: Engine>(
+    node: &Node,
+    (engine, recovered): (E, Vec<Effect<E::Message>>),
+    executor: &ExecutorThread<E::Message>,
+) -> ReplicaHost<E> {
+    let notices = Notices::new(node.id, node.key.clone(), node.cluster, node.genesis.faults());
+    let mut host = ReplicaHost::new(engine, recovered).with_notices(notices);
+    for news in LedgerNews::at_start(executor.ledger.executor()) {
+        executor.share_news(&news);
+        host.handle(news.into());
+    }
+    host
+}
+
+pub(super) fn home_thread<M>(
+    node: &Node,
+    (known, events): (KnownMembers, Receiver<HomeEvent>),
+    instances: Vec<Arc<RocksStorage>>,
+    directory: Arc<PeerDirectory>,
+    executor: &ExecutorThread<M>,
+) -> HomeThread<M> {
+    HomeThread {
+        identity: node.identity(),
+        known,
+        lockout: Lockout::new(node.genesis.faults()),
+        handle: executor.home.clone(),
+        events,
+        reader: executor.ledger.executor().reader(),
+        instances,
+        executor: executor.inbox.clone(),
+        replica: executor.replica.clone(),
+        directory,
+        mesh: executor.mesh.clone(),
+        clients: executor.clients.clone(),
+        shared: executor.shared.clone(),
+    }
+}
+
 pub(super) fn replica_thread<E: Engine + 'static>(
     host: ReplicaHost<E>,
     verify: &Verify<E>,
-    mesh: &PeerMeshHandle,
+    (mesh, directory): (&PeerMeshHandle, &Arc<PeerDirectory>),
     journal: JournalThread,
     queues: &Queues<E::Message>,
     shared: &Arc<Shared>,
@@ -170,6 +215,8 @@ pub(super) fn replica_thread<E: Engine + 'static>(
         inbox: queues.replica.clone(),
         verify: verify.queue(),
         mesh: mesh.clone(),
+        directory: directory.clone(),
+        members: shared.members.clone(),
         journal,
         executor: queues.executor.clone(),
         background: queues.background.clone(),
@@ -198,7 +245,6 @@ pub(super) fn start_transfer<M>(
     let keys = MemberKeys::new(genesis.members.clone(), node.genesis.faults())
         .map_err(|error| std::io::Error::other(error.to_string()))?;
     let (protocol, cluster) = (node.protocol, node.cluster);
-    let peer_keys = genesis.members.iter().map(|member| (member.id, member.key)).collect();
     let host = TransferHost::new(
         ledger.clone(),
         executor.reader(),
@@ -214,7 +260,6 @@ pub(super) fn start_transfer<M>(
         failure: failure.clone(),
         abuse_budget: abuse_budget.clone(),
         metrics: node.metrics.clone(),
-        peer_keys,
     })?)
 }
 
@@ -255,32 +300,49 @@ pub(super) fn leadership<M: Send + 'static>(node: &Node, queues: &Queues<M>) -> 
     Leadership { key: node.key.verifying(), cluster: node.cluster, transfer: Box::new(transfer) }
 }
 
+/// The facts of the ledger with which a run begins.
+pub(super) struct LedgerFacts {
+    accusations: Vec<Accusation>,
+    ends: EpochEnds,
+    members: Arc<Members>,
+}
+
+impl LedgerFacts {
+    pub(super) fn read(
+        node: &Node,
+        executor: &Executor<RocksStorage, KeyValueStore>,
+        known: &KnownMembers,
+    ) -> Result<Self, NodeError> {
+        let mut accusations = executor.reader().accusations()?;
+        evidence::add_from_files(&node.data, &node.genesis, &mut accusations);
+        accusations.retain(|accusation| !evidence::is_explained(&node.data, accusation));
+        let organizations = known.history().map(|it| (it.id, it.organization.clone())).collect();
+        let roster = Arc::new(executor.roster());
+        let members = Arc::new(Members::new(node.id, node.genesis.faults(), roster, organizations));
+        Ok(Self { accusations, ends: executor.tip()?.epoch_ends, members })
+    }
+}
+
 pub(super) fn share(
     node: &Node,
     leadership: Option<Leadership>,
-    (accusations, ends): (Vec<Accusation>, EpochEnds),
+    LedgerFacts { accusations, ends, members }: LedgerFacts,
     status: &Arc<Mutex<EngineStatus>>,
     traffic: &HandleCell<(PeerMeshHandle, ClientEndpointHandle)>,
     failure: &Arc<Failure>,
     abuse_budget: Arc<AbuseBudget>,
 ) -> Arc<Shared> {
-    let clocks = Arc::new(clocks(node, traffic, ends.rejoined(node.id)));
+    let clocks = Arc::new(clocks(node, traffic, &members, ends.rejoined(node.id)));
     let (connections, endpoints, traffic) = (traffic.clone(), traffic.clone(), traffic.clone());
-    node.metrics.quorum.set(gauge(node.genesis.sizes().quorum() as u64));
     node.metrics.evidence.set(i64::try_from(accusations.len()).unwrap_or(i64::MAX));
-    let members = node.genesis.membership.members.iter();
-    for peer in members.clone().filter(|member| member.id != node.id) {
-        node.metrics.add_peer(peer.id);
-    }
     Arc::new(Shared {
         replica: node.id,
-        organization: node.organization.clone(),
+        organization: node.member.organization.clone(),
         metrics: node.metrics.clone(),
         progress: Progress::default(),
         status: status.clone(),
         accusations: Mutex::new(accusations),
-        organizations: members.map(|member| (member.id, member.organization.clone())).collect(),
-        quorum: node.genesis.sizes().quorum(),
+        members,
         why_rejoining: why_rejoining(node),
         peers: Box::new(move || peer_counters(&connections)),
         endpoints: Box::new(move || {
@@ -300,7 +362,7 @@ pub(super) fn share(
     })
 }
 
-/// Explains to operators why a replica without its journal does not vote: since when, and until when.
+/// Explains to operators why a replica without its journal does not vote, and since when.
 fn why_rejoining(node: &Node) -> String {
     // RocksDB writes this file once, when the journal is made.
     let made = Kind::Journal.directory(&node.data).join("IDENTITY").metadata();
@@ -308,10 +370,8 @@ fn why_rejoining(node: &Node) -> String {
     let age = made.and_then(|made| made.duration_since(UNIX_EPOCH).ok());
     let since = age.and_then(|age| u64::try_from(age.as_millis()).ok());
     let since = since.map_or_else(String::new, |ms| format!(" since {}", date(Timestamp(ms))));
-    let quorum = node.genesis.sizes().quorum();
     format!(
-        "this replica lost its journal and with it the memory of its votes;{since} it asks the others to let it vote again, \
-         which they do as soon as {quorum} of them vote"
+        "this replica lost its journal and with it the memory of its votes;{since} it asks the others to let it vote again"
     )
 }
 
@@ -326,22 +386,21 @@ fn peer_counters(
 fn clocks(
     node: &Node,
     traffic: &HandleCell<(PeerMeshHandle, ClientEndpointHandle)>,
+    members: &Arc<Members>,
     rejoined: Option<Timestamp>,
 ) -> Clocks {
-    let (traffic, limits) = (traffic.clone(), &node.genesis.limits);
+    let rules = ClockRules::new(&members.roster().configuration.limits, members.quorum());
+    let (traffic, members) = (traffic.clone(), members.clone());
     let peers = move || {
-        let counters = peer_counters(&traffic).into_iter();
+        let counters = peer_counters(&traffic).into_iter().filter(|(id, _)| members.is_voter(*id));
         counters.filter_map(|(id, it)| Some((id, it.clock_ahead_ms?))).collect()
     };
-    let rejoins_from = rejoined.map_or(0, |last| last.plus(limits.rejoin_interval_ms).0);
     Clocks {
         replica: node.id,
         peers: Box::new(peers),
-        quorum: node.genesis.sizes().quorum(),
-        window_ms: limits.clock_window_ms,
+        rules: rules.into(),
         proposals_are_checked: node.genesis.faults().replicas_may_lie(),
-        rejoin_interval_ms: limits.rejoin_interval_ms,
-        rejoins_from: AtomicU64::new(rejoins_from),
+        rejoined: AtomicU64::new(rejoined.map_or(0, |last| last.0)),
         ledger: AtomicU64::new(0),
         ledger_ahead: AtomicBool::new(false),
     }

@@ -14,7 +14,7 @@
 //! | fact      | bytes                                               |
 //! |-----------|-----------------------------------------------------|
 //! | `kind`    | `journal` or `ledger`                               |
-//! | `format`  | u32 big endian, [`FORMAT`]                          |
+//! | `format`  | u32 big endian, [`FORMAT`] or [`CONSENTED_FORMAT`]  |
 //! | `cluster` | 32, the cluster id                                  |
 //!
 //! A new instance is filled in another directory (`place`), so that a directory either holds a whole instance or none.
@@ -59,8 +59,12 @@ use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 use write_buffer::WriteBuffer;
 
-/// The format of both instances that this build writes and reads.
+/// The format with which both instances are created, and which every release reads.
 pub const FORMAT: u32 = 1;
+
+/// The format of both instances once their operator has consented to cluster version 2. Only the number differs: it makes
+/// earlier releases refuse data in which they would take a switch for damage.
+pub const CONSENTED_FORMAT: u32 = conclave_consensus::execution::ledger::CONSENTED_FORMAT;
 
 /// The column family of an instance's own facts.
 const FACTS: &str = rocksdb::DEFAULT_COLUMN_FAMILY_NAME;
@@ -211,6 +215,23 @@ impl RocksStorage {
         let mut native = rocksdb::WriteBatch::default();
         native.put(FACT_REPLICA, replica.as_bytes());
         self.put(native, Durability::Buffered)
+    }
+
+    /// Raises the format to [`CONSENTED_FORMAT`], durably.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn raise_format(&self) -> Result<(), StorageError> {
+        let format = CONSENTED_FORMAT.to_be_bytes();
+        let found = self.db.get(FACT_FORMAT).map_err(|e| self.failed("read", &e))?;
+        if found.is_some_and(|found| found == format) {
+            return Ok(());
+        }
+        let mut native = rocksdb::WriteBatch::default();
+        native.put(FACT_FORMAT, format);
+        self.put(native, Durability::Synced)?;
+        // The journal uses no log of RocksDB, so only a flush makes the fact durable.
+        self.db.flush_cf(facts_handle(&self.db)?).map_err(|e| self.failed("flush", &e))
     }
 
     /// Moves everything into table files and syncs them: the last act of a graceful stop, after

@@ -4,7 +4,8 @@ use super::cause::Cause;
 use super::options::{self, OpenMode};
 use super::place::{InstanceDraft, is_vacant};
 use super::{
-    FACT_CLUSTER, FACT_FORMAT, FACT_KIND, FACTS, FORMAT, Kind, RocksStorage, SharedResources,
+    CONSENTED_FORMAT, FACT_CLUSTER, FACT_FORMAT, FACT_KIND, FACTS, FORMAT, Kind, RocksStorage,
+    SharedResources,
 };
 use conclave_consensus::execution::storage::StorageError;
 use conclave_crypto::digest::Digest;
@@ -54,7 +55,9 @@ pub enum OpenError {
         expected: Digest,
     },
     /// A later build wrote it.
-    #[error("the {kind} at {path} has {found}; this build knows format {FORMAT}: use a newer one")]
+    #[error(
+        "the {kind} at {path} has {found}; this build knows formats {FORMAT} and {CONSENTED_FORMAT}: use a newer one"
+    )]
     NewerFormat {
         /// `journal` or `ledger`.
         kind: &'static str,
@@ -317,7 +320,7 @@ impl Named<'_> {
         let format = <[u8; 4]>::try_from(format.as_slice())
             .map_err(|_| self.corrupt("its format is not 4 bytes"))?;
         let format = u32::from_be_bytes(format);
-        if format > FORMAT {
+        if format > FORMAT && format != CONSENTED_FORMAT {
             return Err(self.newer(format!("format {format}")));
         }
         if format < FORMAT {

@@ -17,11 +17,12 @@ use conclave_consensus::agreement::engine::{
 };
 use conclave_consensus::agreement::pbft::message::Message;
 use conclave_consensus::agreement::pbft::{Pbft, PbftConfig, Progress};
-use conclave_consensus::common::membership::Membership;
+use conclave_consensus::common::membership::{Member, Membership};
 use conclave_consensus::common::types::ReplicaId;
+use conclave_consensus::common::version::Consent;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::versions::Feature;
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
@@ -92,7 +93,8 @@ fn recover(from: Recovery) -> Recovered<Traitor> {
 impl Traitor {
     fn others(&self) -> Vec<ReplicaId> {
         let id = self.context.id;
-        self.honest.membership().ids().filter(|other| *other != id).collect()
+        let peers: BTreeSet<ReplicaId> = self.honest.peers().iter().map(|peer| peer.id).collect();
+        peers.into_iter().filter(|other| *other != id).collect()
     }
 
     fn rewrite(&mut self, effects: Vec<Effect<Message>>) -> Vec<Effect<TraitorMessage>> {
@@ -248,6 +250,18 @@ impl Engine for Traitor {
 
     fn membership(&self) -> Arc<Membership> {
         self.honest.membership()
+    }
+
+    fn peers(&self) -> Vec<Member> {
+        self.honest.peers()
+    }
+
+    fn consents(&self) -> Vec<Consent> {
+        self.honest.consents()
+    }
+
+    fn is_ready_to_vote(&self) -> bool {
+        self.honest.is_ready_to_vote()
     }
 
     fn status(&self) -> EngineStatus {

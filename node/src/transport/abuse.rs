@@ -4,8 +4,10 @@
 //! client or peer has to wait.
 
 use parking_lot::{Mutex, MutexGuard};
+use std::collections::BTreeMap;
 use std::time::Instant;
 
+use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::host::{Debts, Offence};
 use conclave_crypto::PublicKey;
 
@@ -16,6 +18,8 @@ use super::limits::Throttle;
 #[derive(Debug, Default)]
 pub struct AbuseBudget {
     debts: Mutex<Debts<Instant>>,
+    /// The keys of each peer, as the mesh knows them; empty in the budgets of clients.
+    peers: Mutex<BTreeMap<ReplicaId, Vec<PublicKey>>>,
     held_back: Count,
     warnings: Throttle,
 }
@@ -24,6 +28,19 @@ impl AbuseBudget {
     /// Charges the key's holder for an offence.
     pub fn spend(&self, key: &PublicKey, offence: Offence) {
         self.lock().charge(key, offence, Instant::now());
+    }
+
+    /// Charges a peer for an offence, whichever of its keys it uses.
+    pub fn spend_peer(&self, peer: ReplicaId, offence: Offence) {
+        self.peers.lock().get(&peer).into_iter().flatten().for_each(|key| self.spend(key, offence));
+    }
+
+    pub(super) fn set_peers(&self, mut peers: BTreeMap<ReplicaId, Vec<PublicKey>>) {
+        for keys in peers.values_mut() {
+            keys.sort_unstable();
+            keys.dedup();
+        }
+        *self.peers.lock() = peers;
     }
 
     /// Returns how much the key's holder has spent and not regained, to a whole millisecond.

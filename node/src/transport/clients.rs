@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use conclave_consensus::common::types::ReplicaId;
@@ -115,6 +115,9 @@ struct Shared {
     cluster: Digest,
     version: u16,
     limits: ClientLimits,
+    /// As [`ClientLimits::frame_max`], which only gives the first value.
+    frame_max: AtomicUsize,
+    allowed: ClientRegistry,
     sink: ClientSink,
     thread: Arc<ThreadCore>,
     endpoint: EndpointSlot,
@@ -153,7 +156,7 @@ impl ClientEndpoint {
     ) -> Result<ClientEndpointHandle, TransportError> {
         let limits = config.limits;
         let refusals = Arc::new(Refusals::default());
-        let allowed = count_unknown(config.allowed, &refusals);
+        let allowed = count_unknown(Arc::clone(&config.allowed), &refusals);
         let mut server = tls::server_config(&config.key, allowed, WireProtocol::Client)?;
         harden(&mut server, &limits.transport, limits.handshakes.half_open_max);
         let (address, socket) = config.port.into_parts();
@@ -167,6 +170,8 @@ impl ClientEndpoint {
             cluster: config.cluster,
             version: config.version,
             limits,
+            frame_max: AtomicUsize::new(limits.frame_max),
+            allowed: config.allowed,
             sink,
             thread: Arc::clone(thread.core()),
             endpoint,
@@ -258,10 +263,17 @@ impl ClientEndpointHandle {
 
     /// Closes the connections whose key `keep` refuses, after the registry has changed.
     pub fn retain(&self, keep: impl Fn(&PublicKey) -> bool) {
-        let connections = self.0.connections.read();
-        for connected in connections.values().filter(|connected| !keep(&connected.client)) {
-            connected.connection.close(CloseCode::NotAllowed.code(), b"no longer registered");
+        for (_, key) in self.0.keys().iter().filter(|(client, _)| !keep(client)) {
+            for connection in key.connections.values() {
+                connection.close(CloseCode::NotAllowed.code(), b"no longer registered");
+            }
         }
+    }
+
+    /// Sets the largest payload, in bytes, for connections that are made from now on. It is at most
+    /// [`ClientLimits::inbound_bytes_max`]. A client that needs more than its connection allows has to connect again.
+    pub fn set_frame_max(&self, bytes: usize) {
+        self.0.frame_max.store(bytes, Ordering::Relaxed);
     }
 
     /// Closes one connection, with a reason that the client shows to its user.

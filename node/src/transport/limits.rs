@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use conclave_consensus::common::allowance::Allowance;
+use conclave_consensus::common::configuration::{Configuration, GOVERNANCE_BYTES_MAX};
 use conclave_crypto::transport_limits::TransportLimits;
 use conclave_crypto::{SecretKey, digest};
 use quinn::EndpointConfig;
@@ -174,6 +175,12 @@ impl Default for ClientLimits {
             frame_time: Duration::from_secs(10),
         }
     }
+}
+
+/// The largest payload from a client under this configuration: a request and its envelope.
+pub(crate) fn client_frame_max(configuration: &Configuration) -> usize {
+    let governance = if configuration.is_governed() { GOVERNANCE_BYTES_MAX } else { 0 };
+    governance.max(configuration.limits.request_bytes_max as usize) + 1024
 }
 
 /// The other side of an endpoint's connections.

@@ -52,6 +52,7 @@ pub use clients::{
 pub use conclave_consensus::host::Offence;
 pub use counters::{ClientCounters, MeshCounters, PeerCounters};
 pub use inbound::Credit;
+pub(crate) use limits::client_frame_max;
 pub use limits::{ClassLimits, ClientLimits, HandshakeLimits, PeerLimits, Rate};
 pub use peers::{Peer, PeerEvent, PeerMesh, PeerMeshConfig, PeerMeshHandle};
 pub use port::Port;

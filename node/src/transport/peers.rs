@@ -8,6 +8,9 @@
 //! The newest connection of a pair that has got through the hello is the one that counts. A replica that was restarted
 //! dials while its peer still holds the old connection, and only the new one can be alive.
 //!
+//! While a replica's key or address changes it has several entries ([`Peer`]). Each of them is dialled until one is
+//! connected, and each of their keys is accepted.
+//!
 //! Streams are unidirectional, one per class and direction, for the life of the connection. Each starts with one byte:
 //!
 //! | byte | stream                                |
@@ -15,6 +18,7 @@
 //! | 1    | [`Class::Vote`]; its first frame is the hello |
 //! | 2    | [`Class::Body`]                       |
 //! | 3    | [`Class::Bulk`]                       |
+//! | 4    | a request for the members file, in place of all others (`members_file`) |
 //!
 //! A second stream of a class, a stream that ends, a frame over the cap: each closes the connection with a code and a
 //! reason, and harms nobody else.
@@ -49,6 +53,7 @@ mod clock;
 mod connect;
 mod connection;
 mod dialling;
+mod members_file;
 
 /// A member of the cluster, as the mesh needs it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -132,6 +137,12 @@ struct Mesh {
     refusals: Arc<Refusals>,
     warnings: Throttle,
     generations: AtomicU64,
+    /// The feature without which a connection is refused, and the reason that its peer is given.
+    required: RwLock<Option<(Feature, String)>>,
+    /// As [`PeerLimits::clock_window_ms`], which only gives the first value.
+    clock_window_ms: AtomicU64,
+    /// The members file that is served to peers.
+    members_file: RwLock<Bytes>,
     stop: watch::Sender<bool>,
 }
 
@@ -141,7 +152,8 @@ type Members = Arc<RwLock<BTreeMap<ReplicaId, Arc<Member>>>>;
 /// One peer and what is kept of it across connections.
 struct Member {
     id: ReplicaId,
-    peer: Peer,
+    /// Its keys and addresses, the preferred entry first; none once it is no member.
+    entries: RwLock<Vec<Arc<Peer>>>,
     traffic: Arc<Traffic>,
     /// Credit for received frames, by class.
     pools: [Pools; 3],
@@ -152,6 +164,8 @@ struct Member {
 /// The connection of a pair that counts.
 struct Live {
     generation: u64,
+    /// The key that the peer proved.
+    key: PublicKey,
     connection: quinn::Connection,
     version: Version,
     lanes: [Arc<Lane>; 3],
@@ -199,6 +213,9 @@ impl PeerMesh {
             refusals,
             warnings: Throttle::default(),
             generations: AtomicU64::new(0),
+            required: RwLock::default(),
+            clock_window_ms: AtomicU64::new(limits.clock_window_ms),
+            members_file: RwLock::default(),
             stop: watch::Sender::new(false),
         });
         let handle = PeerMeshHandle(mesh);
@@ -219,7 +236,7 @@ fn allow_members(
     let warnings = Throttle::default();
     Arc::new(move |key| {
         let members = members.read();
-        let known = members.values().any(|member| member.peer.key == *key);
+        let known = members.values().any(|member| member.rank(key).is_some());
         if !known {
             refusals.unknown_keys.add(1);
             if let Some(others) = warnings.pass() {
@@ -327,33 +344,48 @@ impl PeerMeshHandle {
         }
     }
 
-    /// Replaces the membership. Connections of members that are gone, or have another key or address, are closed;
-    /// those of all others go on.
+    /// As [`Self::set_peers`], with one entry for each member.
     pub fn update_peers(&self, peers: BTreeMap<ReplicaId, Peer>) {
+        self.set_peers(peers.into_iter().map(|(id, peer)| (id, vec![peer])).collect());
+    }
+
+    /// Replaces the membership. Each member has its distinct entries, the preferred one first: a connection with the
+    /// key of a later entry never displaces one with the key of an earlier entry. Connections whose member or key is
+    /// gone are closed; all others go on.
+    pub fn set_peers(&self, mut peers: BTreeMap<ReplicaId, Vec<Peer>>) {
+        peers.retain(|id, entries| *id != self.0.id && !entries.is_empty());
+        let keys = |entries: &[Peer]| entries.iter().map(|entry| entry.key).collect();
+        self.0.abuse_budget.set_peers(peers.iter().map(|(id, it)| (*id, keys(it))).collect());
         let mut members = self.0.members.write();
-        let stays = |member: &Member| peers.get(&member.id) == Some(&member.peer);
-        let gone: Vec<_> = members.values().filter(|member| !stays(member)).cloned().collect();
-        members.retain(|_, member| stays(member));
-        let mut added = Vec::new();
-        for (id, peer) in peers {
-            if id != self.0.id && !members.contains_key(&id) {
-                let member = Arc::new(Member::new(id, peer, &self.0.limits));
-                added.push(Arc::clone(&member));
-                members.insert(id, member);
+        for (_, gone) in members.extract_if(.., |id, _| !peers.contains_key(id)) {
+            gone.entries.write().clear();
+            gone.close_if(|_| true, CloseCode::NotAllowed, "no longer a member");
+        }
+        for (id, entries) in peers {
+            let new = || Arc::new(Member::new(id, &self.0.limits));
+            let member = members.entry(id).or_insert_with(new);
+            for entry in member.set_entries(&entries) {
+                let mesh = Arc::clone(&self.0);
+                if self.0.id < id {
+                    self.0.thread.runtime.spawn(connect::dial(mesh, Arc::clone(member), entry));
+                } else {
+                    self.0.thread.runtime.spawn(connect::preadmit_member(mesh, entry));
+                }
             }
         }
-        drop(members);
-        for member in gone {
-            member.dismiss();
+    }
+
+    /// Closes the connections that lack this feature, and refuses them from now on. Their peers log the reason.
+    pub fn require(&self, feature: Feature, reason: &str) {
+        *self.0.required.write() = Some((feature, reason.to_owned()));
+        for member in self.0.members.read().values() {
+            member.close_if(|live| !live.version.has(feature), CloseCode::Version, reason);
         }
-        for member in added {
-            let mesh = Arc::clone(&self.0);
-            if self.0.id < member.id {
-                self.0.thread.runtime.spawn(connect::dial(mesh, member));
-            } else {
-                self.0.thread.runtime.spawn(connect::preadmit_member(mesh, member));
-            }
-        }
+    }
+
+    /// Sets the difference of clocks from which on a warning is logged, in milliseconds.
+    pub fn set_clock_window_ms(&self, window_ms: u64) {
+        self.0.clock_window_ms.store(window_ms, Ordering::Relaxed);
     }
 
     /// Closes the endpoint and all connections, and tells the peers so. [`PeerEvent::Down`] follows for each peer that
@@ -388,17 +420,18 @@ impl Mesh {
 
     fn member_with(&self, key: &PublicKey) -> Option<Arc<Member>> {
         let members = self.members.read();
-        members.values().find(|member| member.peer.key == *key).cloned()
+        members.values().find(|member| member.rank(key).is_some()).cloned()
     }
 
-    fn is_member(&self, member: &Arc<Member>) -> bool {
-        let members = self.members.read();
-        members.get(&member.id).is_some_and(|present| Arc::ptr_eq(present, member))
+    /// Why a connection of this version is refused, if it is.
+    fn refusal(&self, version: Version) -> Option<String> {
+        let required = self.required.read();
+        required.as_ref().filter(|(feature, _)| !version.has(*feature)).map(|it| it.1.clone())
     }
 }
 
 impl Member {
-    fn new(id: ReplicaId, peer: Peer, limits: &PeerLimits) -> Self {
+    fn new(id: ReplicaId, limits: &PeerLimits) -> Self {
         let pools = Class::ALL.map(|class| {
             let caps = limits.class(class);
             let own = Pool::new(caps.inbound_bytes_max, caps.frame_max);
@@ -406,12 +439,39 @@ impl Member {
         });
         Self {
             id,
-            peer,
+            entries: RwLock::default(),
             traffic: Arc::default(),
             pools,
             clock: Default::default(),
             live: Mutex::default(),
         }
+    }
+
+    /// The place of this key among the member's entries, if it is one of its keys.
+    fn rank(&self, key: &PublicKey) -> Option<usize> {
+        self.entries.read().iter().position(|entry| entry.key == *key)
+    }
+
+    fn has_entry(&self, entry: &Arc<Peer>) -> bool {
+        self.entries.read().iter().any(|present| Arc::ptr_eq(present, entry))
+    }
+
+    /// Replaces the entries, and returns those that are new. A connection whose key is gone is closed.
+    fn set_entries(&self, peers: &[Peer]) -> Vec<Arc<Peer>> {
+        let (mut entries, mut added) = (self.entries.write(), Vec::new());
+        let before = std::mem::take(&mut *entries);
+        for peer in peers {
+            let kept = before.iter().find(|entry| ***entry == *peer).cloned();
+            entries.push(kept.unwrap_or_else(|| {
+                let entry = Arc::new(peer.clone());
+                added.push(Arc::clone(&entry));
+                entry
+            }));
+        }
+        drop(entries);
+        let is_gone = |live: &Live| peers.iter().all(|peer| peer.key != live.key);
+        self.close_if(is_gone, CloseCode::NotAllowed, "this key is no longer a member's");
+        added
     }
 
     /// `None` when there is no connection, which counts as a drop, or when it lacks the feature. The version is checked
@@ -459,13 +519,12 @@ impl Member {
         })
     }
 
-    /// Closes the connection of a replica that is no member any more. Its `Down` comes from the connection's own task,
-    /// and its dialer notices by itself.
-    fn dismiss(&self) {
+    /// Closes the connection if it meets the condition. Its `Down` comes from the connection's own task.
+    fn close_if(&self, condition: impl FnOnce(&Live) -> bool, code: CloseCode, reason: &str) {
         let live = self.live.lock();
-        if let Some(live) = live.as_ref() {
+        if let Some(live) = live.as_ref().filter(|live| condition(live)) {
             live.current.store(false, Ordering::Release);
-            live.connection.close(CloseCode::NotAllowed.code(), b"no longer a member");
+            live.connection.close(code.code(), reason.as_bytes());
         }
     }
 }

@@ -84,7 +84,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
             first_configuration: Arc::new(Configuration::of_genesis(genesis)),
             consent: read(&*storage, Table::Meta, META_CONSENT)?,
             cluster,
-            reader: LedgerHandle::new(storage.clone(), cluster, replica, key, genesis.faults()),
+            reader: LedgerHandle::new(storage.clone(), cluster, replica, key, genesis),
             tip,
             epoch,
             registry,

@@ -5,6 +5,7 @@ use crate::common::membership::Genesis;
 use crate::common::message::CheckpointCertificate;
 use crate::common::types::ReplicaId;
 use crate::execution::ledger::StoredBlock;
+use crate::execution::registry::Registry;
 use crate::execution::state_machine::StateMachine;
 use crate::execution::storage::{
     Durability, Entry, Snapshot, Storage, StorageError, Table, TableReader, Visitor, Write,
@@ -32,6 +33,12 @@ impl<S: Storage, M: StateMachine> Replay<S, M> {
         let key = Arc::new(SecretKey::from_seed([0; 32]));
         let executor = Executor::open(state.clone(), machine, genesis, ReplicaId(0), key)?;
         Ok(Self { executor, state, root: Digest::ZERO })
+    }
+
+    /// The replicas, clients and state of governance after the last block.
+    #[must_use]
+    pub fn registry(&self) -> &Registry {
+        self.executor.registry()
     }
 
     /// The root of the state at the last checkpoint; zeros before the first.

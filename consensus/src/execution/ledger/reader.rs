@@ -7,7 +7,7 @@ use super::{
 };
 use crate::agreement::engine::Committed;
 use crate::agreement::evidence::{Accusation, EvidenceFile};
-use crate::common::membership::Member;
+use crate::common::membership::{Genesis, Member};
 use crate::common::message::{
     Attestation, Batch, BlockHeader, CheckpointCertificate, EpochEnd, unsigned,
 };
@@ -18,6 +18,7 @@ use crate::execution::storage::{Storage, StorageError, Table};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::signature::{Signature, Signed};
+use parking_lot::Mutex;
 use std::sync::Arc;
 
 /// A handle to read a ledger and to vouch for what it holds. Cheap to clone.
@@ -27,6 +28,10 @@ pub struct LedgerHandle<S> {
     replica: ReplicaId,
     key: Arc<SecretKey>,
     faults: Faults,
+    /// Whether the genesis has this replica with this key.
+    is_of_genesis: bool,
+    /// The epoch that was last attested, and whether this replica votes in it with this key.
+    attested: Arc<Mutex<Option<(Epoch, bool)>>>,
     pub(super) last_answers: Arc<LastAnswers>,
 }
 
@@ -38,6 +43,8 @@ impl<S> Clone for LedgerHandle<S> {
             replica: self.replica,
             key: self.key.clone(),
             faults: self.faults,
+            is_of_genesis: self.is_of_genesis,
+            attested: self.attested.clone(),
             last_answers: self.last_answers.clone(),
         }
     }
@@ -50,9 +57,12 @@ impl<S: Storage> LedgerHandle<S> {
         cluster: Digest,
         replica: ReplicaId,
         key: Arc<SecretKey>,
-        faults: Faults,
+        genesis: &Genesis,
     ) -> Self {
-        Self { storage, cluster, replica, key, faults, last_answers: Arc::default() }
+        let is_of_genesis =
+            genesis.membership.member(replica).is_some_and(|it| it.key == key.public());
+        let (faults, attested, last_answers) = (genesis.faults(), Arc::default(), Arc::default());
+        Self { storage, cluster, replica, key, faults, is_of_genesis, attested, last_answers }
     }
 
     /// The kind of faults that the cluster tolerates.
@@ -98,10 +108,11 @@ impl<S: Storage> LedgerHandle<S> {
     }
 
     /// This replica's attestation of the block with this header, whose hash is `hash`. Signing is deterministic, so
-    /// that two attestations of one block are equal. It is unsigned if the cluster tolerates crashes only.
+    /// that two attestations of one block are equal. It is unsigned if the cluster tolerates crashes only, or if this
+    /// key has no vote in the block's epoch: a signature would prove nothing there.
     #[must_use]
     pub(crate) fn attest(&self, header: &BlockHeader, hash: Digest) -> (ReplicaId, Signature) {
-        if !self.faults.replicas_may_lie() {
+        if !self.faults.replicas_may_lie() || !self.has_key_of(header.epoch) {
             return self.unsigned_attestation();
         }
         let BlockHeader { epoch, height, .. } = *header;
@@ -112,6 +123,18 @@ impl<S: Storage> LedgerHandle<S> {
     /// Whether this replica is among these members with the key that it has now.
     pub(crate) fn is_among(&self, members: &[Member]) -> bool {
         members.iter().any(|member| member.id == self.replica && member.key == self.key.public())
+    }
+
+    /// Whether this replica votes in the epoch with this key. If the end of the epoch before cannot be read, it is assumed.
+    fn has_key_of(&self, epoch: Epoch) -> bool {
+        let Some(before) = epoch.0.checked_sub(1) else { return self.is_of_genesis };
+        let mut attested = self.attested.lock();
+        if attested.is_none_or(|(known, _)| known != epoch) {
+            let ends = self.epoch_ends(before, 1).unwrap_or_default();
+            let members = ends.first().map(|end| &end.next).filter(|next| next.epoch == epoch);
+            *attested = members.map(|next| (epoch, self.is_among(&next.members)));
+        }
+        attested.is_none_or(|(_, votes)| votes)
     }
 
     /// An attestation without a signature, for connections that authenticate this replica already.

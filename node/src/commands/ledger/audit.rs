@@ -4,15 +4,17 @@
 //! and has to be the same: so its readable fields say what the bytes say. Finally the block is executed.
 
 use super::block::{Block, EXPORT_VERSION};
+use super::decisions::Decisions;
 use super::{Output, print, scratch};
 use crate::commands::CommandError;
 use crate::storage::{RocksStorage, SharedResources};
 use conclave_config::{CommitCertificateText, ExitCode, Protocol, genesis};
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::message::{
-    Batch, BlockHeader, Change, CheckpointCertificate, Rejoin, SignedRequest,
+    Batch, BlockHeader, Change, CheckpointCertificate, Configure, Rejoin, SignedRequest,
 };
 use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, Timestamp};
+use conclave_consensus::common::version::Switch;
 use conclave_consensus::execution::executor::Replay;
 use conclave_consensus::execution::kv::KeyValueStore;
 use conclave_consensus::execution::ledger::{BlockResult, Chain, StoredBlock};
@@ -52,6 +54,7 @@ pub(super) fn run(
         replay,
         keys: KeyCache::default(),
         height: Sequence(0),
+        decisions: Decisions::default(),
     };
     let mut bad = None;
     while bad.is_none() {
@@ -68,7 +71,7 @@ pub(super) fn run(
     }
     let certified = audit.chain.certified().map_or(0, |checkpoint| checkpoint.height.0);
     let root = audit.replay.state_root();
-    let facts = vec![
+    let mut facts = vec![
         ("height", json!(audit.height.0)),
         ("ok", json!(bad.is_none())),
         ("first_bad_height", json!(bad.as_ref().map(|_| audit.height.next().0))),
@@ -77,7 +80,14 @@ pub(super) fn run(
         ("hash", json!(audit.chain.hash().to_string())),
         ("state_root", json!((root != Digest::ZERO).then_some(root))),
     ];
+    let decisions = &audit.decisions.list;
+    if output == Output::Json {
+        facts.push(("decisions", json!(decisions)));
+    }
     print(out, output, facts)?;
+    if output != Output::Json {
+        decisions.iter().try_for_each(|decision| writeln!(out, "{decision}"))?;
+    }
     Ok(if bad.is_none() { ExitCode::Ok } else { ExitCode::Error })
 }
 
@@ -93,6 +103,7 @@ struct Audit<'a> {
     keys: KeyCache,
     /// The height of the last block that was found right.
     height: Sequence,
+    decisions: Decisions,
 }
 
 impl Audit<'_> {
@@ -112,10 +123,12 @@ impl Audit<'_> {
             Ok(block) => block,
             Err(reason) => return Ok(Some(reason)),
         };
+        self.decisions.before(&block, self.replay.registry());
         let differs =
             self.replay.execute(&block, certificate.as_ref()).map_err(scratch::refused)?;
         if differs.is_none() {
             self.height = block.header.height;
+            self.decisions.after(&block, self.replay.registry());
         }
         Ok(differs)
     }
@@ -150,7 +163,7 @@ impl Audit<'_> {
             results.push(BlockResult { request: signed.digest(), outcome });
             requests.push(Arc::new(signed));
         }
-        let change = line.change.as_ref().map(ChangeText::change);
+        let change = line.change.clone().map(ChangeText::change);
         let batch = Batch::new(line.batch_timestamp_ms, line.checkpoint, change, requests);
         let header = line.header();
         let certificate = line.commit_certificate.encode();
@@ -206,18 +219,23 @@ impl Line {
     }
 }
 
-#[derive(Deserialize)]
-struct ChangeText {
-    rejoin: ReplicaId,
-    nonce: Digest,
-    epoch: Epoch,
-    signature: Signature,
+#[derive(Clone, Deserialize)]
+#[serde(untagged)]
+enum ChangeText {
+    Rejoin { rejoin: ReplicaId, nonce: Digest, epoch: Epoch, signature: Signature },
+    Version { switch: Switch },
+    Configure { configure: Configure },
 }
 
 impl ChangeText {
-    fn change(&self) -> Change {
-        let value = Rejoin { epoch: self.epoch, replica: self.rejoin, nonce: self.nonce };
-        Change::Rejoin(Signed { value, signature: self.signature })
+    fn change(self) -> Change {
+        match self {
+            Self::Rejoin { rejoin: replica, nonce, epoch, signature } => {
+                Change::Rejoin(Signed { value: Rejoin { epoch, replica, nonce }, signature })
+            }
+            Self::Version { switch } => Change::Version(switch),
+            Self::Configure { configure } => Change::Configure(configure),
+        }
     }
 }
 

@@ -1,7 +1,7 @@
 //! `ledger show` and `ledger export`: blocks in a form to be read and processed.
 
 use super::extended::Ledger;
-use super::{Home, Output, height, print, unreadable};
+use super::{Home, Output, governance, height, print, unreadable};
 use crate::commands::CommandError;
 use conclave_config::{CommitCertificateText, ExitCode, Protocol, date};
 use conclave_consensus::common::message::{
@@ -54,6 +54,8 @@ pub(super) fn show(
     let stored = block.stored.as_ref();
     facts.push(("requests", json!(stored.map(|block| block.batch.requests.len()))));
     facts.push(("certificate_bytes", json!(block.certificate_bytes())));
+    let changed = stored.and_then(|block| block.batch.change.as_ref());
+    facts.extend(changed.map(|it| ("change", change(it))));
     print(out, output, facts)?;
     for (index, request) in block.requests().enumerate() {
         writeln!(out, "request {index}: {request}")?;
@@ -276,6 +278,9 @@ fn request((signed, result): (&Arc<SignedRequest>, &BlockResult)) -> Value {
     value["client"] = json!(request.client.to_string());
     value["digest"] = json!(signed.digest().to_string());
     value["outcome"] = outcome(&result.outcome);
+    if let Some((operation, reply)) = governance::executed(signed, result) {
+        (value["transaction"], value["outcome"]) = governance::json(&operation, &reply);
+    }
     value["signed_base64"] = json!(BASE64.encode(signed.bytes()));
     value["signature"] = json!(signed.signature());
     value["result_base64"] = json!(BASE64.encode(&result.outcome));

@@ -7,6 +7,7 @@ use crate::storage::{Kind, Layered, RocksStorage};
 use conclave_config::ExitCode;
 use conclave_consensus::agreement::journaled::{Journaled, JournaledBatch, Standing, candidates};
 use conclave_consensus::common::message::LedgerTip;
+use conclave_consensus::common::roster::Roster;
 use conclave_consensus::common::types::{ReplicaId, Sequence};
 use conclave_consensus::execution::executor::Executor;
 use conclave_consensus::execution::kv::KeyValueStore;
@@ -47,6 +48,11 @@ impl<'a> Extension<'a> {
     /// The last executed height.
     pub(in crate::commands) fn height(&self) -> Sequence {
         self.executor.height()
+    }
+
+    /// The voters and the pending changes after the last executed block.
+    pub(in crate::commands) fn roster(&self) -> Roster {
+        self.executor.roster()
     }
 
     /// Takes the batches to execute from these journals.

@@ -3,8 +3,10 @@
 
 mod audit;
 mod block;
+mod decisions;
 mod diff;
 mod extended;
+mod governance;
 mod scratch;
 mod verify;
 

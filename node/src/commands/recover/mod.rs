@@ -2,7 +2,8 @@
 //!
 //! It begins with the highest ledger that verifies, and executes in memory what the journals hold beyond it: first what
 //! is known to be decided, then what may have been. Clients were told of a write only after a quorum had journaled it.
-//! So if the intact journals include one of each quorum, no acknowledged write is missing from the result. No file of a
+//! So if the intact journals include one of each quorum of the last voters,
+//! no acknowledged write is missing from the result. No file of a
 //! home is changed.
 
 mod report;
@@ -81,7 +82,8 @@ pub fn run(args: RecoverArgs, out: &mut impl Write) -> Result<(), CommandError> 
     };
     let report = Report {
         survivors: &survivors,
-        quorums: genesis.faults().of(genesis.membership.members.len()),
+        roster: extension.roster(),
+        faults: genesis.faults(),
         base: (base_replica, tip.height),
         decided,
         height: extension.height(),

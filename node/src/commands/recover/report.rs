@@ -1,7 +1,8 @@
 //! What a recovery found, what is certain about its result, and what the operators do next.
 
 use super::survivor::Survivor;
-use conclave_consensus::common::quorum::Quorums;
+use conclave_consensus::common::quorum::{Faults, Quorums};
+use conclave_consensus::common::roster::Roster;
 use conclave_consensus::common::types::{ReplicaId, Sequence};
 use serde_json::{Value, json};
 use std::io::{self, Write};
@@ -10,7 +11,9 @@ use std::path::Path;
 /// The findings of one recovery.
 pub(super) struct Report<'a> {
     pub(super) survivors: &'a [Survivor<'a>],
-    pub(super) quorums: Quorums,
+    /// The roster at the end of the result.
+    pub(super) roster: Roster,
+    pub(super) faults: Faults,
     /// The replica whose ledger was used, and its height.
     pub(super) base: (ReplicaId, Sequence),
     /// The result's blocks up to here are known to be decided.
@@ -46,7 +49,7 @@ impl Report<'_> {
             None => writeln!(out, "Certain: the result has every write that was acknowledged.")?,
             Some(doubt) => writeln!(out, "Acknowledged writes may be missing: {doubt}.")?,
         }
-        if self.intact_journals() >= self.quorums.quorum() {
+        if self.intact_journals() >= self.quorums().quorum() {
             writeln!(
                 out,
                 "A quorum of journals is intact, so the old cluster may still start: try that first."
@@ -76,7 +79,7 @@ impl Report<'_> {
             "possibly_decided_requests": self.undecided_requests,
             "left_out_height": self.left_out.map(|height| height.0),
             "intact_journals": self.intact_journals(),
-            "journals_needed": self.quorums.blocking(),
+            "journals_needed": self.journals_needed(),
             "complete": self.doubt().is_none(),
             "reason": self.doubt(),
             "keys": self.keys,
@@ -133,15 +136,29 @@ impl Report<'_> {
         )
     }
 
+    fn quorums(&self) -> Quorums {
+        self.faults.of(self.roster.configuration.members.len())
+    }
+
+    /// The number of journals among which each quorum has one. With crash faults a pending change is decided by a majority
+    /// of the next voters, which is only sure to meet each majority of the present ones.
+    fn journals_needed(&self) -> usize {
+        let may_change = !self.faults.replicas_may_lie() && !self.roster.pending.is_empty();
+        if may_change { self.quorums().quorum() } else { self.quorums().blocking() }
+    }
+
+    /// The intact journals of the last voters. Those of learners and former members rule out no loss.
     fn intact_journals(&self) -> usize {
-        self.survivors.iter().filter(|survivor| survivor.journal_fault.is_none()).count()
+        let votes = |id| self.roster.configuration.members.iter().any(|member| member.id == id);
+        let intact = self.survivors.iter().filter(|survivor| survivor.journal_fault.is_none());
+        intact.filter(|survivor| votes(survivor.home.replica)).count()
     }
 
     /// Why the result may lack a write that was acknowledged.
     fn doubt(&self) -> Option<String> {
         let reached = |survivor: &Survivor<'_>| survivor.height.max(survivor.decided_through);
         let furthest = self.survivors.iter().max_by_key(|survivor| reached(survivor));
-        let (intact, needed) = (self.intact_journals(), self.quorums.blocking());
+        let (intact, needed) = (self.intact_journals(), self.journals_needed());
         if self.decided_only && self.left_out.is_some() {
             Some("--decided-only leaves out blocks that may have been decided".to_owned())
         } else if let Some(survivor) = furthest.filter(|survivor| reached(survivor) > self.height) {
@@ -160,7 +177,7 @@ impl Report<'_> {
             Some(format!(
                 "ruling that out takes intact journals of {needed} of the {} replicas, and these homes have {intact}; \
                  add other homes if there are any, and ask the clients for their last writes",
-                self.quorums.n()
+                self.quorums().n()
             ))
         } else {
             None

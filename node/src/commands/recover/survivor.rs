@@ -4,6 +4,7 @@ use crate::commands::CommandError;
 use crate::commands::ledger::{Home, fault_of, height, unreadable};
 use crate::journal::{Inspected, JournalError, Records};
 use crate::storage::{OpenError, RocksStorage};
+use conclave_config::members_file::MembersFile;
 use conclave_consensus::agreement::journaled::Journaled;
 use conclave_consensus::common::message::LedgerTip;
 use conclave_consensus::common::types::Sequence;
@@ -47,7 +48,7 @@ impl<'a> Survivor<'a> {
         match home.salvaged_ledger() {
             Ok(ledger) => {
                 survivor.examine_ledger(&ledger)?;
-                recorded = recorded_by(home, &ledger);
+                recorded = recorded_by(path, home, &ledger);
             }
             Err(CommandError::Open(error)) => survivor.ledger_fault = Some(loss(error)?),
             Err(error) => return Err(error),
@@ -88,9 +89,12 @@ impl<'a> Survivor<'a> {
 }
 
 /// The last write of this home's journal that the ledger knows of. A copy of another replica's ledger knows of none.
-fn recorded_by(home: &Home, ledger: &RocksStorage) -> u64 {
-    let member = home.genesis.membership.members.iter().find(|member| member.id == home.replica);
-    let is_own = member.is_some_and(|it| ledger.is_copied(&it.key).is_ok_and(|copied| !copied));
+fn recorded_by(path: &Path, home: &Home, ledger: &RocksStorage) -> u64 {
+    let file = MembersFile::of_home(path, &home.genesis).unwrap_or_default();
+    let later = file.links.iter().flat_map(|link| &link.members);
+    let mut own =
+        home.genesis.membership.members.iter().chain(later).filter(|it| it.id == home.replica);
+    let is_own = own.any(|it| ledger.is_copied(&it.key).is_ok_and(|copied| !copied));
     if is_own { ledger.recorded_journal_number().unwrap_or(0) } else { 0 }
 }
 

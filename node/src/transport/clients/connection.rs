@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use conclave_crypto::framing::{CloseCode, Hello};
 use conclave_crypto::versions::WireProtocol;
@@ -75,6 +76,10 @@ async fn admit(shared: &Arc<Shared>, connection: &Connection) -> Result<Admitted
     let slot = shared
         .admit_key(client, connection)
         .map_err(|reason| End::Fault(CloseCode::Quota, reason))?;
+    // Asked again only now: a revocation either finds this connection and closes it, or shows here.
+    if !(shared.allowed)(&client) {
+        return Err(End::Fault(CloseCode::NotAllowed, "no longer registered".to_owned()));
+    }
     let (mut replies, mut requests) = connection.accept_bi().await.map_err(|_| End::Closed)?;
     let hello = read_first_frame(&mut requests).await?;
     // A client that was away while this address changed hands names no replica, and asks for the ends of epochs.
@@ -91,7 +96,7 @@ async fn admit(shared: &Arc<Shared>, connection: &Connection) -> Result<Admitted
 /// Why a handshake failed, and what to do about it.
 fn describe_failure(error: &ConnectionError) -> String {
     match TlsRefusal::of(error) {
-        Some(TlsRefusal::OtherKey) => "its key is not registered in the genesis".to_owned(),
+        Some(TlsRefusal::OtherKey) => "its key is not registered".to_owned(),
         Some(TlsRefusal::OwnKey) => {
             "it expects another replica's key here: its genesis is another cluster's, or its \
              `client_address` of this replica leads to another one"
@@ -174,7 +179,7 @@ async fn read(
 ) -> End {
     let mut reader = FrameReader::new(
         requests,
-        shared.limits.frame_max,
+        shared.frame_max.load(Ordering::Relaxed),
         shared.limits.frame_time,
         pools,
         &shared.traffic,

@@ -6,6 +6,7 @@
 
 use parking_lot::Mutex;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant, SystemTime};
 
 use bytes::Bytes;
@@ -64,7 +65,7 @@ pub(super) async fn compare(mesh: Arc<Mesh>, member: Arc<Member>, connection: Co
                 // This fails if the peer's release accepts no datagrams.
                 let _ = connection.send_datagram(Bytes::copy_from_slice(&time));
                 let ahead_ms = member.clock.get().unwrap_or(0);
-                let is_apart = ahead_ms.unsigned_abs() > mesh.limits.clock_window_ms;
+                let is_apart = ahead_ms.unsigned_abs() > mesh.clock_window_ms.load(Ordering::Relaxed);
                 if is_apart && !was_apart && mesh.warnings.pass().is_some() {
                     tracing::warn!(
                         peer = %member.id, ahead_ms,

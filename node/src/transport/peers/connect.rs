@@ -7,15 +7,14 @@ use std::time::{Duration, Instant};
 use conclave_config::dial::{ATTEMPT_DELAY, Host, connect_first, in_turn};
 use conclave_crypto::framing::CloseCode;
 use conclave_crypto::versions::WireProtocol;
-use conclave_crypto::{TlsRefusal, tls};
+use conclave_crypto::{PublicKey, TlsRefusal, tls};
 use quinn::{Connection, ConnectionError, RecvStream, SendStream, VarInt};
 use rand::RngExt as _;
 use tokio::time::{sleep, timeout};
 
 use super::super::admission::HalfOpenSlot;
 use super::super::inbound::{End, read_hello, write_hello};
-use super::connection;
-use super::{Class, Member, Mesh};
+use super::{Class, Member, Mesh, Peer, connection, members_file};
 
 /// A connection that lasted this long was a good one: the next dial starts from the shortest pause.
 const GOOD: Duration = Duration::from_secs(2);
@@ -53,7 +52,9 @@ async fn serve(mesh: Arc<Mesh>, incoming: quinn::Incoming, slot: HalfOpenSlot) {
         }
     };
     match greeted {
-        Ok(Ok((connection, Ok((member, send, receive))))) => {
+        // The slot is held meanwhile, which bounds these tasks.
+        Ok(Ok((connection, Ok(None)))) => members_file::serve(&mesh, &connection).await,
+        Ok(Ok((connection, Ok(Some((member, send, receive)))))) => {
             slot.complete();
             connection::run(&mesh, &member, connection, send, receive).await;
         }
@@ -67,23 +68,42 @@ async fn serve(mesh: Arc<Mesh>, incoming: quinn::Incoming, slot: HalfOpenSlot) {
     }
 }
 
-/// The accepting side of the hello.
+/// The accepting side of the hello. `None` if the peer only asks for the members file.
 async fn admit(
     mesh: &Mesh,
     connection: &Connection,
-) -> Result<(Arc<Member>, SendStream, RecvStream), End> {
+) -> Result<Option<(Arc<Member>, SendStream, RecvStream)>, End> {
     let key = tls::peer_key(connection);
     let member = key.and_then(|key| mesh.member_with(&key)).ok_or_else(|| {
         // The membership has changed since TLS asked for it.
         End::Fault(CloseCode::NotAllowed, "the key does not belong to a member".to_owned())
     })?;
+    check_version(mesh, connection)?;
+    let (tag, stream) = first_stream(connection).await?;
+    if tag == members_file::TAG {
+        return Ok(None);
+    }
     if member.id >= mesh.id {
         let reason = format!("replica {} waits to be dialled by {}", member.id, mesh.id);
         return Err(End::Fault(CloseCode::Identity, reason));
     }
-    let receive = receive_hello(mesh, &member, connection).await?;
+    let receive = receive_hello(mesh, &member, tag, stream).await?;
     let send = send_hello(mesh, &member, connection).await?;
-    Ok((member, send, receive))
+    Ok(Some((member, send, receive)))
+}
+
+/// Refuses a connection that lacks a required feature. Before the hello every release logs the reason as a warning.
+fn check_version(mesh: &Mesh, connection: &Connection) -> Result<(), End> {
+    let refusal = mesh.refusal(WireProtocol::Peer.version(connection));
+    refusal.map_or(Ok(()), |reason| Err(End::Fault(CloseCode::Version, reason)))
+}
+
+/// Takes the other side's first stream, and reads its first byte.
+async fn first_stream(connection: &Connection) -> Result<(u8, RecvStream), End> {
+    let mut stream = connection.accept_uni().await.map_err(|_| End::Closed)?;
+    let mut tag = [0];
+    stream.read_exact(&mut tag).await?;
+    Ok((tag[0], stream))
 }
 
 /// Opens the stream for votes with this side's hello.
@@ -99,16 +119,14 @@ async fn send_hello(
     Ok(stream)
 }
 
-/// Takes the other side's stream for votes and checks its hello.
+/// Checks that the other side's first stream is the one for votes, and reads its hello.
 async fn receive_hello(
     mesh: &Mesh,
     member: &Member,
-    connection: &Connection,
+    tag: u8,
+    mut stream: RecvStream,
 ) -> Result<RecvStream, End> {
-    let mut stream = connection.accept_uni().await.map_err(|_| End::Closed)?;
-    let mut tag = [0];
-    stream.read_exact(&mut tag).await?;
-    if Class::from_tag(tag[0]) != Some(Class::Vote) {
+    if Class::from_tag(tag) != Some(Class::Vote) {
         let reason = "the first stream is not the one for votes".to_owned();
         return Err(End::Fault(CloseCode::Malformed, reason));
     }
@@ -149,7 +167,7 @@ pub(super) fn closed_because(connection: &Connection) -> String {
 fn describe_failure(error: &ConnectionError) -> String {
     let told = match TlsRefusal::of(error) {
         Some(TlsRefusal::OwnKey) => {
-            "it does not accept this replica's key: compare the genesis files of both"
+            "it does not accept this replica's key: compare the genesis files of both, and see `conclave members --current`"
         }
         Some(TlsRefusal::OtherKey) => {
             "it does not have the key that the genesis names: another replica or another cluster is at \
@@ -165,9 +183,9 @@ fn describe_failure(error: &ConnectionError) -> String {
 }
 
 /// Makes the addresses of a member that dials this replica known to the gate, before it dials.
-pub(super) async fn preadmit_member(mesh: Arc<Mesh>, member: Arc<Member>) {
+pub(super) async fn preadmit_member(mesh: Arc<Mesh>, entry: Arc<Peer>) {
     let mut stopping = mesh.stop.subscribe();
-    let mut host = Host::new(&member.peer.address, Arc::clone(&mesh.resolver));
+    let mut host = Host::new(&entry.address, Arc::clone(&mesh.resolver));
     let found = tokio::select! {
         found = host.addresses(std::future::pending()) => found,
         _ = stopping.wait_for(|stop| *stop) => return,
@@ -178,18 +196,28 @@ pub(super) async fn preadmit_member(mesh: Arc<Mesh>, member: Arc<Member>) {
     }
 }
 
-/// Dials one peer for as long as both are members and the mesh runs.
-pub(super) async fn dial(mesh: Arc<Mesh>, member: Arc<Member>) {
+/// Dials one entry of a peer, for as long as the peer has it and the mesh runs.
+pub(super) async fn dial(mesh: Arc<Mesh>, member: Arc<Member>, entry: Arc<Peer>) {
     let mut stopping = mesh.stop.subscribe();
     let mut pause = mesh.limits.backoff_min;
     let mut reported = None;
-    let mut host = Host::new(&member.peer.address, Arc::clone(&mesh.resolver));
-    while mesh.is_member(&member) {
+    let mut host = Host::new(&entry.address, Arc::clone(&mesh.resolver));
+    while member.has_entry(&entry) {
+        // Another entry of the peer may be connected.
+        let is_up = member.is_up();
         let dialled = tokio::select! {
-            dialled = call(&mesh, &member, &mut host) => dialled,
+            dialled = call(&mesh, &member, entry.key, &mut host), if !is_up => dialled,
+            () = sleep(mesh.limits.backoff_min), if is_up => {
+                pause = mesh.limits.backoff_min;
+                continue;
+            }
             _ = stopping.wait_for(|stop| *stop) => return,
         };
         let reason = match dialled {
+            Ok((connection, ..)) if member.is_up() => {
+                connection.close(CloseCode::Superseded.code(), b"another connection came first");
+                None
+            }
             Ok((connection, send, receive)) => {
                 reported = None;
                 let since = Instant::now();
@@ -203,10 +231,11 @@ pub(super) async fn dial(mesh: Arc<Mesh>, member: Arc<Member>) {
             Err(reason) => Some(reason),
         };
         if let Some(reason) = reason
+            && !member.is_up()
             && reported.as_ref() != Some(&reason)
         {
             // A peer that is down stays silent in the log until something about it changes.
-            tracing::warn!(peer = %member.id, address = %member.peer.address, reason, "cannot reach a peer");
+            tracing::warn!(peer = %member.id, address = %entry.address, reason, "cannot reach a peer");
             reported = Some(reason);
         }
         let jittered = pause.mul_f64(rand::rng().random_range(0.5..1.0));
@@ -222,24 +251,18 @@ pub(super) async fn dial(mesh: Arc<Mesh>, member: Arc<Member>) {
 async fn call(
     mesh: &Arc<Mesh>,
     member: &Arc<Member>,
+    key: PublicKey,
     host: &mut Host,
 ) -> Result<(Connection, SendStream, RecvStream), String> {
-    let most = mesh.limits.hello_time;
-    let found = timeout(most, host.addresses(sleep(ATTEMPT_DELAY)))
-        .await
-        .map_err(|_| "no name server responds".to_owned())?
-        .map_err(|error| format!("its host is not found: {error}"))?;
-    let addresses = in_turn(&found, Some(mesh.endpoint.address.ip()));
-    let connect = |address| connect(mesh, member, address);
-    let connection = connect_first(addresses, connect, || sleep(ATTEMPT_DELAY))
-        .await
-        .map_err(|reasons| told_once(&reasons))?;
+    let config = tls::client_config(&mesh.key, key, WireProtocol::Peer);
+    let connection = reach(mesh, host, config.map_err(|error| error.to_string())?).await?;
     let greeted = async {
+        check_version(mesh, &connection)?;
         let send = send_hello(mesh, member, &connection).await?;
-        let receive = receive_hello(mesh, member, &connection).await?;
-        Ok((send, receive))
+        let (tag, stream) = first_stream(&connection).await?;
+        Ok((send, receive_hello(mesh, member, tag, stream).await?))
     };
-    match timeout(most, greeted).await {
+    match timeout(mesh.limits.hello_time, greeted).await {
         Ok(Ok((send, receive))) => Ok((connection, send, receive)),
         Ok(Err(End::Fault(code, reason))) => {
             connection.close(code.code(), reason.as_bytes());
@@ -255,16 +278,29 @@ async fn call(
     }
 }
 
-/// A connection to one address of a member, before any hello.
+/// Looks a host up and connects to one of its addresses, without a hello.
+pub(super) async fn reach(
+    mesh: &Arc<Mesh>,
+    host: &mut Host,
+    mut config: quinn::ClientConfig,
+) -> Result<Connection, String> {
+    let found = timeout(mesh.limits.hello_time, host.addresses(sleep(ATTEMPT_DELAY)))
+        .await
+        .map_err(|_| "no name server responds".to_owned())?
+        .map_err(|error| format!("its host is not found: {error}"))?;
+    let addresses = in_turn(&found, Some(mesh.endpoint.address.ip()));
+    config.transport_config(mesh.limits.transport.config());
+    let connect = |address| connect(mesh, config.clone(), address);
+    let connected = connect_first(addresses, connect, || sleep(ATTEMPT_DELAY)).await;
+    connected.map_err(|reasons| told_once(&reasons))
+}
+
 async fn connect(
     mesh: &Arc<Mesh>,
-    member: &Arc<Member>,
+    config: quinn::ClientConfig,
     address: SocketAddr,
 ) -> Result<Connection, String> {
     let endpoint = mesh.dialling.endpoint(&mesh.thread, address)?;
-    let mut config = tls::client_config(&mesh.key, member.peer.key, WireProtocol::Peer)
-        .map_err(|error| error.to_string())?;
-    config.transport_config(mesh.limits.transport.config());
     let connecting = endpoint
         .connect_with(config, address, tls::SERVER_NAME)
         .map_err(|error| error.to_string())?;

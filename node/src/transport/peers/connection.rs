@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use conclave_crypto::framing::CloseCode;
 use conclave_crypto::versions::WireProtocol;
+use conclave_crypto::{PublicKey, tls};
 use quinn::{Connection, RecvStream, SendStream};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -41,9 +42,9 @@ pub(super) async fn run(
         return log_failed_handshake(mesh, connection.remote_address(), &reason);
     };
     streams.insert(0, votes_out);
-    let Some(up) = LiveConnection::new(mesh, member, &connection) else {
-        connection.close(CloseCode::NotAllowed.code(), b"no longer a member");
-        return;
+    let up = match LiveConnection::new(mesh, member, &connection) {
+        Ok(up) => up,
+        Err((code, reason)) => return connection.close(code.code(), reason.as_bytes()),
     };
     let mut tasks = JoinSet::new();
     for (lane, stream) in up.lanes.clone().into_iter().zip(streams) {
@@ -146,12 +147,13 @@ const BULK_TIMEOUT_FACTOR: u32 = 360;
 struct Inbound {
     mesh: Arc<Mesh>,
     member: Arc<Member>,
+    key: PublicKey,
     current: Arc<AtomicBool>,
 }
 
 /// Delivers the frames of one stream to the sink.
 async fn read(inbound: Inbound, class: Class, stream: RecvStream) -> Outcome {
-    let Inbound { mesh, member, current } = inbound;
+    let Inbound { mesh, member, key, current } = inbound;
     let timeout_factor = match class {
         Class::Vote | Class::Body => 1,
         Class::Bulk => BULK_TIMEOUT_FACTOR,
@@ -164,7 +166,7 @@ async fn read(inbound: Inbound, class: Class, stream: RecvStream) -> Outcome {
         &member.traffic,
     );
     loop {
-        mesh.abuse_budget.regained(&member.peer.key).await;
+        mesh.abuse_budget.regained(&key).await;
         match reader.next().await {
             Ok(delivery) if current.load(Ordering::Acquire) => {
                 (mesh.sink)(PeerEvent::Frames { from: member.id, class, delivery });
@@ -181,18 +183,31 @@ struct LiveConnection<'a> {
     mesh: &'a Arc<Mesh>,
     member: &'a Arc<Member>,
     connection: Connection,
+    key: PublicKey,
     generation: u64,
     lanes: [Arc<Lane>; 3],
     current: Arc<AtomicBool>,
 }
 
 impl<'a> LiveConnection<'a> {
-    /// Puts the connection in the place of an older one. `None` when the peer is no member any more.
-    fn new(mesh: &'a Arc<Mesh>, member: &'a Arc<Member>, connection: &Connection) -> Option<Self> {
+    /// Puts the connection in the place of an older one. Otherwise returns the code and the reason with which to close it.
+    fn new(
+        mesh: &'a Arc<Mesh>,
+        member: &'a Arc<Member>,
+        connection: &Connection,
+    ) -> Result<Self, (CloseCode, String)> {
+        let dismissed = || (CloseCode::NotAllowed, "no longer a member".to_owned());
+        let key = tls::peer_key(connection).ok_or_else(dismissed)?;
+        // Otherwise the thief of a key that is being retired could keep cutting the replica off.
+        let present = member.live.lock().as_ref().and_then(|live| member.rank(&live.key));
+        if present.zip(member.rank(&key)).is_some_and(|(present, new)| present < new) {
+            return Err((CloseCode::Superseded, "it is connected with another key".to_owned()));
+        }
         let up = Self {
             mesh,
             member,
             connection: connection.clone(),
+            key,
             generation: mesh.generations.fetch_add(1, Ordering::Relaxed),
             lanes: member.lanes(mesh),
             current: Arc::new(AtomicBool::new(true)),
@@ -201,6 +216,7 @@ impl<'a> LiveConnection<'a> {
             (connection.remote_address(), WireProtocol::Peer.version(connection));
         let live = Live {
             version,
+            key,
             generation: up.generation,
             connection: up.connection.clone(),
             lanes: up.lanes.clone(),
@@ -217,13 +233,15 @@ impl<'a> LiveConnection<'a> {
         tracing::info!(peer = %member.id, %address, %version, "a peer is up");
         (mesh.sink)(PeerEvent::Up(member.id));
         // Asked only now: a removal of the member either finds this connection and closes it, or shows in this answer.
-        mesh.is_member(member).then_some(up)
+        member.rank(&key).ok_or_else(dismissed)?;
+        mesh.refusal(version).map_or(Ok(up), |reason| Err((CloseCode::Version, reason)))
     }
 
     fn inbound(&self) -> Inbound {
         Inbound {
             mesh: Arc::clone(self.mesh),
             member: Arc::clone(self.member),
+            key: self.key,
             current: Arc::clone(&self.current),
         }
     }

@@ -1,0 +1,119 @@
+//! `conclave-node consent`: an operator lets the cluster switch to a version, and names the replica's owner.
+
+use super::CommandError;
+use conclave_config::consent_file::ConsentFile;
+use conclave_config::members_file::MembersFile;
+use conclave_config::node_config::NodeHome;
+use conclave_config::owner_file::{self, OwnerFile};
+use conclave_config::terminal::for_terminal;
+use conclave_config::{ExitCode, join_file, shell_word};
+use conclave_consensus::common::membership::Role;
+use conclave_consensus::common::types::ReplicaId;
+use conclave_consensus::common::version::{ClusterVersion, LeftBehind};
+use std::collections::BTreeSet;
+use std::io::Write;
+use std::path::PathBuf;
+
+/// Consents, for good, that the cluster switches to a version. The node may be running.
+#[derive(Clone, Debug, clap::Args)]
+pub struct ConsentArgs {
+    /// The version of the cluster.
+    version: u32,
+    /// The replica's home.
+    #[arg(long, env = "CONCLAVE_HOME", value_name = "DIR")]
+    home: PathBuf,
+    /// Replicas without whose consent the cluster may switch. They halt until their operators consent too.
+    #[arg(long, value_delimiter = ',', value_name = "ID,…")]
+    leave_behind: Vec<u16>,
+    /// The join file of the key that votes for this replica [default: a new key in HOME/owner].
+    #[arg(long, value_name = "FILE")]
+    owner: Option<PathBuf>,
+}
+
+/// Writes the consent and the owner into the home, and says what follows from them.
+///
+/// # Errors
+/// When the version, an id or the owner is invalid, or the home cannot be read or written.
+pub fn run(args: ConsentArgs) -> Result<(), CommandError> {
+    let home = NodeHome::load(&args.home)?;
+    let consent = checked(&args, &home)?;
+    let had_owner = OwnerFile::of_home(&args.home)?.is_some();
+    let owner = match &args.owner {
+        Some(file) => OwnerFile::name(&args.home, &home.member, join_file::load(file)?)?,
+        None => OwnerFile::ensure(&args.home, &home.genesis, &home.member)?,
+    };
+    let ConsentFile { version, leaves_behind } = consent.give(&args.home)?;
+    let mut out = std::io::stdout().lock();
+    let waits = match leaves_behind {
+        LeftBehind::Anybody => "a quorum has consented".to_owned(),
+        LeftBehind::Named(ids) if ids.is_empty() => "all replicas have consented".to_owned(),
+        LeftBehind::Named(ids) => {
+            let ids: Vec<String> = ids.iter().map(ToString::to_string).collect();
+            format!("all replicas but {} have consented", ids.join(", "))
+        }
+    };
+    let replica = home.member.id;
+    writeln!(
+        out,
+        "replica {replica} consents to version {version}, and the cluster switches once {waits}"
+    )?;
+    writeln!(out, "the consent is final: earlier releases can no longer run this replica")?;
+    writeln!(out, "its owner is the key {}", owner.owner.value.key)?;
+    if args.owner.is_none() && !had_owner {
+        let directory = shell_word(&args.home.join(owner_file::HOME_NAME));
+        writeln!(
+            out,
+            "move the owner's home {directory} to another machine: it casts this replica's votes"
+        )?;
+    } else if args.owner.is_some() && had_owner {
+        writeln!(
+            out,
+            "if the cluster knows another owner, that one confirms the change, or it waits 14 days"
+        )?;
+    }
+    Ok(print_admins(&home, &mut out)?)
+}
+
+/// Checks the version and the ids before anything is written.
+fn checked(args: &ConsentArgs, home: &NodeHome) -> Result<ConsentFile, CommandError> {
+    let refused = |message| Err(CommandError::new(ExitCode::InvalidInput, message));
+    let (version, newest) = (ClusterVersion(args.version), ClusterVersion::NEWEST);
+    if version <= ClusterVersion::FIRST || version > newest {
+        return refused(format!(
+            "this release cannot switch a cluster to version {version}; clusters begin at 1, and its newest is {newest}"
+        ));
+    }
+    let members = MembersFile::of_home(&args.home, &home.genesis)?;
+    let voters = members.voters(&home.genesis);
+    let ids: BTreeSet<ReplicaId> = args.leave_behind.iter().copied().map(ReplicaId).collect();
+    let is_other = |id: &ReplicaId| *id != home.member.id && voters.iter().any(|it| it.id == *id);
+    if let Some(id) = ids.iter().find(|id| !is_other(id)) {
+        return refused(format!(
+            "--leave-behind names {id}, which is not one of the other voters; `conclave members` lists them"
+        ));
+    }
+    let (n, quorum) = (voters.len(), home.genesis.faults().of(voters.len()).quorum());
+    if n - ids.len() < quorum {
+        return refused(format!(
+            "a switch needs the consents of {quorum} of the {n} replicas, so at most {} can be left behind",
+            n - quorum
+        ));
+    }
+    Ok(ConsentFile { version, leaves_behind: LeftBehind::Named(ids.into_iter().collect()) })
+}
+
+/// Lists the admins of the genesis, which could do no more than writers before version 2.
+fn print_admins(home: &NodeHome, out: &mut impl Write) -> std::io::Result<()> {
+    let mut admins = home.genesis.clients.iter().filter(|it| it.role == Role::Admin).peekable();
+    if admins.peek().is_some() {
+        writeln!(
+            out,
+            "from version 2 on, these admins can add and revoke their organizations' clients:"
+        )?;
+    }
+    for admin in admins {
+        let prefix = for_terminal(&admin.prefix);
+        writeln!(out, "  {} of {}, prefix \"{prefix}\"", admin.key, admin.organization)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,226 @@
+//! The home thread keeps a running replica and the files of its home in step.
+//!
+//! It hands the operator's consent and owner to the hosts when their files change. It writes each change of members into
+//! the members file, fetches a newer file when peers cannot be reached (`lockout`), and ends the run when this replica
+//! has a new key or address. It also disconnects revoked clients.
+
+mod known_members;
+mod lockout;
+
+pub(crate) use known_members::KnownMembers;
+pub(crate) use lockout::Lockout;
+
+use super::executor_thread::Task;
+use super::inbox::{Inbox, Source};
+use super::peer_directory::PeerDirectory;
+use super::{Ended, Shared};
+use crate::storage::RocksStorage;
+use crate::transport::{ClientEndpointHandle, PeerMeshHandle};
+use conclave_config::consent_file::{self, ConsentFile};
+use conclave_config::members_file::{self, MembersFile};
+use conclave_config::owner_file::{self, OwnerFile};
+use conclave_config::{ConfigError, replica_keys};
+use conclave_consensus::common::membership::Member;
+use conclave_consensus::common::roster::Roster;
+use conclave_consensus::execution::ledger::LedgerHandle;
+use conclave_consensus::execution::storage::StorageError;
+use conclave_consensus::host::{LedgerTask, ReplicaEvent};
+use conclave_crypto::signature::Signed;
+use conclave_crypto::{PublicKey, SecretKey};
+use std::collections::{BTreeMap, BTreeSet};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::time::{Duration, Instant};
+
+/// The time between two looks at the home.
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// The time for which a rotated key is still accepted, so that its replica learns of the rotation on its connections.
+const RETIREMENT: Duration = Duration::from_secs(3);
+
+/// The most events that wait. Further ones are dropped: the thread looks at the ledger after each pause anyway.
+const EVENTS_MAX: usize = 16;
+
+/// An event for the home thread.
+pub(crate) enum HomeEvent {
+    /// The ledger has another roster, or may have another end of an epoch.
+    Changed,
+    /// A peer sent its members file.
+    Fetched(Vec<u8>),
+}
+
+/// Sends events to the home thread; cheap to clone, never waits.
+#[derive(Clone)]
+pub(crate) struct HomeHandle {
+    events: SyncSender<HomeEvent>,
+    stopped: Arc<AtomicBool>,
+}
+
+impl HomeHandle {
+    pub(crate) fn new() -> (Self, Receiver<HomeEvent>) {
+        let (events, receiver) = sync_channel(EVENTS_MAX);
+        (Self { events, stopped: Arc::default() }, receiver)
+    }
+
+    pub(crate) fn send(&self, event: HomeEvent) {
+        let _ = self.events.try_send(event);
+    }
+
+    pub(crate) fn stop(&self) {
+        self.stopped.store(true, Ordering::Relaxed);
+        self.send(HomeEvent::Changed);
+    }
+}
+
+/// A replica's home, and the entry and key with which the replica runs.
+#[derive(Clone)]
+pub(crate) struct Identity {
+    pub home: PathBuf,
+    pub member: Member,
+    pub key: Arc<SecretKey>,
+    /// Whether the addresses on which it listens follow from its entry.
+    pub listens_by_entry: bool,
+}
+
+/// The parts with which the home thread works.
+pub(crate) struct HomeThread<M> {
+    pub identity: Identity,
+    pub known: KnownMembers,
+    pub lockout: Lockout,
+    pub handle: HomeHandle,
+    pub events: Receiver<HomeEvent>,
+    pub reader: LedgerHandle<RocksStorage>,
+    /// The ledger and the journal, whose format a consent raises.
+    pub instances: Vec<Arc<RocksStorage>>,
+    pub executor: Arc<Inbox<Task>>,
+    pub replica: Arc<Inbox<ReplicaEvent<M>>>,
+    pub directory: Arc<PeerDirectory>,
+    pub mesh: PeerMeshHandle,
+    pub clients: ClientEndpointHandle,
+    pub shared: Arc<Shared>,
+}
+
+/// The home thread's memory between its turns.
+#[derive(Default)]
+struct Seen {
+    /// The inode and the time of the last change of each file.
+    files: BTreeMap<&'static str, Option<(u64, i64, i64)>>,
+    /// The roster at the last look, and the one by which clients were last disconnected.
+    rosters: [Option<Arc<Roster>>; 2],
+    /// The keys that are about to be refused, and when.
+    retiring: Option<(Instant, BTreeSet<PublicKey>)>,
+    /// The members file that the home and the mesh have.
+    published: Option<MembersFile>,
+}
+
+impl<M> HomeThread<M> {
+    pub(crate) fn run(mut self) {
+        let (mut seen, mut due) = (Seen::default(), Instant::now());
+        loop {
+            let event = self.events.recv_timeout(due.saturating_duration_since(Instant::now()));
+            if self.handle.stopped.load(Ordering::Relaxed) {
+                return;
+            }
+            if let Ok(HomeEvent::Fetched(bytes)) = event {
+                self.known.take_fetched(&bytes);
+            }
+            let mut done = Ok(());
+            if Instant::now() >= due {
+                done = self.look(&mut seen);
+                due = Instant::now() + PAUSE;
+            }
+            if let Err(error) = done.and_then(|()| self.follow_members(&mut seen)) {
+                return self.shared.failure.storage(&error);
+            }
+        }
+    }
+
+    /// Does what is due after each pause.
+    fn look(&mut self, seen: &mut Seen) -> Result<(), StorageError> {
+        self.disconnect_revoked(seen);
+        if let Some(consent) = self.changed(seen, consent_file::FILE_NAME, ConsentFile::of_home) {
+            self.consent(&consent)?;
+        }
+        if let Some(file) = self.changed(seen, owner_file::FILE_NAME, OwnerFile::of_home) {
+            let event = ReplicaEvent::Owner(file.number, Box::new(file.owner));
+            // The queues refuse an event of the process only when the run is ending.
+            let _ = self.replica.push(Source::Internal, 0, event);
+        }
+        let read = |home| MembersFile::of_home(home, self.known.genesis()).map(Some);
+        if let Some(file) = self.changed(seen, members_file::FILE_NAME, read) {
+            self.known.take_file(file);
+        }
+        if let Some((_, keys)) = seen.retiring.take_if(|(due, _)| *due <= Instant::now()) {
+            self.directory.set_retired(keys);
+        }
+        if self.lockout.is_due(&self.shared) {
+            self.lockout.ask(&self.identity, &self.directory, &self.mesh, &self.handle);
+        }
+        Ok(())
+    }
+
+    /// Disconnects the clients that were revoked by the last look. The pause lets a key that revoked itself get its reply.
+    fn disconnect_revoked(&self, seen: &mut Seen) {
+        let roster = self.shared.members.roster();
+        let [last, applied] = &mut seen.rosters;
+        if last.as_ref().map(Arc::as_ptr) != applied.as_ref().map(Arc::as_ptr) {
+            let was_client = |key: &PublicKey| last.iter().any(|it| it.clients.contains(key));
+            self.clients.retain(|key| roster.clients.contains(key) || was_client(key));
+        }
+        *applied = last.replace(roster);
+    }
+
+    /// Reads a file of the home if it has changed since the last look. An invalid one is reported once.
+    fn changed<T>(
+        &self,
+        seen: &mut Seen,
+        name: &'static str,
+        read: impl FnOnce(PathBuf) -> Result<Option<T>, ConfigError>,
+    ) -> Option<T> {
+        let stamp = self.identity.home.join(name).metadata().ok();
+        let stamp = stamp.map(|file| (file.ino(), file.ctime(), file.ctime_nsec()));
+        if seen.files.insert(name, stamp) == Some(stamp) {
+            return None;
+        }
+        let report = |error: &_| tracing::error!(%error, "a file of the home is ignored");
+        read(self.identity.home.clone()).inspect_err(report).ok().flatten()
+    }
+
+    /// Raises the formats, and only then lets the ledger store the consent and the engine announce it.
+    fn consent(&self, file: &ConsentFile) -> Result<(), StorageError> {
+        self.instances.iter().try_for_each(|instance| instance.raise_format())?;
+        let Identity { member, key, .. } = &self.identity;
+        let consent = Signed::sign(file.consent(member.id), key, &self.known.cluster());
+        let _ = self.executor.push(Source::Internal, 0, LedgerTask::Consent(consent.into()).into());
+        Ok(())
+    }
+
+    /// Passes the newest members on to the mesh and the home, and ends the run if this replica's own entry has changed.
+    fn follow_members(&mut self, seen: &mut Seen) -> Result<(), StorageError> {
+        self.known.follow_ledger(&self.reader, &self.shared.members.roster())?;
+        if seen.published.as_ref() != Some(self.known.file()) {
+            seen.published = Some(self.known.file().clone());
+            seen.retiring = Some((Instant::now() + RETIREMENT, self.known.retired_keys()));
+            self.directory.set_newest(self.known.replicas());
+            self.mesh.serve_members_file(self.known.encode().into());
+            self.known.store(&self.identity.home);
+        }
+        let Identity { home, member, listens_by_entry, .. } = &self.identity;
+        let Some(own) = self.known.entry(member.id).filter(|own| *own != member) else {
+            return Ok(());
+        };
+        // A file that is behind may still name an earlier key, so only the next key of the home counts as a rotation.
+        let starts_again = if own.key == member.key {
+            *listens_by_entry
+        } else {
+            replica_keys::next_key(home).ok().flatten().is_some_and(|key| key.public() == own.key)
+        };
+        if starts_again {
+            self.shared.failure.end(Ended::EntryChanged(Box::new(own.clone())));
+        }
+        Ok(())
+    }
+}

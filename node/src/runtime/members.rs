@@ -1,0 +1,81 @@
+//! The ledger's newest roster, for the threads that do not own the ledger.
+
+use conclave_consensus::common::quorum::Faults;
+use conclave_consensus::common::roster::{Roster, Stage};
+use conclave_consensus::common::types::ReplicaId;
+use conclave_consensus::common::version::Consent;
+use parking_lot::{Mutex, RwLock};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The participants of the cluster as far as this replica knows them; shared by reference.
+pub(crate) struct Members {
+    replica: ReplicaId,
+    faults: Faults,
+    roster: RwLock<Arc<Roster>>,
+    /// The organizations of all replicas that this run has heard of, former ones included.
+    organizations: Mutex<BTreeMap<ReplicaId, String>>,
+    /// The consents that the engine has heard of, as of the last tick.
+    pub(crate) consents: Mutex<Vec<Consent>>,
+}
+
+impl Members {
+    pub(crate) fn new(
+        replica: ReplicaId,
+        faults: Faults,
+        roster: Arc<Roster>,
+        organizations: BTreeMap<ReplicaId, String>,
+    ) -> Self {
+        let (roster, organizations) = (RwLock::new(roster), Mutex::new(organizations));
+        Self { replica, faults, roster, organizations, consents: Mutex::default() }
+    }
+
+    pub(crate) fn roster(&self) -> Arc<Roster> {
+        self.roster.read().clone()
+    }
+
+    pub(crate) fn set_roster(&self, roster: Arc<Roster>) {
+        let named = roster.replicas().into_iter().map(|member| (member.id, member.organization));
+        self.organizations.lock().extend(named);
+        *self.roster.write() = roster;
+    }
+
+    /// The organization that runs or ran a replica.
+    pub(crate) fn organization(&self, replica: ReplicaId) -> Option<String> {
+        self.organizations.lock().get(&replica).cloned()
+    }
+
+    /// The number of voters.
+    pub(crate) fn voters(&self) -> usize {
+        self.roster.read().configuration.members.len()
+    }
+
+    /// The size of a quorum.
+    pub(crate) fn quorum(&self) -> usize {
+        self.faults.of(self.voters()).quorum()
+    }
+
+    pub(crate) fn is_voter(&self, replica: ReplicaId) -> bool {
+        let roster = self.roster.read();
+        roster.configuration.members.binary_search_by_key(&replica, |member| member.id).is_ok()
+    }
+
+    /// The stage of this replica, if it is a learner or an observer.
+    pub(crate) fn stage(&self) -> Option<Stage> {
+        self.roster.read().learner(self.replica).map(|learner| learner.stage)
+    }
+
+    /// Why this replica has no vote, unless it is a voter or an observer.
+    pub(crate) fn why_no_vote(&self) -> Option<&'static str> {
+        match self.stage() {
+            Some(Stage::Observing) => None,
+            Some(Stage::CatchingUp) => Some("this replica is a learner and is catching up"),
+            Some(Stage::Ready) => Some("this replica is a learner and waits for its promotion"),
+            None if self.is_voter(self.replica) => None,
+            None => Some(
+                "this replica is not a member as far as its ledger knows: it waits to be admitted, is catching up, or \
+                 is leaving; see `conclave proposals`",
+            ),
+        }
+    }
+}

@@ -1,0 +1,114 @@
+//! The key and the addresses of a replica, which change between its runs, and the consent with which a run begins.
+
+use super::opening::Ports;
+use super::{Node, NodeError};
+use crate::runtime::home::{Identity, KnownMembers};
+use crate::runtime::peer_directory::PeerSources;
+use crate::storage::RocksStorage;
+use conclave_config::consent_file::ConsentFile;
+use conclave_config::members_file::MembersFile;
+use conclave_config::node_config::listening;
+use conclave_config::replica_keys;
+use conclave_consensus::common::membership::Member;
+use conclave_consensus::execution::executor::Executor;
+use conclave_consensus::execution::kv::KeyValueStore;
+use conclave_crypto::signature::Signed;
+use std::sync::Arc;
+
+impl Node {
+    /// Takes the key and the addresses of this replica's new entry, and binds the ports of the next run.
+    pub(super) fn take_entry(&mut self, member: Member) -> Result<Ports, NodeError> {
+        if let Some(key) =
+            replica_keys::next_key(&self.home)?.filter(|it| it.public() == member.key)
+        {
+            tracing::info!(key = %member.key, "this replica signs with its new key from now on");
+            self.former_key = Some(self.key.public());
+            self.key = Arc::new(key);
+        }
+        self.member = member;
+        self.finish_rotation();
+        let before = (self.listen, self.client_listen);
+        self.listen_by_entry().or_else(|error| {
+            // The new address may be that of another machine, to which the operator has yet to move the home.
+            tracing::warn!(%error, "this replica goes on listening at its old addresses");
+            (self.listen, self.client_listen) = before;
+            self.bind()
+        })
+    }
+
+    fn listen_by_entry(&mut self) -> Result<Ports, NodeError> {
+        self.listen = listening(self.given_listen.0, &self.member.address)?;
+        self.client_listen = listening(self.given_listen.1, &self.member.client_address)?;
+        self.bind()
+    }
+
+    /// Puts the next key in the place of the old one, if this replica runs with it.
+    pub(super) fn finish_rotation(&self) {
+        if let Err(error) = replica_keys::finish_rotation(&self.home, &self.member) {
+            tracing::warn!(%error, "could not replace the old key file; keep both key files");
+        }
+    }
+
+    pub(super) fn identity(&self) -> Identity {
+        Identity {
+            home: self.home.clone(),
+            member: self.member.clone(),
+            key: self.key.clone(),
+            listens_by_entry: self.given_listen.0.is_none() || self.given_listen.1.is_none(),
+        }
+    }
+
+    /// The members that the home's file proves.
+    pub(super) fn known_members(&self) -> Result<KnownMembers, NodeError> {
+        let file = MembersFile::of_home(&self.home, &self.genesis)?;
+        KnownMembers::new(self.genesis.clone(), file)
+            .map_err(|error| NodeError::Recover(error.to_string()))
+    }
+
+    /// Whether this ledger was written with a key that this replica never had.
+    pub(super) fn is_copied(
+        &self,
+        ledger: &RocksStorage,
+        known: &KnownMembers,
+    ) -> Result<bool, NodeError> {
+        let earlier = known.history().filter(|member| member.id == self.id).map(|it| it.key);
+        for key in earlier.chain(self.former_key).chain([self.key.public()]) {
+            if !ledger.is_copied(&key)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Stores the home's consent before the engine recovers, because the journal may hold a switch that needs it. The
+    /// formats of these instances rise first.
+    pub(super) fn store_consent(
+        &self,
+        executor: &mut Executor<RocksStorage, KeyValueStore>,
+        instances: &[Arc<RocksStorage>],
+    ) -> Result<(), NodeError> {
+        let given = ConsentFile::of_home(&self.home)?;
+        if given.is_some() || executor.consent().is_some() {
+            instances.iter().try_for_each(|instance| instance.raise_format())?;
+        }
+        if let Some(given) = given {
+            executor.store_consent(Signed::sign(
+                given.consent(self.id),
+                &self.key,
+                &self.cluster,
+            ))?;
+        }
+        Ok(())
+    }
+
+    /// The sources of the peers at the start of a run; `engine` are those that the engine needs.
+    pub(super) fn peer_sources(&self, known: &KnownMembers, engine: Vec<Member>) -> PeerSources {
+        PeerSources {
+            addresses: self.addresses.iter().map(|(id, it)| (*id, it.to_string())).collect(),
+            genesis: self.genesis.membership.members.clone(),
+            engine,
+            newest: known.replicas(),
+            retired: known.retired_keys(),
+        }
+    }
+}
