@@ -5,7 +5,9 @@ use crate::hosts::Network;
 use crate::node::Node;
 use crate::{binaries, wait};
 use conclave_config::Protocol;
+use conclave_config::members_file::MembersFile;
 use conclave_consensus::common::quorum::{Faults, Quorums};
+use conclave_consensus::common::version::ClusterVersion;
 use conclave_crypto::keys::SecretKey;
 use lzma_rust2::XzReader;
 use parking_lot::{Condvar, Mutex};
@@ -15,11 +17,12 @@ use std::fs::{self, File};
 use std::io::BufReader;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tempfile::TempDir;
 
 /// The port of the first replica; every replica has a host of its own, so all could have the same.
-const BASE_PORT: u16 = 27100;
+pub(crate) const BASE_PORT: u16 = 27100;
 /// Lines of each log that a failed test shows.
 const LOG_TAIL_LINES: usize = 60;
 /// Clusters of one test process that run at the same time; each fills two cores.
@@ -45,6 +48,9 @@ pub struct Setup {
     /// long as the view-change timeout, and the replicas rightly change views: a test that counts view changes sets
     /// this.
     pub in_memory: bool,
+    /// The version to which the cluster switches by itself. The switch takes the first blocks, ends epoch 0 and lets
+    /// replica 1 lead.
+    pub version: ClusterVersion,
 }
 
 impl Default for Setup {
@@ -58,6 +64,7 @@ impl Default for Setup {
             limits: vec![("view_change_timeout_ms", VIEW_CHANGE_TIMEOUT.as_millis() as u64)],
             roles: Vec::new(),
             in_memory: false,
+            version: ClusterVersion::NEWEST,
         }
     }
 }
@@ -70,6 +77,12 @@ impl Setup {
     #[must_use]
     pub fn raft() -> Self {
         Self { protocol: Protocol::Raft, replicas: 3, ..Self::default() }
+    }
+
+    /// The same cluster without consents, which stays at version 1.
+    #[must_use]
+    pub fn unswitched(self) -> Self {
+        Self { version: ClusterVersion::FIRST, ..self }
     }
 
     /// Sets one entry of the genesis's `[limits]`.
@@ -88,6 +101,11 @@ pub struct Cluster {
     pub nodes: Vec<Node>,
     /// How many of them make a quorum, and how many may be faulty.
     pub quorums: Quorums,
+    /// The ids of the voters.
+    pub voters: Vec<usize>,
+    pub(crate) faults: Faults,
+    /// Whether the cluster switches by itself, and has not been seen to have done so.
+    will_switch: AtomicBool,
     directory: Option<TempDir>,
     network: Network,
     _turn: Turn,
@@ -134,6 +152,8 @@ impl Cluster {
                 &hosts.join(","),
                 "--base-port",
                 &BASE_PORT.to_string(),
+                "--cluster-version",
+                &setup.version.to_string(),
                 "--out",
                 &base.to_string_lossy(),
             ],
@@ -141,12 +161,9 @@ impl Cluster {
         .succeeds();
         let homes: Vec<_> = (0..setup.replicas).map(|i| base.join(format!("node{i}"))).collect();
         agree_on(&base, &homes, setup);
-        let nodes = homes.into_iter().map(|home| {
-            let http = http_address(&home);
-            Node::new(home, http)
-        });
-        let quorums = Faults::tolerated_by(setup.protocol.name()).of(setup.replicas);
-        Self { nodes: nodes.collect(), quorums, directory: Some(directory), network, _turn: turn }
+        let cluster = Self::in_directory(directory, network, turn);
+        cluster.will_switch.store(setup.version > ClusterVersion::FIRST, Ordering::Relaxed);
+        cluster
     }
 
     /// Unpacks a cluster as users of a release have it on their disks; it does not run yet. `archive` was made by
@@ -163,13 +180,31 @@ impl Cluster {
         tar::Archive::new(XzReader::new(BufReader::new(packed), false))
             .unpack(directory.path())
             .unwrap_or_else(|e| panic!("{}: {e}", archive.display()));
-        let homes = (0..4).map(|i| directory.path().join(format!("net/node{i}")));
-        let nodes = homes.map(|home| {
-            let http = http_address(&home);
-            Node::new(home, http)
+        Self::in_directory(directory, network, turn)
+    }
+
+    /// The cluster whose homes lie in `net` of this directory. The members file of replica 0 says which of them vote.
+    fn in_directory(directory: TempDir, network: Network, turn: Turn) -> Self {
+        let base = directory.path().join("net");
+        let genesis = conclave_config::genesis::load(base.join("genesis.toml")).expect("a genesis");
+        let members = MembersFile::of_home(base.join("node0"), &genesis).expect("a valid file");
+        let voters: Vec<_> = members.voters(&genesis).iter().map(|it| it.id.0.into()).collect();
+        let homes = (0..).map(|id| (id, base.join(format!("node{id}"))));
+        let nodes = homes.take_while(|(_, home)| home.exists()).map(|(id, home)| {
+            let mut node = Node::new(home.clone(), http_address(&home));
+            node.is_removed = !voters.contains(&id);
+            node
         });
-        let quorums = Faults::Byzantine.of(4);
-        Self { nodes: nodes.collect(), quorums, directory: Some(directory), network, _turn: turn }
+        Self {
+            nodes: nodes.collect(),
+            quorums: genesis.faults().of(voters.len()),
+            voters,
+            faults: genesis.faults(),
+            will_switch: AtomicBool::new(false),
+            directory: Some(directory),
+            network,
+            _turn: turn,
+        }
     }
 
     /// The directory that `testnet` wrote.
@@ -224,9 +259,9 @@ impl Cluster {
         command::run_with_input(&binaries::conclave(), words, input, wait::DEADLINE)
     }
 
-    /// Starts every replica that does not run.
+    /// Starts every replica that does not run and was not removed.
     pub fn start_all(&mut self) {
-        for node in self.nodes.iter_mut().filter(|node| !node.is_running()) {
+        for node in self.nodes.iter_mut().filter(|node| !node.is_running() && !node.is_removed) {
             node.start();
         }
     }
@@ -238,8 +273,13 @@ impl Cluster {
         }
     }
 
-    /// Waits until every replica that runs is ready: it votes and has caught up.
+    /// Waits until every replica that runs is ready: it votes and has caught up. When all replicas of a new cluster run
+    /// for the first time, this also waits until the cluster has switched and they have named their owners.
     pub fn wait_ready(&self) {
+        let all_run = self.nodes.iter().all(Node::is_running);
+        if all_run && self.will_switch.swap(false, Ordering::Relaxed) {
+            self.wait_owned();
+        }
         for node in self.nodes.iter().filter(|node| node.is_running()) {
             wait::until(&format!("{} to be ready", node.home.display()), || node.ready());
         }
@@ -368,7 +408,7 @@ fn agree_on(base: &Path, homes: &[PathBuf], setup: &Setup) {
             .expect("our own file");
     }
     for home in homes {
-        init_again(&path, home);
+        init_again(&path, home, setup.version);
     }
 }
 
@@ -389,7 +429,7 @@ fn with_role(genesis: &str, key: &str, role: &str, prefix: &str) -> String {
 }
 
 /// Makes a replica's home again, for a genesis that changed.
-fn init_again(genesis: &Path, home: &Path) {
+fn init_again(genesis: &Path, home: &Path, version: ClusterVersion) {
     let http = http_address(home).to_string();
     fs::remove_dir_all(home.join("data")).expect("testnet made it");
     fs::remove_file(home.join("node.toml")).expect("testnet made it");
@@ -398,11 +438,12 @@ fn init_again(genesis: &Path, home: &Path) {
         (genesis.to_string_lossy(), key.to_string_lossy(), home.to_string_lossy());
     let arguments =
         ["init", "--genesis", &genesis, "--key", &key, "--home", &home, "--http-address", &http];
-    let arguments = arguments.into_iter().chain(["--new-cluster"]);
+    let version = version.to_string();
+    let arguments = arguments.into_iter().chain(["--new-cluster", "--cluster-version", &version]);
     command::run(&binaries::conclave_node(), arguments).succeeds();
 }
 
-fn http_address(home: &Path) -> SocketAddr {
+pub(crate) fn http_address(home: &Path) -> SocketAddr {
     let config = conclave_config::node_config::NodeConfig::load(home).expect("testnet wrote it");
     config.http_address.expect("a testnet's nodes serve HTTP")
 }

@@ -25,6 +25,7 @@ pub mod history;
 pub mod hosts;
 pub mod http;
 pub mod machine;
+mod members;
 pub mod node;
 pub mod page;
 pub mod prometheus;

@@ -20,6 +20,8 @@ pub struct Node {
     pub http: SocketAddr,
     /// Its log file, which is kept when it starts again.
     pub log: PathBuf,
+    /// Whether the cluster has removed it.
+    pub is_removed: bool,
     /// The process. It stops when its standard input closes, which the test process holds open.
     child: Option<Child>,
 }
@@ -29,7 +31,7 @@ impl Node {
     #[must_use]
     pub fn new(home: PathBuf, http: SocketAddr) -> Self {
         let log = home.with_extension("log");
-        Self { home, http, log, child: None }
+        Self { home, http, log, is_removed: false, child: None }
     }
 
     /// Its data directory.

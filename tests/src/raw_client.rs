@@ -70,6 +70,11 @@ impl RawClient {
         wire::decode(&payload, wire::FRAME_BYTES_MAX).expect("a frame of a replica")
     }
 
+    /// Waits until the replica closes the connection, and returns its reason.
+    pub async fn closed(mut self) -> String {
+        format!("{:?}", self.receive.read_to_end(wire::FRAME_BYTES_MAX).await)
+    }
+
     /// Closes the connection.
     pub async fn leave(self) {
         self.connection.leave().await;

@@ -109,12 +109,12 @@ fn a_wiped_replica_indexes_the_blocks_that_it_fetched_and_histories_span_epochs(
     cluster.conclave(0, &["put", "k", "four"]).succeeds();
     let history = cluster.conclave(0, &["history", "k", "-w", "json"]).succeeds().json();
     assert_eq!((&history["complete"], &history["mark"]), (&json!(true), &json!("proven")));
-    // Only the wiped replica and one other are left to attest the first epoch's blocks.
+    // Only the wiped replica and one other are left to attest the blocks before its Rejoin.
     cluster.nodes[(index + 1) % 4].kill();
     cluster.nodes[(index + 2) % 4].kill();
     for version in [0, 3] {
         let height = history["versions"][version]["height"].to_string();
         let block = cluster.conclave(0, &["block", &height, "-w", "json"]).succeeds().json();
-        assert_eq!((&block["mark"], block["epoch"] == 0), (&json!("proven"), version == 3));
+        assert_eq!((&block["mark"], block["epoch"] == 1), (&json!("proven"), version == 3));
     }
 }

@@ -89,9 +89,9 @@ fn requests_of_unregistered_clients_that_a_peer_forwards_are_not_ordered() {
     let mut cluster = Cluster::generate(&Setup::default());
     for (id, node) in cluster.nodes.iter_mut().enumerate() {
         // The traitor is a backup, which forwards requests to the primary.
-        if id == 1 { node.start_as_traitor(Attack::Strangers) } else { node.start() }
+        if id == 3 { node.start_as_traitor(Attack::Strangers) } else { node.start() }
     }
-    for id in [0, 2, 3] {
+    for id in [0, 1, 2] {
         wait::until("a correct replica to be ready", || cluster.nodes[id].ready());
     }
     let load = Workload::start(cluster.client_home(0), "strangers", 16);
@@ -99,7 +99,7 @@ fn requests_of_unregistered_clients_that_a_peer_forwards_are_not_ordered() {
         let count = cluster.nodes[id].metric("conclave_peer_messages_refused_total")?;
         if count >= 50.0 { Ok(()) } else { Err(format!("{count} refused")) }
     };
-    for id in [0, 2, 3] {
+    for id in [0, 1, 2] {
         wait::until("requests of unregistered clients to be refused", || refused(id));
     }
     load.wait_for_more(200);
@@ -108,6 +108,6 @@ fn requests_of_unregistered_clients_that_a_peer_forwards_are_not_ordered() {
     // Beside the writes there are requests that open sessions, and writes that were ordered twice.
     let most = 2.0 * (acknowledged.writes.len() + acknowledged.unknown.len()) as f64 + 20.0;
     assert!(executed <= most, "{executed} requests were executed, of {most} that clients sent");
-    cluster.nodes[1].kill();
+    cluster.nodes[3].kill();
     audit::every_running_replica_has(&mut cluster, &acknowledged);
 }

@@ -3,12 +3,12 @@
 use conclave_tests::{Cluster, Setup, Workload, audit, wait};
 use std::os::unix::net::UnixDatagram;
 
-/// Waits until the replica votes in a later epoch than the first, which only its Rejoin begins.
+/// Waits until the replica votes in a later epoch than the switch began, which only its Rejoin does.
 fn rejoined(cluster: &Cluster, index: usize) {
     wait::until("the replica to rejoin in a new epoch", || {
         let status = cluster.nodes[index].status()?;
         match (status["epoch"].as_u64(), status["role"].as_str()) {
-            (Some(epoch), Some("backup" | "primary")) if epoch > 0 => Ok(()),
+            (Some(epoch), Some("backup" | "primary")) if epoch > 1 => Ok(()),
             _ => Err(status.to_string()),
         }
     });
@@ -159,7 +159,7 @@ fn a_replica_that_was_away_while_many_epochs_ended_follows_them_all() {
         });
     };
     cluster.nodes[5].kill();
-    for epoch in 1..=6 {
+    for epoch in 2..=7 {
         cluster.nodes[3].kill();
         std::fs::remove_dir_all(cluster.nodes[3].data().join("journal"))
             .expect("the directory was there");
@@ -167,7 +167,7 @@ fn a_replica_that_was_away_while_many_epochs_ended_follows_them_all() {
         reaches(&cluster, 0, epoch);
     }
     cluster.nodes[5].start();
-    reaches(&cluster, 5, 6);
+    reaches(&cluster, 5, 7);
     cluster.wait_ready();
     cluster.conclave(0, &["put", "epochs", "followed"]).succeeds();
 }

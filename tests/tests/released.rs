@@ -1,6 +1,6 @@
 //! The data of earlier releases open in this version, and nothing of them is lost.
 
-use conclave_tests::{Cluster, audit, wait};
+use conclave_tests::{Cluster, Workload, audit, wait};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fs;
@@ -48,6 +48,14 @@ fn assert_ledgers_kept(cluster: &Cluster) {
     }
 }
 
+fn assert_receipts_verify(cluster: &Cluster, names: &[&str]) {
+    let genesis = cluster.genesis().to_string_lossy().into_owned();
+    for name in names {
+        let receipt = cluster.scratch(name).to_string_lossy().into_owned();
+        cluster.conclave(0, &["receipt", "verify", &receipt, "--genesis", &genesis]).succeeds();
+    }
+}
+
 fn entries(answer: &Value) -> BTreeMap<String, &Value> {
     let entries = answer["entries"].as_array().expect("entries").iter();
     let key = |entry: &Value| match entry["key"].as_str() {
@@ -63,10 +71,9 @@ fn every_key_receipt_and_block_of_earlier_releases_is_still_valid() {
     assert!(!archives.is_empty(), "there are no data sets");
     for archive in archives {
         let mut cluster = Cluster::released(&archive);
-        let genesis = cluster.genesis().to_string_lossy().into_owned();
-        for receipt in ["receipt1.json", "receipt2.json"] {
-            let receipt = cluster.scratch(receipt).to_string_lossy().into_owned();
-            cluster.conclave(0, &["receipt", "verify", &receipt, "--genesis", &genesis]).succeeds();
+        let signs = !archive.to_string_lossy().ends_with("raft.tar.xz");
+        if signs {
+            assert_receipts_verify(&cluster, &["receipt1.json", "receipt2.json"]);
         }
         assert_ledgers_kept(&cluster);
         cluster.start_all();
@@ -78,14 +85,15 @@ fn every_key_receipt_and_block_of_earlier_releases_is_still_valid() {
             assert_kept(entry, now.get(&key).unwrap_or_else(|| panic!("{key} is gone")));
         }
         assert_eq!(now["after/kill"]["value"], "yes", "written while one replica was dead");
-        // That release wrote no links, so the replicas have to derive them.
+        // The first releases wrote no links, so the replicas have to derive them.
         for (key, entry) in now.iter().filter(|(_, entry)| entry["version"] != 1) {
             let history = wait::until("the history of an old key", || {
                 let outcome = cluster.conclave(0, &["history", key, "--deleted", "-w", "json"]);
                 if outcome.stderr.is_empty() { Ok(outcome.json()) } else { Err(outcome.stderr) }
             });
             assert_eq!(history["versions"][0]["value"], entry["value"]);
-            assert_eq!((&history["complete"], &history["mark"]), (&true.into(), &"proven".into()));
+            assert_eq!(history["complete"], true);
+            assert_eq!(history["mark"] == "proven", signs, "{history}");
         }
         // The homes of both clients still work: each closes the session that its last process left open.
         for client in 0..2 {
@@ -94,4 +102,34 @@ fn every_key_receipt_and_block_of_earlier_releases_is_still_valid() {
         cluster.stop_all();
         assert_ledgers_kept(&cluster);
     }
+}
+
+#[test]
+fn a_cluster_of_release_0_3_is_switched_and_changed_and_its_old_receipts_verify() {
+    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("released/d5c853b.tar.xz");
+    let mut cluster = Cluster::released(&archive);
+    cluster.start_all();
+    cluster.wait_ready();
+    let load = Workload::start(cluster.client_home(1), "load", 2);
+    for replica in 0..4 {
+        cluster.operator(replica, &["consent", "2"]).succeeds();
+    }
+    cluster.wait_owned();
+    let heir = cluster.admit(&["--replaces", "3"]);
+    cluster.wait_changed(&[heir], &[3]);
+    assert!(cluster.nodes[3].wait_for_exit().success());
+    cluster.rotate(0, &[]);
+    cluster.wait_rotated(0);
+    load.wait_for_more(20);
+    let acknowledged = load.finish();
+
+    let receipt = cluster.scratch("receipt3.json").to_string_lossy().into_owned();
+    cluster.conclave(0, &["put", "changed", "yes", "--receipt", &receipt]).succeeds();
+    assert_receipts_verify(&cluster, &["receipt1.json", "receipt2.json", "receipt3.json"]);
+    let now = cluster.conclave(0, &["get", "", "--prefix", "-w", "json"]).succeeds().json();
+    let (before, now) = (said(&cluster, "entries.json"), entries(&now));
+    for (key, entry) in entries(&before) {
+        assert_kept(entry, now.get(&key).unwrap_or_else(|| panic!("{key} is gone")));
+    }
+    audit::every_replica_has(&mut cluster, &acknowledged);
 }

@@ -62,6 +62,13 @@ fn no_write_is_lost_over_links_that_delay_lose_reorder_and_are_cut() {
 }
 
 #[test]
+fn the_history_stays_linearizable_while_members_change_under_kills() {
+    for protocol in [Protocol::Pbft, Protocol::Raft] {
+        shown(&siege::members(&Order { protocol, writers: 2, ..Order::default() }));
+    }
+}
+
+#[test]
 fn a_full_disk_stops_one_replica_and_it_comes_back() {
     match siege::disk_full(&Order { time: SECOND, ..Order::default() }) {
         Ok(report) => shown(&report),

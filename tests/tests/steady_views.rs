@@ -52,8 +52,9 @@ fn commands_in_a_loop_leave_the_primary_in_place() {
 #[test]
 fn a_client_that_replays_requests_to_backups_is_throttled_and_deposes_no_primary() {
     let cluster = cluster();
+    let leader = cluster.primary();
     let old: Vec<SignedRequest> = block_on(async {
-        let mut primary = RawClient::connect(&cluster, 1, 0).await;
+        let mut primary = RawClient::connect(&cluster, 1, leader).await;
         let open =
             primary.sign(RequestBody::OpenSession { opened: 0, close: None, nonce: [7; 16] });
         let mut sent = vec![open];
@@ -81,7 +82,7 @@ fn a_client_that_replays_requests_to_backups_is_throttled_and_deposes_no_primary
     });
     let waited = block_on(async {
         let mut waited = Duration::ZERO;
-        for backup in 1..4 {
+        for backup in (0..4).filter(|id| *id != leader) {
             let mut client = RawClient::connect(&cluster, 1, backup).await;
             let start = Instant::now();
             for _ in 0..3 {

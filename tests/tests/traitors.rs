@@ -15,7 +15,8 @@ const TRAITOR: usize = 0;
 
 /// Starts the traitor and three correct replicas, and waits until these vote.
 fn with_traitor(attack: Attack, setup: &Setup) -> Cluster {
-    let mut cluster = Cluster::generate(setup);
+    // A switch would take the lead from the traitor before its attack.
+    let mut cluster = Cluster::generate(&setup.clone().unswitched());
     for (id, node) in cluster.nodes.iter_mut().enumerate() {
         if id == TRAITOR {
             node.start_as_traitor(attack);

@@ -30,7 +30,7 @@ struct Arguments {
 
 #[derive(clap::Args)]
 struct Setting {
-    /// pbft with four replicas or raft with three; raft only for kill, blackouts, pause and network
+    /// pbft with four replicas or raft with three; raft only for kill, blackouts, pause, network and members
     #[arg(long, value_name = "NAME", default_value_t, global = true)]
     protocol: Protocol,
     /// How long to attack
@@ -85,6 +85,8 @@ enum Command {
         #[arg(long, value_name = "TIME", default_value = "5s", value_parser = parse_duration)]
         phase: Duration,
     },
+    /// Add, remove and replace replicas and rotate their keys, with a SIGKILL after each decision
+    Members,
     /// Fill the disk of one replica (mounts a small one, which needs root)
     DiskFull,
     /// A registered client that sends as fast as it can
@@ -167,6 +169,7 @@ fn run(command: &Command, order: &Order) -> Result<Report, String> {
             | Command::Blackouts { .. }
             | Command::Pause { .. }
             | Command::Network { .. }
+            | Command::Members
     );
     if order.protocol != Protocol::default() && !any_protocol {
         return Err(format!("this attack needs four replicas of {}", Protocol::default()));
@@ -176,6 +179,7 @@ fn run(command: &Command, order: &Order) -> Result<Report, String> {
         Command::Blackouts { times, every } => siege::blackouts(order, *times, *every),
         Command::Pause { every } => siege::pause(order, *every),
         Command::Network { phase } => siege::network(order, *phase),
+        Command::Members => siege::members(order),
         Command::DiskFull => return siege::disk_full(order),
         Command::Flood { kind } => siege::flood(order, *kind),
         Command::Slowloris => siege::slowloris(order),

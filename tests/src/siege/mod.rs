@@ -13,11 +13,13 @@
 //! | `disk`      | a disk that is full                                                          |
 //! | `flood`     | a registered client that sends as fast as it can                             |
 //! | `slowloris` | connections that take a place and do nothing with it                         |
+//! | `members`   | replicas that join, rotate their keys and leave, with SIGKILL in between      |
 //! | `liar`      | one replica that attacks the others                                          |
 
 mod disk;
 mod flood;
 mod liar;
+mod members;
 mod network;
 mod processes;
 mod slowloris;
@@ -25,6 +27,7 @@ mod slowloris;
 pub use disk::disk_full;
 pub use flood::{Flood, flood};
 pub use liar::{Station, liar};
+pub use members::members;
 pub use network::network;
 pub use processes::{blackouts, kill, pause};
 pub use slowloris::slowloris;
@@ -344,11 +347,11 @@ impl Siege {
     /// # Panics
     /// If they do not become ready even so.
     pub fn wait_ready(&mut self) {
-        let nodes = &self.cluster.nodes;
-        let Err(reason) = wait::within(READY, || nodes.iter().try_for_each(Node::ready)) else {
+        let nodes = || self.cluster.nodes.iter().filter(|node| !node.is_removed);
+        let Err(reason) = wait::within(READY, || nodes().try_for_each(Node::ready)) else {
             return;
         };
-        let behind = nodes.iter().filter(|node| node.ready().is_err()).count();
+        let behind = nodes().filter(|node| node.ready().is_err()).count();
         assert!(behind <= self.cluster.quorums.f(), "{behind} replicas cast no votes: {reason}");
         self.ledgers_keep_up();
         let primary = self.cluster.primary();
@@ -368,9 +371,11 @@ impl Siege {
         let heights: Vec<_> = self.cluster.nodes.iter().map(height).collect();
         let longest = heights.into_iter().filter_map(Result::ok).max().unwrap_or(0);
         wait::until("every ledger to keep up", || {
-            self.cluster.nodes.iter().try_for_each(|node| match height(node)? {
-                reached if reached >= longest => Ok(()),
-                reached => Err(format!("{}: {reached} of {longest}", node.home.display())),
+            self.cluster.nodes.iter().filter(|node| !node.is_removed).try_for_each(|node| {
+                match height(node)? {
+                    reached if reached >= longest => Ok(()),
+                    reached => Err(format!("{}: {reached} of {longest}", node.home.display())),
+                }
             })
         });
     }
