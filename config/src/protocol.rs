@@ -45,6 +45,15 @@ impl Protocol {
         }
     }
 
+    /// Its name in a sentence.
+    #[must_use]
+    pub const fn title(self) -> &'static str {
+        match self {
+            Self::Pbft => "PBFT",
+            Self::Raft => "Raft",
+        }
+    }
+
     /// How many replicas a cluster with this protocol may have.
     #[must_use]
     pub const fn replicas(self) -> RangeInclusive<usize> {

@@ -51,7 +51,7 @@ impl Story {
             thousands(faster),
             faster as f64 / slower.max(1) as f64
         );
-        self.stage.done(slides::priced(vec![signed.1.clone(), trusting.1.clone()]), &result)?;
+        self.stage.done(slides::priced(signed.1.clone(), trusting.1.clone()), &result)?;
         Ok(Measured { signed, trusting })
     }
 
@@ -91,7 +91,7 @@ impl Story {
         self.stage
             .say(&format!("{replicas} replicas, {protocol}: {} writes/s", thousands(rate)))?;
         let contender = Contender {
-            protocol: protocol.name(),
+            protocol: protocol.title(),
             tolerates_lies: faults.replicas_may_lie(),
             replicas,
             writes_per_second: rate,
@@ -122,7 +122,7 @@ impl Story {
             thousands(deceit.confirmed as u64),
             thousands(resisted.confirmed as u64)
         );
-        self.stage.done(slides::deceived(vec![signed, trusting]), &result)
+        self.stage.done(slides::deceived(signed, trusting), &result)
     }
 
     /// Tells the lie where clients wait for a second reply, and stops the cluster.

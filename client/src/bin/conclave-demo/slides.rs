@@ -209,27 +209,22 @@ pub(super) fn lied(liar: &str, next: &str, holders: usize, written: usize) -> Ou
     }
 }
 
-pub(super) fn priced(contenders: Vec<Contender>) -> Outcome {
+pub(super) fn priced(signed: Contender, trusting: Contender) -> Outcome {
+    let text = format!(
+        "{}, which many databases use, survives crashes. {} also survives lies, so it signs and checks everything.",
+        trusting.protocol, signed.protocol
+    );
     Outcome {
-        contenders,
-        ..outcome(
-            "Tolerating a liar *has a price*.",
-            "Raft, which many databases use, survives crashes. PBFT also survives lies, so it signs and checks everything.",
-            [],
-        )
+        contenders: vec![signed, trusting],
+        ..outcome("Tolerating a liar *has a price*.", text, [])
     }
 }
 
-pub(super) fn deceived(contenders: Vec<Contender>) -> Outcome {
-    Outcome {
-        contenders,
-        is_alarming: true,
-        ..outcome(
-            "The leader told the same lie twice. *Only Raft lost writes.*",
-            "It told writers that their writes were safe, and told no other replica. Then the confirmed writes were read back.",
-            [],
-        )
-    }
+pub(super) fn deceived(signed: Contender, trusting: Contender) -> Outcome {
+    let headline =
+        format!("The leader told the same lie twice. *Only {} lost writes.*", trusting.protocol);
+    let text = "It told writers that their writes were safe, and told no other replica. Then the confirmed writes were read back.";
+    Outcome { contenders: vec![signed, trusting], is_alarming: true, ..outcome(headline, text, []) }
 }
 
 pub(super) fn skipped(reason: &str) -> Outcome {

@@ -109,7 +109,7 @@ pub struct Exhibit {
 /// The measurements of one protocol.
 #[derive(Clone, Debug, Serialize)]
 pub struct Contender {
-    /// The protocol's name in the genesis.
+    /// The protocol's name in a sentence.
     pub protocol: &'static str,
     /// Whether it tolerates a replica that lies.
     pub tolerates_lies: bool,

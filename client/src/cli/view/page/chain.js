@@ -28,7 +28,7 @@ export function chain() {
     if (last > 0 && last !== blocks.at(-1)?.height && !isAsking && performance.now() - askedAt > REFRESH_MS) load(last);
     const weakest = ["reported", "agreed", "proven"].find(kind => blocks.some(block => block.mark === kind));
     head(isHeld ? "Around your write" : "Latest blocks", "Each holds the hash of the one before.", weakest);
-    const absence = problem ?? (picture.takes_writes && last === 0 ? "The ledger has no block yet." : "No block is known.");
+    const absence = problem ?? (last > 0 ? "Fetching the blocks…" : picture.takes_writes ? "The ledger has no block yet." : "No block is known.");
     redraw(list, [blocks, own.height, absence], () =>
       (blocks.length > 0 ? blocks.map((block, i) => item(block, blocks[i - 1], own.height, picture)) : h("li.empty", absence)));
   }

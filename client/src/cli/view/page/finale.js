@@ -1,7 +1,6 @@
 // The story's comparison of protocols: what each costs, and what the same lie does to each.
 
 import { h, icon, redraw } from "./dom.js";
-import { protocol } from "./protocols.js";
 import { millis, number, spelled } from "./words.js";
 
 const COSTS = [
@@ -22,8 +21,7 @@ export function comparison() {
 }
 
 function column(contender, all) {
-  const { tolerates_lies, replicas, deceit } = contender;
-  const { name } = protocol(contender.protocol);
+  const { protocol: name, tolerates_lies, replicas, deceit } = contender;
   const cost = ({ label, of, format }) => h(".cost", h("span.soft", label),
     h("i", { style: { width: `${(100 * of(contender)) / Math.max(1, ...all.map(of))}%` } }), h("b", format(of(contender))));
   return h("section.card.contender", { "aria-label": name },

@@ -63,6 +63,8 @@ function words(replica, picture) {
     return replica.since_ms ? `No answer for ${duration(picture.time_ms - replica.since_ms)}` : "No answer";
   }
   if (replica.accusers > 0 && !replica.lied) return "Accused of lying";
+  // The names of five to seven replicas leave the ring little space.
+  if (picture.replicas.length > 4 && look(replica, picture) === "voting") return "";
   return {
     liar: replica.state === "cut" ? "Proven liar, cut off" : "Proven liar",
     primary: `${capital(leader)}: it proposes`,
@@ -94,7 +96,7 @@ function figure(picture, width, height) {
   const { replicas } = picture;
   const count = replicas.length;
   const half = Math.min(width, height) / 2;
-  const size = count <= 4 ? Math.min(29, half * 0.24) : Math.min(21, (Math.PI * half) / (count * 1.35));
+  const size = count <= 4 ? Math.min(29, half * 0.24) : Math.min(19, half * 0.19, (Math.PI * half) / (count * 1.35));
   const radius = count === 1 ? 0 : count === 4 ? Math.min(half - 4, (half - size - 8) * Math.SQRT2) : half - size - 8;
   const start = count === 4 ? -0.75 * Math.PI : -0.5 * Math.PI;
   const places = replicas.map((_, i) => {

@@ -16,12 +16,12 @@ export function sentences(picture) {
   if (replicas.every(replica => replica.state === "silent")) {
     return [[h("em.alarm", "No replica answers"), " this console."], "Either the cluster is down, or this machine cannot reach it."];
   }
-  if (takes_writes) return [["The ledger is writing: ", h("em", votes), needed], [trouble(picture), margin(picture)]];
+  if (takes_writes) return [["The ledger is writing: ", h("em", votes), needed], [troubles(picture)[0], margin(picture)]];
   if (takes_writes === null) {
-    return [[h("em.alarm", "Writes may be paused"), `: ${votes} from here${needed}`], [trouble(picture), "This console cannot tell more."]];
+    return [[h("em.alarm", "Writes may be paused"), `: ${votes} from here${needed}`], [troubles(picture)[0], "This console cannot tell more."]];
   }
-  const safe = "Nothing is lost, and writes go on once enough replicas agree again.";
-  return [[h("em.alarm", "Stopped to stay safe"), voting < quorum ? `: ${votes}${needed}` : "."], [trouble(picture), safe]];
+  const safe = "Nothing is lost, and writes wait for enough votes.";
+  return [[h("em.alarm", "Stopped to stay safe"), voting < quorum ? `: ${votes}${needed}` : "."], [troubles(picture).slice(0, 2), safe]];
 }
 
 /** The verdict in a few words, for the page's header. */
@@ -38,25 +38,24 @@ export function openAdvice({ findings }) {
   openDialog("What an operator should do", h("ul.advice", findings.map(item)), h("code.soft", "$ conclave doctor"));
 }
 
-/** The gravest thing that is wrong with replicas, as a sentence. */
-function trouble(picture) {
+/** A sentence for each thing that is wrong with replicas, the gravest first. */
+function troubles(picture) {
   const { leader } = protocol(picture.protocol);
   const silence = ({ since_ms }) => (since_ms ? `has not answered for ${duration(picture.time_ms - since_ms)}` : "does not answer");
-  const troubles = [
+  const kinds = [
     { has: it => it.state === "silent", one: silence, many: "do not answer" },
     { has: it => it.state === "cut", one: () => "is cut off from the others", many: "are cut off" },
     { has: it => it.lied, one: () => "is proven to have lied", many: "are proven to have lied" },
     { has: it => it.state === "catching_up", one: () => "is catching up", many: "are catching up" },
     { has: it => it.state === "waiting", one: () => "does not vote at the moment", many: `are choosing a new ${leader}` },
   ];
-  for (const { has, one, many } of troubles) {
+  return kinds.map(({ has, one, many }) => {
     const found = picture.replicas.filter(has);
     const [first, second] = found.map(it => foreign(cut(found.length > 1 ? it.short : it.name, NAME_MAX)));
     if (found.length === 1) return [first, ` ${one(found[0])}. `];
     if (found.length === 2) return [first, " and ", second, ` ${many}. `];
-    if (found.length > 2) return `${found.length} replicas ${many}. `;
-  }
-  return null;
+    return found.length > 2 && `${found.length} replicas ${many}. `;
+  }).filter(Boolean);
 }
 
 /** How many more replicas may fail. A proven liar counts as failed, whatever it does now. */
