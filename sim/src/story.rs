@@ -12,6 +12,7 @@ mod forgets_twice;
 mod liar_leads;
 mod old_replies;
 mod two_certificates;
+mod voters;
 
 use super::engine::Simulated;
 use super::node::Node;
@@ -29,6 +30,8 @@ pub enum Next {
     Strike(Vec<Fault>),
     /// These faults happen, and the story is over.
     Over(Vec<Fault>),
+    /// The story left a majority running and connected, which has committed nothing for long.
+    Stalled,
 }
 
 /// A story in the course of a run.
@@ -67,7 +70,15 @@ pub const OF_RAFT: &[StoryEntry] = &[elections::TALE, figure_8::TALE, old_replie
 
 /// All stories about changes of members. Their clusters switch at the start and have spare replicas, and their
 /// operators want nothing but what the story asks for by [`Fault::Wish`]. No seed draws them.
-pub const OF_MEMBERS: &[StoryEntry] = &[];
+pub const OF_MEMBERS: &[StoryEntry] = &[
+    voters::LONE_REMOVAL,
+    voters::DEAD_VOTER,
+    voters::UNKNOWN_PROMOTION,
+    voters::UNKNOWN_KEY,
+    voters::LONE_LEARNER,
+    voters::VOID_PROMOTION,
+    voters::LONGER_LEASE,
+];
 
 /// Blocks between two checkpoints, in a story about state transfer.
 pub const INTERVAL: u64 = 4;

@@ -254,6 +254,13 @@ impl<E: Simulated> World<E> {
             Next::Wait => (Vec::new(), true),
             Next::Strike(faults) => (faults, true),
             Next::Over(faults) => (faults, false),
+            Next::Stalled => {
+                // The story does not know which other faults the plan has.
+                if self.faults.is_empty() {
+                    self.report("liveness", "a majority runs and commits nothing".to_owned());
+                }
+                (vec![Fault::Mend], false)
+            }
         };
         self.story = goes_on.then_some(story);
         for fault in faults {

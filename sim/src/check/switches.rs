@@ -3,9 +3,12 @@
 //! operator's consent, and halts only at a switch that enough others can have decided.
 
 use super::{Check, Fact, Roles};
+use conclave_consensus::agreement::engine::{JournalKey, Record};
+use conclave_consensus::agreement::raft::message::Entry;
 use conclave_consensus::common::message::Change;
 use conclave_consensus::common::types::Epoch;
 use conclave_consensus::common::version::{LeftBehind, Switch};
+use conclave_consensus::common::wire;
 use std::collections::BTreeSet;
 
 /// The newest format of a ledger that releases without versions open.
@@ -30,6 +33,13 @@ impl Check for Switches {
                     return Err(format!("r{replica} consents with a ledger of format {format}"));
                 }
             }
+            Fact::Journals { replica, write } if !roles.genesis.faults().replicas_may_lie() => {
+                if !self.consented.contains(&replica) && write.records.iter().any(is_raft_switch) {
+                    return Err(format!(
+                        "r{replica} journals a switch without its operator's consent"
+                    ));
+                }
+            }
             Fact::LeftBehind { replica } if roles.is_correct(replica) => {
                 let willing = self.consented.union(&roles.traitors).count();
                 if willing < roles.epochs.quorum(Epoch(0)) {
@@ -51,6 +61,12 @@ impl Check for Switches {
         }
         Ok(())
     }
+}
+
+fn is_raft_switch(record: &Record) -> bool {
+    matches!(record.key, JournalKey::Sequenced(..))
+        && wire::decode::<Entry>(&record.bytes, wire::FRAME_BYTES_MAX)
+            .is_ok_and(|entry| matches!(entry.batch.change, Some(Change::Version(_))))
 }
 
 /// Checks the consents of a switch that ends this epoch.
