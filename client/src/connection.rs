@@ -57,6 +57,9 @@ const WORDS_MAX: usize = 300;
 /// The wait before connecting again to a replica that rejected this client.
 const BACKOFF_REJECTED: Duration = Duration::from_secs(5);
 
+/// The time that a replica gets to take up a key or an address, after this client has seen the proof of the change.
+const CHANGE_TIME: Duration = Duration::from_secs(5);
+
 /// The reason for a rejection of this client's key. A replica does not tell a revoked key from an unknown one.
 const UNKNOWN_KEY: &str =
     "does not know this client's key: it was revoked, or has not been added to the cluster";
@@ -124,6 +127,8 @@ pub(crate) struct Target {
     /// The configuration with which a replica connects to another. If an address refuses clients, it shows whether
     /// replicas listen there for each other.
     pub(crate) peer_config: quinn::ClientConfig,
+    /// Whether the key or the address has only just been proven, so that the replica may not have changed to it yet.
+    pub(crate) is_new: bool,
     /// How to ask another key at this address for the ends of epochs, if those prove themselves.
     pub(crate) stranger: Option<Stranger>,
 }
@@ -216,8 +221,14 @@ impl Queue {
 async fn run(target: Target, sockets: Arc<Sockets>, queue: Arc<Queue>, inbound: Reporter) {
     let mut backoff = BACKOFF_MIN;
     let mut host = Host::new(&target.address, Arc::clone(&target.resolver));
+    let started = Instant::now();
     loop {
         let down = match open(&target, &sockets, &mut host).await {
+            Err(Down::Rejected { reason, .. })
+                if target.is_new && started.elapsed() < CHANGE_TIME =>
+            {
+                Down::Lost(reason)
+            }
             Err(down) => {
                 // The ends go first, so that the driver does not take a new key for a reason to give up.
                 if matches!(&down, Down::Rejected { reason, .. } if reason.contains(OTHER_KEY)) {

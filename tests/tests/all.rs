@@ -10,6 +10,7 @@ mod crashes;
 mod demo;
 mod doctor;
 mod fairness;
+mod following;
 mod frames;
 mod help;
 mod ledger_commands;

@@ -58,9 +58,6 @@ impl Survey {
     async fn of_voters(client: &Client, patience: Duration) -> Result<Self, Failure> {
         let rows = client.detailed_status(patience).await?;
         let mut survey = Self::new(client.genesis().faults().of(rows.len()), rows);
-        if survey.version.is_some() {
-            survey.version = Some(client.cluster_version());
-        }
         if survey.version >= Some(ClusterVersion::GOVERNED) {
             // A stale read needs no leader, so it works when `status` is needed most.
             let reader = client.clone().with_timeout(patience).with_consistency(Consistency::Stale);
@@ -70,8 +67,13 @@ impl Survey {
     }
 
     fn new(sizes: Quorums, rows: Vec<DetailedStatus>) -> Self {
-        let replied = rows.iter().filter(|row| row.replica.status.is_ok()).count();
-        let version = (replied >= sizes.f_plus_one()).then_some(ClusterVersion::FIRST);
+        // Earlier releases report no version.
+        let reported = |row: &DetailedStatus| row.details.as_ref()?.cluster_version;
+        let replied = rows.iter().filter(|row| row.replica.status.is_ok());
+        let mut versions: Vec<_> =
+            replied.map(|row| reported(row).unwrap_or(ClusterVersion::FIRST)).collect();
+        versions.sort_unstable();
+        let version = versions.into_iter().nth_back(sizes.f_plus_one() - 1);
         Self { rows, sizes, version, overview: None, learners: Vec::new() }
     }
 

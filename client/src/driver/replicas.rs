@@ -158,7 +158,11 @@ impl Driver {
                 Some(Down::Lost(_)) | None => None,
             })
             .collect();
-        if self.replicas.len() - rejections.len() >= self.needed {
+        // A quorum that rejects the key speaks for the cluster, so replicas that are down are not waited for.
+        let refusing = rejections.iter().filter(|(_, foreign)| !foreign).count();
+        let is_refused = refusing >= self.faults.of(self.replicas.len()).quorum()
+            && self.replicas.values().all(|replica| replica.down.is_some());
+        if self.replicas.len() - rejections.len() >= self.needed && !is_refused {
             return;
         }
         // One replica that still has its key is enough to prove the keys of the others.
@@ -225,6 +229,8 @@ impl Driver {
 
     pub(super) fn try_connect_to(&mut self, members: &[Member]) -> Result<(), ClientError> {
         let mut before = std::mem::take(&mut self.replicas);
+        // A client that was away sees the proof of changes that have long ended, and no replica is connected then.
+        let is_new = before.values().any(|replica| replica.connected);
         for member in members {
             let kept = before.remove(&member.id).filter(|replica| {
                 replica.member.key == member.key
@@ -237,7 +243,7 @@ impl Driver {
                         question.failures.remove(&member.id);
                         question.answers.remove(&member.id);
                     }
-                    self.start_link(member)?
+                    self.start_link(member, is_new)?
                 }
             };
             self.replicas.insert(member.id, replica);
@@ -245,7 +251,7 @@ impl Driver {
         Ok(())
     }
 
-    fn start_link(&mut self, member: &Member) -> Result<Replica, ClientError> {
+    fn start_link(&mut self, member: &Member, is_new: bool) -> Result<Replica, ClientError> {
         let unusable = |error| {
             ClientError::Invalid(format!(
                 "the key of replica {} cannot be used: {error}",
@@ -268,6 +274,7 @@ impl Driver {
             None
         };
         let target = Target {
+            is_new,
             stranger,
             replica: member.id,
             address: moved.unwrap_or_else(|| member.client_address.clone()),

@@ -101,6 +101,7 @@ fn target(address: &str, client: u8, replica: u8) -> Target {
         cluster: Digest::ZERO,
         config: config(ALPN_CLIENT),
         peer_config: config(ALPN_PEER),
+        is_new: false,
         stranger: None,
     }
 }
@@ -119,7 +120,7 @@ async fn each_refusal_is_told_with_its_cause() {
             Replica { ..right },
             CLIENT,
             STRANGER,
-            "does not have the key that the genesis names",
+            "does not have the key that this client knows",
             true,
         ),
         (
