@@ -7,17 +7,14 @@ use conclave_consensus::clients::read_wire::Consistency;
 use conclave_consensus::clients::receipt::Receipt;
 use conclave_consensus::common::epoch_chain::{EpochChain, EpochLink};
 use conclave_consensus::common::membership::{ClientEntry, Genesis, Limits, Member};
-use conclave_consensus::common::message::{Request, RequestBody, SignedRequest};
 use conclave_consensus::common::outcome::{Outcome, State};
-use conclave_consensus::common::quorum::Faults;
-use conclave_consensus::common::types::{ClientId, RequestNumber, Sequence, SessionId, Timestamp};
+use conclave_consensus::common::types::{ClientId, Sequence, Timestamp};
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::kv::{
     Answer, KeyValue, Operation, OperationResult, Target, Transaction, prefix_end,
 };
 use conclave_crypto::digest::Digest;
-use conclave_crypto::keys::SecretKey;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot, watch};
@@ -26,6 +23,7 @@ use crate::crowded_out::{ATTEMPTS_MAX, may_be_crowded_out};
 use crate::driver::{Browse, Command, Driver, Known, Proven, Read, Transact};
 use crate::error::ClientError;
 use crate::proven_height::LedgerWentBack;
+use crate::request_size::request_overhead;
 use crate::text::DURATION_MAX;
 
 pub use crate::status::{DetailedStatus, ReplicaStatus};
@@ -539,15 +537,6 @@ impl Client {
 pub(crate) fn transaction_bytes_max(home: &ClientHome) -> usize {
     let limit = home.genesis.limits.request_bytes_max as usize;
     limit.saturating_sub(request_overhead(&home.key))
-}
-
-/// The bytes of a request without its transaction.
-pub(crate) fn request_overhead(key: &SecretKey) -> usize {
-    let (session, number, acknowledged) = (SessionId(1), RequestNumber(1), RequestNumber(0));
-    let body = RequestBody::Submit { session, number, acknowledged, operations: Vec::new() };
-    let empty = Request { client: key.public(), body };
-    // An unsigned request has the same size, and making one costs no signature.
-    SignedRequest::issue(&empty, key, &Digest::ZERO, Faults::Crash).wire_bytes()
 }
 
 pub(crate) fn writes(operations: &[Operation]) -> bool {

@@ -44,6 +44,7 @@ pub mod error;
 mod governing;
 pub mod home;
 mod proven_height;
+mod request_size;
 pub mod script;
 mod socket;
 mod status;

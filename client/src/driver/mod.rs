@@ -38,11 +38,11 @@ use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot, watch};
 use tracing::{debug, warn};
 
-use crate::client::request_overhead;
 use crate::connection::{Down, Inbound};
 use crate::error::ClientError;
 use crate::home::{Earlier, SLOTS_MAX, SessionFile, Turn};
 use crate::proven_height::{LedgerWentBack, ProvenHeight};
+use crate::request_size::request_overhead;
 use crate::socket::Sockets;
 use crate::status::DetailedStatus;
 use crate::stored_members::StoredMembers;
