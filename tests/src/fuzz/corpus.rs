@@ -7,6 +7,7 @@ use conclave_consensus::agreement::pbft::certificate::{
 use conclave_consensus::agreement::pbft::message::{
     Decided, Message, NewView, OwnVotes, PrePrepare, Report, Sealed, ViewChange, Vote,
 };
+use conclave_consensus::clients::browse_wire::{Entry, PageEnd, Query, Reply};
 use conclave_consensus::clients::client_session::{Proof, ProvenBlock};
 use conclave_consensus::clients::client_wire::{ClientFrame, NodeFrame};
 use conclave_consensus::clients::receipt::Receipt;
@@ -24,6 +25,7 @@ use conclave_consensus::common::types::{
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::kv::{Answer, OperationResult, Transaction};
 use conclave_consensus::execution::ledger::{BlockResult, StoredBlock};
+use conclave_consensus::execution::sessions::RequestPosition;
 use conclave_crypto::digest::{Digest, digest};
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::merkle::MerkleTree;
@@ -301,6 +303,30 @@ impl Maker {
             NodeFrame::Replies(Box::new(replies)),
             NodeFrame::Busy { request: receipt.request.digest(), reason: "full".to_owned() },
             NodeFrame::EpochEnds(Vec::new()),
+        ]
+    }
+
+    pub(super) fn queries(&self) -> Vec<Query> {
+        let before = RequestPosition { height: Sequence(7), index: 3 };
+        let key = || b"key".to_vec().into();
+        vec![
+            Query::Attest(vec![Sequence(1), Sequence(7)]),
+            Query::Block { from: before, limit: 9 },
+            Query::Changes { key: key(), before, limit: 9, earlier_lives: true },
+            Query::Deleted { prefix: key(), from: key(), limit: 9 },
+            Query::Organizations(vec![self.request(1).key().client]),
+        ]
+    }
+
+    pub(super) fn browse_replies(&self) -> Vec<Reply> {
+        let Receipt { request, result, path, header, attestations, .. } = self.receipt();
+        let entries = vec![Entry { height: header.height, request, result, path }];
+        vec![
+            Reply::Attest(vec![(header, attestations[0].1)]),
+            Reply::Block { certificate: vec![1; 9].into(), entries: entries.clone() },
+            Reply::Changes { entries, end: PageEnd::More },
+            Reply::Organizations(vec![Some("acme".to_owned()), None]),
+            Reply::part_of_evidence(b"evidence", 2),
         ]
     }
 

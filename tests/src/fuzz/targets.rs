@@ -80,6 +80,8 @@ pub fn targets() -> Vec<Target> {
         engine(&maker),
         encoded::<ClientFrame>("client-frame", &maker.client_frames()),
         encoded::<NodeFrame>("node-frame", &maker.node_frames()),
+        encoded("browse-query", &maker.queries()),
+        encoded("browse-reply", &maker.browse_replies()),
         requests(&maker),
         outcomes(),
         batches(&maker),
