@@ -31,14 +31,16 @@ fn every_change_of_a_key_has_a_block_and_a_receipt_that_verifies_offline() {
     let text = cluster.conclave(0, &["history", "k"]).succeeds().stdout;
     assert!(text.contains("from 3 to 1 without a gap (proven)"), "{text}");
 
-    let height = cluster.wait_settled(1);
+    cluster.wait_settled(1);
+    let requests = || cluster.nodes[0].metric("conclave_requests_total").expect("a metric") as u64;
+    let before = requests();
     let block = cluster.conclave(0, &["block", &two["height"].to_string(), "-w", "json"]);
     let block = block.succeeds().json();
     assert_eq!((&block["mark"], &block["time"]), (&json!("proven"), &two["time"]));
     assert_eq!(block["signers"].as_array().map(Vec::len), Some(3));
     assert_eq!(block["transactions"][0]["results"][0]["result"]["value"], "two");
     assert_eq!(block["transactions"][0]["organization"], two["organization"]);
-    assert_eq!(cluster.height(), height, "fetching a block adds none");
+    assert_eq!(requests(), before, "fetching a block orders nothing");
 
     let (file, genesis) = (cluster.scratch("receipt.json"), cluster.genesis());
     let (file, genesis) = (file.to_string_lossy(), genesis.to_string_lossy());

@@ -1,5 +1,7 @@
 //! The screens of the console in a browser. `make screenshots` keeps a picture of each state that is inspected here.
 
+mod ledger;
+
 use conclave_config::Protocol;
 use conclave_tests::browser::Browser;
 use conclave_tests::cluster::{Cluster, Setup};

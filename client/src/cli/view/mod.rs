@@ -11,6 +11,7 @@
 //! | `timeline`      | puts these messages on one axis of time                         |
 //! | `chain`         | the latest blocks with their signers                            |
 //! | `liars`         | fetches and verifies the evidence behind accusations            |
+//! | `ledger*`       | keys, histories and blocks; fetches and checks receipts         |
 //! | `demonstration` | the story and the buttons of `conclave demo --view`             |
 //!
 //! All signatures are checked here and none in the browser.
@@ -19,6 +20,8 @@ mod assets;
 mod chain;
 pub(in crate::cli) mod demonstration;
 mod feed;
+mod ledger;
+mod ledger_receipts;
 mod liars;
 mod picture;
 mod replay;

@@ -29,7 +29,7 @@ use tokio::net::TcpListener;
 
 use super::demonstration::{Ask, Demonstration};
 use super::site::{Reply, Site};
-use super::{assets, chain, replay};
+use super::{assets, chain, ledger, ledger_receipts, replay};
 use crate::cli::output::Failure;
 use crate::client::Client;
 
@@ -131,6 +131,8 @@ fn routes() -> Router<Site> {
         .route("/proof/{replica}", get(proof))
         .merge(chain::routes())
         .merge(replay::routes())
+        .merge(ledger::routes())
+        .merge(ledger_receipts::routes())
 }
 
 /// Whether a request comes from the page itself, or from a user who opens it.

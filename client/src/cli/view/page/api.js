@@ -1,8 +1,9 @@
 // Talks to the console's server, which checks all signatures.
 
-/** Calls a route: GET without a body, POST with one. Throws an Error whose message is a sentence for the user. */
+/** Calls a route: GET without a body, POST with one. A file is sent as it is. Throws an Error whose message is a sentence for the user. */
 export async function call(path, body) {
-  const post = { method: "POST", headers: { "content-type": "application/json" }, body: JSON.stringify(body) };
+  const json = { headers: { "content-type": "application/json" }, body: JSON.stringify(body) };
+  const post = { method: "POST", ...(body instanceof Blob ? { body } : json) };
   const response = await fetch(path, body === undefined ? {} : post).catch(() => null);
   if (!response) throw new Error("The console does not reply.");
   if (!response.ok) throw new Error(sentence(await response.text() || response.statusText));

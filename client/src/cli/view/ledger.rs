@@ -1,0 +1,229 @@
+//! The routes of the screen "Ledger": the tree of keys, a key's history and a block.
+//!
+//! Keys and values are any bytes. A key travels as its `id`, which is percent-encoded, and both are shown by a `text`
+//! that has no control characters and a bounded length.
+
+use axum::extract::State;
+use axum::routing::post;
+use axum::{Json, Router};
+use conclave_consensus::common::types::Sequence;
+use conclave_consensus::execution::kv::{KeyChange, changes};
+use data_encoding::HEXUPPER_PERMISSIVE;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::site::{Problem, Reply, Site};
+use crate::browse::{Author, BlockRequest, Browser, Change, Child, HistoryOptions, Signer};
+use crate::cli::block::contents;
+use crate::cli::browsing::{gap_text, no_key};
+use crate::cli::history::history_json;
+use crate::text::printable;
+
+/// The children of a folder, and the transactions of a block, in one reply.
+const PAGE: u8 = 25;
+
+/// The most versions that the page may ask for.
+const VERSIONS_MAX: u32 = 10_000;
+
+/// The operations that are shown of a transaction.
+const OPERATIONS_SHOWN_MAX: usize = 3;
+
+/// The characters that are shown of a key or value.
+const SHOWN_MAX: usize = 1000;
+
+pub(super) fn routes() -> Router<Site> {
+    Router::new()
+        .route("/ledger/keys", post(keys))
+        .route("/ledger/history", post(history))
+        .route("/ledger/history/whole", post(whole_history))
+        .route("/ledger/block", post(block))
+}
+
+#[derive(Deserialize)]
+struct Folder {
+    prefix: String,
+    from: String,
+}
+
+#[derive(Deserialize)]
+struct Key {
+    key: String,
+    limit: u32,
+}
+
+#[derive(Deserialize)]
+struct BlockPage {
+    /// As the user typed it into the address.
+    height: String,
+    from: u32,
+    /// The id of a key whose change is shown first in its transaction.
+    key: String,
+}
+
+async fn keys(State(site): State<Site>, Json(folder): Json<Folder>) -> Reply {
+    let (prefix, from) = (from_id(&folder.prefix), from_id(&folder.from));
+    let listed = Browser::open(&site.client).await?.children(&prefix, &from, PAGE).await?;
+    let child = |Child { name, is_folder, version }: &Child| json!({"id": id(name), "text": text(name), "folder": is_folder, "version": version});
+    Ok(Json(json!({
+        "children": Value::from_iter(listed.children.iter().map(child)),
+        "next": listed.next.as_deref().map(id),
+        "mark": listed.mark.to_string(),
+        "has_deleted": listed.has_deleted,
+    })))
+}
+
+async fn history(State(site): State<Site>, Json(asked): Json<Key>) -> Reply {
+    let (key, mut browser) = (from_id(&asked.key), Browser::open(&site.client).await?);
+    let history = browser.history(&key, asked.options()).await?;
+    let changes = |changes: &[Change]| Value::from_iter(changes.iter().map(change_json));
+    let earlier = match &history.earlier {
+        Some(Ok(earlier)) if history.version == 0 && earlier.changes.is_empty() => {
+            return Err(no_key(&key, None).into());
+        }
+        Some(Ok(earlier)) => {
+            let mark = earlier.mark.to_string();
+            json!({"changes": changes(&earlier.changes), "mark": mark, "more": earlier.more})
+        }
+        Some(Err(reason)) => json!({"changes": [], "reason": reason}),
+        None => Value::Null,
+    };
+    Ok(Json(json!({
+        "id": id(&key),
+        "text": text(&key),
+        "version": history.version,
+        "versions": changes(&history.current),
+        "mark": history.mark.to_string(),
+        "gap": history.gap.as_ref().map(gap_text),
+        "earlier": earlier,
+        "suspects": suspects(&browser),
+    })))
+}
+
+/// The history as `conclave history` prints it, with whole values.
+async fn whole_history(State(site): State<Site>, Json(asked): Json<Key>) -> Reply {
+    let (key, mut browser) = (from_id(&asked.key), Browser::open(&site.client).await?);
+    let history = browser.history(&key, asked.options()).await?;
+    Ok(Json(history_json(&key, &history, &browser)))
+}
+
+async fn block(State(site): State<Site>, Json(asked): Json<BlockPage>) -> Reply {
+    let not_a_height = |_| Problem::from("a block's height is a whole number, such as 1");
+    let height = Sequence(asked.height.parse().map_err(not_a_height)?);
+    let mut browser = Browser::open(&site.client).await?;
+    let block = browser.block(height, asked.from, PAGE.into()).await?;
+    let signer = |Signer { member, signature }: &Signer| json!({"organization": member.organization, "signature": signature.to_string()});
+    let key = from_id(&asked.key);
+    let transactions = block.requests.iter().map(|request| transaction_json(request, &key));
+    Ok(Json(json!({
+        "height": height.0,
+        "mark": block.mark.to_string(),
+        "time_ms": block.header.timestamp.0,
+        "hash": block.header.hash().to_string(),
+        "parent": block.header.parent.to_string(),
+        "ends_epoch": block.header.next_epoch != block.header.epoch,
+        "members": block.members,
+        "signers": Value::from_iter(block.signers.iter().map(signer)),
+        "count": block.count,
+        "transactions": Value::from_iter(transactions),
+        "suspects": suspects(&browser),
+    })))
+}
+
+impl Key {
+    fn options(&self) -> HistoryOptions {
+        let limit = self.limit.clamp(1, VERSIONS_MAX);
+        let (versions_max, earlier_max) = (limit.into(), limit as usize);
+        HistoryOptions { versions_max, earlier_max, ..HistoryOptions::default() }
+    }
+}
+
+fn change_json(change: &Change) -> Value {
+    let value = match &change.change {
+        KeyChange::Put { value, .. } => Some(value),
+        KeyChange::Delete => None,
+    };
+    json!({
+        "version": change.change.version(),
+        "text": value.map(|value| text(value)),
+        "bytes": value.map(Vec::len),
+        "author": author_json(&change.author),
+        "time_ms": change.timestamp.0,
+        "height": change.position.height.0,
+        "index": change.position.index,
+        "mark": change.mark.to_string(),
+    })
+}
+
+/// A transaction by its changes, or by its other operations if it changed nothing.
+fn transaction_json(request: &BlockRequest, first: &[u8]) -> Value {
+    let mut changed = changes(&request.request, &request.result);
+    changed.sort_by_key(|(key, _)| key != first);
+    let change = |(key, change): &(Vec<u8>, KeyChange)| {
+        let verb = if *change == KeyChange::Delete { "delete" } else { "put" };
+        json!({"verb": verb, "id": id(key), "text": text(key)})
+    };
+    let (count, shown): (usize, Vec<Value>) = if changed.is_empty() {
+        let others = contents(request).results;
+        let other = |(operation, _): &(String, Value)| json!({"text": text(operation.as_bytes())});
+        (others.len(), others.iter().take(OPERATIONS_SHOWN_MAX).map(other).collect())
+    } else {
+        (changed.len(), changed.iter().take(OPERATIONS_SHOWN_MAX).map(change).collect())
+    };
+    let (more, author) = (count - shown.len(), author_json(&request.author));
+    json!({"index": request.index, "author": author, "operations": shown, "more": more})
+}
+
+fn author_json(author: &Author) -> Value {
+    let (name, mark) = author.organization.clone().unzip();
+    let mark = mark.map(|mark| mark.to_string());
+    json!({"client": author.client.to_string(), "organization": name, "mark": mark})
+}
+
+fn suspects(browser: &Browser) -> Vec<String> {
+    browser.suspects().iter().map(ToString::to_string).collect()
+}
+
+/// The beginning of a key or value as text. Bytes that are not UTF-8 are escaped.
+pub(super) fn text(bytes: &[u8]) -> String {
+    let mut characters = bytes.utf8_chunks().flat_map(|chunk| {
+        chunk.valid().chars().chain(chunk.invalid().escape_ascii().map(char::from))
+    });
+    let start: String = characters.by_ref().take(SHOWN_MAX).collect();
+    printable(&start) + if characters.next().is_some() { "…" } else { "" }
+}
+
+/// A key as a part of an address.
+fn id(key: &[u8]) -> String {
+    let encode = |byte: &u8| match byte {
+        b'/' | b'-' | b'_' | b'.' => char::from(*byte).to_string(),
+        _ if byte.is_ascii_alphanumeric() => char::from(*byte).to_string(),
+        _ => format!("%{byte:02X}"),
+    };
+    key.iter().map(encode).collect()
+}
+
+/// The key of an id. A user may have typed it, so a `%` without two hexadecimal digits stands for itself.
+fn from_id(id: &str) -> Vec<u8> {
+    let (mut key, mut rest) = (Vec::new(), id.as_bytes());
+    while let Some((first, after)) = rest.split_first() {
+        let digits = after.get(..2).filter(|_| *first == b'%');
+        let decoded = digits.and_then(|digits| HEXUPPER_PERMISSIVE.decode(digits).ok());
+        rest = &after[if decoded.is_some() { 2 } else { 0 }..];
+        key.extend(decoded.unwrap_or_else(|| vec![*first]));
+    }
+    key
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_key_survives_its_id_and_is_shown_as_harmless_text() {
+        let key: Vec<u8> = (0..=255).chain(*b"%41%").collect();
+        assert_eq!(from_id(&id(&key)), key);
+        assert_eq!(from_id("100%/%c3%a9é%4"), "100%/éé%4".as_bytes());
+        assert_eq!(text(b"a\n\xff\xe2\x80\xae"), r"a\n\xff\u{202e}");
+        assert_eq!(text(&[b'x'; 1001]), "x".repeat(1000) + "…");
+    }
+}

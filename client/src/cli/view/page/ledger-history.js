@@ -1,0 +1,99 @@
+// The card with the history of a key, and the verdict about it.
+
+import { fill, foreign, h, icon } from "./dom.js";
+import { card, mark, openDialog } from "./frame.js";
+import { author, blockAddress, day, moment, suspects } from "./ledger-parts.js";
+import { capital, counted, cut, number, spelled } from "./words.js";
+
+/** The headline and the text below it. */
+export function historyVerdict({ text, version, versions, gap, earlier, mark: kind }) {
+  const key = h("em", foreign(cut(text, 24)));
+  const has = `${spelled(version)} version${version === 1 ? "" : "s"}`;
+  const receipts = kind === "proven" ? "Each version has a receipt that proves it to anybody, offline." : `This is ${kind}, not proven.`;
+  const deleted = earlier?.changes[0];
+  if (version === 0 && deleted) return [[key, " was deleted."], [author(deleted.author), ` deleted it on ${day(deleted.time_ms, "long")}. The ledger keeps all that it held.`]];
+  if (version === 0) return [[key, " does not exist now."], "The replicas cannot tell yet whether it did before."];
+  if (gap) return [[key, ` has ${has}, and `, h("em.alarm", "some are missing"), "."], "No replica could supply them. Those that are shown have no gap."];
+  if (versions.length < version) return [[key, ` has ${has}.`], `The newest ${number(versions.length)} are shown, without a gap. ${receipts}`];
+  const end = kind === "proven" ? ", and none is missing." : ".";
+  return [[key, ` has ${has}${end}`], `It was created on ${day(versions.at(-1).time_ms, "long")}. ${receipts}`];
+}
+
+/** `on.block` and `on.receipt` get a change, and `on.more` is called when older versions are wanted. */
+export function historyCard(on) {
+  const [caught, list, foot] = [h("div"), h(".versions.scroll"), h(".earlier.row")];
+  const frame = card("history", caught, list, foot);
+
+  function say(sentence) {
+    frame.head("History");
+    fill(caught);
+    fill(list, h("p.empty", sentence));
+    foot.hidden = true;
+  }
+
+  function show(history, hasReceipts) {
+    const { version, versions, gap, earlier } = history;
+    const oldest = versions.at(-1)?.version;
+    const note = version > 1 && oldest < version ? `The versions run from ${number(version)} to ${number(oldest)} without a gap.` : null;
+    frame.head("History", note, version === 0 ? earlier?.mark : history.mark);
+    fill(caught, suspects(history.suspects));
+    const rows = changes => changes.map(change => row(change, hasReceipts));
+    const older = h("tbody", { hidden: version > 0 }, rows(earlier?.changes ?? []));
+    const titles = ["Version", "Value", "Written by", "Ledger time, UTC", "Block", hasReceipts && "Receipt"].filter(Boolean);
+    fill(list, h("table", h("thead", h("tr", titles.map(title => h("th", { scope: "col" }, title)))), h("tbody", rows(versions)), older));
+    list.scrollTop = 0;
+    const more = h("button.link", { onclick: on.more }, "Show older ones");
+    const parts = gap ? ["warn", h("span.alarm", foreign(`${capital(gap)}.`))]
+      : !earlier ? ["wait", [`${capital(counted(oldest - 1, "older version is", "older versions are"))} not shown. `, more]]
+      : earlier.reason ? ["wait", foreign(`Earlier deletions are not known: ${earlier.reason}.`)]
+      : earlier.changes.length === 0 ? ["check", "No key of this name was ever deleted."]
+      : ["cross", deletions(history, older, more)];
+    fill(foot, h("span.sign", icon(parts[0])), h("p", parts[1]), earlier?.mark && mark(earlier.mark));
+    foot.hidden = false;
+    const first = versions[0] ?? earlier?.changes[0];
+    if (first) choose(list.querySelector("tbody tr"), first);
+  }
+
+  function deletions({ version, earlier: { changes, mark: kind, more } }, older, showMore) {
+    const count = changes.filter(change => change.version === null).length;
+    const who = kind === "agreed" ? "The replicas agree" : "One replica says";
+    const certainty = more ? ["Older changes are not shown. ", showMore]
+      : count === 1 ? `${who} that this was the only deletion.` : `${who} that there were ${spelled(count)} deletions.`;
+    const reveal = h("button.link", { "aria-expanded": "false", onclick: () => {
+      older.hidden = !older.hidden;
+      reveal.ariaExpanded = String(!older.hidden);
+      older.firstChild.scrollIntoView({ block: "nearest" });
+    } }, `Show ${count === 1 && !more ? "its" : "the"} ${counted(changes.length - count, "version")}`);
+    const subject = version === 0 ? "The key" : "An earlier key of this name";
+    const block = h("a", { href: blockAddress(changes[0].height) }, `block ${number(changes[0].height)}`);
+    return [`${subject} was deleted in `, block, ". ", version > 0 && reveal, h("br"), h("span.soft.small", certainty)];
+  }
+
+  function row(change, hasReceipts) {
+    const { version, text, height } = change;
+    const name = version === null ? "the deletion" : `version ${version}`;
+    const value = version === null ? h("span.soft", "deleted") : text === "" ? h("span.soft", "empty")
+      : h("button.value", { title: "Show the value", onclick: () => openValue(change) }, h("bdi.cut", text));
+    const element = h("tr", { onclick: () => choose(element, change) },
+      h("td", version === null ? h("span.sign", { role: "img", "aria-label": "Deletion" }, icon("cross")) : h(`span.version${version > 1 ? ".more" : ""}`, String(version))),
+      h("td", value),
+      h("td.cut", author(change.author)),
+      h("td.soft.cut", moment(change.time_ms)),
+      h("td", h("button.link", { "aria-label": `Show block ${height}` }, number(height))),
+      hasReceipts && h("td", h("button.link.get", { "aria-label": `Get the receipt of ${name}`, onclick: () => on.receipt(change) }, icon("down"), "Get")));
+    return element;
+  }
+
+  function choose(element, change) {
+    list.querySelector("[aria-current]")?.removeAttribute("aria-current");
+    element.ariaCurrent = "true";
+    on.block(change);
+  }
+
+  return { element: frame.element, say, show };
+}
+
+function openValue({ version, text, bytes }) {
+  const note = `It has ${counted(bytes, "byte")}. Control characters are escaped, and “Download history” has the exact value.`;
+  openDialog(`Version ${number(version)}`, h("p.whole.scroll", { tabindex: 0 }, foreign(text)), h("p.soft.small", note));
+}

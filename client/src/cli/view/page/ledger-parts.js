@@ -1,0 +1,45 @@
+// Small parts that the cards of the screen "Ledger" share.
+
+import { foreign, h, icon } from "./dom.js";
+import { capital, hash } from "./words.js";
+
+export const keyAddress = id => `#ledger/key/${id}`;
+
+export const blockAddress = height => `#ledger/block/${height}`;
+
+/** A day in UTC. It has a year unless that is the present one. `month` is "short" or "long". */
+export function day(ms, month) {
+  const date = new Date(ms);
+  if (Number.isNaN(date.getTime())) return "an unknown day";
+  const year = date.getUTCFullYear() === new Date().getUTCFullYear() ? undefined : "numeric";
+  return date.toLocaleDateString("en-GB", { day: "numeric", month, year, timeZone: "UTC" });
+}
+
+/** A time of day in UTC. */
+export const clock = ms => new Date(ms % 86_400_000).toISOString().slice(11, 19);
+
+export const moment = ms => `${day(ms, "short")} ${clock(ms)}`;
+
+/** The organization of a client, or else its key. A name that the genesis does not prove says so in its tooltip. */
+export function author({ client, organization, mark }) {
+  const name = organization ?? `Client ${hash(client)}`;
+  return h("bdi", { title: mark && mark !== "proven" ? `${name} (${mark})` : name }, name);
+}
+
+/** A line for each replica that the console caught omitting or inventing something. */
+export const suspects = caught => caught.map(it => h("p.caught", { role: "alert" }, icon("warn"), h("span", foreign(capital(it)), ". Its reply was not used.")));
+
+/** A name for a saved file, from the id of a key. */
+export const fileName = (id, end) => `${id.replace(/(%..|\W)+/g, "-").replace(/^-|-$/g, "").slice(0, 60) || "key"}-${end}.json`;
+
+/**
+ * Returns a function that awaits a reply and passes it to `done`, or its error's sentence to `failed`, unless the
+ * function was called again in the meantime.
+ */
+export function newestOnly() {
+  let calls = 0;
+  return (reply, done, failed) => {
+    const call = ++calls;
+    return reply.then(it => call === calls && done(it), error => call === calls && failed(error.message));
+  };
+}

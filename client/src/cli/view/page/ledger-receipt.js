@@ -1,0 +1,87 @@
+// The place to drop a receipt. The console's server checks it with the genesis alone.
+
+import { call } from "./api.js";
+import { download, fill, foreign, h, icon } from "./dom.js";
+import { card } from "./frame.js";
+import { author, clock, day, newestOnly } from "./ledger-parts.js";
+import { capital, counted, cut, number } from "./words.js";
+
+/** The server refuses a longer file too, but only after the browser has sent it. */
+const BYTES_MAX = 64 << 20;
+
+export function receiptCard() {
+  const input = h("input", { type: "file", hidden: true, onchange: () => {
+    if (input.files[0]) check(input.files[0]);
+    input.value = "";
+  } });
+  const zone = h("button.drop", { onclick: () => input.click() }, icon("file"), h("b", "Drop a receipt here"), h("span.accent.small", "or choose a file"));
+  const result = h(".result", { role: "status" }, h("p.soft", "“Get” saves the receipt of a version. It proves the whole transaction to anybody, so share it with care."));
+  const frame = card("check", h(".row.body", zone, input, result));
+  const newest = newestOnly();
+  frame.head("Check a receipt", "This needs only the genesis file.");
+
+  // A file that misses the zone would replace the page, so the whole screen takes it.
+  function accept(element) {
+    element.addEventListener("dragover", event => {
+      event.preventDefault();
+      zone.classList.add("over");
+    });
+    element.addEventListener("dragleave", () => zone.classList.remove("over"));
+    element.addEventListener("drop", event => {
+      event.preventDefault();
+      zone.classList.remove("over");
+      if (event.dataTransfer.files[0]) check(event.dataTransfer.files[0]);
+    });
+  }
+
+  function say(look, headline, name, ...content) {
+    result.dataset.look = look;
+    const symbol = { genuine: "proven", fails: "warn", waits: "wait" }[look];
+    fill(result, h(".row", icon(symbol), h("strong", headline), h("code.end.soft.cut", { title: name }, foreign(name))), content);
+  }
+
+  /** `original` is the genuine file of which this one is an altered copy. */
+  function check(file, original = null) {
+    const failed = sentence => say("fails", "Nothing was checked.", file.name, h("p", foreign(sentence)));
+    const tooLarge = `This file has ${number(file.size / 1e6)} MB, and a receipt has at most 64 MiB.`;
+    say("waits", "Checking…", file.name);
+    newest(file.size > BYTES_MAX ? Promise.reject(new Error(tooLarge)) : call("ledger/check", file), checked => {
+      const hadFocus = original && document.activeElement === document.body;
+      if (checked.genuine) {
+        const alter = h("button.link.small", { onclick: async () => check(await altered(file), file) }, "Change one letter and watch it fail");
+        say("genuine", "This receipt is genuine.", file.name, h("p", contents(checked)), alter);
+      } else {
+        const back = original && h("button.link.small", { onclick: () => check(original) }, "Check the original again");
+        say("fails", "This proves nothing.", file.name, h("p", foreign(`${capital(checked.reason)}.`)), back);
+      }
+      if (hadFocus) result.querySelector("button")?.focus();
+    }, failed);
+  }
+
+  /** Fetches the receipt of a change, saves it and checks it. */
+  function get({ height, index }, name) {
+    say("waits", "Fetching…", name);
+    newest(call("ledger/receipt", { height, index }), ({ text }) => {
+      download(name, text);
+      check(new File([text], name));
+    }, sentence => say("fails", "There is no receipt.", name, h("p", foreign(sentence))));
+  }
+
+  return { element: frame.element, accept, get };
+}
+
+function contents({ author: by, first, more, time_ms, attested_by }) {
+  const key = first.key !== undefined && foreign(cut(first.key, 28));
+  const did = first.value !== undefined ? [" set ", key, " to ", h("b", "“", foreign(cut(first.value, 28)), "”")]
+    : key ? [" deleted ", key] : [" changed no key", first.other && [" (", foreign(cut(first.other, 28)), ")"]];
+  const witnesses = attested_by.length > 2 ? `${attested_by.length} replicas` : foreign(attested_by.map(it => cut(it, 24)).join(" and "));
+  return [h("b", author(by)), did, more > 0 && ` and ran ${counted(more, "more operation")}`, ` on ${day(time_ms, "long")} at ${clock(time_ms)}. `, witnesses, " attest it."];
+}
+
+/** A copy of a receipt in which the last letter or digit of the request's first line is another one. */
+async function altered(file) {
+  const other = (_, before, letter, after) => `${before}${letter === "x" ? "y" : "x"}${after}`;
+  const text = await file.text();
+  const changed = text.replace(/("asked": \[\s*".*)(?<!\\)([A-Za-z0-9])([^A-Za-z0-9\n]*\n)/, other);
+  return new File([changed === text ? text.replace(/("signature": ")(.)()/, other) : changed], `altered-${file.name}`);
+}

@@ -1,0 +1,175 @@
+//! The console's screen "Ledger" in a browser.
+
+use conclave_tests::browser::Browser;
+use conclave_tests::cluster::{Cluster, Setup};
+use conclave_tests::wait;
+use serde_json::json;
+
+use crate::view::open;
+
+const ENTER: &str = "\u{e006}";
+const ESCAPE: &str = "\u{e00c}";
+
+/// Drops a file on the screen. `content` is an expression of JavaScript.
+fn drop_file(browser: &Browser, name: &str, content: &str) {
+    browser.run(&format!(
+        "(data => (data.items.add(new File([{content}], {})), document.querySelector('.drop').dispatchEvent(\
+         new DragEvent('drop', {{ dataTransfer: data, bubbles: true, cancelable: true }}))))(new DataTransfer())",
+        json!(name)
+    ));
+}
+
+fn go(browser: &Browser, address: &str) {
+    browser.run(&format!("location.hash = {}", json!(address)));
+}
+
+/// Runs one transaction of these lines.
+fn transact(cluster: &Cluster, client: usize, lines: &[String]) {
+    cluster
+        .conclave_with_input(client, &["txn"], &format!("\n{}\n\n", lines.join("\n")))
+        .succeeds();
+}
+
+fn write_shipments(cluster: &Cluster) {
+    let others = "customs/hold/7 invoice/2291 policy/12 shipment/3 shipment/4 shipment/6 shipment/7 \
+                  shipment/70 tariff/eu vessel/aurora";
+    transact(cluster, 0, &Vec::from_iter(others.split(' ').map(|key| format!("put {key} draft"))));
+    transact(
+        cluster,
+        1,
+        &["put shipment/7 cancelled", "put shipment/3 sailing"].map(str::to_owned),
+    );
+    transact(cluster, 0, &["del shipment/6", "del shipment/7"].map(str::to_owned));
+    let values = [
+        "loaded in Felixstowe",
+        "insured for €240,000",
+        "arrived in Rotterdam",
+        "customs cleared",
+        "delivered",
+    ];
+    for (index, value) in values.into_iter().enumerate() {
+        cluster.conclave(index % 2, &["put", "shipment/7", value]).succeeds();
+    }
+}
+
+#[test]
+fn a_key_is_found_in_the_tree_and_each_version_has_its_block_and_receipt() {
+    let Some(browser) = Browser::start(1280, 720) else { return };
+    let cluster = Cluster::start();
+    write_shipments(&cluster);
+    cluster.wait_settled(1);
+    // An idle primary adds empty blocks for checkpoints, so the height cannot tell what browsing adds.
+    let requests = || cluster.nodes[0].metric("conclave_requests_total").expect("a metric") as u64;
+    let before = requests();
+    let page = open(&cluster);
+    browser.open(&format!("{}#ledger", page.url()));
+    browser.until_text(".one-block", "Signed by 3 of 4");
+    browser.click("[data-folder='shipment/']");
+    browser.until_text("[data-key='shipment/6']", "deleted");
+    browser.until_text(".keys .head", "Agreed");
+    go(&browser, "#ledger/block/2");
+    browser.until_text(".one-block h2", "Block 2");
+    browser.click("[aria-label='Block before']");
+    browser.until_text(".one-block", "Genesis");
+    browser.inspect("ledger-idle");
+    assert_eq!(requests(), before, "browsing orders nothing");
+
+    browser.click("[data-key='shipment/7']");
+    browser.until_text("h1", "shipment/7 has five versions, and none is missing.");
+    browser.until_text(".history .head", "Proven");
+    browser.until_text(".earlier", "The replicas agree that this was the only deletion.");
+    browser.click("[aria-label='Get the receipt of version 4']");
+    browser.until_text(".result", "set shipment/7 to “customs cleared”");
+    browser.until_text(".transaction[aria-current]", "put shipment/7");
+    browser.inspect("ledger");
+    browser.prefer(&[("prefers-color-scheme", "dark")]);
+    browser.click(".result button");
+    browser.until_text(".result", "This proves nothing.");
+    browser.click(".earlier button");
+    browser.until_text(".versions", "cancelled");
+    browser.inspect("ledger-altered-dark");
+    browser.prefer(&[]);
+    assert_eq!(requests(), before + 2, "a history adds a session and a read");
+
+    let receipt = cluster.conclave(0, &["receipt", "get", "shipment/7", "--out", "-"]).succeeds();
+    drop_file(&browser, "mine.json", &json!(receipt.stdout).to_string());
+    browser.until_text(".result", "set shipment/7 to “delivered”");
+    drop_file(&browser, "photo.png", "new Uint8Array([137, 80, 78, 71, 0, 255])");
+    browser.until_text(".result", "This file is not a receipt.");
+    drop_file(&browser, "film.mp4", "new Uint8Array(100e6)");
+    browser.until_text(".result", "This file has 100 MB, and a receipt has at most 64 MiB.");
+    browser.click("[data-key='shipment/6']");
+    browser.until_text("h1", "shipment/6 was deleted.");
+    browser.inspect("ledger-deleted");
+    go(&browser, "#ledger/block/x");
+    browser.until_text(".one-block", "A block's height is a whole number");
+    go(&browser, "#ledger/block/99999");
+    browser.until_text(".one-block", "There is no block 99999; the ledger ends at block");
+    browser.click(".search input");
+    browser.press(&format!("nothing{ENTER}"));
+    browser.until_text(".history", "There is no key 'nothing'.");
+    browser.until_text(".tree", "No key starts like this.");
+    browser.inspect("ledger-mistakes");
+}
+
+#[test]
+fn hostile_keys_and_values_stay_text_and_long_lists_come_in_pages() {
+    let Some(browser) = Browser::start(1280, 720) else { return };
+    let cluster = Cluster::start();
+    let key = format!("<img src=x onerror=alert(1)>\u{202e}%41#\\xff\\x00{}", "W".repeat(3000));
+    let value = format!("<script>alert(1)</script>\u{202e}\\n\\xfe{}", "W".repeat(100_000));
+    for value in ["", &value] {
+        cluster.conclave(0, &["put", "--escapes", &key, value]).succeeds();
+    }
+    transact(&cluster, 0, &Vec::from_iter((0..30).map(|n| format!("put many/{n:02} v"))));
+    transact(&cluster, 0, &Vec::from_iter((1..=120).map(|n| format!("put often v{n}"))));
+    let page = open(&cluster);
+    browser.open(&format!("{}#ledger", page.url()));
+    browser.click(".tree a");
+    browser.until_text("h1", "<img src=x onerror=aler… has two versions");
+    browser.until_text(".versions", r"<script>alert(1)</script>\u{202e}\n\xfeWWW");
+    browser.click(".get");
+    browser.until_text(".result", "This receipt is genuine.");
+    browser.until_text(".transaction", "<img src=x");
+    browser.inspect("ledger-hostile");
+    browser.click(".value");
+    browser.until_text("dialog", "It has 100,030 bytes.");
+    browser.inspect("ledger-hostile-value");
+    browser.press(ESCAPE);
+    assert_eq!(browser.value("document.querySelectorAll('img, main script').length"), 0);
+
+    browser.click("[data-folder='many/']");
+    browser.click(".tree .link");
+    browser.until_text(".tree", "many/29");
+    go(&browser, "#ledger/key/often");
+    browser.until_text(".earlier", "20 older versions are not shown.");
+    browser.until_text(".transaction", "and 117 more");
+    browser.inspect("ledger-long");
+    browser.click(".earlier button");
+    browser.until_text("h1", "often has 120 versions, and none is missing.");
+}
+
+#[test]
+fn with_raft_the_ledger_is_reported_and_a_stopped_cluster_gets_a_sentence() {
+    let Some(browser) = Browser::start(1280, 720) else { return };
+    let mut cluster = Cluster::start_with(&Setup::raft());
+    write_shipments(&cluster);
+    let page = open(&cluster);
+    browser.open(&format!("{}#ledger/key/shipment/7", page.url()));
+    browser.until_text("h1", "shipment/7 has five versions.");
+    browser.until_text(".tree [aria-current]", "5 versions");
+    browser.until_text(".one-block .head", "Reported");
+    assert_eq!(browser.value("document.querySelectorAll('.ledger .proven, .get').length"), 0);
+    browser.inspect("ledger-raft");
+    cluster.stop_all();
+    go(&browser, "#ledger/block/1");
+    wait::until("the page to give up", || {
+        let text = browser.text(".one-block");
+        if text.starts_with("Block 1") && text.contains("Cannot reach any replica") {
+            Ok(())
+        } else {
+            Err(text)
+        }
+    });
+    browser.inspect("ledger-down");
+}
