@@ -48,8 +48,8 @@ pub struct Setup {
     /// long as the view-change timeout, and the replicas rightly change views: a test that counts view changes sets
     /// this.
     pub in_memory: bool,
-    /// The version to which the cluster switches by itself. The switch takes the first blocks, ends epoch 0 and lets
-    /// replica 1 lead.
+    /// The version to which the cluster switches by itself. The switch ends epoch 0, and the replicas then name their
+    /// owners in further blocks.
     pub version: ClusterVersion,
 }
 

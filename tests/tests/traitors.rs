@@ -15,7 +15,7 @@ const TRAITOR: usize = 0;
 
 /// Starts the traitor and three correct replicas, and waits until these vote.
 fn with_traitor(attack: Attack, setup: &Setup) -> Cluster {
-    // A switch would take the lead from the traitor before its attack.
+    // Without a switch and notices, the first proposals that the traitor attacks are those of clients.
     let mut cluster = Cluster::generate(&setup.clone().unswitched());
     for (id, node) in cluster.nodes.iter_mut().enumerate() {
         if id == TRAITOR {

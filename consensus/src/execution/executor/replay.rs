@@ -72,7 +72,13 @@ impl<S: Storage, M: StateMachine> Replay<S, M> {
         if let Some(done) = &done {
             self.root = done.state_root;
         }
-        let Some(certificate) = certificate else { return Ok(None) };
+        // With crash faults an epoch's end is stored before its state root is known, and names none.
+        let is_unsigned_end = !self.executor.reader.faults().replicas_may_lie()
+            && block.header.next_epoch != block.header.epoch;
+        let names_a_root = |it: &&CheckpointCertificate| {
+            !is_unsigned_end || it.checkpoint.state_root != Digest::ZERO
+        };
+        let Some(certificate) = certificate.filter(names_a_root) else { return Ok(None) };
         let root = match done {
             Some(done) => done.state_root,
             None if self.executor.reader.faults().replicas_may_lie() => {
