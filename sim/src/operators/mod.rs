@@ -144,7 +144,9 @@ impl Operators {
             }
             let is_new =
                 node.is_gone() && chronicle.is_voter(node.id) && self.written_off.insert(node.id);
-            is_new.then_some(Wish::Replace(whom))
+            // A dead voter of three keeps the others from getting new keys, so it has to go even without a successor.
+            let has_spare = !self.spares.is_empty();
+            is_new.then_some(if has_spare { Wish::Replace(whom) } else { Wish::Remove(whom) })
         })
     }
 
