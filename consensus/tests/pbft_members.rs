@@ -8,13 +8,17 @@ use crate::common::driver::{Driver, journal_of};
 use crate::common::fixture::{client_key, member, replica_key, request};
 use crate::common::governance::{Edit, GOVERNOR};
 use conclave_consensus::agreement::engine::{Engine, Input, Reason, ReplicaRole};
+use conclave_consensus::agreement::evidence::{Evidence, EvidenceError, EvidenceFile};
+use conclave_consensus::agreement::pbft::certificate::Statement;
 use conclave_consensus::agreement::pbft::message::Message;
 use conclave_consensus::agreement::pbft::{Pbft, PbftConfig};
+use conclave_consensus::common::epoch_chain::EpochLink;
 use conclave_consensus::common::membership::{Limits, Member};
-use conclave_consensus::common::message::Configure;
+use conclave_consensus::common::message::{Configure, kind};
 use conclave_consensus::common::roster::{Learner, Stage};
 use conclave_consensus::common::tagged;
-use conclave_consensus::common::types::{Epoch, ReplicaId, View};
+use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, View};
+use conclave_crypto::digest::Digest;
 use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -309,4 +313,28 @@ fn writes_pause_for_less_than_300_ms_over_a_change_although_replicas_enter_the_e
         network.run_ms(300);
         assert_eq!((network.executed(2), network.engine(2).status().epoch.0), (61, 2));
     }
+}
+
+#[test]
+fn evidence_is_verified_with_the_members_of_its_own_epoch() {
+    let mut network = switched(4, 11);
+    admit(&mut network, 4, Stage::CatchingUp);
+    pend_voters(&mut network, &[0, 1, 2, 4]);
+    all_enter(&mut network, 2);
+    let (cluster, link) =
+        (network.cluster(), EpochLink::from(&network.node(0).ledger.epoch_ends[1]));
+    let verify = |id: u16, epoch: u64, links: &[&EpochLink]| {
+        let (culprit, epoch) = (ReplicaId(id), Epoch(epoch));
+        let [one, other] = [cluster, Digest::ZERO].map(|digest| {
+            let vote = Statement { epoch, view: View(0), sequence: Sequence(9), digest };
+            (vote.body(), replica_key(id).sign(&vote.covered(&cluster, kind::COMMIT)))
+        });
+        let evidence = Evidence::contradiction(culprit, epoch, kind::COMMIT, one, other);
+        let epochs = links.iter().copied().cloned().collect();
+        EvidenceFile { cluster, evidence, epochs }.verify(&network.genesis).map(|it| it.culprit)
+    };
+    assert_eq!(verify(3, 1, &[]), Ok(member(3)));
+    assert_eq!(verify(4, 2, &[&link]), Ok(member(4)));
+    assert_eq!(verify(4, 2, &[]), Err(EvidenceError::Stranger(ReplicaId(4))));
+    assert_eq!(verify(3, 2, &[&link]), Err(EvidenceError::Stranger(ReplicaId(3))));
 }

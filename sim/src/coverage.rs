@@ -195,7 +195,7 @@ pub const MARKS: &[Mark] = &[
     required("a learner is promoted", "Members"),
     required("a pending change becomes void", "Members"),
     required("a replica's key is rotated", "Members"),
-    required("ends of epochs are fetched before a state", "Members"),
+    raft("ends of epochs are fetched before a state"),
     raft("a follower stands for election"),
     raft("a follower takes over because its leader asks it to"),
     raft("a follower lacks what new entries follow on"),

@@ -116,9 +116,7 @@ impl ProvenEpochs {
     /// Whether the ends that this peer's target lacks are taken from the peer. Where replicas may lie, the engine gets
     /// the ends and journals each before the ledger has it: a ledger with more ends proves the journal to be an old copy.
     pub(crate) fn takes_ends_from(&self, peer: ReplicaId) -> bool {
-        self.waiting.contains_key(&peer)
-            && (!self.chain.members().faults().replicas_may_lie()
-                || mistake!("ledger-gets-ends-before-journal"))
+        self.waiting.contains_key(&peer) && !self.chain.members().faults().replicas_may_lie()
     }
 
     /// Drops this peer's target.

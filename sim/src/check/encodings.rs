@@ -19,6 +19,9 @@ pub(super) struct Encodings {
     signatures: Vec<Signature>,
     /// The changes by the digests of their batches.
     proposed: BTreeMap<Digest, Change>,
+    /// The changes for which a correct replica has sent COMMIT. They may be decided, and a replica prepares a decided
+    /// batch by its digest, without knowing that it is a switch.
+    committed: BTreeSet<Digest>,
 }
 
 impl Check for Encodings {
@@ -50,6 +53,13 @@ impl Check for Encodings {
                 let judged = self.vote(replica, Epoch(signed.epoch), &signed.digest, roles);
                 return judged.map_err(|what| format!("r{replica} votes for a change: {what}"));
             }
+            Fact::Signed { replica, signed, .. }
+                if roles.is_correct(replica)
+                    && signed.kind == kind::COMMIT
+                    && self.proposed.contains_key(&signed.digest) =>
+            {
+                self.committed.insert(signed.digest);
+            }
             Fact::ToldEnds { replica, ends } => {
                 let mut changes = ends.iter().filter_map(|end| end.batch.change.as_ref());
                 if changes.any(|change| !matches!(change, Change::Rejoin(_))) {
@@ -76,7 +86,9 @@ impl Encodings {
         roles: &Roles,
     ) -> Result<(), String> {
         match self.proposed.get(batch) {
-            Some(Change::Version(_)) if !self.consented.contains(&replica) => {
+            Some(Change::Version(_))
+                if !self.consented.contains(&replica) && !self.committed.contains(batch) =>
+            {
                 Err("its operator has not consented".to_owned())
             }
             Some(Change::Version(switch)) => is_complete(switch, epoch, roles),
