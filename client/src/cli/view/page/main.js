@@ -40,6 +40,16 @@ function show() {
   document.title = `${open.title} – ${state.picture.name} – Conclave`;
 }
 
+let frame = 0;
+
+/** Draws once for all events of a frame, so that a slow machine does not fall ever further behind. */
+function showSoon() {
+  frame ||= requestAnimationFrame(() => {
+    frame = 0;
+    show();
+  });
+}
+
 /** Adds what only a series of pictures shows: since when each replica is in its state, if the page saw it begin. */
 function onPicture(picture) {
   const since = replica => {
@@ -49,7 +59,7 @@ function onPicture(picture) {
   picture.replicas = named(picture.replicas).map(replica => ({ ...replica, since_ms: since(replica) }));
   record(state.picture, picture);
   state.picture = picture;
-  show();
+  showSoon();
 }
 
 function switchTheme() {
@@ -64,7 +74,7 @@ listen({
   picture: onPicture,
   board: board => {
     state.board = board;
-    show();
+    showSoon();
   },
   link: isUp => { byId("offline").hidden = isUp; },
 });
