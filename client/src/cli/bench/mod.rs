@@ -145,10 +145,15 @@ impl Bench {
     }
 
     async fn measure(&self, client: &Client) -> Result<Report, Failure> {
-        client.learn_prefix().await?;
-        self.check_size(client)?;
+        if self.check_size(client).is_err() {
+            // The limit may have been raised.
+            client.catch_up().await;
+            self.check_size(client)?;
+        }
         // The first transaction opens the session, and fails here if the cluster cannot be reached.
         client.get(&[client.prefix(), b"bench"].concat()).await?;
+        client.learn_prefix().await?;
+        self.check_size(client)?;
         let workload = match self.reads {
             Some(_) => Workload::reads(client, self.size).await?,
             None => Workload::new(client.prefix(), self.size, self.ops_per_transaction)
