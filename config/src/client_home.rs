@@ -6,13 +6,16 @@
 //! | `client.join`  | its [join file](crate::join_file), to be sent to an admin or owner |
 //! | `genesis.toml` | a copy of the genesis                                    |
 //! | `members.json` | the [members](crate::members_file), if they have changed |
-//! | `client.toml`  | see [`client_config`](crate::client_config)              |
+//! | `client.toml`  | see [`client_config`] |
 //!
 //! The home refers to nothing outside itself, so it can be moved to another machine.
 
+use crate::client_config::{self, ClientConfig};
 use crate::error::ConfigError;
-use crate::files::{create_private_directory, is_of_the_file_system, write_file};
-use crate::home::{HomePaths, write_client};
+use crate::files::{
+    HomePaths, create_directory, create_private_directory, is_of_the_file_system, write_file,
+};
+use crate::genesis_text::quoted;
 use crate::members_file::MembersFile;
 use crate::{genesis_text, join_file};
 use conclave_consensus::common::join::Join;
@@ -71,4 +74,35 @@ pub(crate) fn write_with_new_key(
     join_file::save(home.join(JOIN_FILE_NAME), &join)?;
     write_client(home, cluster, &HomePaths { genesis: genesis.to_owned(), key: "key".to_owned() })?;
     Ok(join)
+}
+
+/// Makes a client's home.
+pub(crate) fn write_client(
+    home: &Path,
+    cluster: Digest,
+    place: &HomePaths,
+) -> Result<(), ConfigError> {
+    create_directory(home)?;
+    write_file(&home.join(client_config::FILE_NAME), &client_text(cluster, place))
+}
+
+fn client_text(cluster: Digest, place: &HomePaths) -> String {
+    format!(
+        "# A client. Paths are relative to this file's directory.\n\n\
+         # The genesis that all members share, and the cluster id that it must have.\n\
+         genesis = {genesis}\n\
+         cluster = \"{cluster}\"\n\
+         # The private key; its public half is the client's identity.\n\
+         key = {key}\n\
+         # Where the session of the last process is remembered, so that the next one can close it.\n\
+         session = \"session.json\"\n\
+         # How long a command waits for its reply, unless --timeout says otherwise.\n\
+         timeout_ms = {timeout}\n\n\
+         # Where replicas serve clients now, by id, if not where the genesis says.\n\
+         # [addresses]\n\
+         # 2 = \"node2.example.org:27101\"\n",
+        genesis = quoted(&place.genesis),
+        key = quoted(&place.key),
+        timeout = ClientConfig::TIMEOUT_MS,
+    )
 }

@@ -7,6 +7,12 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
+/// The paths by which a home's file names the genesis and the key, which may lie outside of the home.
+pub(crate) struct HomePaths {
+    pub(crate) genesis: String,
+    pub(crate) key: String,
+}
+
 pub(crate) fn create_directory(path: &Path) -> Result<(), ConfigError> {
     fs::create_dir_all(path)
         .map_err(|source| ConfigError::Write { path: path.to_path_buf(), source })

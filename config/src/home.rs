@@ -15,12 +15,13 @@
 //! home yet, and `init` does not refuse to make it again: `node.toml.partial` without `node.toml` tells that no replica
 //! ever ran on the journal beside it.
 
-use crate::client_config::{self, ClientConfig};
+use crate::client_config;
+use crate::client_home::write_client;
 use crate::consent_file::{self, ConsentFile};
 use crate::error::ConfigError;
 use crate::files::{
-    complete, create_directory, create_private_directory, is_of_the_file_system, partial,
-    write_file, write_partial,
+    HomePaths, complete, create_directory, create_private_directory, is_of_the_file_system,
+    partial, write_partial,
 };
 use crate::genesis_text::quoted;
 use crate::members_file::{self, MembersFile};
@@ -254,12 +255,6 @@ fn write_governance(
     .map(drop)
 }
 
-/// The paths by which a home's file names the genesis and the key, which may lie outside of the home.
-pub(crate) struct HomePaths {
-    pub(crate) genesis: String,
-    pub(crate) key: String,
-}
-
 /// Makes a replica's home.
 pub(crate) fn write_node<E: From<ConfigError>>(
     home: &Path,
@@ -289,16 +284,6 @@ pub(crate) fn write_node<E: From<ConfigError>>(
         let _ = remove_half_made(home);
     }
     made
-}
-
-/// Makes a client's home.
-pub(crate) fn write_client(
-    home: &Path,
-    cluster: Digest,
-    place: &HomePaths,
-) -> Result<(), ConfigError> {
-    create_directory(home)?;
-    write_file(&home.join(client_config::FILE_NAME), &client_text(cluster, place))
 }
 
 /// The HTTP address of a replica: the port after the one for clients, on the client address if that is a loopback
@@ -446,26 +431,5 @@ fn node_text(
         filter = NodeConfig::LOG_FILTER,
         block_cache = NodeConfig::BLOCK_CACHE_MB,
         write_buffer = NodeConfig::WRITE_BUFFER_MB,
-    )
-}
-
-fn client_text(cluster: Digest, place: &HomePaths) -> String {
-    format!(
-        "# A client. Paths are relative to this file's directory.\n\n\
-         # The genesis that all members share, and the cluster id that it must have.\n\
-         genesis = {genesis}\n\
-         cluster = \"{cluster}\"\n\
-         # The private key; its public half is the client's identity.\n\
-         key = {key}\n\
-         # Where the session of the last process is remembered, so that the next one can close it.\n\
-         session = \"session.json\"\n\
-         # How long a command waits for its reply, unless --timeout says otherwise.\n\
-         timeout_ms = {timeout}\n\n\
-         # Where replicas serve clients now, by id, if not where the genesis says.\n\
-         # [addresses]\n\
-         # 2 = \"node2.example.org:27101\"\n",
-        genesis = quoted(&place.genesis),
-        key = quoted(&place.key),
-        timeout = ClientConfig::TIMEOUT_MS,
     )
 }

@@ -27,10 +27,10 @@ use crate::document::{self, Section, Source, shown};
 use crate::error::ConfigError;
 use crate::file_names;
 use crate::genesis;
+use crate::join_file;
 use crate::members_file::MembersFile;
 use crate::nearest::nearest;
 use crate::protocol::{Protocol, REPLICAS_MAX};
-use crate::replica_keys;
 use conclave_consensus::common::membership::{Genesis, Member};
 use conclave_consensus::common::types::ReplicaId;
 use conclave_crypto::{Digest, PublicKey, SecretKey};
@@ -215,7 +215,7 @@ impl NodeHome {
         let genesis = genesis::load(&config.genesis)?;
         let cluster = pinned(&path, config.cluster, &config.genesis, &genesis)?;
         let members = MembersFile::of_home(&home, &genesis)?;
-        let entries = replica_keys::entries(home.as_ref(), config.replica, &genesis, &members)?;
+        let entries = entries(home.as_ref(), config.replica, &genesis, &members)?;
         let Some(newest) = entries.first() else {
             return Err(invalid(format!(
                 "`replica` is {}, but {} has replicas 0 to {}; correct one of them",
@@ -228,7 +228,7 @@ impl NodeHome {
         let present = SecretKey::read_pem(&config.key)?;
         let public = present.public();
         let mut keys = vec![present];
-        keys.extend(replica_keys::next_key(&home)?);
+        keys.extend(next_key(home.as_ref())?);
         let found = entries.iter().find_map(|member| {
             Some((member.clone(), keys.iter().position(|key| key.public() == member.key)?))
         });
@@ -247,6 +247,30 @@ impl NodeHome {
             key,
         })
     }
+}
+
+/// The entries that a home knows for its replica, the newest first.
+fn entries(
+    home: &Path,
+    id: ReplicaId,
+    genesis: &Genesis,
+    members: &MembersFile,
+) -> Result<Vec<Member>, ConfigError> {
+    let path = home.join(file_names::REPLICA_JOIN);
+    let own = path.exists().then(|| join_file::load(&path)).transpose()?;
+    let own = own.and_then(|join| join.value.member());
+    let of_genesis = genesis.membership.member(id).cloned();
+    // An entry that the members file merely repeats from the genesis is older than the replica's own.
+    let changed =
+        members.replicas(genesis).into_iter().filter(|it| Some(it) != of_genesis.as_ref());
+    let all = changed.chain(own).chain(of_genesis.clone());
+    Ok(all.filter(|member| member.id == id).collect())
+}
+
+/// Reads the key of a rotation, if the home has one.
+pub(crate) fn next_key(home: &Path) -> Result<Option<SecretKey>, ConfigError> {
+    let path = home.join(file_names::NEXT_KEY);
+    Ok(path.exists().then(|| SecretKey::read_pem(&path)).transpose()?)
 }
 
 fn wrong_key(

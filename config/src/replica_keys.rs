@@ -6,29 +6,27 @@
 //! | `next-key`     | the private key of a rotation, until the epoch with that key has begun                   |
 
 use crate::error::ConfigError;
+use crate::file_names;
 use crate::files::{complete, partial};
 use crate::join_file;
-use crate::members_file::MembersFile;
-use crate::node_config::NodeConfig;
+use crate::node_config::{self, NodeConfig};
 use conclave_consensus::common::join::{Join, Seat};
-use conclave_consensus::common::membership::{Genesis, Member};
-use conclave_consensus::common::types::ReplicaId;
+use conclave_consensus::common::membership::Member;
 use conclave_crypto::SecretKey;
 use std::fs;
 use std::path::Path;
 
 /// The name of the replica's own join file in its home.
-pub const JOIN_FILE_NAME: &str = "replica.join";
+pub const JOIN_FILE_NAME: &str = file_names::REPLICA_JOIN;
 /// The name of the next key in a node's home.
-pub const NEXT_KEY_NAME: &str = "next-key";
+pub const NEXT_KEY_NAME: &str = file_names::NEXT_KEY;
 
 /// Reads the next key of a home, if its operator has put one there.
 ///
 /// # Errors
 /// When the file cannot be read or holds no key.
 pub fn next_key(home: impl AsRef<Path>) -> Result<Option<SecretKey>, ConfigError> {
-    let path = home.as_ref().join(NEXT_KEY_NAME);
-    Ok(path.exists().then(|| SecretKey::read_pem(&path)).transpose()?)
+    node_config::next_key(home.as_ref())
 }
 
 /// Ends a rotation: the next key takes the place of the old one. `member` is the replica's entry in the epoch that has
@@ -54,22 +52,4 @@ pub fn finish_rotation(home: impl AsRef<Path>, member: &Member) -> Result<bool, 
     let path = home.join(NEXT_KEY_NAME);
     fs::remove_file(&path).map_err(|source| ConfigError::Write { path, source })?;
     Ok(true)
-}
-
-/// The entries that a home knows for its replica, the newest first.
-pub(crate) fn entries(
-    home: &Path,
-    id: ReplicaId,
-    genesis: &Genesis,
-    members: &MembersFile,
-) -> Result<Vec<Member>, ConfigError> {
-    let path = home.join(JOIN_FILE_NAME);
-    let own = path.exists().then(|| join_file::load(&path)).transpose()?;
-    let own = own.and_then(|join| join.value.member());
-    let of_genesis = genesis.membership.member(id).cloned();
-    // An entry that the members file merely repeats from the genesis is older than the replica's own.
-    let changed =
-        members.replicas(genesis).into_iter().filter(|it| Some(it) != of_genesis.as_ref());
-    let all = changed.chain(own).chain(of_genesis.clone());
-    Ok(all.filter(|member| member.id == id).collect())
 }

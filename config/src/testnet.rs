@@ -11,14 +11,14 @@
 //! each makes its own key, all assemble one genesis from their join files, and each runs [`init`](crate::home::init).
 
 use crate::address::{Address, AddressError};
-use crate::client_home::write_with_new_key;
+use crate::client_home::{write_client, write_with_new_key};
 use crate::consent_file::ConsentFile;
 use crate::document::shown;
 use crate::error::ConfigError;
-use crate::files;
+use crate::files::{self, HomePaths};
 use crate::genesis::{CLIENTS_MAX, ORGANIZATIONS_MAX};
 use crate::genesis_text;
-use crate::home::{self, HomePaths, NewReplica};
+use crate::home::{self, NewReplica};
 use crate::name;
 use crate::owner_file::{self, OwnerFile};
 use crate::protocol::Protocol;
@@ -325,7 +325,7 @@ fn write<E: From<ConfigError>>(
     let mut clients = Vec::with_capacity(client_keys.len());
     for (i, key) in client_keys.iter().enumerate() {
         let path = new_home(format!("client{i}"), key)?;
-        home::write_client(&path, genesis.cluster(), &place)?;
+        write_client(&path, genesis.cluster(), &place)?;
         clients.push(path);
     }
     Ok((nodes, clients))
