@@ -12,6 +12,7 @@ mod doctor;
 mod fairness;
 mod following;
 mod frames;
+mod governance_commands;
 mod help;
 mod ledger_commands;
 mod lost_disks;

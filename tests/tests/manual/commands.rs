@@ -60,7 +60,7 @@ fn documented() -> BTreeMap<String, Options> {
 
 fn options_in_table(text: &str) -> Options {
     let mut options = Options::new();
-    for row in rows(text) {
+    for row in rows(text.find("| option |").map_or("", |at| &text[at..])) {
         let fallback = match row[1].strip_prefix('`').and_then(|rest| rest.strip_suffix('`')) {
             Some(value) if !value.starts_with('$') => Fallback::Value(value.to_owned()),
             _ if row[1] == "required" => Fallback::Required,

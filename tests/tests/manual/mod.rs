@@ -1,7 +1,9 @@
-//! The manual, checked against the programs: its references are complete and true, and its tutorial works.
+//! The manual, checked against the programs: its references are complete and true, and its procedures work.
 
 mod commands;
 mod configuration;
+mod members;
+mod shell;
 mod tutorial;
 
 use std::path::Path;

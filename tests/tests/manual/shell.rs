@@ -1,0 +1,75 @@
+//! Runs the commands that a page shows.
+
+use conclave_tests::binaries;
+use conclave_tests::command::{self, Outcome};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, ExitStatus, Stdio};
+use std::time::Duration;
+
+/// The time for one block of commands, on a machine that is busy with other tests.
+const BLOCK_TIME: Duration = Duration::from_secs(180);
+
+/// A directory and variables with which scripts run, and find the programs on their `PATH`.
+pub(super) struct Shell {
+    directory: PathBuf,
+    variables: String,
+}
+
+/// A node that a page leaves running.
+pub(super) struct Running(Child);
+
+impl Shell {
+    /// `variables` are assignments, as in `ID=1 HOST=127.0.0.1`.
+    pub(super) fn new(directory: PathBuf, variables: &str) -> Self {
+        Self { directory, variables: variables.to_owned() }
+    }
+
+    /// Runs a script, all of whose commands must succeed.
+    #[track_caller]
+    pub(super) fn run(&self, script: &str) -> Outcome {
+        command::run_with_input(Path::new("sh"), self.arguments(script), "", BLOCK_TIME).succeeds()
+    }
+
+    /// Starts a node so that it ends with this process, however that ends.
+    pub(super) fn start(&self, line: &str) -> Running {
+        let script = format!("exec {} --stop-on-eof >node.log 2>&1", line.trim_end());
+        let shell = Command::new("sh").args(self.arguments(&script)).stdin(Stdio::piped()).spawn();
+        Running(shell.expect("a shell"))
+    }
+
+    fn arguments(&self, script: &str) -> Vec<String> {
+        let programs = binaries::conclave().with_file_name("");
+        let setup =
+            format!("cd \"$1\"; PATH=$2:$PATH {}; export CONCLAVE_TIMEOUT=60s", self.variables);
+        let mut arguments = vec!["-euc".to_owned(), format!("{setup}\n{script}"), "sh".to_owned()];
+        arguments.extend([&self.directory, &programs].map(|path| path.display().to_string()));
+        arguments
+    }
+}
+
+impl Running {
+    pub(super) fn ended(&mut self) -> Option<ExitStatus> {
+        self.0.try_wait().expect("our own child")
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        // It may have ended already.
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+/// The language and the text of each fenced block.
+pub(super) fn blocks(text: &str) -> impl Iterator<Item = (&str, &str)> {
+    let blocks = text.split("```").skip(1).step_by(2);
+    blocks.map(|block| block.split_once('\n').expect("a block has lines"))
+}
+
+/// Whether a text is what the page shows, where `…` stands for anything.
+pub(super) fn matches(shown: &str, text: &str) -> bool {
+    let Some((start, rest)) = shown.split_once('…') else { return shown == text };
+    let Some(text) = text.strip_prefix(start) else { return false };
+    text.char_indices().any(|(at, _)| matches(rest, &text[at..]))
+}
