@@ -5,8 +5,14 @@ use conclave_config::Protocol;
 use conclave_sim::coverage::RAFT;
 use conclave_sim::crash_points::{CrashScene, Victim, every};
 use conclave_sim::hunt::{Hunt, Until, hunt};
+use conclave_sim::plan::members::Changes;
 use conclave_sim::plan::{Attackers, Options, StoryChoice};
 use conclave_sim::run;
+
+/// The options of seeds that were recorded before members could change.
+fn fixed_members() -> Options {
+    Options { changes: Changes::Never, ..Options::default() }
+}
 
 /// Seeds of the suite.
 const SEEDS: u64 = 2_000;
@@ -87,7 +93,7 @@ fn aimed_hunts_reach_the_marks_that_few_seeds_reach() {
     ];
     for (attackers, replicas, story, marks) in aims {
         let aim = format!("{attackers:?} with {story:?}");
-        let options = Options { replicas, attackers, story, ..Options::default() };
+        let options = Options { replicas, attackers, story, ..fixed_members() };
         let until = Until::Seeds(AIMED);
         let found = hunt(&Hunt { from: 0, until, jobs, options, stop_at_first: false }, &|_| ());
         assert!(found.findings.is_empty(), "{aim}: {:?}", found.findings);
@@ -119,17 +125,17 @@ fn every_property_holds_in_seeds_at_which_hunts_found_a_violation() {
         800_001_383,
         900_025_958,
     ] {
-        let outcome = run::seed(seed, &Options::default());
+        let outcome = run::seed(seed, &fixed_members());
         assert_eq!(outcome.violation, None, "seed {seed}");
     }
-    let four = Options { replicas: Some(4), ..Options::default() };
+    let four = Options { replicas: Some(4), ..fixed_members() };
     for seed in [
         60_009_736, 61_239_839, 61_371_483, 60_761_237, 62_233_198, 61_561_494, 60_533_503,
         60_560_390, 80_116_039,
     ] {
         assert_eq!(run::seed(seed, &four).violation, None, "seed {seed} of four replicas");
     }
-    let raft = Options { protocol: Protocol::Raft, ..Options::default() };
+    let raft = Options { protocol: Protocol::Raft, ..fixed_members() };
     let violations = [
         (
             1_022_864,
@@ -181,7 +187,7 @@ fn every_property_holds_in_seeds_whose_stories_led_to_a_violation() {
         (970, None, "forgets-twice"),
         (208, Some(7), "claimed-state"),
     ] {
-        let options = Options { replicas, story: StoryChoice::Story(story), ..Options::default() };
+        let options = Options { replicas, story: StoryChoice::Story(story), ..fixed_members() };
         let outcome = run::seed(seed, &options);
         assert_eq!(outcome.violation, None, "seed {seed}, {story}");
     }

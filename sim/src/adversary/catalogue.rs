@@ -89,7 +89,7 @@ mod tests {
     #[test]
     fn each_catalogue_entry_names_known_attacks_or_an_existing_file() {
         let numbers: Vec<u8> = CATALOGUE.iter().map(|entry| entry.number).collect();
-        assert_eq!(numbers, (1..=41).collect::<Vec<u8>>());
+        assert_eq!(numbers, (1..=45).collect::<Vec<u8>>());
         let known: Vec<&str> = all().iter().map(|attack| attack.name).collect();
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
         for Entry { number, attacks, elsewhere, .. } in CATALOGUE {

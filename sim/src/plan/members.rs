@@ -215,3 +215,25 @@ fn attacks_of_joiner(random: &mut Random, options: &Options) -> Vec<&'static str
     let of_replicas = attacks.iter().filter(|attack| matches!(attack.make, Make::Replica(_)));
     of_replicas.map(|attack| attack.name).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::plan::Plan;
+
+    #[test]
+    fn a_third_of_the_seeds_change_their_members_and_the_others_keep_their_plans() {
+        let never = Options { changes: Changes::Never, ..Options::default() };
+        let mut changing = 0;
+        for seed in 0..300 {
+            let (drawn, fixed) = (Plan::new(seed, &Options::default()), Plan::new(seed, &never));
+            assert!(fixed.members.is_none());
+            if drawn.members.is_some() {
+                changing += 1;
+            } else {
+                assert_eq!((drawn.faults, drawn.traitors), (fixed.faults, fixed.traitors));
+            }
+        }
+        assert!((70..130).contains(&changing), "{changing}");
+    }
+}
