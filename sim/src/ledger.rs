@@ -90,7 +90,10 @@ impl<E: Simulated> Node<E> {
         match output {
             LedgerOutput::Executed(executed) => self.executed(fabric, &executed),
             LedgerOutput::Checkpoint(job) => self.job(fabric, BackgroundTask::Checkpoint(job)),
-            LedgerOutput::News(news) => {
+            LedgerOutput::News(mut news) => {
+                if let (LedgerNews::Roster(roster), Some(traitor)) = (&mut news, &self.traitor) {
+                    traitor.censor(roster);
+                }
                 if let LedgerNews::Installed { target, .. } = &news {
                     self.installed(fabric, target);
                 } else if let LedgerNews::Consented(consent) = &news {

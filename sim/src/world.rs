@@ -558,18 +558,9 @@ impl<E: Simulated> World<E> {
             self.content_at = Some(now);
         }
         match self.content_at {
-            Some(since)
-                if self.all_caught_up()
-                    && self.changes_are_over()
-                    && self.clients_are_informed() =>
-            {
-                self.rest(since)
-            }
+            Some(since) if self.all_caught_up() && self.changes_are_over() => self.rest(since),
             Some(since) if now > since + (bound_ms + CATCH_UP_MS + self.ahead_ms) * 1000 => {
-                self.report(
-                    "catching up",
-                    "a correct replica or client stays behind or silent".to_owned(),
-                );
+                self.report("catching up", "a correct replica stays behind or silent".to_owned());
             }
             None if now > healed + (bound_ms * 20) * 1000 && self.changes_are_over() => {
                 self.report("liveness", "clients never get all their answers".to_owned());

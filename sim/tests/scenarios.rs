@@ -203,7 +203,8 @@ fn two_liars_of_four_fork_and_the_evidence_names_both() {
 #[test]
 fn a_batch_that_was_decided_above_the_end_of_its_epoch_is_not_executed() {
     let attackers = Attackers::Named("serial-rejoiner".to_owned());
-    let outcome = run::seed(199, &Options { attackers, changes: Changes::Never, ..Options::default() });
+    let outcome =
+        run::seed(199, &Options { attackers, changes: Changes::Never, ..Options::default() });
     assert_eq!(outcome.violation, None);
 }
 

@@ -70,7 +70,7 @@ pub const CATALOGUE: &[Entry] = &[
     run(41, "old requests to backups alone", &["backup-replayer"]),
     run(42, "votes of learners and former members", &["outsider"]),
     run(43, "forged and withheld changes", &["change-forger"]),
-    run(44, "ignored and split consents", &["consent-ignorer", "consent-splitter"]),
+    run(44, "ignored changes and split consents", &["change-ignorer", "consent-splitter"]),
     elsewhere(45, "former members", "sim/src/adversary/former_members.rs"),
 ];
 

@@ -1,8 +1,9 @@
-//! Two liars that would keep a cluster from switching, or make it depose a correct primary.
+//! Two liars that would keep a cluster from changing, or make it depose a correct primary.
 //!
-//! Tries: the first ignores all consents, and so never orders a switch while it orders everything else. The second
+//! Tries: the first ignores all consents and pending changes, while it orders everything else. The second
 //! gives its own consent to the backups only, whose timers then run for a switch that the primary cannot order.
-//! Stopped by: a complete set of consents has a timer as a request has, and backups send that set to the primary.
+//! Stopped by: a complete set of consents and a pending change have timers as a request has, and backups send that
+//! set to the primary.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
 use conclave_consensus::agreement::pbft::message::Message;
@@ -11,8 +12,8 @@ use conclave_consensus::common::types::ReplicaId;
 pub(super) fn attacks() -> [Attack; 2] {
     [
         Attack {
-            name: "consent-ignorer",
-            tries: "orders requests, and never the switch of versions",
+            name: "change-ignorer",
+            tries: "orders requests, and never a switch or a pending change",
             make: Make::Replica(|_| Box::new(Ignorer)),
         },
         Attack {
@@ -26,6 +27,10 @@ pub(super) fn attacks() -> [Attack; 2] {
 struct Ignorer;
 
 impl Adversary for Ignorer {
+    fn orders_changes(&self) -> bool {
+        false
+    }
+
     fn receiving(
         &mut self,
         _: &mut TraitorContext<'_>,

@@ -12,6 +12,7 @@ use conclave_consensus::agreement::pbft::message::{Message, Vote};
 use conclave_consensus::agreement::raft::{self, Raft};
 use conclave_consensus::clients::client_wire::{ClientFrame, NodeFrame};
 use conclave_consensus::common::membership::{Genesis, Membership};
+use conclave_consensus::common::roster::Roster;
 use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, Timestamp, View};
 use conclave_consensus::common::wire;
 use conclave_consensus::state_sync::TransferMessage;
@@ -97,6 +98,11 @@ pub trait Adversary {
         frame: Option<&ClientFrame>,
     ) -> bool {
         let _ = (context, client, frame);
+        true
+    }
+
+    /// Whether the honest half learns of pending changes, and so orders them when it leads.
+    fn orders_changes(&self) -> bool {
         true
     }
 
@@ -264,6 +270,13 @@ impl Traitor {
     #[must_use]
     pub fn new(adversaries: Vec<Box<dyn Adversary>>, random: Random) -> Self {
         Self { adversaries, random }
+    }
+
+    /// The roster that its honest half gets in place of this one.
+    pub(crate) fn censor(&self, roster: &mut Arc<Roster>) {
+        if !self.adversaries.iter().all(|adversary| adversary.orders_changes()) {
+            Arc::make_mut(roster).pending.clear();
+        }
     }
 
     /// A traitor that plays the attacks of these names.

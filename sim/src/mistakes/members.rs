@@ -63,13 +63,13 @@ pub(super) const ALL: &[Mistake] = &[
         "switch-has-no-timer",
         "a primary may ignore a complete set of consents",
         &["changes take effect"],
-        &[lying("consent-ignorer")],
+        &[lying("change-ignorer")],
     ),
     mistake(
         "pending-change-has-no-timer",
         "a primary may ignore a pending change",
         &["changes take effect"],
-        FORGED,
+        &[lying("change-ignorer")],
     ),
     mistake(
         "consents-of-others-not-relayed",
@@ -87,7 +87,7 @@ pub(super) const ALL: &[Mistake] = &[
         "ambiguous-revision-reported",
         "a read reports the revision of a block that writes its key again",
         &["no lost update"],
-        CALM,
+        &[wanting("clients")],
     ),
     mistake(
         "former-owners-vote",
@@ -269,7 +269,7 @@ pub(super) const ALL: &[Mistake] = &[
     mistake(
         "client-ignores-announcements",
         "a client learns of new voters only from replies",
-        &["catching up", "writes pause briefly"],
+        &["clients follow changes", "writes pause briefly"],
         CALM,
     ),
     mistake(

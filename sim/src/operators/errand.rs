@@ -18,7 +18,7 @@ use std::fmt;
 /// Time for which operators wait for a faulty replica, microseconds.
 const FAULTY_WAIT: u64 = 1_000_000;
 
-/// The longest time for which an owner sends large requests, microseconds.
+/// The longest time for which a key sends requests outside its session, microseconds.
 const LOAD_TIME: u64 = 50_000;
 
 /// One step of an errand.
@@ -30,7 +30,7 @@ pub(super) enum Step {
     SendAside(ClientId, Vec<u8>),
     /// A key's old request of this number is sent again.
     Replay(ClientId, usize),
-    /// A key sends a request outside its session, once and to the backups only.
+    /// A key sends requests outside its session to the backups only, until it is revoked.
     Stray(ClientId),
     /// An owner proposes a motion with so many bytes of evidence. The errand ends if that is denied.
     Propose(Box<Motion>, usize),
@@ -169,8 +169,9 @@ impl Errand {
                 return Progress::Done;
             }
             (Step::Stray(key), _) => {
+                let is_revoked = !chronicle.roster.clients.contains(key);
                 senders.stray(*key, 0, scene.leader, scene.fabric);
-                return Progress::Done;
+                return done_if(is_revoked || waited >= LOAD_TIME);
             }
             (Step::SettleUnderLoad(bytes), _) => {
                 let is_settled = governance.pending.is_empty();

@@ -206,8 +206,9 @@ impl Operators {
         if is_voter && !self.may_shrink(id, scene) {
             return None;
         }
-        let mut steps =
-            decide(Motion::RemoveReplica { replica: ReplicaId(id), concentrates: false });
+        // Three voters tolerate no liar, so each of their organizations has more than f.
+        let concentrates = scene.chronicle().voters().len() <= 4;
+        let mut steps = decide(Motion::RemoveReplica { replica: ReplicaId(id), concentrates });
         steps.push(Step::Settle);
         let mut errand = Errand::new(steps, scene.fabric.now);
         (errand.leaver, errand.shrinks_by) = (Some(id), Some(id));
@@ -278,12 +279,12 @@ impl Operators {
             add(&owner, &admin, Role::Admin, "g/a/"),
             add(&admin, &writer, Role::Writer, "g/a/w/"),
             add(&admin, &intruder, Role::Writer, "g/"),
-            Step::Send(writer.public(), put("g/a/w/1")),
+            Step::Send(writer.public(), read_between_writes("g/a/w/1")),
         ]);
         steps.extend((0..4).map(|_| Step::SendAside(writer.public(), put("g/a/w/2"))));
         steps.extend([
+            Step::SendAside(admin.public(), revoke.encode()),
             Step::Stray(writer.public()),
-            Step::Send(admin.public(), revoke.encode()),
             Step::Pause(*self.random.pick(&[20_000, 500_000])),
             add(&admin, &writer, Role::Writer, "g/a/w/"),
             Step::Pause(20_000),
@@ -353,6 +354,14 @@ fn relocation<E: Simulated>(id: u16, bytes: usize, scene: &Scene<'_, E>) -> Opti
     let (replica, address, client_address) = (ReplicaId(id), address(7000), address(8000));
     let change = Operation::ChangeReplica { replica, key: None, address, client_address };
     Some(vec![Step::Send(owner, change.encode()), Step::Settle])
+}
+
+/// A transaction whose read is of a revision that the key keeps after the next write.
+fn read_between_writes(key: &str) -> Vec<u8> {
+    let parts =
+        [Transaction::put(key, "first"), Transaction::get(key), Transaction::put(key, "second")];
+    let then = parts.into_iter().flat_map(|part| part.then).collect();
+    Transaction { then, ..Transaction::default() }.encode()
 }
 
 fn organization(name: &str, prefix: &str, owner: Option<Signed<Join>>) -> Motion {

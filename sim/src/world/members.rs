@@ -37,8 +37,8 @@ pub(super) struct Changing {
     upgrades: Vec<Option<Upgrade>>,
     /// The peers that each engine named when its process last ran.
     peers: Vec<Vec<Member>>,
-    /// Whether nothing fails in this run.
-    is_quiet: bool,
+    /// When each client last knew the newest voters, microseconds; `None` unless nothing fails in this run.
+    pub informed_at: Option<Vec<u64>>,
     /// Pending changes of a thousand that a fault follows at once.
     disturbed: u64,
     /// The number of changes that had become pending at the last turn.
@@ -75,7 +75,7 @@ impl<E: Simulated> World<E> {
             operators: Operators::new(&mut plan, n),
             upgrades: plan.upgrades.into_iter().map(|it| (it.at > 0).then_some(it)).collect(),
             peers: vec![Vec::new(); self.nodes.len()],
-            is_quiet,
+            informed_at: is_quiet.then(|| vec![0; self.clients.len()]),
             disturbed: plan.disturbed,
             pending_count: 0,
             help_at: 0,
@@ -96,8 +96,9 @@ impl<E: Simulated> World<E> {
         self.help();
         self.reconnect();
         self.disturb();
-        if self.changing.as_ref().is_some_and(|it| it.is_quiet) {
+        if self.changing.as_ref().is_some_and(|it| it.informed_at.is_some()) {
             self.watch_pauses();
+            self.watch_clients();
         }
         let leader = self.leader();
         if let Some(changing) = &mut self.changing {
@@ -127,12 +128,6 @@ impl<E: Simulated> World<E> {
                 && chronicle.governance.pending.is_empty()
                 && changing.operators.are_content()
         })
-    }
-
-    /// Whether clients know what they have to. An announcement is not repeated, so a link that loses frames excuses
-    /// them.
-    pub(super) fn clients_are_informed(&self) -> bool {
-        self.changing.as_ref().is_none_or(|it| !it.is_quiet || self.clients_have_followed())
     }
 
     /// Reports a change that has waited longer than `bound` microseconds since the faults ended.

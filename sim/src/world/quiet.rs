@@ -8,6 +8,9 @@ use crate::engine::Simulated;
 /// The longest time for which a change may keep the ledger from growing while a request waits, microseconds.
 const PAUSE_MAX: u64 = 300_000;
 
+/// The longest time for which a client may lag behind the voters, microseconds.
+const NEWS_MAX: u64 = 700_000;
+
 impl<E: Simulated> World<E> {
     /// Reports a ledger that has stood for too long since the first change, while a request waited.
     pub(super) fn watch_pauses(&mut self) {
@@ -20,9 +23,20 @@ impl<E: Simulated> World<E> {
         }
     }
 
-    /// Whether every client knows the newest voters.
-    pub(super) fn clients_have_followed(&self) -> bool {
-        let voters = || self.fabric.chronicle.voters().iter().map(|voter| voter.id.0);
-        self.clients.iter().all(|client| client.members().eq(voters()))
+    /// Reports a client that has not known the newest voters for too long.
+    pub(super) fn watch_clients(&mut self) {
+        let Some(informed_at) = self.changing.as_mut().and_then(|it| it.informed_at.as_mut())
+        else {
+            return;
+        };
+        let (now, voters) = (self.fabric.now, self.fabric.chronicle.voters());
+        for (client, at) in self.clients.iter().zip(informed_at) {
+            if client.members().eq(voters.iter().map(|voter| voter.id.0)) {
+                *at = now;
+            } else if now > *at + NEWS_MAX {
+                let what = format!("c{} misses a change for {} ms", client.index, NEWS_MAX / 1000);
+                self.fabric.checks.report("clients follow changes", what, now);
+            }
+        }
     }
 }
