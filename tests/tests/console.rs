@@ -6,7 +6,7 @@ use conclave_config::Protocol;
 use conclave_tests::browser::Browser;
 use conclave_tests::cluster::{Cluster, Setup};
 use conclave_tests::page::Page;
-use conclave_tests::{crowd, skipped, wait};
+use conclave_tests::{binaries, command, crowd, skipped, wait};
 use std::process::Command;
 
 use crate::view::open;
@@ -197,15 +197,26 @@ fn a_presenter_tells_the_whole_story_with_a_clicker() {
         ("wipe", "needed no backup", "of data were deleted"),
         ("flip", "the check names block", "is damaged."),
         ("lie", "its own signatures prove it", "Message B"),
+        ("expel", "Baltic Port Authority has its seat", "until the newcomer voted"),
+        ("revoke", "revoked a stolen key", "Gate 5 stays shut."),
+        ("receipts", "every receipt still holds", "From after the change"),
         ("price", "has a price", "CPU for one write"),
         ("finale", "Only Raft lost writes.", "Writers waited for a second signature."),
     ];
     let place = || browser.value("JSON.stringify(next.getBoundingClientRect())");
     let mut places = Vec::new();
     for (number, (name, headline, shown)) in (1..).zip(steps) {
+        if name == "expel" {
+            browser.until_text(".ballot", "Two more pass it.");
+            browser.click("[data-approve]");
+            browser.until_text(".ballot", "One more passes it.");
+            browser.until_text(".controls", "The next organization approves");
+            browser.inspect("story-10-vote");
+            browser.press(PAGE_DOWN);
+        }
         browser.until_text("h1", headline);
         browser.until_text(".stage", shown);
-        assert_eq!(browser.text(".counter"), format!("Step {number} of 12"));
+        assert_eq!(browser.text(".counter"), format!("Step {number} of 15"));
         assert!(!browser.text("main").contains("Corruption"), "RocksDB's words are folded away");
         browser.prefer(&[
             STILL,
@@ -236,8 +247,14 @@ fn a_presenter_tells_the_whole_story_with_a_clicker() {
     places.dedup();
     assert_eq!(places.len(), 1, "the button Next moves");
     browser.until_text(".log", "Your turn");
+    browser.click("[data-act=cut-4]");
+    browser.until_text(".news li", "Baltic Port Authority: its network");
+    browser.until_text("h1", "3 of 4 vote");
     browser.click("#back");
     browser.until_text("h1", "Only Raft lost writes.");
+    browser.click("#tabs [href='#members']");
+    browser.until_text(".closed", "Baltic Port Authority");
+    browser.inspect("members-after-story");
 }
 
 #[test]
@@ -247,7 +264,7 @@ fn an_audience_breaks_the_cluster_of_a_demonstration_and_repairs_it() {
     browser.prefer(&[STILL]);
     browser.open(&page.url());
     browser.click("#skip");
-    browser.until_text(".counter", "Step 12 of 12");
+    browser.until_text(".counter", "Step 15 of 15");
     let press = |button: &str, result: &str| {
         browser.click(&format!("[data-act={button}]"));
         browser.until_text(".news li", result);
@@ -257,7 +274,7 @@ fn an_audience_breaks_the_cluster_of_a_demonstration_and_repairs_it() {
     press("cut-1", "Meridian Freight: its network");
     browser.until_text("h1", "Stopped to stay safe");
     browser.until_text(".labels", "Cut off");
-    browser.inspect("story-12-stopped");
+    browser.inspect("story-15-stopped");
     press("repair-1", "Meridian Freight: its replica runs");
     browser.until_text("h1", "The ledger is writing: 3 of 4");
 
@@ -274,13 +291,50 @@ fn an_audience_breaks_the_cluster_of_a_demonstration_and_repairs_it() {
     press("lie-3", "Atlas Marine Insurance: its replica now");
     browser.until_text(".labels", "Proven liar");
     browser.until_text(".proof", "CHECKPOINT");
-    browser.inspect("story-12-lie");
+    browser.inspect("story-15-lie");
     browser.click("#tabs [href='#cluster']");
     browser.until_text(".verdict p", "Atlas Marine Insurance is proven to have lied.");
     browser.click("#proofs");
     browser.click("dialog .verify");
     browser.until_text("dialog", "Checked again");
     browser.inspect("proof");
+}
+
+#[test]
+fn an_owner_approves_a_proposal_on_the_page_and_prefixes_stay_text() {
+    let Some(browser) = Browser::start(1280, 720) else { return };
+    let cluster = Cluster::start();
+    cluster.wait_ready();
+    let owner = |id: usize| cluster.nodes[id].home.join("owner").to_string_lossy().into_owned();
+    let as_owner = |id: usize, arguments: &[&str]| {
+        let home = owner(id);
+        command::run_with_input(
+            &binaries::conclave(),
+            [arguments, &["--home", &home]].concat(),
+            "",
+            wait::DEADLINE,
+        )
+    };
+    let hostile = format!("<img src=x>{}", "W".repeat(200));
+    let propose = ["propose", "organization", "Baltic Port Authority", "--prefix", &hostile];
+    let id = wait::until("the replicas to name their owners", || {
+        let proposed = as_owner(0, &propose);
+        if proposed.stdout.is_empty() { Err(proposed.stderr) } else { Ok(proposed.stdout) }
+    });
+    as_owner(1, &["approve", id.trim()]).succeeds();
+    let view = ["view", "--listen", "127.0.0.1:0", "--owner", &owner(2)];
+    let page = Page::of(&view, Some(&cluster.client_home(0)));
+    browser.open(&format!("{}#members", page.url()));
+    browser.until_text("h1", "one proposal waits for votes");
+    browser.until_text(".ballot", "One more passes it.");
+    assert_eq!(count(&browser, "[data-approve]"), 1, "only this owner's vote has a button");
+    browser.inspect("members");
+    browser.click("[data-approve='2']");
+    browser.until_text("h1", "Five organizations share this ledger, and no proposal is open.");
+    browser.until_text(".organizations", "<img src=x>");
+    browser.until_text(".closed", "Passed");
+    assert_eq!(count(&browser, "img"), 0);
+    browser.inspect("members-passed");
 }
 
 /// Fills in and sends the form with the keyboard.

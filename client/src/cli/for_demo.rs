@@ -8,6 +8,7 @@ pub use super::cluster::writers::Writers;
 pub use super::cluster::{Cluster, Shape};
 pub use super::demo::{Demo, run_program};
 pub use super::evidence::check as check_evidence;
+pub use super::proxy::listen_on;
 pub use super::receipt::check as check_receipt;
 pub use super::view::Page;
 pub use super::view::demonstration::{

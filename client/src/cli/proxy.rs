@@ -117,18 +117,29 @@ impl Proxies {
         homes: &[&Path],
         back: impl Fn(usize, SocketAddr) -> SocketAddr,
     ) -> Result<Self, Failure> {
+        Self::with_joiners(genesis, homes, &[], back)
+    }
+
+    /// As [`Self::before`], with further proxies at the addresses of replicas that join later.
+    ///
+    /// # Errors
+    /// As [`Self::before`].
+    pub fn with_joiners(
+        genesis: &Path,
+        homes: &[&Path],
+        joiners: &[SocketAddr],
+        back: impl Fn(usize, SocketAddr) -> SocketAddr,
+    ) -> Result<Self, Failure> {
         let members = genesis::load(genesis)?.membership.members;
         let fronts: Result<Vec<SocketAddr>, _> =
             members.iter().map(|member| member.address.parse()).collect();
-        let fronts = fronts.map_err(|error| {
+        let mut fronts = fronts.map_err(|error| {
             Failure::new(ExitCode::Error, format!("a proxy needs an IP address: {error}"))
         })?;
+        fronts.extend(joiners);
         let backs: Vec<_> = fronts.iter().enumerate().map(|(id, front)| back(id, *front)).collect();
         for (home, back) in homes.iter().zip(&backs) {
-            let path = home.join("node.toml");
-            let text = fs::read_to_string(&path);
-            text.and_then(|text| fs::write(&path, format!("listen_address = \"{back}\"\n{text}")))
-                .map_err(|error| Failure::file("change", &path, &error))?;
+            listen_on(home, *back)?;
         }
         Self::start(&fronts, backs)
     }
@@ -210,6 +221,17 @@ impl Proxies {
             refused: read(refused),
         }
     }
+}
+
+/// Makes the replica of this home listen on an address behind its proxy.
+///
+/// # Errors
+/// If its `node.toml` cannot be changed.
+pub fn listen_on(home: &Path, address: SocketAddr) -> Result<(), Failure> {
+    let path = home.join("node.toml");
+    let text = fs::read_to_string(&path);
+    text.and_then(|text| fs::write(&path, format!("listen_address = \"{address}\"\n{text}")))
+        .map_err(|error| Failure::file("change", &path, &error))
 }
 
 /// All ordered pairs of different replicas.

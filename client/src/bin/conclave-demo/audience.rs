@@ -7,6 +7,7 @@ use conclave_config::ExitCode;
 use std::net::SocketAddr;
 use std::path::Path;
 
+use super::members::{NEWCOMER, newcomer_address};
 use super::slides;
 use super::story::{ORGANIZATIONS, Story};
 use super::traitor::PROGRAM;
@@ -28,8 +29,11 @@ impl Story {
         let page = Page::bind(listen).await?;
         let mut cluster = self.make(Some(REJOIN_INTERVAL_MS))?;
         let homes: Vec<&Path> = cluster.nodes.iter().map(|node| node.home.as_path()).collect();
-        let back = |_, front: SocketAddr| SocketAddr::new(front.ip(), front.port() + PORTS_ABOVE);
-        let proxies = Proxies::before(&cluster.genesis, &homes, back)?;
+        let back = |front: SocketAddr| SocketAddr::new(front.ip(), front.port() + PORTS_ABOVE);
+        let joiners = [newcomer_address(cluster.clients[0].genesis())?];
+        let proxies =
+            Proxies::with_joiners(&cluster.genesis, &homes, &joiners, |_, front| back(front))?;
+        self.behind_proxy = Some(back);
         let demonstration = self.stage.show_on_page();
         self.start(&mut cluster).await?;
         self.traffic.start(&cluster.clients);
@@ -49,7 +53,8 @@ impl Story {
             if !self.stage.is_skipped() {
                 told?;
             }
-            Audience { story: self, cluster, proxies, harms: [Harm::None; 4] }.play().await
+            let harms = vec![Harm::None; cluster.nodes.len()];
+            Audience { story: self, cluster, proxies, harms }.play().await
         };
         tokio::select! {
             ended = page.serve(client, Some(demonstration)) => ended,
@@ -63,14 +68,15 @@ struct Audience {
     story: Story,
     cluster: Cluster,
     proxies: Proxies,
-    harms: [Harm; ORGANIZATIONS.len()],
+    harms: Vec<Harm>,
 }
 
 impl Audience {
     async fn play(mut self) -> Result<(), Failure> {
-        // At the end of the story one replica lies; if the story was skipped, one may be dead instead.
+        // If the story was skipped, a replica may be dead or lie.
         for id in 0..self.harms.len() {
-            if !self.cluster.nodes[id].is_running_program(&self.cluster.binary) {
+            let node = &mut self.cluster.nodes[id];
+            if node.is_member() && !node.is_running_program(&self.cluster.binary) {
                 self.repair(id).await?;
             }
         }
@@ -78,13 +84,13 @@ impl Audience {
         loop {
             self.story.stage.show(|board| {
                 board.busy = false;
-                board.replicas = Some(self.harms.to_vec());
+                board.replicas = Some(self.harms.clone());
                 let old = board.news.len().saturating_sub(NEWS_MAX);
                 board.news.drain(..old);
             });
             let Some(ask) = self.story.stage.asked().await else { return Ok(()) };
             let Ask::Replica { id, act } = ask else { continue };
-            if id >= self.harms.len() {
+            if !self.cluster.nodes.get(id).is_some_and(|node| node.is_member()) {
                 continue;
             }
             self.story.stage.show(|board| board.busy = true);
@@ -92,7 +98,7 @@ impl Audience {
                 Ok(said) => said.to_owned(),
                 Err(failure) => failure.message,
             };
-            let said = format!("{}: {said}", ORGANIZATIONS[id]);
+            let said = format!("{}: {said}", ORGANIZATIONS.get(id).unwrap_or(&NEWCOMER));
             self.story.stage.say(&said)?;
             // Further lines of a failure are a replica's log.
             self.story
@@ -153,7 +159,9 @@ impl Audience {
     async fn wipe(&mut self, id: usize) -> Result<&'static str, Failure> {
         let rows = self.cluster.status().await?;
         let votes = |other: usize| rows[other].as_ref().is_some_and(|row| row.engine.normal);
-        if !(0..rows.len()).all(|other| other == id || votes(other)) {
+        let mut others =
+            (0..rows.len()).filter(|it| *it != id && self.cluster.nodes[*it].is_member());
+        if !others.all(votes) {
             return Err(Failure::new(
                 ExitCode::Error,
                 "its disk stays as it is: first all the others have to vote again",

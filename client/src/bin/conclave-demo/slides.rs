@@ -46,6 +46,20 @@ pub(super) const LIE: Slide = slide(
     "The primary lies",
     "It runs another program, which tells its partners different things.",
 );
+pub(super) const EXPEL: Slide = slide(
+    Scene::Vote,
+    "The others replace the liar",
+    "A ledger needs four replicas, so a new organization takes the seat. Three owners have to approve that.",
+);
+/// The words beside the button Next while the audience votes.
+pub(super) const NEXT_VOTE: &str = "The next organization approves";
+pub(super) const REVOKE: Slide =
+    slide(Scene::Exhibits, "A key is stolen", "A thief has copied the key of a scanner at a gate.");
+pub(super) const RECEIPTS: Slide = slide(
+    Scene::Exhibits,
+    "Old receipts, new members",
+    "An auditor still has only the genesis file of the first day.",
+);
 pub(super) const PRICE: Slide = slide(
     Scene::Comparison,
     "The same load, two protocols",
@@ -205,6 +219,63 @@ pub(super) fn lied(liar: &str, next: &str, holders: usize, written: usize) -> Ou
                 read_back(written),
                 proven("0", "writes lost"),
             ],
+        )
+    }
+}
+
+pub(super) fn expelled(liar: &str, newcomer: &str, took: Duration, written: usize) -> Outcome {
+    outcome(
+        format!("The liar is out, and *{newcomer} has its seat*."),
+        format!("Three organizations voted, and {liar} was not asked. The ledger went on writing."),
+        [
+            figure("3 of 3", "votes passed it"),
+            figure(seconds(took), "until the newcomer voted"),
+            read_back(written),
+        ],
+    )
+}
+
+pub(super) fn revoked(organization: &str) -> Outcome {
+    let exhibits = vec![
+        Exhibit {
+            title: "With the stolen key".to_owned(),
+            text: "A thief opens gate 4.".to_owned(),
+            note: "The write stays in the ledger, with the key that signed it.".to_owned(),
+            holds: false,
+        },
+        Exhibit {
+            title: "After the key is revoked".to_owned(),
+            text: "Gate 5 stays shut.".to_owned(),
+            note: "The replicas refuse the thief’s next write.".to_owned(),
+            holds: true,
+        },
+    ];
+    Outcome {
+        exhibits,
+        ..outcome(
+            format!("{organization} *revoked a stolen key* by itself."),
+            "Each organization adds and revokes its own clients. That takes no vote and no restart.",
+            [figure("1", "command revoked the key"), figure("0", "other organizations were asked")],
+        )
+    }
+}
+
+/// `verified` has the height and the attesters of the receipt from before the changes, and of the one from after them.
+pub(super) fn receipts(verified: &[(u64, String)]) -> Outcome {
+    let receipts =
+        [("From before the change", 7), ("From after the change", 8)].into_iter().zip(verified);
+    let exhibits = receipts.map(|((title, bill), (height, attesters))| Exhibit {
+        title: title.to_owned(),
+        text: format!("bill-of-lading/{bill} is “released”."),
+        note: format!("It is in block {}, and {attesters} attest it.", thousands(*height)),
+        holds: true,
+    });
+    Outcome {
+        exhibits: exhibits.collect(),
+        ..outcome(
+            "The members have changed, and *every receipt still holds*.",
+            "A new receipt carries the old members’ signatures on the change, so the first genesis file is enough.",
+            [proven("2 of 2", "receipts verified"), figure("1", "genesis file for both")],
         )
     }
 }

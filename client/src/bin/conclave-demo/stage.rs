@@ -84,7 +84,7 @@ impl Stage {
                     screen.skipped = true;
                     return Err(Failure::new(ExitCode::Interrupted, "the story was skipped"));
                 }
-                Some(Ask::Replica { .. }) => {}
+                Some(Ask::Approve { .. } | Ask::Replica { .. }) => {}
             }
         }
     }

@@ -8,6 +8,7 @@ use conclave_client::client::Client;
 use conclave_client::text::thousands;
 use conclave_config::home::bytes_below;
 use conclave_config::{ExitCode, Protocol, genesis};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -22,11 +23,14 @@ pub(super) const ORGANIZATIONS: [&str; 4] =
 /// The prefix of the imported keys.
 const RECORDS: &str = "records/";
 
+/// The file of the story's first receipt.
+pub(super) const RECEIPT: &str = "receipt.json";
+
 /// Records that `--fast` imports.
 const FAST_RECORDS: usize = 3_000;
 
 /// The time for which the load runs before a replica is killed, and after.
-const LOAD_BEFORE: Duration = Duration::from_millis(1500);
+pub(super) const LOAD_BEFORE: Duration = Duration::from_millis(1500);
 pub(super) const LOAD_AFTER: Duration = Duration::from_millis(2500);
 
 /// The length of the value that marks the block to damage. The value is random, so that no compression changes it and
@@ -40,17 +44,20 @@ pub(super) struct Story {
     pub(super) stage: Stage,
     /// It runs only while a page tells the story.
     pub(super) traffic: Traffic,
+    /// If the replicas are behind proxies: the address on which one listens, from that at which its peers reach it.
+    pub(super) behind_proxy: Option<fn(SocketAddr) -> SocketAddr>,
 }
 
 impl Story {
     pub(super) fn new(binary: &Path, directory: &Path, fast: bool) -> Self {
-        let stage = Stage::new(11);
+        let stage = Stage::new(14);
         Self {
             binary: binary.to_path_buf(),
             directory: directory.to_path_buf(),
             fast,
             stage,
             traffic: Traffic::default(),
+            behind_proxy: None,
         }
     }
 
@@ -78,8 +85,8 @@ impl Story {
         Cluster::make(&self.binary, &self.directory, &shape)
     }
 
-    /// Runs the steps in which the organizations use the cluster, and it survives each fault that it promises to
-    /// survive.
+    /// Runs the steps in which the organizations use the cluster, it survives each fault that it promises to
+    /// survive, and its members change.
     pub(super) async fn survive(&mut self, cluster: &mut Cluster) -> Result<(), Failure> {
         let sample = self.import(cluster).await?;
         self.read(cluster, &sample).await?;
@@ -88,7 +95,10 @@ impl Story {
         self.restart(cluster, killed).await?;
         let wiped = self.wipe(cluster, killed).await?;
         self.damage(cluster, &[killed, wiped]).await?;
-        self.run_lying_primary(cluster).await
+        let liar = self.run_lying_primary(cluster).await?;
+        self.expel(cluster, liar).await?;
+        self.revoke().await?;
+        self.prove_across_changes(cluster).await
     }
 
     /// Runs the steps with two more clusters, which show what it costs to tolerate lies, and how many writes a lying
@@ -174,15 +184,15 @@ impl Story {
                 "A receipt proves a write to anybody who has the genesis file, offline",
             )
             .await?;
-        let path = self.directory.join("receipt.json");
+        let (genuine, path) = (self.directory.join(RECEIPT), self.directory.join("forged.json"));
         let (_, committed) = cluster.clients[1].put(b"bill-of-lading/7", b"released").await?;
         let text = committed.receipt().ok_or_else(|| wrong("no receipt".to_owned()))?;
-        let write = |text: &[u8]| {
-            std::fs::write(&path, text).map_err(|error| Failure::file("write", &path, &error))
+        let write = |path: &Path, text: &[u8]| {
+            std::fs::write(path, text).map_err(|error| Failure::file("write", path, &error))
         };
-        write(&text)?;
+        write(&genuine, &text)?;
         let genesis = genesis::load(&cluster.genesis)?;
-        let proven = check_receipt(&path, &genesis, &[])?;
+        let proven = check_receipt(&genuine, &genesis, &[])?;
         let who: Vec<&str> = proven.attested_by.iter().map(|m| m.organization.as_str()).collect();
         let who = who.join(" and ");
         self.stage.say(&format!("verified: height {}, attested by {who}", proven.height))?;
@@ -194,7 +204,7 @@ impl Story {
         if tampered == text {
             return Err(wrong("the receipt does not hold what was written".to_owned()));
         }
-        write(tampered.as_bytes())?;
+        write(&path, tampered.as_bytes())?;
         match check_receipt(&path, &genesis, &[]) {
             Ok(_) => Err(wrong("a tampered receipt was accepted".to_owned())),
             Err(refused) => {

@@ -21,11 +21,17 @@ const PREFIX: &str = "liar/";
 const ABOVE: &[u8] = b"liar0";
 
 impl Story {
-    pub(super) async fn run_lying_primary(&mut self, cluster: &mut Cluster) -> Result<(), Failure> {
+    /// Returns the liar, unless the step is skipped.
+    pub(super) async fn run_lying_primary(
+        &mut self,
+        cluster: &mut Cluster,
+    ) -> Result<Option<usize>, Failure> {
         self.stage
             .step(slides::LIE, "The replica that leads tells each of the others another batch")
             .await?;
-        let Some(program) = find_program(&self.binary, PROGRAM) else { return self.skip_lie() };
+        let Some(program) = find_program(&self.binary, PROGRAM) else {
+            return self.skip_lie().map(|()| None);
+        };
         let paused = self.traffic.pause().await;
         let traitor = self.traitor_leads(cluster, &program, &[]).await?;
         drop(paused);
@@ -70,7 +76,8 @@ impl Story {
         }
         self.stage.done(slides::lied(organization, ORGANIZATIONS[next], found, answered.count()), &format!(
             "the ledger stays right; {found} files prove to anybody with the genesis that {organization} lied"
-        ))
+        ))?;
+        Ok(Some(traitor))
     }
 
     /// Ends a step that needs the program that lies, where that is not installed.

@@ -115,6 +115,13 @@ impl Cluster {
         Ok(cluster)
     }
 
+    /// Adds the replica with the next number, whose home has been made beside the others. It does not run yet.
+    pub fn add_node(&mut self) -> &mut Node {
+        let id = self.nodes.len();
+        self.nodes.push(Node::new(&self.binary, self.genesis.with_file_name(format!("node{id}"))));
+        &mut self.nodes[id]
+    }
+
     /// Another client with the home of client `id`. It does not know yet which replica leads.
     pub fn new_client(&self, id: usize) -> Result<Client, Failure> {
         let home = ClientHome::load(self.genesis.with_file_name(format!("client{id}")))?;
@@ -125,10 +132,14 @@ impl Cluster {
         })
     }
 
-    /// The current status of each replica; `None` if it does not answer.
+    /// The current status of each replica, by its number; `None` if it does not answer.
     pub async fn status(&self) -> Result<Vec<Option<NodeStatus>>, Failure> {
         let rows = self.clients[0].status(STATUS_TIME).await?;
-        Ok(rows.into_iter().map(|row| row.status.ok().map(|status| *status)).collect())
+        let of = |id: usize| {
+            let row = rows.iter().find(|row| usize::from(row.member.id.0) == id)?;
+            row.status.as_deref().ok().cloned()
+        };
+        Ok((0..self.nodes.len()).map(of).collect())
     }
 
     /// Polls the replicas' status until `found` returns a value. It is an error if a replica ends by itself meanwhile.
@@ -165,9 +176,11 @@ impl Cluster {
 
     /// Waits until every replica votes, is connected to all others, and has executed nearly as much as the highest.
     pub async fn all_caught_up(&mut self, what: &str) -> Result<Vec<NodeStatus>, Failure> {
-        let replicas = self.nodes.len();
+        let members: Vec<bool> = self.nodes.iter().map(Node::is_member).collect();
+        let replicas = members.iter().filter(|is_member| **is_member).count();
         self.until(what, |rows| {
-            let all: Vec<NodeStatus> = rows.iter().flatten().cloned().collect();
+            let rows = rows.iter().zip(&members).filter(|(_, is_member)| **is_member);
+            let all: Vec<NodeStatus> = rows.filter_map(|(row, _)| row.clone()).collect();
             let highest = all.iter().map(|status| status.height.0).max()?;
             let ready = |status: &NodeStatus| {
                 status.engine.normal

@@ -76,12 +76,20 @@ pub struct Node {
     /// Arguments that follow those that every replica gets.
     pub arguments: Vec<&'static str>,
     child: Option<Child>,
+    is_retired: bool,
 }
 
 impl Node {
     pub(in crate::cli) fn new(binary: &Path, home: PathBuf) -> Self {
         let log = home.with_extension("log");
-        Self { binary: binary.to_path_buf(), home, log, arguments: Vec::new(), child: None }
+        Self {
+            binary: binary.to_path_buf(),
+            home,
+            log,
+            arguments: Vec::new(),
+            child: None,
+            is_retired: false,
+        }
     }
 
     /// The directory with ledger and journal.
@@ -149,9 +157,20 @@ impl Node {
         self.child.is_some() && !self.is_dead() && self.binary == program
     }
 
-    /// Whether the replica has ended by itself, which is an error.
+    /// Notes that the replica is removed from its cluster, after which it ends by itself.
+    pub fn retire(&mut self) {
+        self.is_retired = true;
+    }
+
+    /// Whether the replica is still part of its cluster.
+    pub fn is_member(&self) -> bool {
+        !self.is_retired
+    }
+
+    /// Whether the replica has ended by itself, which is an error for a member.
     pub(in crate::cli) fn is_dead(&mut self) -> bool {
-        self.child.as_mut().is_some_and(|child| matches!(child.try_wait(), Ok(Some(_))))
+        self.is_member()
+            && self.child.as_mut().is_some_and(|child| matches!(child.try_wait(), Ok(Some(_))))
     }
 
     /// A failure of this replica, with the end of its log.

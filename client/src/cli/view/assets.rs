@@ -12,10 +12,12 @@ macro_rules! embed {
 /// Every style sheet and module in `page/`, by its name.
 const FILES: &[(&str, &str)] = embed![
     "api.js",
+    "ballot.js",
     "chain.js",
     "charts.js",
     "cluster.js",
     "dom.js",
+    "expulsion.js",
     "faults.js",
     "finale.js",
     "frame.js",
@@ -27,6 +29,7 @@ const FILES: &[(&str, &str)] = embed![
     "ledger.css",
     "ledger.js",
     "main.js",
+    "members.js",
     "proof.js",
     "protocols.js",
     "replay.js",

@@ -13,6 +13,8 @@ pub struct Board {
     pub total: usize,
     /// The title of the step that waits for the audience.
     pub next: Option<&'static str>,
+    /// The replicas whose owners wait for the audience to let them approve the open proposal.
+    pub undecided: Vec<usize>,
     /// The harm done to each replica; `None` until the story has been told.
     pub replicas: Option<Vec<Harm>>,
     /// Whether a button was pressed whose work is not done yet.
@@ -59,6 +61,8 @@ pub enum Scene {
     Exhibits,
     /// The proof of a lie.
     Proof,
+    /// The proof of a lie, and the proposal to replace the liar.
+    Vote,
     /// The outcome's contenders, in place of the ring.
     Comparison,
     /// The audience's buttons.
@@ -177,6 +181,11 @@ pub enum Ask {
     Next,
     /// Skips the rest of the story.
     Skip,
+    /// Lets the owner of a replica approve the open proposal.
+    Approve {
+        /// The replica's number.
+        id: usize,
+    },
     /// Does something to a replica.
     Replica {
         /// The replica's number.

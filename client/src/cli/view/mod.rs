@@ -12,6 +12,7 @@
 //! | `chain`         | the latest blocks with their signers                            |
 //! | `liars`         | fetches and verifies the evidence behind accusations            |
 //! | `ledger*`       | keys, histories and blocks; fetches and checks receipts         |
+//! | `members`       | organizations, clients and proposals, and an owner's vote       |
 //! | `demonstration` | the story and the buttons of `conclave demo --view`             |
 //!
 //! All signatures are checked here and none in the browser.
@@ -23,6 +24,7 @@ mod feed;
 mod ledger;
 mod ledger_receipts;
 mod liars;
+mod members;
 mod picture;
 mod replay;
 mod server;
@@ -31,10 +33,14 @@ mod timeline;
 
 use clap::Args;
 use conclave_config::ExitCode;
+use conclave_config::client_config::ClientHome;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 
 use super::common::Common;
 use super::output::{Failure, print};
+use crate::client::Client;
+use members::Owner;
 pub use server::Page;
 
 /// Arguments of `view`.
@@ -53,12 +59,25 @@ pub(super) struct View {
     /// find that file, open the printed address yourself
     #[arg(long)]
     open: bool,
+    /// The home of an owner, with whose key the screen Members approves proposals. Anybody who can open the page then
+    /// has that owner's vote
+    #[arg(long, value_name = "HOME")]
+    owner: Option<PathBuf>,
 }
 
 impl View {
     pub(super) async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
-        let page = Page::bind(self.listen).await?;
+        let mut page = Page::bind(self.listen).await?;
         let client = common.connect_with_receipts()?;
+        if let Some(home) = self.owner {
+            let home = ClientHome::load(home)?;
+            if home.genesis != *client.genesis() {
+                return Err(Failure::invalid(
+                    "the home of --owner belongs to another cluster than this client",
+                ));
+            }
+            page.owner = Some(Owner { key: home.key.public(), client: Client::connect(home)? });
+        }
         print(format!("{}\n", page.url()).as_bytes())?;
         if self.open {
             page.open()?;

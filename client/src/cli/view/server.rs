@@ -28,8 +28,9 @@ use tempfile::NamedTempFile;
 use tokio::net::TcpListener;
 
 use super::demonstration::{Ask, Demonstration};
+use super::members::Owner;
 use super::site::{Reply, Site};
-use super::{assets, chain, ledger, ledger_receipts, replay};
+use super::{assets, chain, ledger, ledger_receipts, members, replay};
 use crate::cli::output::Failure;
 use crate::client::Client;
 
@@ -44,6 +45,7 @@ pub struct Page {
     token: String,
     /// The file that leads a browser to the page. It is removed when the page ends.
     redirect: OnceLock<NamedTempFile>,
+    pub(super) owner: Option<Owner>,
 }
 
 impl Page {
@@ -65,6 +67,7 @@ impl Page {
             address,
             token: format!("{:032x}", rand::random::<u128>()),
             redirect: OnceLock::new(),
+            owner: None,
         })
     }
 
@@ -106,7 +109,12 @@ impl Page {
         client: Client,
         demonstration: Option<Demonstration>,
     ) -> Result<(), Failure> {
-        let site = Site { client: Arc::new(client), feed: Arc::default(), demonstration };
+        let site = Site {
+            client: Arc::new(client),
+            feed: Arc::default(),
+            owner: self.owner.map(Arc::new),
+            demonstration,
+        };
         let token = &self.token;
         let router = Router::new()
             .route(&format!("/{token}/"), get(assets::index))
@@ -130,6 +138,7 @@ fn routes() -> Router<Site> {
         .route("/ask", post(ask))
         .route("/proof/{replica}", get(proof))
         .merge(chain::routes())
+        .merge(members::routes())
         .merge(replay::routes())
         .merge(ledger::routes())
         .merge(ledger_receipts::routes())

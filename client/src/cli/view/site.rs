@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use super::demonstration::Demonstration;
 use super::feed::Feed;
+use super::members::Owner;
 use crate::client::Client;
 
 /// The state of every route.
@@ -15,6 +16,8 @@ use crate::client::Client;
 pub(super) struct Site {
     pub client: Arc<Client>,
     pub feed: Arc<Feed>,
+    /// `None` without `--owner`.
+    pub owner: Option<Arc<Owner>>,
     /// `None` outside of `conclave demo --view`.
     pub demonstration: Option<Demonstration>,
 }

@@ -12,11 +12,12 @@ import { record } from "./charts.js";
 import { cluster } from "./cluster.js";
 import { fill, h, redraw } from "./dom.js";
 import { ledger } from "./ledger.js";
+import { members } from "./members.js";
 import { story } from "./story.js";
 import { summary } from "./verdict.js";
 import { named } from "./words.js";
 
-const SCREENS = [cluster, ledger, story];
+const SCREENS = [cluster, ledger, members, story];
 
 const state = { picture: null, board: null };
 const created = new Map();

@@ -3,6 +3,7 @@
 import { call } from "./api.js";
 import { latencyChart, writesChart } from "./charts.js";
 import { fill, h, icon, redraw } from "./dom.js";
+import { expulsion } from "./expulsion.js";
 import { faults } from "./faults.js";
 import { comparison } from "./finale.js";
 import { card, mark, openDialog, verdict } from "./frame.js";
@@ -23,6 +24,7 @@ const SCENES = {
   charts: () => besideRing(charts()),
   exhibits: () => besideRing(exhibits()),
   proof: () => besideRing(proofOr(firstLiar(), charts())),
+  vote: () => expulsion(proofOr(firstLiar(), charts())),
   comparison,
   faults: () => faults(proofOr(({ picture, board }) => picture.replicas.find(it => it.lied && board.replicas?.[it.id] === "lies"), charts())),
 };

@@ -1,0 +1,104 @@
+//! The routes of the screen "Members": the state of governance, and an owner's vote.
+
+use axum::extract::State;
+use axum::routing::{get, post};
+use axum::{Json, Router};
+use conclave_consensus::common::membership::Member;
+use conclave_consensus::common::types::ClientId;
+use conclave_consensus::execution::governance::{
+    self, ClientRow, Motion, Operation, Overview, Proposal, Seating,
+};
+use conclave_crypto::Digest;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::site::{Reply, Site};
+use crate::cli::governance::{ask, report, vote};
+use crate::client::Client;
+
+/// The most closed proposals that the page lists.
+const CLOSED_MAX: usize = 8;
+
+/// The key with which the console votes.
+pub(super) struct Owner {
+    pub key: ClientId,
+    pub client: Client,
+}
+
+#[derive(Deserialize)]
+struct Approval {
+    id: Digest,
+}
+
+pub(super) fn routes() -> Router<Site> {
+    Router::new().route("/members", get(members)).route("/approve", post(approve))
+}
+
+/// Replies with organizations, replicas, proposals and the first page of the clients. This adds no block.
+async fn members(State(site): State<Site>) -> Reply {
+    let client = &site.client;
+    let overview = client.overview().await?;
+    let listed = client.inquire(&Operation::ListClients { after: None }).await?.reply;
+    let governance::Reply::Clients { clients, more } = listed else {
+        return Err("the replicas did not list their clients".into());
+    };
+    let (state, key) = (&overview.governance, site.owner.as_ref().map(|owner| owner.key));
+    let voters = overview.configuration.members.iter().map(|member| replica(member, "voter"));
+    let learners = state.learners.values().map(|learner| {
+        replica(
+            &learner.member,
+            if learner.seating == Seating::Observer { "observer" } else { "learner" },
+        )
+    });
+    let organizations = state.organizations.iter().map(|(name, organization)| {
+        let prefixes = organization.prefixes.iter().map(|it| String::from_utf8_lossy(it));
+        json!({ "name": name, "prefixes": prefixes.collect::<Vec<_>>(), "quota": organization.quota })
+    });
+    let open = state.proposals.iter().map(|it| proposal(client, &overview, it));
+    let closed = state.closed.iter().rev().take(CLOSED_MAX).map(report::closed);
+    Ok(Json(json!({
+        "quorum": report::sizes(client.genesis(), &overview).quorum(),
+        "owner": key,
+        "organizations": organizations.collect::<Vec<_>>(),
+        "replicas": voters.chain(learners).collect::<Vec<_>>(),
+        "clients": clients.iter().map(client_row).collect::<Vec<_>>(),
+        "more_clients": more,
+        "proposals": open.collect::<Vec<_>>(),
+        "waiting": ([report::waiting(&overview), report::owner_notices(&overview)].into_iter().flatten().collect::<Vec<_>>()),
+        "closed": closed.collect::<Vec<_>>(),
+    })))
+}
+
+/// Votes with the owner's key, after the same checks as `conclave approve`.
+async fn approve(State(site): State<Site>, Json(Approval { id }): Json<Approval>) -> Reply {
+    let Owner { client, .. } = &**site.owner.as_ref().ok_or("this console has no owner's key")?;
+    let voted = async {
+        let overview = ask::overview(client).await?;
+        let proposal = ask::open_proposal(&overview, &id.to_string())?;
+        ask::send(client, &vote::approval(client, &overview, proposal, false).await?.operation)
+            .await
+    };
+    Ok(Json(json!({ "height": voted.await.map_err(|failure| failure.message)?.height.0 })))
+}
+
+fn proposal(client: &Client, overview: &Overview, proposal: &Proposal) -> Value {
+    let mut described = json!(report::open(client.genesis(), overview, proposal));
+    if let Motion::AddReplica { join, seating: Seating::Replacing(leaver), .. } = &proposal.motion {
+        described["replacement"] = json!({ "leaver": leaver, "joiner": join.value.organization });
+    }
+    described
+}
+
+fn replica(member: &Member, standing: &str) -> Value {
+    let Member { id, organization, key, address, .. } = member;
+    json!({ "id": id, "organization": organization, "key": key, "address": address, "standing": standing })
+}
+
+fn client_row(ClientRow { entry, .. }: &ClientRow) -> Value {
+    json!({
+        "key": entry.key,
+        "organization": entry.organization,
+        "role": format!("{:?}", entry.role).to_lowercase(),
+        "prefix": String::from_utf8_lossy(&entry.prefix),
+    })
+}
