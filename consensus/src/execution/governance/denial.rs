@@ -46,7 +46,9 @@ pub enum Denial {
     #[error("the join file is not of the organization {0:?}")]
     JoinOrganization(String),
     /// The key is or was a replica's, or is a client's or an owner's.
-    #[error("this key is in use in the cluster, or was a replica's; make a new one")]
+    #[error(
+        "this key is in use in the cluster, or was a replica's or another organization's; make a new one"
+    )]
     KeyTaken,
     /// The id is or was a replica's.
     #[error("the id {0} is or was that of a replica, and ids never return")]

@@ -1,7 +1,7 @@
 //! Organizations and their clients.
 
 use super::governed::{Update, check_join, check_plain_join, check_text};
-use super::{CLIENT, row_key};
+use super::{CLIENT, FORMER_CLIENT, row_key};
 use crate::common::authorize::{self, Management, Sender};
 use crate::common::join::Join;
 use crate::common::limits::ORGANIZATIONS_MAX;
@@ -88,7 +88,8 @@ impl Update<'_> {
     fn revoke(&mut self, key: ClientId) {
         reached!("a client is revoked");
         self.view.set(Table::Registry, row_key(CLIENT, key.as_bytes()), None);
-        self.clients.remove(&key);
+        let organization = self.clients.remove(&key).map(|it| it.organization.clone().into_bytes());
+        self.view.set(Table::Registry, row_key(FORMER_CLIENT, key.as_bytes()), organization);
         self.set_added_by(key, None);
         self.revoked.push(key);
     }

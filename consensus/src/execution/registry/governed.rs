@@ -1,6 +1,6 @@
 //! The registry's state after the switch, and the dispatch of governance operations.
 
-use super::{ADDED_BY, EVIDENCE, FORMER_KEY, GOVERNANCE, Registry, row_key};
+use super::{ADDED_BY, EVIDENCE, FORMER_KEY, GOVERNANCE, Registry, row_key, stored_organization};
 use crate::common::authorize::Sender;
 use crate::common::configuration::Configuration;
 use crate::common::join::Join;
@@ -145,6 +145,13 @@ impl Registry {
     ) -> Result<Reply, StorageError> {
         if operation.is_read() {
             return self.show(view, &operation);
+        }
+        // A key stays with its first organization, to which histories attribute all of its writes.
+        if let Operation::AddClient { join, .. } = &operation
+            && stored_organization(&*view, &join.value.key)?
+                .is_some_and(|it| it != join.value.organization)
+        {
+            return Ok(Reply::Denied(Denial::KeyTaken));
         }
         let reply = self.update(view, now, |update| update.run(key, sender, request, operation));
         Ok(reply.unwrap_or(Err(Denial::NotAuthorized)).unwrap_or_else(Reply::Denied))

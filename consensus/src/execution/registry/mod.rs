@@ -2,7 +2,7 @@
 //!
 //! Replicated state in [`Table::Registry`], written from genesis at height 0. It changes when a [`Change`] in a block
 //! takes effect, and from cluster version 2 on by the operations of [`governance`](super::governance). It is small, so
-//! the executor holds all of it parsed, except for evidence.
+//! the executor holds all of it parsed, except for evidence and revoked clients.
 //!
 //! | key                                | value                                            |
 //! |------------------------------------|--------------------------------------------------|
@@ -10,6 +10,7 @@
 //! | `base`                             | the block after which the epoch in force began (8, little endian) |
 //! | `client/`, key (32)                | [`ClientEntry`], wire encoding                   |
 //! | `evidence/`, proposal (32)         | the evidence file of an open proposal            |
+//! | `former-client/`, key (32)         | the organization of a client that was revoked    |
 //! | `former-key/`, key (32)            | 1; the key was a replica's                       |
 //! | `governance`                       | whether replicas may lie (1), [`Configuration`] and [`Governance`](super::governance::Governance), wire encoding; absent in version 1 |
 //! | `membership`                       | [`Membership`] in force, wire encoding           |
@@ -35,7 +36,7 @@ use crate::common::quorum::Faults;
 use crate::common::types::{ClientId, Epoch, ReplicaId, Sequence, Timestamp};
 use crate::common::wire;
 use crate::execution::state_machine::StateView;
-use crate::execution::storage::{Entry, Storage, StorageError, Table};
+use crate::execution::storage::{Entry, Storage, StorageError, Table, TableReader};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::{PublicKey, VerifyingKey};
 use conclave_crypto::mistake;
@@ -48,6 +49,7 @@ const ADDED_BY: &[u8] = b"added-by/";
 const BASE: &[u8] = b"base";
 const CLIENT: &[u8] = b"client/";
 const EVIDENCE: &[u8] = b"evidence/";
+const FORMER_CLIENT: &[u8] = b"former-client/";
 const FORMER_KEY: &[u8] = b"former-key/";
 const GOVERNANCE: &[u8] = b"governance";
 const MEMBERSHIP: &[u8] = b"membership";
@@ -292,7 +294,7 @@ impl Rows {
                 .insert(parse("a client's key", client)?, parse("an admin's key", &value)?);
         } else if let Some(former) = key.strip_prefix(FORMER_KEY) {
             self.former_keys.insert(parse("a former replica's key", former)?);
-        } else if !key.starts_with(EVIDENCE) {
+        } else if !key.starts_with(EVIDENCE) && !key.starts_with(FORMER_CLIENT) {
             return Err(corrupt("a row's key"));
         }
         Ok(())
@@ -333,14 +335,18 @@ fn number(what: &str, value: Vec<u8>) -> Result<u64, StorageError> {
     value.try_into().map(u64::from_le_bytes).map_err(|_| corrupt(what))
 }
 
-/// The organization of a client, if the table has that client. Needs no [`Registry`], so any thread may call it.
+/// The organization of a client, also of one that was revoked. Needs no [`Registry`], so any thread may call it.
 pub(crate) fn stored_organization(
-    storage: &impl Storage,
+    storage: &(impl TableReader + ?Sized),
     client: &ClientId,
 ) -> Result<Option<String>, StorageError> {
     let row = storage.get(Table::Registry, &row_key(CLIENT, client.as_bytes()))?;
     let entry = row.and_then(|row| wire::decode_stored::<ClientEntry>(&row).ok());
-    Ok(entry.map(|entry| entry.organization))
+    if let Some(entry) = entry {
+        return Ok(Some(entry.organization));
+    }
+    let former = storage.get(Table::Registry, &row_key(FORMER_CLIENT, client.as_bytes()))?;
+    Ok(former.and_then(|name| String::from_utf8(name).ok()))
 }
 
 fn row_key(prefix: &[u8], rest: &[u8]) -> Vec<u8> {

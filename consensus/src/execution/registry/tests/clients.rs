@@ -8,6 +8,7 @@ use crate::common::types::SessionId;
 use crate::execution::executor::fixture::{ADMIN, READER, WRITER, answer, key, outcomes};
 use crate::execution::governance::{Denial, Motion, Operation, Reply, Seating};
 use crate::execution::kv::{Answer, Transaction};
+use crate::execution::registry::stored_organization;
 use conclave_crypto::signature::Signed;
 
 const NEW: u8 = 110;
@@ -49,6 +50,10 @@ fn an_added_client_writes_in_the_next_block_and_a_revoked_one_does_not() {
         outcomes(&cluster.block(None, vec![put.clone()])),
         [Outcome::Refused(Refusal::NotRegistered)]
     );
+
+    let former = stored_organization(&*cluster.storage, &key(NEW).public()).unwrap();
+    assert_eq!(former, Some(organization(0)));
+    assert_eq!(cluster.denial(OWNER + 1, &add(join(NEW, 1), Role::Reader, "")), Denial::KeyTaken);
 
     // The key returns, and its old requests do not run again.
     assert_eq!(cluster.send(ADMIN, &add(join(NEW, 0), Role::Writer, "n/")), Reply::Done);
