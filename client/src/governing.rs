@@ -33,10 +33,11 @@ impl Governed {
     }
 
     fn new(result: &[u8], height: Sequence, timestamp: Timestamp) -> Result<Self, GovernError> {
-        match Reply::decode(result).ok_or(GovernError::NotSwitched)? {
-            Reply::Denied(denial) => Err(GovernError::Denied(denial)),
-            reply => Ok(Self { reply, height, timestamp, receipt: None }),
+        let reply = Reply::decode(result).ok_or(GovernError::NotSwitched)?;
+        if let Reply::Denied(denial) = reply {
+            return Err(GovernError::Denied(denial));
         }
+        Ok(Self { reply, height, timestamp, receipt: None })
     }
 }
 

@@ -1,4 +1,5 @@
 //! Clients follow changes of members and limits by themselves.
+#![allow(clippy::unwrap_used, reason = "a test whose own cluster refuses it fails")]
 
 use conclave_client::{Client, ClientError};
 use conclave_config::client_config::ClientHome;

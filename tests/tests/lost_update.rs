@@ -1,4 +1,5 @@
 //! A read between two puts of one block, and a later compare with the revision that it saw.
+#![allow(clippy::unwrap_used, reason = "a test whose own cluster refuses it fails")]
 
 use conclave_client::{Client, script};
 use conclave_config::client_config::ClientHome;

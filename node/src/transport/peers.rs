@@ -357,10 +357,11 @@ impl PeerMeshHandle {
         let keys = |entries: &[Peer]| entries.iter().map(|entry| entry.key).collect();
         self.0.abuse_budget.set_peers(peers.iter().map(|(id, it)| (*id, keys(it))).collect());
         let mut members = self.0.members.write();
-        for (_, gone) in members.extract_if(.., |id, _| !peers.contains_key(id)) {
+        for gone in members.values().filter(|member| !peers.contains_key(&member.id)) {
             gone.entries.write().clear();
             gone.close_if(|_| true, CloseCode::NotAllowed, "no longer a member");
         }
+        members.retain(|id, _| peers.contains_key(id));
         for (id, entries) in peers {
             let new = || Arc::new(Member::new(id, &self.0.limits));
             let member = members.entry(id).or_insert_with(new);

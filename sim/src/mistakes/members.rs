@@ -162,7 +162,7 @@ pub(super) const ALL: &[Mistake] = &[
         &[wanting("add")],
     ),
     mistake(
-        "raft-swaps-in-one-step",
+        "majorities-swap-in-one-step",
         "with Raft, one change adds a voter and removes another",
         &["governance", "changes take effect"],
         &[Shape { protocol: Protocol::Raft, ..wanting("replace") }],

@@ -8,6 +8,7 @@ use conclave_client::client::Client;
 use conclave_client::text::thousands;
 use conclave_config::home::bytes_below;
 use conclave_config::{ExitCode, Protocol, genesis};
+use conclave_consensus::execution::kv::Transaction;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -345,12 +346,12 @@ impl Story {
         cluster: &mut Cluster,
         victim: usize,
     ) -> Result<u64, Failure> {
-        // The value is in the block and in the state. Damage to the state is reported at the ledger's last block, so
-        // no block may follow.
-        let paused = self.traffic.pause().await;
         let mut mark = vec![0; MARK_BYTES];
         rand::Rng::fill_bytes(&mut rand::rng(), &mut mark);
-        let (_, committed) = cluster.clients[3].put(b"inspection/1", &mark).await?;
+        // The mark is in the branch that does not run, so that the block holds it and the state does not.
+        let otherwise = Transaction::put("inspection/1", mark.clone()).then;
+        let marked = Transaction { otherwise, ..Transaction::put("inspection/1", "passed") };
+        let committed = cluster.clients[3].transact(&marked).await?;
         let height = committed.height.0;
         cluster
             .until("the replica to execute the block", |rows| {
@@ -359,7 +360,6 @@ impl Story {
             })
             .await?;
         cluster.nodes[victim].stop().await?;
-        drop(paused);
         let home = cluster.nodes[victim].home.clone();
         self.stage.waiting("checking the whole ledger, block by block");
         let (ok, said) = verify(&cluster.binary, &home)?;
@@ -408,18 +408,14 @@ struct Flip {
 }
 
 impl Flip {
-    /// Finds `mark`, preferably in a block's body, where its length stands before it. The key-value state holds the
-    /// value too, but without the length.
+    /// Finds the beginning of `mark` in a ledger's files.
     fn find(ledger: &Path, mark: &[u8]) -> Result<Self, Failure> {
-        let failed = |error| Failure::file("read", ledger, &error);
-        let in_body = [&(mark.len() as u64).to_le_bytes()[..], &mark[..64]].concat();
-        for needle in [in_body.as_slice(), &mark[..64]] {
-            for entry in std::fs::read_dir(ledger).map_err(failed)? {
-                let path = entry.map_err(failed)?.path();
-                let bytes = std::fs::read(&path).map_err(failed)?;
-                if let Some(at) = bytes.windows(needle.len()).position(|window| window == needle) {
-                    return Ok(Self { path, offset: at + needle.len() - 1 });
-                }
+        let (failed, needle) = (|error| Failure::file("read", ledger, &error), &mark[..64]);
+        for entry in std::fs::read_dir(ledger).map_err(failed)? {
+            let path = entry.map_err(failed)?.path();
+            let bytes = std::fs::read(&path).map_err(failed)?;
+            if let Some(at) = bytes.windows(needle.len()).position(|window| window == needle) {
+                return Ok(Self { path, offset: at + needle.len() - 1 });
             }
         }
         Err(wrong(format!("the block is not found in {}", ledger.display())))

@@ -85,7 +85,12 @@ fn walk(
         let (entries, end) = match ask(server, &query) {
             Reply::Changes { entries, end } => (entries, end),
             Reply::Unavailable(why) => (Vec::new(), PageEnd::Unavailable(why)),
-            other => panic!("{other:?}"),
+            other @ (Reply::Attest(_)
+            | Reply::Block { .. }
+            | Reply::Deleted { .. }
+            | Reply::Organizations(_)
+            | Reply::EpochEnds(_)
+            | Reply::Evidence { .. }) => panic!("{other:?}"),
         };
         for entry in entries {
             before = entry.position();

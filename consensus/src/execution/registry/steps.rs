@@ -67,7 +67,7 @@ impl Rules<'_> {
             return Ok(vec![self.voters(grown, learner.concentrates)?]);
         };
         let shrunk = without(members, leaver)?;
-        if self.faults.replicas_may_lie() || mistake!("raft-swaps-in-one-step") {
+        if self.faults.replicas_may_lie() || mistake!("majorities-swap-in-one-step") {
             return Ok(vec![self.voters(with(&shrunk, &learner.member), learner.concentrates)?]);
         }
         // Majorities of two configurations meet only if these differ by one voter (Ongaro's thesis §4.1).
