@@ -114,6 +114,13 @@ impl<E: Simulated> Node<E> {
         fabric.checks.roles_mut().damaged.remove(&self.id);
         let (replica, height, now) = (self.id, target.height(), fabric.now);
         fabric.saw(&Fact::Installed { replica, target });
+        let (ends, epoch) = (self.epoch_ends().len() as u64, target.header.next_epoch);
+        if ends < epoch.0 && self.traitor.is_none() {
+            let what = format!(
+                "r{replica} installs a state of epoch {epoch} with the ends of {ends} epochs"
+            );
+            fabric.checks.report("catching up", what, now);
+        }
         fabric.trace.line(now, format_args!("r{replica} installed the state of {height}"));
     }
 

@@ -263,8 +263,8 @@ pub(super) const ALL: &[Mistake] = &[
     mistake(
         "state-before-its-epochs",
         "a state is fetched before the ends of the epochs below it",
-        &["changes take effect", "catching up", "nothing panics", "accountability"],
-        &[FAULTY, Shape { protocol: Protocol::Raft, ..FAULTY }],
+        &["catching up"],
+        &[Shape { protocol: Protocol::Raft, ..FAULTY }],
     ),
     mistake(
         "client-ignores-announcements",
