@@ -1,7 +1,7 @@
 //! The executor thread owns the ledger: it executes, attests and answers, in order.
 
 use super::clocks::ClockRules;
-use super::home::{HomeEvent, HomeHandle};
+use super::home_queue::{HomeEvent, HomeHandle};
 use super::inbox::{Inbox, Portion, Source};
 use super::waiting_reads::WaitingReads;
 use super::{Failure, Shared};

@@ -28,6 +28,7 @@ pub(crate) mod clocks;
 pub(crate) mod evidence;
 pub(crate) mod executor_thread;
 pub(crate) mod home;
+pub(crate) mod home_queue;
 pub(crate) mod inbox;
 pub(crate) mod ingress;
 pub(crate) mod lease;

@@ -3,8 +3,9 @@
 //! Keys and members may have changed while it was away. It then refuses its peers or is refused by them, and no message of
 //! the engine can tell it why.
 
-use super::{HomeEvent, HomeHandle, Identity};
+use super::Identity;
 use crate::runtime::Shared;
+use crate::runtime::home_queue::{HomeEvent, HomeHandle};
 use crate::runtime::peer_directory::PeerDirectory;
 use crate::transport::PeerMeshHandle;
 use conclave_config::replica_keys;

@@ -11,6 +11,7 @@ pub(crate) use known_members::KnownMembers;
 pub(crate) use lockout::Lockout;
 
 use super::executor_thread::Task;
+use super::home_queue::{HomeEvent, HomeHandle};
 use super::inbox::{Inbox, Source};
 use super::peer_directory::PeerDirectory;
 use super::{Ended, Shared};
@@ -31,8 +32,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::sync::mpsc::Receiver;
 use std::time::{Duration, Instant};
 
 /// The time between two looks at the home.
@@ -40,40 +40,6 @@ const PAUSE: Duration = Duration::from_millis(200);
 
 /// The time for which a rotated key is still accepted, so that its replica learns of the rotation on its connections.
 const RETIREMENT: Duration = Duration::from_secs(3);
-
-/// The most events that wait. Further ones are dropped: the thread looks at the ledger after each pause anyway.
-const EVENTS_MAX: usize = 16;
-
-/// An event for the home thread.
-pub(crate) enum HomeEvent {
-    /// The ledger has another roster, or may have another end of an epoch.
-    Changed,
-    /// A peer sent its members file.
-    Fetched(Vec<u8>),
-}
-
-/// Sends events to the home thread; cheap to clone, never waits.
-#[derive(Clone)]
-pub(crate) struct HomeHandle {
-    events: SyncSender<HomeEvent>,
-    stopped: Arc<AtomicBool>,
-}
-
-impl HomeHandle {
-    pub(crate) fn new() -> (Self, Receiver<HomeEvent>) {
-        let (events, receiver) = sync_channel(EVENTS_MAX);
-        (Self { events, stopped: Arc::default() }, receiver)
-    }
-
-    pub(crate) fn send(&self, event: HomeEvent) {
-        let _ = self.events.try_send(event);
-    }
-
-    pub(crate) fn stop(&self) {
-        self.stopped.store(true, Ordering::Relaxed);
-        self.send(HomeEvent::Changed);
-    }
-}
 
 /// A replica's home, and the entry and key with which the replica runs.
 #[derive(Clone)]
@@ -121,7 +87,7 @@ impl<M> HomeThread<M> {
         let (mut seen, mut due) = (Seen::default(), Instant::now());
         loop {
             let event = self.events.recv_timeout(due.saturating_duration_since(Instant::now()));
-            if self.handle.stopped.load(Ordering::Relaxed) {
+            if self.handle.is_stopped() {
                 return;
             }
             if let Ok(HomeEvent::Fetched(bytes)) = event {

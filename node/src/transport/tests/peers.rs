@@ -321,6 +321,7 @@ fn a_connection_dialled_by_the_member_with_the_higher_id_is_refused() {
     });
     let rogue = Rogue::new(key(3), ALPN_PEER);
     let connection = rogue.connect(node.address(), node.public()).unwrap();
+    let _votes = rogue.open_uni(&connection, &opening(&Hello { from: 2, ..hello() }));
     assert_eq!(rogue.closed(&connection).0, CloseCode::Identity);
     stop([node]);
 }
@@ -637,4 +638,48 @@ fn a_stop_is_told_to_the_peers_at_once() {
     leaving.mesh.shutdown();
     staying.down(0);
     stop([leaving, staying]);
+}
+
+#[test]
+fn a_peer_is_found_at_its_next_key_and_address_and_loses_its_connection_with_its_key() {
+    let dialler = Node::start(0);
+    let old = Node::with(1, |config| config.peers.extend([dialler.peer()]));
+    let new = Node::with(1, |config| config.key = key(9));
+    let next = Peer { key: key(9).public(), address: new.address().to_string() };
+    dialler.mesh.set_peers([(ReplicaId(1), vec![old.peer().1, next.clone()])].into());
+    old.up(0);
+    new.mesh.update_peers([dialler.peer()].into());
+    dialler.mesh.set_peers([(ReplicaId(1), vec![next])].into());
+    old.down(0);
+    new.up(0);
+    stop([dialler, old, new]);
+}
+
+#[test]
+fn a_connection_that_lacks_a_required_feature_is_closed_and_refused_with_the_reason() {
+    let (node, rogue) = victim(|_| {});
+    let (connection, _votes) = greet(&rogue, &node);
+    node.mesh.require(conclave_crypto::versions::Feature::Governance, "upgrade");
+    let refused = (CloseCode::Version, "upgrade".to_owned());
+    assert_eq!(rogue.closed(&connection), refused);
+    let again = rogue.connect(node.address(), node.public()).unwrap();
+    assert_eq!(rogue.closed(&again), refused);
+    stop([node]);
+}
+
+#[test]
+fn a_member_fetches_the_members_file_from_an_unknown_key_and_a_stranger_does_not() {
+    let asker = Node::start(1);
+    let server = Node::with(0, |config| config.peers.extend([asker.peer()]));
+    server.mesh.serve_members_file(Bytes::from_static(b"members"));
+    let (sink, files) = collector();
+    let fetch = |expected, own| {
+        let (sink, address) = (Arc::clone(&sink), server.address().to_string());
+        asker.mesh.fetch_members_file((address, expected), key(own), move |file| sink(file));
+        next(&files, Some)
+    };
+    assert_eq!(fetch(None, 2), Some(b"members".to_vec()));
+    assert_eq!(fetch(Some(key(7).public()), 2), None);
+    assert_eq!(fetch(None, 7), None);
+    stop([asker, server]);
 }
