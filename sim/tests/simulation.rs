@@ -193,6 +193,14 @@ fn every_property_holds_in_seeds_whose_stories_led_to_a_violation() {
     }
 }
 
+/// The key of a replica rotates, and it restarts between executing that change and getting its certificate. Its peers
+/// refuse its old key by then, so only a members file lets it take the new one.
+#[test]
+fn a_replica_that_misses_the_certificate_of_its_own_rotation_comes_back() {
+    let options = Options { changes: Changes::Always, ..Options::default() };
+    assert_eq!(run::seed(463, &options).violation, None);
+}
+
 #[test]
 fn one_seed_has_one_trace() {
     for seed in [1, 2, 3] {

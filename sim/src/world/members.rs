@@ -269,10 +269,15 @@ impl<E: Simulated> World<E> {
     /// Whether a member is in an earlier epoch, and has no connection to some correct voter.
     fn is_locked_out(&self, id: u16) -> bool {
         let chronicle = &self.fabric.chronicle;
-        let epoch = self.nodes[usize::from(id)].roster().map(|roster| roster.epoch);
+        // The ledger may have executed the end of an epoch for which the engine has no certificate, or the other way round.
+        let epoch_of = |node: &Node<E>| Some(node.roster()?.epoch.min(node.status()?.epoch));
+        let newest = self.nodes.iter().filter_map(epoch_of).max();
+        let epoch = epoch_of(&self.nodes[usize::from(id)]);
         let mut voters = chronicle.voters().iter().map(|voter| voter.id.0);
         chronicle.replica(id).is_some()
-            && epoch.is_some_and(|epoch| epoch < chronicle.roster.epoch)
+            && newest == Some(chronicle.roster.epoch)
+            && epoch.is_some()
+            && epoch < newest
             && voters.any(|voter| {
                 let is_correct = self.nodes[usize::from(voter)].traitor.is_none();
                 voter != id && is_correct && !self.fabric.links.are_connected(id, voter)
