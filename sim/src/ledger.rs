@@ -140,7 +140,9 @@ impl<E: Simulated> Node<E> {
             now,
             format_args!("r{replica} executed {height} with {} requests", executed.keys.len()),
         );
-        if let Some(change) = &executed.batch.change {
+        if let Some(change) =
+            executed.batch.change.as_ref().filter(|_| fabric.links.follow_members())
+        {
             let (change, next) = (describe(change), executed.header.next_epoch);
             fabric.trace.line(now, format_args!("r{replica} executed {change}; epoch {next}"));
         }
