@@ -8,24 +8,16 @@ use super::Raft;
 use super::leading::Leadership;
 use super::message::{Message, Position};
 use super::record;
-use super::rules::asks_before_it_stands;
+use super::rules::{asks_before_it_stands, election_timeout_of};
 use crate::agreement::engine::To;
 use crate::common::types::{ReplicaId, Term};
 use crate::common::wire;
 use std::collections::BTreeSet;
 
-/// The shortest election timeout, milliseconds: some ticks.
-const ELECTION_TIMEOUT_MIN_MS: u64 = 50;
-
 /// Terms that may execute nothing before the election timeout doubles.
 const TERMS_IN_VAIN: u32 = 1;
 /// The election timeout doubles at most this often.
 const DOUBLINGS_MAX: u32 = 4;
-
-/// The election timeout that follows from a `view_change_timeout_ms`.
-pub(super) fn election_timeout_of(view_change_timeout_ms: u64) -> u64 {
-    (view_change_timeout_ms / 2).max(ELECTION_TIMEOUT_MIN_MS)
-}
 
 /// The role of a replica in its term.
 pub(super) enum Role {

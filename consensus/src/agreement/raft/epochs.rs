@@ -4,10 +4,11 @@
 //! configuration below the log is journaled with the log's base, because the ledger may be lost or be further ahead.
 
 use super::log::Log;
+use super::message::change_of;
 use super::rules::{drops_truncated_changes, reads_changes_at_start};
 use super::{Raft, Role, record};
 use crate::common::configuration::Configuration;
-use crate::common::message::{Batch, Change};
+use crate::common::message::Batch;
 use crate::common::quorum::Faults;
 use crate::common::types::{Epoch, ReplicaId, Sequence};
 use crate::common::wire;
@@ -19,11 +20,6 @@ pub(super) struct Epochs {
     base: (Epoch, Configuration),
     /// The index of each change above that checkpoint, and the configuration after it.
     changes: Vec<(Sequence, Configuration)>,
-}
-
-/// The change by which this batch ends its epoch. Raft orders no Rejoin.
-pub(super) fn change_of(batch: &Batch) -> Option<&Change> {
-    batch.change.as_ref().filter(|change| !matches!(change, Change::Rejoin(_)))
 }
 
 impl Epochs {

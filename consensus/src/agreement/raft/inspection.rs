@@ -1,7 +1,7 @@
 //! Reads the journal of a stopped replica without starting an engine.
 
 use super::Raft;
-use super::epochs::change_of;
+use super::message::change_of;
 use super::record::{self, ReplicaList};
 use super::recovery::{Journal, RecoverError, position_of};
 use crate::agreement::engine::{Committed, JournalKey};

@@ -4,9 +4,8 @@
 //! several APPENDs at a time. A follower that needs entries which the leader's log no longer has gets them from the
 //! ledger (`fetching`).
 
-use super::epochs::change_of;
 use super::lost_entries::LogQuery;
-use super::message::{Append, CheckpointDigest, Entry, Message, Position};
+use super::message::{Append, CheckpointDigest, Entry, Message, Position, change_of};
 use super::reading::Reads;
 use super::rules::{bytes, sends_again, withholds_removal};
 use super::transfer::Transfer;

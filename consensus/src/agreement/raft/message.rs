@@ -4,9 +4,8 @@
 //! encoding of a [`Message`] begins with the variant's position in the enum, so new variants go to the end. Those
 //! before [`Message::Forward`] carry a term: their sender's, unless said otherwise.
 
-use super::epochs::change_of;
 use crate::common::membership::Member;
-use crate::common::message::{Batch, SignedRequest};
+use crate::common::message::{Batch, Change, SignedRequest};
 use crate::common::types::{Sequence, Term};
 use crate::common::version::Consent;
 use conclave_crypto::digest::Digest;
@@ -187,6 +186,11 @@ impl Message {
                 || matches!(self, Self::Decided { entry, .. } if is_change(entry));
         is_new.then_some(Feature::Governance)
     }
+}
+
+/// The change by which this batch ends its epoch. Raft orders no Rejoin.
+pub(super) fn change_of(batch: &Batch) -> Option<&Change> {
+    batch.change.as_ref().filter(|change| !matches!(change, Change::Rejoin(_)))
 }
 
 impl fmt::Display for Message {

@@ -1,7 +1,6 @@
 //! Turns requests into entries of the log, and hands decided batches to the ledger.
 
-use super::epochs::change_of;
-use super::message::{Entry, Message};
+use super::message::{Entry, Message, change_of};
 use super::rules::bytes;
 use super::{Raft, Role};
 use crate::agreement::engine::{After, Committed, Effect, Reject, To, idle_mark_pause_ms};

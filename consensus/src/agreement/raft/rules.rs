@@ -2,12 +2,19 @@
 //! read as the paper does.
 
 use super::Raft;
-use super::election::election_timeout_of;
 use super::message::Position;
 use super::record::TermAndVote;
 use crate::common::quorum::Faults;
 use crate::common::types::{ReplicaId, Sequence, Term};
 use conclave_crypto::{mistake, simulation};
+
+/// The shortest election timeout, milliseconds: some ticks.
+const ELECTION_TIMEOUT_MIN_MS: u64 = 50;
+
+/// The election timeout that follows from a `view_change_timeout_ms`.
+pub(super) fn election_timeout_of(view_change_timeout_ms: u64) -> u64 {
+    (view_change_timeout_ms / 2).max(ELECTION_TIMEOUT_MIN_MS)
+}
 
 /// A limit in bytes. The simulator's is lower, so that its small batches reach it too.
 pub(super) const fn bytes(limit: usize) -> usize {
