@@ -333,7 +333,8 @@ impl Import {
         if let Some(name) = &self.name {
             return Some(name.clone());
         }
-        let piped = ["/dev", "/proc"].iter().any(|root| self.file.starts_with(root));
+        let piped = ["/dev", "/proc"].iter().any(|root| self.file.starts_with(root))
+            && !self.file.starts_with("/dev/shm");
         let name = self.file.file_name().filter(|name| !piped && *name != "-")?;
         Some(name.to_string_lossy().into_owned())
     }
