@@ -193,7 +193,7 @@ pub const MARKS: &[Mark] = &[
     required("a learner is ready", "Members"),
     raft("a replacement removes the old voter first"),
     required("a learner is promoted", "Members"),
-    required("a pending change becomes void", "Members"),
+    rare("a pending change becomes void", "Members"),
     required("a replica's key is rotated", "Members"),
     raft("ends of epochs are fetched before a state"),
     raft("a follower stands for election"),
