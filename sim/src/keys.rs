@@ -5,6 +5,7 @@ use conclave_consensus::common::membership::{
     ClientEntry, Genesis, Limits, Member, Membership, Role,
 };
 use conclave_consensus::common::types::{Epoch, ReplicaId};
+use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -106,16 +107,17 @@ pub fn genesis(n: u16, clients: u16, limits: Limits) -> Genesis {
     }
 }
 
-/// The keys of the genesis's members, decompressed; runs of one size share them.
+/// The keys of the genesis's members, decompressed. Runs share them only if the members' digest is the same, which
+/// also depends on whether a run simulates its hashes.
 #[must_use]
 pub fn members(genesis: &Genesis) -> Arc<MemberKeys> {
     thread_local! {
-        static MEMBERS: RefCell<BTreeMap<(usize, bool), Arc<MemberKeys>>> =
+        static MEMBERS: RefCell<BTreeMap<(Digest, bool), Arc<MemberKeys>>> =
             const { RefCell::new(BTreeMap::new()) };
     }
     let (members, faults) = (&genesis.membership.members, genesis.faults());
     MEMBERS.with_borrow_mut(|known| {
-        let made = known.entry((members.len(), faults.replicas_may_lie()));
+        let made = known.entry((genesis.membership.digest(), faults.replicas_may_lie()));
         let made = made.or_insert_with(|| {
             Arc::new(
                 MemberKeys::new(members.clone(), faults).expect("keys made from seeds are usable"),

@@ -59,6 +59,18 @@ fn raft_keeps_every_property_in_every_seed_of_its_suite() {
 const AIMED: u64 = 200;
 
 #[test]
+fn a_run_does_not_depend_on_the_runs_that_its_thread_made_before() {
+    let options = Options { story: StoryChoice::Story("forgets-twice"), ..fixed_members() };
+    let after = |earlier: u64| {
+        let run = || [earlier, 20].map(|seed| run::seed(seed, &options).hash)[1];
+        std::thread::scope(|scope| scope.spawn(run).join().unwrap())
+    };
+    // Seed 0 has real hashes and signatures, and the others simulated ones.
+    let hashes: Vec<u128> = (0..4).map(after).collect();
+    assert!(hashes.iter().all(|hash| *hash == hashes[0]), "{hashes:?}");
+}
+
+#[test]
 fn aimed_hunts_reach_the_marks_that_few_seeds_reach() {
     let jobs = std::thread::available_parallelism().map_or(1, usize::from);
     let lied_to = StoryChoice::Story("claimed-state");
@@ -89,7 +101,7 @@ fn aimed_hunts_reach_the_marks_that_few_seeds_reach() {
             StoryChoice::Nothing,
             &["a request that nobody signed proves who proposed it"],
         ),
-        (Attackers::None, None, forgets, &["the installed state ends the epoch or is beyond it"]),
+        (Attackers::None, None, forgets, &["certified state was installed"]),
     ];
     for (attackers, replicas, story, marks) in aims {
         let aim = format!("{attackers:?} with {story:?}");

@@ -285,11 +285,8 @@ impl Pbft {
     pub(super) fn consider_install(&mut self) {
         let Some(certificate) = &self.checkpoints.stable else { return };
         let height = certificate.checkpoint.height;
-        let (delivered, interval) = (self.delivered, self.limits.checkpoint_interval);
-        // In a cluster that has switched, a replica hears of the stable checkpoint only once it is in its peers' epoch.
-        // By then an empty ledger may have been given its first blocks.
-        let is_nearly_empty = self.configuration.is_governed() && self.executed.0 < interval;
-        let executed = if is_nearly_empty { Sequence(0) } else { self.executed };
+        let (delivered, executed) = (self.delivered, self.executed);
+        let interval = self.limits.checkpoint_interval;
         if self.checkpoints.installation.begin(height, delivered, executed, interval, self.now_ms) {
             reached!("state transfer is asked for");
             self.out.push(Effect::FetchState(height));
