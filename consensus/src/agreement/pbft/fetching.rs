@@ -192,8 +192,13 @@ impl Pbft {
     fn ask_next(&mut self, here: Sequence, idle: bool) {
         // A replica with an empty ledger first enters its peers' epoch, where it may learn of a state to fetch instead.
         let is_empty = self.delivered == Sequence(0);
+        // It then waits for the certificate of a peer's checkpoint, which that peer sends in reply to its STATUS.
+        let interval = self.limits.checkpoint_interval;
+        let lacks_certificate =
+            is_empty && self.configuration.is_governed() && self.low.0 <= interval;
         let promises = |report: &Report| {
             (report.epoch == self.epoch() || report.epoch > self.epoch() && !is_empty)
+                && !(lacks_certificate && report.stable.0 > interval)
                 && report.executed > here
                 && (idle || report.executed > here.plus(BODIES_AHEAD))
         };
