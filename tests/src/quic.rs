@@ -3,11 +3,12 @@
 use conclave_consensus::common::types::ReplicaId;
 use conclave_crypto::Digest;
 use conclave_crypto::framing::{
-    ALPN_CLIENT, ALPN_PEER, CloseCode, Hello, PROTOCOL_VERSION, Role, frame_header,
+    ALPN_CLIENT, CloseCode, Hello, PROTOCOL_VERSION, Role, frame_header,
 };
 use conclave_crypto::keys::{PublicKey, SecretKey};
 use conclave_crypto::tls;
 use conclave_crypto::transport_limits::TransportLimits;
+use conclave_crypto::versions::WireProtocol;
 use quinn::{Connection, ConnectionError, Endpoint, RecvStream, SendStream};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
@@ -77,11 +78,12 @@ impl RawConnection {
         key: &SecretKey,
         expected: PublicKey,
     ) -> Result<Self, ConnectionError> {
-        let alpn = match to {
-            To::Peers => ALPN_PEER,
-            To::Clients => ALPN_CLIENT,
+        let config = match to {
+            // A cluster that has switched refuses peers of the first version.
+            To::Peers => tls::client_config(key, expected, WireProtocol::Peer),
+            To::Clients => tls::client_config(key, expected, ALPN_CLIENT),
         };
-        let mut config = tls::client_config(key, expected, alpn).expect("our own key");
+        let mut config = config.expect("our own key");
         let limits = match to {
             To::Peers => TransportLimits::peer(),
             To::Clients => TransportLimits::client(),

@@ -157,14 +157,14 @@ fn each_alert_fires_for_its_cause() {
 
 #[test]
 fn a_replica_whose_disk_hangs_says_so_and_still_answers() {
-    // With its journal's disk the replica answers HTTP requests only, so the doctor can only say where to look.
-    hang("/data/", "disk", "`/readyz` on its machine");
+    // If the thread that serves clients waits for the journal's disk, the doctor can only say where to look.
+    hang("/data/", "disk", &["`/readyz` on its machine", "disk has not responded"]);
     let reason = "the ledger's disk has not responded";
-    hang("/data/ledger/", "the ledger's disk", reason);
+    hang("/data/ledger/", "the ledger's disk", &[reason]);
 }
 
-/// Lets every write below a directory of one replica hang for a while. `advice` is what the doctor says of it.
-fn hang(directory: &'static str, disk: &str, advice: &str) {
+/// Lets every write below a directory of one replica hang for a while. The doctor says one of `advice` of it.
+fn hang(directory: &'static str, disk: &str, advice: &[&str]) {
     let mut cluster = Cluster::generate(&Setup::default());
     let hangs = cluster.scratch("hangs");
     let machine = Machine { hanging: Some((directory, hangs.clone())), ..Machine::default() };
@@ -183,7 +183,7 @@ fn hang(directory: &'static str, disk: &str, advice: &str) {
     let (code, metrics) = http::get(cluster.nodes[2].http, "/metrics").expect("an answer");
     assert!(code == 200 && metrics.contains("conclave_ready 0\n"), "{code}: {metrics}");
     let told = cluster.conclave(0, &["doctor"]).exits(5).stdout;
-    assert!(told.contains("(2)") && told.contains(advice), "{told}");
+    assert!(told.contains("(2)") && advice.iter().any(|it| told.contains(it)), "{told}");
     fs::remove_file(&hangs).expect("our own file");
     cluster.wait_ready();
 }

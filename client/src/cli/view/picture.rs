@@ -198,6 +198,9 @@ mod tests {
         assert_eq!((&picture["voting"], &picture["takes_writes"]), (&json!(3), &json!(true)));
         assert_eq!(picture["replicas"][0]["unlinked"], json!([1]));
         rows[3] = row(3, None);
+        for id in [0, 2] {
+            rows[id].details = details(r#"{"disconnected":[1,3]}"#);
+        }
         let picture = of(&rows);
         assert_eq!(states(&picture), ["voting", "cut", "voting", "silent"]);
         assert_eq!((&picture["voting"], &picture["takes_writes"]), (&json!(2), &json!(false)));

@@ -52,7 +52,7 @@ struct Stage<'a> {
     waited: u64,
 }
 
-/// What has to hold after the last scene.
+/// The condition that has to hold after the last scene.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Ending {
     /// The usual checks are enough.
