@@ -6,7 +6,7 @@ use conclave_sim::coverage::RAFT;
 use conclave_sim::crash_points::{CrashScene, Victim, every};
 use conclave_sim::hunt::{Hunt, Until, hunt};
 use conclave_sim::plan::members::Changes;
-use conclave_sim::plan::{Attackers, Options, StoryChoice};
+use conclave_sim::plan::{Attackers, Options, Plan, StoryChoice};
 use conclave_sim::run;
 
 /// The options of seeds that were recorded before members could change.
@@ -60,14 +60,16 @@ const AIMED: u64 = 200;
 
 #[test]
 fn a_run_does_not_depend_on_the_runs_that_its_thread_made_before() {
-    let options = Options { story: StoryChoice::Story("forgets-twice"), ..fixed_members() };
+    let story = StoryChoice::Story("forgets-twice");
+    let options =
+        Options { replicas: Some(4), attackers: Attackers::None, story, ..fixed_members() };
+    let find = |keyed| (0..).find(|seed| Plan::new(*seed, &options).keyed == keyed).unwrap();
+    let (real, simulated) = (find(false), find(true));
     let after = |earlier: u64| {
-        let run = || [earlier, 20].map(|seed| run::seed(seed, &options).hash)[1];
+        let run = || [earlier, simulated].map(|seed| run::seed(seed, &options).hash)[1];
         std::thread::scope(|scope| scope.spawn(run).join().unwrap())
     };
-    // Seed 0 has real hashes and signatures, and the others simulated ones.
-    let hashes: Vec<u128> = (0..4).map(after).collect();
-    assert!(hashes.iter().all(|hash| *hash == hashes[0]), "{hashes:?}");
+    assert_eq!(after(real), after(simulated));
 }
 
 #[test]

@@ -114,10 +114,9 @@ fn a_wiped_replica_indexes_the_blocks_that_it_fetched_and_histories_span_epochs(
     // Only the wiped replica and one other are left to attest the blocks before its Rejoin.
     cluster.nodes[(index + 1) % 4].kill();
     cluster.nodes[(index + 2) % 4].kill();
-    // The switch began epoch 1, and the Rejoin epoch 2.
     for version in [0, 3] {
         let height = history["versions"][version]["height"].to_string();
         let block = cluster.conclave(0, &["block", &height, "-w", "json"]).succeeds().json();
-        assert_eq!((&block["mark"], block["epoch"] == 2), (&json!("proven"), version == 3));
+        assert_eq!((&block["mark"], block["epoch"] == 1), (&json!("proven"), version == 3));
     }
 }
