@@ -1,4 +1,5 @@
 //! The files with which keys join a cluster, and by which a home follows its changes.
+#![allow(clippy::unwrap_used, reason = "a test stops at surprises")]
 
 use conclave_config::assemble::{AssembleOptions, assemble, fingerprint};
 use conclave_config::client_config::ClientHome;

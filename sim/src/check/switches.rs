@@ -34,7 +34,9 @@ impl Check for Switches {
                 }
             }
             Fact::Journals { replica, write } if !roles.genesis.faults().replicas_may_lie() => {
-                if !self.consented.contains(&replica) && write.records.iter().any(is_raft_switch) {
+                let has_consent = self.consented.contains(&replica);
+                let is_switch = write.records.iter().any(is_raft_switch);
+                if is_switch && !has_consent {
                     return Err(format!(
                         "r{replica} journals a switch without its operator's consent"
                     ));

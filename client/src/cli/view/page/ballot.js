@@ -46,5 +46,5 @@ export function votes({ voted, proposed_by, quorum }, voters, approve) {
   const rest = missing > 0 ? `${capital(spelled(missing))} more ${missing === 1 ? "passes" : "pass"} it.` : "Any approval passes it.";
   return h(".ballot",
     h(".tally", { "aria-label": counted(voted.length, "vote") }, h("b", `${voted.length} of ${quorum}`), h("span.soft", rest)),
-    h("ul", voters.toSorted((a, b) => a.replica - b.replica).map(tile)));
+    h("ul", [...voters].sort((a, b) => a.replica - b.replica).map(tile)));
 }
