@@ -45,7 +45,8 @@ let frame = 0;
 
 /** Draws once for all events of a frame, so that a slow machine does not fall ever further behind. */
 function showSoon() {
-  frame ||= requestAnimationFrame(() => {
+  if (frame) return;
+  frame = requestAnimationFrame(() => {
     frame = 0;
     show();
   });
