@@ -1,6 +1,7 @@
 //! The newest members that this replica can prove, from its ledger, its home or a peer.
 
 use conclave_config::members_file::MembersFile;
+use conclave_config::owner_file;
 use conclave_consensus::common::epoch_chain::{ChainError, EpochChain, EpochLink};
 use conclave_consensus::common::membership::{Genesis, Member};
 use conclave_consensus::common::roster::{Learner, Roster};
@@ -116,9 +117,15 @@ impl KnownMembers {
     }
 
     /// Writes the file into the home. The replica goes on without it, because its ledger has the same changes.
+    ///
+    /// The owner's home gets it too while it lies within this one: an owner votes so rarely that all replicas which it
+    /// knew may have left by then.
     pub(super) fn store(&self, home: &Path) {
-        if let Err(error) = self.file.store(home, &self.genesis) {
-            tracing::warn!(%error, "could not update the members file");
+        let owner = Some(home.join(owner_file::HOME_NAME)).filter(|owner| owner.is_dir());
+        for home in [home].into_iter().chain(owner.as_deref()) {
+            if let Err(error) = self.file.store(home, &self.genesis) {
+                tracing::warn!(%error, "could not update the members file");
+            }
         }
     }
 
