@@ -138,11 +138,7 @@ impl VerifyingKey {
         {
             return valid.then_some(()).ok_or(SignatureError);
         }
-        if crate::ed25519::verify(&self.0, message, signature) {
-            Ok(())
-        } else {
-            Err(SignatureError)
-        }
+        crate::equation::holds(&self.0, message, signature).then_some(()).ok_or(SignatureError)
     }
 
     pub(crate) fn dalek(&self) -> &ed25519_dalek::VerifyingKey {

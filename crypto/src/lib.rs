@@ -38,12 +38,14 @@
 //! Hexadecimal is written and read in lower case only, so that a value has one text and re-encoding gives it back.
 #![warn(missing_docs)]
 
+mod busy_keys;
 pub mod cpu_time;
 pub mod digest;
-mod ed25519;
+mod equation;
 mod hex;
 pub mod keys;
 pub mod merkle;
+mod multiples;
 mod pem;
 #[cfg(feature = "quic")]
 pub mod quic;

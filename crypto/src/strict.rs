@@ -13,12 +13,10 @@
 //! points share one inversion when they are encoded, which saves another sixth.
 
 use crate::cpu_time::Purpose;
-use crate::ed25519::is_of_small_order;
+use crate::equation::{computed_r, is_r_of};
 use crate::keys::VerifyingKey;
 use crate::raw_signature::{Signature, count_checked};
-use curve25519_dalek::edwards::{CompressedEdwardsY, EdwardsPoint};
-use curve25519_dalek::scalar::Scalar;
-use sha2::Digest as _;
+use curve25519_dalek::edwards::EdwardsPoint;
 
 /// A signature for [`verify_each`] to check.
 #[derive(Debug, Clone, Copy)]
@@ -43,33 +41,16 @@ pub fn verify_each(claims: &[Claim<'_>]) -> Vec<bool> {
     }
     let _time = Purpose::Verifying.begin_long();
     count_checked(claims.len() as u64);
-    let computed: Vec<Option<EdwardsPoint>> = claims.iter().map(computed_r).collect();
+    let compute =
+        |claim: &Claim<'_>| computed_r(claim.key.dalek(), &claim.message, &claim.signature);
+    let computed: Vec<Option<EdwardsPoint>> = claims.iter().map(compute).collect();
     let points: Vec<EdwardsPoint> =
         computed.iter().copied().map(Option::unwrap_or_default).collect();
     let encoded = EdwardsPoint::compress_batch_alloc(&points);
     let claims = claims.iter().zip(computed).zip(encoded);
     claims
-        .map(|((claim, computed), CompressedEdwardsY(encoded))| {
-            let (r, _) = halves(&claim.signature);
-            computed.is_some() && encoded == r && !is_of_small_order(&r)
+        .map(|((claim, computed), encoded)| {
+            computed.is_some() && is_r_of(&encoded, &claim.signature)
         })
         .collect()
-}
-
-/// `[S]B − [k]A` with `k = SHA-512(R ‖ A ‖ M)` (RFC 8032 §5.1.7); none where `S` is not reduced.
-fn computed_r(claim: &Claim<'_>) -> Option<EdwardsPoint> {
-    let (r, s) = halves(&claim.signature);
-    let s = Option::<Scalar>::from(Scalar::from_canonical_bytes(s))?;
-    let key = claim.key.dalek();
-    let hash = sha2::Sha512::new().chain_update(r).chain_update(key.as_bytes());
-    let k: [u8; 64] =
-        claim.message.iter().fold(hash, |hash, part| hash.chain_update(part)).finalize().into();
-    let k = Scalar::from_bytes_mod_order_wide(&k);
-    Some(EdwardsPoint::vartime_double_scalar_mul_basepoint(&k, &-key.to_edwards(), &s))
-}
-
-/// `R` and `S`.
-fn halves(signature: &Signature) -> ([u8; 32], [u8; 32]) {
-    let signature = ed25519_dalek::Signature::from_bytes(signature.as_bytes());
-    (*signature.r_bytes(), *signature.s_bytes())
 }

@@ -67,7 +67,8 @@ fn judge(a: &[u8; 32], message: &[u8], signature: &Signature) -> Result<(), Sign
         Claim { key: other, message: [b"beside", b"s"], signature: beside },
     ];
     assert_eq!(verify_each(&claims), [true, answer.is_ok(), false], "{key:?} {signature:?}");
-    assert_eq!(verify_each(&claims[1..2]), [answer.is_ok()]);
+    // So many checks make a key busy, and the last ones use its table.
+    assert_eq!(verify_each(&[claims[1]; 40]), [answer.is_ok(); 40]);
     answer
 }
 
