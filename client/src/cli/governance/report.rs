@@ -133,7 +133,14 @@ pub(in crate::cli) fn waiting(overview: &Overview) -> Vec<Waiting> {
             Step::Limit { .. } => None,
         },
         change: pending.step.to_string(),
-        waits_for: "the leader to order it, which needs a quorum of running voters".to_owned(),
+        waits_for: format!(
+            "the leader to order it, which needs a quorum of running voters{}",
+            if matches!(pending.step, Step::Update { .. }) {
+                "; with Raft, a quorum of the others"
+            } else {
+                ""
+            }
+        ),
     });
     learners.chain(pending).collect()
 }

@@ -79,8 +79,7 @@ impl Governed {
     }
 
     fn replicas(&self) -> impl Iterator<Item = &Member> {
-        let learners = self.state.learners.values().map(|learner| &learner.member);
-        self.configuration.members.iter().chain(learners)
+        replicas_of(&self.configuration, &self.state)
     }
 }
 
@@ -288,8 +287,7 @@ impl Update<'_> {
     }
 
     pub(super) fn replicas(&self) -> impl Iterator<Item = &Member> {
-        let learners = self.state.learners.values().map(|learner| &learner.member);
-        self.configuration.members.iter().chain(learners)
+        replicas_of(&self.configuration, self.state)
     }
 
     pub(super) fn is_voter(&self, id: ReplicaId) -> bool {
@@ -357,4 +355,12 @@ pub(super) fn check_plain_join(join: &Join, organization: &str) -> Result<(), De
 pub(super) fn check_text(text: &str) -> Result<(), Denial> {
     let fits = (1..=TEXT_BYTES_MAX).contains(&text.len()) && !text.contains(char::is_control);
     if fits { Ok(()) } else { Err(Denial::Malformed) }
+}
+
+/// The voters, and then the learners and observers.
+fn replicas_of<'a>(
+    configuration: &'a Configuration,
+    state: &'a Governance,
+) -> impl Iterator<Item = &'a Member> {
+    configuration.members.iter().chain(state.learners.values().map(|learner| &learner.member))
 }

@@ -235,6 +235,12 @@ impl Update<'_> {
         self.state.ownerships.remove(&member.id);
         self.state.former_ids.insert(member.id);
         self.retire_key(member.key);
+        // A learner that was to replace it takes the free seat.
+        for learner in self.state.learners.values_mut() {
+            if learner.seating == Seating::Replacing(member.id) {
+                learner.seating = Seating::Voter;
+            }
+        }
     }
 
     /// After a rotation, drops the notices of the old key, which a thief may have sent.

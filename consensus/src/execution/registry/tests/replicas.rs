@@ -142,6 +142,16 @@ fn with_crash_faults_a_replacement_takes_two_epochs_in_either_order() {
 }
 
 #[test]
+fn a_replacement_goes_on_when_the_old_voter_is_removed_first() {
+    let mut cluster = crash_only();
+    cluster.pass(admission(4, Seating::Replacing(ReplicaId(2))));
+    cluster.pass(removal(2));
+    cluster.configure();
+    assert_eq!(cluster.voters(), [0, 1]);
+    assert_eq!(cluster.state().learners[&ReplicaId(4)].seating, Seating::Voter);
+}
+
+#[test]
 fn only_the_owner_changes_a_replica_with_one_new_key_and_two_moves_a_day() {
     let replica = ReplicaId(1);
     let rotation = |seed| Operation::ChangeReplica {
