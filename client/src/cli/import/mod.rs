@@ -334,7 +334,7 @@ impl Import {
             return Some(name.clone());
         }
         let piped = ["/dev", "/proc"].iter().any(|root| self.file.starts_with(root))
-            && !self.file.starts_with("/dev/shm");
+            && !self.file.symlink_metadata().is_ok_and(|it| it.is_file());
         let name = self.file.file_name().filter(|name| !piped && *name != "-")?;
         Some(name.to_string_lossy().into_owned())
     }
