@@ -71,3 +71,31 @@ fn a_primary_is_not_judged_by_the_requests_of_only_half_of_the_clients() {
     propose_late(&mut network, &[1, 2], 31, 100);
     assert_eq!(views(&network), [0; 3]);
 }
+
+#[test]
+fn a_primary_whose_own_ledger_stalls_goes_on_proposing_and_keeps_its_view() {
+    let mut network = PbftCluster::new(4, 4);
+    network.wires.execute_ms = 1;
+    network.run_ms(300);
+    network.stall_ledger(0, 4_000);
+    for number in 1..=10 {
+        network.ask_all(0, number);
+        network.run_until("a backup executes the request", |network| {
+            network.node(1).requests_executed() as u64 == number
+        });
+    }
+    assert_eq!(views(&network), [0; 4]);
+}
+
+#[test]
+fn a_large_cluster_has_one_batch_in_flight_unless_the_next_is_full() {
+    for (n, blocks) in [(16, 3), (17, 2)] {
+        let mut network = PbftCluster::new(n, 5);
+        network.run_ms(300);
+        for client in 0..4 {
+            network.ask(0, client, 1);
+        }
+        network.run_until("all are executed", |network| network.node(1).requests_executed() == 4);
+        assert_eq!(network.history.len(), blocks, "{n} replicas");
+    }
+}

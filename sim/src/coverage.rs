@@ -17,6 +17,7 @@ pub struct Mark {
 /// All marks, as a test compares them with the sources.
 pub const MARKS: &[Mark] = &[
     required("NEW-VIEW built", "View change"),
+    required("a vote in a VIEW-CHANGE was checked before", "View change"),
     required("NEW-VIEW waits for a batch that O names", "View change"),
     rare("O of NEW-VIEW does not follow from V", "View change"),
     rare("V of NEW-VIEW is of another view", "View change"),

@@ -83,6 +83,11 @@ impl<E: Simulated> Node<E> {
         if let AnyMessage::Pbft(Message::PrePrepare(proposal)) = E::said(&message) {
             fabric.saw(&Fact::Proposed { batch: &proposal.batch });
         }
+        if let AnyMessage::Pbft(Message::ViewChange(change)) = E::said(&message) {
+            for certificate in &change.value().prepared {
+                fabric.saw(&Fact::Carried { replica, certificate });
+            }
+        }
         let waiting = &mut process.waiting[usize::from(from)];
         if *waiting >= PEER_ITEMS_MAX {
             return;

@@ -265,8 +265,14 @@ const ALL: &[Mistake] = &[
     mistake(
         "prepared-certificate-unchecked",
         "certificates in a VIEW-CHANGE count unchecked",
-        &["liveness", "accountability"],
+        &["certificates are a quorum's", "liveness", "accountability"],
         &[with("view-change-liar"), with("evidence-forger")],
+    ),
+    mistake(
+        "vote-remembered-without-signature",
+        "a vote that was checked once counts with any signature",
+        &["certificates are a quorum's"],
+        &[with("view-change-liar")],
     ),
     mistake(
         "executed-batch-executed-again",

@@ -42,10 +42,19 @@ pub fn seed(seed: u64, options: &Options) -> Outcome {
 /// Runs a seed and writes what happens, a line each.
 #[must_use]
 pub fn traced(seed: u64, options: &Options, trace: Option<Box<dyn Write>>) -> Outcome {
+    planned(Plan::new(seed, options), options.mistake, trace)
+}
+
+/// Runs a plan, which may be a seed's with changes.
+#[must_use]
+pub fn planned(
+    plan: Plan,
+    mistake: Option<&'static str>,
+    trace: Option<Box<dyn Write>>,
+) -> Outcome {
     catch_panics();
-    let plan = Plan::new(seed, options);
     simulation::simulate_cryptography(plan.keyed);
-    simulation::make(options.mistake);
+    simulation::make(mistake);
     let _ = simulation::take_marks();
     QUIET.set(true);
     let outcome = catch_unwind(AssertUnwindSafe(|| match plan.protocol {

@@ -2,11 +2,13 @@
 #![allow(clippy::unwrap_used, reason = "a test stops at surprises")]
 
 use conclave_config::Protocol;
+use conclave_consensus::common::membership::Limits;
+use conclave_sim::client::Habit;
 use conclave_sim::coverage::RAFT;
 use conclave_sim::crash_points::{CrashScene, Victim, every};
 use conclave_sim::hunt::{Hunt, Until, hunt};
 use conclave_sim::plan::members::Changes;
-use conclave_sim::plan::{Attackers, Options, Plan, StoryChoice};
+use conclave_sim::plan::{Attackers, Fault, Options, Plan, StoryChoice};
 use conclave_sim::run;
 
 /// The options of seeds that were recorded before members could change.
@@ -213,6 +215,23 @@ fn every_property_holds_in_seeds_whose_stories_led_to_a_violation() {
 fn a_replica_that_misses_the_certificate_of_its_own_rotation_comes_back() {
     let options = Options { changes: Changes::Always, ..Options::default() };
     assert_eq!(run::seed(463, &options).violation, None);
+}
+
+#[test]
+fn a_hundred_replicas_decide_and_replace_their_primary() {
+    let (replicas, attackers) = (Some(100), Attackers::None);
+    let mut plan = Plan::new(1, &Options { replicas, attackers, calm: true, ..fixed_members() });
+    let habit = Habit { requests: 4, outstanding: 1, pause: (50_000, 50_000), ..plan.clients[0] };
+    (plan.clients, plan.far) = (vec![habit], Vec::new());
+    plan.limits = Limits { view_change_timeout_ms: 200, ..Limits::for_replicas(100) };
+    plan.faults = vec![(150_000, Fault::Crash { id: 0, boundary: None, down: 900_000 })];
+    (plan.keyed, plan.rests, plan.heal_at) = (true, false, 1_000_000);
+    let outcome = run::planned(plan, None, None);
+    assert_eq!(outcome.violation, None);
+    assert!(outcome.answered >= 4);
+    for mark in ["NEW-VIEW built", "a vote in a VIEW-CHANGE was checked before"] {
+        assert!(outcome.marks.contains_key(mark), "{mark}");
+    }
 }
 
 #[test]

@@ -47,7 +47,8 @@ struct Assemble {
 impl GenesisCommand {
     pub(super) fn run(self, common: &Common) -> Result<ExitCode, Failure> {
         let Action::Assemble(Assemble { files, name, protocol, limit, out }) = self.action;
-        let options = AssembleOptions { name, protocol, limits: limits(&limit)?, files };
+        let options =
+            AssembleOptions { name, protocol, limits: limits(&limit, files.len())?, files };
         let genesis = assemble::assemble(&options)?;
         assemble::save(&out, &genesis)?;
         genesis_warnings::warnings(&genesis).iter().for_each(|warning| warn(warning));
@@ -67,8 +68,8 @@ impl GenesisCommand {
     }
 }
 
-fn limits(settings: &[String]) -> Result<Limits, Failure> {
-    let (mut limits, mut has_window) = (Limits::default(), false);
+fn limits(settings: &[String], replicas: usize) -> Result<Limits, Failure> {
+    let (mut limits, mut has_window) = (Limits::for_replicas(replicas), false);
     for setting in settings {
         let (limit, value) = parse_limit(setting)?;
         (limit.set)(&mut limits, value);

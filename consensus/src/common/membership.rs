@@ -113,6 +113,24 @@ pub struct Limits {
     pub rejoin_interval_ms: u64,
 }
 
+impl Limits {
+    /// The limits with which a new cluster of this many replicas is made. A large one has checkpoints more often, because
+    /// a view change carries the votes of every slot since the last, and repeats them.
+    #[must_use]
+    pub fn for_replicas(replicas: usize) -> Self {
+        if !Faults::Byzantine.of(replicas).is_large() {
+            return Self::default();
+        }
+        let with = |checkpoint_interval| Self {
+            checkpoint_interval,
+            window: 2 * checkpoint_interval,
+            ..Self::default()
+        };
+        // Beyond some 300 replicas, a view change over 64 slots does not fit in a frame.
+        with(if replicas <= 256 { 32 } else { 8 })
+    }
+}
+
 impl Default for Limits {
     fn default() -> Self {
         Self {

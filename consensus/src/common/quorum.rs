@@ -70,6 +70,12 @@ impl Quorums {
         self.n
     }
 
+    /// Whether the n² votes on a batch cost more than its requests do, so that batches should be few.
+    #[must_use]
+    pub const fn is_large(self) -> bool {
+        self.n > 16
+    }
+
     /// How many replicas may be faulty.
     #[must_use]
     pub const fn f(self) -> usize {

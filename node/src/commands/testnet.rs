@@ -3,6 +3,7 @@
 use super::{CommandError, cluster_version, create_journal, warn_of};
 use conclave_config::testnet::{TestnetOptions, testnet_at};
 use conclave_config::{Address, AddressError, Protocol, shell_word};
+use conclave_consensus::common::membership::Limits;
 use conclave_consensus::common::version::ClusterVersion;
 use std::io::Write as _;
 use std::path::PathBuf;
@@ -31,7 +32,7 @@ pub struct TestnetArgs {
     /// The cluster's name.
     #[arg(long, default_value = "testnet", value_name = "NAME")]
     name: String,
-    /// How long a request may wait before the primary is replaced [default: 1000].
+    /// How long a request may wait before the primary is replaced [default: 1000; more for over 20 replicas on one host].
     #[arg(long, value_name = "MS")]
     view_change_timeout_ms: Option<u64>,
     /// The minimum time between two rejoins of a replica that lost its journal [default: 600000].
@@ -66,9 +67,12 @@ pub fn run(args: TestnetArgs) -> Result<(), CommandError> {
     options.protocol = args.protocol;
     options.base_port = args.base_port;
     options.host_names = args.hosts;
+    options.limits = Limits::for_replicas(args.replicas);
     let limits = &mut options.limits;
-    limits.view_change_timeout_ms =
-        args.view_change_timeout_ms.unwrap_or(limits.view_change_timeout_ms);
+    let on_one_host = if options.host_names.len() == 1 { args.replicas } else { 1 };
+    limits.view_change_timeout_ms = args
+        .view_change_timeout_ms
+        .unwrap_or(limits.view_change_timeout_ms.saturating_mul(slowdown(on_one_host)));
     limits.rejoin_interval_ms = args.rejoin_interval_ms.unwrap_or(limits.rejoin_interval_ms);
 
     let net = testnet_at(&options, args.cluster_version, create_journal)?;
@@ -88,4 +92,9 @@ pub fn run(args: TestnetArgs) -> Result<(), CommandError> {
         writeln!(out, "then try: conclave --home {} put greeting hello", shell_word(home))?;
     }
     Ok(())
+}
+
+/// The factor by which timeouts grow when one host sends and checks all n² votes of this many replicas.
+fn slowdown(replicas: usize) -> u64 {
+    (replicas as u64).saturating_pow(2).div_ceil(400).max(1)
 }

@@ -1,7 +1,8 @@
 //! The liar of view changes: VIEW-CHANGEs that leave out, make up, or differ.
 //!
 //! Tries: omits what it prepared, so that a committed batch might be replaced; forges certificates, so that its own batch
-//! might be chosen; claims an old or a future checkpoint; signs two VIEW-CHANGEs for one view, for different replicas.
+//! might be chosen; repeats true votes with bad signatures, so that only replicas that know them might accept it; claims
+//! an old or a future checkpoint; signs two VIEW-CHANGEs for one view, for different replicas.
 //! Stopped by: each certificate is checked, and one of the quorum in V that prepared a committed batch is correct
 //! (OSDI'99 §4.4); V names VIEW-CHANGEs by digest, so that everybody recomputes O from the same ones; two for one view
 //! are evidence.
@@ -22,6 +23,7 @@ enum Lie {
     Forgets,
     ForgesPrepared,
     ForgesStable,
+    SpoilsVotes,
     FromTheFuture,
     TwoForOneView,
 }
@@ -38,6 +40,7 @@ pub(super) fn attack() -> Attack {
                 Lie::ForgesStable,
                 Lie::FromTheFuture,
                 Lie::TwoForOneView,
+                Lie::SpoilsVotes,
             ];
             Box::new(ViewChangeLiar { lie: *random.pick(&lies) })
         }),
@@ -99,6 +102,11 @@ impl ViewChangeLiar {
                 lie.prepared.clear();
                 lie.certificate = Some(forged_stable(context, height));
                 lie.stable = height;
+            }
+            Lie::SpoilsVotes => {
+                for certificate in &mut lie.prepared {
+                    certificate.prepares[0].1 = certificate.pre_prepare;
+                }
             }
             Lie::FromTheFuture => {
                 let made_up = digest("made up", &[&truth.view.0.to_le_bytes()]);

@@ -1,5 +1,6 @@
 //! Certificates: a replica executes a block only with COMMITs of a quorum in one view, it cuts its journal only at a
-//! checkpoint with CHECKPOINTs of a quorum, and a NEW-VIEW names VIEW-CHANGEs of a quorum (OSDI'99 §4.2 to §4.4).
+//! checkpoint with CHECKPOINTs of a quorum, and a NEW-VIEW names VIEW-CHANGEs of a quorum (OSDI'99 §4.2 to §4.4). In a
+//! VIEW-CHANGE that it accepts, every vote is signed.
 //!
 //! The check computes the size of a quorum itself, as ⌈(n+f+1)/2⌉ with f = ⌊(n−1)/3⌋, and verifies the signatures
 //! itself, since it is to find mistakes in the product's own counting.
@@ -7,7 +8,7 @@
 use super::{Check, Fact, Roles};
 use crate::engine::AnyMessage;
 use conclave_consensus::agreement::engine::Committed;
-use conclave_consensus::agreement::pbft::certificate::CommitCertificate;
+use conclave_consensus::agreement::pbft::certificate::{CommitCertificate, PreparedCertificate};
 use conclave_consensus::agreement::pbft::message::{Message, NewView};
 use conclave_consensus::common::message::{CheckpointCertificate, CheckpointVote, kind};
 use conclave_consensus::common::types::ReplicaId;
@@ -41,6 +42,19 @@ fn commits(committed: &Committed, roles: &Roles) -> Result<(), String> {
         certificate.commits.iter().filter(signed).map(|(id, _)| *id).collect();
     if signers.len() < roles.epochs.quorum(*epoch) {
         return Err(format!("block {sequence} is executed on {} COMMITs", signers.len()));
+    }
+    Ok(())
+}
+
+fn prepares(certificate: &PreparedCertificate, roles: &Roles) -> Result<(), String> {
+    let statement = certificate.statement;
+    let covered = statement.covered(&roles.genesis.cluster(), kind::PREPARE);
+    let members = roles.epochs.voters(statement.epoch);
+    for (id, signature) in &certificate.prepares {
+        if members.key(*id).is_none_or(|key| key.verify(&covered, signature).is_err()) {
+            let sequence = statement.sequence;
+            return Err(format!("a PREPARE at {sequence} counts although r{id} did not sign it"));
+        }
     }
     Ok(())
 }
@@ -79,6 +93,10 @@ impl Check for Certificates {
             Fact::Stable { replica, certificate } if roles.is_correct(*replica) => {
                 let name = digest("simulated checkpoints", &[&wire::encode(*certificate)]);
                 if self.judged.insert(name) { checkpoints(certificate, roles) } else { Ok(()) }
+            }
+            Fact::Carried { replica, certificate } if roles.is_correct(*replica) => {
+                let name = digest("simulated prepares", &[&wire::encode(*certificate)]);
+                if self.judged.insert(name) { prepares(certificate, roles) } else { Ok(()) }
             }
             Fact::Sent { replica, message: AnyMessage::Pbft(Message::NewView(sealed)) } => {
                 let NewView { epoch, view, changes, .. } = sealed.value();

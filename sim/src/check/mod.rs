@@ -42,6 +42,7 @@ use super::signatures::SignedSlot;
 use conclave_consensus::agreement::engine::{
     Checkpointed, Committed, EngineStatus, Evidence, JournalKey, Reject,
 };
+use conclave_consensus::agreement::pbft::certificate::PreparedCertificate;
 use conclave_consensus::agreement::replica::JournalWrite;
 use conclave_consensus::clients::client_session::{Completion, Misbehaviour};
 use conclave_consensus::clients::read_wire::Consistency;
@@ -133,6 +134,8 @@ pub enum Fact<'a> {
     Consented { replica: u16, format: u32, signature: Signature },
     /// A replica decoded a PRE-PREPARE with this batch.
     Proposed { batch: &'a Batch },
+    /// A replica decoded a VIEW-CHANGE with this certificate.
+    Carried { replica: u16, certificate: &'a PreparedCertificate },
     /// A replica in this epoch refused to decode a peer's frame.
     Undecoded { replica: u16, epoch: Epoch, from: u16, frame: &'a [u8], reason: &'a Reject },
     /// A replica without a vote would report that it is ready for one.

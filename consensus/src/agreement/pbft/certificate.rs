@@ -13,6 +13,7 @@
 //! | 8     | sequence, least significant first |
 //! | 32    | the batch's digest              |
 
+use super::checked_votes::CheckedVotes;
 use crate::common::epoch_chain::ChainError;
 use crate::common::membership::Membership;
 use crate::common::message::{CheckpointCertificate, kind};
@@ -161,6 +162,17 @@ impl PreparedCertificate {
         membership: &Membership,
         keys: &Keys,
     ) -> Result<(), CertificateError> {
+        self.verify_remembering(cluster, membership, keys, &CheckedVotes::default())
+    }
+
+    /// As [`Self::verify`], but checks no vote a second time.
+    pub(super) fn verify_remembering(
+        &self,
+        cluster: &Digest,
+        membership: &Membership,
+        keys: &Keys,
+        checked: &CheckedVotes,
+    ) -> Result<(), CertificateError> {
         if self.statement.epoch != membership.epoch {
             return Err(CertificateError::Subject);
         }
@@ -169,12 +181,13 @@ impl PreparedCertificate {
         if self.prepares.iter().any(|(id, _)| *id == primary) {
             return Err(CertificateError::Signers);
         }
-        let covered = self.statement.covered(cluster, kind::PRE_PREPARE);
-        check_signature(keys, primary, &covered, &self.pre_prepare)?;
+        let check = |id: ReplicaId, covered: &[u8], signature: &Signature| {
+            let key = keys.get(&id).ok_or(CertificateError::Signers)?;
+            checked.verify(key, covered, signature).map_err(|_| CertificateError::Signature(id))
+        };
+        check(primary, &self.statement.covered(cluster, kind::PRE_PREPARE), &self.pre_prepare)?;
         let covered = self.statement.covered(cluster, kind::PREPARE);
-        self.prepares
-            .iter()
-            .try_for_each(|(id, signature)| check_signature(keys, *id, &covered, signature))
+        self.prepares.iter().try_for_each(|(id, signature)| check(*id, &covered, signature))
     }
 }
 

@@ -455,8 +455,9 @@ impl Decoder<'_> {
         if mistake!("prepared-certificate-unchecked") {
             return Ok(());
         }
+        let DecodeContext { cluster, membership, progress, .. } = &self.context;
         certificate
-            .verify(&self.context.cluster, &self.context.membership, &self.context.progress.keys)
+            .verify_remembering(cluster, membership, &progress.keys, &progress.checked_votes)
             .map_err(|error| rejected(error, "prepared certificate"))
     }
 

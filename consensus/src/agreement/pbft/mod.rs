@@ -11,6 +11,7 @@
 //! | `new_view`, `proposals`      | §4.4 NEW-VIEW: building, checking and entering                            |
 //! | `suspect`                    | §4.5.2 how long every timeout is, request timers, SUSPECT, slow primaries |
 //! | `progress`                   | the state by which decoders refuse messages that are out of date          |
+//! | `checked_votes`              | the signatures in VIEW-CHANGEs that need no second check                  |
 //! | `vouching`                   | which backups check the clients' signatures in a batch                    |
 //! | `catch_up`, `fetching`       | §4.6 STATUS, what replicas that are behind are sent and ask for           |
 //! | `epoch`                      | how an epoch ends and the next begins; Rejoin                             |
@@ -37,6 +38,7 @@
 
 mod catch_up;
 pub mod certificate;
+mod checked_votes;
 mod checkpoint;
 mod decode;
 mod epoch;
@@ -99,6 +101,7 @@ use std::fmt;
 use std::sync::Arc;
 
 pub use self::certificate::verify_commit_certificate;
+pub use self::checked_votes::CheckedVotes;
 pub use self::progress::{PastEpoch, Phase, Progress};
 #[cfg(test)]
 pub(crate) use self::proposals::SLOTS_COMPUTED;
@@ -219,6 +222,7 @@ pub struct Pbft {
     journaled: Sequence,
     /// Replicas that lately did not vouch for a batch in time.
     absent: Arc<vouching::Absent>,
+    checked_votes: Arc<CheckedVotes>,
 }
 
 impl Pbft {
@@ -538,6 +542,7 @@ impl Engine for Pbft {
                 earlier: Arc::clone(&self.epochs.past_epochs),
                 absent: Arc::clone(&self.absent),
                 changes: self.changes.known(),
+                checked_votes: Arc::clone(&self.checked_votes),
             },
         }
     }

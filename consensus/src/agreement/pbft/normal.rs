@@ -147,16 +147,28 @@ impl Pbft {
         Some(Arc::new(Batch::new(self.wall, true, None, Vec::new())))
     }
 
-    /// Whether the next batch is worth its cost, see `RequestQueue::worth_a_batch`. Batches that are decided and not
-    /// yet executed count as under way, so that a ledger that falls behind gets fewer and larger blocks.
+    /// Whether the next batch is worth its cost, see `RequestQueue::worth_a_batch`. In a large cluster each batch in
+    /// flight counts as a full one, so that the next one leaves only when it is full too.
     fn worth_a_batch(&self) -> bool {
-        let settled =
-            if self.checkpoints.stands_still() { self.decided_through } else { self.executed };
-        let on_their_way = self.log.range(settled.min(self.decided_through).next()..self.next);
-        let requests = on_their_way
-            .filter_map(|(_, instance)| instance.proposed_body())
-            .map(|batch| batch.requests.len());
-        self.queue.worth_a_batch(requests, self.limits.batch_requests_max)
+        let full = self.limits.batch_requests_max;
+        let requests = |batch: &Arc<Batch>| {
+            if self.sizes().is_large() { full as usize } else { batch.requests.len() }
+        };
+        let in_flight = self.log.range(self.settled_through().next()..self.next);
+        let in_flight = in_flight.filter_map(|(_, instance)| instance.proposed_body());
+        self.queue.worth_a_batch(in_flight.map(requests), full)
+    }
+
+    /// The last slot that is not in flight any more. A decided batch is in flight until it is executed, so that a ledger
+    /// that falls behind gets fewer and larger blocks. But the primary waits for its ledger only for a quarter of the
+    /// timeout: the other ledgers may be idle, and their replicas would replace it.
+    fn settled_through(&self) -> Sequence {
+        let waited_ms = self.now_ms.saturating_sub(self.checkpoints.delivered_ms);
+        if self.checkpoints.stands_still() || waited_ms >= self.base_timeout_ms() / 4 {
+            self.decided_through
+        } else {
+            self.executed.min(self.decided_through)
+        }
     }
 
     /// The bytes of the batches that are proposed and not decided.

@@ -1,6 +1,7 @@
 //! How far a replica has come. Its decoders use this to refuse messages that are out of date before they check their
 //! signatures.
 
+use super::checked_votes::CheckedVotes;
 use super::message::{Sealed, ViewChange};
 use crate::common::configuration::Configuration;
 use crate::common::membership::Membership;
@@ -46,6 +47,8 @@ pub struct Progress {
     pub absent: Arc<BTreeMap<ReplicaId, Sequence>>,
     /// The VIEW-CHANGEs and NEW-VIEWs that are known.
     pub changes: Changes,
+    /// The votes in VIEW-CHANGEs that need no second check.
+    pub checked_votes: Arc<CheckedVotes>,
 }
 
 /// The VIEW-CHANGEs and NEW-VIEWs that a replica knows. Each carries hundreds of signatures.

@@ -196,6 +196,7 @@ impl Pbft {
             halted: false,
             journaled: Sequence(0),
             absent: Arc::default(),
+            checked_votes: Arc::default(),
         })
     }
 

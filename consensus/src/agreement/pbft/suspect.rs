@@ -474,6 +474,8 @@ impl Pbft {
 
     fn judge_slowness(&mut self) {
         let unknown = self.base_timeout_ms() / 4;
+        // In a large cluster a request waits for the whole batch in flight, however quick the primary is.
+        let least = if self.sizes().is_large() { unknown.max(SLOW_MS) } else { SLOW_MS };
         let suspicion = &mut self.suspicion;
         let judged = suspicion.slow_judged_ms;
         if suspicion.samples.len() < SAMPLES
@@ -483,7 +485,7 @@ impl Pbft {
         }
         let best = suspicion.medians.iter().min();
         let slow = best.map_or(unknown, |best| SLOW_FACTOR * best);
-        if median(&suspicion.samples) > SLOW_MS.max(slow) {
+        if median(&suspicion.samples) > least.max(slow) {
             reached!("a primary is found slow");
             suspicion.slow_judged_ms = Some(self.now_ms);
             suspicion.slow_until_ms = self.now_ms + self.limits.view_change_timeout_ms;

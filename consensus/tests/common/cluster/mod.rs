@@ -304,6 +304,12 @@ impl<E: Clustered> Cluster<E> {
         Timestamp((EPOCH_MS + self.now).saturating_add_signed(skew))
     }
 
+    /// Keeps a replica's ledger from executing for a while. Execution has to take time in this cluster.
+    pub fn stall_ledger(&mut self, id: u16, ms: u64) {
+        assert!(self.wires.execute_ms > 0);
+        self.ledger_free_ms.insert(id, self.now + ms);
+    }
+
     fn schedule(&mut self, after: u64, event: Event) {
         self.order += 1;
         self.events.insert((self.now + after, self.order), event);

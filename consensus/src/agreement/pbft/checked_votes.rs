@@ -1,0 +1,45 @@
+//! The votes in VIEW-CHANGEs whose signatures this replica has checked.
+//!
+//! Each VIEW-CHANGE carries a quorum's votes for every prepared slot, and all carry nearly the same ones. Remembered, they
+//! cost n checks for a slot instead of n².
+
+use crate::common::generations::Generations;
+use conclave_crypto::digest::{Digest, digest};
+use conclave_crypto::keys::VerifyingKey;
+use conclave_crypto::signature::{Signature, SignatureError};
+use conclave_crypto::{mistake, reached};
+use parking_lot::Mutex;
+
+/// At least this many votes are remembered: those of all members in the largest window whose VIEW-CHANGE fits in a frame.
+const VOTES_MIN: usize = 32_768;
+
+/// Valid signatures, shared by a replica's decoders.
+#[derive(Debug, Default)]
+pub struct CheckedVotes(Mutex<Generations<(), VOTES_MIN>>);
+
+impl CheckedVotes {
+    /// Gives the result of [`VerifyingKey::verify`], from memory where it can.
+    pub(super) fn verify(
+        &self,
+        key: &VerifyingKey,
+        covered: &[u8],
+        signature: &Signature,
+    ) -> Result<(), SignatureError> {
+        let name = name(key, covered, signature);
+        if self.0.lock().get(&name).is_some() {
+            reached!("a vote in a VIEW-CHANGE was checked before");
+            return Ok(());
+        }
+        key.verify(covered, signature)?;
+        self.0.lock().insert(name, ());
+        Ok(())
+    }
+}
+
+/// The name covers the signature too. Otherwise a liar could repeat a vote with a bad one, and only the replicas that know
+/// the vote would accept its VIEW-CHANGE, and the NEW-VIEW that names it.
+fn name(key: &VerifyingKey, covered: &[u8], signature: &Signature) -> Digest {
+    let signature: &[u8] =
+        if mistake!("vote-remembered-without-signature") { &[] } else { signature.as_bytes() };
+    digest("checked-vote", &[key.public().as_bytes(), covered, signature])
+}
