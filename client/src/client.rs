@@ -220,6 +220,16 @@ impl Client {
         self
     }
 
+    /// The same client, for a process that runs only a few transactions; call this before the first one. From cluster
+    /// version 2 on, the client then continues the session that the home's last process left, and leaves it to the next
+    /// process when it is [closed](Self::close). That saves each process the block that opens a session.
+    #[must_use]
+    pub fn with_session_handover(self) -> Self {
+        // The queue has capacity before the first transaction.
+        let _ = self.commands.try_send(Command::HandOnSession);
+        self
+    }
+
     /// The genesis of the home.
     #[must_use]
     pub fn genesis(&self) -> &Genesis {

@@ -12,6 +12,10 @@
 //! | `client`  | public key; a file of another client names no session of this one              |
 //! | `session` | the session's id                                                               |
 //!
+//! A short process may instead leave its session to the slot's next process, in a file whose name ends in `.handover`.
+//! It holds a [`Handover`] as JSON, and counts only while the slot's file names the same session. Earlier releases do
+//! not know that file, and close the session as usual.
+//!
 //! To open a session, a client states how many it has opened before. If several processes do so at once, only one
 //! succeeds, and the others have to try again. The processes of a home therefore take turns, by a lock on a file beside
 //! the slots.
@@ -20,8 +24,10 @@
 //! the cluster closes it. A home that cannot be written, such as a mounted secret, is therefore used without session
 //! files.
 
+use conclave_consensus::clients::client_session::Handover;
 use conclave_consensus::common::types::{ClientId, SessionId};
 use conclave_crypto::digest::Digest;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io::{self, Read as _, Seek as _, Write as _};
@@ -64,8 +70,7 @@ impl Turn {
     /// Takes the turn, or returns `None` while another process has it. `base` is the file of slot 0.
     #[must_use]
     pub fn take(base: &Path) -> Option<Self> {
-        let mut path = base.as_os_str().to_owned();
-        path.push(".opening");
+        let path = with_suffix(base, ".opening");
         let file = OpenOptions::new().write(true).create(true).truncate(false).open(path);
         match file.and_then(|file| Ok((lock(&file)?, file))) {
             Ok((false, _)) => None,
@@ -118,7 +123,7 @@ impl SessionFile {
                 }
                 Err(error) => return Err(failed(error)),
             };
-            let record = read_record(&mut file).map_err(failed)?;
+            let record: Option<Record> = read_json(&mut file).map_err(failed)?;
             let session = record
                 .filter(|record| record.cluster == cluster && record.client == client)
                 .map(|record| record.session);
@@ -158,6 +163,26 @@ impl SessionFile {
         };
         write().map_err(|source| ClientError::Home { path: self.path.clone(), source })
     }
+
+    /// Takes the handover of this session, if the slot's last process left one. The file is removed, so that the next
+    /// process closes the session if this one dies.
+    pub(crate) fn take_handover(&self, session: SessionId) -> Option<Handover> {
+        let path = self.handover_path()?;
+        let handover: Handover = read_json(&mut File::open(&path).ok()?).ok()??;
+        std::fs::remove_file(path).ok()?;
+        (handover.session == session).then_some(handover)
+    }
+
+    /// Leaves the session to the slot's next process.
+    pub(crate) fn hand_on(&self, handover: &Handover) -> io::Result<()> {
+        let Some(path) = self.handover_path() else { return Ok(()) };
+        std::fs::write(path, serde_json::to_vec(handover)?)
+    }
+
+    /// `None` unless this process has locked the slot.
+    fn handover_path(&self) -> Option<PathBuf> {
+        self.file.as_ref().map(|_| with_suffix(&self.path, ".handover"))
+    }
 }
 
 /// Whether a file cannot be written here by design: a read-only mount, or the files of another user.
@@ -166,11 +191,12 @@ fn is_read_only(error: &io::Error) -> bool {
 }
 
 fn slot_path(base: &Path, number: usize) -> PathBuf {
-    if number == 0 {
-        return base.to_path_buf();
-    }
-    let mut path = base.as_os_str().to_owned();
-    path.push(format!(".{number}"));
+    if number == 0 { base.to_path_buf() } else { with_suffix(base, &format!(".{number}")) }
+}
+
+fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
+    let mut path = path.as_os_str().to_owned();
+    path.push(suffix);
     PathBuf::from(path)
 }
 
@@ -182,8 +208,8 @@ fn lock(file: &File) -> io::Result<bool> {
     }
 }
 
-/// The record in a file; `None` if the file is empty, torn or another program's.
-fn read_record(file: &mut File) -> io::Result<Option<Record>> {
+/// The content of a file; `None` if the file is empty, torn or another program's.
+fn read_json<T: DeserializeOwned>(file: &mut File) -> io::Result<Option<T>> {
     let mut bytes = Vec::new();
     file.take(FILE_BYTES_MAX).read_to_end(&mut bytes)?;
     Ok(serde_json::from_slice(&bytes).ok())

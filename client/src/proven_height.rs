@@ -100,6 +100,11 @@ impl ProvenHeight {
         self.see(height, self.before.saturating_add(BLOCKS_BETWEEN));
     }
 
+    /// As [`Self::ordered`], for a request in a session that no block had to open.
+    pub(crate) fn inherited(&mut self, height: Sequence) {
+        self.see(height, self.before.saturating_add(1));
+    }
+
     /// Takes note of the height at which a linearizable read found the ledger, without being ordered.
     pub(crate) fn read(&mut self, height: Sequence) {
         self.see(height, self.before);

@@ -5,19 +5,20 @@
 //!
 //! Frames leave as they do in the driver of the real client: copies for replicas that need not answer are kept for a
 //! while and sent together, so that they may arrive long after the request was decided. A client may also be a series
-//! of processes, like a script that runs one command after the other: each connects anew, opens a session, and ends
-//! with its last answer.
+//! of processes, like a script that runs one command after the other: each connects anew, opens a session or
+//! inherits one, and ends with its last answer.
 
 use super::adversary::former_members;
 use super::check::Fact;
+use super::client_home::ClientHome;
 use super::fabric::{Event, Fabric, Frame};
 use super::history::{Action, Found, History, Operation};
 use super::keys;
 use super::random::Random;
 use super::reader::Reader;
 use conclave_consensus::clients::client_session::{
-    COPIES_MS, ClientConfig, ClientSession, Completion, Destination, Event as Told, SessionState,
-    Ticket,
+    COPIES_MS, ClientConfig, ClientSession, Completion, Destination, Event as Told, Handover,
+    SessionState, Ticket,
 };
 use conclave_consensus::clients::client_wire::{ClientFrame, NodeFrame};
 use conclave_consensus::clients::epoch_follower::EpochFollower;
@@ -25,7 +26,7 @@ use conclave_consensus::clients::epoch_wire::{self, Announcement};
 use conclave_consensus::clients::read_wire;
 use conclave_consensus::common::epoch_chain::EpochChain;
 use conclave_consensus::common::message::EpochEnd;
-use conclave_consensus::common::outcome::Outcome;
+use conclave_consensus::common::outcome::{Outcome, Refusal};
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::kv::{Answer, KeyValue, OperationResult, Transaction};
@@ -66,7 +67,7 @@ pub struct Client {
     pub index: u16,
     key: Arc<SecretKey>,
     session: ClientSession,
-    state: SessionState,
+    home: ClientHome,
     connected: Vec<bool>,
     /// Frames that wait to be sent to each replica.
     queued: Vec<Vec<Frame>>,
@@ -96,15 +97,15 @@ impl Client {
     #[must_use]
     pub fn new(fabric: &mut Fabric, index: u16, habit: Habit, mut random: Random) -> Self {
         let key = keys::client(index);
-        let state = SessionState::default();
-        let (session, told) = open(fabric, &key, (state, None), &mut random);
+        let home = ClientHome::new(&random);
+        let (session, told) = open(fabric, &key, (home.state, None, None), &mut random);
         let reader = (!fabric.genesis.faults().replicas_may_lie())
             .then(|| Reader::new(index, habit.keys, habit.requests, random.fork()));
         let mut client = Self {
             index,
             key,
             session,
-            state,
+            home,
             connected: vec![false; usize::from(fabric.n)],
             queued: vec![Vec::new(); usize::from(fabric.n)],
             copies_due: None,
@@ -169,7 +170,7 @@ impl Client {
     /// Replaces the client's process by a new one. The outcome of requests without an answer stays unknown.
     pub fn restart(&mut self, fabric: &mut Fabric, history: &mut History) {
         let known: Vec<u16> = self.members().collect();
-        self.begin(fabric, history);
+        self.begin(fabric, history, None);
         if !self.members().eq(known) {
             self.follow_members(fabric, history);
         }
@@ -181,8 +182,8 @@ impl Client {
         self.wake_later(fabric);
     }
 
-    /// Begins a process that knows nothing of the one before it but which session to close.
-    fn begin(&mut self, fabric: &mut Fabric, history: &mut History) {
+    /// Begins a process that knows nothing of the one before it but which session to close or to inherit.
+    fn begin(&mut self, fabric: &mut Fabric, history: &mut History, handover: Option<Handover>) {
         self.asked.clear();
         self.queued.iter_mut().for_each(Vec::clear);
         self.copies_due = None;
@@ -194,7 +195,8 @@ impl Client {
             // The ends that the last process has asked for would not follow on the genesis.
             fabric.end_connections(|client, _| client == self.index);
         }
-        let kept = (self.state, is_kept.then(|| self.session.epochs().chain().clone()));
+        let kept =
+            (self.home.state, handover, is_kept.then(|| self.session.epochs().chain().clone()));
         let (session, told) = open(fabric, &self.key, kept, &mut self.random);
         self.session = session;
         self.carry_out(fabric, history, told);
@@ -211,7 +213,8 @@ impl Client {
             return;
         }
         self.connected.fill(false);
-        self.begin(fabric, history);
+        let handover = self.home.pass_on(self.session.handover());
+        self.begin(fabric, history, handover);
         let (client, (soon, late)) = (self.index, CONNECT);
         for replica in 0..fabric.n {
             let after = self.random.between(soon, late);
@@ -374,6 +377,10 @@ impl Client {
             Told::Send { frame: ClientFrame::Submit { request, .. }, .. } => Some(request.digest()),
             _ => None,
         });
+        if request.is_some_and(|request| !self.home.is_new(request)) {
+            let what = format!("a new request of c{} equals an earlier one", self.index);
+            fabric.checks.report("homes can be copied", what, fabric.now);
+        }
         self.carry_out(fabric, history, told);
         request.into_iter().for_each(|request| self.hear_former_members(fabric, request));
     }
@@ -443,7 +450,7 @@ impl Client {
             match event {
                 Told::Send { to, frame } => self.send(fabric, to, &frame),
                 Told::Opened { state, .. } => {
-                    self.state = state;
+                    self.home.state = state;
                     self.next_at = fabric.now;
                 }
                 Told::OpenRefused(_) => self.restart(fabric, history),
@@ -506,6 +513,18 @@ impl Client {
         fabric
             .trace
             .line(now, format_args!("c{client} answered after {} ms", (now - called) / 1000));
+        if self.session.is_inherited() && self.session.session().is_none() {
+            // The next process opens a session of its own.
+            self.lives_for = 0;
+            if let Outcome::Refused(Refusal::Stale(_)) = completion.outcome {
+                let what = format!("c{client} cannot tell whether its request was executed");
+                fabric.checks.report("homes can be copied", what, now);
+            }
+            if let Outcome::Refused(Refusal::NotOpen(_)) = completion.outcome {
+                // The outcome stays unknown. After a conflict the history says that the request had no effect.
+                return;
+            }
+        }
         let found = found(&completion.outcome);
         for (place, record) in asked.records.iter().enumerate() {
             let operation = &mut history.operations[*record];
@@ -518,7 +537,7 @@ impl Client {
 fn open(
     fabric: &Fabric,
     key: &Arc<SecretKey>,
-    (state, chain): (SessionState, Option<EpochChain>),
+    (state, handover, chain): (SessionState, Option<Handover>, Option<EpochChain>),
     random: &mut Random,
 ) -> (ClientSession, Vec<Told>) {
     let config = ClientConfig {
@@ -532,11 +551,18 @@ fn open(
     };
     let mut nonce = [0; 16];
     nonce.copy_from_slice(&random.bytes()[..16]);
-    match chain.map(EpochFollower::new) {
-        Some(epochs) => ClientSession::resume(config, epochs, state, nonce, fabric.now_ms()),
-        None => ClientSession::new(config, state, nonce, fabric.now_ms())
-            .expect("keys made from seeds are usable"),
-    }
+    let chain = chain.unwrap_or_else(|| {
+        EpochChain::of_members(config.cluster, &config.membership, config.faults)
+            .expect("keys made from seeds are usable")
+    });
+    ClientSession::inherit(
+        config,
+        EpochFollower::new(chain),
+        state,
+        handover,
+        nonce,
+        fabric.now_ms(),
+    )
 }
 
 /// The answer to a transaction.

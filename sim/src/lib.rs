@@ -16,7 +16,7 @@
 //! | [`story`]     | faults that wait for each other                                                    |
 //! | [`engine`]    | what differs between the protocols                                                 |
 //! | [`disk`]      | what survives a process                                                            |
-//! | [`client`]    | correct clients, with `reader`; [`history`] keeps what they saw                    |
+//! | [`client`]    | correct clients, with `reader` and `client_home`; [`history`] keeps what they saw  |
 //! | [`operators`] | owners and admins, who read the [`chronicle`] and write into each replica's [`home`] |
 //! | [`adversary`] | traitors and hostile clients                                                       |
 //! | [`check`]     | the properties                                                                     |
@@ -35,6 +35,7 @@ pub mod adversary;
 pub mod check;
 pub mod chronicle;
 pub mod client;
+mod client_home;
 pub mod coverage;
 pub mod crash_points;
 pub mod disk;

@@ -28,6 +28,7 @@ mod raft;
 mod recovery;
 mod released;
 mod request_window;
+mod short_commands;
 mod steady_views;
 mod switch;
 mod traitors;

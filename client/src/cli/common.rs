@@ -91,9 +91,11 @@ impl Common {
         Ok(self.patient(Client::connect_without_receipts(self.home()?)?))
     }
 
-    /// As [`Self::connect`], with receipts where one is wanted.
+    /// As [`Self::connect`], for a short command: with receipts where one is wanted, and in the session of the last one.
     pub(super) fn connect_for(&self, receipt: &ReceiptTo) -> Result<Client, Failure> {
-        if receipt.is_wanted() { self.connect_with_receipts() } else { self.connect() }
+        let client =
+            if receipt.is_wanted() { self.connect_with_receipts() } else { self.connect() };
+        Ok(client?.with_session_handover())
     }
 
     /// As [`Self::connect`], with receipts.

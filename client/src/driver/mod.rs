@@ -85,6 +85,7 @@ pub(crate) enum Command {
     Transact(Transact),
     Read(Read),
     Browse(Browse),
+    HandOnSession,
     Status { deadline: Instant, reply: oneshot::Sender<Vec<DetailedStatus>> },
     Close { done: oneshot::Sender<()> },
 }
@@ -136,6 +137,8 @@ pub(crate) struct Driver {
     /// The client's sessions before the next one. The next one closes that of a dead process, however often the cluster
     /// refuses to open it.
     earlier: Earlier,
+    /// Whether this process inherits the session of the one before it, and leaves it to the next one.
+    hands_on: bool,
     /// The turn to open a session, while this process has it, and when it was taken.
     turn: Option<(Turn, Instant)>,
     /// Whether the last attempt to open a session failed because this process got no slot of the home, or no turn.
@@ -207,6 +210,7 @@ impl Driver {
             session_file: home.config.session,
             slot: None,
             earlier: Earlier::default(),
+            hands_on: false,
             turn: None,
             home_busy: false,
             contended: false,
@@ -293,6 +297,7 @@ impl Driver {
 
     async fn shut_down(mut self) {
         self.proven.save();
+        self.hand_on_session();
         for caller in std::mem::take(&mut self.callers).into_values().filter(|it| it.writes) {
             let _ = caller.reply.send(Err(ClientError::Answer(
                 "the client was closed before the reply arrived; the request may have taken effect or may still"
@@ -304,6 +309,16 @@ impl Driver {
             endpoint.close(CloseCode::Shutdown.code(), b"the client is done");
             // Wait only until the close frames are sent; their acknowledgement is not needed.
             let _ = tokio::time::timeout(CLOSE_TIME, endpoint.wait_idle()).await;
+        }
+    }
+
+    fn hand_on_session(&self) {
+        let session = self.session.as_ref().filter(|_| self.hands_on);
+        if let (Some(slot), Some(handover)) =
+            (&self.slot, session.and_then(ClientSession::handover))
+            && let Err(error) = slot.hand_on(&handover)
+        {
+            debug!(%error, "the session is not handed on");
         }
     }
 
@@ -336,6 +351,7 @@ impl Driver {
             }
             Command::Read(read) => self.read(read),
             Command::Browse(browse) => self.browse(browse),
+            Command::HandOnSession => self.hands_on = true,
             Command::Status { deadline, reply } => {
                 let token = self.next_token;
                 self.next_token += 1;
@@ -443,10 +459,13 @@ impl Driver {
         if !self.takes_turn() {
             return Err(ClientError::HomeBusy(SLOTS_MAX));
         }
+        let mut handover = None;
         if self.slot.is_none() {
             let taken = SessionFile::take(&self.session_file, self.cluster, self.key.public());
             self.contended = taken.is_err();
             let (slot, earlier) = taken?;
+            handover =
+                earlier.close.filter(|_| self.hands_on).and_then(|it| slot.take_handover(it));
             (self.slot, self.earlier) = (Some(slot), earlier);
         }
         let Earlier { opened, close } = self.earlier;
@@ -463,7 +482,7 @@ impl Driver {
         rand::rng().fill_bytes(&mut nonce);
         let now_ms = self.now_ms();
         let (mut session, mut events) =
-            ClientSession::resume(config, self.epochs.clone(), state, nonce, now_ms);
+            ClientSession::inherit(config, self.epochs.clone(), state, handover, nonce, now_ms);
         let connected = self.replicas.iter().filter(|(_, replica)| replica.connected);
         for id in connected.map(|(id, _)| *id).collect::<Vec<_>>() {
             events.extend(session.on_connected(id));
@@ -575,8 +594,8 @@ impl Driver {
         for event in events {
             match event {
                 Event::Send { to, frame } => self.send(to, &frame),
-                Event::Opened { session, .. } => {
-                    self.earlier = Earlier { opened: session.0, close: None };
+                Event::Opened { session, state } => {
+                    self.earlier = Earlier { opened: state.opened, close: None };
                     if let Some(slot) = &mut self.slot
                         && let Err(error) = slot.record(session)
                     {
@@ -607,15 +626,30 @@ impl Driver {
     fn on_completed(&mut self, completion: Completion) {
         let Some(caller) = self.callers.remove(&completion.ticket) else { return };
         self.deadlines.remove(&(caller.deadline, completion.ticket));
-        self.proven.ordered(completion.proof.block.header.height);
+        let is_inherited = completion.proof.request.key().number.is_salted();
+        let height = completion.proof.block.header.height;
+        if is_inherited {
+            self.proven.inherited(height)
+        } else {
+            self.proven.ordered(height)
+        }
         let epoch = completion.proof.block.header.epoch;
         let links = self.session.as_ref().map(|session| session.links_before(epoch).to_vec());
-        let closed = matches!(&completion.outcome, Outcome::Refused(Refusal::NotOpen(_)));
-        if closed
-            && !caller.writes
+        // A session that is closed, or has dropped a record, cannot tell whether the request executed before. A conflict
+        // proves that it did not: a copy of this home has used its number.
+        let (closed, conflicts) = match completion.outcome {
+            Outcome::Refused(Refusal::NotOpen(_)) => (true, false),
+            Outcome::Refused(Refusal::Stale(_)) => (is_inherited, false),
+            Outcome::Refused(Refusal::Conflict(_)) => (false, is_inherited),
+            Outcome::Refused(_)
+            | Outcome::Executed(_)
+            | Outcome::Opened { .. }
+            | Outcome::Duplicate { .. } => (false, false),
+        };
+        if (conflicts || (closed && !caller.writes))
             && let Some(operations) = completion.proof.request.operations()
         {
-            // A read has no effect, so the next session can ask again.
+            // The request had no effect, so the next session can submit it again.
             let Caller { writes, called, deadline, reply } = caller;
             let operations = operations.to_vec();
             self.waiting_bytes += operations.len();

@@ -350,9 +350,12 @@ impl RequestQueue {
         let RequestKey { client, session, number } = request.key();
         let lane = self.lanes.get_mut(&client)?;
         let oldest = lane.arrivals.first_key_value().map(|(_, key)| *key);
+        // A salted request speaks only for its own process. Otherwise a primary could replay it to clear the timers of
+        // another process's requests.
+        let first = number.origin().min(request.acknowledged());
         let mut gone: Vec<(SessionId, RequestNumber)> = lane
             .pending
-            .range((session, RequestNumber(0))..=(session, request.acknowledged()))
+            .range((session, first)..=(session, request.acknowledged()))
             .map(|(key, _)| *key)
             .collect();
         if session == SessionId(0) {

@@ -138,6 +138,18 @@ pub(super) const ALL: &[Mistake] = &[
         &[wanting("clients")],
     ),
     mistake(
+        "heirs-share-a-salt",
+        "processes that inherit one session number their requests alike",
+        &["homes can be copied"],
+        CALM,
+    ),
+    mistake(
+        "heir-raises-the-fence",
+        "a salted request makes its session forget earlier ones",
+        &["homes can be copied"],
+        CALM,
+    ),
+    mistake(
         "join-signature-unchecked",
         "a key enters without its own signature",
         &["governance"],

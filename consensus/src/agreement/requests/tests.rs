@@ -85,6 +85,22 @@ fn a_decided_request_leaves_the_queue_with_those_that_it_acknowledges() {
 }
 
 #[test]
+fn a_salted_request_acknowledges_only_those_with_its_salt() {
+    let salted = |salt: u64, number| {
+        let number = RequestNumber(number).salted(salt << 10).0;
+        request(1, number, number - 1)
+    };
+    let mut queue = RequestQueue::new();
+    for salt in [1, 2] {
+        assert_eq!(queue.offer(salted(salt, 1), Origin::Direct, 0), Offered::New);
+    }
+    for number in [0, 2] {
+        queue.decided(&salted(2, number), Sequence(1), 0, 1_000);
+    }
+    assert_eq!(queue.take(8, 1 << 20), [salted(1, 1)]);
+}
+
+#[test]
 fn a_copy_of_a_decided_request_is_queued_only_if_a_peer_forwards_it() {
     let mut queue = RequestQueue::new();
     let copy = || request(1, 3, 0);

@@ -132,7 +132,7 @@ impl ClientSession {
         self.by_digest.remove(&entry.request);
         self.primary.progressed(now_ms);
         if number == OPENING {
-            self.on_open_outcome(outcome, now_ms);
+            self.on_open_outcome(outcome, &block.header, now_ms);
         } else if let Some(slot) = self.slot_mut(number)
             && let WindowEntry::Waiting(pending) = std::mem::replace(slot, WindowEntry::Answered)
         {
@@ -142,11 +142,11 @@ impl ClientSession {
             self.outstanding_bytes -= pending.request.wire_bytes();
             self.advance();
             self.listen_to_fewer(now_ms);
-            if let (Outcome::Refused(Refusal::NotOpen(id)), Phase::Open(open)) =
-                (&outcome, &self.phase)
-                && id == open
+            if let Phase::Open(open) = self.phase
+                && (outcome == Outcome::Refused(Refusal::NotOpen(open))
+                    || self.is_contested(&outcome))
             {
-                self.phase = Phase::Closed(*id);
+                self.phase = Phase::Closed(open);
             }
             let ResultEntry { result, path, .. } = entry;
             let proof = Proof { request: pending.request, result, path, block };
@@ -156,7 +156,7 @@ impl ClientSession {
         self.ask_status(now_ms);
     }
 
-    fn on_open_outcome(&mut self, outcome: Outcome, now_ms: u64) {
+    fn on_open_outcome(&mut self, outcome: Outcome, block: &BlockHeader, now_ms: u64) {
         let Phase::Opening { pending, attempts } =
             std::mem::replace(&mut self.phase, Phase::Failed)
         else {
@@ -167,9 +167,17 @@ impl ClientSession {
             RequestBody::OpenSession { close, .. } => close,
             RequestBody::Submit { .. } => None,
         };
+        let inheriting = self.inheriting.take();
         match outcome {
             Outcome::Opened { session } => {
-                self.state = SessionState { opened: session.0, session: Some(session) };
+                let mut opened = session.0;
+                if let Some(handover) = inheriting {
+                    self.inherited(handover, block);
+                    opened = opened.max(self.state.opened);
+                } else {
+                    self.opened(session, closing, block);
+                }
+                self.state = SessionState { opened, session: Some(session) };
                 self.phase = Phase::Open(session);
                 self.send(Destination::All, ClientFrame::Attach { session });
                 self.out.push(Event::Opened { session, state: self.state });

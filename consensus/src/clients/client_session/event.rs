@@ -51,7 +51,7 @@ pub enum SubmitError {
     /// No session yet.
     #[error("the session is not open yet")]
     NotOpen,
-    /// The cluster refuses this session for ever.
+    /// The session takes no more requests: the cluster closed it, or it is inherited and has no unused number left.
     #[error("session {0} was closed by the cluster; open another one")]
     Closed(SessionId),
     /// The oldest outstanding request is 1,024 numbers back, or requests of

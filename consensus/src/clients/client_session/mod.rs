@@ -2,7 +2,8 @@
 //!
 //! A [`ClientSession`] does no IO and has no clock. The caller connects to every replica, hands in
 //! the frames it receives and the time, and carries out the [`Event`]s it gets back. One process
-//! has one session, however many requests are outstanding in it.
+//! has one session, however many requests are outstanding in it. It opens that session, or inherits it from the process
+//! before it by a [`Handover`].
 //!
 //! A result is believed when f+1 members attest the header of one block, and a Merkle path leads from the request's
 //! digest and the result to that header's results root. A client that wants receipts checks the members' signatures;
@@ -21,6 +22,7 @@
 mod answers;
 mod epochs;
 mod event;
+mod handover;
 mod listening;
 mod primary_guess;
 mod resend_interval;
@@ -33,6 +35,7 @@ pub use event::{
     ClientConfig, Completion, Event, Misbehaviour, Proof, RejectedSubmit, SessionState,
     SubmitError, Ticket,
 };
+pub use handover::Handover;
 pub use primary_guess::{COPIES_MS, Destination};
 pub use resend_interval::ResendInterval;
 pub use tally::ProvenBlock;
@@ -101,6 +104,10 @@ pub struct ClientSession {
     state: SessionState,
     nonce: [u8; 16],
     phase: Phase,
+    /// The session that an earlier process left, until the replicas have said whether it is still open.
+    inheriting: Option<Handover>,
+    /// How the session was opened, if it can be handed on.
+    opening: Option<Handover>,
     /// The number up to which all requests are answered.
     acknowledged: u64,
     /// The requests above `acknowledged`, in order.
@@ -141,6 +148,19 @@ impl ClientSession {
         nonce: [u8; 16],
         now_ms: u64,
     ) -> (Self, Vec<Event>) {
+        Self::inherit(config, epochs, state, None, nonce, now_ms)
+    }
+
+    /// As [`Self::resume`], but continues the session that the last process handed on, if that is still open.
+    #[must_use]
+    pub fn inherit(
+        config: ClientConfig,
+        epochs: EpochFollower,
+        state: SessionState,
+        handover: Option<Handover>,
+        nonce: [u8; 16],
+        now_ms: u64,
+    ) -> (Self, Vec<Event>) {
         let mut session = Self {
             primary: PrimaryGuess::new(config.view_change_timeout_ms.max(2)),
             interval: ResendInterval::new(config.view_change_timeout_ms),
@@ -151,6 +171,8 @@ impl ClientSession {
             state,
             nonce,
             phase: Phase::Failed,
+            inheriting: None,
+            opening: None,
             acknowledged: 0,
             slots: VecDeque::new(),
             outstanding: 0,
@@ -162,7 +184,10 @@ impl ClientSession {
             ends_wanted: false,
             out: Vec::new(),
         };
-        session.open(state.session, 0, now_ms);
+        match handover.filter(|handover| session.can_inherit(handover)) {
+            Some(handover) => session.reopen(handover, now_ms),
+            None => session.open(state.session, 0, now_ms),
+        }
         let events = session.drain();
         (session, events)
     }
@@ -250,8 +275,10 @@ impl ClientSession {
     /// The session, if it takes one more request.
     fn place(&self) -> Result<SessionId, SubmitError> {
         let session = match self.phase {
-            Phase::Open(session) => session,
-            Phase::Closed(session) => return Err(SubmitError::Closed(session)),
+            Phase::Open(session) if !self.is_used_up() => session,
+            Phase::Open(session) | Phase::Closed(session) => {
+                return Err(SubmitError::Closed(session));
+            }
             Phase::Opening { .. } | Phase::Failed => return Err(SubmitError::NotOpen),
         };
         if self.slots.len() as u64 >= REQUEST_WINDOW

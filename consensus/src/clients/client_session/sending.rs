@@ -31,7 +31,9 @@ impl ClientSession {
         if let Destination::One(replica) | Destination::Copied(replica) = to {
             self.listen_to(replica);
         }
-        self.send(to, ClientFrame::Submit { request: request.clone(), resent: false });
+        // An earlier process has sent the request that opened an inherited session.
+        let resent = self.inheriting.is_some();
+        self.send(to, ClientFrame::Submit { request: request.clone(), resent });
         let due_ms = now_ms.saturating_add(self.interval.after_ms(0));
         self.timers.insert((due_ms, number));
         Pending {

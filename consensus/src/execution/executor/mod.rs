@@ -374,6 +374,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         height: Sequence,
         timestamp: Timestamp,
     ) -> Result<Vec<BlockResult>, StorageError> {
+        self.sessions.follow(self.configuration().version);
         let mut budget = BLOCK_ANSWER_BYTES_MAX;
         let mut outcomes = Vec::with_capacity(requests.len());
         for (index, request) in (0u32..).zip(requests) {

@@ -4,7 +4,8 @@
 //! A client opens sessions, one per process. Requests are numbered within their session. Each request also acknowledges
 //! all answers up to some number, and the highest such number is the session's fence. Above the fence the table
 //! remembers which request executed under which number and where its answer is; a different request with the same
-//! number never executes. Records at or below the fence are dropped. All of this is replicated state, in
+//! number never executes. Records at or below the fence are dropped. Processes that inherit a session
+//! [salt](crate::common::salt) their numbers, and leave the fence where it is. All of this is replicated state, in
 //! [`Table::Sessions`]:
 //!
 //! | key                                                     | value                              |
@@ -23,7 +24,8 @@
 
 use crate::common::message::{RequestKey, SignedRequest};
 use crate::common::outcome::Refusal;
-use crate::common::types::{ClientId, RequestNumber, Sequence, SessionId};
+use crate::common::types::{ClientId, Sequence, SessionId};
+use crate::common::version::ClusterVersion;
 use crate::common::wire;
 use crate::execution::state_machine::StateView;
 use crate::execution::storage::{Storage, StorageError, Table};
@@ -118,9 +120,26 @@ pub struct SessionTable {
     touched: BTreeSet<SessionKey>,
     /// Recorded requests in `hot`.
     records: usize,
+    /// Whether the cluster's version has salted numbers.
+    knows_salts: bool,
 }
 
 impl SessionTable {
+    /// Applies the rules of this version to the requests that follow.
+    pub(super) fn follow(&mut self, version: ClusterVersion) {
+        self.knows_salts = version >= ClusterVersion::GOVERNED;
+    }
+
+    /// The number under which a request executes, and the number up to which it raises the fence.
+    fn numbers(&self, request: &SignedRequest) -> (u64, u64) {
+        let (number, acknowledged) = (request.key().number, request.acknowledged());
+        if !(self.knows_salts && number.is_salted()) {
+            return (number.0, acknowledged.0);
+        }
+        let fence = if mistake!("heir-raises-the-fence") { acknowledged.plain().0 } else { 0 };
+        (number.plain().0, fence)
+    }
+
     /// Opens a session, and closes the session `close`, if given, and the one idle longest if too many are open.
     /// Returns the refusal if the request may not open a session. `place` is where the request executes.
     ///
@@ -236,6 +255,7 @@ impl SessionTable {
         place: RequestPosition,
     ) -> Result<Admission, StorageError> {
         let RequestKey { client, session: id, number } = request.key();
+        let (plain, acknowledged) = self.numbers(request);
         let key = (client, id);
         if !self.load(view, key)? {
             reached!("a request in a session that is not open is refused");
@@ -248,12 +268,12 @@ impl SessionTable {
             self.touched.insert(key);
         }
         session.used = place;
-        self.records -= session.raise_fence(request.acknowledged().0);
-        if number.0 <= session.fence {
+        self.records -= session.raise_fence(acknowledged);
+        if plain <= session.fence {
             reached!("a request below the fence is stale");
             return Ok(Admission::Refused(Refusal::Stale(number)));
         }
-        Ok(match session.executed_with_number_of(request) {
+        Ok(match session.executed_with_number(plain, request) {
             Some(recorded) if recorded.request == request.digest() => {
                 Admission::Duplicate(recorded.place)
             }
@@ -270,7 +290,8 @@ impl SessionTable {
     /// # Panics
     /// If [`Self::admit`] has not loaded the session.
     pub fn record(&mut self, request: &SignedRequest, place: RequestPosition) {
-        let RequestKey { client, session, number: RequestNumber(number) } = request.key();
+        let RequestKey { client, session, .. } = request.key();
+        let (number, _) = self.numbers(request);
         let session = self.hot.get_mut(&(client, session)).expect("admitted just before");
         let page = session.pages.entry(number / PAGE_NUMBERS).or_default();
         let at = page.partition_point(|recorded| recorded.number < number);
@@ -378,9 +399,9 @@ impl Session {
         }
     }
 
-    /// The record of the request that used this request's number, whatever its body was: a number executes only once.
-    fn executed_with_number_of(&self, request: &SignedRequest) -> Option<&Recorded> {
-        self.find(request.key().number.0)
+    /// The record of the request that used this number, whatever its body was: a number executes only once.
+    fn executed_with_number(&self, number: u64, request: &SignedRequest) -> Option<&Recorded> {
+        self.find(number)
             .filter(|_| !mistake!("duplicate-executed"))
             .filter(|it| !mistake!("conflict-executed") || it.request == request.digest())
     }
@@ -416,7 +437,7 @@ pub fn recorded<S: Storage>(
         let found = record.open.iter().find(|open| open.request == request.digest());
         return Ok(found.map(|open| open.place));
     }
-    let key = page_key(&(client, session), number.0 / PAGE_NUMBERS);
+    let key = page_key(&(client, session), number.plain().0 / PAGE_NUMBERS);
     let Some(row) = storage.get(Table::Sessions, &key)? else {
         return Ok(None);
     };
@@ -519,5 +540,7 @@ fn corrupt(what: &str) -> StorageError {
     }
 }
 
+#[cfg(test)]
+mod inherited_tests;
 #[cfg(test)]
 mod tests;

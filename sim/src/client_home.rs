@@ -1,0 +1,56 @@
+//! The home of a simulated client: the files that its processes leave to each other, and a backup of them that is
+//! restored now and then.
+
+use super::random::Random;
+use conclave_consensus::clients::client_session::{Handover, SessionState};
+use conclave_crypto::digest::Digest;
+use std::collections::BTreeSet;
+
+/// How often a home is restored from its backup between two processes, in a thousand.
+const RESTORE_PERMILLE: u64 = 300;
+
+/// How often a new backup replaces the last one, in a thousand.
+const BACKUP_PERMILLE: u64 = 300;
+
+/// A client's home.
+pub(super) struct ClientHome {
+    /// The content of the session file.
+    pub(super) state: SessionState,
+    /// Whether its processes hand on their sessions, as short commands do.
+    hands_on: bool,
+    backup: Option<(SessionState, Handover)>,
+    /// The requests of all its processes.
+    requests: BTreeSet<Digest>,
+    random: Random,
+}
+
+impl ClientHome {
+    /// A new home, whose choices leave the client's other draws as they are.
+    pub(super) fn new(client: &Random) -> Self {
+        let mut random = Random::new(client.clone().draw() ^ u64::from_le_bytes(*b"handover"));
+        let (state, hands_on) = (SessionState::default(), random.chance(700));
+        Self { state, hands_on, backup: None, requests: BTreeSet::new(), random }
+    }
+
+    /// Takes the handover of a process that ends, and returns the one that the next process finds.
+    pub(super) fn pass_on(&mut self, left: Option<Handover>) -> Option<Handover> {
+        if !self.hands_on {
+            return None;
+        }
+        if let Some((state, handover)) = self.backup
+            && self.random.chance(RESTORE_PERMILLE)
+        {
+            self.state = state;
+            return Some(handover);
+        }
+        if self.backup.is_none() || self.random.chance(BACKUP_PERMILLE) {
+            self.backup = left.map(|handover| (self.state, handover)).or(self.backup);
+        }
+        left
+    }
+
+    /// Notes a request, and returns whether it differs from all earlier ones. If not, it would get the reply of one.
+    pub(super) fn is_new(&mut self, request: Digest) -> bool {
+        self.requests.insert(request)
+    }
+}

@@ -1,0 +1,116 @@
+//! A short command continues the session of the one before it, and a home can be copied all the same.
+#![allow(clippy::unwrap_used, reason = "a test whose own cluster refuses it fails")]
+
+use conclave_client::Client;
+use conclave_config::client_config::ClientHome;
+use conclave_tests::{Cluster, Setup, binaries, command, wait};
+use std::path::{Path, PathBuf};
+
+/// The reply to a put.
+#[derive(Debug)]
+struct Put {
+    version: u64,
+    height: u64,
+}
+
+/// Runs the same put from any home, so that only its session and number tell one request from another.
+fn put(home: &Path) -> Put {
+    let home = home.to_str().unwrap();
+    let words = ["--home", home, "--timeout", "60s", "-w", "json", "put", "key", "value"];
+    let reply = command::run(&binaries::conclave(), words).succeeds().json();
+    Put { version: reply["version"].as_u64().unwrap(), height: reply["height"].as_u64().unwrap() }
+}
+
+/// Copies the first client's home with `cp -a`.
+fn copy(cluster: &Cluster, name: &str) -> PathBuf {
+    let (from, to) = (cluster.client_home(0), cluster.base().join(name));
+    command::run(Path::new("cp"), [Path::new("-a"), &from, &to]).succeeds();
+    to
+}
+
+/// The session that a home's first session file names.
+fn session(home: &Path) -> u64 {
+    let file = std::fs::read(home.join("session.json")).unwrap();
+    serde_json::from_slice::<serde_json::Value>(&file).unwrap()["session"].as_u64().unwrap()
+}
+
+/// Waits until a put, after `prepare`, adds this many blocks beside checkpoints. On a slow machine a client repeats its
+/// request, which may add one more.
+fn adds_blocks(cluster: &Cluster, expected: usize, prepare: impl Fn()) {
+    wait::until(&format!("a put that adds {expected} blocks"), || {
+        prepare();
+        let before = cluster.wait_settled(1);
+        let after = cluster.wait_settled(put(&cluster.client_home(0)).height);
+        let has_requests = |height: &u64| {
+            let block = cluster.conclave(1, &["block", &height.to_string(), "-w", "json"]);
+            !block.succeeds().json()["transactions"].as_array().unwrap().is_empty()
+        };
+        let added = (before + 1..=after).filter(has_requests).count();
+        (added == expected).then_some(()).ok_or_else(|| format!("it added {added}"))
+    });
+}
+
+/// Writes through the library, which closes the last session and hands on none, as earlier releases do.
+fn put_without_handover(home: &Path) {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    runtime.block_on(async {
+        let client = Client::connect(ClientHome::load(home).unwrap()).unwrap();
+        let client = client.with_timeout(wait::DEADLINE);
+        client.put(b"other", b"value").await.unwrap();
+        client.close().await;
+    });
+}
+
+#[test]
+fn a_put_adds_one_block_after_a_handover_and_otherwise_two() {
+    for setup in [Setup::default(), Setup::raft()] {
+        let cluster = Cluster::start_with(&setup);
+        let home = cluster.client_home(0);
+        adds_blocks(&cluster, 1, || _ = put(&home));
+        adds_blocks(&cluster, 2, || put_without_handover(&home));
+    }
+}
+
+#[test]
+fn before_the_switch_every_put_opens_a_session() {
+    let cluster = Cluster::start_with(&Setup::raft().unswitched());
+    let home = cluster.client_home(0);
+    for count in 1..=2 {
+        assert_eq!((put(&home).version, session(&home)), (count, count));
+    }
+}
+
+#[test]
+fn each_put_of_a_copied_or_restored_home_executes_once() {
+    for setup in [Setup::default(), Setup::raft()] {
+        let cluster = Cluster::start_with(&setup);
+        let home = cluster.client_home(0);
+        let mut version = put(&home).version;
+        let mut put_once = |home: &Path| {
+            version += 1;
+            assert_eq!(put(home).version, version, "{}", home.display());
+        };
+        let [early, late, closed] = ["early", "late", "closed"].map(|name| copy(&cluster, name));
+        // The copies find their number used by the last put, and by one long before it.
+        put_once(&home);
+        put_once(&early);
+        put_once(&home);
+        put_once(&late);
+        assert_eq!([&home, &early, &late].map(|home| session(home)), [1, 2, 3]);
+
+        put_without_handover(&home);
+        cluster.wait_settled(1);
+        put_once(&closed);
+        put_once(&home);
+
+        let twins: Vec<PathBuf> = (0..4).map(|n| copy(&cluster, &format!("twin{n}"))).collect();
+        let mut versions: Vec<u64> = std::thread::scope(|scope| {
+            let thrice = |home| scope.spawn(move || [(); 3].map(|()| put(home).version));
+            let running: Vec<_> = twins.iter().map(PathBuf::as_path).map(thrice).collect();
+            running.into_iter().flat_map(|thread| thread.join().unwrap()).collect()
+        });
+        versions.push(put(&home).version);
+        versions.sort_unstable();
+        assert_eq!(versions, Vec::from_iter(version + 1..=version + 13));
+    }
+}
