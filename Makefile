@@ -30,10 +30,13 @@ SIEGE ?= kill --for 10m
 # What `make sim` runs, as in `make sim SIM="run --seed 7 --trace trace.txt"`.
 SIM ?= hunt --for 10m
 
-# Options for `make compare`, as in `make compare COMPARE="--faults 2"`.
+# Options for `make compare`, as in `make compare MEASURE="--only puts,reads --rounds 5"`; `--help` lists them.
+MEASURE ?=
+
+# Options for `make protocols`, as in `make protocols COMPARE="--faults 2"`. With them, `make compare` does the same.
 COMPARE ?=
 
-.PHONY: help build test demo screenshots bench compare fuzz sim siege dist tools
+.PHONY: help build test demo screenshots bench compare protocols fuzz sim siege dist tools
 
 ## help: this list
 help:
@@ -75,8 +78,16 @@ bench:
 	$(ROCKSDB)
 	$(CARGO) bench --profile release --locked -p conclave-benches -- $(BENCH)
 
-## compare: what Byzantine fault tolerance costs: PBFT against Raft, in five minutes, with plots
+## compare: PBFT, Raft and etcd, if it is installed: a table and three plots, in ten minutes
+ifeq ($(strip $(COMPARE)),)
 compare: build
+	exec "$(BIN)/conclave-compare" --out "$(TARGET)/compare" $(MEASURE)
+else
+compare: protocols
+endif
+
+## protocols: what Byzantine fault tolerance costs: PBFT against Raft, in five minutes, with plots
+protocols: build
 	"$(BIN)/conclave" bench --compare pbft,raft --rounds 3 --clients 256 --duration 4s --out "$(TARGET)/compare" $(COMPARE)
 
 ## fuzz: broken inputs for every decoder, as long as FOR says (make fuzz FOR=10m)

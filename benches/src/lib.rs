@@ -3,6 +3,10 @@
 //! Run all with `make bench`, one with `make bench BENCH=engine`. They are built with the release
 //! profile (`cargo bench --profile release`), because cargo's own profile for benchmarks would
 //! build RocksDB a second time.
+//!
+//! [`compare`] measures whole clusters, for `make compare`.
+
+pub mod compare;
 
 use conclave_consensus::common::message::{Batch, Request, RequestBody, SignedRequest};
 use conclave_consensus::common::types::{RequestNumber, SessionId, Timestamp};

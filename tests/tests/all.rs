@@ -5,6 +5,7 @@ mod answers;
 mod bad_input;
 mod browsing;
 mod clocks;
+mod compare;
 mod console;
 mod crashes;
 mod demo;

@@ -1,9 +1,12 @@
-//! The program `conclave-demo` shares these items with the commands.
+//! The programs `conclave-demo` and `conclave-compare` share these items with the commands.
 //!
 //! These items are public only because Cargo compiles a program as a crate of its own. They are no part of the
 //! library's interface, and any release may change them.
 
-pub use super::cluster::processes::{find_program, run_node};
+pub use super::bench::compare::machine::Machine;
+pub use super::bench::compare::page::chart::{Axis, Chart};
+pub use super::bench::compare::summary::{median_of, number};
+pub use super::cluster::processes::{find_program, free_host, run_node};
 pub use super::cluster::writers::Writers;
 pub use super::cluster::{Cluster, Shape};
 pub use super::demo::{Demo, run_program};

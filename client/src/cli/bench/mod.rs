@@ -1,6 +1,6 @@
 //! `conclave bench`: measures the cluster under a load, and prints the conditions with the result.
 
-mod compare;
+pub(super) mod compare;
 pub mod histogram;
 pub mod history;
 mod intervals;

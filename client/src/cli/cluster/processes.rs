@@ -46,7 +46,7 @@ pub fn find_program(binary: &Path, name: &str) -> Option<PathBuf> {
 
 /// A loopback address that no other cluster uses while the listener lives. If the system has only one such address, it
 /// is 127.0.0.1, without a listener.
-pub(in crate::cli) fn free_host() -> (Option<TcpListener>, Ipv4Addr) {
+pub fn free_host() -> (Option<TcpListener>, Ipv4Addr) {
     for attempt in 0..100u32 {
         let seed = std::process::id().wrapping_add(attempt * 7919).wrapping_mul(2_654_435_761);
         let [_, x, y, z] = seed.to_be_bytes();

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::result::{Comparison, LoadShape, Machine, Outage, PerOperation, Side, Step, Turn};
+use super::machine::Machine;
+use super::result::{Comparison, LoadShape, Outage, PerOperation, Side, Step, Turn};
 
 pub(super) fn comparison() -> Comparison {
     let side = |protocol: &'static str, replicas| Side {

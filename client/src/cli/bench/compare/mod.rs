@@ -6,25 +6,27 @@
 mod counters;
 #[cfg(test)]
 mod fixture;
-mod page;
+pub(in crate::cli) mod machine;
+pub(in crate::cli) mod page;
 pub(super) mod plan;
 mod result;
-mod summary;
+pub(in crate::cli) mod summary;
 mod turn;
 
 use conclave_config::{ExitCode, shell_word};
 use conclave_consensus::common::quorum::Faults;
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::json;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use super::Bench;
 use crate::cli::cluster::processes::node_binary;
 use crate::cli::common::Common;
 use crate::cli::output::{Failure, Format, print, print_json};
+use machine::Machine;
 use plan::{Pair, replicas};
-use result::{Comparison, LoadShape, Machine, Side, Turn};
+use result::{Comparison, LoadShape, Side, Turn};
 
 /// The names of two files in the directory of `--out`: the raw figures, and the page.
 const FIGURES: &str = "comparison.json";
@@ -45,7 +47,7 @@ pub(super) async fn run(bench: &Bench, pair: Pair, common: &Common) -> Result<Ex
         version: env!("CARGO_PKG_VERSION"),
         command: command(bench, pair),
         started: humantime::format_rfc3339_seconds(SystemTime::now()).to_string(),
-        machine: machine(&place),
+        machine: Machine::of(&place),
         faults: bench.faults,
         load: LoadShape {
             clients: bench.clients,
@@ -134,32 +136,6 @@ fn command(bench: &Bench, Pair([first, second]): Pair) -> String {
     )
 }
 
-/// Describes this machine, with the details that `/proc` gives.
-fn machine(place: &Path) -> Machine {
-    let read = |path| std::fs::read_to_string(path).unwrap_or_default();
-    let processors = read("/proc/cpuinfo");
-    let name = processors.lines().find(|line| line.starts_with("model name"));
-    let place = place.canonicalize().unwrap_or_else(|_| PathBuf::from(place));
-    Machine {
-        cores: std::thread::available_parallelism().map_or(0, usize::from),
-        processor: name
-            .and_then(|line| Some(line.split_once(':')?.1.trim().to_owned()))
-            .filter(|name| !name.is_empty()),
-        file_system: file_system(&read("/proc/self/mounts"), &place),
-    }
-}
-
-/// The type of the innermost mount above a path.
-fn file_system(mounts: &str, place: &Path) -> Option<String> {
-    let mounts = mounts.lines().filter_map(|line| {
-        let mut fields = line.split(' ').skip(1);
-        let (mounted, kind) = (Path::new(fields.next()?), fields.next()?);
-        place.starts_with(mounted).then(|| (mounted.components().count(), kind))
-    });
-    // Of two mounts at one path, the later one hides the earlier, and `max_by_key` returns the last.
-    mounts.max_by_key(|(depth, _)| *depth).map(|(_, kind)| kind.to_owned())
-}
-
 /// The raw figures with the summary that the table shows.
 fn document(comparison: &Comparison) -> serde_json::Value {
     json!({"summary": summary::rows(comparison), "comparison": comparison})
@@ -191,15 +167,6 @@ mod tests {
             labels([Protocol::Pbft; 2]),
             [("pbft, first".to_owned(), 7), ("pbft, second".to_owned(), 7)]
         );
-    }
-
-    #[test]
-    fn the_file_system_is_that_of_the_innermost_mount() {
-        let mounts = "/dev/a / ext4 rw 0 0\ntmpfs /tmp tmpfs rw 0 0\n/dev/b /tmp/x xfs rw 0 0\n";
-        for (place, kind) in [("/home/u", "ext4"), ("/tmp/y", "tmpfs"), ("/tmp/x/y", "xfs")] {
-            assert_eq!(file_system(mounts, Path::new(place)).as_deref(), Some(kind));
-        }
-        assert_eq!(file_system("", Path::new("/")), None);
     }
 
     #[test]

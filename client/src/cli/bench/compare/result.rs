@@ -4,6 +4,8 @@
 use serde::Serialize;
 use std::collections::BTreeMap;
 
+use super::machine::Machine;
+
 /// A whole comparison.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Comparison {
@@ -19,15 +21,6 @@ pub(super) struct Comparison {
     pub(super) sides: [Side; 2],
     /// In the order in which they were measured.
     pub(super) turns: Vec<Turn>,
-}
-
-/// The machine that ran the comparison.
-#[derive(Clone, Debug, Default, Serialize)]
-pub(super) struct Machine {
-    pub(super) cores: usize,
-    pub(super) processor: Option<String>,
-    /// The type of the file system with the ledgers and journals.
-    pub(super) file_system: Option<String>,
 }
 
 /// The load in every turn.

@@ -62,7 +62,7 @@ fn median(sorted: &[f64]) -> Option<f64> {
 }
 
 /// The median over one side's rounds.
-pub(super) fn median_of(values: impl Iterator<Item = f64>) -> Option<f64> {
+pub fn median_of(values: impl Iterator<Item = f64>) -> Option<f64> {
     median(&sorted(values))
 }
 
@@ -126,7 +126,7 @@ pub(super) fn table(comparison: &Comparison) -> Table {
 }
 
 /// Formats a number with about three digits.
-pub(super) fn number(value: f64) -> String {
+pub fn number(value: f64) -> String {
     match value {
         _ if value >= 1000.0 => thousands(value.round() as u64),
         _ if value >= 100.0 => format!("{value:.0}"),

@@ -1,5 +1,5 @@
 //! A chart as inline SVG: two axes, with lines, areas and dots in their units. The colours are those of the page, so
-//! that they follow its light or dark scheme.
+//! that they follow its light or dark scheme; a chart in a file of its own has those of `file.css`.
 
 use std::fmt::Write as _;
 
@@ -19,7 +19,7 @@ const STEPS: [f64; 4] = [1.0, 2.0, 5.0, 10.0];
 
 /// The range, the scale and the marks of one axis.
 #[derive(Clone, Debug)]
-pub(super) struct Axis {
+pub struct Axis {
     label: String,
     logarithmic: bool,
     least: f64,
@@ -30,7 +30,7 @@ pub(super) struct Axis {
 
 impl Axis {
     /// A linear axis from `least` to `most` or a little more, with marks at even steps.
-    pub(super) fn linear(label: &str, least: f64, most: f64) -> Self {
+    pub fn linear(label: &str, least: f64, most: f64) -> Self {
         let span = (most - least).max(f64::MIN_POSITIVE);
         let power = 10f64.powf((span / 5.0).log10().floor());
         let step = STEPS.into_iter().map(|step| step * power).find(|step| span / step <= 5.0);
@@ -43,7 +43,7 @@ impl Axis {
     }
 
     /// A logarithmic axis from the marked value at or below `least` to the one at or above `most`; both are positive.
-    pub(super) fn logarithmic(label: &str, least: f64, most: f64) -> Self {
+    pub fn logarithmic(label: &str, least: f64, most: f64) -> Self {
         let least = least.max(1e-6);
         let most = most.max(least * 2.0);
         let power = least.log10().floor() as i32;
@@ -81,16 +81,18 @@ impl Axis {
 
 /// A chart that is being drawn.
 #[derive(Clone, Debug)]
-pub(super) struct Chart {
+pub struct Chart {
     x: Axis,
     y: Axis,
     svg: String,
+    /// The number of names in the legend.
+    names: u32,
 }
 
 impl Chart {
     /// Draws the axes and their grid.
-    pub(super) fn new(x: Axis, y: Axis) -> Self {
-        let mut chart = Self { x, y, svg: String::new() };
+    pub fn new(x: Axis, y: Axis) -> Self {
+        let mut chart = Self { x, y, svg: String::new(), names: 0 };
         let (left, right, top, bottom) = (LEFT, WIDTH - RIGHT, TOP, HEIGHT - BOTTOM);
         for (value, text) in chart.y.marks.clone() {
             let y = chart.y_of(value);
@@ -153,10 +155,32 @@ impl Chart {
 
     /// A dot with a label. The label is above the dot, or below it for the second side, whose line is often close.
     pub(super) fn dot(&mut self, class: &str, (x, y): (f64, f64), text: &str) {
-        let (x, y) = (self.x_of(x), self.y_of(y));
-        self.add(&format!("<circle class=\"dot {class}\" cx=\"{x:.1}\" cy=\"{y:.1}\" r=\"3\"/>"));
+        let (x, y) = self.circle(class, (x, y));
         let below = class == SIDES[1];
         self.write(x, if below { y + 15.0 } else { y - 7.0 }, "middle", text);
+    }
+
+    /// Draws a dot, and returns its place in the drawing.
+    fn circle(&mut self, class: &str, (x, y): (f64, f64)) -> (f64, f64) {
+        let (x, y) = (self.x_of(x), self.y_of(y));
+        self.add(&format!("<circle class=\"dot {class}\" cx=\"{x:.1}\" cy=\"{y:.1}\" r=\"3\"/>"));
+        (x, y)
+    }
+
+    /// A line with a dot at each point, and its name in the legend below the chart.
+    pub fn series(&mut self, class: &str, name: &str, points: &[(f64, f64)]) {
+        self.line(class, points);
+        for point in points {
+            self.circle(class, *point);
+        }
+        let (x, y, name) = (8 + 40 * self.names, HEIGHT - 6.0, escape(name));
+        self.add(&format!("<text class=\"name {class}\" x=\"{x}\" y=\"{y}\">{name}</text>"));
+        self.names += 1;
+    }
+
+    /// A label above a point and to its right, where a falling line leaves space.
+    pub fn label(&mut self, (x, y): (f64, f64), text: &str) {
+        self.write(self.x_of(x) + 2.0, self.y_of(y) - 7.0, "start", text);
     }
 
     /// A vertical line from the top to the bottom of the chart, with a label at its top.
@@ -169,6 +193,15 @@ impl Chart {
     /// Returns the whole drawing; `about` describes it to readers who cannot see it.
     pub(super) fn finish(self, about: &str) -> String {
         svg(HEIGHT, about, &self.svg)
+    }
+
+    /// As [`Self::finish`], for a file of its own.
+    pub fn file(self, about: &str) -> String {
+        let style = include_str!("file.css");
+        let paper = "<rect class=\"paper\" width=\"100%\" height=\"100%\"/>";
+        let inline =
+            svg(HEIGHT, about, &format!("<style>\n{style}</style>\n{paper}\n{}", self.svg));
+        inline.replacen("<svg", "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"640\"", 1)
     }
 }
 
@@ -211,13 +244,17 @@ fn svg(height: f64, about: &str, content: &str) -> String {
     )
 }
 
-/// The label of a value, such as `0.5`, `20` or `4k`.
+/// The label of a value, such as `0.5`, `20`, `4k` or `2M`.
 fn short(value: f64) -> String {
     let text = |value: f64| {
         let text = format!("{value:.3}");
         text.trim_end_matches('0').trim_end_matches('.').to_owned()
     };
-    if value.abs() >= 1000.0 { format!("{}k", text(value / 1000.0)) } else { text(value) }
+    match value.abs() {
+        1e6.. => format!("{}M", text(value / 1e6)),
+        1e3.. => format!("{}k", text(value / 1e3)),
+        _ => text(value),
+    }
 }
 
 #[cfg(test)]

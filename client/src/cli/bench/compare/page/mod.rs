@@ -4,7 +4,7 @@
 //! The page has no script, and its `Content-Security-Policy` forbids every request. All text goes
 //! through [`escape`].
 
-mod chart;
+pub(in crate::cli) mod chart;
 mod plots;
 
 use std::fmt::Write as _;

@@ -1,0 +1,111 @@
+//! Everything that a comparison has measured, as `figures.json` keeps it.
+
+use conclave_client::cli::for_demo::{Machine, number};
+use conclave_client::cli::output::Failure;
+use serde::{Deserialize, Serialize};
+use std::path::Path;
+
+use super::plan::{Case, Plan};
+
+/// The result of one run. The fields are those of `conclave bench -w json`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Sample {
+    pub(super) operations: u64,
+    pub(super) duration_s: f64,
+    pub(super) ops_per_second: f64,
+    pub(super) p50_ms: f64,
+    pub(super) p99_ms: f64,
+    /// Transactions that failed.
+    pub(super) errors: u64,
+    /// CPU time of all replicas together; not measured for etcd.
+    pub(super) cpu_us_per_op: Option<f64>,
+    /// Requests for each signature of a client.
+    pub(super) mean_bundle: Option<f64>,
+}
+
+/// One case in one round.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Run {
+    pub(super) case: Case,
+    pub(super) round: u32,
+    pub(super) sample: Sample,
+}
+
+/// Runs that followed each other on one cluster.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Growth {
+    pub(super) case: Case,
+    pub(super) samples: Vec<Sample>,
+}
+
+/// The conditions and results of a comparison.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Figures {
+    pub(super) version: String,
+    /// `None` if etcd is not installed.
+    pub(super) etcd_version: Option<String>,
+    pub(super) machine: Machine,
+    pub(super) plan: Plan,
+    pub(super) runs: Vec<Run>,
+    pub(super) growth: Vec<Growth>,
+    /// A message for each run that gave no figures.
+    pub(super) failures: Vec<String>,
+}
+
+impl Figures {
+    /// No figures yet, for clusters that run in this directory.
+    pub(super) fn new(plan: Plan, place: &Path, etcd_version: Option<String>) -> Self {
+        Self {
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            etcd_version,
+            machine: Machine::of(place),
+            plan,
+            runs: Vec::new(),
+            growth: Vec::new(),
+            failures: Vec::new(),
+        }
+    }
+
+    pub(super) fn read(file: &Path) -> Result<Self, Failure> {
+        let text = std::fs::read(file).map_err(|error| Failure::file("read", file, &error))?;
+        serde_json::from_slice(&text).map_err(|error| {
+            Failure::invalid(format!("{} is not a figures.json: {error}", file.display()))
+        })
+    }
+
+    pub(super) fn json(&self) -> String {
+        format!("{:#}\n", serde_json::json!(self))
+    }
+
+    /// Adds the result of a run, and ends the line of progress with it.
+    pub(super) fn add_run(&mut self, case: Case, round: u32, measured: Result<Sample, Failure>) {
+        match measured {
+            Ok(sample) => {
+                eprintln!("{}/s, p50 {} ms", number(sample.ops_per_second), number(sample.p50_ms));
+                self.runs.push(Run { case, round, sample });
+            }
+            Err(failure) => self.add_failure(case, &failure),
+        }
+    }
+
+    /// As [`Self::add_run`], for a ledger that grew.
+    pub(super) fn add_growth(&mut self, case: Case, measured: Result<Vec<Sample>, Failure>) {
+        match measured {
+            Ok(samples) => {
+                eprintln!("{} s", number(samples.iter().map(|it| it.duration_s).sum()));
+                self.growth.push(Growth { case, samples });
+            }
+            Err(failure) => self.add_failure(case, &failure),
+        }
+    }
+
+    fn add_failure(&mut self, case: Case, failure: &Failure) {
+        eprintln!("{failure}");
+        self.failures.push(format!("{case}: {failure}"));
+    }
+
+    /// The runs of this case, by round.
+    pub(super) fn runs_of(&self, case: Case) -> impl Iterator<Item = &Run> {
+        self.runs.iter().filter(move |run| run.case == case)
+    }
+}

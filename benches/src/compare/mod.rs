@@ -1,0 +1,155 @@
+//! `conclave-compare`: measures PBFT, Raft and etcd on this machine, for the table and the plots of
+//! `docs/performance.md`.
+//!
+//! `plan` says which cases each row and plot needs. Every round measures each case once, on a new cluster that is the
+//! only one running, so that a machine whose speed drifts treats all alike. `conclave` and `etcd` start these clusters
+//! and put them under load. `figures` holds the results, from which alone `table` and `plots` are made.
+
+mod conclave;
+mod etcd;
+mod figures;
+mod grpc;
+mod measure;
+mod plan;
+mod plots;
+mod process;
+mod table;
+
+use clap::{Parser, ValueEnum as _};
+use conclave_client::cli::output::{Failure, print};
+use conclave_client::text::parse_duration;
+use conclave_config::ExitCode;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use tokio::signal::unix::{SignalKind, signal};
+
+use figures::Figures;
+use measure::Bench;
+use plan::{Part, Plan};
+
+/// The file with every figure of every run.
+const FIGURES: &str = "figures.json";
+
+/// Measures PBFT, Raft and etcd in alternating runs, prints a table in Markdown, and draws plots.
+#[derive(Debug, Parser)]
+#[command(name = "conclave-compare", version)]
+struct Arguments {
+    /// The directory for table.md, figures.json and the plots; the clusters run in it too
+    #[arg(long, value_name = "DIR")]
+    out: PathBuf,
+    /// Measures only these rows and plots
+    #[arg(long, value_delimiter = ',', value_name = "NAME,…")]
+    only: Vec<Part>,
+    /// How often each case is measured
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=100), value_name = "N")]
+    rounds: u32,
+    /// How long each run is measured
+    #[arg(long, default_value = "4s", value_parser = parse_duration, value_name = "DURATION")]
+    duration: Duration,
+    /// How long each run goes on before that
+    #[arg(long, default_value = "1s", value_parser = parse_duration, value_name = "DURATION")]
+    warm_up: Duration,
+    /// The number of keys at which the plot of growth ends; a million take 6 GB of disk
+    #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(1..), value_name = "N")]
+    growth_keys: u64,
+    /// The sizes of PBFT clusters in the plot of replicas
+    #[arg(long, default_value = "4,7,16,31", value_delimiter = ',', value_name = "N,…")]
+    replicas: Vec<usize>,
+    /// The program of etcd [default: etcd, if it is installed]
+    #[arg(long, value_name = "PROGRAM")]
+    etcd: Option<PathBuf>,
+    /// Measures nothing, and makes table and plots from this figures.json
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["only", "rounds", "duration", "warm_up", "growth_keys", "replicas", "etcd"])]
+    from: Option<PathBuf>,
+}
+
+/// Runs the program.
+#[must_use]
+pub fn main() -> std::process::ExitCode {
+    match run(&Arguments::parse()) {
+        Ok(()) => ExitCode::Ok.into(),
+        Err(failure) => {
+            eprintln!("error: {failure}");
+            failure.code.into()
+        }
+    }
+}
+
+fn run(arguments: &Arguments) -> Result<(), Failure> {
+    let out = &arguments.out;
+    std::fs::create_dir_all(out).map_err(|error| Failure::file("make", out, &error))?;
+    let figures = match &arguments.from {
+        Some(file) => Figures::read(file)?,
+        None => until_interrupted(measure(arguments))?,
+    };
+    let table = table::markdown(&figures);
+    write(&out.join("table.md"), &table)?;
+    write(&out.join("table.json"), &format!("{:#}\n", table::json(&figures)))?;
+    print(table.as_bytes())?;
+    for (name, svg) in plots::all(&figures) {
+        write(&out.join(name), &svg)?;
+    }
+    eprintln!("the table, the plots and their figures are in {}", out.display());
+    match figures.failures.len() {
+        0 => Ok(()),
+        count => {
+            Err(Failure::new(ExitCode::Error, format!("{count} runs failed and are left out")))
+        }
+    }
+}
+
+/// Measures everything that was asked for. The figures are saved after each run, so an interrupt loses only that one.
+async fn measure(arguments: &Arguments) -> Result<Figures, Failure> {
+    let Arguments { out, only, rounds, duration, warm_up, growth_keys, .. } = arguments;
+    if duration.is_zero() {
+        return Err(Failure::invalid("--duration must be greater than 0"));
+    }
+    let plan = Plan {
+        parts: if only.is_empty() { Part::value_variants().to_vec() } else { only.clone() },
+        replicas: arguments.replicas.clone(),
+        rounds: *rounds,
+        warm_up_s: warm_up.as_secs_f64(),
+        duration_s: duration.as_secs_f64(),
+    };
+    let bench = Bench::new(out, arguments.etcd.as_deref(), *warm_up, *duration)?;
+    let mut figures = Figures::new(plan.clone(), out, bench.etcd_version());
+    let cases: Vec<_> = plan.cases().into_iter().filter(|case| bench.can_run(case)).collect();
+    for round in 1..=*rounds {
+        for case in &cases {
+            eprint!("round {round} of {rounds}: {case}: ");
+            figures.add_run(*case, round, bench.run(case).await);
+            write(&out.join(FIGURES), &figures.json())?;
+        }
+    }
+    for case in plan.growth().into_iter().filter(|case| bench.can_run(case)) {
+        eprint!("growth to {growth_keys} keys: {case}: ");
+        figures.add_growth(case, bench.grow(&case, *growth_keys).await);
+        write(&out.join(FIGURES), &figures.json())?;
+    }
+    Ok(figures)
+}
+
+/// Runs the work until it ends or a signal drops it, which kills its clusters and removes their files.
+fn until_interrupted<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+    let failed = |error| Failure::new(ExitCode::Io, format!("cannot start: {error}"));
+    // One thread, as `conclave bench` has, so that both loads take the same share of the machine.
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(failed)?;
+    runtime.block_on(async {
+        let mut interrupted = signal(SignalKind::interrupt()).map_err(failed)?;
+        let mut terminated = signal(SignalKind::terminate()).map_err(failed)?;
+        tokio::select! {
+            biased;
+            _ = interrupted.recv() => {}
+            _ = terminated.recv() => {}
+            ended = work => return ended,
+        }
+        let message =
+            format!("interrupted; --from makes a table of the runs so far from {FIGURES}");
+        Err(Failure::new(ExitCode::Interrupted, message))
+    })
+}
+
+fn write(path: &Path, text: &str) -> Result<(), Failure> {
+    std::fs::write(path, text).map_err(|error| Failure::file("write", path, &error))
+}

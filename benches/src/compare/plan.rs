@@ -1,0 +1,215 @@
+//! The rows and plots, and the cases that have to be measured for them.
+
+use clap::ValueEnum;
+use serde::{Deserialize, Serialize};
+use std::fmt;
+
+/// Bytes of each value.
+pub(super) const VALUE_BYTES: usize = 512;
+
+/// The numbers of clients in the plot of latency.
+pub(super) const CLIENTS: [u32; 5] = [1, 4, 16, 64, 256];
+
+/// A row of the table or a plot, as `--only` names it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Part {
+    /// PBFT against etcd, 256 clients
+    Puts,
+    /// The same with receipts
+    Receipts,
+    /// 64 clients, each with its own key
+    Identities,
+    /// 100 puts in a transaction
+    Transactions,
+    /// The latency of a single client
+    OneClient,
+    /// Linearizable reads
+    Reads,
+    /// Raft against etcd
+    Raft,
+    /// Raft against PBFT
+    Price,
+    /// CPU time on each of 31 replicas against each of 4
+    Cpu,
+    /// Latency against throughput
+    LatencyPlot,
+    /// Throughput against the size of the ledger
+    GrowthPlot,
+    /// Throughput against the number of replicas
+    ReplicasPlot,
+}
+
+/// A system that is measured.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum System {
+    Pbft,
+    Raft,
+    Etcd,
+}
+
+impl System {
+    pub(super) const ALL: [Self; 3] = [Self::Pbft, Self::Raft, Self::Etcd];
+
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Pbft => "PBFT",
+            Self::Raft => "Raft",
+            Self::Etcd => "etcd",
+        }
+    }
+
+    /// Closed loops of single puts, on the smallest cluster that tolerates one fault.
+    pub(super) fn with(self, clients: u32) -> Case {
+        let replicas = if self == Self::Pbft { 4 } else { 3 };
+        let (puts, identities) = (1, 1);
+        Case { system: self, replicas, clients, puts, identities, receipts: false, reads: false }
+    }
+
+    /// Closed loops of large transactions.
+    pub(super) fn in_bulk(self) -> Case {
+        Case { puts: 100, ..self.with(16) }
+    }
+}
+
+/// A cluster and its load.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Case {
+    pub(super) system: System,
+    pub(super) replicas: usize,
+    /// Closed loops.
+    pub(super) clients: u32,
+    /// Puts in each transaction.
+    pub(super) puts: u32,
+    /// Keys that sign the requests.
+    pub(super) identities: u32,
+    pub(super) receipts: bool,
+    /// Whether the clients make linearizable reads instead of puts.
+    pub(super) reads: bool,
+}
+
+impl Case {
+    /// PBFT with this many replicas, under full load.
+    pub(super) fn of_replicas(replicas: usize) -> Self {
+        Self { replicas, ..System::Pbft.with(256) }
+    }
+}
+
+impl fmt::Display for Case {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { system, replicas, clients, puts, identities, receipts, reads } = *self;
+        let plural = if clients == 1 { "" } else { "s" };
+        write!(f, "{} on {replicas} replicas, {clients} client{plural}", system.name())?;
+        let details = [
+            (puts > 1, format!("{puts} puts in a transaction")),
+            (identities > 1, format!("{identities} identities")),
+            (receipts, "receipts".to_owned()),
+            (reads, "reads".to_owned()),
+        ];
+        details.iter().filter(|(applies, _)| *applies).try_for_each(|(_, it)| write!(f, ", {it}"))
+    }
+}
+
+/// The figure that a row compares.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Metric {
+    Throughput,
+    Latency,
+    CpuOfEachReplica,
+}
+
+/// A row of the table: the ratio of a metric in the first case to that in the second.
+pub(super) struct Row {
+    pub(super) part: Part,
+    pub(super) title: &'static str,
+    pub(super) metric: Metric,
+    pub(super) cases: [Case; 2],
+}
+
+impl Part {
+    /// `None` for a plot.
+    fn row(self) -> Option<Row> {
+        use System::{Etcd, Pbft, Raft};
+        let row = |title, metric, cases| Some(Row { part: self, title, metric, cases });
+        let throughput = |title, cases| row(title, Metric::Throughput, cases);
+        match self {
+            Self::Puts => throughput("PBFT, 256 clients / etcd", [Pbft.with(256), Etcd.with(256)]),
+            Self::Receipts => throughput(
+                "PBFT, 256 clients with `--receipts` / etcd",
+                [Case { receipts: true, ..Pbft.with(256) }, Etcd.with(256)],
+            ),
+            Self::Identities => throughput(
+                "PBFT, 64 identities that each sign for themselves / etcd",
+                [Case { identities: 64, ..Pbft.with(64) }, Etcd.with(64)],
+            ),
+            Self::Transactions => throughput(
+                "PBFT, 100 puts in a transaction / etcd",
+                [Pbft, Etcd].map(System::in_bulk),
+            ),
+            Self::OneClient => {
+                row("PBFT, one client, p50 / etcd", Metric::Latency, [Pbft.with(1), Etcd.with(1)])
+            }
+            Self::Reads => throughput(
+                "PBFT, linearizable reads, 64 clients / etcd",
+                [Pbft, Etcd].map(|system| Case { reads: true, ..system.with(64) }),
+            ),
+            Self::Raft => throughput("Raft, 256 clients / etcd", [Raft.with(256), Etcd.with(256)]),
+            Self::Price => throughput(
+                "the price: Raft / PBFT at 256 clients",
+                [Raft.with(256), Pbft.with(256)],
+            ),
+            Self::Cpu => row(
+                "CPU for a put on each replica, 31 replicas / 4",
+                Metric::CpuOfEachReplica,
+                [31, 4].map(Case::of_replicas),
+            ),
+            Self::LatencyPlot | Self::GrowthPlot | Self::ReplicasPlot => None,
+        }
+    }
+}
+
+/// The choices of one comparison.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Plan {
+    pub(super) parts: Vec<Part>,
+    /// The sizes in the plot of replicas.
+    pub(super) replicas: Vec<usize>,
+    pub(super) rounds: u32,
+    pub(super) warm_up_s: f64,
+    pub(super) duration_s: f64,
+}
+
+impl Plan {
+    pub(super) fn has(&self, part: Part) -> bool {
+        self.parts.contains(&part)
+    }
+
+    pub(super) fn rows(&self) -> impl Iterator<Item = Row> {
+        self.parts.iter().filter_map(|part| part.row())
+    }
+
+    /// The cases of one round, each once. Those with the same load follow each other, since they are compared.
+    pub(super) fn cases(&self) -> Vec<Case> {
+        let mut cases: Vec<Case> = self.rows().flat_map(|row| row.cases).collect();
+        if self.has(Part::LatencyPlot) {
+            cases
+                .extend(CLIENTS.iter().flat_map(|clients| System::ALL.map(|it| it.with(*clients))));
+        }
+        if self.has(Part::ReplicasPlot) {
+            cases.extend(self.replicas.iter().copied().map(Case::of_replicas));
+        }
+        cases.sort_by_key(|case| {
+            let Case { system, replicas, clients, puts, identities, receipts, reads } = *case;
+            (reads, puts, clients, replicas, system as u8, identities, receipts)
+        });
+        cases.dedup();
+        cases
+    }
+
+    /// The cases whose ledgers grow, once each.
+    pub(super) fn growth(&self) -> Vec<Case> {
+        let cases = System::ALL.map(System::in_bulk).into_iter();
+        cases.filter(|_| self.has(Part::GrowthPlot)).collect()
+    }
+}

@@ -1,0 +1,169 @@
+//! The table: both sides of each row and their ratio, with the conditions under which they were measured.
+
+use conclave_client::cli::for_demo::{median_of, number};
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use super::figures::{Figures, Run};
+use super::plan::{Metric, Part, Row, VALUE_BYTES};
+
+/// A figure over all rounds.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+pub(super) struct Spread {
+    pub(super) median: f64,
+    pub(super) least: f64,
+    pub(super) most: f64,
+}
+
+impl Spread {
+    /// `None` if there are no values.
+    pub(super) fn of(values: impl Iterator<Item = f64>) -> Option<Self> {
+        let values: Vec<f64> = values.collect();
+        let values = || values.iter().copied();
+        let (least, most) = (values().reduce(f64::min)?, values().reduce(f64::max)?);
+        Some(Self { median: median_of(values())?, least, most })
+    }
+}
+
+/// A row with its figures.
+#[derive(Debug, Serialize)]
+struct Line {
+    row: Part,
+    title: &'static str,
+    unit: &'static str,
+    first: Option<Spread>,
+    second: Option<Spread>,
+    /// Taken within each round, whose runs met the machine in the same state.
+    ratio: Option<Spread>,
+    /// Of the first case.
+    mean_bundle: Option<f64>,
+}
+
+impl Line {
+    fn new(Row { part, title, metric, cases }: Row, figures: &Figures) -> Self {
+        let value = |run: &Run| match metric {
+            Metric::Throughput => Some(run.sample.ops_per_second),
+            Metric::Latency => Some(run.sample.p50_ms),
+            Metric::CpuOfEachReplica => Some(run.sample.cpu_us_per_op? / run.case.replicas as f64),
+        };
+        let unit = match metric {
+            Metric::Throughput if cases[0].reads => "reads/s",
+            Metric::Throughput => "puts/s",
+            Metric::Latency => "ms",
+            Metric::CpuOfEachReplica => "µs",
+        };
+        let [first, second] = cases.map(|case| Spread::of(figures.runs_of(case).filter_map(value)));
+        let ratio = Spread::of(figures.runs_of(cases[0]).filter_map(|run| {
+            let other = figures.runs_of(cases[1]).find(|other| other.round == run.round)?;
+            Some(value(run)? / value(other)?)
+        }));
+        let mean_bundle =
+            median_of(figures.runs_of(cases[0]).filter_map(|run| run.sample.mean_bundle));
+        Self { row: part, title, unit, first, second, ratio, mean_bundle }
+    }
+
+    fn markdown(&self) -> String {
+        let cell = |spread: Option<Spread>, unit: &str| match spread {
+            None => String::new(),
+            Some(Spread { median, least, most }) if least == most => number(median) + unit,
+            Some(Spread { median, least, most }) => {
+                format!("{}{unit} ({} to {})", number(median), number(least), number(most))
+            }
+        };
+        let [first, second] =
+            [self.first, self.second].map(|it| cell(it, &format!(" {}", self.unit)));
+        let bundle = self.mean_bundle.map(number).unwrap_or_default();
+        format!("| {} | {} | {first} | {second} | {bundle} |\n", self.title, cell(self.ratio, ""))
+    }
+}
+
+fn lines(figures: &Figures) -> Vec<Line> {
+    figures.plan.rows().map(|row| Line::new(row, figures)).collect()
+}
+
+pub(super) fn json(figures: &Figures) -> Value {
+    json!({"conditions": conditions(figures), "rows": lines(figures)})
+}
+
+pub(super) fn markdown(figures: &Figures) -> String {
+    let conditions = conditions(figures).join("\n");
+    let rows: String = lines(figures).iter().map(Line::markdown).collect();
+    if rows.is_empty() {
+        return format!("{conditions}\n");
+    }
+    let header = "| | ratio | numerator | denominator | mean bundle |\n|---|---|---|---|---|";
+    format!("{header}\n{rows}\n{conditions}\n")
+}
+
+/// The sentences that a reader needs to judge the figures.
+fn conditions(figures: &Figures) -> Vec<String> {
+    let Figures { version, machine, plan, .. } = figures;
+    let known = |detail: &Option<String>| detail.clone().unwrap_or_else(|| "unknown".to_owned());
+    let mut sentences = vec![
+        format!(
+            "Conclave {version} and its clients ran on one machine with {} cores (processor: {}; file system: {}).",
+            machine.cores,
+            known(&machine.processor),
+            known(&machine.file_system)
+        ),
+        format!(
+            "Each run took {} s after {} s of warm-up, on a new cluster, with closed loops and values of {VALUE_BYTES} bytes.",
+            plan.duration_s, plan.warm_up_s
+        ),
+        match plan.rounds {
+            1 => "Each figure is from one run.".to_owned(),
+            rounds => format!("Each figure is the median of {rounds} rounds, with their range in brackets."),
+        },
+        match &figures.etcd_version {
+            Some(version) => format!("etcd {version} had three nodes with fsync, and no TLS or signatures."),
+            None => "etcd is not installed, so the rows that compare with it have only Conclave's figures.".to_owned(),
+        },
+    ];
+    let failed = figures.runs.iter().filter(|run| run.sample.errors > 0);
+    sentences.extend(
+        failed.map(|run| format!("{}: {} transactions failed.", run.case, run.sample.errors)),
+    );
+    sentences.extend(figures.failures.iter().map(|failure| format!("A run failed: {failure}")));
+    sentences
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::figures::Sample;
+    use super::super::plan::{Case, Plan, System};
+    use super::*;
+
+    fn figures(part: Part, runs: &[(Case, u32, f64)]) -> Figures {
+        let (parts, replicas) = (vec![part], Vec::new());
+        let plan = Plan { parts, replicas, rounds: 3, warm_up_s: 1.0, duration_s: 4.0 };
+        let mut figures = Figures::new(plan, std::path::Path::new("."), None);
+        for &(case, round, value) in runs {
+            let sample =
+                Sample { ops_per_second: value, cpu_us_per_op: Some(value), ..Sample::default() };
+            figures.runs.push(Run { case, round, sample });
+        }
+        figures
+    }
+
+    #[test]
+    fn a_ratio_is_taken_within_each_round_that_has_both_runs() {
+        let (pbft, etcd) = (System::Pbft.with(256), System::Etcd.with(256));
+        let runs = [
+            (pbft, 1, 900.0),
+            (pbft, 2, 200.0),
+            (pbft, 3, 300.0),
+            (etcd, 2, 200.0),
+            (etcd, 3, 100.0),
+        ];
+        let text = markdown(&figures(Part::Puts, &runs));
+        let row = "| 2.00 (1.00 to 3.00) | 300 puts/s (200 to 900) | 150 puts/s (100 to 200) |";
+        assert!(text.contains(row), "{text}");
+    }
+
+    #[test]
+    fn cpu_time_is_divided_by_the_number_of_replicas() {
+        let runs = [(Case::of_replicas(31), 1, 3100.0), (Case::of_replicas(4), 1, 200.0)];
+        let text = markdown(&figures(Part::Cpu, &runs));
+        assert!(text.contains("| 2.00 | 100 µs | 50.0 µs |"), "{text}");
+    }
+}

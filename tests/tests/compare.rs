@@ -1,0 +1,58 @@
+//! The program behind `make compare`, with very short runs.
+#![allow(clippy::unwrap_used, reason = "a test that cannot read the program's files fails")]
+
+use conclave_tests::command::{self, Outcome};
+use conclave_tests::{binaries, skipped, wait};
+use serde_json::Value;
+use std::path::Path;
+use std::time::Duration;
+use tempfile::TempDir;
+
+const LIMIT: Duration = Duration::from_secs(300);
+
+/// Runs the program after these assignments to its environment.
+fn compare(environment: &[&str], out: &Path, options: &str) -> Outcome {
+    let program = binaries::conclave().with_file_name("conclave-compare");
+    let mut words = environment.to_vec();
+    words.extend([program.to_str().unwrap(), "--out", out.to_str().unwrap()]);
+    words.extend(options.split(' '));
+    command::run_with_input(Path::new("env"), words, "", LIMIT)
+}
+
+fn rows(out: &Path) -> Value {
+    let table: Value =
+        serde_json::from_slice(&std::fs::read(out.join("table.json")).unwrap()).unwrap();
+    table["rows"].clone()
+}
+
+const SHORT: &str = "--rounds 1 --warm-up 0s --duration 500ms";
+
+#[test]
+fn without_etcd_a_row_has_one_side_and_the_saved_figures_give_the_same_table_and_plot() {
+    let (out, again) = (TempDir::new().unwrap(), TempDir::new().unwrap());
+    let options = format!("{SHORT} --only puts,replicas-plot --replicas 4");
+    let table = compare(&["PATH=/nonexistent"], out.path(), &options).succeeds().stdout;
+    assert!(table.contains("etcd is not installed"), "{table}");
+    let row = &rows(out.path())[0];
+    assert!(row["first"]["median"].as_f64() > Some(0.0) && row["ratio"].is_null(), "{row}");
+
+    let from = format!("--from {}", out.path().join("figures.json").display());
+    assert_eq!(compare(&[], again.path(), &from).succeeds().stdout, table);
+    let plot = |out: &TempDir| std::fs::read_to_string(out.path().join("replicas.svg")).unwrap();
+    assert_eq!(plot(&again), plot(&out));
+}
+
+#[test]
+fn with_etcd_each_kind_of_request_has_a_ratio() {
+    if std::process::Command::new("etcd").arg("--version").output().is_err() {
+        return skipped("the comparison with etcd", "etcd is not installed");
+    }
+    let out = TempDir::new().unwrap();
+    // On a busy machine etcd may change its leader, which fails a run.
+    wait::until_within(LIMIT, "a comparison in which no run fails", || {
+        let ended = compare(&[], out.path(), &format!("{SHORT} --only transactions,reads"));
+        if ended.code == 0 { Ok(()) } else { Err(ended.stderr) }
+    });
+    let rows = rows(out.path());
+    assert!((0..2).all(|row| rows[row]["ratio"]["median"].as_f64() > Some(0.0)), "{rows}");
+}
