@@ -46,6 +46,7 @@ pub struct Client {
     about: Arc<ClientInfo>,
     timeout: Duration,
     consistency: Consistency,
+    quorum_reads: bool,
 }
 
 #[derive(Debug)]
@@ -60,6 +61,8 @@ struct ClientInfo {
     request_overhead: usize,
     known: watch::Receiver<Known>,
     went_back: Arc<OnceLock<LedgerWentBack>>,
+    /// Whether the only replica is an observer.
+    observes: bool,
 }
 
 /// A final transaction, with its proof.
@@ -162,7 +165,8 @@ impl Client {
     }
 
     /// As [`Self::connect`], for a program that needs no receipts. A result is still believed only when f+1 replicas
-    /// give the same answer, but replicas need not sign their answers, which makes them cheaper.
+    /// give the same answer, but replicas need not sign their answers, which makes them cheaper. Its linearizable reads
+    /// are [quorum reads](Self::with_quorum_reads).
     ///
     /// # Errors
     /// As [`Self::connect`].
@@ -190,6 +194,7 @@ impl Client {
         let (genesis, cluster, entry) = (home.genesis.clone(), home.cluster, home.entry.clone());
         let request_overhead = request_overhead(&home.key);
         let key = home.key.public();
+        let observes = observer.is_some();
         let driver = Driver::new(home, receipts, observer)?;
         let about = ClientInfo {
             request_overhead,
@@ -200,10 +205,11 @@ impl Client {
             key,
             entry: (entry, OnceLock::new()),
             went_back: driver.went_back(),
+            observes,
         };
         tokio::spawn(driver.run(receiver, urgent_receiver));
         let (about, consistency) = (Arc::new(about), Consistency::default());
-        Ok(Self { commands, urgent, about, timeout, consistency })
+        Ok(Self { commands, urgent, about, timeout, consistency, quorum_reads: !receipts })
     }
 
     /// The same client, with another limit on how long a call waits for its answer; a year at most.
@@ -227,6 +233,17 @@ impl Client {
     pub fn with_session_handover(self) -> Self {
         // The queue has capacity before the first transaction.
         let _ = self.commands.try_send(Command::HandOnSession);
+        self
+    }
+
+    /// The same client, with or without quorum reads. They matter only where replicas may lie.
+    ///
+    /// A quorum read is linearizable, takes one round trip and adds no block, but has no receipt. It is ordered after all
+    /// if no quorum of the replicas finds the same result in time. [`Self::connect`] orders every linearizable read;
+    /// [`Self::connect_without_receipts`] uses quorum reads.
+    #[must_use]
+    pub fn with_quorum_reads(mut self, quorum_reads: bool) -> Self {
+        self.quorum_reads = quorum_reads;
         self
     }
 
@@ -316,7 +333,8 @@ impl Client {
     /// Runs one atomic transaction; returns when it is final and f+1 replicas have proven it.
     ///
     /// A transaction that only reads is not ordered, and so has no proof, if the client's
-    /// [consistency](Self::with_consistency) is [`Consistency::Stale`] or if the replicas are trusted not to lie.
+    /// [consistency](Self::with_consistency) is [`Consistency::Stale`], if it uses
+    /// [quorum reads](Self::with_quorum_reads), or if the replicas are trusted not to lie.
     ///
     /// A transaction is submitted again if it was refused because others' reads used up the capacity of its block.
     ///
@@ -334,11 +352,13 @@ impl Client {
         }
         let writes = writes(&transaction.then) || writes(&transaction.otherwise);
         let ordered = self.about.genesis.faults().replicas_may_lie()
-            && self.consistency != Consistency::Stale;
+            && self.consistency != Consistency::Stale
+            && (!self.quorum_reads || self.about.observes);
         let called = Instant::now();
         if !writes
             && !ordered
-            && let Some(state) = self.read_unordered(operations.clone(), called).await?
+            && let Some(state) =
+                self.read_unordered(operations.clone(), self.consistency, called).await?
         {
             return Committed::read(state);
         }
@@ -394,12 +414,10 @@ impl Client {
     pub(crate) async fn read_unordered(
         &self,
         operations: Vec<u8>,
+        consistency: Consistency,
         called: Instant,
     ) -> Result<Option<State>, ClientError> {
         let (reply, answer) = oneshot::channel();
-        // Where replicas may lie, none of them is trusted to know that its state is the newest.
-        let may_lie = self.about.genesis.faults().replicas_may_lie();
-        let consistency = if may_lie { Consistency::Stale } else { self.consistency };
         let deadline = called + self.timeout;
         let command = Command::Read(Read { consistency, operations, called, deadline, reply });
         self.commands.send(command).await.map_err(|_| ClientError::Stopped)?;
@@ -519,6 +537,11 @@ impl Client {
             .await
             .map_err(|_| ClientError::Stopped)?;
         answer.await.map_err(|_| ClientError::Stopped)
+    }
+
+    /// The consistency of its reads.
+    pub(crate) fn consistency(&self) -> Consistency {
+        self.consistency
     }
 
     /// How long a call waits for its reply.

@@ -1,6 +1,7 @@
 //! Operations of governance: proposals, votes, and changes of replicas and clients.
 
 use conclave_config::ExitCode;
+use conclave_consensus::clients::read_wire::Consistency;
 use conclave_consensus::clients::receipt::Receipt;
 use conclave_consensus::common::configuration::GOVERNANCE_BYTES_MAX;
 use conclave_consensus::common::membership::ClientEntry;
@@ -110,8 +111,12 @@ impl Client {
     /// # Errors
     /// As [`Self::govern`].
     pub async fn inquire(&self, operation: &Operation) -> Result<Governed, GovernError> {
+        // A stale read needs only f+1 replicas, so owners can still inspect a cluster that has lost its quorum.
+        let may_lie = self.genesis().faults().replicas_may_lie();
+        let consistency = if may_lie { Consistency::Stale } else { self.consistency() };
         if operation.is_read()
-            && let Some(state) = self.read_unordered(operation.encode(), Instant::now()).await?
+            && let Some(state) =
+                self.read_unordered(operation.encode(), consistency, Instant::now()).await?
         {
             return Governed::new(&state.answer, state.height, state.timestamp);
         }

@@ -110,8 +110,19 @@ impl ProvenHeight {
         self.see(height, self.before);
     }
 
+    /// Takes note of a quorum read: the ledger has reached `height`, and was no higher than `ceiling` before the read.
+    /// A liar can lower the first and raise the second, so only the first is kept and only the second compared.
+    pub(crate) fn quorum_read(&mut self, height: Sequence, ceiling: Sequence) {
+        self.highest = self.highest.max(height.0);
+        self.compare(ceiling, self.before);
+    }
+
     fn see(&mut self, height: Sequence, least: u64) {
         self.highest = self.highest.max(height.0);
+        self.compare(height, least);
+    }
+
+    fn compare(&self, height: Sequence, least: u64) {
         if self.before > 0 && height.0 < least {
             self.went_back.get_or_init(|| LedgerWentBack {
                 proven: Sequence(self.before),

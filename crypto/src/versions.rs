@@ -44,6 +44,8 @@ pub enum Feature {
     Browsing,
     /// A replica announces epochs to a client that asks for it, and accepts a hello that names no replica.
     Epochs,
+    /// A replica answers batches of reads and names its voters, so that a quorum's replies make a linearizable read.
+    QuorumReads,
 }
 
 impl WireProtocol {
@@ -58,6 +60,7 @@ impl WireProtocol {
                 Feature::Leases,
                 Feature::Browsing,
                 Feature::Epochs,
+                Feature::QuorumReads,
             ],
         }
     }
@@ -144,12 +147,13 @@ mod tests {
     #[test]
     fn a_protocol_version_has_its_own_features_and_those_of_earlier_versions() {
         for (feature, expected) in [
-            (Feature::StatusDetails, [true, true, true, true, true, true, false]),
-            (Feature::Reads, [true, true, true, true, true, false, false]),
-            (Feature::UnsignedAnswers, [true, true, true, true, false, false, false]),
-            (Feature::Leases, [true, true, true, false, false, false, false]),
-            (Feature::Browsing, [true, true, false, false, false, false, false]),
-            (Feature::Epochs, [true, false, false, false, false, false, false]),
+            (Feature::StatusDetails, [true, true, true, true, true, true, true, false]),
+            (Feature::Reads, [true, true, true, true, true, true, false, false]),
+            (Feature::UnsignedAnswers, [true, true, true, true, true, false, false, false]),
+            (Feature::Leases, [true, true, true, true, false, false, false, false]),
+            (Feature::Browsing, [true, true, true, false, false, false, false, false]),
+            (Feature::Epochs, [true, true, false, false, false, false, false, false]),
+            (Feature::QuorumReads, [true, false, false, false, false, false, false, false]),
         ] {
             let has = |version: Version| version.has(feature);
             let client: Vec<bool> = WireProtocol::Client.versions().map(has).collect();

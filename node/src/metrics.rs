@@ -384,8 +384,13 @@ impl Metrics {
 
     /// Counts an answered read. One that found no lease counts as linearizable, because the other replicas were asked.
     pub fn read(&self, consistency: Consistency) {
+        self.count_reads(consistency, 1);
+    }
+
+    /// Counts several such reads.
+    pub fn count_reads(&self, consistency: Consistency, reads: u64) {
         let consistency = labels::consistency(consistency);
-        self.reads.get_or_create(&ReadKind { consistency }).inc();
+        self.reads.get_or_create(&ReadKind { consistency }).inc_by(reads);
     }
 
     /// Counts the requests that the ledger answered, and those of them that it refused.

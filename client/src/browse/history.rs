@@ -125,7 +125,9 @@ impl Browser {
         key: &[u8],
         options: HistoryOptions,
     ) -> Result<History, BrowseError> {
-        let client = self.client.clone().with_consistency(Consistency::Linearizable);
+        // The walk begins at the read's height, which a liar could lower in a quorum read.
+        let client = self.client.clone().with_quorum_reads(false);
+        let client = client.with_consistency(Consistency::Linearizable);
         let (row, read) = client.get(key).await?;
         let height = read.height;
         // The read may have shown the client new members.

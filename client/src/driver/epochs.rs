@@ -109,6 +109,7 @@ impl Driver {
         let events = self.session.as_mut().map(|session| session.adopt(&self.epochs, now_ms));
         self.on_events(events.unwrap_or_default());
         self.share_known();
+        self.update_quorum_reader();
         self.answer_settled_questions();
         self.fail_if_rejected();
     }
@@ -129,6 +130,7 @@ impl Driver {
         let timeout_ms = self.known.borrow().limits.view_change_timeout_ms;
         if std::mem::replace(&mut self.view_change_timeout_ms, timeout_ms) != timeout_ms {
             self.reads.set_timeout(timeout_ms);
+            self.quorum_reader.set_timeout(timeout_ms);
         }
     }
 }

@@ -7,6 +7,7 @@
 
 mod browsing;
 mod epochs;
+mod quorum_reads;
 mod reads;
 mod replicas;
 
@@ -18,6 +19,7 @@ use conclave_consensus::clients::client_session::{
 };
 use conclave_consensus::clients::client_wire::{ClientFrame, NodeFrame, StatusDetails};
 use conclave_consensus::clients::epoch_follower::EpochFollower;
+use conclave_consensus::clients::quorum_reader::QuorumReader;
 use conclave_consensus::clients::{browse_wire, epoch_wire, read_wire};
 use conclave_consensus::common::epoch_chain::EpochLink;
 use conclave_consensus::common::membership::{Member, Membership};
@@ -50,7 +52,7 @@ use browsing::Queries;
 pub(crate) use browsing::{Browse, NotAsked};
 pub(crate) use epochs::Known;
 pub(crate) use reads::Read;
-use reads::{READS_MAX, Reads};
+use reads::{READS_MAX, ReadReply, Reads};
 use replicas::{PendingStatus, Replica};
 
 /// Events queued between the connections and the driver. When the queue is full, the connections stop reading, and
@@ -166,6 +168,7 @@ pub(crate) struct Driver {
     deadlines: BTreeSet<(Instant, Ticket)>,
     pending_status: BTreeMap<u64, PendingStatus>,
     reads: Reads,
+    quorum_reader: QuorumReader<ReadReply>,
     queries: Queries,
     next_token: u64,
     /// Whether something was queued since the last flush.
@@ -194,6 +197,7 @@ impl Driver {
         };
         let (limits, version) = (Arc::new(home.genesis.limits.clone()), ClusterVersion::FIRST);
         let known = Known { chain: chain.clone(), limits, version, is_current: observes };
+        let quorum_reader = quorum_reads::reader(&home, &chain);
         let membership = home.genesis.membership;
         let proven = ProvenHeight::load(&home.config.session, home.cluster);
         let mut driver = Self {
@@ -230,6 +234,7 @@ impl Driver {
             deadlines: BTreeSet::new(),
             pending_status: BTreeMap::new(),
             reads: Reads::new(home.genesis.limits.view_change_timeout_ms),
+            quorum_reader,
             queries: Queries::new(),
             next_token: 0,
             dirty: false,
@@ -256,9 +261,7 @@ impl Driver {
             if sleep.is_elapsed() || sleep.deadline().into_std() > wake {
                 sleep.as_mut().reset(wake.into());
             }
-            let room = self.waiting.len() < WAITING_MAX
-                && self.waiting_bytes < WAITING_BYTES_MAX
-                && self.reads.len() < READS_MAX;
+            let room = self.takes_commands();
             tokio::select! {
                 _ = self.inbound.recv_many(&mut inbound, 64) => {
                     for (link, event) in inbound.drain(..) {
@@ -282,12 +285,19 @@ impl Driver {
                 }
             }
             self.submit_waiting();
+            self.serve_quorum_reads(!commands.is_empty() && !self.dirty && self.takes_commands());
             if std::mem::take(&mut self.dirty) {
                 self.flush();
                 // Let the writers run before the next signatures.
                 tokio::task::yield_now().await;
             }
         }
+    }
+
+    fn takes_commands(&self) -> bool {
+        self.waiting.len() < WAITING_MAX
+            && self.waiting_bytes < WAITING_BYTES_MAX
+            && self.reads.len() + self.quorum_reader.held() < READS_MAX
     }
 
     /// The cell that is set when an answer shows that the ledger is shorter than it was.
@@ -328,12 +338,13 @@ impl Driver {
 
     fn next_wake(&self) -> Instant {
         let session = self.session.as_ref().and_then(ClientSession::next_tick_ms);
-        let session = session.map(|ms| self.start + Duration::from_millis(ms));
+        let tick = session.into_iter().chain(self.quorum_reader.next_tick_ms()).min();
+        let tick = tick.map(|ms| self.start + Duration::from_millis(ms));
         let caller = self.deadlines.first().map(|(deadline, _)| *deadline);
         let waiting = self.waiting.iter().map(|transact| transact.deadline).min();
         let question = self.pending_status.values().map(|question| question.deadline).min();
         let nap = Instant::now() + if self.home_busy { HOME_RETRY } else { SLEEP_MAX };
-        [session, caller, waiting, question, self.copies_due, self.reads.next_due()]
+        [tick, caller, waiting, question, self.copies_due, self.reads.next_due()]
             .into_iter()
             .flatten()
             .fold(nap, Instant::min)
@@ -504,6 +515,7 @@ impl Driver {
                 replica.details_expected = version.has(Feature::StatusDetails);
                 replica.answers_reads = version.has(Feature::Reads);
                 replica.has_leases = version.has(Feature::Leases);
+                replica.has_quorum_reads = version.has(Feature::QuorumReads);
                 replica.can_be_browsed = version.has(Feature::Browsing);
                 replica.details = None;
                 replica.down = None;
@@ -721,6 +733,7 @@ impl Driver {
             }
         }
         self.reads_on_time(now);
+        self.quorum_reads_on_time(now);
         self.epochs_on_time(now);
         let late = self.pending_status.iter().filter(|(_, question)| question.deadline <= now);
         for token in late.map(|(token, _)| *token).collect::<Vec<_>>() {

@@ -1,7 +1,8 @@
 //! Reads that are not ordered: which replicas are asked, and when an answer is believed.
 //!
-//! A linearizable read goes to the leader, and a stale one to any replica. Where replicas may lie, a read goes to all
-//! of them. A read changes nothing, so if no answer comes, the driver simply asks another replica.
+//! A linearizable read goes to the leader, and a stale one to any replica. A read changes nothing, so if no answer
+//! comes, the driver simply asks another replica. Where replicas may lie, a stale read goes to all of them, and a
+//! linearizable one is a [quorum read](super::quorum_reads).
 
 use conclave_consensus::clients::client_session::ResendInterval;
 use conclave_consensus::clients::read_wire::{self, Answer, Consistency, Question};
@@ -31,10 +32,12 @@ pub(crate) struct Read {
     pub(crate) operations: Vec<u8>,
     pub(crate) called: Instant,
     pub(crate) deadline: Instant,
-    /// Gets `None` if the read has to be ordered: too few replicas answer reads, as those of the first release do not,
-    /// or this client cannot connect to the leader.
-    pub(crate) reply: oneshot::Sender<Result<Option<State>, ClientError>>,
+    pub(crate) reply: ReadReply,
 }
+
+/// Gets `None` if the read has to be ordered: too few replicas answer reads, as those of the first release do not, no
+/// quorum agrees, or this client cannot connect to the leader.
+pub(crate) type ReadReply = oneshot::Sender<Result<Option<State>, ClientError>>;
 
 /// A read that was sent to replicas, or waits for a connection to one.
 struct Asked {
@@ -123,6 +126,9 @@ fn believed<'a>(states: impl Iterator<Item = &'a State> + Clone, needed: usize) 
 
 impl Driver {
     pub(super) fn read(&mut self, read: Read) {
+        if self.faults.replicas_may_lie() && read.consistency != Consistency::Stale {
+            return self.read_from_quorum(read);
+        }
         let token = self.next_token;
         self.next_token += 1;
         let (of, answers, due) = (BTreeSet::new(), BTreeMap::new(), read.deadline);
@@ -145,19 +151,13 @@ impl Driver {
         let frame = read_wire::encode(&Question { token, consistency, operations });
         asked.answers.clear();
         asked.of.clone_from(&to);
-        for id in to {
-            if let Some(replica) = self.replicas.get_mut(&id) {
-                replica.link.queue(&frame);
-                replica.urgent = true;
-                self.dirty = true;
-            }
-        }
         let now = Instant::now();
         if asked.resends == 0 {
             asked.since = now;
         }
         let patience = self.reads.interval.after_ms(asked.resends);
         self.reads.set_due(token, now + Duration::from_millis(patience));
+        to.into_iter().for_each(|id| self.queue(id, &frame));
     }
 
     fn whom_to_ask(&mut self, token: u64) -> BTreeSet<ReplicaId> {
@@ -186,8 +186,10 @@ impl Driver {
                 return self.reset(id);
             }
         };
-        // An answer may come after the read has ended.
-        let Some(asked) = self.reads.asked.get_mut(&token) else { return };
+        let Some(asked) = self.reads.asked.get_mut(&token) else {
+            // The answer belongs to a quorum read, or to a read that has ended.
+            return self.quorum_reader.on_answer(id, Answer { token, found }, self.now_ms());
+        };
         // Where no replica lies, a state is as good if it comes from a replica that was asked before the present one.
         let is_proof = self.needed == 1 && matches!(found, Found::State(_));
         if !is_proof && !asked.of.contains(&id) {
@@ -336,8 +338,9 @@ impl Driver {
         self.needed > 1 && answer < self.needed && connected >= self.needed
     }
 
-    /// Answers all reads with an error, because no replica will answer them.
+    /// Answers all reads with an error, because no replica will answer them. Quorum reads get it when they are ordered.
     pub(super) fn fail_reads(&mut self, error: impl Fn() -> ClientError) {
+        self.quorum_reader.give_up_all();
         self.reads.due.clear();
         for (_, asked) in std::mem::take(&mut self.reads.asked) {
             let _ = asked.read.reply.send(Err(error()));

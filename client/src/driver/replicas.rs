@@ -40,6 +40,9 @@ pub(super) struct Replica {
     pub(super) answers_reads: bool,
     /// Whether the current connection has the feature [`Leases`](conclave_crypto::versions::Feature::Leases).
     pub(super) has_leases: bool,
+    /// Whether the current connection has the feature
+    /// [`QuorumReads`](conclave_crypto::versions::Feature::QuorumReads).
+    pub(super) has_quorum_reads: bool,
     /// Whether the current connection has the feature [`Browsing`](conclave_crypto::versions::Feature::Browsing).
     pub(super) can_be_browsed: bool,
     /// The details that came with the last status.
@@ -204,6 +207,14 @@ impl Driver {
         }
     }
 
+    /// Queues a frame that leaves with the next flush.
+    pub(super) fn queue(&mut self, id: ReplicaId, frame: &[u8]) {
+        if let Some(replica) = self.replicas.get_mut(&id) {
+            replica.link.queue(frame);
+            (replica.urgent, self.dirty) = (true, true);
+        }
+    }
+
     /// Sends the queues that hold an urgent frame, and all queues once the copies of requests are due.
     pub(super) fn flush(&mut self) {
         let copies = self.copies_due.take_if(|due| *due <= Instant::now()).is_some();
@@ -297,6 +308,7 @@ impl Driver {
             details_expected: false,
             answers_reads: false,
             has_leases: false,
+            has_quorum_reads: false,
             can_be_browsed: false,
             details: None,
             heard: None,

@@ -13,7 +13,9 @@ use conclave_consensus::clients::browse_server::BrowseServer;
 use conclave_consensus::clients::browse_wire::{self, Frame, Query, Reply};
 use conclave_consensus::clients::client_wire::{ClientFrame, NodeFrame, NodeStatus, StatusDetails};
 use conclave_consensus::clients::epoch_wire::{self, Announcement, Settings};
+use conclave_consensus::clients::read_wire::{self, Answer, Question};
 use conclave_consensus::common::message::{Batch, SignedRequest};
+use conclave_consensus::common::outcome::Found;
 use conclave_consensus::common::types::{ClientId, Epoch, ReplicaId, Sequence, Timestamp};
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::executor::Executor;
@@ -259,6 +261,12 @@ async fn serve(
         }
         for _ in frames.extract_if(.., |frame| epoch_wire::is_in(frame)) {
             let _ = out.send(shared.lock().unwrap().announcement(id).encode());
+        }
+        for question in frames.extract_if(.., |frame| read_wire::is_in(frame)) {
+            // Like replicas that are starting, these refuse every read, and the client has it ordered.
+            let Question { token, .. } = read_wire::decode(&question, 4 << 20).unwrap();
+            let found = Found::Elsewhere { leader: None };
+            let _ = out.send(read_wire::encode(&Answer { token, found }));
         }
         if frames.is_empty() {
             continue;

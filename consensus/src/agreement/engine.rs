@@ -147,8 +147,8 @@ pub enum Effect<M> {
         /// The height from which on the read may run.
         sequence: Sequence,
     },
-    /// This engine cannot tell from which height on the read may run: the replica does not lead, too many reads wait,
-    /// or the protocol orders its reads.
+    /// This engine cannot tell from which height on the read may run: the replica does not lead or cannot vote, or too
+    /// many reads wait.
     ReadRefused(ReadToken),
     /// Store this certificate. Once it is durable, the journal may drop the records at or below its height.
     Stable(CheckpointCertificate),

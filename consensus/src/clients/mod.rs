@@ -2,7 +2,8 @@
 //!
 //! [`client_session`] is the client's side: it numbers requests and counts the replicas that vouch for an answer, which
 //! makes a [`receipt`]. Frames are in [`client_wire`]; reads that leave no block behind in [`read_wire`], and on the
-//! replica's side in [`reads`]. Clients fetch blocks, histories and evidence by [`browse_wire`] from a [`browse_server`].
+//! replica's side in [`reads`]. Where replicas may lie, a [`quorum_reader`] sends them to a quorum, several in each
+//! [`read_batch`]. Clients fetch blocks, histories and evidence by [`browse_wire`] from a [`browse_server`].
 //! Replicas announce changes of members and limits by [`epoch_wire`], and an [`epoch_follower`] keeps track of them.
 
 pub mod browse_server;
@@ -11,6 +12,8 @@ pub mod client_session;
 pub mod client_wire;
 pub mod epoch_follower;
 pub mod epoch_wire;
+pub mod quorum_reader;
+pub mod read_batch;
 pub mod read_wire;
 pub mod reads;
 pub mod receipt;

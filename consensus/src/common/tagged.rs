@@ -3,7 +3,7 @@
 //! | bytes | content                                       |
 //! |-------|-----------------------------------------------|
 //! | 8     | 0xFF each                                     |
-//! | 1     | the tag: 1 for governance                     |
+//! | 1     | the tag: 1 for governance, 2 for reads        |
 //! | rest  | the operation, in the encoding of its tag     |
 //!
 //! A transaction begins with the number of its compares, which is never that high. So a cluster whose version lacks the
@@ -11,6 +11,9 @@
 
 /// The tag of governance: members, clients and limits.
 pub const GOVERNANCE: u8 = 1;
+
+/// The tag of a batch of reads. It is used in questions only, and never ordered.
+pub const READS: u8 = 2;
 
 const MARK: [u8; 8] = [0xFF; 8];
 

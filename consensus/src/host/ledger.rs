@@ -1,7 +1,8 @@
 //! The owner of the ledger: executes decided batches, keeps certificates, installs fetched states and answers reads.
 
-use super::{ReplicaEvent, TransferTask};
+use super::{Offence, ReplicaEvent, TransferTask};
 use crate::agreement::engine::{Checkpointed, Committed, Input};
+use crate::clients::read_batch::{Part, ReadBatch};
 use crate::clients::read_wire::Consistency;
 use crate::clients::reads::{Read, Reads};
 use crate::common::message::{CheckpointCertificate, EpochEnd, SignedRequest};
@@ -14,6 +15,7 @@ use crate::execution::ledger::{CheckpointJob, FillError, Lookup, StateAt, Stored
 use crate::execution::staging::{FetchNumber, TransferTarget};
 use crate::execution::state_machine::StateMachine;
 use crate::execution::storage::{Storage, StorageError};
+use conclave_crypto::mistake;
 use conclave_crypto::signature::Signed;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -125,6 +127,17 @@ pub struct ReadPermission {
 pub enum ReadOutput<C> {
     /// Send this answer.
     Found(Read<C>, Found),
+    /// Send this answer to a batch of reads, or to a part of one.
+    Batch {
+        /// The question that is answered.
+        read: Read<C>,
+        /// The answer.
+        found: Found,
+        /// The number of reads that ran.
+        reads: usize,
+        /// The charge for them.
+        charge: Offence,
+    },
     /// Ask the replica by [`Input::Read`] from which height on the read may run.
     Ask(ReadToken),
     /// This replica cannot answer the read: refer the client to another one.
@@ -408,18 +421,43 @@ impl<S: Storage, M: StateMachine, C> LedgerHost<S, M, C> {
     pub fn read(
         &self,
         permission: impl FnOnce() -> ReadPermission,
-    ) -> Result<Option<ReadOutput<C>>, StorageError> {
+    ) -> Result<Option<ReadOutput<C>>, StorageError>
+    where
+        C: Clone,
+    {
         let Some(mut read) = self.reads.next_at(self.executor.height()) else { return Ok(None) };
         let permission = permission();
-        Ok(Some(if self.executor.is_fetching() || permission.rejoining {
+        let rejoining = permission.rejoining && !mistake!("read-served-without-journal");
+        Ok(Some(if self.executor.is_fetching() || rejoining {
             ReadOutput::Elsewhere(read)
         } else if read.question.consistency == Consistency::Lease && !permission.holds_lease {
             // Without a lease a read costs a round of heartbeats.
             read.question.consistency = Consistency::Linearizable;
             self.reads.ask(read).map_or_else(ReadOutput::Elsewhere, ReadOutput::Ask)
+        } else if ReadBatch::is_in(&read.question) {
+            self.read_batch(read)?
         } else {
             let found = self.executor.read(&read.client, &read.question.operations)?;
             ReadOutput::Found(read, found)
         }))
+    }
+
+    /// Runs the first reads of a batch. The rest waits behind the reads that are due.
+    fn read_batch(&self, mut read: Read<C>) -> Result<ReadOutput<C>, StorageError>
+    where
+        C: Clone,
+    {
+        let Part { found, reads, bytes, split } =
+            Part::run(&self.executor, &read.client, &read.question)?;
+        let charge = Offence::Read { operations: read.question.operations.len(), result: bytes };
+        if let Some((answered, question)) = split {
+            read.question = answered;
+            let rest = Read { connection: read.connection.clone(), client: read.client, question };
+            // If too many reads wait the rest is dropped, and its client asks other replicas.
+            if let Ok(token) = self.reads.ask(rest) {
+                self.reads.ready(token, self.executor.height());
+            }
+        }
+        Ok(ReadOutput::Batch { read, found, reads, charge })
     }
 }

@@ -331,29 +331,16 @@ impl<M: Send + 'static> ExecutorThread<M> {
 
     /// Answers reads for [`READING`] at most, so that blocks do not wait for all of them.
     fn read_what_is_due(&mut self) -> Result<(), StorageError> {
-        let permission = || ReadPermission {
-            rejoining: self.shared.rejoining(),
-            holds_lease: self.shared.lease.holds(),
-        };
         let mut more = self.waiting_reads.resume(|connection| self.clients.has_room(connection));
         let mut began = None;
-        while let Some(output) = self.ledger.read(permission)? {
-            if let ReadOutput::Found(read, found) = &output {
-                let offence = Offence::of_read(&read.question, found);
-                self.shared.abuse_budget.spend(&read.client, offence);
-            }
+        while let Some(output) = self.ledger.read(|| self.read_permission())? {
             match output {
-                ReadOutput::Found(read, _)
-                    if self.clients.has_room(read.connection) == Some(false) =>
-                {
-                    let height = self.ledger.executor().height();
-                    if let Err(read) = self.waiting_reads.add(read, height) {
-                        self.send_elsewhere(&read);
-                    }
-                }
                 ReadOutput::Found(read, found) => {
-                    self.shared.metrics.read(read.question.consistency);
-                    self.reply_read(&read, found);
+                    let charge = Offence::of_read(&read.question, &found);
+                    self.on_found(read, found, 1, charge);
+                }
+                ReadOutput::Batch { read, found, reads, charge } => {
+                    self.on_found(read, found, reads, charge);
                 }
                 ReadOutput::Ask(token) => self.tell(ReplicaEvent::Input(Input::Read(token))),
                 ReadOutput::Elsewhere(read) => self.send_elsewhere(&read),
@@ -367,6 +354,24 @@ impl<M: Send + 'static> ExecutorThread<M> {
             let _ = self.inbox.push_silently(Source::Internal, 0, Task::ReadMore);
         }
         Ok(())
+    }
+
+    fn read_permission(&self) -> ReadPermission {
+        ReadPermission {
+            rejoining: self.shared.rejoining(),
+            holds_lease: self.shared.lease.holds(),
+        }
+    }
+
+    /// Charges for reads that ran, and sends their answer. If the connection is full, they run again later.
+    fn on_found(&mut self, read: Read<ConnectionId>, found: Found, reads: usize, charge: Offence) {
+        self.shared.abuse_budget.spend(&read.client, charge);
+        if self.clients.has_room(read.connection) != Some(false) {
+            self.shared.metrics.count_reads(read.question.consistency, reads as u64);
+            self.reply_read(&read, found);
+        } else if let Err(read) = self.waiting_reads.add(read, self.ledger.executor().height()) {
+            self.send_elsewhere(&read);
+        }
     }
 
     fn send_elsewhere(&self, read: &Read<ConnectionId>) {

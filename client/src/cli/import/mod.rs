@@ -243,7 +243,8 @@ impl Import {
         let reading = self.reading(client.prefix(), limits, client.transaction_bytes_max())?;
         let input = open_checked(self.file.clone(), reading.clone()).await?;
         let checkpoint = self.checkpoint(client).await?;
-        let (held, _) = client.get(&checkpoint.key).await?;
+        // An ordered read first closes the session of an import that was killed, whose last transactions may still wait.
+        let (held, _) = client.clone().with_quorum_reads(false).get(&checkpoint.key).await?;
         let held = held.map(|entry| entry.value);
         let start = self.start(held.as_deref())?;
         if self.resume && held.is_none() {

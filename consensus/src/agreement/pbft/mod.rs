@@ -14,6 +14,7 @@
 //! | `checked_votes`              | the signatures in VIEW-CHANGEs that need no second check                  |
 //! | `vouching`                   | which backups check the clients' signatures in a batch                    |
 //! | `catch_up`, `fetching`       | §4.6 STATUS, what replicas that are behind are sent and ask for           |
+//! | `reading`                    | from which height on this replica replies to a quorum read                |
 //! | `epoch`                      | how an epoch ends and the next begins; Rejoin                             |
 //! | `switch`                     | consents, and the switch to a higher cluster version                      |
 //! | `reconfiguration`            | pending changes of voters and limits; the configuration of an epoch       |
@@ -31,10 +32,6 @@
 //! A replica journals reservations, not votes: a record says "in this view I may have voted up to
 //! here", and is renewed together with each prepared certificate. So one sync lies on a request's
 //! path, the one before COMMIT. After a start the replica abstains where it may have voted.
-//!
-//! # Reads
-//! A linearizable read is ordered like any request, so [`Input::Read`] is refused here: a client trusts no replica
-//! alone, not even to say from which height on its read may run.
 
 mod catch_up;
 pub mod certificate;
@@ -54,6 +51,7 @@ mod normal;
 mod own_votes;
 mod progress;
 mod proposals;
+mod reading;
 mod reconfiguration;
 mod record;
 mod recovery;
@@ -397,8 +395,7 @@ impl Engine for Pbft {
             Input::Unanswered(request, executed) => self.on_unanswered(request, executed),
             Input::Message { from, message } => self.on_message(from, message),
             Input::Tick { monotonic_ms, wall } => self.on_tick(monotonic_ms, wall),
-            // Reads are ordered, see the documentation of this module.
-            Input::Read(token) => self.out.push(Effect::ReadRefused(token)),
+            Input::Read(token) => self.on_read(token),
             // A stopped primary is replaced like a silent one.
             Input::TransferLeadership => {}
             Input::Executed(sequence) => self.on_executed(sequence),

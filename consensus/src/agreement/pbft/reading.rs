@@ -1,0 +1,45 @@
+//! A replica's part in a quorum read: the height from which on it may reply.
+//!
+//! A block is decided once a quorum has prepared it. Any quorum that replies to a read shares a correct replica with
+//! that one, and this replica waits until it has executed every slot that it had prepared when the read came. So equal
+//! replies of a quorum show a state that includes every block decided before the read began.
+//!
+//! The paper's read-only requests (OSDI'99 §5.1) rest on tentative execution instead. The client's part is in
+//! `clients::quorum_reader`.
+
+use super::Pbft;
+use crate::agreement::engine::Effect;
+use crate::common::types::{ReadToken, Sequence};
+use conclave_crypto::mistake;
+
+impl Pbft {
+    pub(super) fn on_read(&mut self, token: ReadToken) {
+        self.out.push(if self.serves_reads() {
+            Effect::ReadReady { token, sequence: self.read_height() }
+        } else {
+            Effect::ReadRefused(token)
+        });
+    }
+
+    /// A replica that cannot sign may have prepared more than its journal holds, or has no vote. A ledger that is
+    /// being replaced would keep the client waiting.
+    fn serves_reads(&self) -> bool {
+        (self.can_sign() || mistake!("read-served-without-journal"))
+            && !self.checkpoints.stands_still()
+    }
+
+    /// The highest slot that this replica may have helped to decide. Certificates of earlier views count, since their
+    /// COMMITs may have decided elsewhere. Those at or below h are dropped, so h stands in for them.
+    fn read_height(&self) -> Sequence {
+        let prepared = self.log.iter().rev().find(|(_, instance)| {
+            if mistake!("read-ignores-earlier-views") {
+                instance.prepared_in(self.view)
+            } else {
+                instance.prepared.is_some() && !mistake!("read-ignores-prepared-slots")
+            }
+        });
+        let stable =
+            if mistake!("read-ignores-stable-checkpoint") { Sequence(0) } else { self.low };
+        prepared.map_or(stable, |(sequence, _)| *sequence)
+    }
+}
