@@ -14,6 +14,7 @@ use super::client_home::ClientHome;
 use super::fabric::{Event, Fabric, Frame};
 use super::history::{Action, Found, History, Operation};
 use super::keys;
+use super::quorum_reads::QuorumReads;
 use super::random::Random;
 use super::reader::Reader;
 use conclave_consensus::clients::client_session::{
@@ -49,6 +50,8 @@ pub struct Habit {
     pub keys: u64,
     /// Requests of one process, after which the next process begins.
     pub life: u64,
+    /// Whether it makes quorum reads beside its requests.
+    pub quorum_reads: bool,
 }
 
 /// Shortest and longest time that a new process takes to connect to each replica, microseconds.
@@ -84,6 +87,8 @@ pub struct Client {
     asked: BTreeMap<Ticket, PendingRequest>,
     /// Reads beside the session, where replicas do not lie and the answer of one is enough.
     reader: Option<Reader>,
+    /// Reads beside the session, where replicas may lie.
+    quorum_reads: Option<QuorumReads>,
     numbered: u64,
     next_at: u64,
     wake_at: Option<u64>,
@@ -101,6 +106,10 @@ impl Client {
         let (session, told) = open(fabric, &key, (home.state, None, None), &mut random);
         let reader = (!fabric.genesis.faults().replicas_may_lie())
             .then(|| Reader::new(index, habit.keys, habit.requests, random.fork()));
+        let members = session.epochs().chain().members();
+        let quorum_reads = habit
+            .quorum_reads
+            .then(|| QuorumReads::new(fabric, index, habit, members, random.fork()));
         let mut client = Self {
             index,
             key,
@@ -116,6 +125,7 @@ impl Client {
             long_waits: Vec::new(),
             asked: BTreeMap::new(),
             reader,
+            quorum_reads,
             numbered: 0,
             next_at: 0,
             wake_at: None,
@@ -130,7 +140,8 @@ impl Client {
     /// Whether it has nothing left to ask or to wait for.
     #[must_use]
     pub fn is_content(&self) -> bool {
-        let reads = self.reader.as_ref().is_none_or(Reader::is_content);
+        let reads = self.reader.as_ref().is_none_or(Reader::is_content)
+            && self.quorum_reads.as_ref().is_none_or(QuorumReads::is_content);
         self.left == 0 && self.asked.is_empty() && reads
     }
 
@@ -138,6 +149,7 @@ impl Client {
     #[must_use]
     pub fn waits_since(&self) -> Option<u64> {
         let reads = self.reader.as_ref().and_then(Reader::waits_since);
+        let reads = reads.or_else(|| self.quorum_reads.as_ref()?.waits_since());
         self.writes_since().into_iter().chain(reads).min()
     }
 
@@ -162,6 +174,9 @@ impl Client {
         self.left += more;
         if let Some(reader) = &mut self.reader {
             reader.ask_for(more);
+        }
+        if let Some(reads) = &mut self.quorum_reads {
+            reads.ask_for(more);
         }
         self.next_at = fabric.now;
         self.wake_later(fabric);
@@ -281,6 +296,7 @@ impl Client {
         }
         let told = self.session.on_connected(ReplicaId(replica));
         self.carry_out(fabric, history, told);
+        self.read_from_quorum(fabric, history);
     }
 
     /// Handles the end of a connection.
@@ -298,6 +314,12 @@ impl Client {
         {
             reader.frame(fabric, history, from, bytes);
             return self.wake_later(fabric);
+        }
+        if let Some(reads) = &mut self.quorum_reads
+            && read_wire::is_in(bytes)
+        {
+            reads.frame(fabric, from, bytes);
+            return self.read_from_quorum(fabric, history);
         }
         if let Ok(announcement) = Announcement::decode(bytes) {
             let told = self.session.on_announcement(ReplicaId(from), announcement, fabric.now_ms());
@@ -330,6 +352,23 @@ impl Client {
         if let Some(reader) = &mut self.reader {
             reader.wake(fabric, history, self.session.members().members());
         }
+        self.read_from_quorum(fabric, history);
+        self.wake_later(fabric);
+    }
+
+    /// Lets the quorum reads go on, and submits those that have to be ordered.
+    fn read_from_quorum(&mut self, fabric: &mut Fabric, history: &mut History) {
+        let Some(reads) = &mut self.quorum_reads else { return };
+        reads.run(fabric, history, self.session.epochs().chain().members(), &self.connected);
+        while let Some(reads) = &mut self.quorum_reads
+            && let Some(&record) = reads.to_order.front()
+            && let get = Transaction::get(history.operations[record].key.clone())
+            && let Ok((ticket, told)) = self.session.submit(get.encode(), fabric.now_ms())
+        {
+            reads.to_order.pop_front();
+            self.asked.insert(ticket, PendingRequest { records: vec![record], called: fabric.now });
+            self.carry_out(fabric, history, told);
+        }
         self.wake_later(fabric);
     }
 
@@ -337,7 +376,9 @@ impl Client {
         let timer = self.session.next_tick_ms().map(|due| (due * 1000).max(fabric.now + 1));
         let next = (self.may_ask() || self.is_over()).then(|| self.next_at.max(fabric.now + 1));
         let copies = self.copies_due.map(|due| due.max(fabric.now + 1));
-        let read = self.reader.as_ref().and_then(Reader::due).map(|due| due.max(fabric.now + 1));
+        let read = self.reader.as_ref().and_then(Reader::due);
+        let read = read.or_else(|| self.quorum_reads.as_ref()?.due(fabric.now));
+        let read = read.map(|due| due.max(fabric.now + 1));
         let Some(at) = timer.into_iter().chain(next).chain(copies).chain(read).min() else {
             return;
         };

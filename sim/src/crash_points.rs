@@ -47,8 +47,14 @@ fn plan(scene: CrashScene) -> Plan {
     };
     let mut plan = Plan::new(7, &options);
     let requests = if scene == CrashScene::StateTransfer { 14 } else { 5 };
-    plan.clients =
-        vec![Habit { requests, outstanding: 2, pause: (1_000, 4_000), keys: 2, life: u64::MAX }];
+    plan.clients = vec![Habit {
+        requests,
+        outstanding: 2,
+        pause: (1_000, 4_000),
+        keys: 2,
+        life: u64::MAX,
+        quorum_reads: false,
+    }];
     (plan.far, plan.rests) = (Vec::new(), false);
     plan.limits.checkpoint_interval = if scene == CrashScene::Normal { 16 } else { 2 };
     plan.limits.window = plan.limits.checkpoint_interval * 2;

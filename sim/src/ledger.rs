@@ -3,14 +3,16 @@
 use super::check::Fact;
 use super::engine::Simulated;
 use super::fabric::Fabric;
-use super::node::{Ended, Node, Process, Task};
+use super::node::{Ended, Loss, Node, Process, Task};
 use conclave_consensus::agreement::engine::{Input, To};
 use conclave_consensus::clients::client_wire::NodeFrame;
+use conclave_consensus::clients::read_batch::{ReadBatch, Results};
 use conclave_consensus::clients::read_wire::{self, Answer};
 use conclave_consensus::clients::reads::Read;
 use conclave_consensus::common::epoch_chain::EpochChain;
 use conclave_consensus::common::message::{BlockReplies, Change, SignedRequest};
-use conclave_consensus::common::outcome::Found;
+use conclave_consensus::common::outcome::{Found, State};
+use conclave_consensus::common::wire;
 use conclave_consensus::execution::executor::Executed;
 use conclave_consensus::execution::staging::TransferTarget;
 use conclave_consensus::execution::storage::StorageError;
@@ -204,6 +206,13 @@ impl<E: Simulated> Node<E> {
                     self.charge(fabric, &read.client, Offence::of_read(&read.question, &found));
                     self.answer_read_with(fabric, &read, found);
                 }
+                Some(ReadOutput::Batch { read, mut found, charge, .. }) => {
+                    self.charge(fabric, &read.client, charge);
+                    if let Found::State(state) = &mut found {
+                        self.on_batch_served(fabric, &read, state);
+                    }
+                    self.answer_read_with(fabric, &read, found);
+                }
                 Some(ReadOutput::Ask(token)) => {
                     self.queue(fabric, ReplicaEvent::Input(Input::Read(token)));
                 }
@@ -211,6 +220,21 @@ impl<E: Simulated> Node<E> {
             }
         }
         Ok(())
+    }
+
+    /// Shows the reply to a batch of reads to the checks, or to the traitor, which may change it.
+    fn on_batch_served(&mut self, fabric: &mut Fabric, read: &Read<u16>, state: &mut State) {
+        let batch = ReadBatch::decode(&read.question.operations).expect("the batch has run");
+        let mut results: Results =
+            wire::decode(&state.answer, wire::FRAME_BYTES_MAX).expect("our own results");
+        if let Some(traitor) = &mut self.traitor {
+            traitor.read(&batch, &mut state.height, &mut results);
+            state.answer = wire::encode(&results);
+        } else if !matches!(self.lost, Some(Loss::Unseen(_))) {
+            let (replica, client, token) = (self.id, read.connection, read.question.token);
+            let (epoch, height) = (results.epoch, state.height);
+            fabric.saw(&Fact::ServedBatch { replica, client, token, epoch, height });
+        }
     }
 
     pub(super) fn read_elsewhere(&mut self, fabric: &mut Fabric, read: &Read<u16>) {

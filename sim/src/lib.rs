@@ -55,6 +55,7 @@ pub mod old_frames;
 pub mod operators;
 mod order;
 pub mod plan;
+mod quorum_reads;
 pub mod random;
 mod reader;
 pub mod run;

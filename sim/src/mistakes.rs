@@ -4,6 +4,7 @@
 //! simulator's. [`super::mutants`] hunts them all; a test compares this list with the sources.
 
 mod members;
+mod reads;
 mod voters;
 
 use super::operators::Wish;
@@ -178,7 +179,7 @@ pub fn named(name: &str) -> Option<&'static Mistake> {
 
 /// Every mistake.
 pub fn all() -> impl Iterator<Item = &'static Mistake> {
-    ALL.iter().chain(members::ALL).chain(voters::ALL)
+    ALL.iter().chain(members::ALL).chain(voters::ALL).chain(reads::ALL)
 }
 
 /// The mistakes that need no change of members.

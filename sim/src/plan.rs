@@ -338,6 +338,10 @@ impl Plan {
         if !liars {
             crashes::adapt(seed, n, heal_at, &mut limits, &mut faults);
         }
+        // A generator of its own leaves the other half of the runs without any trace of quorum reads.
+        let quorum_reads =
+            liars && Random::new(seed ^ u64::from_be_bytes(*b"readings")).chance(500);
+        clients.iter_mut().for_each(|client| client.quorum_reads = quorum_reads);
         let transfers = story.as_ref().is_some_and(|(tale, _)| tale.transfers);
         make_room(n, transfers, &mut limits, &mut traitors);
         Self {
@@ -450,6 +454,7 @@ fn clients(random: &mut Random) -> Vec<Habit> {
             pause: (100, *random.pick(&[300, 10_000, 60_000, 150_000])),
             keys,
             life: u64::MAX,
+            quorum_reads: false,
         })
         .collect()
 }

@@ -105,8 +105,14 @@ fn plan(scenario: &Scenario, seed: u64) -> Plan {
     let mut plan = Plan::new(seed, &options);
     let n = usize::from(scenario.replicas);
     plan.n = scenario.replicas;
-    let habit =
-        Habit { requests: 2, outstanding: 1, pause: (60_000, 60_000), keys: 1, life: u64::MAX };
+    let habit = Habit {
+        requests: 2,
+        outstanding: 1,
+        pause: (60_000, 60_000),
+        keys: 1,
+        life: u64::MAX,
+        quorum_reads: false,
+    };
     plan.clients = vec![habit; scenario.clients];
     (plan.far, plan.rests) = (Vec::new(), false);
     plan.limits.checkpoint_interval = 8;

@@ -82,8 +82,9 @@ impl Recorder {
     /// Runs one closed loop on the shared keys until `stop` is set. Then all loops together read each shared key once
     /// more.
     pub(crate) async fn share(self, client: Client, stop: Arc<AtomicBool>) {
-        let client = client.with_timeout(PATIENCE);
         let number = self.next_client();
+        // One loop in four orders its reads, so that a history has both kinds.
+        let client = client.with_timeout(PATIENCE).with_quorum_reads(!number.is_multiple_of(4));
         let mut seen = BTreeMap::new();
         while !stop.load(Ordering::Relaxed) {
             let mut entry = self.step(number, &seen);

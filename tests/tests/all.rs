@@ -25,6 +25,7 @@ mod moved_replicas;
 mod normal_load;
 mod permissions;
 mod processes;
+mod quorum_reads;
 mod raft;
 mod recovery;
 mod released;

@@ -53,11 +53,14 @@ pub enum Attack {
     /// Forwards requests of clients that it makes up, with valid signatures. Stopped by the genesis's list of clients,
     /// before any signature is checked.
     Strangers,
+    /// Keeps its ledger at an old state, and replies to every read from it at once. Stopped by clients, which need equal
+    /// results of a quorum.
+    StaleReads,
 }
 
 impl Attack {
     /// All of them.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 12] = [
         Self::Equivocate,
         Self::Silent,
         Self::Slow,
@@ -69,6 +72,7 @@ impl Attack {
         Self::Checkpoints,
         Self::ForgedRequests,
         Self::Strangers,
+        Self::StaleReads,
     ];
 
     /// The attack's name on the command line.
@@ -86,6 +90,7 @@ impl Attack {
             Self::Checkpoints => "checkpoints",
             Self::ForgedRequests => "forged-requests",
             Self::Strangers => "strangers",
+            Self::StaleReads => "stale-reads",
         }
     }
 
@@ -125,7 +130,8 @@ impl Attack {
             | Self::CorruptSignatures
             | Self::Spam
             | Self::Checkpoints
-            | Self::Strangers => Verdict::Pass,
+            | Self::Strangers
+            | Self::StaleReads => Verdict::Pass,
         }
     }
 
@@ -152,7 +158,8 @@ impl Attack {
             | Self::Silent
             | Self::Slow
             | Self::VoteEquivocator
-            | Self::ForgedRequests => Vec::new(),
+            | Self::ForgedRequests
+            | Self::StaleReads => Vec::new(),
         }
     }
 }

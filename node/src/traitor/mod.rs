@@ -8,9 +8,11 @@
 mod attacks;
 pub mod lone_leader;
 pub mod lone_primary;
+mod stale_ledger;
 
 pub use attacks::{Attack, AttackContext};
 
+use self::stale_ledger::StaleLedger;
 use crate::server::{EngineStart, LostJournal, Recovered, Recovery};
 use conclave_consensus::agreement::engine::{
     After, Committed, DecodeContext, Effect, Engine, EngineStatus, Input, Record, Reject, To,
@@ -61,6 +63,7 @@ pub struct Traitor {
     awake: bool,
     context: AttackContext,
     held: VecDeque<(u64, ReplicaId, Message)>,
+    ledger: StaleLedger<Message>,
     now_ms: u64,
 }
 
@@ -84,8 +87,8 @@ fn recover(from: Recovery) -> Recovered<Traitor> {
     let (honest, effects) =
         Pbft::recover(config, records, tip, now).map_err(|error| error.to_string())?;
     let awake = signal.is_none();
-    let held = VecDeque::new();
-    let mut traitor = Traitor { honest, attack, signal, awake, context, held, now_ms: 0 };
+    let (held, ledger) = (VecDeque::new(), StaleLedger::new());
+    let mut traitor = Traitor { honest, attack, signal, awake, context, held, ledger, now_ms: 0 };
     let effects = traitor.rewrite(effects);
     Ok((traitor, effects))
 }
@@ -98,6 +101,11 @@ impl Traitor {
     }
 
     fn rewrite(&mut self, effects: Vec<Effect<Message>>) -> Vec<Effect<TraitorMessage>> {
+        let effects = if self.awake && self.attack == Attack::StaleReads {
+            self.ledger.freeze(effects)
+        } else {
+            self.ledger.thaw(effects)
+        };
         let mut out = Vec::with_capacity(effects.len());
         for effect in effects {
             if let Effect::Send { to, message, after } = effect {

@@ -42,7 +42,7 @@ pub const CATALOGUE: &[Entry] = &[
         "forged or dead client requests",
         &["forging-client", "duplicating-client", "forged-batch"],
     ),
-    run(16, "reply liar", &["reply-liar"]),
+    run(16, "reply liar", &["reply-liar", "read-liar"]),
     run(17, "client flood", &["flooding-client", "bursting-client"]),
     run(18, "replay of captures", &["replayer"]),
     elsewhere(19, "twin", "sim/src/twins/mod.rs"),

@@ -45,6 +45,7 @@ mod mutator;
 mod new_view_liar;
 mod outsider;
 mod raft_liars;
+mod read_liar;
 pub mod receipt_tamperer;
 mod reconfigurer;
 mod replayer;
@@ -97,6 +98,7 @@ pub fn late() -> Vec<Attack> {
         void_supplier::attack(),
         lone_server::attack(),
         change_pipeliner::attack(),
+        read_liar::attack(),
     ]
 }
 

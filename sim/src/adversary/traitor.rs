@@ -11,6 +11,7 @@ use conclave_consensus::agreement::pbft::certificate::primary;
 use conclave_consensus::agreement::pbft::message::{Message, Vote};
 use conclave_consensus::agreement::raft::{self, Raft};
 use conclave_consensus::clients::client_wire::{ClientFrame, NodeFrame};
+use conclave_consensus::clients::read_batch::{ReadBatch, Results};
 use conclave_consensus::common::membership::{Genesis, Membership};
 use conclave_consensus::common::roster::Roster;
 use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, Timestamp, View};
@@ -88,6 +89,11 @@ pub trait Adversary {
     ) -> Verdict<NodeFrame> {
         let _ = (context, client, frame);
         Verdict::Pass
+    }
+
+    /// Called for the results of each batch of reads, and may change them and their height.
+    fn reading(&mut self, batch: &ReadBatch<'_>, height: &mut Sequence, results: &mut Results) {
+        let _ = (batch, height, results);
     }
 
     /// Called for each frame of a client. Returns whether the honest half sees it.
@@ -277,6 +283,16 @@ impl Traitor {
         if !self.adversaries.iter().all(|adversary| adversary.orders_changes()) {
             Arc::make_mut(roster).pending.clear();
         }
+    }
+
+    /// Lets the adversaries change the reply to a batch of reads.
+    pub(crate) fn read(
+        &mut self,
+        batch: &ReadBatch<'_>,
+        height: &mut Sequence,
+        results: &mut Results,
+    ) {
+        self.adversaries.iter_mut().for_each(|mind| mind.reading(batch, height, results));
     }
 
     /// A traitor that plays the attacks of these names.

@@ -21,6 +21,7 @@ pub mod keeping;
 mod leaving;
 pub mod liveness;
 mod monotonic;
+mod quorum_reads;
 pub(super) mod raft;
 mod receipts;
 mod rejoins;
@@ -106,6 +107,12 @@ pub enum Fact<'a> {
     Read { client: u16, replica: u16, consistency: Consistency, height: Sequence },
     /// A correct client asks for a read that is not ordered.
     AsksToRead { client: u16 },
+    /// A correct client sends a batch of reads to a voter.
+    AsksVoter { client: u16, replica: u16, token: u64 },
+    /// A replica replies to a batch of reads. It is no traitor, and its journal is no old copy.
+    ServedBatch { replica: u16, client: u16, token: u64, epoch: Epoch, height: Sequence },
+    /// A correct client accepts a quorum read, after these replicas have replied.
+    QuorumRead { client: u16, replied: &'a BTreeSet<u16>, height: Sequence, ceiling: Sequence },
     /// A replica sends a message as the leader of this term. `now` is in microseconds.
     Leads { replica: u16, boot: u64, term: Term, now: u64 },
     /// A replica put a transferred state in place.
@@ -309,6 +316,7 @@ group! {
         signatures: signatures::OneSignature,
         acknowledged: acknowledged::Acknowledged,
         receipts: receipts::Receipts,
+        quorum_reads: quorum_reads::QuorumReads,
         accountability: accountability::Accountability,
     }
 }

@@ -13,12 +13,13 @@ use conclave_consensus::agreement::pbft::certificate::verify_commit_certificate;
 use conclave_consensus::agreement::pbft::message::{Message, Sealed};
 use conclave_consensus::agreement::pbft::{Pbft, PbftConfig, Progress};
 use conclave_consensus::clients::client_wire::{ClientFrame, NodeFrame};
+use conclave_consensus::clients::read_batch::{ReadBatch, ReadResult, Results};
 use conclave_consensus::clients::receipt::Receipt;
 use conclave_consensus::common::epoch_ends::EpochEnds;
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::message::{Batch, LedgerTip, SignedRequest, kind};
 use conclave_consensus::common::outcome::Outcome;
-use conclave_consensus::common::types::{ReplicaId, Sequence};
+use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence};
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::kv::Transaction;
 use conclave_consensus::execution::ledger::StoredBlock;
@@ -84,6 +85,8 @@ pub fn targets() -> Vec<Target> {
         encoded("browse-reply", &maker.browse_replies()),
         requests(&maker),
         outcomes(),
+        read_batches(),
+        read_results(),
         batches(&maker),
         encoded::<StoredBlock>("ledger-block", &maker.blocks()),
         commit_certificates(&maker),
@@ -282,6 +285,22 @@ fn requests(maker: &Maker) -> Target {
             Err(_) => Verdict::Refused,
         }
     })
+}
+
+fn read_batches() -> Target {
+    let get = Transaction::get(b"k".as_slice()).encode();
+    let seed = ReadBatch { digests: true, transactions: vec![get.as_slice().into(); 2] };
+    Target::new("read-batch", vec![seed.question(0).operations], |input| {
+        let batch = ReadBatch::decode(input);
+        batch.map_or(Verdict::Refused, |batch| Verdict::Accepted(batch.question(0).operations))
+    })
+}
+
+fn read_results() -> Target {
+    let whole = ReadResult::Whole(vec![7; 40]);
+    let (epoch, members) = (Epoch(1), whole.digest());
+    let results = vec![ReadResult::Digest(members), whole];
+    encoded("read-results", &[Results { epoch, members, results }])
 }
 
 fn outcomes() -> Target {

@@ -1,0 +1,85 @@
+//! Quorum reads: the two halves of the argument that they are linearizable, each of which breaks long before a client
+//! sees an old value.
+//!
+//! A correct replica replies from a state that has every slot for which it had sent COMMIT when it was asked. A client
+//! accepts a result only from a quorum of the present voters, and its heights bracket the ledger's.
+
+use super::{Check, Fact, Roles};
+use crate::engine::AnyMessage;
+use conclave_consensus::agreement::pbft::message::Message;
+use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A place in the log. Slots above the end of their epoch are void, and lie before every state of the next epoch.
+type Place = (Epoch, Sequence);
+
+/// The progress of the log, now and when each read began.
+#[derive(Default)]
+pub(super) struct QuorumReads {
+    /// The highest block that a sound replica has executed, with the epoch after it.
+    executed: Place,
+    /// For each client, that block when its present reads began.
+    began: BTreeMap<u16, Place>,
+    /// The highest COMMIT of each replica.
+    committed: BTreeMap<u16, Place>,
+    /// That COMMIT when the replica was asked, by replica, client and token.
+    asked: BTreeMap<(u16, u16, u64), Place>,
+}
+
+impl Check for QuorumReads {
+    fn name(&self) -> &'static str {
+        "quorum reads"
+    }
+
+    fn see(&mut self, fact: &Fact<'_>, roles: &Roles) -> Result<(), String> {
+        match *fact {
+            Fact::Executed { replica, executed } if roles.is_sound(replica) => {
+                let place = (executed.header.next_epoch, executed.header.height);
+                self.executed = self.executed.max(place);
+            }
+            Fact::Sent { replica, message: AnyMessage::Pbft(Message::Commit(vote)) } => {
+                let highest = self.committed.entry(replica).or_default();
+                *highest = (vote.statement.epoch, vote.statement.sequence).max(*highest);
+            }
+            Fact::AsksToRead { client } => {
+                self.began.insert(client, self.executed);
+            }
+            Fact::AsksVoter { client, replica, token } => {
+                let committed = self.committed.get(&replica).copied().unwrap_or_default();
+                self.asked.insert((replica, client, token), committed);
+            }
+            Fact::ServedBatch { replica, client, token, epoch, height }
+                if roles.is_sound(replica) =>
+            {
+                let least = self.asked.get(&(replica, client, token)).copied().unwrap_or_default();
+                if (epoch, height) < least {
+                    let slot = least.1;
+                    return Err(format!(
+                        "r{replica} reads at {height} after its COMMIT for {slot}"
+                    ));
+                }
+            }
+            Fact::QuorumRead { client, replied, height, ceiling } => {
+                let (epoch, least) = self.began.get(&client).copied().unwrap_or_default();
+                if !(epoch.0..=self.executed.0.0).any(|it| is_quorum(replied, Epoch(it), roles)) {
+                    return Err(format!("c{client} accepts {replied:?} in epoch {epoch}"));
+                }
+                if ceiling < least {
+                    return Err(format!("c{client} reads at {ceiling} at most, after {least}"));
+                }
+                // A damaged ledger may be the first to execute a block.
+                if height > self.executed.1 && roles.damaged.is_empty() {
+                    return Err(format!("c{client} reads at {height}, which no replica has"));
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+fn is_quorum(replicas: &BTreeSet<u16>, epoch: Epoch, roles: &Roles) -> bool {
+    let voters = roles.epochs.voters(epoch);
+    let voting = replicas.iter().filter(|id| voters.key(ReplicaId(**id)).is_some());
+    voting.count() >= voters.sizes().quorum()
+}
