@@ -82,6 +82,14 @@ groups:
             Free disk space, or move the data to a larger disk, as "Move the journal" in docs/operations.md says. With an empty disk
             the replica loses its votes.
 
+      - alert: ConclaveSnapshotLacksSpace
+        expr: conclave_snapshot_lacks_space > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is too full for a snapshot, so its blocks are no longer pruned"
+          runbook: docs/operations.md#prune-old-blocks
+          action: Free disk space before the ledger fills the rest. The replica's log says how much the snapshot needs.
+
       - alert: ConclaveClockApart
         expr: abs(conclave_peer_clock_ahead_seconds) > 2
         for: 2m

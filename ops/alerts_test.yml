@@ -116,6 +116,14 @@ tests:
           - { labels: 'ALERTS{alertname="ConclaveDiskFilling", alertstate="firing", instance="a", severity="warning"}', value: 1 }
   - interval: 15s
     input_series:
+      - { series: 'conclave_snapshot_lacks_space{instance="a"}', values: '0 1x8' }
+    promql_expr_test:
+      - expr: ALERTS{alertname="ConclaveSnapshotLacksSpace", alertstate="firing"}
+        eval_time: 1m
+        exp_samples:
+          - { labels: 'ALERTS{alertname="ConclaveSnapshotLacksSpace", alertstate="firing", instance="a", severity="critical"}', value: 1 }
+  - interval: 15s
+    input_series:
       - { series: 'conclave_peer_clock_ahead_seconds{instance="a",peer="2"}', values: '-3600x20' }
     promql_expr_test:
       - expr: ALERTS{alertname="ConclaveClockApart", alertstate="firing"}

@@ -293,6 +293,29 @@ impl<'a> Section<'a> {
         }
     }
 
+    /// A number in a range, with or without a fraction.
+    pub(crate) fn optional_number(
+        &self,
+        key: &str,
+        range: RangeInclusive<u32>,
+    ) -> Result<Option<f64>, ConfigError> {
+        let Some(value) = self.table.get(key) else { return Ok(None) };
+        let expected = format!("a number from {} to {}", range.start(), range.end());
+        let (text, number) = if let DeValue::Float(number) = value.get_ref() {
+            (number.to_string(), number.as_str().parse().ok())
+        } else if let DeValue::Integer(number) = value.get_ref() {
+            let whole = u32::from_str_radix(number.as_str(), number.radix());
+            (number.to_string(), whole.ok().map(f64::from))
+        } else {
+            return Err(self.unexpected(key, value, &expected));
+        };
+        let range = f64::from(*range.start())..=f64::from(*range.end());
+        match number.filter(|number| range.contains(number)) {
+            Some(number) => Ok(Some(number)),
+            None => Err(self.error_at(key, format!("`{key}` is {text}; expected {expected}"))),
+        }
+    }
+
     /// A path relative to the directory of the file, or `default` there.
     pub(crate) fn path(&self, key: &str, default: &str) -> Result<PathBuf, ConfigError> {
         let text = self.optional_string(key, "a path in quotes")?.unwrap_or(default);

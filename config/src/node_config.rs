@@ -9,6 +9,8 @@
 //! listen_address = "0.0.0.0:27100"    # optional: where the genesis says, or everywhere if that is a name
 //! client_listen_address = "0.0.0.0:27101"
 //! http_address = "127.0.0.1:27102"    # optional: without it there is no HTTP
+//! keep_hours = 720                    # optional: without it no block is pruned
+//! snapshot_after_mb = 256             # optional
 //!
 //! [addresses]                         # optional: where other replicas are now, by id, if not where the genesis says
 //! 2 = "node2.example.org:27100"
@@ -33,9 +35,11 @@ use crate::nearest::nearest;
 use crate::protocol::{Protocol, REPLICAS_MAX};
 use conclave_consensus::common::membership::{Genesis, Member};
 use conclave_consensus::common::types::ReplicaId;
+use conclave_consensus::host::Retention;
 use conclave_crypto::{Digest, PublicKey, SecretKey};
 use std::net::{Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 /// The name of the file in a node's home.
 pub const FILE_NAME: &str = file_names::NODE;
@@ -101,6 +105,10 @@ pub struct NodeConfig {
     pub block_cache_mb: u64,
     /// Unflushed writes of journal and ledger together. Units: MiB.
     pub write_buffer_mb: u64,
+    /// How long blocks are kept; for ever if absent.
+    pub keep: Option<Duration>,
+    /// The least size of the blocks between two snapshots of a replica that prunes. Units: MiB.
+    pub snapshot_after_mb: u64,
 }
 
 impl NodeConfig {
@@ -108,6 +116,8 @@ impl NodeConfig {
     pub const BLOCK_CACHE_MB: u64 = 32;
     /// Default of `write_buffer_mb`.
     pub const WRITE_BUFFER_MB: u64 = 96;
+    /// Default of `snapshot_after_mb`.
+    pub const SNAPSHOT_AFTER_MB: u64 = 256;
     /// Default of the log filter.
     pub const LOG_FILTER: &'static str = "info";
 
@@ -137,12 +147,16 @@ impl NodeConfig {
             "listen_address",
             "client_listen_address",
             "http_address",
+            "keep_hours",
+            "snapshot_after_mb",
             "addresses",
             "log",
             "memory",
         ];
         let file = Section::root(source, &table, &keys)?;
         let replica = file.integer("replica", 0..=REPLICAS_MAX as u64 - 1)?;
+        let keep_hours = file.optional_number("keep_hours", 0..=1_000_000)?;
+        let snapshot_after_mb = file.optional_integer("snapshot_after_mb", 0..=1 << 20)?;
         let mut config = Self {
             replica: ReplicaId(u16::try_from(replica).expect("at most REPLICAS_MAX replicas")),
             genesis: file.path("genesis", "../genesis.toml")?,
@@ -157,6 +171,8 @@ impl NodeConfig {
             log_filter: Self::LOG_FILTER.to_owned(),
             block_cache_mb: Self::BLOCK_CACHE_MB,
             write_buffer_mb: Self::WRITE_BUFFER_MB,
+            keep: keep_hours.map(|hours| Duration::from_secs(3600).mul_f64(hours)),
+            snapshot_after_mb: snapshot_after_mb.unwrap_or(Self::SNAPSHOT_AFTER_MB),
         };
         if let Some(log) = file.optional_section("log", "[log]", &["format", "filter"])? {
             if let Some(name) = log.optional_string("format", "\"auto\", \"text\" or \"json\"")? {
@@ -176,6 +192,13 @@ impl NodeConfig {
             config.write_buffer_mb = buffer.unwrap_or(config.write_buffer_mb);
         }
         Ok(config)
+    }
+
+    /// The blocks that the replica keeps; `None` if it keeps all.
+    #[must_use]
+    pub fn retention(&self) -> Option<Retention> {
+        let keep_ms = u64::try_from(self.keep?.as_millis()).unwrap_or(u64::MAX);
+        Some(Retention { keep_ms, snapshot_after_bytes: self.snapshot_after_mb << 20 })
     }
 }
 

@@ -72,8 +72,25 @@ fn a_short_node_file_has_defaults() {
         log_filter: "info".to_owned(),
         block_cache_mb: 32,
         write_buffer_mb: 96,
+        keep: None,
+        snapshot_after_mb: 256,
     };
     assert_eq!(config, expected);
+}
+
+#[test]
+fn keep_hours_is_a_whole_or_decimal_number_that_is_not_negative() {
+    let keep_ms = |value: &str| {
+        let config =
+            NodeConfig::parse(Path::new("h"), &format!("replica = 0\nkeep_hours = {value}"));
+        config.map(|it| it.retention().unwrap().keep_ms).map_err(|error| error.to_string())
+    };
+    for (value, ms) in [("0.05", 180_000), ("1_000", 3_600_000_000), ("0", 0), ("-0.0", 0)] {
+        assert_eq!(keep_ms(value), Ok(ms));
+    }
+    for value in ["-1", "-0.5", "nan", "inf", "1e9", "'24h'"] {
+        assert!(keep_ms(value).unwrap_err().contains("a number from 0 to 1000000"), "{value}");
+    }
 }
 
 #[test]

@@ -5,6 +5,7 @@ mod endpoints;
 mod governance;
 mod labels;
 mod peers;
+mod pruning;
 
 use crate::journal::JournalMetrics;
 use crate::log;
@@ -29,6 +30,7 @@ pub use disk::DiskMetrics;
 pub use endpoints::EndpointMetrics;
 use governance::GovernanceMetrics;
 pub use peers::PeerMetrics;
+use pruning::PruningMetrics;
 
 /// Labels of the counters of refused messages.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -110,6 +112,8 @@ pub struct Metrics {
     pub disk: DiskMetrics,
     /// The cluster's version, replicas and open decisions.
     pub(crate) governance: GovernanceMetrics,
+    /// The ledger's floor and the replica's own snapshot.
+    pub(crate) pruning: PruningMetrics,
     /// The size of a quorum.
     pub quorum: Gauge,
     /// Whether the ledger differs from the certified state.
@@ -175,6 +179,7 @@ impl Default for Metrics {
             endpoints: EndpointMetrics::default(),
             disk: DiskMetrics::default(),
             governance: GovernanceMetrics::default(),
+            pruning: PruningMetrics::default(),
             quorum: Gauge::default(),
             differs: Gauge::default(),
             differences: Counter::default(),
@@ -212,6 +217,7 @@ impl Default for Metrics {
         metrics.endpoints.register(conclave);
         metrics.disk.register(conclave);
         metrics.governance.register(conclave);
+        metrics.pruning.register(conclave);
         metrics.register_process(&mut registry);
         metrics.start_at_zero();
         Self { registry, ..metrics }
@@ -500,7 +506,7 @@ pub fn set_total(counter: &Counter, total: u64) {
 pub struct Progress {
     /// Executed height.
     pub height: AtomicU64,
-    /// The height from which on the ledger has all blocks. It is 1, except for a while after a state transfer.
+    /// The height from which on the ledger has all blocks. It is 1, except after a state transfer or pruning.
     pub first_block: AtomicU64,
 }
 

@@ -1,5 +1,5 @@
 //! State transfer: the thread that serves certified state to others and fetches it for this replica,
-//! and afterwards the blocks below it.
+//! and afterwards the blocks below it. It also saves the replica's own snapshots.
 //!
 //! [`TransferHost`] decides what is asked, answered and staged. This module has its queue, its clock and its lines in
 //! the log.
@@ -15,7 +15,9 @@ use conclave_consensus::agreement::engine::Reject;
 use conclave_consensus::common::types::{ReplicaId, Sequence};
 use conclave_consensus::common::wire::WireError;
 use conclave_consensus::execution::storage::StorageError;
-use conclave_consensus::host::{TransferHost, TransferNote, TransferOutput, TransferTask};
+use conclave_consensus::host::{
+    SnapshotOutcome, TransferHost, TransferNote, TransferOutput, TransferTask,
+};
 use conclave_consensus::state_sync::TransferMessage;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -213,7 +215,12 @@ impl Worker {
                 TransferOutput::Ledger(task) => {
                     let _ = self.executor.push(Source::Internal, 0, task.into());
                 }
-                TransferOutput::Note(note) => log(note),
+                TransferOutput::Note(note) => {
+                    if let TransferNote::Snapshot(outcome) = &note {
+                        self.metrics.pruning.show_outcome(outcome);
+                    }
+                    log(note);
+                }
             }
         }
         Ok(())
@@ -252,6 +259,31 @@ fn log(note: TransferNote) {
             tracing::info!(height = height.0, "filling in the blocks from here down");
         }
         TransferNote::Whole => tracing::info!("the ledger is complete from the first block on"),
+        TransferNote::Unfilled(height) => {
+            tracing::warn!(
+                height = height.0,
+                "no peer sends the blocks from here down; they may be pruned"
+            );
+        }
+        TransferNote::Snapshot(SnapshotOutcome::Saved { height, bytes }) => {
+            tracing::info!(
+                height = height.0,
+                bytes,
+                "saved a snapshot in place of the older blocks"
+            );
+        }
+        TransferNote::Snapshot(SnapshotOutcome::NoSpace { free_bytes, needed_bytes }) => {
+            tracing::error!(
+                free_bytes,
+                needed_bytes,
+                "the disk is too full for a snapshot, so pruning waits; free some space"
+            );
+        }
+        TransferNote::Snapshot(SnapshotOutcome::Damaged) => {
+            tracing::error!(
+                "the state on this disk is not the certified one, so pruning waits; run `conclave-node ledger verify`"
+            );
+        }
         TransferNote::BlocksRefused { peer, reason } => {
             tracing::warn!(%peer, reason, "a peer sent older blocks that are not proven");
         }

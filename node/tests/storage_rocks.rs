@@ -14,6 +14,7 @@ use std::ops::ControlFlow;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
 use support::{cluster, copy_directory, files, flip, live_log};
 
 fn create(path: &Path) -> RocksStorage {
@@ -386,4 +387,33 @@ fn both_instances_share_one_budget_of_memory() {
         let used = journal.usage().unwrap().memtable_bytes + ledger.usage().unwrap().memtable_bytes;
         assert!(used < 200 << 20, "{used} bytes of unflushed writes");
     }
+}
+
+#[test]
+fn deleted_bodies_leave_the_disk_once_no_snapshot_shows_them() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("ledger");
+    let (storage, mut random) = (create(&path), StdRng::seed_from_u64(1));
+    let body: Vec<u8> = (0..100_000).map(|_| random.random()).collect();
+    for height in 0..40u8 {
+        put(&storage, Table::Bodies, &[height], &body);
+        if height % 10 == 9 {
+            storage.flush().unwrap();
+        }
+    }
+    let before = storage.snapshot().unwrap();
+    let mut batch = WriteBatch::default();
+    batch.delete_range(Table::Bodies, [], [30]);
+    storage.write(batch, Durability::Buffered).unwrap();
+    storage.reclaim(Table::Bodies, &[], &[30]);
+    assert_eq!(before.get(Table::Bodies, &[0]).unwrap(), Some(body.clone()));
+    assert_eq!(files(&path, &["blob"]).len(), 4);
+    drop(before);
+    let deadline = Instant::now() + Duration::from_secs(120);
+    while files(&path, &["blob"]).len() > 1 {
+        assert!(Instant::now() < deadline, "the blob files stay");
+        std::thread::sleep(Duration::from_millis(20));
+    }
+    drop(storage);
+    assert_eq!(open(&path).unwrap().get(Table::Bodies, &[30]).unwrap(), Some(body));
 }

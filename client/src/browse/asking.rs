@@ -129,7 +129,13 @@ impl Browser {
 
     /// The error after no replica gave a usable reply. `what` is the object of "cannot fetch".
     pub(super) fn unavailable(&self, what: &str) -> BrowseError {
-        BrowseError::Unavailable(format!("cannot fetch {what}: {}", self.reasons()))
+        let message = format!("cannot fetch {what}: {}", self.reasons());
+        let is_pruned = |why| matches!(why, &NoReply::Unavailable(Unavailable::Pruned(_)));
+        // Waiting or asking again does not help then.
+        if !self.failures.is_empty() && self.failures.values().all(is_pruned) {
+            return BrowseError::NotFound(message);
+        }
+        BrowseError::Unavailable(message)
     }
 
     /// The error after no replica replied at all.

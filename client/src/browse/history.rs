@@ -8,7 +8,7 @@
 //! Nothing in the state tells how many lives a key had before, or at which version they ended. Their changes are
 //! proven one by one, but that none is missing is only agreed.
 
-use conclave_consensus::clients::browse_wire::{Entry, PageEnd, Query, Reply};
+use conclave_consensus::clients::browse_wire::{Entry, PageEnd, Query, Reply, Unavailable};
 use conclave_consensus::clients::read_wire::Consistency;
 use conclave_consensus::common::membership::Member;
 use conclave_consensus::common::types::{ClientId, Sequence, Timestamp};
@@ -76,6 +76,8 @@ pub struct EarlierLives {
     pub mark: Mark,
     /// Whether older changes may exist.
     pub more: bool,
+    /// The height below which the replicas have pruned their blocks, if the list ends there.
+    pub pruned_below: Option<Sequence>,
 }
 
 /// One put or delete of a key.
@@ -268,6 +270,7 @@ impl Browser {
         changes_max: usize,
     ) -> Result<EarlierLives, String> {
         let (mut found, mut mark, mut more) = (Vec::new(), Mark::Agreed, true);
+        let mut pruned_below = None;
         // Only the request that created the key and the read's own block add no change, so the list grows.
         while more && found.len() < changes_max {
             let limit = u32::try_from(changes_max - found.len()).unwrap_or(u32::MAX);
@@ -292,14 +295,21 @@ impl Browser {
                 let is_present = |it: &Found| is_first && it.change != KeyChange::Delete;
                 found.extend(changes.into_iter().skip_while(is_present));
             }
-            if let PageEnd::Unavailable(why) = end {
-                return Err(format!("each replica that replied {why}"));
+            match end {
+                PageEnd::Unavailable(Unavailable::Pruned(floor)) if !found.is_empty() => {
+                    pruned_below = Some(floor);
+                }
+                PageEnd::Unavailable(why) => {
+                    return Err(format!("each replica that replied {why}"));
+                }
+                PageEnd::Complete | PageEnd::More => {}
             }
             (mark, more) = (mark.min(agreed), end == PageEnd::More);
         }
-        more |= found.len() > changes_max;
+        pruned_below.take_if(|_| found.len() > changes_max);
+        more |= found.len() > changes_max || pruned_below.is_some();
         found.truncate(changes_max);
-        Ok(EarlierLives { changes: self.described(found).await, mark, more })
+        Ok(EarlierLives { changes: self.described(found).await, mark, more, pruned_below })
     }
 
     /// Reads a whole block, and returns its changes of a key, the newest first.

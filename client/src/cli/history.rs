@@ -73,6 +73,7 @@ impl HistoryCommand {
         {
             let fitting = (limit as usize).saturating_sub(history.current.len());
             earlier.more |= earlier.changes.len() > fitting;
+            earlier.pruned_below.take_if(|_| earlier.changes.len() > fitting);
             earlier.changes.truncate(fitting);
         }
         print_aside(match common.format(Format::Table) {
@@ -112,10 +113,11 @@ impl HistoryCommand {
                 delete.mark.min(earlier.mark)
             ),
             (Some(Ok(earlier)), _) if earlier.more => {
-                format!(
-                    "No later change is left out ({}); --limit leaves out the older ones.",
-                    earlier.mark
-                )
+                let why = earlier.pruned_below.map_or_else(
+                    || "--limit leaves out the older ones".to_owned(),
+                    |floor| format!("the blocks below {floor} were pruned"),
+                );
+                format!("No later change is left out ({}); {why}.", earlier.mark)
             }
             (Some(Ok(earlier)), Some(_)) => {
                 format!("No earlier change is left out ({}).", earlier.mark)
@@ -141,6 +143,7 @@ pub(super) fn history_json(key: &[u8], history: &History, browser: &Browser) -> 
             "changes": changes(&earlier.changes),
             "mark": earlier.mark.to_string(),
             "more": earlier.more,
+            "pruned_below": earlier.pruned_below,
         }),
         Err(reason) => json!({"reason": reason}),
     });

@@ -164,6 +164,11 @@ fn suspicion(row: &DetailedStatus) -> Option<&LastSuspicion> {
     row.details.as_ref()?.last_suspicion.as_ref()
 }
 
+/// The lowest height that a replica has not pruned, if it reports that.
+fn floor(row: &DetailedStatus) -> Option<u64> {
+    Some(row.details.as_ref()?.floor?.0)
+}
+
 /// A replica's report that nothing can be decided because too few clocks agree.
 fn clocks_apart(row: &DetailedStatus) -> Option<&String> {
     row.details.as_ref()?.clocks_apart.as_ref()
@@ -186,6 +191,8 @@ fn table(rows: &[DetailedStatus], sizes: Quorums, view_or_term: &str) -> Table {
     ];
     // Lines are long already, so this column appears only if a replica has wanted to leave a view.
     let suspicions = rows.iter().any(|row| suspicion(row).is_some());
+    let is_pruned = rows.iter().any(|row| floor(row) > Some(1));
+    header.extend(is_pruned.then_some("floor"));
     header.extend(suspicions.then_some("last suspicion"));
     let mut table = Table::new(&header);
     for row in rows {
@@ -206,6 +213,9 @@ fn table(rows: &[DetailedStatus], sizes: Quorums, view_or_term: &str) -> Table {
                 cells.push("unreachable".into());
                 cells.resize(10, "-".into());
             }
+        }
+        if is_pruned {
+            cells.push(floor(row).map_or_else(|| "-".into(), |floor| floor.to_string()));
         }
         if suspicions {
             let told = suspicion(row)
@@ -250,6 +260,7 @@ pub(super) fn json_rows(rows: &[DetailedStatus], sizes: Quorums) -> Vec<Value> {
                 "lag": reached.saturating_sub(status.height.0),
                 "peers_up": status.peers_up,
                 "disconnected": row.details.as_ref().map(|details| &details.disconnected),
+                "floor": floor(row),
                 "disk_low": row.details.as_ref().map(|details| details.disk_low),
                 "version": status.version,
                 "cpu_us": status.cpu_us,

@@ -6,6 +6,8 @@ use crate::common::types::Sequence;
 const INSTALL_BEHIND: u64 = 10_000;
 /// A state that no peer served is asked for again only after this time.
 const INSTALL_RETRY_MS: u64 = 60_000;
+/// The same for a replica that gets no blocks either.
+const NO_BLOCKS_RETRY_MS: u64 = 2_000;
 
 /// An engine's record of the states that it asked for.
 #[derive(Debug, Default)]
@@ -39,19 +41,20 @@ impl Installation {
         let behind = stable.0.saturating_sub(delivered.0);
         let empty = executed == Sequence(0) && behind > interval;
         // If no peer served this state or a newer one lately, the blocks are fetched, however many.
-        let may_be_served = self.lately_unserved(now_ms).is_none_or(|height| stable > height);
+        let may_be_served =
+            self.unserved_within(INSTALL_RETRY_MS, now_ms).is_none_or(|height| stable > height);
         (behind > INSTALL_BEHIND || empty) && may_be_served && self.start(stable)
     }
 
     /// Whether any state of height `least` or above it is to be fetched now, however few blocks lead to it. If so, the
     /// fetch counts as begun. A peer may serve such a state although none served a higher one lately.
     pub fn begin_at(&mut self, least: Sequence, now_ms: u64) -> bool {
-        self.lately_unserved(now_ms) != Some(least) && self.start(least)
+        self.unserved_within(NO_BLOCKS_RETRY_MS, now_ms) != Some(least) && self.start(least)
     }
 
-    fn lately_unserved(&self, now_ms: u64) -> Option<Sequence> {
+    fn unserved_within(&self, last_ms: u64, now_ms: u64) -> Option<Sequence> {
         let (height, since_ms) = self.unserved?;
-        (now_ms.saturating_sub(since_ms) < INSTALL_RETRY_MS).then_some(height)
+        (now_ms.saturating_sub(since_ms) < last_ms).then_some(height)
     }
 
     /// Begins a fetch unless one is under way, and returns whether it did.

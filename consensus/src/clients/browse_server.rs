@@ -131,12 +131,28 @@ impl<S: Storage> BrowseServer<S> {
                 attested.push((header, signature));
             }
         }
+        if let Some(highest) = heights.iter().max().filter(|_| attested.is_empty())
+            && let Some(pruned) = self.pruned(*highest)?
+        {
+            return Ok(Reply::Unavailable(pruned));
+        }
         Ok(Reply::Attest(attested))
+    }
+
+    /// The reason to give if the block at this height is pruned.
+    fn pruned(&self, height: Sequence) -> Result<Option<Unavailable>, StorageError> {
+        let floor = self.ledger.floor()?;
+        Ok((Sequence(1)..floor).contains(&height).then_some(Unavailable::Pruned(floor)))
+    }
+
+    /// The reason why the ledger lacks a block.
+    fn lacks(&self, height: Sequence) -> Result<Unavailable, StorageError> {
+        Ok(self.pruned(height)?.unwrap_or(Unavailable::Missing(height)))
     }
 
     fn block_page(&mut self, from: RequestPosition, limit: u32) -> Result<Reply, StorageError> {
         let Some(block) = self.read(from.height)? else {
-            return Ok(Reply::Unavailable(Unavailable::Missing(from.height)));
+            return Ok(Reply::Unavailable(self.lacks(from.height)?));
         };
         let mut page = Page::new(limit as usize);
         for index in from.index as usize..block.count() {
@@ -166,7 +182,7 @@ impl<S: Storage> BrowseServer<S> {
                 return Ok(PageEnd::Complete);
             }
             let Some(block) = self.read(height)? else {
-                return Ok(PageEnd::Unavailable(Unavailable::Missing(height)));
+                return Ok(PageEnd::Unavailable(self.lacks(height)?));
             };
             bytes += block.bytes;
             self.work_bytes += block.bytes / 2;
@@ -185,21 +201,38 @@ impl<S: Storage> BrowseServer<S> {
                     return Ok(PageEnd::Complete);
                 }
             }
-            let storage = self.ledger.storage();
-            let next = if existed {
-                link(storage, key, height)?.ok_or(PageEnd::Unavailable(Unavailable::NotIndexed))
-            } else if earlier_lives {
-                delete_below(storage, key, height)?.ok_or(PageEnd::Complete)
-            } else {
-                Err(PageEnd::Complete)
-            };
-            match next {
+            match self.previous(key, height, existed, earlier_lives)? {
                 Ok(_) if bytes >= READ_BYTES_MAX && !page.entries.is_empty() => break,
                 Ok(height) => before = RequestPosition { height, index: u32::MAX },
                 Err(end) => return Ok(end),
             }
         }
         Ok(PageEnd::More)
+    }
+
+    /// The next lower block that changed a key, or the reason why the page ends. `existed` tells whether the key existed
+    /// before the block at `height`.
+    fn previous(
+        &mut self,
+        key: &[u8],
+        height: Sequence,
+        existed: bool,
+        earlier_lives: bool,
+    ) -> Result<Result<Sequence, PageEnd>, StorageError> {
+        let found = match (existed, earlier_lives) {
+            (true, _) => link(self.ledger.storage(), key, height)?,
+            (false, true) => delete_below(self.ledger.storage(), key, height)?,
+            (false, false) => return Ok(Err(PageEnd::Complete)),
+        };
+        if let Some(found) = found {
+            return Ok(Ok(found));
+        }
+        // The index knows nothing of pruned blocks, any of which may have changed the key.
+        Ok(Err(match self.pruned(Sequence(1))? {
+            Some(pruned) if self.indexer.reaches(height)? => PageEnd::Unavailable(pruned),
+            None if !existed => PageEnd::Complete,
+            Some(_) | None => PageEnd::Unavailable(Unavailable::NotIndexed),
+        }))
     }
 
     fn deleted(&mut self, prefix: &[u8], from: &[u8], limit: usize) -> Result<Reply, StorageError> {

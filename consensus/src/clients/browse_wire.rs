@@ -175,6 +175,9 @@ pub enum Unavailable {
     /// The replica's storage failed.
     #[error("cannot read that part of its ledger")]
     Unreadable,
+    /// The query needs a block below this one, which is the replica's floor.
+    #[error("has pruned the blocks below {0}")]
+    Pruned(Sequence),
 }
 
 impl<T: Serialize + DeserializeOwned> Frame<T> {

@@ -154,6 +154,8 @@ pub struct StatusDetails {
     pub round_trip_us: BTreeMap<ReplicaId, u64>,
     /// The last change of primary or leader that it saw since it started.
     pub view_change: Option<ViewChangeHistory>,
+    /// The lowest height that it has not pruned.
+    pub floor: Option<Sequence>,
 }
 
 /// A change of primary or leader, as one replica saw it. Times are microseconds since it first heard of the change.

@@ -5,6 +5,7 @@
 //! reach the [`storage`] in one write. [`governance`] changes members, clients and limits.
 //! [`state_trie`] is the digest of the whole state that replicas compare.
 //! A state that was fetched from peers enters the ledger through [`staging`]. [`history`] links the changes of each key.
+//! A ledger that prunes its blocks keeps its [`own_snapshot`] in their place.
 
 pub mod executor;
 pub mod governance;
@@ -13,6 +14,7 @@ pub mod kv;
 pub mod ledger;
 pub mod memory_storage;
 pub mod overlay;
+pub mod own_snapshot;
 pub mod registry;
 pub mod sessions;
 pub mod staging;

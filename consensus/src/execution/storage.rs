@@ -36,7 +36,7 @@ pub enum Table {
     Trie = 9,
     /// Leaves changed since a checkpoint, not yet in the trie.
     Dirty = 10,
-    /// State that is being fetched, until it is swapped in.
+    /// State that is being fetched, until it is swapped in, and the replica's own snapshot.
     Staging = 11,
     /// Proofs of misbehaviour.
     Evidence = 12,
@@ -245,6 +245,14 @@ pub trait Storage: TableReader + Send + Sync + 'static {
     fn approximate_bytes(&self, _table: Table) -> u64 {
         0
     }
+
+    /// The free space on the disk, bytes; the largest number if the storage cannot tell.
+    fn free_bytes(&self) -> u64 {
+        u64::MAX
+    }
+
+    /// Asks the storage to free the disk space of the rows in `from..to` that were deleted. Returns at once.
+    fn reclaim(&self, _table: Table, _from: &[u8], _to: &[u8]) {}
 
     /// Returns a view of the tables as they are now.
     ///

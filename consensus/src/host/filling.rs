@@ -62,6 +62,11 @@ impl<S: Storage> Filling<S> {
         self.missing
     }
 
+    /// The highest missing block, if no peer is likely to send it.
+    pub(super) fn unavailable(&self) -> Option<Sequence> {
+        self.missing.filter(|_| self.older.is_exhausted())
+    }
+
     /// Stops asking, because another state is being fetched. Which blocks are missing is unknown until the ledger's
     /// owner reports it again.
     pub(super) fn suspend(&mut self) {

@@ -12,11 +12,13 @@ use crate::common::types::{ReadToken, Sequence};
 use crate::common::version::{ClusterVersion, Consent};
 use crate::execution::executor::{Executed, Executor};
 use crate::execution::ledger::{CheckpointJob, FillError, Lookup, StateAt, StoredBlock};
+use crate::execution::own_snapshot::OwnSnapshot;
 use crate::execution::staging::{FetchNumber, TransferTarget};
 use crate::execution::state_machine::StateMachine;
 use crate::execution::storage::{Storage, StorageError};
 use conclave_crypto::mistake;
 use conclave_crypto::signature::Signed;
+use conclave_crypto::{mistake, reached};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -46,6 +48,8 @@ pub enum LedgerTask {
     EpochEnds(Vec<EpochEnd>),
     /// Store the operator's consent to a version, synced.
     Consent(Box<Signed<Consent>>),
+    /// Delete the blocks below this height.
+    Prune(Sequence),
 }
 
 /// News of the ledger for the replica.
@@ -218,6 +222,7 @@ impl<S: Storage, M: StateMachine, C> LedgerHost<S, M, C> {
             }
             LedgerTask::Install(target, number) => self.install(target, number)?,
             LedgerTask::Fill(blocks) => self.fill(&blocks)?,
+            LedgerTask::Prune(floor) => self.prune(floor)?,
             LedgerTask::EpochEnds(ends) => self.store_epoch_ends(&ends)?,
             LedgerTask::Consent(consent) => {
                 self.executor.store_consent(Signed::clone(&consent))?;
@@ -360,6 +365,18 @@ impl<S: Storage, M: StateMachine, C> LedgerHost<S, M, C> {
         self.look_for_missing(proven)
     }
 
+    /// Deletes the blocks below `floor`, which may end the filling. A ledger that has diverged keeps all that it has.
+    fn prune(&mut self, floor: Sequence) -> Result<(), StorageError> {
+        if self.executor.diverged().is_some() {
+            return Ok(());
+        }
+        reached!("blocks are pruned");
+        let reader = self.executor.reader();
+        let missing = reader.missing()?;
+        reader.prune(floor)?;
+        if reader.missing()? == missing { Ok(()) } else { self.look_for_missing(true) }
+    }
+
     /// Tells the transfer what an earlier process left: blocks that are still to be fetched, and a state that peers
     /// may need.
     ///
@@ -376,6 +393,9 @@ impl<S: Storage, M: StateMachine, C> LedgerHost<S, M, C> {
             // The state at the last checkpoint went with the earlier process, and this replica cannot send all blocks
             // instead. The cluster may reach no further checkpoint until a peer has caught up from here.
             state = self.executor.unsigned_state_to_serve()?;
+        }
+        if state.is_none() && !mistake!("snapshot-not-served") {
+            state = OwnSnapshot::open(self.executor.reader().storage())?;
         }
         self.offer(state);
         Ok(())

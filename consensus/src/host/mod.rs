@@ -3,7 +3,7 @@
 //!
 //! A process has four hosts, each with a thread of its own: [`ReplicaHost`] drives the engine and its journal,
 //! [`LedgerHost`] executes decided batches, [`BackgroundHost`] does slow work, and [`TransferHost`] fetches missing
-//! state and blocks from peers and serves them to peers. A host is a plain struct. Its caller hands it events or tasks,
+//! state and blocks from peers, serves them to peers, and decides what is pruned. A host is a plain struct. Its caller hands it events or tasks,
 //! takes out one action at a time, and carries out each action before it asks for the next. The caller provides queues,
 //! sockets, disks and clocks, real or simulated. An action of one host may be a task for another.
 //!
@@ -22,6 +22,7 @@ mod filling;
 mod ingress;
 mod ledger;
 mod notices;
+mod pruning;
 mod recent;
 mod replica;
 mod routes;
@@ -37,6 +38,7 @@ pub use ledger::{
     LedgerHost, LedgerNews, LedgerOutput, LedgerTask, ReadOutput, ReadPermission, Recorded,
 };
 pub use notices::Notices;
+pub use pruning::{Retention, SnapshotOutcome};
 pub use replica::{ReplicaEvent, ReplicaHost, ReplicaOutput};
 pub use transfer::{TransferHost, TransferNote, TransferOutput, TransferTask};
 

@@ -3,10 +3,13 @@
 //!
 //! While a state is fetched the ledger executes nothing. The fetch ends with a [`LedgerTask::Install`], which comes
 //! after a [`LedgerTask::EpochEnds`] for each epoch up to the state that the ledger lacked. The blocks
-//! below the state follow in the background, from the certified one down to the first.
+//! below the state follow in the background, from the certified one down to the floor.
+//!
+//! This host knows which states peers still read, so it also drives the pruning of blocks.
 
 use super::LedgerTask;
 use super::filling::{CertificateCheck, Filled, Filling};
+use super::pruning::{Pruner, Pruning, Retention, Served, SnapshotOutcome, state_bytes};
 use crate::common::epoch_chain::{ChainError, MemberKeys};
 use crate::common::membership::Membership;
 use crate::common::message::EpochEnd;
@@ -105,8 +108,12 @@ pub enum TransferNote {
     },
     /// The blocks from this height down are missing, and are asked for.
     Filling(Sequence),
-    /// No block is missing any more.
+    /// No block above the floor is missing any more.
     Whole,
+    /// No peer has the blocks from this height down. They are still asked for now and then.
+    Unfilled(Sequence),
+    /// An attempt to save this replica's own snapshot has ended.
+    Snapshot(SnapshotOutcome),
     /// A peer sent older blocks that are not proven, and is not asked for blocks again.
     BlocksRefused {
         /// The peer.
@@ -130,6 +137,9 @@ pub struct TransferHost<S> {
     serving: Serving<S>,
     fetch: StateFetch,
     filling: Filling<S>,
+    /// The last block that was found to be with no peer, while it is missing.
+    unfilled: Option<Sequence>,
+    pruner: Pruner<S>,
     /// Actions of the fetch that are not carried out yet, in order.
     actions: VecDeque<FetchAction>,
     /// Outputs for the caller, which come before the next of these actions.
@@ -154,11 +164,26 @@ impl<S: Storage> TransferHost<S> {
             governed_peers: BTreeSet::new(),
             serving: Serving::new(reader.clone(), keys.sizes()),
             fetch: StateFetch::new(keys, cluster).with_storage(storage.clone()),
+            pruner: Pruner::new(storage.clone(), reader.clone()),
+            unfilled: None,
             storage,
             filling: Filling::new(reader, members, check),
             actions: VecDeque::new(),
             outputs: VecDeque::new(),
         }
+    }
+
+    /// Lets this replica prune the blocks that `retention` does not keep. Without one it keeps all.
+    #[must_use]
+    pub fn with_retention(mut self, retention: Option<Retention>) -> Self {
+        self.pruner.retention = retention;
+        self
+    }
+
+    /// The height of the oldest state that peers can fetch from this replica.
+    #[must_use]
+    pub fn oldest_served(&self) -> Option<Sequence> {
+        self.serving.states().map(|(_, oldest)| oldest)
     }
 
     /// Makes these the peers that can be asked, as [`Self::add_peer`] and [`Self::remove_peer`] do for each difference.
@@ -206,8 +231,8 @@ impl<S: Storage> TransferHost<S> {
     pub fn next_tick_ms(&self) -> u64 {
         match (self.fetch.is_busy(), self.filling.missing()) {
             (true, _) => 0,
-            (false, Some(_)) => FILLING_MS,
-            (false, None) => IDLE_MS,
+            (false, Some(_)) => self.pruner.next_step_ms().unwrap_or(FILLING_MS),
+            (false, None) => self.pruner.next_step_ms().unwrap_or(IDLE_MS),
         }
     }
 
@@ -223,9 +248,7 @@ impl<S: Storage> TransferHost<S> {
             }
             TransferTask::EndFetch => self.fetch.cancel(),
             TransferTask::Serve(offer) => {
-                let tables = Table::REPLICATED.into_iter().chain([Table::Trie]);
-                let bytes = tables.map(|table| self.storage.approximate_bytes(table)).sum();
-                self.serving.set_state_bytes(bytes);
+                self.serving.set_state_bytes(state_bytes(&*self.storage));
                 self.serving.offer(offer.0, offer.1);
             }
             TransferTask::Missing { highest, proven } => {
@@ -261,6 +284,7 @@ impl<S: Storage> TransferHost<S> {
         if matches!(message, TransferMessage::AskTarget | TransferMessage::Target(Some(_))) {
             self.epochs.load(&self.ledger)?;
             self.serving.set_members(self.epochs.sizes());
+            self.fetch.set_tip(self.ledger.height()?);
         }
         if let Some((message, frame)) = self.serving.answer(from, &message, now_ms)? {
             self.outputs.push_back(TransferOutput::Send { to: from, message, frame });
@@ -347,6 +371,30 @@ impl<S: Storage> TransferHost<S> {
             self.actions.extend(self.fetch.poll(now_ms)?);
         } else if let Some((to, question)) = self.filling.poll(now_ms) {
             self.send(to, question);
+        }
+        self.note_unfilled();
+        self.prune(now_ms)
+    }
+
+    fn note_unfilled(&mut self) {
+        self.unfilled.take_if(|height| self.filling.missing() != Some(*height));
+        if let Some(height) = self.filling.unavailable()
+            && !self.peers.is_empty()
+            && self.unfilled.replace(height).is_none()
+        {
+            self.note(TransferNote::Unfilled(height));
+        }
+    }
+
+    fn prune(&mut self, now_ms: u64) -> Result<(), StorageError> {
+        let Some((newest, oldest)) = self.serving.states() else { return Ok(()) };
+        let served = Served { newest, oldest, is_unfilled: self.unfilled.is_some() };
+        match self.pruner.tick(served, now_ms)? {
+            Some(Pruning::Floor(floor)) => {
+                self.outputs.push_back(TransferOutput::Ledger(LedgerTask::Prune(floor)));
+            }
+            Some(Pruning::Snapshot(outcome)) => self.note(TransferNote::Snapshot(outcome)),
+            None => {}
         }
         Ok(())
     }

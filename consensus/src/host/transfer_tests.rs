@@ -150,3 +150,35 @@ fn a_peer_of_an_earlier_release_is_not_asked_for_ends() {
     host.set_version(ReplicaId(4), WireProtocol::Peer.first());
     assert!(say(&mut host, 4, target(1, &[])).is_empty());
 }
+
+#[test]
+fn a_replica_that_can_use_any_state_takes_the_highest_of_a_round() {
+    let at = |height| {
+        let header = header(0, height);
+        let certificate = certificate(&header, OLD);
+        TransferMessage::Target(Some(Box::new(TransferTarget { header, certificate })))
+    };
+    let chosen = |outputs: Vec<TransferOutput>| {
+        outputs.into_iter().find_map(|output| {
+            let TransferOutput::Note(TransferNote::Chosen { height, .. }) = output else {
+                return None;
+            };
+            Some(height.0)
+        })
+    };
+    for is_last_silent in [false, true] {
+        let mut host = searching(Faults::Byzantine, &[]);
+        host.handle(TransferTask::EndFetch, 0);
+        host.handle(TransferTask::Fetch(Sequence(1), FetchNumber(2)), 0);
+        for (peer, height) in [(4, 4), (5, 40), (6, 8)] {
+            assert_eq!(chosen(say(&mut host, peer, at(height))), None);
+        }
+        let last = if is_last_silent {
+            host.tick(1_000).unwrap();
+            say(&mut host, 4, at(4))
+        } else {
+            say(&mut host, 7, TransferMessage::Target(None))
+        };
+        assert_eq!(chosen(last), Some(40));
+    }
+}

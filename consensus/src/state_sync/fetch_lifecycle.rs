@@ -99,6 +99,8 @@ pub struct StateFetch {
     bulk_peers: BTreeSet<ReplicaId>,
     storage: Option<Arc<dyn Snapshot>>,
     step: Step,
+    /// The height of the ledger, if the caller has told it.
+    tip: Option<Sequence>,
     /// The number of the fetch under way, or of the last one.
     number: FetchNumber,
     /// The number of the last completed fetch.
@@ -119,6 +121,7 @@ impl StateFetch {
             bulk_peers: BTreeSet::new(),
             storage: None,
             step: Step::Idle,
+            tip: None,
             number: FetchNumber::default(),
             ended: FetchNumber::default(),
             timeouts: BTreeMap::new(),
@@ -152,6 +155,11 @@ impl StateFetch {
         if let Step::Asking(search, _) = &mut self.step {
             search.set_members(newest);
         }
+    }
+
+    /// Records the height of the ledger. If any state above it will do, the peers' targets are compared.
+    pub(crate) fn set_tip(&mut self, tip: Sequence) {
+        self.tip = Some(tip);
     }
 
     /// Whether it waits for a peer to name a state.
@@ -285,11 +293,13 @@ impl StateFetch {
         let mut actions = Vec::new();
         match (&mut self.step, message) {
             (Step::Asking(..), TransferMessage::Target(Some(target))) => {
-                self.target(from, *target, now_ms, reader, &mut actions)?;
+                self.target(from, *target, &mut actions);
+                self.choose(now_ms, reader, &mut actions)?;
             }
             (Step::Asking(search, _), TransferMessage::Target(None)) => {
                 search.denies(from);
                 self.give_up_if_hopeless(&mut actions);
+                self.choose(now_ms, reader, &mut actions)?;
             }
             (Step::Asking(search, Some(sync)), message)
                 if message.carries_state() && sync.target().height() >= search.least() =>
@@ -339,24 +349,29 @@ impl StateFetch {
     }
 
     /// A peer names its newest certified state; the certificate is believed, never the peer.
-    fn target(
+    fn target(&mut self, from: ReplicaId, target: TransferTarget, actions: &mut Vec<FetchAction>) {
+        let Step::Asking(search, _) = &mut self.step else { return };
+        if !search.takes(from, target.height()) {
+            return self.give_up_if_hopeless(actions);
+        }
+        match target.verify(&self.members, &self.cluster) {
+            Ok(()) => search.offer(from, target),
+            Err(error) => actions.push(FetchAction::Refused { peer: from, error }),
+        }
+    }
+
+    /// Begins the transfer of a target, if the search has settled on one.
+    fn choose(
         &mut self,
-        from: ReplicaId,
-        target: TransferTarget,
         now_ms: u64,
         reader: impl FnOnce() -> Result<Arc<dyn Snapshot>, StorageError>,
         actions: &mut Vec<FetchAction>,
     ) -> Result<(), StorageError> {
-        let height = target.height();
         let Step::Asking(search, _) = &mut self.step else { return Ok(()) };
-        if !search.takes(from, height) {
-            self.give_up_if_hopeless(actions);
-            return Ok(());
-        }
-        if let Err(error) = target.verify(&self.members, &self.cluster) {
-            actions.push(FetchAction::Refused { peer: from, error });
-            return Ok(());
-        }
+        let takes_any = self.tip.is_some_and(|tip| search.least() == tip.next());
+        let compares = takes_any && self.members.faults().replicas_may_lie();
+        let Some((from, target)) = search.choose(compares) else { return Ok(()) };
+        let height = target.height();
         let reader = reader()?;
         if let Step::Asking(mut search, before) = std::mem::replace(&mut self.step, Step::Idle) {
             search.took(from, now_ms);

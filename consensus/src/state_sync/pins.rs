@@ -133,6 +133,17 @@ impl<S: Clone> Pins<S> {
         }
     }
 
+    /// The newest state.
+    pub(super) fn newest(&self) -> Option<&(TransferTarget, S)> {
+        self.newest.as_ref()
+    }
+
+    /// The height of the oldest state that is kept.
+    pub(super) fn oldest(&self) -> Option<Sequence> {
+        let pinned = self.pins.iter().map(|pin| &pin.target);
+        pinned.chain(self.newest.iter().map(|(target, _)| target)).map(TransferTarget::height).min()
+    }
+
     /// The number of pinned states.
     #[must_use]
     pub fn pinned(&self) -> usize {

@@ -6,7 +6,7 @@ use super::serve_bulk::{serve_rows, serve_subtrees};
 use super::serve_parts::{serve, serve_blocks};
 use crate::common::allowance::ByteRate;
 use crate::common::quorum::Quorums;
-use crate::common::types::ReplicaId;
+use crate::common::types::{ReplicaId, Sequence};
 use crate::common::wire;
 use crate::execution::ledger::{LedgerHandle, StateAt};
 use crate::execution::staging::TransferTarget;
@@ -47,6 +47,11 @@ impl<S: Storage> Serving<S> {
     /// Offers the state at a checkpoint that became stable.
     pub fn offer(&mut self, target: TransferTarget, state: StateAt) {
         self.pins.offer(target, state);
+    }
+
+    /// The newest state that is served, and the height of the oldest.
+    pub(crate) fn states(&self) -> Option<(&(TransferTarget, StateAt), Sequence)> {
+        self.pins.newest().zip(self.pins.oldest())
     }
 
     /// Records about how large the state is, which decides how long it may be pinned.

@@ -9,9 +9,13 @@
 //! Faulty peers may also serve a state so slowly that it never arrives whole. If more than f peers may serve a state, one
 //! of them is correct and sends all that it is asked for. So a target is given up once all but f peers have said that
 //! they do not serve it, and it has not arrived soon after.
+//!
+//! A replica that gets no blocks can use any state above its tip. A faulty peer could then answer first each time, and
+//! lead it through all old states one by one. So such a replica hears a whole round, and takes the highest target.
 
 use crate::common::quorum::Quorums;
 use crate::common::types::{ReplicaId, Sequence};
+use crate::execution::staging::TransferTarget;
 use conclave_crypto::reached;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -61,6 +65,10 @@ pub struct TargetSearch {
     enough_ms: u64,
     /// How many targets were given up because too few peers served them.
     given_up: u32,
+    /// The highest certified target that is not in use yet, with the peer that named it.
+    highest: Option<(ReplicaId, TransferTarget)>,
+    /// Whether a round has ended since a peer named such a target.
+    has_waited: bool,
 }
 
 impl TargetSearch {
@@ -80,6 +88,8 @@ impl TargetSearch {
             unserved: BTreeMap::new(),
             enough_ms: 0,
             given_up: 0,
+            highest: None,
+            has_waited: false,
         }
     }
 
@@ -104,6 +114,7 @@ impl TargetSearch {
     /// part, the round does not tell that nobody serves one.
     pub fn ask(&mut self, peers: &[ReplicaId], slow: bool, now_ms: u64) {
         self.asked = peers.iter().copied().collect();
+        self.has_waited = self.highest.is_some();
         self.denials = 0;
         self.asked_ms = now_ms;
         self.rounds += 1;
@@ -162,6 +173,19 @@ impl TargetSearch {
         !self.ignores(from)
     }
 
+    /// Records a target that [`Self::takes`] accepted and whose certificate is valid.
+    pub(super) fn offer(&mut self, from: ReplicaId, target: TransferTarget) {
+        if self.highest.as_ref().is_none_or(|(_, known)| known.height() < target.height()) {
+            self.highest = Some((from, target));
+        }
+    }
+
+    /// Takes out the target to be used now, if there is one. If the search `compares` targets, that is only after all
+    /// peers have answered or a round has ended.
+    pub(super) fn choose(&mut self, compares: bool) -> Option<(ReplicaId, TransferTarget)> {
+        self.highest.take_if(|_| !compares || self.asked.is_empty() || self.has_waited)
+    }
+
     /// Whether the other peers still have time to name a target instead of this one.
     fn ignores(&self, peer: ReplicaId) -> bool {
         let unserved = self.unserved.get(&peer).copied().unwrap_or_default();
@@ -177,7 +201,7 @@ impl TargetSearch {
     /// Records that no peer serves the target in use. A late answer may still lead to its use again.
     pub fn failed(&mut self) {
         reached!("a target that nobody serves is held against who named it");
-        self.rounds = 0;
+        (self.rounds, self.highest) = (0, None);
         if let Some(proposer) = self.proposer {
             *self.unserved.entry(proposer).or_default() += 1;
         }

@@ -11,7 +11,7 @@ use std::thread;
 use std::time::Duration;
 
 use super::gauge;
-use crate::storage::Kind;
+use crate::storage::{Kind, free_bytes};
 
 /// The time between two looks at the disk.
 const PAUSE: Duration = Duration::from_secs(10);
@@ -58,10 +58,7 @@ impl DiskMetrics {
     fn measure(&self, data: &Path) {
         // Each of them may be on a disk of its own, by a mount or a link. The journal has a limited size, and the ledger grows.
         let parts = [Kind::Journal, Kind::Ledger].map(|kind| kind.directory(data));
-        let free = |path: &Path| {
-            let disk = rustix::fs::statvfs(path).or_else(|_| rustix::fs::statvfs(data)).ok()?;
-            Some(disk.f_bavail.saturating_mul(disk.f_frsize))
-        };
+        let free = |path: &Path| free_bytes(path).or_else(|| free_bytes(data));
         if let [Some(journal), Some(ledger)] = parts.each_ref().map(|path| free(path)) {
             self.free.set(gauge(ledger));
             self.journal_free.set(gauge(journal));

@@ -167,7 +167,11 @@ impl<M: Send + 'static> ExecutorThread<M> {
         match task {
             Task::Ledger(task) => {
                 let ends_epoch = matches!(task, LedgerTask::Stable(_) | LedgerTask::EpochEnds(_));
+                let prunes = matches!(task, LedgerTask::Prune(_));
                 self.ledger.handle(task)?;
+                if prunes {
+                    self.show_floor()?;
+                }
                 self.carry_out_outputs()?;
                 if ends_epoch {
                     self.home.send(HomeEvent::Changed);
@@ -218,8 +222,8 @@ impl<M: Send + 'static> ExecutorThread<M> {
                 tracing::info!("no peer serves a certified state; fetching blocks instead");
             }
             TransferTask::Missing { highest, .. } => {
-                let first = highest.map_or(1, |height| height.0 + 1);
-                self.shared.progress.first_block.store(first, Ordering::Relaxed);
+                let first = highest.map_or(self.shared.metrics.pruning.floor(), Sequence::next);
+                self.shared.progress.first_block.store(first.0, Ordering::Relaxed);
             }
             TransferTask::Fetch(..) | TransferTask::Serve(_) => {}
         }
@@ -390,6 +394,14 @@ impl<M: Send + 'static> ExecutorThread<M> {
         self.shared.clocks.executed(self.ledger.executor().timestamp());
         self.shared.progress.height.store(height, Ordering::Relaxed);
         self.shared.metrics.height.set(i64::try_from(height).unwrap_or(i64::MAX));
+    }
+
+    fn show_floor(&self) -> Result<(), StorageError> {
+        let floor = self.ledger.executor().reader().floor()?;
+        tracing::debug!(floor = floor.0, "pruned the blocks below the floor");
+        self.shared.metrics.pruning.show_floor(floor);
+        self.shared.progress.first_block.fetch_max(floor.0, Ordering::Relaxed);
+        Ok(())
     }
 
     fn tell(&self, event: ReplicaEvent<M>) {

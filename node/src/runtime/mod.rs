@@ -407,6 +407,7 @@ impl Shared {
         details.consents = self.members.consents.lock().clone();
         details.learners.clone_from(&roster.learners);
         details.disk_low = self.metrics.disk.is_low();
+        details.floor = Some(self.metrics.pruning.floor());
         details.small_socket_buffers = self.small_socket_buffers;
         details.requests = Some(self.metrics.requests.get());
         details.slots = self.slots.ask();
@@ -458,6 +459,7 @@ impl Shared {
             "primary": status.engine.primary.map(|p| p.0),
             "height": status.height.0,
             "first_block": self.progress.first_block.load(Ordering::Relaxed),
+            "floor": self.metrics.pruning.floor().0,
             "decided": status.engine.decided.0,
             "checkpoint": status.engine.stable.0,
             "lag": lag,

@@ -32,6 +32,7 @@ use conclave_consensus::common::message::LedgerTip;
 use conclave_consensus::common::types::{ReplicaId, Timestamp};
 use conclave_consensus::execution::executor::Executor;
 use conclave_consensus::execution::kv::KeyValueStore;
+use conclave_consensus::host::Retention;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::{PublicKey, SecretKey};
 use opening::Ports;
@@ -197,6 +198,8 @@ struct Node {
     former_key: Option<PublicKey>,
     data: PathBuf,
     resources: SharedResources,
+    /// The blocks that the ledger keeps; `None` if it keeps all.
+    retention: Option<Retention>,
     listen: SocketAddr,
     client_listen: SocketAddr,
     /// The same two addresses as far as `node.toml` gives them.
@@ -227,6 +230,7 @@ impl Node {
                 home.config.block_cache_mb,
                 home.config.write_buffer_mb,
             ),
+            retention: home.config.retention(),
             listen: home.listen_address,
             client_listen: home.client_listen_address,
             given_listen: (home.config.listen_address, home.config.client_listen_address),

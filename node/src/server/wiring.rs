@@ -42,6 +42,7 @@ use conclave_consensus::common::epoch_ends::EpochEnds;
 use conclave_consensus::common::types::{ReplicaId, Timestamp};
 use conclave_consensus::execution::executor::Executor;
 use conclave_consensus::execution::kv::KeyValueStore;
+use conclave_consensus::execution::own_snapshot::OwnSnapshot;
 use conclave_consensus::execution::storage::StorageError;
 use conclave_consensus::host::{
     BackgroundHost, BackgroundTask, EvidenceKeeper, IngressHost, LedgerHost, LedgerNews,
@@ -255,13 +256,37 @@ pub(super) fn start_transfer<M>(
             protocol.verify_certificate(&cluster, members, committed)
         }),
     );
+    report_pruning(node, ledger, executor)?;
     Ok(Transfer::start(TransferConfig {
-        host,
+        host: host.with_retention(node.retention),
         executor: queues.executor.clone(),
         failure: failure.clone(),
         abuse_budget: abuse_budget.clone(),
         metrics: node.metrics.clone(),
     })?)
+}
+
+/// Shows how far the ledger is pruned at the start of a run, and warns of a `keep_hours` that may surprise its operator.
+fn report_pruning(
+    node: &Node,
+    ledger: &RocksStorage,
+    executor: &Executor<RocksStorage, KeyValueStore>,
+) -> Result<(), StorageError> {
+    node.metrics.pruning.show_floor(executor.reader().floor()?);
+    node.metrics
+        .pruning
+        .show_snapshot(OwnSnapshot::of(ledger)?.map(|own| own.height()).unwrap_or_default());
+    let Some(retention) = node.retention else { return Ok(()) };
+    if retention.keep_ms < 3_600_000 {
+        tracing::warn!(
+            "keep_hours is less than one hour: a client that repeats a request late may not get its answer, and a \
+             replica that was away for longer has to fetch the state"
+        );
+    }
+    if !executor.configuration().is_governed() && executor.height().0 > 0 {
+        tracing::warn!("keep_hours has no effect until the cluster has switched to version 2");
+    }
+    Ok(())
 }
 
 /// Ends the process after a failed write of the journal. Lines of the log that are still buffered may be lost, so the

@@ -1,6 +1,7 @@
 //! Whether the ledger's disk answers. Other threads must not wait for it, and `/readyz` has to know.
 
 use parking_lot::{Mutex, MutexGuard};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -52,6 +53,12 @@ impl LedgerDisk {
     fn lock(&self) -> MutexGuard<'_, Writes> {
         self.0.lock()
     }
+}
+
+/// The free space on the disk that holds this path, as far as this process may use it.
+pub(crate) fn free_bytes(path: &Path) -> Option<u64> {
+    let disk = rustix::fs::statvfs(path).ok()?;
+    Some(disk.f_bavail.saturating_mul(disk.f_frsize))
 }
 
 /// Says that the disk of this database does not answer, if a write has taken too long.

@@ -35,12 +35,13 @@ mod options;
 pub(crate) mod place;
 #[cfg(test)]
 mod power_loss_tests;
+mod reclaiming;
 mod snapshot;
 mod write_buffer;
 
 pub(crate) use cause::Cause;
 pub use disk::LedgerDisk;
-pub(crate) use disk::does_not_answer;
+pub(crate) use disk::{does_not_answer, free_bytes};
 pub(crate) use layered::Layered;
 pub use open::{OpenError, holder};
 pub use options::SharedResources;
@@ -52,6 +53,7 @@ use conclave_consensus::execution::storage::{
 use conclave_crypto::PublicKey;
 use conclave_crypto::cpu_time::Purpose;
 use parking_lot::RwLock;
+use reclaiming::Reclaimer;
 use rocksdb::{ColumnFamily, DB, DBRawIteratorWithThreadMode};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -138,6 +140,8 @@ pub struct RocksStorage {
     /// The first write that failed: none is tried after it.
     broken: OnceLock<StorageError>,
     opened: Instant,
+    /// Starts when the first rows are to be reclaimed.
+    reclaimer: OnceLock<Reclaimer>,
 }
 
 impl std::fmt::Debug for RocksStorage {
@@ -155,7 +159,8 @@ impl RocksStorage {
         let (db, broken) = (Arc::new(db), OnceLock::new());
         let opened = Instant::now();
         let disk = LedgerDisk::default();
-        Self { db, kind, path, journal_number: None, disk, behind, broken, opened }
+        let reclaimer = OnceLock::new();
+        Self { db, kind, path, journal_number: None, disk, behind, broken, opened, reclaimer }
     }
 
     /// The kind of this instance.
@@ -416,12 +421,15 @@ impl Storage for RocksStorage {
     }
 
     fn approximate_bytes(&self, table: Table) -> u64 {
-        let Ok(handle) = table_handle(&self.db, table) else { return 0 };
-        let size = |property: &str| self.db.property_int_value_cf(handle, property).ok().flatten();
-        ["rocksdb.live-sst-files-size", "rocksdb.live-blob-file-size"]
-            .into_iter()
-            .filter_map(size)
-            .sum()
+        reclaiming::file_bytes(&self.db, table)
+    }
+
+    fn free_bytes(&self) -> u64 {
+        disk::free_bytes(&self.path).unwrap_or(u64::MAX)
+    }
+
+    fn reclaim(&self, table: Table, from: &[u8], to: &[u8]) {
+        self.reclaimer.get_or_init(|| Reclaimer::start(Arc::clone(&self.db))).push(table, from, to);
     }
 
     fn snapshot(&self) -> Result<Arc<dyn Snapshot>, StorageError> {

@@ -22,6 +22,8 @@ const VALUE_BLOB_BYTES_MIN: u64 = 256;
 /// A compaction moves the live values out of this share of the store's blob files, the oldest. It is small because most
 /// values are never overwritten, and moving them gains nothing.
 const OLDEST_VALUE_FILES: f64 = 0.05;
+/// Once this share of the oldest blob files is overwritten, they are compacted without waiting for further writes.
+const OVERWRITTEN_VALUES: f64 = 0.5;
 /// Up to this size the trie has one level below the flushed files, so that a compaction copies each node once. Bytes.
 const TRIE_LEVEL_BYTES: u64 = 2 << 30;
 /// One table file: small, so that one compaction does not hold up the next for long. Bytes.
@@ -262,6 +264,7 @@ pub(super) fn column_family(table: Option<Table>, resources: &SharedResources) -
         options.set_blob_file_size(TABLE_FILE_BYTES);
         options.set_enable_blob_gc(true);
         options.set_blob_gc_age_cutoff(OLDEST_VALUE_FILES);
+        options.set_blob_gc_force_threshold(OVERWRITTEN_VALUES);
         options.set_blob_compression_type(DBCompressionType::Lz4);
     }
     if table == Some(Table::Trie) {

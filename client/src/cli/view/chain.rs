@@ -7,7 +7,7 @@ use conclave_consensus::common::types::Sequence;
 use serde_json::json;
 
 use super::site::{Reply, Site};
-use crate::browse::{Browser, Signer};
+use crate::browse::{BrowseError, Browser, Signer};
 
 /// The most blocks in one reply.
 const BLOCKS_MAX: u64 = 5;
@@ -24,7 +24,11 @@ async fn chain(State(site): State<Site>, Path((last, count)): Path<(u64, u64)>) 
         |it: &Signer| json!({ "id": it.member.id.0, "signature": it.signature.to_string() });
     let mut blocks = Vec::new();
     for height in first..=last {
-        let block = browser.block(Sequence(height), 0, 0).await?;
+        let block = match browser.block(Sequence(height), 0, 0).await {
+            // The chain begins at the replicas' floor.
+            Err(BrowseError::NotFound(_)) if height < last => continue,
+            block => block?,
+        };
         blocks.push(json!({
             "height": height,
             "hash": block.header.hash().to_string(),

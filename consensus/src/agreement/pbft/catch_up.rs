@@ -48,6 +48,8 @@ pub(super) struct Peer {
     pub(super) supplied_ms: Option<u64>,
     /// How many decided batches a second the peer sent in its last run, and when that ended.
     pub(super) pace: Option<(u64, u64)>,
+    /// The runs in a row that the peer was asked for and of which it sent nothing.
+    pub(super) runs_missed: u32,
     /// The last epoch whose end the peer was sent, and when.
     sent_end: Option<(Epoch, u64)>,
     sent_report_ms: Option<u64>,
@@ -78,6 +80,8 @@ pub(super) struct CatchUp {
     pub(super) backlog_bytes: usize,
     pub(super) decided: Option<DecidedFetch>,
     pub(super) turn: usize,
+    /// Since when this replica lacks batches below the stable checkpoint.
+    pub(super) behind_ms: Option<u64>,
     reported_ms: Option<u64>,
 }
 

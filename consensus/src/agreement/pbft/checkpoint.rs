@@ -42,7 +42,7 @@ pub(super) struct Checkpoints {
     pub(super) marked_ms: u64,
     /// How many such batches the ledger executed without a checkpoint.
     marks_in_vain: u32,
-    installation: Installation,
+    pub(super) installation: Installation,
     diverged: bool,
 }
 

@@ -184,6 +184,7 @@ impl Pbft {
         let took_ms = self.now_ms.saturating_sub(fetch.asked_ms).max(RUN_ENDS_MS);
         if let Some(peer) = self.catch_up.peers.get_mut(&fetch.from) {
             peer.pace = Some((fetch.batches * 1_000 / took_ms, self.now_ms));
+            peer.runs_missed = peer.runs_missed.saturating_add(u32::from(fetch.batches == 0));
         }
     }
 
@@ -237,6 +238,7 @@ impl Pbft {
     pub(super) fn on_decided(&mut self, from: ReplicaId, message: &Decided) {
         let Decided { certificate, batch } = message;
         let Statement { epoch, sequence, digest, .. } = certificate.statement;
+        self.catch_up.peers.entry(from).or_default().runs_missed = 0;
         if sequence <= self.delivered {
             return self.reject(from, Reject::Known);
         }

@@ -44,6 +44,7 @@ mod fetching;
 mod frame;
 mod inspection;
 mod invariants;
+mod left_behind;
 mod log;
 pub mod message;
 mod new_view;
@@ -334,6 +335,7 @@ impl Pbft {
         self.tick_suspicion(step);
         self.tick_catch_up();
         self.consider_install();
+        self.tick_left_behind();
         self.tick_vouching();
         // The last batch that O names may have arrived in any way, or lie below a checkpoint that became stable.
         self.due.new_view = true;

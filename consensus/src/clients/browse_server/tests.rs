@@ -184,3 +184,34 @@ fn operations_that_are_not_a_transaction_change_no_key() {
     let body = RequestBody::Submit { session, number, acknowledged, operations: vec![255; 40] };
     assert_eq!(changes(&fixture::sign(ADMIN, body), &put.results[0].outcome), []);
 }
+
+#[test]
+fn a_history_ends_at_the_floor_and_the_index_forgets_the_pruned_blocks() {
+    for unlinked in [None, Some(1..=TIP)] {
+        let (storage, executor) = ledger();
+        unlinked.into_iter().for_each(|heights| unlink(&storage, heights));
+        let mut server = BrowseServer::open(executor.reader()).unwrap();
+        // The floor moves past a pass that has begun.
+        for _ in 0..2 {
+            server.indexer().step().unwrap();
+            server.indexer().write().unwrap();
+        }
+        executor.reader().prune(Sequence(8)).unwrap();
+        while server
+            .indexer()
+            .step()
+            .and_then(|more| server.indexer().write().map(|()| more))
+            .unwrap()
+        {}
+        let pruned = Unavailable::Pruned(Sequence(8));
+        assert_eq!(
+            walk(&mut server, "a", 9, false),
+            (A[..2].to_vec(), PageEnd::Unavailable(pruned))
+        );
+        let all = vec![(10, 0), (9, 1), (9, 0), (9, 1)];
+        assert_eq!(walk(&mut server, "d/2", 9, true), (all, PageEnd::Unavailable(pruned)));
+        assert_eq!(deleted(&mut server, ""), ["d/", "x\0"].map(ByteBuf::from));
+        assert_eq!(storage.scan(Table::Meta, b"unlinked/", Some(b"unlinked0"), 1).unwrap(), []);
+        assert_eq!(ask(&mut server, &Query::Attest(vec![Sequence(7)])), Reply::Unavailable(pruned));
+    }
+}

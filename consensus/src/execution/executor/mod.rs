@@ -427,6 +427,9 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
             });
         };
         match self.sessions.admit(view, request, place)? {
+            Admission::Duplicate(first)
+                if mistake!("pruned-request-executed-again")
+                    && first.height < self.reader.floor()? => {}
             Admission::Duplicate(RequestPosition { height, index }) => {
                 reached!("a request is executed a second time and answered as a duplicate");
                 return Ok(Outcome::Duplicate { height, index });

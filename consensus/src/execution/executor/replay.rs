@@ -3,19 +3,25 @@
 use super::{Executor, OpenError};
 use crate::common::membership::Genesis;
 use crate::common::message::CheckpointCertificate;
-use crate::common::types::ReplicaId;
+use crate::common::types::{ReplicaId, Sequence};
 use crate::execution::ledger::StoredBlock;
 use crate::execution::registry::Registry;
+use crate::execution::staging::TransferTarget;
 use crate::execution::state_machine::StateMachine;
+use crate::execution::state_trie::{self, DirtyLeaf};
 use crate::execution::storage::{
     Durability, Entry, Snapshot, Storage, StorageError, Table, TableReader, Visitor, Write,
     WriteBatch, first_difference,
 };
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
-/// A state that begins with the genesis and changes only by executing batches.
+/// The rows of a state that are copied by one write. Bytes.
+const COPIED_BYTES: usize = 16 << 20;
+
+/// A state that begins with the genesis or a snapshot, and changes only by executing batches.
 pub struct Replay<S, M> {
     executor: Executor<StateOnly<S>, M>,
     state: Arc<StateOnly<S>>,
@@ -33,6 +39,64 @@ impl<S: Storage, M: StateMachine> Replay<S, M> {
         let key = Arc::new(SecretKey::from_seed([0; 32]));
         let executor = Executor::open(state.clone(), machine, genesis, ReplicaId(0), key)?;
         Ok(Self { executor, state, root: Digest::ZERO })
+    }
+
+    /// Moves a replay that has executed nothing to a certified state, whose rows `tables` shows. The caller must have
+    /// checked the certificate. Returns false, and the replay is of no use, if the rows do not have the certified root.
+    ///
+    /// # Errors
+    /// When one of the storages fails.
+    pub fn begin_at(
+        &mut self,
+        target: &TransferTarget,
+        tables: &dyn Snapshot,
+    ) -> Result<bool, StorageError> {
+        let mut write = WriteBatch::default();
+        for (key, _) in self.state.scan(Table::Registry, b"", None, usize::MAX)? {
+            write.delete(Table::Registry, key);
+        }
+        self.state.write(write, Durability::Buffered)?;
+        for table in Table::REPLICATED {
+            let mut from = Some(Vec::new());
+            while let Some(key) = from {
+                from = self.copy_rows(tables, table, &key)?;
+            }
+        }
+        self.root = state_trie::root(&*self.state)?;
+        let TransferTarget { header, certificate } = target;
+        Ok(self.root == target.state_root()
+            && self.executor.install(header, certificate, WriteBatch::default())?)
+    }
+
+    /// Copies about [`COPIED_BYTES`] of rows and enters them into the trie. Returns the next key, if there is one.
+    fn copy_rows(
+        &self,
+        source: &dyn Snapshot,
+        table: Table,
+        from: &[u8],
+    ) -> Result<Option<Vec<u8>>, StorageError> {
+        let (mut rows, mut leaves) = (WriteBatch::default(), Vec::new());
+        let (mut bytes, mut next) = (0, None);
+        source.visit(table, from, None, &mut |key, value| {
+            if bytes >= COPIED_BYTES {
+                next = Some(key.to_vec());
+                return ControlFlow::Break(());
+            }
+            bytes += key.len() + value.len();
+            leaves.push((state_trie::path(table, key), DirtyLeaf::new(table, key, Some(value))));
+            rows.put(table, key, value);
+            ControlFlow::Continue(())
+        })?;
+        let (_, nodes) = state_trie::update(&*self.state.snapshot()?, leaves)?;
+        rows.writes.extend(nodes.writes);
+        self.state.write(rows, Durability::Buffered)?;
+        Ok(next)
+    }
+
+    /// The height of the last block that was executed, or of the state at which the replay began.
+    #[must_use]
+    pub fn height(&self) -> Sequence {
+        self.executor.height()
     }
 
     /// The replicas, clients and state of governance after the last block.

@@ -2,6 +2,7 @@
 
 use super::Executor;
 use crate::execution::ledger::{self, META_TRIE_AHEAD};
+use crate::execution::own_snapshot::COPIES;
 use crate::execution::staging::{Swap, SwapError, SwapStep, TransferTarget};
 use crate::execution::state_machine::StateMachine;
 use crate::execution::state_trie;
@@ -62,13 +63,12 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
     /// # Errors
     /// When the storage fails.
     pub fn drop_staged(&self) -> Result<(), StorageError> {
-        let is_empty = || Ok(self.storage.scan(Table::Staging, &[], None, 1)?.is_empty());
+        let is_empty = || Ok(self.storage.scan(Table::Staging, &[], Some(COPIES), 1)?.is_empty());
         if self.is_fetching() || self.diverged.is_some() || is_empty()? {
             return Ok(());
         }
         let mut write = WriteBatch::default();
-        // All keys of this table begin with a letter.
-        write.delete_range(Table::Staging, [], [u8::MAX]);
+        write.delete_range(Table::Staging, [], COPIES);
         self.storage.write(write, Durability::Buffered)
     }
 

@@ -6,8 +6,12 @@
 //!
 //! Each step is written atomically with the progress, so a pass goes on after a restart. It waits at a block that a
 //! state transfer has not filled in yet.
+//!
+//! A pass ends at the ledger's floor. The links of pruned blocks go with those blocks, and whenever the floor has moved
+//! the indexer sweeps their rows out of the index of deletes. Until then such a row leads to a block that is reported as
+//! pruned, which is true.
 
-use super::links::{has_links, parse_height, put_delete, put_link};
+use super::links::{has_links, parse_height, put_delete, put_link, sweep_deletes};
 use crate::common::types::Sequence;
 use crate::common::wire;
 use crate::execution::kv::{KeyChange, changes};
@@ -29,6 +33,9 @@ const SKIPPED_MAX: u64 = 8192;
 /// again.
 const UNSAVED_MAX: u64 = 1024;
 
+/// The most rows of the index of deletes that one step looks at.
+const SWEPT_MAX: usize = if cfg!(test) { 2 } else { 4096 };
+
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct Progress {
     /// All blocks up to this one are indexed.
@@ -48,6 +55,8 @@ pub struct Indexer<S> {
     progress: Progress,
     saved: Sequence,
     unwritten: WriteBatch,
+    /// The floor at which the last sweep began, and the row at which it goes on if it has not ended.
+    sweep: (Sequence, Option<Vec<u8>>),
 }
 
 impl<S: Storage> Indexer<S> {
@@ -58,7 +67,8 @@ impl<S: Storage> Indexer<S> {
     pub fn open(ledger: LedgerHandle<S>) -> Result<Self, StorageError> {
         let progress: Progress =
             read(ledger.storage(), Table::Meta, META_INDEXED)?.unwrap_or_default();
-        Ok(Self { ledger, saved: progress.through, progress, unwritten: WriteBatch::default() })
+        let (unwritten, sweep) = (WriteBatch::default(), (Sequence(1), None));
+        Ok(Self { ledger, saved: progress.through, progress, unwritten, sweep })
     }
 
     /// Whether a pass is in progress.
@@ -74,6 +84,7 @@ impl<S: Storage> Indexer<S> {
     /// When a read fails. The indexer is unchanged then.
     pub fn step(&mut self) -> Result<bool, StorageError> {
         let (mut progress, mut write) = (self.progress.clone(), WriteBatch::default());
+        let is_sweeping = self.sweep(&mut write)?;
         let more = if !self.is_same_chain()? {
             progress = Progress::default();
             write.delete_range(Table::Meta, UNLINKED, UNLINKED_END);
@@ -88,7 +99,19 @@ impl<S: Storage> Indexer<S> {
             self.saved = progress.through;
         }
         (self.progress, self.unwritten) = (progress, write);
-        Ok(more)
+        Ok(more || is_sweeping)
+    }
+
+    /// Takes a step of the sweep, if one is due, and returns whether further steps follow.
+    fn sweep(&mut self, write: &mut WriteBatch) -> Result<bool, StorageError> {
+        let floor = self.ledger.floor()?;
+        if self.sweep.1.is_none() && self.sweep.0 < floor {
+            self.sweep = (floor, Some(Vec::new()));
+        }
+        if let Some(from) = &self.sweep.1 {
+            self.sweep.1 = sweep_deletes(self.ledger.storage(), (from, SWEPT_MAX), floor, write)?;
+        }
+        Ok(self.sweep.1.is_some())
     }
 
     /// Writes the rows of the last step.
@@ -117,7 +140,7 @@ impl<S: Storage> Indexer<S> {
 
     fn is_same_chain(&self) -> Result<bool, StorageError> {
         let Some((height, _)) = self.progress.top else { return Ok(true) };
-        Ok(self.anchor(height)? == self.progress.top)
+        Ok(self.anchor(height)? == self.progress.top || height < self.ledger.floor()?)
     }
 
     fn anchor(&self, height: Sequence) -> Result<Option<(Sequence, Digest)>, StorageError> {
@@ -127,6 +150,7 @@ impl<S: Storage> Indexer<S> {
     /// Moves up over blocks that have their links, and begins a pass at the first one that lacks them.
     fn ascend(&self, progress: &mut Progress) -> Result<bool, StorageError> {
         let tip = self.ledger.height()?;
+        progress.through = progress.through.max(self.ledger.floor()?.minus(1));
         let end = tip.min(progress.through.plus(SKIPPED_MAX));
         while progress.through < end {
             if !has_links(self.ledger.storage(), progress.through.next())? {
@@ -146,8 +170,12 @@ impl<S: Storage> Indexer<S> {
         mut height: Sequence,
         write: &mut WriteBatch,
     ) -> Result<bool, StorageError> {
+        let floor = self.ledger.floor()?;
         for _ in 0..SKIPPED_MAX {
-            if height == Sequence(0) || (height <= progress.through && progress.notes == 0) {
+            if height < floor || (height <= progress.through && progress.notes == 0) {
+                if progress.notes > 0 {
+                    write.delete_range(Table::Meta, UNLINKED, UNLINKED_END);
+                }
                 let through = progress.top.map_or(progress.through, |(top, _)| top);
                 *progress = Progress { through, top: progress.top, next: None, notes: 0 };
                 write.put(Table::Meta, META_INDEXED, wire::encode(&*progress));

@@ -106,6 +106,24 @@ pub(crate) fn next_deleted(
     Ok(row.map(|(row, _)| unescaped(&row)))
 }
 
+/// Adds to `write` the removal of the deletes below `floor` among the next `rows_max` rows of the index, from the row
+/// `from` on. Returns the row after them, if there may be one.
+pub(super) fn sweep_deletes(
+    storage: &impl Storage,
+    (from, rows_max): (&[u8], usize),
+    floor: Sequence,
+    write: &mut WriteBatch,
+) -> Result<Option<Vec<u8>>, StorageError> {
+    let rows = storage.scan(Table::Meta, from.max(DELETED), Some(DELETED_END), rows_max + 1)?;
+    let mut rows = rows.into_iter().map(|(row, _)| row);
+    for row in rows.by_ref().take(rows_max) {
+        if row.last_chunk::<8>().and_then(parse_height).is_some_and(|height| height < floor) {
+            write.delete(Table::Meta, row);
+        }
+    }
+    Ok(rows.next())
+}
+
 /// Parses a height in big-endian order.
 pub(super) fn parse_height(bytes: impl AsRef<[u8]>) -> Option<Sequence> {
     Some(Sequence(u64::from_be_bytes(bytes.as_ref().try_into().ok()?)))

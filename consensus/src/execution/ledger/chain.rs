@@ -5,7 +5,7 @@
 //! the batch. A quorum's CHECKPOINTs prove the header, all blocks below it, and the state. Above the last such
 //! checkpoint, a block's answers are proven only by executing its batch again ([`crate::execution::executor::Replay`]).
 
-use super::{StoredBlock, results_tree};
+use super::{StoredBlock, epoch_end, results_tree};
 use crate::agreement::engine::Committed;
 use crate::common::configuration::Configuration;
 use crate::common::epoch_chain::MemberKeys;
@@ -13,6 +13,8 @@ use crate::common::membership::{Genesis, Membership};
 use crate::common::message::{Batch, BlockHeader, Checkpoint, CheckpointCertificate, EpochEnd};
 use crate::common::quorum::Faults;
 use crate::common::types::{Sequence, Timestamp};
+use crate::execution::staging::TransferTarget;
+use crate::execution::storage::Storage;
 use conclave_crypto::digest::Digest;
 
 /// Checks the engine's proof that a batch was decided, by the members of its epoch.
@@ -64,6 +66,37 @@ impl<'a> Chain<'a> {
     #[must_use]
     pub fn certified(&self) -> Option<&Checkpoint> {
         self.certified.as_ref()
+    }
+
+    /// Moves a new chain to just before a block whose ancestors are missing. The ends of epochs in `ledger` prove the
+    /// members of its epoch. Nothing proves the block itself until the chain has reached a certified one.
+    ///
+    /// # Errors
+    /// A description of the end that is missing or wrong.
+    pub fn skip_to(&mut self, ledger: &impl Storage, first: &BlockHeader) -> Result<(), String> {
+        while self.membership.epoch < first.epoch {
+            let epoch = self.membership.epoch;
+            let end = epoch_end(ledger, epoch).map_err(|error| error.to_string())?;
+            self.skip_epoch(
+                &end.ok_or_else(|| format!("nothing proves the end of epoch {epoch}"))?,
+            )?;
+        }
+        self.start_at(first, first.height);
+        Ok(())
+    }
+
+    /// Moves a new chain past the block of a certified state, as [`Self::skip_to`] does, and checks its certificate.
+    ///
+    /// # Errors
+    /// A description of what is wrong with the certificate or with the end of an epoch.
+    pub fn skip_past(
+        &mut self,
+        ledger: &impl Storage,
+        state: &TransferTarget,
+    ) -> Result<(), String> {
+        self.skip_to(ledger, &state.header)?;
+        let end = epoch_end(ledger, state.header.epoch).map_err(|error| error.to_string())?;
+        self.certified_header(&state.header, &state.certificate, end.as_ref())
     }
 
     /// Checks the next block, and the quorum's CHECKPOINTs at it if there are any. The last block of an epoch needs

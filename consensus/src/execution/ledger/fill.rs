@@ -2,7 +2,7 @@
 //!
 //! The header of the lowest known block contains its parent's hash, which proves the next lower block, so the peer that
 //! supplies that block need not be trusted. Blocks are filled in from the certified one downwards. The certified block
-//! itself is the first, because only its header came with the state.
+//! itself is the first, because only its header came with the state. Filling ends at the ledger's floor.
 
 use super::{
     BlockResult, FirstBlock, LedgerHandle, META_FIRST, damaged, epoch_end_key, header, height_key,
@@ -185,7 +185,7 @@ impl<S: Storage> LedgerHandle<S> {
         write.put(Table::Bodies, height_key(height), batch.bytes());
         write.put(Table::Commits, height_key(height), certificate.clone());
         first.lowest = self.reached_below(filled)?;
-        if first.lowest == Sequence(1) {
+        if first.lowest == self.floor()? {
             write.delete(Table::Meta, META_FIRST);
         } else {
             write.put(Table::Meta, META_FIRST, wire::encode(&first));
@@ -200,7 +200,7 @@ impl<S: Storage> LedgerHandle<S> {
     fn reached_below(&self, filled: &BlockHeader) -> Result<Sequence, StorageError> {
         let mut lowest = filled.clone();
         let (mut blocks, mut bytes) = (0, 0);
-        // Also ends at height 1 and at the first gap.
+        // Also ends at the floor and at the first gap.
         while blocks < REACHED_MAX.0
             && bytes < REACHED_MAX.1
             && let Some(below) = header(self.storage(), lowest.height.minus(1))?

@@ -18,14 +18,16 @@
 //! | [`Table::Meta`]        | `consent`                 | the operator's signed [`Consent`](crate::common::version::Consent), wire |
 //! | [`Table::Meta`]        | `cluster`                 | cluster id (32)                             |
 //! | [`Table::Meta`]        | `tip`                     | [`TipRecord`], wire                         |
-//! | [`Table::Meta`]        | `first`                   | [`FirstBlock`], wire; absent when the chain begins at 1 |
+//! | [`Table::Meta`]        | `first`                   | [`FirstBlock`], wire; absent when the chain begins at the floor |
+//! | [`Table::Meta`]        | `floor`                   | the lowest height that is not pruned, wire; absent when that is 1 |
 //! | [`Table::Meta`]        | `checkpoint`              | [`crate::common::message::Checkpoint`] that the state trie stands at, wire |
 //! | [`Table::Meta`]        | `epoch`                   | [`crate::agreement::engine::NextEpoch`] that the tip began and that is not yet stable, wire |
 //! | [`Table::Meta`]        | `pending/`, height (8)    | a checkpoint job that has not ended, wire   |
 //! | [`Table::Meta`]        | `folded`                  | a height (8); present while the trie may contain changes made after `checkpoint` |
 //! | [`Table::Meta`]        | `diverged`                | [`CheckpointCertificate`] that this ledger differs from, wire |
 //!
-//! [`crate::execution::history`] adds rows to [`Table::Commits`] and [`Table::Meta`].
+//! [`crate::execution::history`] adds rows to [`Table::Commits`] and [`Table::Meta`], and
+//! [`crate::execution::own_snapshot`] to [`Table::Staging`] and [`Table::Meta`].
 //!
 //! The replicated tables are described where they are written: [`crate::execution::kv`], [`crate::execution::sessions`],
 //! [`crate::execution::registry`].
@@ -33,6 +35,7 @@
 mod chain;
 mod checkpoint;
 mod fill;
+mod floor;
 mod lookup;
 mod reader;
 mod supplies;
@@ -42,6 +45,7 @@ pub use chain::{CertificateCheck, Chain};
 pub use checkpoint::{CheckpointJob, StateAt};
 pub(crate) use checkpoint::{PendingCheckpoint, TrieLock, fold};
 pub use fill::{BLOCK_BYTES_MAX, FillError, StoredBlock, stored_block};
+pub use floor::{floor, lowest};
 pub use lookup::Lookup;
 pub use reader::LedgerHandle;
 pub use supplies::BatchSupplier;
@@ -74,6 +78,7 @@ pub(crate) const META_CLUSTER: &[u8] = b"cluster";
 pub(crate) const META_CONSENT: &[u8] = b"consent";
 pub(crate) const META_TIP: &[u8] = b"tip";
 pub(crate) const META_FIRST: &[u8] = b"first";
+pub(crate) const META_FLOOR: &[u8] = b"floor";
 pub(crate) const META_CHECKPOINT: &[u8] = b"checkpoint";
 pub(crate) const META_EPOCH: &[u8] = b"epoch";
 pub(crate) const META_PENDING: &[u8] = b"pending/";
@@ -265,6 +270,10 @@ pub fn stable_certificate<S: Storage>(
         }
         _ => Ok(None),
     }
+}
+
+fn epoch_end<S: Storage>(storage: &S, epoch: Epoch) -> Result<Option<EpochEnd>, StorageError> {
+    read(storage, Table::Checkpoints, &epoch_end_key(epoch))
 }
 
 /// The ends of the epochs from `from` on, in order, at most `limit`.

@@ -4,27 +4,32 @@
 //! state there. To prove the blocks above it, all blocks are executed again from genesis on ([`execute_again`]). A
 //! ledger that began with a transferred state begins with a block that such CHECKPOINTs certify
 //! ([`Verified::certified_first`]). Until its older blocks are filled in it cannot be executed again, and nothing
-//! proves the answers above the last certificate.
+//! proves the answers above the last certificate. A pruned ledger is checked from its floor on, and is executed again
+//! from its [`OwnSnapshot`].
 
 use super::{
     CertificateCheck, Chain, FirstBlock, META_CHECKPOINT, META_FIRST, META_TIP, META_TRIE_AHEAD,
-    TipRecord, checkpoint, epoch_end_key, header, height_key, read, stable_certificate,
-    stored_block,
+    StateAt, TipRecord, checkpoint, epoch_end, header, height_key, lowest, read,
+    stable_certificate, stored_block,
 };
 use crate::common::membership::Genesis;
-use crate::common::message::{BlockHeader, Checkpoint, CheckpointCertificate, EpochEnd};
-use crate::common::types::{Epoch, Sequence};
+use crate::common::message::{BlockHeader, Checkpoint, CheckpointCertificate};
+use crate::common::types::Sequence;
 use crate::execution::executor::Replay;
+use crate::execution::own_snapshot::OwnSnapshot;
+use crate::execution::staging::TransferTarget;
 use crate::execution::state_machine::StateMachine;
 use crate::execution::state_trie;
 use crate::execution::storage::{Storage, StorageError, Table};
+
+const DAMAGED_SNAPSHOT: &str = "the replica's own snapshot is not the certified state";
 
 /// What [`verify`] found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Verified {
     /// The height of the ledger.
     pub height: Sequence,
-    /// The lowest block that was checked: 1, or a later one after state transfer.
+    /// The lowest block that was checked: 1, or a later one after state transfer or pruning.
     pub first: Sequence,
     /// The block whose certificate the ledger began with, after state transfer.
     pub certified_first: Option<Sequence>,
@@ -67,7 +72,8 @@ pub fn verify<S: Storage>(
         return Err(super::damaged(Table::Meta, META_TIP, "the ledger has no tip"));
     };
     let transferred: Option<FirstBlock> = read(storage, Table::Meta, META_FIRST)?;
-    let first = transferred.as_ref().map_or(Sequence(1), |first| first.lowest);
+    let first = lowest(storage)?;
+    let own = OwnSnapshot::open(storage)?.filter(|(target, _)| target.height() >= first);
     let mut verified = Verified {
         height: tip.height,
         first,
@@ -78,8 +84,9 @@ pub fn verify<S: Storage>(
         bad: None,
     };
     let stable = stable_certificate(storage, tip.height)?;
-    let mut walk = Walk { storage, chain: Chain::new(genesis, certificate), transferred, stable };
-    if let Err(reason) = walk.reach(first, genesis) {
+    let chain = Chain::new(genesis, certificate);
+    let mut walk = Walk { storage, chain, transferred, stable, own };
+    if let Err(reason) = walk.reach(first) {
         verified.bad = Some((first, reason));
         return Ok(verified);
     }
@@ -95,14 +102,15 @@ pub fn verify<S: Storage>(
     verified.certified = walk.chain.certified().map_or(Sequence(0), |proven| proven.height);
     if walk.chain.hash() != tip.header {
         verified.bad = Some((tip.height, "the tip names another block than the last".to_owned()));
-    } else if let Err((height, reason)) = walk.state(&tip) {
+    } else if let Err((height, reason)) = walk.state(&tip).and_then(|()| walk.own_snapshot()) {
         verified.bad = Some((height, reason));
     }
     Ok(verified)
 }
 
 /// Executes all blocks of a ledger again, after [`verify`] found nothing wrong with it, and compares the results with
-/// those that the ledger holds.
+/// those that the ledger holds. A replay that has not begun at a state begins at the ledger's own snapshot if older blocks
+/// are missing.
 ///
 /// # Errors
 /// When one of the storages fails.
@@ -112,7 +120,14 @@ pub fn execute_again<S: Storage, R: Storage, M: StateMachine>(
     mut replay: Replay<R, M>,
 ) -> Result<(), StorageError> {
     let stable = stable_certificate(storage, verified.height)?;
-    let mut height = Sequence(1);
+    if replay.height().next() < verified.first
+        && let Some((target, state)) = OwnSnapshot::open(storage)?
+        && !replay.begin_at(&target, &*state.tables)?
+    {
+        verified.bad = Some((target.height(), DAMAGED_SNAPSHOT.to_owned()));
+        return Ok(());
+    }
+    let mut height = replay.height().next();
     while height <= verified.height {
         let block = stored_block(storage, height)?;
         let certified = certificate(storage, &block.header, stable.as_ref())?;
@@ -152,36 +167,29 @@ pub fn certificate<S: Storage>(
     Ok(stable.filter(|stable| stable.checkpoint.height == header.height).cloned())
 }
 
-fn epoch_end<S: Storage>(storage: &S, epoch: Epoch) -> Result<Option<EpochEnd>, StorageError> {
-    read(storage, Table::Checkpoints, &epoch_end_key(epoch))
-}
-
 struct Walk<'a, S> {
     storage: &'a S,
     chain: Chain<'a>,
     transferred: Option<FirstBlock>,
     stable: Option<CheckpointCertificate>,
+    /// The ledger's own snapshot, unless blocks above it are missing.
+    own: Option<(TransferTarget, StateAt)>,
 }
 
 impl<S: Storage> Walk<'_, S> {
     /// Moves the chain to just before the first block. The ends of the earlier epochs prove the members of that block's
     /// epoch.
-    fn reach(&mut self, first: Sequence, genesis: &Genesis) -> Result<(), String> {
-        if self.transferred.is_none() {
+    fn reach(&mut self, first: Sequence) -> Result<(), String> {
+        if self.transferred.is_none() && first == Sequence(1) {
             return Ok(());
         }
         let Some(lowest) = header(self.storage, first).map_err(text)? else {
             return Err("the header of the first block is missing".to_owned());
         };
-        let mut epoch = genesis.membership.epoch;
-        while epoch < lowest.epoch {
-            let end = epoch_end(self.storage, epoch).map_err(text)?;
-            let end = end.ok_or_else(|| format!("nothing proves the end of epoch {epoch}"))?;
-            self.chain.skip_epoch(&end)?;
-            epoch = epoch.next();
+        if lowest.height != first {
+            return Err("the header has another height".to_owned());
         }
-        self.chain.start_at(&lowest, first);
-        Ok(())
+        self.chain.skip_to(self.storage, &lowest)
     }
 
     fn block(&mut self, height: Sequence) -> Result<(), String> {
@@ -194,11 +202,25 @@ impl<S: Storage> Walk<'_, S> {
             return self.chain.certified_header(&header, certificate, end.as_ref());
         }
         let block = stored_block(self.storage, height).map_err(text)?;
-        let certificate = match transferred {
-            Some(first) => Some(first.certificate.clone()),
+        let own = self.own.as_ref().map(|(target, _)| target).filter(|it| it.height() == height);
+        let certificate = match own
+            .map(|own| &own.certificate)
+            .or(transferred.map(|it| &it.certificate))
+        {
+            Some(certificate) => Some(certificate.clone()),
             None => certificate(self.storage, &block.header, self.stable.as_ref()).map_err(text)?,
         };
         self.chain.block(&block, certificate.as_ref())
+    }
+
+    /// Checks the rows of the ledger's own snapshot, whose certificate was checked with its block.
+    fn own_snapshot(&self) -> Result<(), (Sequence, String)> {
+        let Some((target, state)) = &self.own else { return Ok(()) };
+        match state_trie::root_of_tables(&*state.tables) {
+            Ok(root) if root == target.state_root() => Ok(()),
+            Ok(_) => Err((target.height(), DAMAGED_SNAPSHOT.to_owned())),
+            Err(error) => Err((target.height(), error.to_string())),
+        }
     }
 
     /// Checks the replicated tables against the trie with the changes since the last checkpoint, and that checkpoint

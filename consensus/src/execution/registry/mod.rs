@@ -349,6 +349,13 @@ pub(crate) fn stored_organization(
     Ok(former.and_then(|name| String::from_utf8(name).ok()))
 }
 
+/// Whether these tables are those of a cluster that has switched to version 2 or a later one.
+pub(crate) fn is_stored_governed(
+    storage: &(impl TableReader + ?Sized),
+) -> Result<bool, StorageError> {
+    Ok(storage.get(Table::Registry, GOVERNANCE)?.is_some())
+}
+
 fn row_key(prefix: &[u8], rest: &[u8]) -> Vec<u8> {
     [prefix, rest].concat()
 }

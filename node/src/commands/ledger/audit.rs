@@ -2,10 +2,14 @@
 //!
 //! Each block is made from the signed and hashed bytes of its line alone. Then the line is written anew from the block,
 //! and has to be the same: so its readable fields say what the bytes say. Finally the block is executed.
+//!
+//! The export of a pruned ledger is audited from a snapshot ([`Start`]). Its blocks up to that snapshot are checked in
+//! the same way, but not executed.
 
 use super::block::{Block, EXPORT_VERSION};
 use super::decisions::Decisions;
-use super::{Output, print, scratch};
+use super::start::Start;
+use super::{Home, Output, print, scratch};
 use crate::commands::CommandError;
 use crate::storage::{RocksStorage, SharedResources};
 use conclave_config::{CommitCertificateText, ExitCode, Protocol, genesis};
@@ -36,6 +40,7 @@ const LINE_BYTES_MAX: u64 = 1 << 30;
 pub(super) fn run(
     export: &Path,
     genesis: &Path,
+    home: Option<&Home>,
     output: Output,
     out: &mut impl Write,
 ) -> Result<ExitCode, CommandError> {
@@ -46,7 +51,10 @@ pub(super) fn run(
     let cluster = genesis.cluster();
     let commits =
         |members: &_, committed: &_| protocol.verify_certificate(&cluster, members, committed);
-    let (_directory, replay) = scratch::create(&genesis, &SharedResources::default())?;
+    let (_directory, mut replay) = scratch::create(&genesis, &SharedResources::default())?;
+    let start =
+        home.map(|home| Start::of_home(home, (&genesis, &commits), &mut replay)).transpose()?;
+    let decisions = Decisions::after_those_of(replay.registry());
     let mut audit = Audit {
         genesis: &genesis,
         protocol,
@@ -54,7 +62,9 @@ pub(super) fn run(
         replay,
         keys: KeyCache::default(),
         height: Sequence(0),
-        decisions: Decisions::default(),
+        start,
+        first: None,
+        decisions,
     };
     let mut bad = None;
     while bad.is_none() {
@@ -69,6 +79,12 @@ pub(super) fn run(
         let message = format!("{} holds no block", export.display());
         return Err(CommandError::new(ExitCode::InvalidInput, message));
     }
+    let snapshot = audit.start.as_ref().map(Start::height);
+    if let Some(snapshot) = snapshot.filter(|it| bad.is_none() && audit.height < *it) {
+        bad = Some(format!(
+            "the export ends below block {snapshot} of the snapshot, which would prove it"
+        ));
+    }
     let certified = audit.chain.certified().map_or(0, |checkpoint| checkpoint.height.0);
     let root = audit.replay.state_root();
     let mut facts = vec![
@@ -80,6 +96,10 @@ pub(super) fn run(
         ("hash", json!(audit.chain.hash().to_string())),
         ("state_root", json!((root != Digest::ZERO).then_some(root))),
     ];
+    if let Some(snapshot) = snapshot {
+        facts.push(("first_block", json!(audit.first)));
+        facts.push(("snapshot_height", json!(snapshot)));
+    }
     let decisions = &audit.decisions.list;
     if output == Output::Json {
         facts.push(("decisions", json!(decisions)));
@@ -103,6 +123,9 @@ struct Audit<'a> {
     keys: KeyCache,
     /// The height of the last block that was found right.
     height: Sequence,
+    start: Option<Start>,
+    /// The height of the first line, once that is read.
+    first: Option<Sequence>,
     decisions: Decisions,
 }
 
@@ -112,6 +135,7 @@ impl Audit<'_> {
         let read = serde_json::from_slice::<Value>(line).map_err(|error| error.to_string());
         let checked = read.and_then(|line| {
             let (block, certificate) = self.block(&line)?;
+            self.begin(&block.header)?;
             self.chain.block(&block, certificate.as_ref())?;
             let written = Block::new(block.clone(), certificate.clone(), self.protocol).json();
             match differing_field(&line, &written) {
@@ -123,6 +147,14 @@ impl Audit<'_> {
             Ok(block) => block,
             Err(reason) => return Ok(Some(reason)),
         };
+        match self.start.as_ref().map_or(Ok(false), |start| start.covers(&block.header)) {
+            Ok(false) => {}
+            Ok(true) => {
+                self.height = block.header.height;
+                return Ok(None);
+            }
+            Err(reason) => return Ok(Some(reason)),
+        }
         self.decisions.before(&block, self.replay.registry());
         let differs =
             self.replay.execute(&block, certificate.as_ref()).map_err(scratch::refused)?;
@@ -131,6 +163,32 @@ impl Audit<'_> {
             self.decisions.after(&block, self.replay.registry());
         }
         Ok(differs)
+    }
+
+    /// Moves the chain to the export's first block, if this is it and the audit begins at a snapshot.
+    fn begin(&mut self, header: &BlockHeader) -> Result<(), String> {
+        let Some(start) = self.start.as_ref().filter(|_| self.first.is_none()) else {
+            return Ok(());
+        };
+        (self.first, self.height) = (Some(header.height), header.height.minus(1));
+        start.reach(&mut self.chain, header)
+    }
+
+    /// Checks that a line with this height may come next.
+    fn expect(&self, height: Option<u64>) -> Result<(), String> {
+        let next = self.height.next();
+        match (self.start.as_ref().map(Start::height), self.first) {
+            _ if height == Some(next.0) => Ok(()),
+            (Some(snapshot), None) if height.is_some_and(|it| (1..=snapshot.next().0).contains(&it)) => Ok(()),
+            (Some(snapshot), None) => Err(format!(
+                "the export has to begin at block {} or below, since the snapshot is of block {snapshot}",
+                snapshot.next()
+            )),
+            (None, _) if next == Sequence(1) => Err(
+                "expected block 1 here: an audit needs every block from the first, or --home for a pruned ledger".to_owned(),
+            ),
+            _ => Err(format!("expected block {next} here: an audit needs every block from the first")),
+        }
     }
 
     /// Makes the block from a line's bytes, and checks its clients' signatures.
@@ -142,12 +200,7 @@ impl Audit<'_> {
                 version.unwrap_or(1)
             ));
         }
-        let next = self.height.next();
-        if line.get("height").and_then(Value::as_u64) != Some(next.0) {
-            return Err(format!(
-                "expected block {next} here: an audit needs every block from the first"
-            ));
-        }
+        self.expect(line.get("height").and_then(Value::as_u64))?;
         let line = Line::deserialize(line).map_err(|error| error.to_string())?;
         let cluster = self.genesis.cluster();
         let mut requests = Vec::with_capacity(line.requests.len());

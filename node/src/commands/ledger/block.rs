@@ -15,8 +15,8 @@ use conclave_consensus::execution::kv::{
 };
 use conclave_consensus::execution::kv::{Stored, Target, Transaction};
 use conclave_consensus::execution::ledger::{
-    BlockResult, StoredBlock, awaits_certified_state, certificate, header, stable_certificate,
-    stored_block,
+    BlockResult, StoredBlock, awaits_certified_state, certificate, floor, header,
+    stable_certificate, stored_block,
 };
 use conclave_consensus::execution::storage::{Table, TableReader as _};
 use data_encoding::{BASE64, HEXLOWER};
@@ -43,7 +43,12 @@ pub(super) fn show(
     let asked = asked.unwrap_or(tip);
     let stable = stable_certificate(&*storage, tip).map_err(unreadable)?;
     let Some(block) = Block::read(&storage, asked, stable.as_ref(), home.protocol)? else {
-        let message = format!("the ledger has no block {asked}; it ends at {tip}");
+        let floor = floor(&*storage).map_err(unreadable)?;
+        let message = if (Sequence(1)..floor).contains(&asked) {
+            format!("block {asked} was pruned; this ledger begins with block {floor}")
+        } else {
+            format!("the ledger has no block {asked}; it ends at {tip}")
+        };
         return Err(CommandError::new(ExitCode::InvalidInput, message));
     };
     if output == Output::Json {
@@ -85,7 +90,9 @@ pub(super) fn export(
     }
     let mut next = from.max(first(&storage)?);
     if next > from.max(Sequence(1)) {
-        note(&format!("the ledger begins with block {next}"));
+        let is_pruned = from < floor(&*storage).map_err(unreadable)?;
+        let why = if is_pruned { "; the older ones were pruned" } else { "" };
+        note(&format!("the ledger begins with block {next}{why}"));
     }
     if to.is_some_and(|to| to > tip) {
         note(&format!("the ledger ends at block {tip}"));

@@ -52,6 +52,12 @@ pub(super) struct Decisions {
 }
 
 impl Decisions {
+    /// Begins with a state whose proposals were decided by blocks that are not audited.
+    pub(super) fn after_those_of(registry: &Registry) -> Self {
+        let closed = registry.governance().into_iter().flat_map(|state| &state.closed);
+        Self { passed: closed.map(|it| it.proposal.id).collect(), ..Self::default() }
+    }
+
     /// Notes the signers of a block before it is executed, because it may take their roles away.
     pub(super) fn before(&mut self, block: &StoredBlock, registry: &Registry) {
         let each = block.batch.requests.iter().zip(&block.results);

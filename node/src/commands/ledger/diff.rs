@@ -5,6 +5,7 @@ use super::{Home, Output, height, print, unreadable};
 use crate::commands::CommandError;
 use conclave_config::ExitCode;
 use conclave_consensus::common::types::Sequence;
+use conclave_consensus::execution::ledger::floor;
 use conclave_consensus::execution::storage::{
     StorageError, Table, TableReader as _, first_difference,
 };
@@ -45,7 +46,7 @@ pub(super) fn run(
             (Value::Null, json!(table.name()), json!(key), json!(reason))
         }
     };
-    let facts = vec![
+    let mut facts = vec![
         ("height", json!(heights.0.0)),
         ("other_height", json!(heights.1.0)),
         ("same", json!(found.is_none())),
@@ -54,6 +55,11 @@ pub(super) fn run(
         ("key", key),
         ("reason", reason),
     ];
+    let floor =
+        floor(&*ours).and_then(|ours| Ok(ours.max(floor(&*theirs)?))).map_err(unreadable)?;
+    if floor > Sequence(1) {
+        facts.push(("pruned_below", json!(floor)));
+    }
     print(out, output, facts)?;
     Ok(if found.is_none() { ExitCode::Ok } else { ExitCode::Error })
 }
@@ -66,7 +72,7 @@ fn compare(
     let common = heights.0.min(heights.1);
     let end = common.next().0.to_be_bytes();
     // Certificates may differ: each replica holds the quorum that it heard first. After a state
-    // transfer a ledger lacks blocks for a while, and what only one side has is no difference.
+    // transfer or pruning a ledger lacks blocks, and what only one side has is no difference.
     for (table, what) in [(Table::Blocks, "header or results"), (Table::Bodies, "batches")] {
         let mut start = Vec::new();
         while let Some(key) = first_difference(ours, theirs, table, &start, Some(&end))? {

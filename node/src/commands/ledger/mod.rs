@@ -8,6 +8,7 @@ mod diff;
 mod extended;
 mod governance;
 mod scratch;
+mod start;
 mod verify;
 
 pub(super) use block::write_state;
@@ -64,11 +65,14 @@ enum LedgerCommand {
     },
     /// Check exported blocks from the genesis on: signatures, hashes, and what executing them leads to.
     Audit {
-        /// The output of `ledger export`, from the first block on.
+        /// The output of `ledger export`, from the first block on unless --home is given.
         export: PathBuf,
         /// The genesis file.
         #[arg(long, value_name = "FILE")]
         genesis: PathBuf,
+        /// Begin at the snapshot of this stopped replica, for an export of its pruned ledger.
+        #[arg(long, value_name = "DIR")]
+        home: Option<PathBuf>,
         /// How the result is printed.
         #[arg(short = 'w', long = "write-out", value_enum, default_value_t)]
         output: Output,
@@ -140,8 +144,9 @@ pub fn run_to(args: LedgerArgs, out: &mut impl Write) -> Result<ExitCode, Comman
         LedgerCommand::Export { home, from, to, state: false } => {
             block::export(&Home::load(&home)?, Sequence(from), to.map(Sequence), out)
         }
-        LedgerCommand::Audit { export, genesis, output } => {
-            audit::run(&export, &genesis, output, out)
+        LedgerCommand::Audit { export, genesis, home, output } => {
+            let home = home.as_deref().map(Home::load).transpose()?;
+            audit::run(&export, &genesis, home.as_ref(), output, out)
         }
         LedgerCommand::Diff { of, other } => {
             diff::run(&Home::load(&of.home)?, &Home::load(&other)?, of.output, out)

@@ -11,6 +11,7 @@ use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::ledger::{
     Verified, awaits_certified_state, execute_again, verify,
 };
+use conclave_consensus::execution::own_snapshot::OwnSnapshot;
 use conclave_consensus::execution::storage::{Storage as _, StorageError, Table, TableReader};
 use serde_json::json;
 use std::io::Write;
@@ -46,6 +47,10 @@ pub(super) fn run(
     if let Some(first) = found.certified_first {
         facts.push(("certified_first_block", json!(first.0)));
     }
+    if let Some((first, snapshot)) = found.began {
+        facts.push(("first_block", json!(first)));
+        facts.push(("snapshot_height", json!(snapshot)));
+    }
     facts.extend(Reach::facts(found.reach));
     print(out, output, facts)?;
     Ok(if ok { ExitCode::Ok } else { ExitCode::Error })
@@ -57,6 +62,8 @@ struct Found {
     height: Sequence,
     blocks_checked: u64,
     certified_first: Option<Sequence>,
+    /// The first block that was checked, and the height of the ledger's own snapshot, if that stands for older blocks.
+    began: Option<(Sequence, Sequence)>,
     certified: Sequence,
     executed_again: Sequence,
     only_stored: u64,
@@ -74,6 +81,7 @@ impl From<Verified> for Found {
             height: verified.height,
             blocks_checked: verified.blocks_checked,
             certified_first: verified.certified_first,
+            began: None,
             reach: None,
             bad: verified.bad.map(|(height, reason)| (Some(height), reason)),
         }
@@ -125,10 +133,14 @@ fn check_ledger(home: &Home, storage: &RocksStorage) -> Result<Found, CommandErr
         home.protocol.verify_certificate(&home.genesis.cluster(), membership, committed)
     };
     let mut verified = verify(storage, &home.genesis, &certificate);
+    // If these rows cannot be read, `verify` has reported that.
+    let own = OwnSnapshot::of(storage).unwrap_or_default().map(|own| own.height());
+    let began = verified.as_ref().ok().map(|it| it.first).zip(own);
+    let began = began.filter(|(first, own)| *first > Sequence(1) && first <= own);
     if let Ok(found) = &mut verified
         && found.ok()
         && found.only_stored() > 0
-        && found.first == Sequence(1)
+        && (found.first == Sequence(1) || began.is_some())
     {
         let (_directory, replay) = scratch::create(&home.genesis, &home.resources)?;
         if let Err(error) = execute_again(storage, found, replay) {
@@ -136,7 +148,7 @@ fn check_ledger(home: &Home, storage: &RocksStorage) -> Result<Found, CommandErr
         }
     }
     let mut found = match verified {
-        Ok(verified) => Found::from(verified),
+        Ok(verified) => Found { began, ..Found::from(verified) },
         Err(error) => Found {
             height: held.unwrap_or_default(),
             bad: Some((None, error.to_string())),

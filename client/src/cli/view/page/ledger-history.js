@@ -54,10 +54,11 @@ export function historyCard(on) {
     if (first) choose(list.querySelector("tbody tr"), first);
   }
 
-  function deletions({ version, earlier: { changes, mark: kind, more } }, older, showMore) {
+  function deletions({ version, earlier: { changes, mark: kind, more, pruned_below: floor } }, older, showMore) {
     const count = changes.filter(change => change.version === null).length;
     const who = kind === "agreed" ? "The replicas agree" : "One replica says";
-    const certainty = more ? ["Older changes are not shown. ", showMore]
+    const certainty = floor ? `The blocks below ${number(floor)} were pruned.`
+      : more ? ["Older changes are not shown. ", showMore]
       : count === 1 ? `${who} that this was the only deletion.` : `${who} that there were ${spelled(count)} deletions.`;
     const reveal = h("button.link", { "aria-expanded": "false", onclick: () => {
       older.hidden = !older.hidden;

@@ -1,0 +1,49 @@
+//! A replica whose peers have pruned the blocks that it lacks asks for a state, however little it is behind.
+//!
+//! No peer has to say that it pruned them, since a faulty one could say that too. A replica below a stable checkpoint
+//! goes by the runs of blocks that it asked for in vain.
+
+use super::Pbft;
+use crate::agreement::engine::Effect;
+use conclave_crypto::{mistake, reached};
+
+/// A peer is taken to lack the blocks after so many runs in a row of which it sent nothing.
+const RUNS_MISSED_MAX: u32 = 2;
+
+/// A replica asks for a state at the earliest when it has been below a stable checkpoint for this long. Milliseconds.
+const BEHIND_MS: u64 = 2_000;
+
+impl Pbft {
+    /// Asks for any state above the ledger's tip if the next blocks do not come.
+    pub(super) fn tick_left_behind(&mut self) {
+        // Replicas prune only after the cluster has switched.
+        let is_behind = self.configuration.is_governed() && self.decided_here() < self.low;
+        if !is_behind || self.checkpoints.stands_still() {
+            self.catch_up.behind_ms = None;
+            return;
+        }
+        let Some(since_ms) = self.catch_up.behind_ms else {
+            self.catch_up.behind_ms = Some(self.now_ms);
+            return self.catch_up.peers.values_mut().for_each(|peer| peer.runs_missed = 0);
+        };
+        let least = self.delivered.next();
+        if self.now_ms >= since_ms + BEHIND_MS
+            && self.gets_no_blocks()
+            && self.checkpoints.installation.begin_at(least, self.now_ms)
+        {
+            reached!("a state is asked for because the blocks do not come");
+            self.out.push(Effect::FetchState(least));
+        }
+    }
+
+    /// Whether a peer sends no blocks and no other does, or f+1 peers send none. Without the second case a faulty peer
+    /// could hold this replica back by sending one block now and then.
+    fn gets_no_blocks(&self) -> bool {
+        let peers = self.catch_up.peers.values();
+        let lacking = peers.filter(|peer| peer.runs_missed >= RUNS_MISSED_MAX).count();
+        let is_stalled = self.now_ms >= self.checkpoints.delivered_ms + BEHIND_MS;
+        self.decided_here() == self.delivered
+            && (lacking >= self.sizes().f_plus_one() || lacking > 0 && is_stalled)
+            && !mistake!("pruned-blocks-awaited")
+    }
+}

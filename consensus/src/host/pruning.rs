@@ -1,0 +1,283 @@
+//! Deciding when a replica saves a snapshot, and how far it prunes its blocks.
+//!
+//! A peer that lacks pruned blocks needs a state instead, and then all blocks above that state. So the floor stays at or
+//! below every state that this replica serves, and at or below its own snapshot, which is the state that it serves
+//! after a restart. Without that snapshot, two replicas that restart could leave a third one with neither state nor
+//! blocks, and no checkpoint would become stable again if the fourth is down.
+//!
+//! For the same reason a replica whose chain begins with a transferred state saves a snapshot at once, unless it can
+//! fill in all older blocks. Otherwise a cluster whose disks are replaced one by one would end up without any snapshot.
+
+#[cfg(test)]
+mod tests;
+
+use crate::common::types::Sequence;
+use crate::execution::ledger::{self, LedgerHandle, StateAt};
+use crate::execution::own_snapshot::{OwnSnapshot, Saving, SavingStep};
+use crate::execution::registry;
+use crate::execution::staging::TransferTarget;
+use crate::execution::storage::{Storage, StorageError, Table};
+use conclave_crypto::{mistake, reached, simulation};
+use std::sync::Arc;
+
+/// The time between two looks at the ledger. The simulator's runs last only seconds. Milliseconds.
+const LOOK_MS: u64 = if simulation::ENABLED { 20 } else { 1_000 };
+
+/// The pause between two steps of longer work, which leaves the disk and the processors to agreement. Milliseconds.
+const STEP_MS: u64 = 5;
+
+/// The pause after a snapshot has failed. Milliseconds.
+const RETRY_MS: u64 = if simulation::ENABLED { 200 } else { 10_000 };
+
+/// A snapshot leaves this much of the disk free, because a replica stops when a write to its ledger fails. Bytes.
+const RESERVE_BYTES: u64 = 256 << 20;
+
+/// One step weighs at most so many blocks, and ends once they have so many bytes.
+const WEIGHED_MAX: (u64, u64) = (1_024, 4 << 20);
+
+/// The floor moves when that removes at least one block in so many, since each move costs a compaction.
+const MOVES_PER_WINDOW: u64 = 8;
+
+/// The blocks that a replica keeps.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Retention {
+    /// A block is kept until the ledger's time is this much later than its own.
+    pub keep_ms: u64,
+    /// A new snapshot is saved only when the blocks since the last one outweigh both that snapshot and this.
+    pub snapshot_after_bytes: u64,
+}
+
+/// The end of an attempt to save a snapshot.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SnapshotOutcome {
+    /// It is durable.
+    Saved {
+        /// The height of its state.
+        height: Sequence,
+        /// Its size.
+        bytes: u64,
+    },
+    /// The disk is too full for it.
+    NoSpace {
+        /// The free space.
+        free_bytes: u64,
+        /// The free space that it takes to go on.
+        needed_bytes: u64,
+    },
+    /// The rows of this replica do not have the certified root.
+    Damaged,
+}
+
+/// The states that a replica serves, and its chances to fill in older blocks.
+#[derive(Clone, Copy)]
+pub(super) struct Served<'a> {
+    pub(super) newest: &'a (TransferTarget, StateAt),
+    /// The height of the oldest state that is still served to some peer.
+    pub(super) oldest: Sequence,
+    /// Whether blocks are missing that no peer has.
+    pub(super) is_unfilled: bool,
+}
+
+/// A result of [`Pruner::tick`].
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Pruning {
+    /// The ledger's owner has to prune the blocks below this height.
+    Floor(Sequence),
+    Snapshot(SnapshotOutcome),
+}
+
+/// Saves snapshots and chooses the floor. One per storage.
+pub(super) struct Pruner<S> {
+    storage: Arc<S>,
+    ledger: LedgerHandle<S>,
+    /// `None` if all blocks are kept.
+    pub(super) retention: Option<Retention>,
+    saving: Option<Saving>,
+    /// The last block that was weighed, and the size of the blocks from the snapshot up to it.
+    weighed: (Sequence, u64),
+    /// Whether the last tick left work for the next one.
+    is_busy: bool,
+    due_ms: u64,
+    /// No snapshot is begun before this time.
+    retry_ms: u64,
+}
+
+impl<S: Storage> Pruner<S> {
+    pub(super) fn new(storage: Arc<S>, ledger: LedgerHandle<S>) -> Self {
+        let weighed = (Sequence(0), 0);
+        Self {
+            storage,
+            ledger,
+            retention: None,
+            saving: None,
+            weighed,
+            is_busy: false,
+            due_ms: 0,
+            retry_ms: 0,
+        }
+    }
+
+    /// Milliseconds until the next step of longer work, if there is any.
+    pub(super) fn next_step_ms(&self) -> Option<u64> {
+        self.is_busy.then_some(STEP_MS)
+    }
+
+    /// Does a bounded piece of work, if one is due.
+    pub(super) fn tick(
+        &mut self,
+        served: Served<'_>,
+        now_ms: u64,
+    ) -> Result<Option<Pruning>, StorageError> {
+        if now_ms < self.due_ms {
+            return Ok(None);
+        }
+        self.is_busy = false;
+        let done = match self.saving.take() {
+            Some(saving) => self.save(saving)?.map(Pruning::Snapshot),
+            None => self.look(served, now_ms)?,
+        };
+        if let Some(Pruning::Snapshot(SnapshotOutcome::NoSpace { .. } | SnapshotOutcome::Damaged)) =
+            done
+        {
+            Saving::abandon(&*self.storage)?;
+            self.retry_ms = now_ms + RETRY_MS;
+        }
+        self.due_ms = now_ms + self.next_step_ms().unwrap_or(LOOK_MS);
+        Ok(done)
+    }
+
+    /// Moves the floor if it can move. Otherwise begins a snapshot if one is due.
+    fn look(&mut self, served: Served<'_>, now_ms: u64) -> Result<Option<Pruning>, StorageError> {
+        let (own, lowest) = (OwnSnapshot::of(&*self.storage)?, ledger::lowest(&*self.storage)?);
+        let (newest, state) = served.newest;
+        if self.retention.is_none() && !served.is_unfilled {
+            if own.is_some() && lowest == Sequence(1) {
+                OwnSnapshot::discard(&*self.storage)?;
+            }
+            return Ok(None);
+        }
+        // Earlier releases may run in a cluster that has not switched, and they rely on their peers' blocks.
+        if newest.height() < lowest || !registry::is_stored_governed(&*state.tables)? {
+            return Ok(None);
+        }
+        let own = own.filter(|own| own.height() >= lowest);
+        let (saved, saved_bytes) =
+            own.as_ref().map_or((lowest, 0), |own| (own.height(), own.bytes));
+        let young = self.oldest_young(lowest, newest)?;
+        if let Some(floor) = self.next_floor(served, lowest, young, saved)? {
+            return Ok(Some(Pruning::Floor(floor)));
+        }
+        let is_due = if own.is_none() && lowest > Sequence(1) {
+            reached!("a ledger without its older blocks needs a snapshot");
+            true
+        } else {
+            young > saved && self.outweigh((saved, saved_bytes), newest.height())?
+        };
+        if !is_due || now_ms < self.retry_ms {
+            return Ok(None);
+        }
+        let estimate = own.map_or_else(|| state_bytes(&*self.storage), |own| own.bytes);
+        if let Some(failed) = self.lacks_space(estimate) {
+            return Ok(Some(Pruning::Snapshot(failed)));
+        }
+        self.saving = Some(Saving::begin(&*self.storage, served.newest.clone())?);
+        self.is_busy = true;
+        Ok(None)
+    }
+
+    /// The lowest block from `lowest` on that is too young to be pruned. Age is measured by the ledger's time, so a wrong
+    /// clock of this machine prunes nothing.
+    fn oldest_young(
+        &self,
+        lowest: Sequence,
+        newest: &TransferTarget,
+    ) -> Result<Sequence, StorageError> {
+        let Some(Retention { keep_ms, .. }) = self.retention else { return Ok(lowest) };
+        let since_ms = newest.header.timestamp.0.saturating_sub(keep_ms);
+        let (mut low, mut high) = (lowest, newest.height());
+        // A binary search, since the time of blocks never goes back.
+        while low < high {
+            let middle = Sequence(low.0.midpoint(high.0));
+            if self.ledger.header(middle)?.is_some_and(|header| header.timestamp.0 < since_ms) {
+                low = middle.next();
+            } else {
+                high = middle;
+            }
+        }
+        Ok(low)
+    }
+
+    /// The height to which the floor moves now, if it moves. `saved` is the height of the snapshot.
+    fn next_floor(
+        &self,
+        served: Served<'_>,
+        lowest: Sequence,
+        young: Sequence,
+        saved: Sequence,
+    ) -> Result<Option<Sequence>, StorageError> {
+        let newest = served.newest.0.height();
+        // A start checks the blocks above the last checkpoint, and a state that needs no signatures may lie above that.
+        let stable =
+            self.ledger.stable(self.ledger.height()?)?.map_or(lowest, |it| it.checkpoint.height);
+        let saved = if mistake!("pruned-above-snapshot") { newest } else { saved };
+        let pinned = if mistake!("pruned-above-pin") { newest } else { served.oldest };
+        let (floor, next) = (self.ledger.floor()?, young.min(stable).min(saved).min(pinned));
+        let removed = next.0.saturating_sub(floor.0);
+        let is_worth_it = next == saved || removed * MOVES_PER_WINDOW >= newest.0 - floor.0;
+        Ok((next > lowest && is_worth_it).then_some(next))
+    }
+
+    /// Weighs further blocks between the snapshot and `newest`, and returns whether they call for a new snapshot. So the
+    /// snapshots never write much more than the blocks do.
+    fn outweigh(
+        &mut self,
+        (saved, saved_bytes): (Sequence, u64),
+        newest: Sequence,
+    ) -> Result<bool, StorageError> {
+        let Some(retention) = self.retention else { return Ok(false) };
+        let enough = retention.snapshot_after_bytes.max(saved_bytes);
+        let (mut height, mut bytes) =
+            if self.weighed.0 > saved { self.weighed } else { (saved, 0) };
+        let (last, most) = (newest.min(height.plus(WEIGHED_MAX.0)), bytes + WEIGHED_MAX.1);
+        while height < last && bytes < most.min(enough) {
+            height = height.next();
+            bytes += self.ledger.block_bytes(height)?;
+        }
+        self.weighed = (height, bytes);
+        self.is_busy = height < newest && bytes < enough;
+        Ok(bytes >= enough)
+    }
+
+    /// Takes the next step of a snapshot, and returns its outcome after the last one.
+    fn save(&mut self, mut saving: Saving) -> Result<Option<SnapshotOutcome>, StorageError> {
+        if let Some(failed) = self.lacks_space(0) {
+            return Ok(Some(failed));
+        }
+        Ok(match saving.step(&*self.storage)? {
+            SavingStep::More => {
+                (self.saving, self.is_busy) = (Some(saving), true);
+                None
+            }
+            SavingStep::Saved(own) => {
+                reached!("a snapshot is saved");
+                Some(SnapshotOutcome::Saved { height: own.height(), bytes: own.bytes })
+            }
+            SavingStep::Damaged => {
+                reached!("a damaged state does not become a snapshot");
+                Some(SnapshotOutcome::Damaged)
+            }
+        })
+    }
+
+    /// The failure of a snapshot that still has to write so many bytes, if the disk is too full for them.
+    fn lacks_space(&self, bytes: u64) -> Option<SnapshotOutcome> {
+        let (free_bytes, needed_bytes) = (self.storage.free_bytes(), bytes + RESERVE_BYTES);
+        (free_bytes < needed_bytes).then_some(SnapshotOutcome::NoSpace { free_bytes, needed_bytes })
+    }
+}
+
+/// About how many bytes the present state takes on the disk.
+pub(super) fn state_bytes(storage: &impl Storage) -> u64 {
+    let tables = Table::REPLICATED.into_iter().chain([Table::Trie]);
+    tables.map(|table| storage.approximate_bytes(table)).sum()
+}

@@ -1,0 +1,67 @@
+//! A certified state from which `ledger audit` begins in place of the genesis.
+
+use super::{Home, scratch, unreadable};
+use crate::commands::CommandError;
+use crate::storage::RocksStorage;
+use conclave_config::ExitCode;
+use conclave_consensus::common::membership::Genesis;
+use conclave_consensus::common::message::BlockHeader;
+use conclave_consensus::common::types::Sequence;
+use conclave_consensus::execution::executor::Replay;
+use conclave_consensus::execution::kv::KeyValueStore;
+use conclave_consensus::execution::ledger::{CertificateCheck, Chain};
+use conclave_consensus::execution::own_snapshot::OwnSnapshot;
+use conclave_consensus::execution::staging::TransferTarget;
+
+/// A state that the genesis proves, and a ledger with the ends of the epochs before it.
+pub(super) struct Start {
+    ledger: RocksStorage,
+    target: TransferTarget,
+}
+
+impl Start {
+    /// Checks a replica's own snapshot with `genesis` alone, and moves the replay to it.
+    pub(super) fn of_home(
+        home: &Home,
+        (genesis, commits): (&Genesis, CertificateCheck<'_>),
+        replay: &mut Replay<RocksStorage, KeyValueStore>,
+    ) -> Result<Self, CommandError> {
+        let (ledger, replica) = (home.ledger()?, home.replica);
+        let Some((target, state)) = OwnSnapshot::open(&ledger).map_err(unreadable)? else {
+            let message = format!("replica {replica} has no snapshot of its own; leave --home out");
+            return Err(CommandError::new(ExitCode::InvalidInput, message));
+        };
+        let refused = |reason: &str| {
+            let message = format!("the snapshot of replica {replica} proves nothing: {reason}");
+            CommandError::new(ExitCode::Error, message)
+        };
+        Chain::new(genesis, commits).skip_past(&ledger, &target).map_err(|it| refused(&it))?;
+        if !replay.begin_at(&target, &*state.tables).map_err(scratch::refused)? {
+            return Err(refused("its rows are not the certified ones"));
+        }
+        Ok(Self { ledger, target })
+    }
+
+    /// The height of the state.
+    pub(super) fn height(&self) -> Sequence {
+        self.target.height()
+    }
+
+    /// Moves a new chain to just before the first block of an export, which lies at most one above the state.
+    pub(super) fn reach(&self, chain: &mut Chain<'_>, first: &BlockHeader) -> Result<(), String> {
+        if first.height > self.height() {
+            chain.skip_past(&self.ledger, &self.target)
+        } else {
+            chain.skip_to(&self.ledger, first)
+        }
+    }
+
+    /// Checks a block that the state already contains. The hashes of the blocks between them prove it, provided that
+    /// the export reaches the state.
+    pub(super) fn covers(&self, header: &BlockHeader) -> Result<bool, String> {
+        if header.height == self.height() && *header != self.target.header {
+            return Err("the snapshot is of another block".to_owned());
+        }
+        Ok(header.height <= self.height())
+    }
+}
