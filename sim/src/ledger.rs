@@ -69,7 +69,13 @@ impl<E: Simulated> Node<E> {
             }
         }
         let Some(process) = &mut self.process else { return Ok(()) };
+        let prunes = matches!(task, LedgerTask::Prune(_));
         process.ledger.handle(task)?;
+        if prunes {
+            let (now, floor) = (fabric.now, process.reader.floor()?);
+            fabric.trace.line(now, format_args!("r{replica} pruned the blocks below {floor}"));
+            self.check_floor(fabric)?;
+        }
         self.carry_out_ledger(fabric)
     }
 

@@ -56,6 +56,7 @@ pub mod operators;
 mod order;
 pub mod plan;
 mod quorum_reads;
+mod pruning;
 pub mod random;
 mod reader;
 pub mod run;

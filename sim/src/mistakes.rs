@@ -5,10 +5,12 @@
 
 mod members;
 mod reads;
+mod pruning;
 mod voters;
 
 use super::operators::Wish;
 use super::plan::members::Changes;
+use super::plan::pruning::Pruning;
 use super::plan::{Attackers, Options, StoryChoice};
 use conclave_config::Protocol;
 
@@ -31,6 +33,8 @@ pub struct Shape {
     pub changes: Changes,
     /// The name of the change that the operators try first.
     pub wish: Option<&'static str>,
+    /// Whether replicas prune their blocks.
+    pub pruning: Pruning,
 }
 
 /// The attackers in a [`Shape`].
@@ -53,9 +57,20 @@ impl Shape {
             Who::None => Attackers::None,
             Who::Named(name) => Attackers::Named(name.to_owned()),
         };
-        let Self { protocol, calm, hasty, story, replicas, changes, .. } = *self;
+        let Self { protocol, calm, hasty, story, replicas, changes, pruning, .. } = *self;
         let wish = self.wish.and_then(|name| Wish::named(name).ok());
-        Options { wish, protocol, replicas, attackers, mistake, calm, hasty, story, changes }
+        Options {
+            wish,
+            protocol,
+            replicas,
+            attackers,
+            mistake,
+            calm,
+            hasty,
+            story,
+            changes,
+            pruning,
+        }
     }
 
     /// The arguments that ask `conclave-sim` for this shape.
@@ -74,9 +89,9 @@ impl Shape {
             Protocol::Pbft => "",
             Protocol::Raft => " --protocol raft",
         };
-        let changes = self.changes.arguments();
+        let (changes, pruning) = (self.changes.arguments(), self.pruning.arguments());
         let wish = self.wish.map_or(String::new(), |name| format!(" --wish {name}"));
-        format!("{protocol}{replicas}{attack}{calm}{hasty}{story}{changes}{wish}")
+        format!("{protocol}{replicas}{attack}{calm}{hasty}{story}{changes}{wish}{pruning}")
     }
 }
 
@@ -104,6 +119,7 @@ const SEED: Shape = Shape {
     replicas: None,
     changes: Changes::Never,
     wish: None,
+    pruning: Pruning::Never,
 };
 
 /// Faults, and nobody lies.
@@ -179,7 +195,7 @@ pub fn named(name: &str) -> Option<&'static Mistake> {
 
 /// Every mistake.
 pub fn all() -> impl Iterator<Item = &'static Mistake> {
-    ALL.iter().chain(members::ALL).chain(voters::ALL).chain(reads::ALL)
+    ALL.iter().chain(members::ALL).chain(voters::ALL).chain(reads::ALL).chain(pruning::ALL)
 }
 
 /// The mistakes that need no change of members.

@@ -29,7 +29,7 @@ use conclave_consensus::execution::executor::{Executor, LedgerHandle};
 use conclave_consensus::execution::kv::KeyValueStore;
 use conclave_consensus::host::{
     BackgroundHost, BackgroundTask, Debts, EvidenceKeeper, IngressHost, LedgerHost, LedgerNews,
-    LedgerTask, Notices, ReplicaEvent, ReplicaHost, TransferHost,
+    LedgerTask, Notices, ReplicaEvent, ReplicaHost, Retention, TransferHost,
 };
 use conclave_crypto::digest::Digest;
 use std::collections::{BTreeMap, VecDeque};
@@ -177,6 +177,8 @@ pub struct Node<E: Simulated = Pbft> {
     pub paused_until: u64,
     /// How fast it is.
     pub speed: Speed,
+    /// The blocks that it keeps; `None` if it keeps all.
+    pub retention: Option<Retention>,
     /// Time between two ticks, microseconds.
     pub tick: u64,
     /// The fate of writes that are not synced when the power fails; random where none is set.
@@ -236,6 +238,7 @@ impl<E: Simulated> Node<E> {
             pace: 1000,
             paused_until: 0,
             speed,
+            retention: None,
             tick,
             fate: None,
             power: None,
@@ -558,7 +561,8 @@ impl<E: Simulated> Node<E> {
             tick_due: false,
             syncing: Vec::new(),
             writes: VecDeque::new(),
-            transfer: transfer_of::<E>(fabric, id, Arc::clone(&self.ledger), executor.reader()),
+            transfer: transfer_of::<E>(fabric, id, Arc::clone(&self.ledger), executor.reader())
+                .with_retention(self.retention),
             background: BackgroundHost::new(Arc::clone(&self.ledger), executor.reader()),
             accusations: executor.reader().accusations().expect("memory can be read"),
             reader: executor.reader(),
@@ -578,7 +582,7 @@ impl<E: Simulated> Node<E> {
         // An earlier process may have left blocks to be fetched.
         let begun = self.process.as_mut().map(|process| process.ledger.begin());
         let begun = begun.unwrap_or(Ok(())).and_then(|()| self.carry_out_ledger(fabric));
-        if let Err(error) = begun {
+        if let Err(error) = begun.and_then(|()| self.check_floor(fabric)) {
             return self.end(Ended::Disk(error.to_string()));
         }
         for job in jobs {

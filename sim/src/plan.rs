@@ -7,10 +7,12 @@
 mod crashes;
 mod everyday;
 pub mod members;
+pub mod pruning;
 pub mod rare;
 
 use self::everyday::Everyday;
 use self::members::{Changes, MemberPlan};
+use self::pruning::Pruning;
 use super::adversary::{self, Make};
 use super::check::keeping;
 use super::client::Habit;
@@ -22,6 +24,7 @@ use super::story::{self, StoryEntry};
 use conclave_config::Protocol;
 use conclave_consensus::common::membership::Limits;
 use conclave_consensus::common::quorum::Faults;
+use conclave_consensus::host::Retention;
 
 /// The attackers that take part.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -56,6 +59,8 @@ pub struct Options {
     pub changes: Changes,
     /// The change that the operators of every seed try first.
     pub wish: Option<Wish>,
+    /// Whether replicas prune their blocks.
+    pub pruning: Pruning,
 }
 
 /// Faults that come together.
@@ -226,6 +231,8 @@ pub struct Plan {
     pub n: u16,
     /// The changes of versions and members, if the run has any.
     pub members: Option<MemberPlan>,
+    /// The blocks that each replica keeps; empty in a run without pruning.
+    pub retentions: Vec<Option<Retention>>,
     /// The limits in the genesis.
     pub limits: Limits,
     /// Time between two ticks of a process, microseconds.
@@ -275,6 +282,12 @@ impl Plan {
     /// The plan of a seed.
     #[must_use]
     pub fn new(seed: u64, options: &Options) -> Self {
+        let mut plan = Self::without_pruning(seed, options);
+        pruning::add(&mut plan, options);
+        plan
+    }
+
+    fn without_pruning(seed: u64, options: &Options) -> Self {
         let mut random = Random::new(seed);
         let real_signatures = random.chance(REAL_SIGNATURES_PERMILLE);
         let keyed = !real_signatures || options.protocol == Protocol::Raft;
@@ -349,6 +362,7 @@ impl Plan {
             protocol: options.protocol,
             n,
             members,
+            retentions: Vec::new(),
             limits,
             tick,
             speeds,

@@ -46,6 +46,9 @@ const CATCH_UP_MS: u64 = 20_000;
 /// first, in some runs more than once.
 const PATIENCE: u64 = 8;
 
+/// The same where replicas prune: one that the others need may first have to find out that its blocks do not come.
+const PRUNING_PATIENCE: u64 = 3;
+
 /// The longest time of a run, microseconds.
 const END: u64 = 120_000_000;
 
@@ -145,6 +148,9 @@ impl<E: Simulated> World<E> {
         for (node, (skew, pace)) in nodes.iter_mut().zip(skews.iter().zip(paces)) {
             (node.skew_ms, node.pace) = (*skew, pace);
         }
+        for (node, retention) in nodes.iter_mut().zip(&plan.retentions) {
+            node.retention = *retention;
+        }
         for (id, names) in &plan.traitors {
             nodes[usize::from(*id)].traitor = Some(Traitor::playing(&mut random, names));
             fabric.schedule(TRAITOR_TICK, Event::Traitor { id: *id });
@@ -178,7 +184,7 @@ impl<E: Simulated> World<E> {
             skews,
             ahead_ms: 0,
             f,
-            patience: 1,
+            patience: if plan.retentions.is_empty() { 1 } else { PRUNING_PATIENCE },
             stability,
             overload_after,
             judged: 0,
@@ -619,6 +625,7 @@ impl<E: Simulated> World<E> {
             self.fabric.saw(&Fact::Final { replica, height, header: &header });
             let digest = rows(&*node.ledger);
             self.fabric.saw(&Fact::Rows { replica, height, digest });
+            node.verify_pruned(&mut self.fabric).expect("memory can be read");
         }
         let now = self.fabric.now;
         self.fabric.checks.end(now);

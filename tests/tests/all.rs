@@ -26,6 +26,7 @@ mod normal_load;
 mod permissions;
 mod processes;
 mod quorum_reads;
+mod pruning;
 mod raft;
 mod recovery;
 mod released;

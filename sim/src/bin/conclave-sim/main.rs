@@ -11,6 +11,7 @@ use conclave_sim::mistakes::{self, Mistake};
 use conclave_sim::mutants::{self, Searched};
 use conclave_sim::operators::Wish;
 use conclave_sim::plan::members::Changes;
+use conclave_sim::plan::pruning::Pruning;
 use conclave_sim::plan::{Attackers, Options, Plan, StoryChoice};
 use conclave_sim::run;
 use conclave_sim::scenario;
@@ -152,6 +153,9 @@ struct Setting {
     /// The change that the operators of every seed try first, such as `rotate` or `two-observers`
     #[arg(long, value_name = "NAME", value_parser = Wish::named)]
     wish: Option<Wish>,
+    /// Whether replicas prune their blocks
+    #[arg(long, value_enum, default_value_t)]
+    pruning: Pruning,
     /// A mistake to make in the product; `conclave-sim mutants` tries all
     #[arg(long, value_name = "NAME", value_parser = mistake)]
     mistake: Option<&'static Mistake>,
@@ -161,10 +165,21 @@ impl Setting {
     fn options(&self) -> Options {
         let (replicas, attackers) = (self.replicas, self.attack.clone());
         let mistake = self.mistake.map(|mistake| mistake.name);
-        let Self { calm, hasty, changes, wish, .. } = *self;
+        let Self { calm, hasty, changes, wish, pruning, .. } = *self;
         let story = self.story.unwrap_or_default();
         let protocol = self.protocol;
-        Options { protocol, replicas, attackers, mistake, calm, hasty, story, changes, wish }
+        Options {
+            protocol,
+            replicas,
+            attackers,
+            mistake,
+            calm,
+            hasty,
+            story,
+            changes,
+            wish,
+            pruning,
+        }
     }
 
     /// Returns the command-line arguments that give these settings again.
@@ -183,10 +198,10 @@ impl Setting {
             Protocol::Pbft => "",
             Protocol::Raft => " --protocol raft",
         };
-        let changes = self.changes.arguments();
+        let (changes, pruning) = (self.changes.arguments(), self.pruning.arguments());
         let wish =
             self.wish.and_then(Wish::name).map_or(String::new(), |it| format!(" --wish {it}"));
-        format!("{protocol}{replicas}{attack}{calm}{hasty}{story}{changes}{wish}{mistake}")
+        format!("{protocol}{replicas}{attack}{calm}{hasty}{story}{changes}{wish}{pruning}{mistake}")
     }
 }
 

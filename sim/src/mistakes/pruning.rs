@@ -1,0 +1,55 @@
+//! The mistakes in pruning.
+
+use super::{FAULTS, Mistake, Shape, Who, mistake};
+use crate::plan::members::Changes;
+use crate::plan::pruning::Pruning;
+
+/// Replicas prune during faults.
+const PRUNING: Shape = Shape { changes: Changes::Always, pruning: Pruning::Always, ..FAULTS };
+
+const SERVES: &[&str] = &["a state takes the place of pruned blocks"];
+
+pub(super) const ALL: &[Mistake] = &[
+    mistake(
+        "pruned-above-snapshot",
+        "blocks above the own snapshot are pruned",
+        SERVES,
+        &[PRUNING],
+    ),
+    mistake(
+        "pruned-above-pin",
+        "blocks above a state that a peer reads are pruned",
+        SERVES,
+        &[PRUNING],
+    ),
+    mistake(
+        "snapshot-not-served",
+        "a replica that restarts does not serve its snapshot",
+        SERVES,
+        &[PRUNING],
+    ),
+    mistake(
+        "pruned-blocks-awaited",
+        "a replica that is only a little behind waits for blocks that its peers have pruned",
+        &["liveness", "catching up"],
+        &[PRUNING],
+    ),
+    mistake(
+        "filled-below-floor",
+        "filling goes on below the floor",
+        &["the floor is where blocks begin"],
+        &[PRUNING],
+    ),
+    mistake(
+        "epoch-ends-pruned",
+        "the ends of epochs are pruned with their blocks",
+        &["a pruned ledger verifies", "liveness", "catching up"],
+        &[PRUNING],
+    ),
+    mistake(
+        "pruned-request-executed-again",
+        "a request whose block is pruned counts as new",
+        &["exactly once", "agreement"],
+        &[Shape { attack: Who::Named("backup-replayer"), ..PRUNING }, PRUNING],
+    ),
+];
