@@ -6,6 +6,7 @@
 //! [`state_trie`] is the digest of the whole state that replicas compare.
 //! A state that was fetched from peers enters the ledger through [`staging`]. [`history`] links the changes of each key.
 //! A ledger that prunes its blocks keeps its [`own_snapshot`] in their place.
+//! [`snapshot_file`] saves a certified state, checks it, and makes a ledger of it.
 
 pub mod executor;
 pub mod governance;
@@ -17,6 +18,7 @@ pub mod overlay;
 pub mod own_snapshot;
 pub mod registry;
 pub mod sessions;
+pub mod snapshot_file;
 pub mod staging;
 pub mod state_machine;
 pub mod state_trie;

@@ -61,6 +61,11 @@ impl<'a> Chain<'a> {
         self.hash
     }
 
+    /// The members of the epoch that the next block belongs to.
+    pub(crate) fn membership(&self) -> &Membership {
+        &self.membership
+    }
+
     /// The newest checkpoint that a quorum signed: it proves its header, all blocks below and the state. Always `None`
     /// if the cluster tolerates crashes only, because its replicas sign nothing.
     #[must_use]
@@ -126,7 +131,7 @@ impl<'a> Chain<'a> {
 
     /// Checks a certified header that came with a transferred state, without its block. `end` is the end of its epoch,
     /// which is needed if the block is the last of that epoch.
-    pub(super) fn certified_header(
+    pub(crate) fn certified_header(
         &mut self,
         header: &BlockHeader,
         certificate: &CheckpointCertificate,
@@ -143,7 +148,7 @@ impl<'a> Chain<'a> {
     }
 
     /// Moves past an epoch whose blocks are missing, by the proof of its end.
-    pub(super) fn skip_epoch(&mut self, end: &EpochEnd) -> Result<(), String> {
+    pub(crate) fn skip_epoch(&mut self, end: &EpochEnd) -> Result<(), String> {
         let next = self.next_epoch(&end.header, &end.batch)?;
         self.certified_by(&end.certificate, &end.header)?;
         (self.membership, self.configuration) = next;
@@ -151,7 +156,7 @@ impl<'a> Chain<'a> {
     }
 
     /// Moves to just before the lowest block of the ledger. The hash of its parent is taken from its header, unchecked.
-    pub(super) fn start_at(&mut self, lowest: &BlockHeader, height: Sequence) {
+    pub(crate) fn start_at(&mut self, lowest: &BlockHeader, height: Sequence) {
         (self.next, self.hash, self.timestamp) = (height, lowest.parent, lowest.timestamp);
     }
 

@@ -1,0 +1,82 @@
+//! Makes a ledger of a snapshot.
+
+use super::error::{SnapshotError, invalid};
+use super::reader::{Part, Summary, read};
+use crate::common::membership::Genesis;
+use crate::common::message::LedgerTip;
+use crate::common::types::ReplicaId;
+use crate::common::version::ClusterVersion;
+use crate::common::wire;
+use crate::execution::executor::{Executor, OpenError};
+use crate::execution::kv::KeyValueStore;
+use crate::execution::ledger::{CONSENTED_FORMAT, FillError, META_FORMAT, epoch_end_key};
+use crate::execution::registry::Registry;
+use crate::execution::storage::{Durability, Storage, Table, Write, WriteBatch};
+use conclave_crypto::digest::Digest;
+use conclave_crypto::keys::SecretKey;
+use std::io::Read;
+use std::sync::Arc;
+
+/// The size of one write. It is small in tests, so that a restore takes many. Bytes.
+const WRITE_BYTES: usize = if cfg!(test) { 500 } else { 1 << 20 };
+
+/// Checks a snapshot as [`read`] does, and turns an empty storage into the ledger that a transfer of its state would
+/// leave. Returns the tip from which an engine then starts.
+///
+/// Rows are written before they are proven. So the caller must discard the storage unless this succeeds, also after a
+/// crash: it fills a draft, and puts that in its place afterwards.
+///
+/// # Errors
+/// The first fault of the file, and when the storage fails.
+///
+/// # Panics
+/// If the storage is not empty.
+pub fn restore<S: Storage>(
+    input: impl Read,
+    genesis: &Genesis,
+    secret: &Digest,
+    draft: &Arc<S>,
+) -> Result<(Summary, LedgerTip), SnapshotError> {
+    assert!(draft.last(Table::Meta, None)?.is_none(), "a snapshot is restored into a new storage");
+    // This executor signs nothing, so any key will do.
+    let key = Arc::new(SecretKey::from_seed([0; 32]));
+    let mut executor = Executor::open(draft.clone(), KeyValueStore, genesis, ReplicaId(0), key)
+        .map_err(|error| match error {
+            OpenError::Storage(error) => error.into(),
+            OpenError::OtherCluster { .. } | OpenError::NewerFormat { .. } => invalid(error),
+        })?;
+    let (mut batch, mut bytes, mut block) = (WriteBatch::default(), 0, None);
+    for (key, _) in Registry::genesis_rows(genesis) {
+        batch.delete(Table::Registry, key);
+    }
+    let summary = read(input, genesis, secret, &mut |part| {
+        match part {
+            Part::EpochEnd(end) => {
+                batch.put(Table::Checkpoints, epoch_end_key(end.header.epoch), wire::encode(end));
+            }
+            Part::Node(position, node) => batch.put(Table::Trie, position.key(), node),
+            Part::Row(table, key, value) => batch.put(table, key, value),
+            Part::Block(stored) => block = Some(stored.clone()),
+            Part::Rows(_) => {}
+        }
+        bytes += batch.writes.last().map_or(0, Write::bytes);
+        if bytes < WRITE_BYTES {
+            return Ok(());
+        }
+        bytes = 0;
+        draft.write(std::mem::take(&mut batch), Durability::Buffered)
+    })?;
+    if summary.version > ClusterVersion::FIRST {
+        // An earlier release would take the switch for damage.
+        batch.put(Table::Meta, META_FORMAT, wire::encode(&CONSENTED_FORMAT));
+    }
+    executor.install(&summary.target.header, &summary.target.certificate, batch)?;
+    if let Some(block) = block {
+        executor.reader().fill(&block).map_err(|error| match error {
+            FillError::Storage(error) => error.into(),
+            FillError::Unproven(_) => invalid(error),
+        })?;
+        draft.sync()?;
+    }
+    Ok((summary, executor.tip()?))
+}
