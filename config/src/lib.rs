@@ -52,6 +52,7 @@ pub mod output;
 pub mod owner_file;
 pub mod protocol;
 pub mod replica_keys;
+pub mod restoring;
 mod shell;
 pub mod terminal;
 pub mod testnet;

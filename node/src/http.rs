@@ -1,9 +1,11 @@
-//! `/livez`, `/readyz`, `/metrics` and `/status` over HTTP, on a thread of their own. That thread touches no file of
-//! the replica, so that it answers while the disk hangs.
+//! `/livez`, `/readyz`, `/metrics`, `/status` and the operator's orders over HTTP, on a thread of their own. That thread
+//! touches no file of the replica, so that it answers while the disk hangs.
 
 mod exposition;
 pub(crate) mod leadership;
 mod listener;
+pub(crate) mod order;
+pub(crate) mod snapshot;
 
 use crate::metrics::text_while_starting;
 use crate::runtime::Shared;
@@ -15,7 +17,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use exposition::Format;
-use listener::LimitedListener;
+use listener::{Deadline, LimitedListener};
 use parking_lot::Mutex;
 use std::net::TcpListener;
 use std::sync::Arc;
@@ -25,7 +27,7 @@ use std::time::Duration;
 const CONNECTIONS_MAX: usize = 64;
 
 /// A connection carries one request, and is closed after this time. A transfer of the leadership takes half of this
-/// time at most.
+/// time at most; only a snapshot may take longer.
 const CONNECTION_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Why the node is not ready while there is no run.
@@ -64,7 +66,8 @@ pub fn serve(listener: TcpListener, current_run: CurrentRun) -> Result<(), std::
                 }
             };
             let listener = LimitedListener::new(listener, CONNECTIONS_MAX, CONNECTION_TIME_MAX);
-            if let Err(error) = axum::serve(listener, router(current_run)).await {
+            let routes = router(current_run).into_make_service_with_connect_info::<Deadline>();
+            if let Err(error) = axum::serve(listener, routes).await {
                 tracing::error!(%error, "HTTP stopped");
             }
         });
@@ -79,6 +82,7 @@ fn router(current_run: CurrentRun) -> Router {
         .route("/metrics", get(metrics))
         .route("/status", get(status))
         .route(leadership::PATH, post(leadership::transfer))
+        .route(snapshot::PATH, post(snapshot::save))
         .layer(map_response(|mut response: Response| async {
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
             response

@@ -7,6 +7,7 @@ pub mod http;
 pub mod journal;
 pub mod log;
 pub mod metrics;
+mod new_file;
 pub mod process;
 pub mod runtime;
 pub mod server;

@@ -9,8 +9,8 @@ use conclave_config::{ExitCode, Protocol};
 use conclave_consensus::agreement::pbft::{Pbft, PbftConfig};
 use conclave_consensus::agreement::raft::{Raft, RaftConfig};
 use conclave_node::commands::{
-    CommandError, check_genesis, consent, init, join_file, keygen, ledger, recover, testnet,
-    transfer_leadership,
+    CommandError, check_genesis, consent, init, join_file, keygen, ledger, recover, snapshot,
+    testnet, transfer_leadership,
 };
 use conclave_node::log::{self, LineFormat};
 use conclave_node::process;
@@ -67,6 +67,8 @@ enum Command {
     Consent(consent::ConsentArgs),
     /// Let another replica lead.
     TransferLeadership(transfer_leadership::TransferLeadershipArgs),
+    /// Save a replica's certified state in one file, check such a file, or restore it.
+    Snapshot(snapshot::SnapshotArgs),
     /// Inspect the ledger of a stopped node.
     Ledger(ledger::LedgerArgs),
     /// Save the keys of a cluster that cannot go on, for a new cluster.
@@ -134,6 +136,9 @@ fn run(command: Command) -> Result<ExitCode, CommandError> {
         Command::NextKey(args) => join_file::next_key(args).map(|()| ExitCode::Ok),
         Command::Consent(args) => consent::run(args).map(|()| ExitCode::Ok),
         Command::TransferLeadership(args) => transfer_leadership::run(args).map(|()| ExitCode::Ok),
+        Command::Snapshot(args) => {
+            snapshot::run(args, &mut std::io::stdout()).map(|()| ExitCode::Ok)
+        }
         Command::Ledger(args) => ledger::run(args),
         Command::Recover(args) => recover::run(args, &mut std::io::stdout()).map(|()| ExitCode::Ok),
         Command::Completions(args) => {

@@ -10,7 +10,9 @@ pub mod init;
 pub mod join_file;
 pub mod keygen;
 pub mod ledger;
+mod own_replica;
 pub mod recover;
+pub mod snapshot;
 pub mod testnet;
 pub mod transfer_leadership;
 
@@ -23,7 +25,8 @@ use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::quorum::Faults;
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_crypto::KeyError;
-use std::io::{self, Write as _};
+use std::io::{self, ErrorKind, Write as _};
+use std::path::Path;
 
 /// Why a command failed, with the exit code of its process.
 #[derive(Debug, thiserror::Error)]
@@ -77,6 +80,16 @@ impl CommandError {
 /// Where that is closed or full, nobody reads it, and the command goes on.
 pub fn tell(line: &str) {
     let _ = writeln!(io::stderr(), "{}", conclave_config::terminal::for_terminal(line.as_bytes()));
+}
+
+/// The error for a new file that cannot be made.
+fn unwritable(path: &Path, error: &io::Error) -> CommandError {
+    let path = path.display();
+    if error.kind() == ErrorKind::AlreadyExists {
+        let message = format!("{path} exists already; choose another name");
+        return CommandError::new(ExitCode::InvalidInput, message);
+    }
+    CommandError::new(ExitCode::Io, format!("cannot write {path}: {error}"))
 }
 
 /// Returns the exit code for an instance that cannot be opened or created: that of invalid input, unless the data is

@@ -1,7 +1,9 @@
 //! Limits how many HTTP connections are open and for how long, so that HTTP leaves descriptors to the storage and no
 //! client can keep others from being served.
 
-use axum::serve::Listener;
+use axum::extract::connect_info::Connected;
+use axum::serve::{IncomingStream, Listener};
+use parking_lot::Mutex;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -11,7 +13,7 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::{Sleep, sleep};
+use tokio::time::{Instant, Sleep, sleep};
 
 /// Accepts a connection only while fewer than the maximum are open; more of them wait in the system's queue.
 pub(super) struct LimitedListener {
@@ -34,7 +36,7 @@ impl Listener for LimitedListener {
     async fn accept(&mut self) -> (LimitedConnection, SocketAddr) {
         let permit = Arc::clone(&self.permits).acquire_owned().await.expect("it is never closed");
         let (stream, address) = Listener::accept(&mut self.listener).await;
-        let deadline = Box::pin(sleep(self.time_max));
+        let deadline = Deadline(Arc::new(Mutex::new(Box::pin(sleep(self.time_max)))));
         (LimitedConnection { stream, deadline, _permit: permit }, address)
     }
 
@@ -43,17 +45,34 @@ impl Listener for LimitedListener {
     }
 }
 
-/// A connection that can be neither read nor written after its deadline. Nothing extends the deadline: otherwise a
-/// client that sends or takes a byte now and then would never reach it.
+/// The time at which a connection ends. A handler may move it once it knows that the client is the operator.
+#[derive(Clone)]
+pub(super) struct Deadline(Arc<Mutex<Pin<Box<Sleep>>>>);
+
+impl Deadline {
+    /// Moves the deadline to this long after now.
+    pub(super) fn set_after(&self, time: Duration) {
+        self.0.lock().as_mut().reset(Instant::now() + time);
+    }
+}
+
+impl Connected<IncomingStream<'_, LimitedListener>> for Deadline {
+    fn connect_info(stream: IncomingStream<'_, LimitedListener>) -> Self {
+        stream.io().deadline.clone()
+    }
+}
+
+/// A connection that can be neither read nor written after its deadline. Traffic does not extend the deadline: otherwise
+/// a client that sends or takes a byte now and then would never reach it.
 pub(super) struct LimitedConnection {
     stream: TcpStream,
-    deadline: Pin<Box<Sleep>>,
+    deadline: Deadline,
     _permit: OwnedSemaphorePermit,
 }
 
 impl LimitedConnection {
     fn check_deadline(&mut self, context: &mut Context<'_>) -> io::Result<()> {
-        match self.deadline.as_mut().poll(context) {
+        match self.deadline.0.lock().as_mut().poll(context) {
             Poll::Ready(()) => Err(io::ErrorKind::TimedOut.into()),
             Poll::Pending => Ok(()),
         }
@@ -137,6 +156,18 @@ mod tests {
             assert!(served.contains("connection: close\r\n"), "{served}");
             assert!(served.ends_with("ok\n"), "{served}");
         }
+    }
+
+    #[tokio::test]
+    async fn a_connection_whose_deadline_was_moved_outlives_the_others() {
+        let (listener, address) = bind().await;
+        let mut listener = LimitedListener::new(listener, 2, Duration::from_millis(50));
+        let _clients = (TcpStream::connect(address).await, TcpStream::connect(address).await);
+        let (mut moved, _) = listener.accept().await;
+        moved.deadline.set_after(LONG);
+        let (mut later, _) = listener.accept().await;
+        assert!(later.read_u8().await.is_err());
+        moved.write_all(b"x").await.expect("the connection is still open");
     }
 
     #[tokio::test]

@@ -18,7 +18,8 @@
 //!
 //! All queues are bounded: peers' and clients' shares by `inbox::Quota`, internal ones by the window of the protocol.
 //!
-//! Further threads write the log, wait for signals, measure the disk, and flush RocksDB for the journal.
+//! Further threads write the log, wait for signals, measure the disk, flush RocksDB for the journal, and read
+//! snapshots for the operator.
 
 pub(crate) mod background;
 pub(crate) mod block_times;
@@ -36,6 +37,7 @@ pub(crate) mod members;
 pub(crate) mod peer_directory;
 pub(crate) mod replica_thread;
 pub(crate) mod slots;
+pub(crate) mod snapshot_source;
 pub(crate) mod status_queue;
 pub(crate) mod verify;
 pub(crate) mod verify_queue;
@@ -63,9 +65,11 @@ use conclave_consensus::common::roster::Stage;
 use conclave_consensus::common::types::{ReplicaId, Sequence};
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::storage::StorageError;
+use conclave_crypto::{Digest, VerifyingKey};
 use lease::Lease;
 use members::Members;
 use slots::Slots;
+use snapshot_source::SnapshotSource;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -202,6 +206,10 @@ pub struct Shared {
     pub replica: ReplicaId,
     /// The organization that runs it.
     pub organization: String,
+    /// Its key, with which its operator signs orders.
+    pub(crate) key: VerifyingKey,
+    /// The cluster id.
+    pub(crate) cluster: Digest,
     /// Counters and gauges.
     pub metrics: Arc<Metrics>,
     /// Executed height, without a lock.
@@ -230,6 +238,8 @@ pub struct Shared {
     pub failure: Arc<Failure>,
     /// The means to transfer the leadership; `None` if the protocol has none.
     pub leadership: Option<Leadership>,
+    /// The newest certified state.
+    pub(crate) snapshots: SnapshotSource,
     /// The lease under which this replica leads.
     pub(crate) lease: Arc<Lease>,
     /// The history of the latest slots.
@@ -264,6 +274,12 @@ impl Shared {
     #[must_use]
     pub fn leader(&self) -> Option<ReplicaId> {
         self.status.lock().unwrap_or_else(PoisonError::into_inner).primary
+    }
+
+    /// The highest block that this replica knows to be decided.
+    pub(crate) fn decided_height(&self) -> Sequence {
+        let EngineStatus { decided, proven, .. } = self.engine();
+        Sequence(self.progress.height()).max(decided).max(proven)
     }
 
     /// Requests that wait to be ordered.

@@ -173,7 +173,7 @@ impl<M: Clone + Send + Sync + std::fmt::Debug + 'static> Threads<M> {
         let directory = Arc::new(PeerDirectory::new(sources, mesh.clone()));
         transfer.attach(mesh.clone());
         let (endpoint, traffic) = (HandleCell::new(), HandleCell::new());
-        let leadership = start.hands_over.then(|| leadership(node, &queues));
+        let leadership = start.hands_over.then(|| leadership(&queues));
         let shared = share(node, leadership, facts, &status, &traffic, failure, budget);
         let status_queue = Arc::new(StatusQueue::default());
         let ingress = ingress(&verify, &replica_cell, &queues, &status_queue, &shared);
@@ -260,6 +260,7 @@ impl<M: Clone + Send + Sync + std::fmt::Debug + 'static> Threads<M> {
         if clean {
             self.hand_over(node);
         }
+        self.shared.snapshots.close();
         self.home.end()?;
         self.mesh.shutdown();
         self.clients.shutdown();

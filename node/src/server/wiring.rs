@@ -23,6 +23,7 @@ use crate::runtime::members::Members;
 use crate::runtime::peer_directory::PeerDirectory;
 use crate::runtime::replica_thread::ReplicaThread;
 use crate::runtime::slots::Slots;
+use crate::runtime::snapshot_source::SnapshotSource;
 use crate::runtime::status_queue::{StatusQueue, StatusThread};
 use crate::runtime::verify::Verify;
 use crate::runtime::view_changes::ViewChanges;
@@ -316,14 +317,14 @@ pub(super) fn start_journal<E: Engine + 'static>(
 }
 
 /// Returns the means by which this replica, as leader, lets another one lead.
-pub(super) fn leadership<M: Send + 'static>(node: &Node, queues: &Queues<M>) -> Leadership {
+pub(super) fn leadership<M: Send + 'static>(queues: &Queues<M>) -> Leadership {
     let replica = queues.replica.clone();
     let transfer = move || {
         let order = ReplicaEvent::Input(Input::TransferLeadership);
         // The queue refuses this only when the process is stopping.
         let _ = replica.push(Source::Internal, 0, order);
     };
-    Leadership { key: node.key.verifying(), cluster: node.cluster, transfer: Box::new(transfer) }
+    Leadership { transfer: Box::new(transfer) }
 }
 
 /// The facts of the ledger with which a run begins.
@@ -331,6 +332,7 @@ pub(super) struct LedgerFacts {
     accusations: Vec<Accusation>,
     ends: EpochEnds,
     members: Arc<Members>,
+    snapshots: SnapshotSource,
 }
 
 impl LedgerFacts {
@@ -345,14 +347,15 @@ impl LedgerFacts {
         let organizations = known.history().map(|it| (it.id, it.organization.clone())).collect();
         let roster = Arc::new(executor.roster());
         let members = Arc::new(Members::new(node.id, node.genesis.faults(), roster, organizations));
-        Ok(Self { accusations, ends: executor.tip()?.epoch_ends, members })
+        let snapshots = SnapshotSource::new(executor.reader());
+        Ok(Self { accusations, ends: executor.tip()?.epoch_ends, members, snapshots })
     }
 }
 
 pub(super) fn share(
     node: &Node,
     leadership: Option<Leadership>,
-    LedgerFacts { accusations, ends, members }: LedgerFacts,
+    LedgerFacts { accusations, ends, members, snapshots }: LedgerFacts,
     status: &Arc<Mutex<EngineStatus>>,
     traffic: &HandleCell<(PeerMeshHandle, ClientEndpointHandle)>,
     failure: &Arc<Failure>,
@@ -364,6 +367,8 @@ pub(super) fn share(
     Arc::new(Shared {
         replica: node.id,
         organization: node.member.organization.clone(),
+        key: node.key.verifying(),
+        cluster: node.cluster,
         metrics: node.metrics.clone(),
         progress: Progress::default(),
         status: status.clone(),
@@ -380,6 +385,7 @@ pub(super) fn share(
         used: Mutex::default(),
         failure: failure.clone(),
         leadership,
+        snapshots,
         lease: Arc::new(Lease::none()),
         slots: Arc::new(Slots::new(node.id)),
         view_changes: Arc::new(ViewChanges::new(node.id)),

@@ -142,6 +142,8 @@ pub struct RocksStorage {
     opened: Instant,
     /// Starts when the first rows are to be reclaimed.
     reclaimer: OnceLock<Reclaimer>,
+    /// Whether the instance is not in its place yet. A crash then discards all of it, so its writes need no log.
+    is_draft: bool,
 }
 
 impl std::fmt::Debug for RocksStorage {
@@ -160,7 +162,7 @@ impl RocksStorage {
         let opened = Instant::now();
         let disk = LedgerDisk::default();
         let reclaimer = OnceLock::new();
-        Self { db, kind, path, journal_number: None, disk, behind, broken, opened, reclaimer }
+        Self { db, kind, path, journal_number: None, disk, behind, broken, opened, reclaimer, is_draft: false }
     }
 
     /// The kind of this instance.
@@ -342,7 +344,8 @@ impl RocksStorage {
             native.put(FACT_JOURNAL_NUMBER, number.load(Ordering::Acquire).to_be_bytes());
         }
         let synced = durability == Durability::Synced;
-        let options = options::write(self.kind, synced);
+        let options =
+            if self.is_draft { options::unlogged() } else { options::write(self.kind, synced) };
         self.disk.write(synced, || self.db.write_opt(native, &options)).map_err(|error| {
             let error = self.failed("write", &error);
             self.broken.get_or_init(|| error).clone()

@@ -12,6 +12,7 @@ use conclave_crypto::digest::Digest;
 use rocksdb::{DB, Options};
 use rustix::process::{Flock, FlockType, fcntl_getlk};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 /// Why an instance cannot be opened. Each variant needs another action of the operator.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -140,27 +141,42 @@ impl RocksStorage {
         resources: &SharedResources,
         fill: impl FnOnce(&Self) -> Result<(), StorageError>,
     ) -> Result<Self, OpenError> {
+        let refused = |error: StorageError| Named { kind, path }.io(&error.reason);
+        Self::fill(kind, path, cluster, resources, |draft| fill(draft).map_err(refused))?;
+        Self::open(kind, path, cluster, resources)
+    }
+
+    /// Creates an instance with the content that `fill` writes into its draft, and leaves it closed. If `fill` fails,
+    /// nothing is left. It must keep no handle of the draft.
+    ///
+    /// # Errors
+    /// As [`Self::create`], and that of `fill`.
+    pub(crate) fn fill<T, E: From<OpenError>>(
+        kind: Kind,
+        path: &Path,
+        cluster: &Digest,
+        resources: &SharedResources,
+        fill: impl FnOnce(&Arc<Self>) -> Result<T, E>,
+    ) -> Result<T, E> {
         let named = Named { kind, path };
         if !is_vacant(path).map_err(|e| named.io(&e.to_string()))? {
-            return Err(OpenError::Exists { kind: kind.name(), path: path.to_owned() });
+            return Err(OpenError::Exists { kind: kind.name(), path: path.to_owned() }.into());
         }
         let place = InstanceDraft::prepare(path).map_err(|e| named.io(&e.to_string()))?;
-        {
-            let draft = &place.draft;
-            let database = options::database(kind, OpenMode::Create, resources, draft);
-            let families = options::column_families(kind, resources);
-            let db = DB::open_cf_descriptors(&database, draft, families)
-                .map_err(|e| named.refused(&e))?;
-            let mut facts = rocksdb::WriteBatch::default();
-            facts.put(FACT_KIND, kind.name());
-            facts.put(FACT_FORMAT, FORMAT.to_be_bytes());
-            facts.put(FACT_CLUSTER, cluster.as_bytes());
-            db.write_opt(facts, &options::write(kind, true)).map_err(|e| named.refused(&e))?;
-            let storage = Self::over(db, kind, draft.clone(), true);
-            fill(&storage).and_then(|()| storage.flush()).map_err(|e| named.io(&e.reason))?;
+        let filled = named
+            .create_draft(&place.draft, cluster, resources)
+            .map_err(E::from)
+            .and_then(|draft| {
+                let draft = Arc::new(draft);
+                let value = fill(&draft)?;
+                draft.flush().map_err(|e| named.io(&e.reason))?;
+                Ok(value)
+            });
+        match &filled {
+            Ok(_) => place.fill().map_err(|e| named.io(&e.to_string()))?,
+            Err(_) => place.discard(),
         }
-        place.fill().map_err(|e| named.io(&e.to_string()))?;
-        Self::open(kind, path, cluster, resources)
+        filled
     }
 
     /// Opens an instance for reading and writing; never creates one.
@@ -290,6 +306,27 @@ struct Named<'a> {
 }
 
 impl Named<'_> {
+    /// Makes an instance that has nothing but its facts in this empty directory.
+    fn create_draft(
+        &self,
+        draft: &Path,
+        cluster: &Digest,
+        resources: &SharedResources,
+    ) -> Result<RocksStorage, OpenError> {
+        let database = options::database(self.kind, OpenMode::Create, resources, draft);
+        let families = options::column_families(self.kind, resources);
+        let db =
+            DB::open_cf_descriptors(&database, draft, families).map_err(|e| self.refused(&e))?;
+        let mut facts = rocksdb::WriteBatch::default();
+        facts.put(FACT_KIND, self.kind.name());
+        facts.put(FACT_FORMAT, FORMAT.to_be_bytes());
+        facts.put(FACT_CLUSTER, cluster.as_bytes());
+        db.write_opt(facts, &options::write(self.kind, true)).map_err(|e| self.refused(&e))?;
+        let mut storage = RocksStorage::over(db, self.kind, draft.to_owned(), true);
+        storage.is_draft = true;
+        Ok(storage)
+    }
+
     /// Refuses an instance that is not there, one with tables that this build does not know, and one that lacks a table.
     fn check_names(&self, resources: &SharedResources) -> Result<(), OpenError> {
         if is_vacant(self.path).map_err(|e| self.io(&e.to_string()))? {

@@ -291,12 +291,19 @@ fn compression(table: Option<Table>) -> [DBCompressionType; 7] {
 
 /// How a batch is written.
 pub(super) fn write(kind: Kind, synced: bool) -> WriteOptions {
-    let mut options = WriteOptions::default();
-    match kind {
-        // The journal has a write-ahead log of its own.
-        Kind::Journal => options.disable_wal(true),
-        Kind::Ledger => options.set_sync(synced),
+    // The journal has a write-ahead log of its own.
+    if kind == Kind::Journal {
+        return unlogged();
     }
+    let mut options = WriteOptions::default();
+    options.set_sync(synced);
+    options
+}
+
+/// How a batch is written that only a flush makes durable.
+pub(super) fn unlogged() -> WriteOptions {
+    let mut options = WriteOptions::default();
+    options.disable_wal(true);
     options
 }
 

@@ -46,6 +46,8 @@ fn is_unfinished(path: &Path) -> bool {
 pub(super) struct InstanceDraft {
     path: PathBuf,
     pub(super) draft: PathBuf,
+    /// A lock on the draft, by which other processes tell it from one that was interrupted.
+    _lock: fs::File,
 }
 
 impl InstanceDraft {
@@ -59,6 +61,9 @@ impl InstanceDraft {
             draft.push(".creating");
             PathBuf::from(draft)
         };
+        if draft.exists() {
+            lock(&draft)?;
+        }
         // These files are left from a creation that was interrupted.
         if is_unfinished(&path) {
             for entry in fs::read_dir(&path)? {
@@ -74,13 +79,21 @@ impl InstanceDraft {
         }
         // Only the node's user may read it, because the ledger holds every value of the cluster.
         fs::DirBuilder::new().recursive(true).mode(0o700).create(&draft)?;
-        Ok(Self { path, draft })
+        Ok(Self { _lock: lock(&draft)?, path, draft })
+    }
+
+    /// Removes the draft. If that fails, the next creation removes it.
+    pub(super) fn discard(self) {
+        let _ = fs::remove_dir_all(&self.draft);
     }
 
     /// Puts the new instance in its place, durably.
     pub(super) fn fill(self) -> io::Result<()> {
-        let Self { path, draft } = self;
-        sync_directory(&draft)?;
+        if let Err(error) = sync_directory(&self.draft) {
+            self.discard();
+            return Err(error);
+        }
+        let Self { path, draft, _lock } = self;
         if !draft.starts_with(&path) {
             fs::rename(&draft, &path)?;
             let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
@@ -96,6 +109,17 @@ impl InstanceDraft {
         fs::rename(draft.join(CURRENT), path.join(CURRENT))?;
         sync_directory(&path)?;
         fs::remove_dir(&draft)
+    }
+}
+
+/// Locks a draft, unless its file system has no locks.
+fn lock(draft: &Path) -> io::Result<fs::File> {
+    let directory = fs::File::open(draft)?;
+    match directory.try_lock() {
+        Err(fs::TryLockError::WouldBlock) => {
+            Err(io::Error::other("another process is creating or restoring it; wait for its end"))
+        }
+        Ok(()) | Err(fs::TryLockError::Error(_)) => Ok(directory),
     }
 }
 
@@ -185,6 +209,17 @@ mod tests {
         put(directory.path(), "new");
         holds(directory.path(), "new");
         assert!(!directory.path().join("000007.log").exists());
+    }
+
+    #[test]
+    fn a_draft_that_is_being_filled_is_not_taken_for_an_interrupted_one() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let path = directory.path().join("ledger");
+        let first = InstanceDraft::prepare(&path).expect("the place is vacant");
+        fs::write(first.draft.join(CURRENT), "first").expect("room");
+        assert!(InstanceDraft::prepare(&path).is_err());
+        first.fill().expect("the place is vacant");
+        assert_eq!(fs::read_to_string(path.join(CURRENT)).expect("the file is there"), "first");
     }
 
     #[test]

@@ -145,6 +145,18 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         Ok(Some((TransferTarget { header, certificate }, state)))
     }
 
+    /// The state after the last block, if a snapshot can be made of it.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn state_to_save(&mut self) -> Result<Option<(TransferTarget, StateAt)>, StorageError> {
+        let stable = self.reader.stable(self.tip.height)?;
+        match stable.map_or(Ok(None), |it| self.state_to_serve(it))? {
+            Some(state) => Ok(Some(state)),
+            None => self.unsigned_state_to_serve(),
+        }
+    }
+
     /// The present state, if it is the one at this checkpoint. Kept states are lost at a restart, and an idle cluster
     /// makes no further checkpoint.
     fn state_at_tip(

@@ -18,7 +18,7 @@ use conclave_consensus::execution::ledger::{
     BlockResult, StoredBlock, awaits_certified_state, certificate, floor, header,
     stable_certificate, stored_block,
 };
-use conclave_consensus::execution::storage::{Table, TableReader as _};
+use conclave_consensus::execution::storage::{StorageError, Table, TableReader as _};
 use data_encoding::{BASE64, HEXLOWER};
 use serde_json::{Value, json};
 use std::io::Write;
@@ -127,8 +127,7 @@ pub(super) fn export_state(home: &Home, out: &mut impl Write) -> Result<ExitCode
     write_state(&storage, out).map(|_| ExitCode::Ok)
 }
 
-/// Writes keys and values in the order of keys, and returns their number. It leaves out the rows in which `conclave
-/// import` notes its progress: in another cluster they would tell of imports that never ran there.
+/// Writes keys and values in the order of keys, and returns their number.
 pub(in crate::commands) fn write_state(
     storage: &Ledger,
     out: &mut impl Write,
@@ -137,17 +136,10 @@ pub(in crate::commands) fn write_state(
     loop {
         let rows = storage.scan(Table::Store, &from, None, ROWS_PER_READ).map_err(unreadable)?;
         for (key, row) in &rows {
-            let value = Stored::parse(row).map_err(unreadable)?.value;
-            if is_import_progress(key, value) {
-                continue;
+            if let Some(line) = state_line(key, row).map_err(unreadable)? {
+                writeln!(out, "{line}")?;
+                keys += 1;
             }
-            let mut line = bytes("key", key);
-            let value = bytes("value", value);
-            if let (Value::Object(line), Value::Object(value)) = (&mut line, value) {
-                line.extend(value);
-            }
-            writeln!(out, "{line}")?;
-            keys += 1;
         }
         let Some((last, _)) = rows.last().filter(|_| rows.len() == ROWS_PER_READ) else {
             return Ok(keys);
@@ -155,6 +147,23 @@ pub(in crate::commands) fn write_state(
         // The least key above the last one read.
         from = [last.as_slice(), &[0]].concat();
     }
+}
+
+/// A row of the store as `conclave import` reads it. `None` for the rows in which that command notes its progress: in
+/// another cluster they would tell of imports that never ran there.
+pub(in crate::commands) fn state_line(
+    key: &[u8],
+    row: &[u8],
+) -> Result<Option<Value>, StorageError> {
+    let value = Stored::parse(row)?.value;
+    if is_import_progress(key, value) {
+        return Ok(None);
+    }
+    let mut line = bytes("key", key);
+    if let (Value::Object(line), Value::Object(value)) = (&mut line, bytes("value", value)) {
+        line.extend(value);
+    }
+    Ok(Some(line))
 }
 
 /// Whether this is a row in which `conclave import` notes its progress. Its key is a prefix that the client may write,

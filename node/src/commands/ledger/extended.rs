@@ -12,6 +12,7 @@ use conclave_consensus::common::types::{ReplicaId, Sequence};
 use conclave_consensus::execution::executor::Executor;
 use conclave_consensus::execution::kv::KeyValueStore;
 use conclave_consensus::execution::ledger::awaits_certified_state;
+use conclave_consensus::execution::snapshot_file::SnapshotWriter;
 use conclave_crypto::SecretKey;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -53,6 +54,16 @@ impl<'a> Extension<'a> {
     /// The voters and the pending changes after the last executed block.
     pub(in crate::commands) fn roster(&self) -> Roster {
         self.executor.roster()
+    }
+
+    /// A snapshot of the state after the last executed block, if that state is certified or needs no certificate.
+    pub(in crate::commands) fn snapshot(
+        &mut self,
+    ) -> Result<Option<SnapshotWriter<Ledger>>, CommandError> {
+        let state = self.executor.state_to_save().map_err(unreadable)?;
+        let writer =
+            state.map(|(target, state)| SnapshotWriter::new(self.executor.reader(), target, state));
+        writer.transpose().map_err(unreadable)
     }
 
     /// Takes the batches to execute from these journals.

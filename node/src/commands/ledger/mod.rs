@@ -11,7 +11,7 @@ mod scratch;
 mod start;
 mod verify;
 
-pub(super) use block::write_state;
+pub(super) use block::{state_line, write_state};
 pub(super) use extended::Extension;
 pub(super) use verify::fault_of;
 
@@ -99,7 +99,7 @@ struct Of {
 
 /// How a result is printed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
-enum Output {
+pub(super) enum Output {
     /// Human-readable text.
     #[default]
     Simple,
@@ -160,7 +160,7 @@ pub(super) struct Home {
     data: PathBuf,
     pub(super) genesis: Genesis,
     pub(super) protocol: Protocol,
-    resources: SharedResources,
+    pub(super) resources: SharedResources,
 }
 
 impl Home {
@@ -187,7 +187,7 @@ impl Home {
         })
     }
 
-    fn path(&self, kind: Kind) -> PathBuf {
+    pub(super) fn path(&self, kind: Kind) -> PathBuf {
         kind.directory(&self.data)
     }
 
@@ -241,7 +241,7 @@ fn in_use(ledger: &Path) -> Option<CommandError> {
 }
 
 /// Prints facts: as lines `name: value`, or as a table with two columns, or as one JSON object.
-fn print(
+pub(super) fn print(
     out: &mut impl Write,
     output: Output,
     facts: Vec<(&'static str, Value)>,

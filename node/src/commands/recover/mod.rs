@@ -9,9 +9,10 @@
 mod report;
 mod survivor;
 
-use super::CommandError;
 use super::ledger::{Extension, Home, unreadable, write_state};
-use crate::storage::Layered;
+use super::{CommandError, unwritable};
+use crate::new_file::NewFile;
+use crate::storage::{Layered, RocksStorage};
 use conclave_config::ExitCode;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::ledger::header;
@@ -77,7 +78,7 @@ pub fn run(args: RecoverArgs, out: &mut impl Write) -> Result<(), CommandError> 
     let undecided_requests = extension.execute(!args.decided_only)?;
     let file = args.out.as_deref();
     let keys = match file {
-        Some(file) => write_file(file, |out| write_state(&ledger, out))?,
+        Some(file) => write_file(file, &ledger)?,
         None => write_state(&ledger, &mut std::io::sink())?,
     };
     let report = Report {
@@ -159,21 +160,11 @@ fn refuse_contradiction(
     Ok(())
 }
 
-/// Makes a file that only this user may read. It appears whole and durable, or not at all.
-fn write_file(
-    path: &Path,
-    fill: impl FnOnce(&mut BufWriter<&std::fs::File>) -> Result<u64, CommandError>,
-) -> Result<u64, CommandError> {
-    let refused = |error: std::io::Error| {
-        CommandError::new(ExitCode::Io, format!("cannot write {}: {error}", path.display()))
-    };
-    let directory = path.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    let file = tempfile::NamedTempFile::new_in(directory).map_err(refused)?;
-    let mut out = BufWriter::new(file.as_file());
-    let keys = fill(&mut out)?;
-    out.flush().and_then(|()| file.as_file().sync_all()).map_err(refused)?;
-    drop(out);
-    file.persist_noclobber(path).map_err(|error| refused(error.error))?;
-    std::fs::File::open(directory).and_then(|it| it.sync_all()).map_err(refused)?;
+/// Writes the keys to a new file, and returns their number.
+fn write_file(path: &Path, ledger: &Layered<RocksStorage>) -> Result<u64, CommandError> {
+    let refused = |error: std::io::Error| unwritable(path, &error);
+    let mut out = BufWriter::new(NewFile::create(path, &[]).map_err(refused)?);
+    let keys = write_state(ledger, &mut out)?;
+    out.into_inner().map_err(|error| refused(error.into_error()))?.finish().map_err(refused)?;
     Ok(keys)
 }

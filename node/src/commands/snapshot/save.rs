@@ -1,0 +1,162 @@
+//! `snapshot save`: takes a snapshot from the running replica or from its files, and checks it while it is written.
+
+use super::input::{BUFFER_BYTES, fault, progress_bar, secret};
+use super::{Facts, describe};
+use crate::commands::ledger::{Extension, Home, unreadable};
+use crate::commands::{CommandError, own_replica, tell, unwritable};
+use crate::http::order::Order;
+use crate::http::snapshot::{DECIDED_HEADER, PATH, READY_HEADER, Request, STALL_MAX};
+use crate::new_file::NewFile;
+use crate::storage::{Kind, Layered, holder};
+use conclave_config::ExitCode;
+use conclave_config::node_config::NodeHome;
+use conclave_consensus::common::types::Sequence;
+use conclave_consensus::execution::ledger::awaits_certified_state;
+use conclave_consensus::execution::snapshot_file::{self, Part, SnapshotError};
+use indicatif::DecimalBytes;
+use serde_json::json;
+use std::io::{self, BufReader, Cursor, Read, Write as _};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The progress bar moves after this many rows.
+const ROWS_PER_STEP: u64 = 256;
+
+/// The bytes of a snapshot, and what their replica knows beyond it.
+struct Source {
+    bytes: Box<dyn Read>,
+    /// The highest block that may have been acknowledged, as far as the replica knows.
+    last_block: Sequence,
+    /// Whether the replica runs and follows the cluster.
+    is_ready: bool,
+    is_running: bool,
+}
+
+/// Saves the snapshot, and warns if it may lack acknowledged writes.
+pub(super) fn run(path: &Path, directory: &Path, wait_s: u64) -> Result<Facts, CommandError> {
+    let home = Home::load(directory)?;
+    let data = [Kind::Ledger, Kind::Journal].map(|kind| home.path(kind));
+    let mut file = NewFile::create(path, &data).map_err(|error| unwritable(path, &error))?;
+    let source = match holder(&home.path(Kind::Ledger)) {
+        Some(_) => running(&NodeHome::load(directory)?, wait_s)?,
+        None => stopped(&home)?,
+    };
+    let Source { bytes, last_block, is_ready, is_running } = source;
+
+    let bar = progress_bar("{bar:40.cyan} {percent:>3} %  {msg}  {elapsed} gone", 1);
+    let show = |bytes| bar.set_message(DecimalBytes(bytes).to_string());
+    let mut tee = Tee { from: bytes, to: &mut file, copied: 0, show: &show, write_error: None };
+    let (input, mut rows) = (BufReader::with_capacity(BUFFER_BYTES, &mut tee), 0);
+    let read = snapshot_file::read(input, &home.genesis, &secret(), &mut |part| {
+        if let Part::Rows(count) = part {
+            bar.set_length(count);
+        } else if let Part::Row(..) = part {
+            rows += 1;
+            if rows % ROWS_PER_STEP == 0 {
+                bar.set_position(rows);
+            }
+        }
+        Ok(())
+    });
+    let summary = match (read, tee.write_error) {
+        (_, Some(error)) => return Err(unwritable(path, &error)),
+        (Ok(summary), None) => summary,
+        (Err(SnapshotError::Cut(_) | SnapshotError::Read(_)), None) if is_running => {
+            let message =
+                "the replica stopped sending its state, and nothing was saved; see its log";
+            return Err(CommandError::new(ExitCode::Unreachable, message));
+        }
+        (Err(error), None) => return Err(fault("the replica's state", error)),
+    };
+    file.finish().map_err(|error| unwritable(path, &error))?;
+    drop(bar);
+
+    let height = summary.target.height();
+    if last_block > height {
+        tell(&format!(
+            "warning: the snapshot ends at block {height}, and lacks the writes of the blocks from there to {last_block}"
+        ));
+    } else if !is_ready {
+        let state = if is_running { "is not ready" } else { "is stopped" };
+        tell(&format!(
+            "warning: the snapshot ends at block {height}; the replica {state}, and others may have later blocks"
+        ));
+    }
+    let mut facts = describe(&summary, &home.genesis);
+    facts.push(("up_to_date", json!(is_ready && last_block <= height)));
+    Ok(facts)
+}
+
+fn running(home: &NodeHome, wait_s: u64) -> Result<Source, CommandError> {
+    let request = Request { order: Order::new(&home.key, &home.cluster), wait_s };
+    let response =
+        own_replica::post(home, PATH, &request, Duration::from_secs(wait_s) + STALL_MAX)?;
+    let decided = response.header(DECIDED_HEADER).and_then(|height| height.parse().ok());
+    let is_ready = decided.is_some() && response.header(READY_HEADER) == Some("true");
+    let last_block = Sequence(decided.unwrap_or(0));
+    Ok(Source { bytes: Box::new(response.body), last_block, is_ready, is_running: true })
+}
+
+/// A stopped ledger holds only the state after its last block, so that block has to be the certified one.
+fn stopped(home: &Home) -> Result<Source, CommandError> {
+    let uncertified = || {
+        let message = "the replica is stopped, and its ledger does not end at a certified state; start it and save again";
+        CommandError::new(ExitCode::Refused, message)
+    };
+    let ledger = Arc::new(Layered::over(home.salvaged_ledger()?));
+    if awaits_certified_state(&*ledger).map_err(unreadable)? {
+        return Err(uncertified());
+    }
+    let mut extension = Extension::of(home, ledger)?;
+    let tip = extension.tip()?;
+    let writer = extension.snapshot()?.ok_or_else(uncertified)?;
+    // A journal that cannot be read names no further block; the result says in any case that others may have some.
+    let journal = home.journal().ok().and_then(|it| home.protocol.journaled(it.records, &tip).ok());
+    extension.take(journal.into_iter().collect());
+    let last_block = extension.last_left().unwrap_or(tip.height);
+    let bytes = Box::new(Chunks { rest: writer, chunk: Cursor::default() });
+    Ok(Source { bytes, last_block, is_ready: false, is_running: false })
+}
+
+/// Reads the bytes of chunks one after the other.
+struct Chunks<I> {
+    chunk: Cursor<Vec<u8>>,
+    rest: I,
+}
+
+impl<I, E> Read for Chunks<I>
+where
+    I: Iterator<Item = Result<Vec<u8>, E>>,
+    E: std::error::Error + Send + Sync + 'static,
+{
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.chunk.position() == self.chunk.get_ref().len() as u64 {
+            let next = self.rest.next().transpose().map_err(io::Error::other)?;
+            self.chunk = Cursor::new(next.unwrap_or_default());
+        }
+        self.chunk.read(buffer)
+    }
+}
+
+/// Writes to the file whatever is read.
+struct Tee<'a> {
+    from: Box<dyn Read>,
+    to: &'a mut NewFile,
+    copied: u64,
+    show: &'a dyn Fn(u64),
+    /// Kept apart, since the reader would take it for a fault of the source.
+    write_error: Option<io::Error>,
+}
+
+impl Read for Tee<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let read = self.from.read(buffer)?;
+        if let Err(error) = self.to.write_all(&buffer[..read]) {
+            return Err(self.write_error.insert(error).kind().into());
+        }
+        self.copied += read as u64;
+        (self.show)(self.copied);
+        Ok(read)
+    }
+}

@@ -1,0 +1,82 @@
+//! The proof that a request comes from the replica's operator.
+//!
+//! Access to `/status` is not enough to give orders: an order is signed with the replica's own key, which only its
+//! operator has, and is of no use half a minute later.
+
+use super::Refused;
+use crate::runtime::Shared;
+use crate::runtime::clocks::wall;
+use axum::http::StatusCode;
+use conclave_consensus::common::types::Timestamp;
+use conclave_crypto::signature::{Signable, Signature, Signed};
+use conclave_crypto::{Digest, SecretKey, VerifyingKey};
+use serde::{Deserialize, Serialize};
+
+/// Largest difference between an order's time and the replica's clock, milliseconds.
+const AGE_MAX_MS: u64 = 30_000;
+
+/// The signed part of an order. The kind of the signature says what is ordered.
+struct Time<const KIND: u8>(Timestamp);
+
+impl<const KIND: u8> Signable for Time<KIND> {
+    const KIND: u8 = KIND;
+    fn epoch(&self) -> u64 {
+        0
+    }
+    fn body(&self) -> Vec<u8> {
+        self.0.0.to_le_bytes().to_vec()
+    }
+}
+
+/// An order as it is sent.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Order<const KIND: u8> {
+    time_ms: u64,
+    signature: Signature,
+}
+
+impl<const KIND: u8> Order<KIND> {
+    /// Makes an order with the present time.
+    pub(crate) fn new(key: &SecretKey, cluster: &Digest) -> Self {
+        let signed = Signed::sign(Time::<KIND>(wall()), key, cluster);
+        Self { time_ms: signed.value.0.0, signature: signed.signature }
+    }
+
+    /// Refuses an order that this replica's operator has not just given.
+    pub(super) fn check(&self, shared: &Shared) -> Result<(), Refused> {
+        if self.is_valid(&shared.key, &shared.cluster, wall()) {
+            return Ok(());
+        }
+        let reason = "the order is not signed with this replica's key, or too old\n";
+        Err((StatusCode::FORBIDDEN, reason.to_owned()))
+    }
+
+    fn is_valid(&self, key: &VerifyingKey, cluster: &Digest, now: Timestamp) -> bool {
+        let value = Time::<KIND>(Timestamp(self.time_ms));
+        let signed = Signed { value, signature: self.signature };
+        now.0.abs_diff(self.time_ms) <= AGE_MAX_MS && signed.verify(key, cluster).is_ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use conclave_consensus::common::message::kind::{SAVE_SNAPSHOT, TRANSFER_LEADERSHIP};
+
+    #[test]
+    fn an_order_must_be_fresh_of_its_kind_and_signed_by_the_replicas_key() {
+        let (key, other) = (SecretKey::from_seed([1; 32]), SecretKey::from_seed([2; 32]));
+        let cluster = Digest::ZERO;
+        let order = Order::<TRANSFER_LEADERSHIP>::new(&key, &cluster);
+        let Order { time_ms, signature } = order;
+        let now = Timestamp(time_ms);
+        assert!(order.is_valid(&key.verifying(), &cluster, now));
+        assert!(!order.is_valid(&other.verifying(), &cluster, now));
+        assert!(!order.is_valid(&key.verifying(), &Digest::from_bytes([1; 32]), now));
+        assert!(!order.is_valid(&key.verifying(), &cluster, now.plus(AGE_MAX_MS + 1)));
+        let later = Order::<TRANSFER_LEADERSHIP> { time_ms: time_ms + 1, signature };
+        assert!(!later.is_valid(&key.verifying(), &cluster, now), "the time is not signed");
+        let another = Order::<SAVE_SNAPSHOT> { time_ms, signature };
+        assert!(!another.is_valid(&key.verifying(), &cluster, now), "the kind is not signed");
+    }
+}

@@ -1,0 +1,90 @@
+//! `POST /snapshot`: the operator takes the newest certified state, as the bytes of a snapshot file.
+//!
+//! The node writes no file for it. Other threads read the ledger, at the pace at which the operator takes the response.
+
+use super::listener::Deadline;
+use super::order::Order;
+use super::{CurrentRun, Refused};
+use crate::runtime::snapshot_source::SnapshotStream;
+use axum::Json;
+use axum::body::Body;
+use axum::extract::{ConnectInfo, State};
+use axum::http::StatusCode;
+use axum::http::header::CONTENT_TYPE;
+use axum::response::{IntoResponse as _, Response};
+use conclave_consensus::common::message::kind;
+use conclave_consensus::common::types::Sequence;
+use conclave_consensus::execution::storage::StorageError;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::task::spawn_blocking;
+
+/// The path to which the request is posted.
+pub(crate) const PATH: &str = "/snapshot";
+
+/// The header with the highest block that the replica knew to be decided when the request came.
+pub(crate) const DECIDED_HEADER: &str = "conclave-decided-height";
+
+/// The header that says whether the replica was ready. One that is not may not know of the last blocks.
+pub(crate) const READY_HEADER: &str = "conclave-ready";
+
+/// The longest wait for a checkpoint. Seconds.
+pub(crate) const WAIT_MAX_S: u64 = 3600;
+
+/// A transfer ends when one chunk takes this long, so that a stopped receiver does not pin the state for ever.
+pub(crate) const STALL_MAX: Duration = Duration::from_secs(60);
+
+/// The request for a snapshot.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Request {
+    #[serde(flatten)]
+    pub(crate) order: Order<{ kind::SAVE_SNAPSHOT }>,
+    /// How long to wait for a checkpoint that covers all blocks that are decided now.
+    pub(crate) wait_s: u64,
+}
+
+pub(super) async fn save(
+    State(current_run): State<CurrentRun>,
+    ConnectInfo(deadline): ConnectInfo<Deadline>,
+    Json(request): Json<Request>,
+) -> Result<Response, Refused> {
+    let shared = current_run.get()?;
+    request.order.check(&shared)?;
+    let wait = Duration::from_secs(request.wait_s.min(WAIT_MAX_S));
+    deadline.set_after(wait + STALL_MAX);
+    let decided = shared.decided_height();
+    let start = Instant::now();
+    // An idle cluster makes a checkpoint a second after its last block.
+    while shared.snapshots.height() < Some(decided) && start.elapsed() < wait {
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    let is_ready = shared.not_ready().is_none();
+    let stream = match spawn_blocking(move || shared.snapshots.begin()).await {
+        Ok(Ok(Some(stream))) => stream,
+        Ok(Ok(None)) => return Err((StatusCode::CONFLICT, why_none(decided).to_owned())),
+        Ok(Err(error)) => return Err((StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n"))),
+        Err(error) => return Err((StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n"))),
+    };
+    tracing::info!("the operator saves a snapshot");
+    let chunks = futures_util::stream::unfold((stream, deadline), |(stream, deadline)| async {
+        deadline.set_after(STALL_MAX);
+        Some((next_chunk(Arc::clone(&stream)).await?, (stream, deadline)))
+    });
+    let headers = [(DECIDED_HEADER, decided.to_string()), (READY_HEADER, is_ready.to_string())];
+    let bytes = [(CONTENT_TYPE, "application/octet-stream")];
+    Ok((bytes, headers, Body::from_stream(chunks)).into_response())
+}
+
+async fn next_chunk(stream: Arc<SnapshotStream>) -> Option<Result<Vec<u8>, StorageError>> {
+    let chunk = spawn_blocking(move || stream.next_chunk()).await.ok()??;
+    Some(chunk.inspect_err(|error| tracing::error!(%error, "could not read a snapshot")))
+}
+
+fn why_none(decided: Sequence) -> &'static str {
+    if decided == Sequence(0) {
+        "the replica has no blocks yet, so there is nothing to save\n"
+    } else {
+        "the replica has made no stable checkpoint since it started; `conclave doctor` says what the cluster lacks\n"
+    }
+}
