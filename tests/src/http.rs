@@ -1,4 +1,4 @@
-//! A GET, for the few pages that a node serves.
+//! HTTP, for the few pages that a node serves.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -13,16 +13,40 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// # Errors
 /// If nothing answers there, or the answer is no HTTP.
 pub fn get(address: SocketAddr, path: &str) -> Result<(u16, String), String> {
-    let failed = |error: std::io::Error| format!("GET {address}{path}: {error}");
+    request("GET", address, path, "")
+}
+
+/// Posts JSON, and returns the status code and body of the response.
+///
+/// # Errors
+/// As [`get`].
+pub fn post(address: SocketAddr, path: &str, json: &str) -> Result<(u16, String), String> {
+    request("POST", address, path, json)
+}
+
+fn request(
+    method: &str,
+    address: SocketAddr,
+    path: &str,
+    json: &str,
+) -> Result<(u16, String), String> {
+    let failed = |error: std::io::Error| format!("{method} {address}{path}: {error}");
     let mut stream = TcpStream::connect_timeout(&address, TIMEOUT).map_err(failed)?;
     stream.set_read_timeout(Some(TIMEOUT)).map_err(failed)?;
-    let request = format!("GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
+    let request = format!(
+        "{method} {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\nContent-Type: application/json\r\n\
+         Content-Length: {}\r\n\r\n{json}",
+        json.len()
+    );
     stream.write_all(request.as_bytes()).map_err(failed)?;
     let mut answer = String::new();
     stream.take(PAGE_BYTES_MAX).read_to_string(&mut answer).map_err(failed)?;
     let (head, body) = answer
         .split_once("\r\n\r\n")
-        .ok_or_else(|| format!("GET {address}{path}: no end of headers in {answer:?}"))?;
+        .ok_or_else(|| format!("{method} {address}{path}: no end of headers in {answer:?}"))?;
     let code = head.split(' ').nth(1).and_then(|code| code.parse().ok());
-    Ok((code.ok_or_else(|| format!("GET {address}{path}: no status in {head:?}"))?, body.into()))
+    Ok((
+        code.ok_or_else(|| format!("{method} {address}{path}: no status in {head:?}"))?,
+        body.into(),
+    ))
 }

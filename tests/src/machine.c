@@ -5,17 +5,20 @@
 #include <dirent.h>
 #include <dlfcn.h>
 #include <errno.h>
+#include <fcntl.h>
 #include <fnmatch.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/socket.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
 
-static long ahead_s, socket_buffer, sync_ms;
+static long ahead_s, socket_buffer, sync_ms, killed_at_sync, full_from_sync, syncs;
 static char hanging[4096];
-static const char *while_there, *full_while_there;
+static const char *while_there, *full_while_there, *synced_lengths;
 
 __attribute__((constructor)) static void read_environment(void) {
     const char *text;
@@ -23,6 +26,9 @@ __attribute__((constructor)) static void read_environment(void) {
     if ((text = getenv("MACHINE_SOCKET_BUFFER"))) socket_buffer = atol(text);
     if ((text = getenv("MACHINE_SYNC_MS"))) sync_ms = atol(text);
     if ((text = getenv("MACHINE_HANGING"))) snprintf(hanging, sizeof hanging, "*%s*", text);
+    if ((text = getenv("MACHINE_KILLED_AT_SYNC"))) killed_at_sync = atol(text);
+    if ((text = getenv("MACHINE_FULL_FROM_SYNC"))) full_from_sync = atol(text);
+    synced_lengths = getenv("MACHINE_SYNCED_LENGTHS");
     while_there = getenv("MACHINE_WHILE_THERE");
     full_while_there = getenv("MACHINE_FULL_WHILE_THERE");
 }
@@ -55,23 +61,36 @@ static void ask_disk_of(int file) {
 }
 
 // Some file systems look for room only when data are synced, and report a full disk then.
-static int is_full(void) {
-    if (!full_while_there || access(full_while_there, F_OK)) return 0;
-    errno = ENOSPC;
-    return 1;
+static int is_full(long sync) {
+    if (full_from_sync && sync >= full_from_sync) return 1;
+    return full_while_there && !access(full_while_there, F_OK);
 }
 
-int fdatasync(int file) {
-    ask_disk_of(file);
-    if (is_full()) return -1;
-    return (int)syscall(SYS_fdatasync, file);
+// Notes how much of a file a power failure would leave: a line with its inode and its length.
+static void note_synced(const struct stat *file) {
+    int list = open(synced_lengths, O_WRONLY | O_APPEND | O_CREAT, 0600);
+    dprintf(list, "%llu %llu\n", (unsigned long long)file->st_ino, (unsigned long long)file->st_size);
+    close(list);
 }
 
-int fsync(int file) {
+static int sync_by(long call, int file) {
     ask_disk_of(file);
-    if (is_full()) return -1;
-    return (int)syscall(SYS_fsync, file);
+    long sync = __atomic_add_fetch(&syncs, 1, __ATOMIC_SEQ_CST);
+    if (sync == killed_at_sync) raise(SIGKILL);
+    if (is_full(sync)) {
+        errno = ENOSPC;
+        return -1;
+    }
+    struct stat before;
+    int is_noted = synced_lengths && !fstat(file, &before);
+    int failed = (int)syscall(call, file);
+    if (!failed && is_noted) note_synced(&before);
+    return failed;
 }
+
+int fdatasync(int file) { return sync_by(SYS_fdatasync, file); }
+
+int fsync(int file) { return sync_by(SYS_fsync, file); }
 
 DIR *opendir(const char *path) {
     static DIR *(*next)(const char *);

@@ -1,8 +1,11 @@
 //! Replicas whose machine has a fault: a wrong clock, small socket buffers, a disk that hangs or is nearly full.
 
-use crate::command;
+use crate::binaries;
+use crate::command::{self, Outcome};
 use crate::node::Node;
+use std::collections::BTreeMap;
 use std::fs;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 /// The faults of a replica's machine; none by default.
@@ -21,6 +24,17 @@ pub struct Machine {
     pub full: Option<PathBuf>,
     /// The size of a disk of its own for its data, MiB. Only where [`has_small_disks`] holds.
     pub disk_mib: Option<u32>,
+    /// A fault that comes with one of its syncs.
+    pub sync_fault: Option<SyncFault>,
+}
+
+/// A fault at the sync of this number, counted from 1.
+#[derive(Clone, Copy, Debug)]
+pub enum SyncFault {
+    /// The process is killed in place of that sync.
+    PowerFails(u32),
+    /// That sync and all later ones report a full disk.
+    Full(u32),
 }
 
 /// Why a test is skipped where [`has_small_disks`] does not hold.
@@ -38,13 +52,52 @@ impl Machine {
     /// # Panics
     /// If it runs already or cannot be started.
     pub fn start(&self, node: &mut Node) {
-        let library = node.home.join("machine.so");
-        let source = node.home.join("machine.c");
-        fs::write(&source, include_str!("machine.c")).expect("a file of our own");
-        // `cc` is installed wherever Rust programs are built, since it links them.
-        let compiler = Path::new("cc");
+        let mut commands = self.exports(&node.home);
+        if let Some(mib) = self.disk_mib {
+            let (data, copy) = (node.data(), node.home.join("data.copy"));
+            let (data, copy) = (data.display(), copy.display());
+            commands += &format!(
+                "; exec unshare --map-root-user --mount sh -c '\
+                 cp -a \"{data}\" \"{copy}\" && mount -t tmpfs -o size={mib}m tmpfs \"{data}\" && \
+                 cp -a \"{copy}/.\" \"{data}\" && exec \"$0\" \"$@\"' \"$0\" \"$@\""
+            );
+        }
+        node.start_from_shell(&commands);
+    }
+
+    /// Runs a command of `conclave-node` on this machine, whose own files go into `directory`. If the power is to fail,
+    /// the files below `target` afterwards lose what the command has not synced, even if it came to its end.
+    ///
+    /// # Panics
+    /// If it cannot be started.
+    pub fn run(&self, directory: &Path, arguments: &[String], target: &Path) -> Outcome {
+        let list = directory.join("synced-lengths");
+        fs::write(&list, "").expect("a file of our own");
+        let exports = self.exports(directory);
+        let script =
+            format!("{exports} MACHINE_SYNCED_LENGTHS='{}'; exec \"$0\" \"$@\"", list.display());
+        let shell = ["-c".to_owned(), script, binaries::conclave_node().display().to_string()];
+        let outcome = command::run(Path::new("sh"), shell.iter().chain(arguments));
+        if matches!(self.sync_fault, Some(SyncFault::PowerFails(_))) {
+            let list = fs::read_to_string(list).expect("a file of our own");
+            let lines = list.lines().filter_map(|line| line.split_once(' '));
+            let lengths =
+                lines.filter_map(|(inode, length)| inode.parse().ok().zip(length.parse().ok()));
+            lose_unsynced(target, &lengths.collect());
+        }
+        outcome
+    }
+
+    /// The shell command that brings about the faults, by a library that is built in this directory.
+    fn exports(&self, directory: &Path) -> String {
+        let (source, library) = (directory.join("machine.c"), directory.join("machine.so"));
         let (from, to) = (source.to_string_lossy(), library.to_string_lossy());
-        command::run(compiler, ["-shared", "-fPIC", "-O1", "-o", &*to, &*from, "-ldl"]).succeeds();
+        if !library.exists() {
+            fs::write(&source, include_str!("machine.c")).expect("a file of our own");
+            // `cc` is installed wherever Rust programs are built, since it links them.
+            let arguments = ["-shared", "-fPIC", "-O1", "-o", &*to, &*from, "-ldl"];
+            command::run(Path::new("cc"), arguments).succeeds();
+        }
         let Self { ahead_s, sync_ms, .. } = self;
         let mut commands =
             format!("export LD_PRELOAD='{to}' MACHINE_AHEAD_S={ahead_s} MACHINE_SYNC_MS={sync_ms}");
@@ -58,15 +111,26 @@ impl Machine {
         if let Some(file) = &self.full {
             commands += &format!(" MACHINE_FULL_WHILE_THERE='{}'", file.display());
         }
-        if let Some(mib) = self.disk_mib {
-            let (data, copy) = (node.data(), node.home.join("data.copy"));
-            let (data, copy) = (data.display(), copy.display());
-            commands += &format!(
-                "; exec unshare --map-root-user --mount sh -c '\
-                 cp -a \"{data}\" \"{copy}\" && mount -t tmpfs -o size={mib}m tmpfs \"{data}\" && \
-                 cp -a \"{copy}/.\" \"{data}\" && exec \"$0\" \"$@\"' \"$0\" \"$@\""
-            );
+        match self.sync_fault {
+            Some(SyncFault::PowerFails(at)) => commands += &format!(" MACHINE_KILLED_AT_SYNC={at}"),
+            Some(SyncFault::Full(from)) => commands += &format!(" MACHINE_FULL_FROM_SYNC={from}"),
+            None => {}
         }
-        node.start_from_shell(&commands);
+        commands
+    }
+}
+
+/// Cuts each file below a directory to the length that was synced, by inode. Follows no links.
+fn lose_unsynced(directory: &Path, synced: &BTreeMap<u64, u64>) {
+    for entry in fs::read_dir(directory).expect("a directory") {
+        let path = entry.expect("an entry").path();
+        let found = path.symlink_metadata().expect("it was listed");
+        if found.is_dir() {
+            lose_unsynced(&path, synced);
+        } else if found.is_file() {
+            let length = found.len().min(synced.get(&found.ino()).copied().unwrap_or(0));
+            let file = fs::File::options().write(true).open(&path);
+            file.and_then(|file| file.set_len(length)).expect("a file of our own");
+        }
     }
 }

@@ -32,6 +32,7 @@ mod recovery;
 mod released;
 mod request_window;
 mod short_commands;
+mod snapshots;
 mod steady_views;
 mod switch;
 mod traitors;

@@ -11,6 +11,7 @@
 
 mod corpus;
 mod mutate;
+mod snapshots;
 mod targets;
 
 pub use targets::{Target, targets};

@@ -1,7 +1,7 @@
 //! The fuzzing targets, one for each decoder of bytes that others wrote.
 
-use super::Verdict;
 use super::corpus::{Maker, NOW, genesis, key};
+use super::{Verdict, snapshots};
 use conclave_config::client_config::ClientConfig;
 use conclave_config::node_config::NodeConfig;
 use conclave_config::{Protocol, genesis_text};
@@ -94,6 +94,7 @@ pub fn targets() -> Vec<Target> {
         receipts(&maker),
         evidence(&maker),
         transfer(),
+        snapshot(),
         framing(),
         hello(&maker),
         genesis_file(),
@@ -108,6 +109,13 @@ fn encoded<T: Serialize + DeserializeOwned + 'static>(name: &'static str, seeds:
         Ok(value) => Verdict::Accepted(wire::encode(&value)),
         Err(_) => Verdict::Refused,
     })
+}
+
+fn snapshot() -> Target {
+    let genesis = snapshots::unsigned_genesis();
+    let corpus = vec![snapshots::seed(&genesis)];
+    let target = Target::new("snapshot", corpus, move |input| snapshots::verdict(input, &genesis));
+    Target { sign: Some(Box::new(snapshots::with_checksums)), ..target }
 }
 
 fn replica() -> (Pbft, Vec<Effect<Message>>) {

@@ -1,5 +1,6 @@
 //! The manual, checked against the programs: its references are complete and true, and its procedures work.
 
+mod backups;
 mod commands;
 mod configuration;
 mod members;
