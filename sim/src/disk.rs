@@ -129,7 +129,12 @@ impl LedgerDisk {
     /// A copy of this disk as it is.
     #[must_use]
     pub fn copy(&self) -> Self {
-        Self::over(self.memory.copy(), Arc::clone(&self.journal))
+        self.beside(Arc::clone(&self.journal))
+    }
+
+    /// A copy of this disk beside another journal.
+    pub(super) fn beside(&self, journal: Arc<AtomicU64>) -> Self {
+        Self::over(self.memory.copy(), journal)
     }
 
     /// The journal's number in the last batch.

@@ -1,5 +1,6 @@
 //! The surroundings of the simulated processes: virtual time, the queue of events, the links, and the observers.
 
+use super::backups::Backups;
 use super::check::{Checks, Fact};
 use super::chronicle::Chronicle;
 use super::observed;
@@ -268,6 +269,8 @@ pub struct Fabric {
     pub links: Links,
     /// Copies of frames between replicas, if a story delivers them again.
     pub old_frames: OldFrames,
+    /// The snapshots that operators have saved.
+    pub(super) backups: Backups,
     /// The trace of the run.
     pub trace: Trace,
     /// The checks of all properties.
@@ -311,6 +314,7 @@ impl Fabric {
             old_frames: OldFrames::default(),
             trace: Trace::default(),
             checks,
+            backups: Backups::default(),
             chronicle: Chronicle::new(&genesis),
             cluster: genesis.cluster(),
             genesis,

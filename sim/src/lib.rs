@@ -15,7 +15,7 @@
 //! | [`node`]      | one replica, with `effects` (its replica thread), `ledger` (executor, background), `ingress`, `transfer` |
 //! | [`story`]     | faults that wait for each other                                                    |
 //! | [`engine`]    | what differs between the protocols                                                 |
-//! | [`disk`]      | what survives a process                                                            |
+//! | [`disk`]      | what survives a process; `backups` are the snapshots that operators restore        |
 //! | [`client`]    | correct clients, with `reader` and `client_home`; [`history`] keeps what they saw  |
 //! | [`operators`] | owners and admins, who read the [`chronicle`] and write into each replica's [`home`] |
 //! | [`adversary`] | traitors and hostile clients                                                       |
@@ -32,6 +32,7 @@
 )]
 
 pub mod adversary;
+mod backups;
 pub mod check;
 pub mod chronicle;
 pub mod client;

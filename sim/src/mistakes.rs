@@ -207,6 +207,12 @@ const ALL: &[Mistake] = &[
         ANY,
     ),
     mistake(
+        "restore-beside-older-journal",
+        "a snapshot of a later epoch is restored, and the replica discards its intact journal",
+        &["recovery"],
+        &[Shape { replicas: Some(7), ..told("newer-snapshot") }],
+    ),
+    mistake(
         "prepare-quorum-too-small",
         "a batch is prepared on one PREPARE too few",
         &["nothing panics", "agreement", "accountability"],
@@ -754,7 +760,7 @@ mod tests {
     #[test]
     fn the_list_names_every_mistake_of_the_product_and_no_other() {
         let mut found = BTreeSet::new();
-        for part in ["consensus/src", "crypto/src/signature.rs", "node/src"] {
+        for part in ["consensus/src", "config/src", "crypto/src/signature.rs", "node/src"] {
             names_below(part, "mistake!(\"", &mut found);
         }
         let listed: BTreeSet<String> = all().map(|it| it.name.to_owned()).collect();

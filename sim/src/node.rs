@@ -196,6 +196,8 @@ pub struct Node<E: Simulated = Pbft> {
     /// The height of a ledger that it lost, or of its highest CHECKPOINT if that is higher. Until its ledger is there
     /// again, a peer may show it that CHECKPOINT.
     pub owed: Option<Sequence>,
+    /// Whether its ledger was restored beside an intact journal, which the next start must not discard.
+    pub(super) must_keep_journal: bool,
     /// The highest CHECKPOINT it sent.
     pub vouched: Sequence,
     /// The last epoch in which it was seen.
@@ -247,6 +249,7 @@ impl<E: Simulated> Node<E> {
             full_until: None,
             lost: None,
             owed: None,
+            must_keep_journal: false,
             vouched: Sequence(0),
             epoch: 0,
             committed: Sequence(0),

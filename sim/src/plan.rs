@@ -87,6 +87,7 @@ impl StoryChoice {
         let names = || {
             story::ALL
                 .iter()
+                .chain(story::UNDRAWN)
                 .chain(story::OF_RAFT)
                 .chain(story::OF_MEMBERS)
                 .map(|tale| tale.name)
@@ -169,6 +170,8 @@ pub enum Fault {
     GarbleJournal { id: u16 },
     /// The ledger is lost.
     LoseLedger { id: u16 },
+    /// The ledger is lost, and the newest snapshot of any replica is restored.
+    RestoreSnapshot { id: u16 },
     /// A bit of the ledger changes unnoticed.
     FlipBit { id: u16, choice: u64 },
     /// The disks are copied.
@@ -205,6 +208,7 @@ impl Fault {
             | Self::LoseBoth { id }
             | Self::GarbleJournal { id }
             | Self::LoseLedger { id }
+            | Self::RestoreSnapshot { id }
             | Self::FlipBit { id, .. }
             | Self::Copy { id }
             | Self::Restore { id, .. } => Some(id),

@@ -10,6 +10,7 @@ mod elections;
 mod figure_8;
 mod forgets_twice;
 mod liar_leads;
+mod newer_snapshot;
 mod old_replies;
 mod two_certificates;
 mod voters;
@@ -61,9 +62,12 @@ pub struct StoryEntry {
     pub tell: Tell,
 }
 
-/// All stories of PBFT.
+/// The stories of PBFT that seeds draw.
 pub const ALL: &[StoryEntry] =
     &[forgets_twice::TALE, two_certificates::TALE, claimed_state::TALE, liar_leads::TALE];
+
+/// The stories of PBFT that are told only on request.
+pub const UNDRAWN: &[StoryEntry] = &[newer_snapshot::TALE];
 
 /// All stories of Raft. Seeds draw the first only.
 pub const OF_RAFT: &[StoryEntry] = &[elections::TALE, figure_8::TALE, old_replies::TALE];
@@ -89,7 +93,12 @@ const PERMILLE: u64 = 50;
 /// The story of this name.
 #[must_use]
 pub fn named(name: &str) -> Option<StoryEntry> {
-    ALL.iter().chain(OF_RAFT).chain(OF_MEMBERS).find(|tale| tale.name == name).copied()
+    ALL.iter()
+        .chain(UNDRAWN)
+        .chain(OF_RAFT)
+        .chain(OF_MEMBERS)
+        .find(|tale| tale.name == name)
+        .copied()
 }
 
 /// Whether the story of this name is about changes of members.

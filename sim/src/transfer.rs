@@ -53,7 +53,13 @@ impl<E: Simulated> Node<E> {
 
     /// Passes a task of the executor on to the transfer.
     pub(super) fn transfer_task(&mut self, fabric: &mut Fabric, task: TransferTask) {
+        let is_sound = !self.is_faulty() && fabric.checks.roles().is_sound(self.id);
         let Some(process) = &mut self.process else { return };
+        if let TransferTask::Serve(state) = &task
+            && is_sound
+        {
+            fabric.backups.save(&process.reader, state);
+        }
         process.transfer.handle(task, fabric.now_ms());
         self.carry_out_transfer(fabric, Ok(()));
     }

@@ -10,6 +10,7 @@ mod strikes;
 
 use self::members::Changing;
 use super::adversary::{self, HostileClient, Make, Traitor};
+use super::backups::Backups;
 use super::check::keeping::{self, Stability};
 use super::check::{Checks, Fact, Roles, Violation, linearizable, liveness};
 use super::client::Client;
@@ -136,6 +137,7 @@ impl<E: Simulated> World<E> {
         let roles = Roles { replicas: n, ..roles };
         let mut fabric = Fabric::new(genesis, connections, random.fork(), Checks::all(roles));
         fabric.links.conditions = conditions;
+        fabric.backups = Backups::of(plan.seed, plan.story.is_none());
         if plan.members.is_none() {
             fabric.mix_versions(plan.seed);
         }
@@ -413,7 +415,7 @@ impl<E: Simulated> World<E> {
         if node.is_up() || node.home.standing != Standing::Serving {
             return;
         }
-        let trusted = node.is_faulty();
+        let trusted = node.is_faulty() && !std::mem::take(&mut node.must_keep_journal);
         if !node.start(&mut self.fabric) {
             if let Some(Ended::Failed(error)) = &node.last_end
                 && node.traitor.is_none()

@@ -72,6 +72,7 @@ impl<E: Simulated> World<E> {
             | Fault::LoseBoth { .. }
             | Fault::GarbleJournal { .. }
             | Fault::LoseLedger { .. }
+            | Fault::RestoreSnapshot { .. }
             | Fault::FlipBit { .. }
             | Fault::Copy { .. }
             | Fault::Restore { .. } => self.strike_disk(fault),
@@ -183,11 +184,16 @@ impl<E: Simulated> World<E> {
                 self.crash(id);
                 let both = matches!(fault, Fault::LoseBoth { .. });
                 self.nodes[usize::from(id)].lose_journal(both);
+                if both {
+                    self.nodes[usize::from(id)].restore_snapshot(&mut self.fabric, false);
+                }
                 self.forget(id);
             }
-            Fault::LoseLedger { id } if self.may_lose(id) => {
+            Fault::LoseLedger { id } | Fault::RestoreSnapshot { id } if self.may_lose(id) => {
                 self.crash(id);
                 self.nodes[usize::from(id)].lose_ledger();
+                let is_asked = matches!(fault, Fault::RestoreSnapshot { .. });
+                self.nodes[usize::from(id)].restore_snapshot(&mut self.fabric, is_asked);
                 self.forget(id);
             }
             Fault::FlipBit { id, choice }
