@@ -41,7 +41,9 @@ fn tree(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut found = BTreeMap::new();
     for entry in fs::read_dir(directory).expect("a directory") {
         let path = entry.expect("an entry").path();
-        found.extend(path.is_dir().then(|| tree(&path)).unwrap_or_default());
+        if path.is_dir() {
+            found.extend(tree(&path));
+        }
         found.insert(path.clone(), fs::read(path).unwrap_or_default());
     }
     found
