@@ -6,11 +6,11 @@
 use rustix::fs::fstatvfs;
 use std::fs::File;
 use std::io::{self, ErrorKind, Write};
-use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread::{self, JoinHandle};
-use tempfile::{NamedTempFile, TempPath};
+use tempfile::TempPath;
 
 /// The file is synced whenever this much more was written. At most twice as much is unsynced. Bytes.
 const SYNC_BYTES: usize = 4 << 20;
@@ -43,7 +43,7 @@ impl NewFile {
         let (file, draft) = match unnamed::create(directory_of(path)) {
             Some(file) => (file, None),
             None => {
-                let (file, draft) = NamedTempFile::new_in(directory_of(path))?.into_parts();
+                let (file, draft) = named_draft(directory_of(path))?;
                 (file, Some(draft))
             }
         };
@@ -131,6 +131,12 @@ fn check_reserve(file: &File, reserve: u64) -> io::Result<()> {
     Err(io::Error::new(ErrorKind::StorageFull, reason))
 }
 
+/// A file under a temporary name. It is opened here, so that an error does not quote that name.
+fn named_draft(directory: &Path) -> io::Result<(File, TempPath)> {
+    let open = |path: &Path| File::options().write(true).create_new(true).mode(0o600).open(path);
+    Ok(tempfile::Builder::new().make_in(directory, open)?.into_parts())
+}
+
 fn directory_of(path: &Path) -> &Path {
     path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
@@ -181,7 +187,7 @@ mod tests {
 
     /// The same file in both ways: without a name, and with a temporary one.
     fn both(path: &Path) -> [NewFile; 2] {
-        let (file, draft) = NamedTempFile::new_in(directory_of(path)).unwrap().into_parts();
+        let (file, draft) = named_draft(directory_of(path)).unwrap();
         [NewFile::create(path, &[]).unwrap(), NewFile::over(path, file, Some(draft), 0).unwrap()]
     }
 
