@@ -102,6 +102,7 @@ fn a_snapshot_taken_under_load_replaces_a_lost_ledger(setup: Setup) {
         !log.contains("fetching certified state") && !log.contains("cannot be trusted"),
         "{log}"
     );
+    later_blocks_follow_from(&mut cluster, index, &file);
     audit::every_replica_has(&mut cluster, &acknowledged);
 }
 
@@ -147,6 +148,30 @@ fn after_a_change_of_members_a_snapshot_verifies_and_a_wiped_replica_rejoins_fro
     });
     cluster.nodes[0].kill();
     cluster.conclave(0, &["put", "needs", "its vote"]).succeeds();
+    later_blocks_follow_from(&mut cluster, 1, &file);
+}
+
+/// Stops the cluster, and checks the blocks of a replica from a snapshot on.
+fn later_blocks_follow_from(cluster: &mut Cluster, index: usize, file: &Path) {
+    let start = number(&verify(&cluster.genesis(), file).json(), "height");
+    cluster.start_all();
+    let height = cluster.wait_settled(start + 2);
+    cluster.stop_all();
+    let paths = [file.to_owned(), cluster.scratch("blocks"), cluster.genesis()];
+    let [file, blocks, genesis] = paths.each_ref().map(|path| path.to_str().expect("UTF-8"));
+    let node = &cluster.nodes[index];
+    let verified = node.ledger("verify", &["--snapshot", file, "-w", "json"]).succeeds().json();
+    assert!(number(&verified, "executed_again_height") >= height, "{verified}");
+    let audit_from = |from: u64| {
+        let export = node.ledger("export", &["--from", &from.to_string()]).succeeds().stdout;
+        fs::write(blocks, export).expect("our own file");
+        let words =
+            ["ledger", "audit", blocks, "--genesis", genesis, "--snapshot", file, "-w", "json"];
+        command::run(&binaries::conclave_node(), words)
+    };
+    let audited = audit_from(start + 1).succeeds().json();
+    assert!(number(&audited, "snapshot_height") == start && number(&audited, "height") >= height);
+    assert_eq!(audit_from(start + 2).exits(1).json()["ok"], false);
 }
 
 #[test]

@@ -41,6 +41,7 @@ pub(super) fn run(
     export: &Path,
     genesis: &Path,
     home: Option<&Home>,
+    snapshot: Option<&Path>,
     output: Output,
     out: &mut impl Write,
 ) -> Result<ExitCode, CommandError> {
@@ -52,8 +53,11 @@ pub(super) fn run(
     let commits =
         |members: &_, committed: &_| protocol.verify_certificate(&cluster, members, committed);
     let (_directory, mut replay) = scratch::create(&genesis, &SharedResources::default())?;
-    let start =
-        home.map(|home| Start::of_home(home, (&genesis, &commits), &mut replay)).transpose()?;
+    let start = match (home, snapshot) {
+        (Some(home), _) => Some(Start::of_home(home, (&genesis, &commits), &mut replay)?),
+        (None, Some(file)) => Some(Start::of_file(file, &genesis, &mut replay)?),
+        (None, None) => None,
+    };
     let decisions = Decisions::after_those_of(replay.registry());
     let mut audit = Audit {
         genesis: &genesis,
@@ -185,7 +189,7 @@ impl Audit<'_> {
                 snapshot.next()
             )),
             (None, _) if next == Sequence(1) => Err(
-                "expected block 1 here: an audit needs every block from the first, or --home for a pruned ledger".to_owned(),
+                "expected block 1 here: an audit needs every block from the first, or --snapshot or --home for a pruned ledger".to_owned(),
             ),
             _ => Err(format!("expected block {next} here: an audit needs every block from the first")),
         }

@@ -12,7 +12,9 @@ use conclave_consensus::common::types::{ReplicaId, Sequence};
 use conclave_consensus::execution::executor::Executor;
 use conclave_consensus::execution::kv::KeyValueStore;
 use conclave_consensus::execution::ledger::awaits_certified_state;
+use conclave_consensus::execution::own_snapshot::OwnSnapshot;
 use conclave_consensus::execution::snapshot_file::SnapshotWriter;
+use conclave_consensus::execution::storage::StorageError;
 use conclave_crypto::SecretKey;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -57,13 +59,14 @@ impl<'a> Extension<'a> {
     }
 
     /// A snapshot of the state after the last executed block, if that state is certified or needs no certificate.
+    /// Otherwise one of the ledger's own snapshot, if it has that.
     pub(in crate::commands) fn snapshot(
         &mut self,
-    ) -> Result<Option<SnapshotWriter<Ledger>>, CommandError> {
-        let state = self.executor.state_to_save().map_err(unreadable)?;
-        let writer =
-            state.map(|(target, state)| SnapshotWriter::new(self.executor.reader(), target, state));
-        writer.transpose().map_err(unreadable)
+        ledger: &Ledger,
+    ) -> Result<Option<SnapshotWriter<Ledger>>, StorageError> {
+        let state = self.executor.state_to_save()?.or(OwnSnapshot::open(ledger)?);
+        let reader = self.executor.reader();
+        state.map(|(target, state)| SnapshotWriter::new(reader, target, state)).transpose()
     }
 
     /// Takes the batches to execute from these journals.

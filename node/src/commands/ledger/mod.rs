@@ -40,6 +40,9 @@ enum LedgerCommand {
     Verify {
         #[command(flatten)]
         of: Of,
+        /// Also execute the blocks after this snapshot file again, beginning with its state.
+        #[arg(long, value_name = "FILE")]
+        snapshot: Option<PathBuf>,
     },
     /// Print one block.
     Show {
@@ -65,7 +68,7 @@ enum LedgerCommand {
     },
     /// Check exported blocks from the genesis on: signatures, hashes, and what executing them leads to.
     Audit {
-        /// The output of `ledger export`, from the first block on unless --home is given.
+        /// The output of `ledger export`, from the first block on unless --home or --snapshot is given.
         export: PathBuf,
         /// The genesis file.
         #[arg(long, value_name = "FILE")]
@@ -73,6 +76,9 @@ enum LedgerCommand {
         /// Begin at the snapshot of this stopped replica, for an export of its pruned ledger.
         #[arg(long, value_name = "DIR")]
         home: Option<PathBuf>,
+        /// Begin at the state in this snapshot file.
+        #[arg(long, value_name = "FILE", conflicts_with = "home")]
+        snapshot: Option<PathBuf>,
         /// How the result is printed.
         #[arg(short = 'w', long = "write-out", value_enum, default_value_t)]
         output: Output,
@@ -134,7 +140,9 @@ pub fn run(args: LedgerArgs) -> Result<ExitCode, CommandError> {
 /// As [`run`].
 pub fn run_to(args: LedgerArgs, out: &mut impl Write) -> Result<ExitCode, CommandError> {
     match args.command {
-        LedgerCommand::Verify { of } => verify::run(&Home::load(&of.home)?, of.output, out),
+        LedgerCommand::Verify { of, snapshot } => {
+            verify::run(&Home::load(&of.home)?, snapshot.as_deref(), of.output, out)
+        }
         LedgerCommand::Show { of, height } => {
             block::show(&Home::load(&of.home)?, height.map(Sequence), of.output, out)
         }
@@ -144,9 +152,9 @@ pub fn run_to(args: LedgerArgs, out: &mut impl Write) -> Result<ExitCode, Comman
         LedgerCommand::Export { home, from, to, state: false } => {
             block::export(&Home::load(&home)?, Sequence(from), to.map(Sequence), out)
         }
-        LedgerCommand::Audit { export, genesis, home, output } => {
+        LedgerCommand::Audit { export, genesis, home, snapshot, output } => {
             let home = home.as_deref().map(Home::load).transpose()?;
-            audit::run(&export, &genesis, home.as_ref(), output, out)
+            audit::run(&export, &genesis, home.as_ref(), snapshot.as_deref(), output, out)
         }
         LedgerCommand::Diff { of, other } => {
             diff::run(&Home::load(&of.home)?, &Home::load(&other)?, of.output, out)

@@ -15,12 +15,17 @@ pub(super) fn create(
     genesis: &Genesis,
     resources: &SharedResources,
 ) -> Result<(TempDir, Replay<RocksStorage, KeyValueStore>), CommandError> {
-    let directory = tempfile::Builder::new().prefix("conclave-").tempdir().map_err(refused)?;
+    let directory = directory()?;
     let path = directory.path().join("state");
     let storage = RocksStorage::create(Kind::Ledger, &path, &genesis.cluster(), resources)
         .map_err(refused)?;
     let replay = Replay::new(storage, KeyValueStore, genesis).map_err(refused)?;
     Ok((directory, replay))
+}
+
+/// Makes a temporary directory.
+pub(super) fn directory() -> Result<TempDir, CommandError> {
+    tempfile::Builder::new().prefix("conclave-").tempdir().map_err(refused)
 }
 
 /// Returns the error for a failure of the temporary directory's disk, which is not the ledger's.

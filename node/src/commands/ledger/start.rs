@@ -1,8 +1,9 @@
-//! A certified state from which `ledger audit` begins in place of the genesis.
+//! A certified state from which `ledger audit` or `ledger verify` begins in place of the genesis.
 
 use super::{Home, scratch, unreadable};
 use crate::commands::CommandError;
-use crate::storage::RocksStorage;
+use crate::commands::snapshot::SnapshotFile;
+use crate::storage::{Kind, RocksStorage, SharedResources};
 use conclave_config::ExitCode;
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::message::BlockHeader;
@@ -12,11 +13,15 @@ use conclave_consensus::execution::kv::KeyValueStore;
 use conclave_consensus::execution::ledger::{CertificateCheck, Chain};
 use conclave_consensus::execution::own_snapshot::OwnSnapshot;
 use conclave_consensus::execution::staging::TransferTarget;
+use std::path::Path;
+use tempfile::TempDir;
 
 /// A state that the genesis proves, and a ledger with the ends of the epochs before it.
 pub(super) struct Start {
     ledger: RocksStorage,
     target: TransferTarget,
+    /// The directory of `ledger`, if that was restored from a file. It is deleted after the ledger is closed.
+    _directory: Option<TempDir>,
 }
 
 impl Start {
@@ -39,7 +44,25 @@ impl Start {
         if !replay.begin_at(&target, &*state.tables).map_err(scratch::refused)? {
             return Err(refused("its rows are not the certified ones"));
         }
-        Ok(Self { ledger, target })
+        Ok(Self { ledger, target, _directory: None })
+    }
+
+    /// Checks a snapshot file with `genesis` alone, and moves the replay to it.
+    pub(super) fn of_file(
+        file: &Path,
+        genesis: &Genesis,
+        replay: &mut Replay<RocksStorage, KeyValueStore>,
+    ) -> Result<Self, CommandError> {
+        let (snapshot, directory) = (SnapshotFile::open(file)?, scratch::directory()?);
+        let (path, cluster) = (directory.path().join("snapshot"), genesis.cluster());
+        let resources = SharedResources::default();
+        let restore = |draft: &_| snapshot.restore(genesis, draft);
+        let (summary, _) = RocksStorage::fill(Kind::Ledger, &path, &cluster, &resources, restore)?;
+        let ledger = RocksStorage::open(Kind::Ledger, &path, &cluster, &resources)?;
+        if !replay.begin_at(&summary.target, &ledger).map_err(scratch::refused)? {
+            return Err(scratch::refused("the disk did not keep the snapshot's rows"));
+        }
+        Ok(Self { ledger, target: summary.target, _directory: Some(directory) })
     }
 
     /// The height of the state.

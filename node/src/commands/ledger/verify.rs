@@ -2,6 +2,7 @@
 
 use super::block::AWAITS_CERTIFIED_STATE;
 use super::extended::Reach;
+use super::start::Start;
 use super::{Home, Output, height, in_use, print, scratch};
 use crate::commands::CommandError;
 use crate::journal;
@@ -15,6 +16,7 @@ use conclave_consensus::execution::own_snapshot::OwnSnapshot;
 use conclave_consensus::execution::storage::{Storage as _, StorageError, Table, TableReader};
 use serde_json::json;
 use std::io::Write;
+use std::path::Path;
 use std::sync::Arc;
 
 /// Rows read at once while every table is read through.
@@ -23,10 +25,11 @@ const ROWS_PER_READ: usize = 512;
 /// Checks the ledger and prints what was found.
 pub(super) fn run(
     home: &Home,
+    snapshot: Option<&Path>,
     output: Output,
     out: &mut impl Write,
 ) -> Result<ExitCode, CommandError> {
-    let found = check(home)?;
+    let found = check(home, snapshot)?;
     if found.bad.is_some()
         && let Some(error) = in_use(&home.path(Kind::Ledger))
     {
@@ -62,7 +65,7 @@ struct Found {
     height: Sequence,
     blocks_checked: u64,
     certified_first: Option<Sequence>,
-    /// The first block that was checked, and the height of the ledger's own snapshot, if that stands for older blocks.
+    /// The first block that was checked, and the height of the snapshot that stands for older blocks, if one does.
     began: Option<(Sequence, Sequence)>,
     certified: Sequence,
     executed_again: Sequence,
@@ -88,14 +91,14 @@ impl From<Verified> for Found {
     }
 }
 
-fn check(home: &Home) -> Result<Found, CommandError> {
+fn check(home: &Home, snapshot: Option<&Path>) -> Result<Found, CommandError> {
     let storage = match home.ledger() {
         Err(CommandError::Open(OpenError::Corrupt { reason, .. })) => {
             return Ok(check_prefix(home, reason));
         }
         opened => opened?,
     };
-    let mut found = check_ledger(home, &storage)?;
+    let mut found = check_ledger(home, &storage, snapshot)?;
     if found.bad.is_none() {
         found.bad = behind_journal(home, found.height)?;
     }
@@ -110,10 +113,10 @@ pub(in crate::commands) fn fault_of(
     home: &Home,
     storage: &RocksStorage,
 ) -> Result<Option<String>, CommandError> {
-    Ok(check_ledger(home, storage)?.bad.map(|(_, reason)| reason))
+    Ok(check_ledger(home, storage, None)?.bad.map(|(_, reason)| reason))
 }
 
-fn check_ledger(home: &Home, storage: &RocksStorage) -> Result<Found, CommandError> {
+fn check_ledger(home: &Home, storage: &RocksStorage, snapshot: Option<&Path>) -> Result<Found, CommandError> {
     let held = height(storage);
     // A ledger that was never started holds nothing, and nothing in it can be wrong.
     if matches!(held, Ok(Sequence(0)))
@@ -136,13 +139,18 @@ fn check_ledger(home: &Home, storage: &RocksStorage) -> Result<Found, CommandErr
     // If these rows cannot be read, `verify` has reported that.
     let own = OwnSnapshot::of(storage).unwrap_or_default().map(|own| own.height());
     let began = verified.as_ref().ok().map(|it| it.first).zip(own);
-    let began = began.filter(|(first, own)| *first > Sequence(1) && first <= own);
+    let mut began = began.filter(|(first, own)| *first > Sequence(1) && first <= own);
     if let Ok(found) = &mut verified
         && found.ok()
-        && found.only_stored() > 0
-        && (found.first == Sequence(1) || began.is_some())
+        && (snapshot.is_some()
+            || found.only_stored() > 0 && (found.first == Sequence(1) || began.is_some()))
     {
-        let (_directory, replay) = scratch::create(&home.genesis, &home.resources)?;
+        let (_directory, mut replay) = scratch::create(&home.genesis, &home.resources)?;
+        if let Some(file) = snapshot {
+            let height = Start::of_file(file, &home.genesis, &mut replay)?.height();
+            refuse_gap(height, found)?;
+            began = Some((found.first, height));
+        }
         if let Err(error) = execute_again(storage, found, replay) {
             verified = Err(error);
         }
@@ -160,6 +168,20 @@ fn check_ledger(home: &Home, storage: &RocksStorage) -> Result<Found, CommandErr
         found.bad = damage.map(|error| (Some(found.height), error.to_string()));
     }
     Ok(found)
+}
+
+/// Refuses a snapshot of a height from which the ledger's blocks do not lead to its tip.
+fn refuse_gap(snapshot: Sequence, ledger: &Verified) -> Result<(), CommandError> {
+    let Verified { first, height, certified_first, .. } = *ledger;
+    // Of the block of a transferred state the ledger may have only the header.
+    let lowest = if certified_first == Some(first) { first } else { first.minus(1) };
+    if (lowest..=height).contains(&snapshot) {
+        return Ok(());
+    }
+    let message = format!(
+        "the snapshot is of block {snapshot}, and this ledger needs one of a block from {lowest} to {height}"
+    );
+    Err(CommandError::new(ExitCode::InvalidInput, message))
 }
 
 /// Reads a ledger whose write-ahead log is damaged as far as the damage. The first lost block is

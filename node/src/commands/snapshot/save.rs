@@ -98,7 +98,8 @@ fn running(home: &NodeHome, wait_s: u64) -> Result<Source, CommandError> {
     Ok(Source { bytes: Box::new(response.body), last_block, is_ready, is_running: true })
 }
 
-/// A stopped ledger holds only the state after its last block, so that block has to be the certified one.
+/// A stopped ledger holds only the state after its last block, so that block has to be the certified one, unless the
+/// replica prunes and so keeps an older state too.
 fn stopped(home: &Home) -> Result<Source, CommandError> {
     let uncertified = || {
         let message = "the replica is stopped, and its ledger does not end at a certified state; start it and save again";
@@ -108,9 +109,9 @@ fn stopped(home: &Home) -> Result<Source, CommandError> {
     if awaits_certified_state(&*ledger).map_err(unreadable)? {
         return Err(uncertified());
     }
-    let mut extension = Extension::of(home, ledger)?;
+    let mut extension = Extension::of(home, Arc::clone(&ledger))?;
     let tip = extension.tip()?;
-    let writer = extension.snapshot()?.ok_or_else(uncertified)?;
+    let writer = extension.snapshot(&ledger).map_err(unreadable)?.ok_or_else(uncertified)?;
     // A journal that cannot be read names no further block; the result says in any case that others may have some.
     let journal = home.journal().ok().and_then(|it| home.protocol.journaled(it.records, &tip).ok());
     extension.take(journal.into_iter().collect());
