@@ -24,6 +24,7 @@ pub mod membership;
 pub mod message;
 pub mod outcome;
 pub mod quorum;
+mod request;
 pub mod roster;
 pub mod salt;
 pub mod tagged;
