@@ -38,6 +38,8 @@ const CATCH_UP_TIME: Duration = Duration::from_secs(1);
 /// A process's connection to a cluster: one session and one connection per replica, shared by all
 /// clones and by as many concurrent callers as there are. At most 1,024 requests are on their way at
 /// once; further ones wait for a place.
+///
+/// Once the cluster has version 2, the requests of concurrent callers share signatures, and their receipts have version 2.
 #[derive(Debug, Clone)]
 pub struct Client {
     commands: mpsc::Sender<Command>,
@@ -287,6 +289,11 @@ impl Client {
 
     pub(crate) fn request_overhead(&self) -> usize {
         self.about.request_overhead
+    }
+
+    #[cfg(feature = "cli")]
+    pub(crate) fn signing(&self) -> crate::driver::Signing {
+        self.about.known.borrow().signing
     }
 
     pub(crate) fn has_receipts(&self) -> bool {

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::cpu_time::Purpose;
 use crate::digest::{Digest, Hasher, digest};
+use crate::hex::fixed_bytes;
 
 /// A Merkle path whose shape is invalid for its tree, regardless of the leaf's content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -45,6 +46,12 @@ pub enum MerkleError {
 pub fn merkle_leaf(parts: &[&[u8]]) -> Digest {
     digest("merkle-leaf", parts)
 }
+
+/// Unpredictable bytes in a leaf's content, so that the paths of other leaves confirm no guess about it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct Salt([u8; 16]);
+
+fixed_bytes!(Salt, 16);
 
 /// A tree with all its nodes, to draw paths from.
 ///
@@ -123,6 +130,16 @@ impl MerklePath {
     /// # Errors
     /// When no tree has such a path: the index is not below the count, or there are too few or too many siblings.
     pub fn root_of(&self, leaf: Digest) -> Result<Digest, MerkleError> {
+        let top = self.top(leaf, |_, [left, right]| node(&left, &right))?;
+        Ok(root(self.count, &top))
+    }
+
+    /// Climbs from the leaf to the top. `parent` is given the number of each step and its two children.
+    fn top(
+        &self,
+        leaf: Digest,
+        mut parent: impl FnMut(usize, [Digest; 2]) -> Digest,
+    ) -> Result<Digest, MerkleError> {
         let Self { index, count, siblings } = self;
         if index >= count {
             return Err(MerkleError::Index { index: *index, count: *count });
@@ -137,14 +154,42 @@ impl MerklePath {
                 found: siblings.len(),
             });
         }
-        let top =
-            sides(*index, *count).flatten().zip(siblings).fold(leaf, |below, (side, sibling)| {
-                match side {
-                    Side::Left => node(sibling, &below),
-                    Side::Right => node(&below, sibling),
-                }
-            });
-        Ok(root(*count, &top))
+        let steps = sides(*index, *count).flatten().zip(siblings).enumerate();
+        Ok(steps.fold(leaf, |below, (step, (side, sibling))| match side {
+            Side::Left => parent(step, [*sibling, below]),
+            Side::Right => parent(step, [below, *sibling]),
+        }))
+    }
+}
+
+/// Follows many paths, and keeps the last hash of each step. Consecutive leaves of one tree then cost one hash each on
+/// average, whatever its height.
+#[derive(Debug, Default)]
+pub struct PathWalker {
+    /// The children and the parent of each step; at most 32.
+    steps: Vec<([Digest; 2], Digest)>,
+    /// The number of leaves and the top, and their root.
+    root: Option<((u32, Digest), Digest)>,
+}
+
+impl PathWalker {
+    /// The same as [`MerklePath::root_of`].
+    ///
+    /// # Errors
+    /// As there.
+    pub fn root_of(&mut self, path: &MerklePath, leaf: Digest) -> Result<Digest, MerkleError> {
+        let top = path.top(leaf, |step, children| {
+            let hashed = || (children, node(&children[0], &children[1]));
+            match self.steps.get_mut(step) {
+                Some(known) if known.0 == children => {}
+                Some(known) => *known = hashed(),
+                None => self.steps.push(hashed()),
+            }
+            self.steps[step].1
+        })?;
+        let tree = (path.count, top);
+        self.root.take_if(|(known, _)| *known != tree);
+        Ok(self.root.get_or_insert_with(|| (tree, root(path.count, &top))).1)
     }
 }
 

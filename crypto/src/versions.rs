@@ -46,6 +46,8 @@ pub enum Feature {
     Epochs,
     /// A replica answers batches of reads and names its voters, so that a quorum's replies make a linearizable read.
     QuorumReads,
+    /// A replica decodes requests that share a signature.
+    Bundles,
 }
 
 impl WireProtocol {
@@ -61,6 +63,7 @@ impl WireProtocol {
                 Feature::Browsing,
                 Feature::Epochs,
                 Feature::QuorumReads,
+                Feature::Bundles,
             ],
         }
     }
@@ -146,18 +149,18 @@ mod tests {
 
     #[test]
     fn a_protocol_version_has_its_own_features_and_those_of_earlier_versions() {
-        for (feature, expected) in [
-            (Feature::StatusDetails, [true, true, true, true, true, true, true, false]),
-            (Feature::Reads, [true, true, true, true, true, true, false, false]),
-            (Feature::UnsignedAnswers, [true, true, true, true, true, false, false, false]),
-            (Feature::Leases, [true, true, true, true, false, false, false, false]),
-            (Feature::Browsing, [true, true, true, false, false, false, false, false]),
-            (Feature::Epochs, [true, true, false, false, false, false, false, false]),
-            (Feature::QuorumReads, [true, false, false, false, false, false, false, false]),
+        for (feature, since) in [
+            (Feature::StatusDetails, 2),
+            (Feature::Reads, 3),
+            (Feature::UnsignedAnswers, 4),
+            (Feature::Leases, 5),
+            (Feature::Browsing, 6),
+            (Feature::Epochs, 7),
+            (Feature::QuorumReads, 8),
+            (Feature::Bundles, 9),
         ] {
             let has = |version: Version| version.has(feature);
-            let client: Vec<bool> = WireProtocol::Client.versions().map(has).collect();
-            assert_eq!(client, expected);
+            assert!(WireProtocol::Client.versions().all(|it| has(it) == (it.number() >= since)));
             assert!(!WireProtocol::Peer.versions().any(has), "it belongs to another protocol");
         }
     }

@@ -1,6 +1,7 @@
 //! Merkle paths prove exactly the leaf, the place and the number of leaves that they were drawn for.
 #![allow(clippy::unwrap_used, reason = "in a test, an unwrap that fails is the test that fails")]
 
+use conclave_crypto::merkle::PathWalker;
 use conclave_crypto::{Digest, MerkleError, MerklePath, MerkleTree, merkle_leaf};
 use proptest::prelude::*;
 
@@ -163,5 +164,29 @@ proptest! {
         prop_assert_eq!((&back, used), (&path, bytes.len()));
         let json = serde_json::to_string(&path).unwrap();
         prop_assert_eq!(serde_json::from_str::<MerklePath>(&json).unwrap(), path);
+    }
+}
+
+#[test]
+fn a_walker_finds_the_root_that_each_path_has_alone_whatever_came_before() {
+    let mut walker = PathWalker::default();
+    for count in 1..=33 {
+        let leaves = leaves(count);
+        let tree = MerkleTree::new(leaves.clone());
+        for (index, leaf) in leaves.iter().enumerate() {
+            let path = tree.path(index);
+            let mut paths = vec![
+                MerklePath { index: path.index ^ 1, ..path.clone() },
+                MerklePath { count: count + 1, ..path.clone() },
+            ];
+            for level in 0..path.siblings.len() {
+                paths.push(path.clone());
+                paths.last_mut().unwrap().siblings[level] = Digest::ZERO;
+            }
+            for other in paths {
+                assert_eq!(walker.root_of(&path, *leaf), Ok(tree.root()));
+                assert_eq!(walker.root_of(&other, *leaf), other.root_of(*leaf));
+            }
+        }
     }
 }

@@ -4,8 +4,8 @@
 //! simulator's. [`super::mutants`] hunts them all; a test compares this list with the sources.
 
 mod members;
-mod reads;
 mod pruning;
+mod reads;
 mod voters;
 
 use super::operators::Wish;

@@ -8,7 +8,8 @@ use std::fs;
 
 /// Makes a cluster that has switched and is stopped, and whose replicas will keep no more blocks than they have to.
 fn pruning(setup: Setup) -> Cluster {
-    let mut cluster = Cluster::start_with(&setup.limit("checkpoint_interval", 16).limit("window", 32));
+    let mut cluster =
+        Cluster::start_with(&setup.limit("checkpoint_interval", 16).limit("window", 32));
     cluster.wait_owned();
     // A replica that started late may have asked for a state, which would hold the others' floors for ten minutes.
     cluster.wait_settled(1);

@@ -18,11 +18,12 @@ use tokio::sync::watch;
 use tracing::{debug, warn};
 
 use super::Driver;
+use super::bundling::Signing;
 
 /// The wait before a replica is asked again for the ends of epochs that lead to the members which it has announced.
 const ASK_AGAIN: Duration = Duration::from_millis(400);
 
-/// The driver's knowledge of the cluster, which it shares with the callers.
+/// The driver's knowledge of the cluster and its own counts, which it shares with the callers.
 #[derive(Debug)]
 pub(crate) struct Known {
     pub(crate) chain: EpochChain,
@@ -30,6 +31,7 @@ pub(crate) struct Known {
     pub(crate) version: ClusterVersion,
     /// Whether the replicas that can be reached know of nothing newer.
     pub(crate) is_current: bool,
+    pub(crate) signing: Signing,
 }
 
 impl Known {

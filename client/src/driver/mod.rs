@@ -2,10 +2,11 @@
 //!
 //! Callers and connections reach the driver through channels. It processes many commands or received frames before it
 //! sends anything, so that the requests of many callers share packets and one wake-up of a connection's writer. It also
-//! signs the requests. A signature is most of what an operation costs the client, so the driver lets the writers run
-//! after every few signatures.
+//! signs the requests, as one bundle where the cluster has bundles. Elsewhere a signature is most of what an operation
+//! costs the client, so the driver lets the writers run after every few signatures.
 
 mod browsing;
+mod bundling;
 mod epochs;
 mod quorum_reads;
 mod reads;
@@ -21,6 +22,7 @@ use conclave_consensus::clients::client_wire::{ClientFrame, NodeFrame, StatusDet
 use conclave_consensus::clients::epoch_follower::EpochFollower;
 use conclave_consensus::clients::quorum_reader::QuorumReader;
 use conclave_consensus::clients::{browse_wire, epoch_wire, read_wire};
+use conclave_consensus::common::bundle::BUNDLE_MAX;
 use conclave_consensus::common::epoch_chain::EpochLink;
 use conclave_consensus::common::membership::{Member, Membership};
 use conclave_consensus::common::outcome::{Outcome, Refusal};
@@ -50,6 +52,7 @@ use crate::status::DetailedStatus;
 use crate::stored_members::StoredMembers;
 use browsing::Queries;
 pub(crate) use browsing::{Browse, NotAsked};
+pub(crate) use bundling::Signing;
 pub(crate) use epochs::Known;
 pub(crate) use reads::Read;
 use reads::{READS_MAX, ReadReply, Reads};
@@ -59,7 +62,8 @@ use replicas::{PendingStatus, Replica};
 /// QUIC's flow control slows the replicas down.
 const INBOUND_MAX: usize = 256;
 
-/// Commands taken before their requests are sent; signing that many requests takes about a third of a millisecond.
+/// Commands taken before their requests are sent, if each needs its own signature; signing that many takes about a third
+/// of a millisecond.
 const SIGN_RUN: usize = 16;
 
 /// Transactions that wait for room in the session's window; further ones wait in the channel of commands.
@@ -196,7 +200,13 @@ impl Driver {
             None => (voters.members().to_vec(), voters.sizes().f_plus_one()),
         };
         let (limits, version) = (Arc::new(home.genesis.limits.clone()), ClusterVersion::FIRST);
-        let known = Known { chain: chain.clone(), limits, version, is_current: observes };
+        let known = Known {
+            chain: chain.clone(),
+            limits,
+            version,
+            is_current: observes,
+            signing: Signing::default(),
+        };
         let quorum_reader = quorum_reads::reader(&home, &chain);
         let membership = home.genesis.membership;
         let proven = ProvenHeight::load(&home.config.session, home.cluster);
@@ -253,7 +263,7 @@ impl Driver {
         mut urgent: mpsc::Receiver<Command>,
     ) {
         let mut inbound = Vec::with_capacity(64);
-        let mut asked = Vec::with_capacity(SIGN_RUN);
+        let mut asked = Vec::with_capacity(BUNDLE_MAX);
         let sleep = tokio::time::sleep(SLEEP_MAX);
         tokio::pin!(sleep);
         loop {
@@ -262,13 +272,15 @@ impl Driver {
                 sleep.as_mut().reset(wake.into());
             }
             let room = self.takes_commands();
+            let bundles = self.session.as_ref().is_some_and(ClientSession::makes_bundles);
+            let run = if bundles { BUNDLE_MAX } else { SIGN_RUN };
             tokio::select! {
                 _ = self.inbound.recv_many(&mut inbound, 64) => {
                     for (link, event) in inbound.drain(..) {
                         self.on_inbound(link, event);
                     }
                 }
-                count = commands.recv_many(&mut asked, SIGN_RUN), if room => {
+                count = commands.recv_many(&mut asked, run), if room => {
                     if count == 0 {
                         return self.shut_down().await;
                     }
@@ -285,6 +297,7 @@ impl Driver {
                 }
             }
             self.submit_waiting();
+            self.send_gathered();
             self.serve_quorum_reads(!commands.is_empty() && !self.dirty && self.takes_commands());
             if std::mem::take(&mut self.dirty) {
                 self.flush();
@@ -388,7 +401,6 @@ impl Driver {
             }
         }
         for _ in 0..WAITING_MAX {
-            let now_ms = self.now_ms();
             let Some(session) = &mut self.session else { return };
             let Some(transact) = self.waiting.pop_front() else { return };
             self.waiting_bytes -= transact.operations.len();
@@ -405,11 +417,10 @@ impl Driver {
                 let _ = reply.send(Err(ClientError::Invalid(text)));
                 continue;
             }
-            match session.submit(operations, now_ms) {
-                Ok((ticket, events)) => {
+            match session.gather(operations) {
+                Ok(ticket) => {
                     self.callers.insert(ticket, Caller { writes, called, deadline, reply });
                     self.deadlines.insert((deadline, ticket));
-                    self.on_events(events);
                 }
                 Err(RejectedSubmit { reason, operations }) => {
                     self.waiting_bytes += operations.len();
@@ -517,6 +528,7 @@ impl Driver {
                 replica.has_leases = version.has(Feature::Leases);
                 replica.has_quorum_reads = version.has(Feature::QuorumReads);
                 replica.can_be_browsed = version.has(Feature::Browsing);
+                replica.decodes_bundles = version.has(Feature::Bundles);
                 replica.details = None;
                 replica.down = None;
                 replica.heard = Some(Instant::now());

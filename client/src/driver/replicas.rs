@@ -45,6 +45,8 @@ pub(super) struct Replica {
     pub(super) has_quorum_reads: bool,
     /// Whether the current connection has the feature [`Browsing`](conclave_crypto::versions::Feature::Browsing).
     pub(super) can_be_browsed: bool,
+    /// Whether the current connection has the feature [`Bundles`](conclave_crypto::versions::Feature::Bundles).
+    pub(super) decodes_bundles: bool,
     /// The details that came with the last status.
     pub(super) details: Option<StatusDetails>,
     pub(super) heard: Option<Instant>,
@@ -189,6 +191,8 @@ impl Driver {
 
     pub(super) fn send(&mut self, to: Destination, frame: &ClientFrame) {
         let bytes = wire::encode(frame);
+        let is_bundled =
+            matches!(frame, ClientFrame::Submit { request, .. } if request.is_bundled());
         self.dirty = true;
         for (id, replica) in &mut self.replicas {
             let (wanted, urgent) = match to {
@@ -196,7 +200,8 @@ impl Driver {
                 Destination::All => (true, true),
                 Destination::Copied(first) => (true, *id == first),
             };
-            if wanted {
+            // A replica of an earlier release that the switch left behind would take a bundled request for an attack.
+            if wanted && (replica.decodes_bundles || !is_bundled) {
                 replica.link.queue(&bytes);
                 replica.urgent |= urgent;
             }
@@ -310,6 +315,7 @@ impl Driver {
             has_leases: false,
             has_quorum_reads: false,
             can_be_browsed: false,
+            decodes_bundles: false,
             details: None,
             heard: None,
             down: None,

@@ -8,6 +8,7 @@
 
 pub use crate::agreement::evidence::Evidence;
 
+use super::checked_bundles::{BundleChecker, CheckedBundles};
 use crate::common::generations::Generations;
 use crate::common::membership::{Member, Membership};
 use crate::common::message::{Batch, CheckpointCertificate, EpochEnd, SignedRequest};
@@ -462,7 +463,7 @@ pub struct DecodeContext<P> {
 
 impl<P> DecodeContext<P> {
     /// Verifies the clients' signatures in a batch, as [`Effect::Check`] asks. Costs one verification for each request
-    /// that was not verified before.
+    /// or bundle that was not verified before.
     #[must_use]
     pub fn check(&self, batch: &Batch) -> bool {
         self.verifier.verify_all(&batch.requests, &self.cluster)
@@ -474,6 +475,7 @@ pub struct Verifier {
     /// Decompressed client keys.
     pub clients: KeyCache,
     verified: Mutex<Checked>,
+    bundles: CheckedBundles,
     /// Whether every request is accepted without a check: where replicas do not lie, requests carry no signatures.
     trusting: bool,
 }
@@ -483,7 +485,12 @@ type Checked = Generations<(), 32_768>;
 
 impl Default for Verifier {
     fn default() -> Self {
-        Self { clients: KeyCache::new(4096), verified: Mutex::default(), trusting: false }
+        Self {
+            clients: KeyCache::new(4096),
+            verified: Mutex::default(),
+            bundles: CheckedBundles::default(),
+            trusting: false,
+        }
     }
 }
 
@@ -510,6 +517,10 @@ impl Verifier {
         if self.trusting {
             return Ok(());
         }
+        if request.is_bundled() {
+            let is_signed = self.bundle_checker(cluster).is_signed(request);
+            return is_signed.then_some(()).ok_or(crate::common::message::RequestError::Signature);
+        }
         let name = verified_name(request);
         if was_checked(&self.seen(), &name) {
             return Ok(());
@@ -523,6 +534,28 @@ impl Verifier {
     /// request whether it is valid.
     #[must_use]
     pub fn verify_each(&self, requests: &[&SignedRequest], cluster: &Digest) -> Vec<bool> {
+        if self.trusting {
+            return vec![true; requests.len()];
+        }
+        let lone: Vec<_> = requests.iter().copied().filter(|it| !it.is_bundled()).collect();
+        let mut lone = self.verify_lone(&lone, cluster).into_iter();
+        let mut bundles = self.bundle_checker(cluster);
+        let is_valid = |request: &&SignedRequest| {
+            if request.is_bundled() {
+                bundles.is_signed(request)
+            } else {
+                lone.next() == Some(true)
+            }
+        };
+        requests.iter().map(is_valid).collect()
+    }
+
+    fn bundle_checker<'a>(&'a self, cluster: &'a Digest) -> BundleChecker<'a> {
+        self.bundles.checker(&self.clients, cluster)
+    }
+
+    /// As [`Self::verify_each`], for requests that have signatures of their own.
+    fn verify_lone(&self, requests: &[&SignedRequest], cluster: &Digest) -> Vec<bool> {
         if !self.checks_together(requests.len()) {
             return requests.iter().map(|it| self.verify(it, cluster).is_ok()).collect();
         }
@@ -567,7 +600,7 @@ impl Verifier {
     /// Whether the signatures of this many requests are checked in one computation, which saves nothing for a single
     /// one.
     fn checks_together(&self, count: usize) -> bool {
-        count != 1 && !self.trusting && !mistake!("request-signature-unchecked")
+        count > 1 && !mistake!("request-signature-unchecked")
     }
 
     /// Whether all requests are signed by their clients; stops soon after the first that is not.

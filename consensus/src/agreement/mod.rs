@@ -7,6 +7,7 @@
 //! that a replica signed something that no correct replica signs. [`journaled`] reads what the journals of stopped
 //! replicas hold beyond a ledger.
 
+mod checked_bundles;
 mod checkpoint_lag;
 pub mod engine;
 pub mod evidence;

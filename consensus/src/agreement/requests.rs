@@ -204,7 +204,7 @@ impl RequestQueue {
 
     /// Takes a request in. `clock_ms` is the request clock, see `pbft/suspect.rs`.
     pub fn offer(&mut self, request: Arc<SignedRequest>, origin: Origin, clock_ms: u64) -> Offered {
-        if self.restriction.as_ref().is_some_and(|restriction| !restriction.admits(&request)) {
+        if !self.admits(&request) {
             return Offered::Refused;
         }
         let RequestKey { client, session, number } = request.key();

@@ -44,6 +44,15 @@ impl Default for Configuration {
     }
 }
 
+/// Whether a replica takes this request in to have it ordered. Until it knows of the switch it refuses bundled requests:
+/// no primary may order them before, so they would wait for ever. `configuration` is the one that it knows.
+#[must_use]
+pub fn accepts_form(configuration: Option<&Configuration>, request: &SignedRequest) -> bool {
+    !request.is_bundled()
+        || configuration.is_some_and(Configuration::is_governed)
+        || mistake!("bundle-queued-before-switch")
+}
+
 impl Configuration {
     /// The configuration of epoch 0.
     #[must_use]
@@ -95,10 +104,16 @@ impl Configuration {
         }
     }
 
+    /// Whether this request may be ordered at its size. Its path counts, or a batch of one request could be too large.
+    #[must_use]
+    pub fn fits(&self, request: &SignedRequest) -> bool {
+        request.bytes_with_path() <= self.request_bytes_max(request)
+    }
+
     /// Whether this batch holds nothing but one governance request, and so may exceed `batch_bytes_max`.
     #[must_use]
     pub fn spares_batch(&self, batch: &Batch) -> bool {
-        matches!(&batch.requests[..], [only] if self.spares(only) && only.bytes().len() <= GOVERNANCE_BYTES_MAX)
+        matches!(&batch.requests[..], [only] if self.spares(only) && self.fits(only))
     }
 
     fn spares(&self, request: &SignedRequest) -> bool {

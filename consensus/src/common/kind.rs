@@ -25,5 +25,7 @@ pub const TRANSFER_LEADERSHIP: u8 = 10;
 pub const CONSENT: u8 = 11;
 /// A key's statement that it belongs to an organization. It is signed for epoch 0 and a cluster id of zeros.
 pub const JOIN: u8 = 12;
+/// The Merkle root over several requests of a client. It is signed for epoch 0 in every epoch.
+pub const BUNDLE: u8 = 13;
 /// An operator's order to its own replica to send a snapshot.
 pub const SAVE_SNAPSHOT: u8 = 14;

@@ -9,10 +9,12 @@
 //!
 //! Operators raise the cluster's [`version`] by consent. From version 2 on, [`tagged`] operations change the
 //! [`configuration`] of an epoch, which holds its voters and [`limits`]. A key enters by a [`join`] statement, and the
-//! [`roster`] tells agreement and the transport who takes part.
+//! [`roster`] tells agreement and the transport who takes part. Requests of one client may then share a signature, as
+//! a [`bundle`].
 
 pub mod allowance;
 pub mod authorize;
+pub mod bundle;
 pub mod configuration;
 pub mod epoch_chain;
 pub mod epoch_ends;

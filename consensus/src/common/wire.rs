@@ -49,10 +49,10 @@ const CONFIG: Configuration<LittleEndian, Fixint, Limit<FRAME_BYTES_MAX>> =
 /// Most frames are shorter than this. Bytes.
 const USUAL_BYTES: usize = 256;
 
-/// The output of [`encode`]. It pushes a single byte, where bincode's own writer copies a slice.
-struct Encoding(Vec<u8>);
+/// The output of [`append`]. It pushes a single byte, where bincode's own writer copies a slice.
+struct Encoding<'a>(&'a mut Vec<u8>);
 
-impl Writer for Encoding {
+impl Writer for Encoding<'_> {
     #[inline]
     fn write(&mut self, bytes: &[u8]) -> Result<(), EncodeError> {
         if let [byte] = bytes {
@@ -70,10 +70,15 @@ impl Writer for Encoding {
 /// If a value of ours cannot be encoded, which none of our types can cause.
 #[must_use]
 pub fn encode<T: Serialize + ?Sized>(value: &T) -> Vec<u8> {
-    let mut encoding = Encoding(Vec::with_capacity(USUAL_BYTES));
-    bincode::serde::encode_into_writer(value, &mut encoding, bincode::config::legacy())
+    let mut bytes = Vec::with_capacity(USUAL_BYTES);
+    append(&mut bytes, value);
+    bytes
+}
+
+/// Appends the encoding of a value.
+pub(crate) fn append<T: Serialize + ?Sized>(bytes: &mut Vec<u8>, value: &T) {
+    bincode::serde::encode_into_writer(value, Encoding(bytes), bincode::config::legacy())
         .expect("our own types always encode");
-    encoding.0
 }
 
 /// Decodes a value that must fill `bytes` exactly and be no longer than `limit` bytes.
@@ -81,15 +86,7 @@ pub fn encode<T: Serialize + ?Sized>(value: &T) -> Vec<u8> {
 /// # Errors
 /// [`WireError`] when the bytes are too long, malformed, or longer than the value.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8], limit: usize) -> Result<T, WireError> {
-    if bytes.len() > limit {
-        return Err(WireError::TooLong { length: bytes.len(), limit });
-    }
-    let (value, consumed) = bincode::serde::decode_from_slice::<T, _>(bytes, CONFIG)
-        .map_err(|error| WireError::Malformed(error.to_string()))?;
-    if consumed != bytes.len() {
-        return Err(WireError::Trailing(bytes.len() - consumed));
-    }
-    Ok(value)
+    decode_borrowed(bytes, limit)
 }
 
 /// As [`decode`], for types that keep parts of `bytes` by reference: large values are not copied.
@@ -100,15 +97,23 @@ pub fn decode_borrowed<'a, T: Deserialize<'a>>(
     bytes: &'a [u8],
     limit: usize,
 ) -> Result<T, WireError> {
+    match decode_first(bytes, limit)? {
+        (value, []) => Ok(value),
+        (_, rest) => Err(WireError::Trailing(rest.len())),
+    }
+}
+
+/// Decodes the value with which `bytes` begin, and returns it with the bytes that follow it.
+pub(crate) fn decode_first<'a, T: Deserialize<'a>>(
+    bytes: &'a [u8],
+    limit: usize,
+) -> Result<(T, &'a [u8]), WireError> {
     if bytes.len() > limit {
         return Err(WireError::TooLong { length: bytes.len(), limit });
     }
     let (value, consumed) = bincode::serde::borrow_decode_from_slice::<T, _>(bytes, CONFIG)
         .map_err(|error| WireError::Malformed(error.to_string()))?;
-    if consumed != bytes.len() {
-        return Err(WireError::Trailing(bytes.len() - consumed));
-    }
-    Ok(value)
+    Ok((value, &bytes[consumed..]))
 }
 
 /// The largest value that this replica stores under one key: a block's results may be longer than a frame. Bytes.

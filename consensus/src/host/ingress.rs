@@ -11,7 +11,7 @@ use crate::clients::epoch_wire;
 use crate::clients::read_wire::{self, Consistency};
 use crate::clients::reads::{Read, Reads};
 use crate::common::authorize;
-use crate::common::configuration::GOVERNANCE_BYTES_MAX;
+use crate::common::configuration::{GOVERNANCE_BYTES_MAX, accepts_form};
 use crate::common::membership::Limits;
 use crate::common::message::{BlockReplies, SignedRequest};
 use crate::common::outcome::{Outcome, Refusal};
@@ -214,6 +214,11 @@ impl<C: Copy + Ord> IngressHost<C> {
             return (IngressOutput::Refuse(busy(digest, reason)), Some(Offence::Forged));
         }
         let configuration = self.announcer.configuration();
+        if !accepts_form(configuration.as_deref(), &request) {
+            // The charge is small, because a correct client may learn of the switch before this replica does.
+            let reason = "this replica takes no bundles before its switch to cluster version 2";
+            return (IngressOutput::Refuse(busy(digest, reason)), Some(Offence::Excess));
+        }
         let limit =
             configuration.map_or(self.request_bytes_max, |it| it.request_bytes_max(&request));
         if request.wire_bytes() > limit {

@@ -162,7 +162,18 @@ impl RocksStorage {
         let opened = Instant::now();
         let disk = LedgerDisk::default();
         let reclaimer = OnceLock::new();
-        Self { db, kind, path, journal_number: None, disk, behind, broken, opened, reclaimer, is_draft: false }
+        Self {
+            db,
+            kind,
+            path,
+            journal_number: None,
+            disk,
+            behind,
+            broken,
+            opened,
+            reclaimer,
+            is_draft: false,
+        }
     }
 
     /// The kind of this instance.

@@ -11,6 +11,7 @@ use conclave_consensus::clients::browse_wire::{Entry, PageEnd, Query, Reply};
 use conclave_consensus::clients::client_session::{Proof, ProvenBlock};
 use conclave_consensus::clients::client_wire::{ClientFrame, NodeFrame};
 use conclave_consensus::clients::receipt::Receipt;
+use conclave_consensus::common::bundle::Salts;
 use conclave_consensus::common::membership::{
     ClientEntry, Genesis, Limits, Member, Membership, Role,
 };
@@ -98,6 +99,12 @@ impl Maker {
         };
         let request = Request { client: key(CLIENT).public(), body };
         SignedRequest::sign(&request, &key(CLIENT), &self.cluster)
+    }
+
+    pub(super) fn bundled(&self) -> Vec<SignedRequest> {
+        let requests: Vec<_> = (1..=5).map(|number| self.request(number).request()).collect();
+        let key = key(CLIENT);
+        SignedRequest::bundle(&requests, &mut Salts::new(&key, &[]), &key, &self.cluster)
     }
 
     fn open(&self) -> SignedRequest {

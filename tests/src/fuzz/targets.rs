@@ -6,7 +6,7 @@ use conclave_config::client_config::ClientConfig;
 use conclave_config::node_config::NodeConfig;
 use conclave_config::{Protocol, genesis_text};
 use conclave_consensus::agreement::engine::{
-    DecodeContext, Effect, Engine, Input, JournalKey, Record,
+    DecodeContext, Effect, Engine, Input, JournalKey, Record, Verifier,
 };
 use conclave_consensus::agreement::evidence::EvidenceFile;
 use conclave_consensus::agreement::pbft::certificate::verify_commit_certificate;
@@ -84,6 +84,7 @@ pub fn targets() -> Vec<Target> {
         encoded("browse-query", &maker.queries()),
         encoded("browse-reply", &maker.browse_replies()),
         requests(&maker),
+        bundled_requests(&maker),
         outcomes(),
         read_batches(),
         read_results(),
@@ -311,6 +312,21 @@ fn read_results() -> Target {
     encoded("read-results", &[Results { epoch, members, results }])
 }
 
+/// Only the seeds are signed, although the verifier remembers their bundle.
+fn bundled_requests(maker: &Maker) -> Target {
+    let (genuine, cluster, verifier) = (maker.bundled(), maker.cluster, Verifier::default());
+    let corpus = genuine.iter().map(wire::encode).collect();
+    Target::new("bundled-request", corpus, move |input| {
+        let Ok(request) = SignedRequest::decode(input, wire::FRAME_BYTES_MAX) else {
+            return Verdict::Refused;
+        };
+        let is_signed = verifier.verify_each(&[&genuine[0], &request], &cluster)[1];
+        // The empty encoding differs from the input, which reports a wrong verdict as a fault.
+        let is_right = is_signed == genuine.contains(&request);
+        Verdict::Accepted(if is_right { wire::encode(&request) } else { Vec::new() })
+    })
+}
+
 fn outcomes() -> Target {
     Target::new("outcome", Maker::outcomes(), |input| {
         match wire::decode::<Outcome>(input, wire::FRAME_BYTES_MAX) {
@@ -386,7 +402,8 @@ fn journal_records(maker: &Maker) -> Target {
 
 fn receipts(maker: &Maker) -> Target {
     let genesis = genesis();
-    let corpus = vec![maker.receipt().to_json().into_bytes()];
+    let bundled = Receipt { request: maker.bundled().remove(0), ..maker.receipt() };
+    let corpus = [maker.receipt(), bundled].map(|receipt| receipt.to_json().into_bytes()).to_vec();
     let mut target = Target::new("receipt", corpus, move |input| {
         let Ok(text) = std::str::from_utf8(input) else { return Verdict::Refused };
         match Receipt::from_json(text) {

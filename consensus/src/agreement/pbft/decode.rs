@@ -244,6 +244,7 @@ impl Decoder<'_> {
                 Change::Configure(configure) => self.configure(configure)?,
             }
         }
+        self.bundles(batch)?;
         if vouching::left_to_others(self.context, message) {
             return self.request_sizes(&batch.requests);
         }
@@ -251,6 +252,18 @@ impl Decoder<'_> {
             let forged = matches!(reason, Reject::Signature(_));
             if forged { forged_request(self.from, message) } else { reason }
         })
+    }
+
+    /// Checks that a batch has no bundled request before the switch, since replicas of earlier releases could not follow.
+    /// Such a proposal is no evidence, which those releases could not verify.
+    fn bundles(&self, batch: &Batch) -> Result<(), Reject> {
+        if self.configuration().is_governed()
+            || !batch.requests.iter().any(|request| request.is_bundled())
+            || mistake!("bundle-prepared-before-switch")
+        {
+            return Ok(());
+        }
+        Err(Reject::Protocol("a bundle before the switch"))
     }
 
     /// Checks that a switch will take effect. A void one would stop the replicas that cannot decode it, although their
@@ -315,14 +328,10 @@ impl Decoder<'_> {
     }
 
     fn request_sizes(&self, requests: &[Arc<SignedRequest>]) -> Result<(), Reject> {
-        if !requests.iter().all(|request| self.fits(request)) {
+        if !requests.iter().all(|request| self.configuration().fits(request)) {
             return Err(Reject::Protocol("a request larger than the limits allow"));
         }
         Ok(())
-    }
-
-    fn fits(&self, request: &SignedRequest) -> bool {
-        request.bytes().len() <= self.configuration().request_bytes_max(request)
     }
 
     fn is_registered(&self, request: &SignedRequest) -> bool {
@@ -333,7 +342,7 @@ impl Decoder<'_> {
     /// may forward such a request, and waits for the others beside it.
     fn skip_refused(&self, requests: &mut Vec<Arc<SignedRequest>>) {
         if self.configuration().is_governed() && !mistake!("forward-refused-whole") {
-            requests.retain(|request| self.is_registered(request) && self.fits(request));
+            requests.retain(|it| self.is_registered(it) && self.configuration().fits(it));
         }
     }
 

@@ -9,11 +9,12 @@ use super::message::{Message, NewView, PrePrepare, Sealed, ViewChange, Vote};
 use super::proposals::proposals_of;
 use crate::agreement::engine::{Reject, To};
 use crate::agreement::evidence::{Evidence, EvidenceError, Proof, Subject};
-use crate::common::message::{Attestation, Batch, CheckpointVote, kind};
+use crate::common::message::{Attestation, Batch, CheckpointVote, SignedRequest, kind};
 use crate::common::types::{Epoch, ReplicaId, Sequence, View};
 use crate::common::wire;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::KeyCache;
+use conclave_crypto::mistake;
 use conclave_crypto::signature::Signed;
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
@@ -111,7 +112,11 @@ fn holds_forged_request(
         return innocent("the proposal names another batch");
     }
     let keys = KeyCache::new(64);
-    if batch.requests.iter().all(|request| request.verify(&keys, cluster).is_ok()) {
+    let is_signed = |request: &Arc<SignedRequest>| {
+        request.verify(&keys, cluster).is_ok()
+            && !(request.is_bundled() && mistake!("bundle-taken-for-forgery"))
+    };
+    if batch.requests.iter().all(is_signed) {
         return innocent("all requests of the batch are signed by their clients");
     }
     Ok(())

@@ -1,10 +1,11 @@
-//! Keeps requests out of the queue that no leader may order: those of revoked keys, and those above a lowered limit.
+//! Keeps requests out of the queue that no leader may order: those of revoked keys, those above a lowered limit, and
+//! bundled ones before the switch.
 //!
 //! If such a request stayed, its timer would depose one correct leader after another.
 
 use super::{RequestQueue, release, set_pending};
 use crate::common::authorize;
-use crate::common::configuration::Configuration;
+use crate::common::configuration::{Configuration, accepts_form};
 use crate::common::message::SignedRequest;
 use crate::common::types::ClientId;
 use conclave_crypto::{mistake, reached};
@@ -18,15 +19,22 @@ pub(super) struct Restriction {
 }
 
 impl Restriction {
-    pub(super) fn admits(&self, request: &SignedRequest) -> bool {
+    fn admits(&self, request: &SignedRequest) -> bool {
         let is_known = authorize::is_registered(&self.senders, &request.key().client);
-        let fits = request.bytes().len() <= self.configuration.request_bytes_max(request);
+        let fits = self.configuration.fits(request);
         (is_known || mistake!("revoked-requests-wait"))
             && (fits || mistake!("oversized-requests-wait"))
     }
 }
 
 impl RequestQueue {
+    /// Whether a leader may order this request. The queue has a restriction from the switch on.
+    pub(super) fn admits(&self, request: &SignedRequest) -> bool {
+        let restriction = self.restriction.as_ref();
+        accepts_form(restriction.map(|it| &*it.configuration), request)
+            && restriction.is_none_or(|it| it.admits(request))
+    }
+
     /// Drops the requests that are not from one of `senders` or are larger than `configuration` allows, and refuses
     /// such requests from now on.
     pub fn restrict(

@@ -40,7 +40,7 @@ impl ClientSession {
     #[must_use]
     pub fn handover(&self) -> Option<Handover> {
         let used = RequestNumber(self.acknowledged).plain();
-        let is_idle = self.session().is_some() && self.slots.is_empty();
+        let is_idle = self.session().is_some() && self.in_window() == 0;
         let can_salt = self.epochs.settings()?.version >= ClusterVersion::GOVERNED;
         (is_idle && can_salt && used.0 < PLAIN_MAX).then_some(Handover { used, ..self.opening? })
     }
@@ -89,7 +89,7 @@ impl ClientSession {
 
     /// Whether an inherited session has no number left for another request.
     pub(super) fn is_used_up(&self) -> bool {
-        let used = RequestNumber(self.acknowledged).plain().plus(self.slots.len() as u64);
+        let used = RequestNumber(self.acknowledged).plain().plus(self.in_window());
         self.is_inherited() && used.0 >= PLAIN_MAX
     }
 

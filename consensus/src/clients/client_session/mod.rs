@@ -20,6 +20,7 @@
 //! limit, because the request may be executed as long as its session is open. The caller decides how long a user waits.
 
 mod answers;
+mod bundling;
 mod epochs;
 mod event;
 mod handover;
@@ -42,11 +43,12 @@ pub use tally::ProvenBlock;
 
 use crate::clients::client_wire::{ClientFrame, NodeFrame};
 use crate::clients::epoch_follower::EpochFollower;
+use crate::common::bundle::Salts;
 use crate::common::epoch_chain::{ChainError, EpochChain, EpochLink, MemberKeys};
-use crate::common::message::{REQUEST_WINDOW, Request, RequestBody, ResultEntry, SignedRequest};
+use crate::common::message::{Request, ResultEntry, SignedRequest};
 use crate::common::outcome::Outcome;
 use crate::common::quorum::Faults;
-use crate::common::types::{Epoch, ReplicaId, RequestNumber, SessionId};
+use crate::common::types::{Epoch, ReplicaId, SessionId};
 use conclave_crypto::digest::Digest;
 use listening::AnswerSelection;
 use primary_guess::PrimaryGuess;
@@ -93,8 +95,8 @@ const OPENING: u64 = 0;
 
 /// One client process's session with the cluster.
 ///
-/// Memory: at most [`REQUEST_WINDOW`] requests of together [`OUTSTANDING_BYTES_MAX`], and a bounded
-/// number of headers and signatures per replica.
+/// Memory: at most [`REQUEST_WINDOW`](crate::common::message::REQUEST_WINDOW) requests of together
+/// [`OUTSTANDING_BYTES_MAX`], and a bounded number of headers and signatures per replica.
 pub struct ClientSession {
     config: ClientConfig,
     epochs: EpochFollower,
@@ -112,6 +114,9 @@ pub struct ClientSession {
     acknowledged: u64,
     /// The requests above `acknowledged`, in order.
     slots: VecDeque<WindowEntry>,
+    /// The requests after those, which are not signed yet.
+    gathered: Vec<Request>,
+    salts: Salts,
     outstanding: usize,
     outstanding_bytes: usize,
     by_digest: BTreeMap<Digest, u64>,
@@ -165,6 +170,7 @@ impl ClientSession {
             primary: PrimaryGuess::new(config.view_change_timeout_ms.max(2)),
             interval: ResendInterval::new(config.view_change_timeout_ms),
             listening: AnswerSelection::default(),
+            salts: Salts::new(&config.key, &nonce),
             config,
             epochs,
             tally: Tally::default(),
@@ -175,6 +181,7 @@ impl ClientSession {
             opening: None,
             acknowledged: 0,
             slots: VecDeque::new(),
+            gathered: Vec::new(),
             outstanding: 0,
             outstanding_bytes: 0,
             by_digest: BTreeMap::new(),
@@ -240,53 +247,6 @@ impl ClientSession {
     pub fn next_tick_ms(&self) -> Option<u64> {
         let ends = self.ends_wanted.then_some(self.ends_at_ms);
         self.timers.first().map(|(due, _)| *due).into_iter().chain(ends).min()
-    }
-
-    /// Numbers, signs and sends one transaction.
-    ///
-    /// # Errors
-    /// [`RejectedSubmit`] gives the operations back when there is no open session or no place in the window.
-    pub fn submit(
-        &mut self,
-        operations: Vec<u8>,
-        now_ms: u64,
-    ) -> Result<(Ticket, Vec<Event>), RejectedSubmit> {
-        let session = match self.place() {
-            Ok(session) => session,
-            Err(reason) => return Err(RejectedSubmit { reason, operations }),
-        };
-        let number = self.acknowledged + self.slots.len() as u64 + 1;
-        let body = RequestBody::Submit {
-            session,
-            number: RequestNumber(number),
-            acknowledged: RequestNumber(self.acknowledged),
-            operations,
-        };
-        let request = self.issue(&Request { client: self.config.key.public(), body });
-        let to = self.primary.next_destination(now_ms);
-        self.outstanding += 1;
-        self.outstanding_bytes += request.wire_bytes();
-        let pending = self.launch(number, request, to, now_ms);
-        self.slots.push_back(WindowEntry::Waiting(Box::new(pending)));
-        self.ask_status(now_ms);
-        Ok((Ticket(number), self.drain()))
-    }
-
-    /// The session, if it takes one more request.
-    fn place(&self) -> Result<SessionId, SubmitError> {
-        let session = match self.phase {
-            Phase::Open(session) if !self.is_used_up() => session,
-            Phase::Open(session) | Phase::Closed(session) => {
-                return Err(SubmitError::Closed(session));
-            }
-            Phase::Opening { .. } | Phase::Failed => return Err(SubmitError::NotOpen),
-        };
-        if self.slots.len() as u64 >= REQUEST_WINDOW
-            || self.outstanding_bytes >= OUTSTANDING_BYTES_MAX
-        {
-            return Err(SubmitError::WindowFull);
-        }
-        Ok(session)
     }
 
     /// Signs a request of this client, where the cluster's replicas ask for a signature.

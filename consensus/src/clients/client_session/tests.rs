@@ -2,6 +2,7 @@
 
 #![allow(clippy::wildcard_enum_match_arm, reason = "tests pick one kind of event out of many")]
 
+mod bundling;
 mod epochs;
 mod listening;
 mod primary_guess;
@@ -11,11 +12,11 @@ use crate::agreement::engine::EngineStatus;
 use crate::clients::client_wire::NodeStatus;
 use crate::common::membership::{Member, Membership, membership_change_digest};
 use crate::common::message::{
-    Attestation, BlockHeader, BlockReplies, EpochEnd, RequestBody, result_leaf,
+    Attestation, BlockHeader, BlockReplies, EpochEnd, REQUEST_WINDOW, RequestBody, result_leaf,
 };
 use crate::common::outcome::Refusal;
 use crate::common::quorum::Faults;
-use crate::common::types::{Sequence, Timestamp};
+use crate::common::types::{RequestNumber, Sequence, Timestamp};
 use crate::common::wire;
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::merkle::MerkleTree;

@@ -2,10 +2,11 @@
 //!
 //! | field          | content                                                                    |
 //! |----------------|----------------------------------------------------------------------------|
-//! | `format`       | [`FORMAT`], or [`TAGGED_FORMAT`]                                           |
+//! | `format`       | [`FORMAT`], or [`SECOND_FORMAT`]                                           |
 //! | `reading`      | what it says, in words; follows from the rest                              |
 //! | `request`      | the request's fields; its signed bytes are their canonical encoding        |
-//! | `signature`    | the client's, over the request                                             |
+//! | `bundle`       | only if the request is in a bundle: its salt and its path there            |
+//! | `signature`    | the client's, over the request or the root of its bundle                   |
 //! | `result`       | the outcome's canonical encoding                                           |
 //! | `path`         | position, number of leaves, siblings                                       |
 //! | `block`        | the header                                                                 |
@@ -17,6 +18,7 @@
 //! writes, or wrote in an earlier release.
 
 use super::{RECEIPT_BYTES_MAX, Receipt, ReceiptError, reading};
+use crate::common::bundle::BundlePath;
 use crate::common::epoch_chain::EpochLink;
 use crate::common::message::{BlockHeader, Request, RequestBody, SignedRequest};
 use crate::common::tagged;
@@ -30,8 +32,8 @@ use serde_json::Value;
 /// Names the format and its version.
 const FORMAT: &str = "conclave receipt, version 1";
 
-/// The format of receipts of [`tagged`] operations, whose reading earlier releases would take for altered.
-const TAGGED_FORMAT: &str = "conclave receipt, version 2";
+/// The format of receipts of bundled requests and [`tagged`] operations, which earlier releases would take for altered.
+const SECOND_FORMAT: &str = "conclave receipt, version 2";
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -39,6 +41,8 @@ struct Text {
     format: String,
     reading: reading::Reading,
     request: RequestText,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    bundle: Option<BundlePath>,
     signature: Signature,
     #[serde(with = "hex_bytes")]
     result: Vec<u8>,
@@ -115,10 +119,12 @@ impl Receipt {
             })
             .collect();
         let is_tagged = self.request.operations().and_then(tagged::split).is_some();
+        let bundle = self.request.bundle_path();
         Text {
-            format: if is_tagged { TAGGED_FORMAT } else { FORMAT }.to_owned(),
+            format: if is_tagged || bundle.is_some() { SECOND_FORMAT } else { FORMAT }.to_owned(),
             reading: reading::Reading::of(self),
             request: RequestText { client, body },
+            bundle,
             signature: self.request.signature(),
             result: self.result.clone(),
             path: self.path.clone(),
@@ -139,8 +145,8 @@ impl Receipt {
         }
         let text: Text =
             serde_json::from_str(json).map_err(|error| ReceiptError::Text(error.to_string()))?;
-        if text.format != FORMAT && text.format != TAGGED_FORMAT {
-            let known = format!("the format is not {FORMAT:?} or {TAGGED_FORMAT:?}");
+        if text.format != FORMAT && text.format != SECOND_FORMAT {
+            let known = format!("the format is not {FORMAT:?} or {SECOND_FORMAT:?}");
             return Err(ReceiptError::Text(known));
         }
         let body = match text.request.body {
@@ -154,9 +160,9 @@ impl Receipt {
                 RequestBody::OpenSession { opened, close, nonce }
             }
         };
-        let request = Request { client: text.request.client, body };
+        let request = wire::encode(&Request { client: text.request.client, body });
         let receipt = Self {
-            request: SignedRequest::from_parts(wire::encode(&request), text.signature)?,
+            request: SignedRequest::from_parts_in(text.bundle.as_ref(), request, text.signature)?,
             result: text.result,
             path: text.path,
             header: text.block,

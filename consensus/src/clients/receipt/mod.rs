@@ -2,7 +2,7 @@
 //! answered to a request.
 //!
 //! The chain of proof, each step of which [`Receipt::verify`] checks:
-//! 1. the client's signature is over the request;
+//! 1. the client's signature is over the request, or over the root to which its path in a bundle leads;
 //! 2. one Merkle path leads from the request's digest and the result to the block's results root;
 //! 3. exactly f+1 members attest the block's header, so that one correct replica executed it;
 //! 4. the members follow from genesis by the ends of the epochs that changed them.
@@ -22,7 +22,7 @@ use crate::clients::client_session::Proof;
 use crate::common::epoch_chain::{ChainError, EpochChain, EpochLink, MemberKeys};
 use crate::common::membership::{Genesis, Member};
 use crate::common::message::{
-    Attestation, BlockHeader, Request, RequestError, SignedRequest, kind, result_leaf,
+    Attestation, BlockHeader, Request, RequestError, SignedRequest, result_leaf,
 };
 use crate::common::outcome::Outcome;
 use crate::common::types::{Epoch, ReplicaId, Sequence, Timestamp};
@@ -31,7 +31,7 @@ use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::VerifyingKey;
 use conclave_crypto::merkle::MerklePath;
 use conclave_crypto::mistake;
-use conclave_crypto::signature::{Signature, Signed, signing_bytes};
+use conclave_crypto::signature::{Signature, Signed};
 
 /// A receipt's text is no longer than this. Bytes.
 pub const RECEIPT_BYTES_MAX: usize = 64 << 20;
@@ -274,11 +274,9 @@ impl Receipt {
     }
 
     fn verify_request(&self) -> Result<(), ReceiptError> {
-        let covered = signing_bytes(&self.header.cluster, 0, kind::REQUEST, self.request.bytes());
         let key = VerifyingKey::try_from(&self.request.key().client);
         let key = key.map_err(|_| RequestError::Signature)?;
-        key.verify(&covered, &self.request.signature()).map_err(|_| RequestError::Signature)?;
-        Ok(())
+        Ok(self.request.verify_with(&key, &self.header.cluster)?)
     }
 
     /// The headers in this receipt, in order: those that changed the members, and that of its block.

@@ -13,6 +13,7 @@ use super::{Home, Output, print, scratch};
 use crate::commands::CommandError;
 use crate::storage::{RocksStorage, SharedResources};
 use conclave_config::{CommitCertificateText, ExitCode, Protocol, genesis};
+use conclave_consensus::common::bundle::BundlePath;
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::message::{
     Batch, BlockHeader, Change, CheckpointCertificate, Configure, Rejoin, SignedRequest,
@@ -211,8 +212,9 @@ impl Audit<'_> {
         let mut results = Vec::with_capacity(line.requests.len());
         for request in &line.requests {
             let bytes = decode(&request.signed_base64)?;
-            let signed = SignedRequest::from_parts(bytes, request.signature)
-                .map_err(|error| error.to_string())?;
+            let signed =
+                SignedRequest::from_parts_in(request.bundle.as_ref(), bytes, request.signature)
+                    .map_err(|error| error.to_string())?;
             if self.genesis.faults().replicas_may_lie() {
                 signed.verify(&self.keys, &cluster).map_err(|error| error.to_string())?;
             }
@@ -299,6 +301,7 @@ impl ChangeText {
 #[derive(Deserialize)]
 struct RequestText {
     signed_base64: String,
+    bundle: Option<BundlePath>,
     signature: Signature,
     result_base64: String,
 }

@@ -298,6 +298,9 @@ fn request((signed, result): (&Arc<SignedRequest>, &BlockResult)) -> Value {
         (value["transaction"], value["outcome"]) = governance::json(&operation, &reply);
     }
     value["signed_base64"] = json!(BASE64.encode(signed.bytes()));
+    if let Some(path) = signed.bundle_path() {
+        value["bundle"] = json!(path);
+    }
     value["signature"] = json!(signed.signature());
     value["result_base64"] = json!(BASE64.encode(&result.outcome));
     value

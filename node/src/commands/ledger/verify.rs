@@ -116,7 +116,11 @@ pub(in crate::commands) fn fault_of(
     Ok(check_ledger(home, storage, None)?.bad.map(|(_, reason)| reason))
 }
 
-fn check_ledger(home: &Home, storage: &RocksStorage, snapshot: Option<&Path>) -> Result<Found, CommandError> {
+fn check_ledger(
+    home: &Home,
+    storage: &RocksStorage,
+    snapshot: Option<&Path>,
+) -> Result<Found, CommandError> {
     let held = height(storage);
     // A ledger that was never started holds nothing, and nothing in it can be wrong.
     if matches!(held, Ok(Sequence(0)))

@@ -1,0 +1,112 @@
+//! Numbers new requests, and signs those that have gathered together. No request waits for others: the caller gathers
+//! what it has, and then sends.
+
+use super::{
+    ClientSession, Event, OUTSTANDING_BYTES_MAX, Phase, RejectedSubmit, SubmitError, Ticket,
+    WindowEntry,
+};
+use crate::common::bundle::{BUNDLE_MAX, BUNDLE_PATH_BYTES_MAX};
+use crate::common::message::{REQUEST_WINDOW, Request, RequestBody, SignedRequest};
+use crate::common::types::RequestNumber;
+use crate::common::version::ClusterVersion;
+use conclave_crypto::reached;
+
+/// From this size on, a lone request is a bundle of one: its signature then covers a root, which spares the client and
+/// the replicas a second hash of its operations. Bytes.
+const LARGE_BYTES: usize = 4096;
+
+impl ClientSession {
+    /// Numbers, signs and sends one transaction, together with any that were [gathered](Self::gather).
+    ///
+    /// # Errors
+    /// As [`Self::gather`].
+    pub fn submit(
+        &mut self,
+        operations: Vec<u8>,
+        now_ms: u64,
+    ) -> Result<(Ticket, Vec<Event>), RejectedSubmit> {
+        let ticket = self.gather(operations)?;
+        Ok((ticket, self.send_gathered(now_ms)))
+    }
+
+    /// Numbers a transaction and keeps it until [`Self::send_gathered`].
+    ///
+    /// # Errors
+    /// [`RejectedSubmit`] gives the operations back when there is no open session or no place in the window.
+    pub fn gather(&mut self, operations: Vec<u8>) -> Result<Ticket, RejectedSubmit> {
+        let in_window = self.in_window();
+        let is_full =
+            in_window >= REQUEST_WINDOW || self.outstanding_bytes >= OUTSTANDING_BYTES_MAX;
+        let reason = match self.phase {
+            Phase::Open(session) if self.is_used_up() => SubmitError::Closed(session),
+            Phase::Open(session) if !is_full => {
+                let acknowledged = RequestNumber(self.acknowledged);
+                let number = acknowledged.plus(in_window + 1);
+                self.outstanding_bytes += operations.len();
+                let body = RequestBody::Submit { session, number, acknowledged, operations };
+                self.gathered.push(Request { client: self.config.key.public(), body });
+                return Ok(Ticket(number.0));
+            }
+            Phase::Open(_) => SubmitError::WindowFull,
+            Phase::Closed(session) => SubmitError::Closed(session),
+            Phase::Opening { .. } | Phase::Failed => SubmitError::NotOpen,
+        };
+        Err(RejectedSubmit { reason, operations })
+    }
+
+    /// Signs and sends the gathered transactions, in bundles if the session [makes any](Self::makes_bundles).
+    #[must_use]
+    pub fn send_gathered(&mut self, now_ms: u64) -> Vec<Event> {
+        let gathered = std::mem::take(&mut self.gathered);
+        let limit = self.bundled_bytes_max();
+        let fits = |request: &Request| limit.is_some_and(|it| request.operations_bytes() <= it);
+        let runs = gathered.chunk_by(|one, next| fits(one) && fits(next));
+        for requests in runs.flat_map(|run| run.chunks(BUNDLE_MAX)) {
+            let signed = match requests {
+                [lone] if !(fits(lone) && self.is_bundled_alone(lone)) => vec![self.issue(lone)],
+                _ => self.bundle(requests),
+            };
+            self.outstanding_bytes -= requests.iter().map(Request::operations_bytes).sum::<usize>();
+            signed.into_iter().for_each(|request| self.send_new(request, now_ms));
+            self.ask_status(now_ms);
+        }
+        self.drain()
+    }
+
+    /// Whether requests share signatures: once f+1 replicas have announced a version of the cluster that has bundles.
+    #[must_use]
+    pub fn makes_bundles(&self) -> bool {
+        self.bundled_bytes_max().is_some()
+    }
+
+    /// The numbers above `acknowledged` that are taken.
+    pub(super) fn in_window(&self) -> u64 {
+        (self.slots.len() + self.gathered.len()) as u64
+    }
+
+    /// The most bytes of operations in a bundled request, whose path counts towards the cluster's limit.
+    fn bundled_bytes_max(&self) -> Option<usize> {
+        let settings = self.epochs.settings()?;
+        let overhead = SignedRequest::OVERHEAD_BYTES + BUNDLE_PATH_BYTES_MAX;
+        (self.config.faults.replicas_may_lie() && settings.version >= ClusterVersion::GOVERNED)
+            .then(|| (settings.limits.request_bytes_max as usize).saturating_sub(overhead))
+    }
+
+    /// A caller that sends one request at a time gets only receipts that earlier releases verify.
+    fn is_bundled_alone(&self, request: &Request) -> bool {
+        !self.config.receipts && request.operations_bytes() >= LARGE_BYTES
+    }
+
+    fn bundle(&mut self, requests: &[Request]) -> Vec<SignedRequest> {
+        reached!("a client signs a bundle");
+        SignedRequest::bundle(requests, &mut self.salts, &self.config.key, &self.config.cluster)
+    }
+
+    fn send_new(&mut self, request: SignedRequest, now_ms: u64) {
+        let to = self.primary.next_destination(now_ms);
+        self.outstanding += 1;
+        self.outstanding_bytes += request.wire_bytes();
+        let pending = self.launch(request.key().number.0, request, to, now_ms);
+        self.slots.push_back(WindowEntry::Waiting(Box::new(pending)));
+    }
+}
