@@ -4,6 +4,7 @@
 mod answers;
 mod bad_input;
 mod browsing;
+mod bundles;
 mod clocks;
 mod compare;
 mod console;

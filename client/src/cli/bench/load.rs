@@ -15,6 +15,7 @@ use super::schedule::{Schedule, pace_while};
 use super::workload::Workload;
 use crate::cli::output::Failure;
 use crate::client::Client;
+use crate::driver::Signing;
 use crate::error::ClientError;
 use conclave_config::ExitCode;
 
@@ -32,7 +33,8 @@ const SEEN_MAX: usize = 4096;
 pub(super) struct Load(Arc<Shared>);
 
 struct Shared {
-    client: Client,
+    /// The loops take these in turn.
+    identities: Vec<Client>,
     workload: Workload,
     window: Window,
     keys: u32,
@@ -67,8 +69,19 @@ impl Load {
         history: Option<History>,
         keys: u32,
     ) -> Self {
+        Self::spread(vec![client], workload, window, history, keys)
+    }
+
+    /// A load whose loops are spread over several identities.
+    pub(super) fn spread(
+        identities: Vec<Client>,
+        workload: Workload,
+        window: Window,
+        history: Option<History>,
+        keys: u32,
+    ) -> Self {
         Self(Arc::new(Shared {
-            client,
+            identities,
             workload,
             window,
             keys,
@@ -129,6 +142,15 @@ impl Load {
         let _ = pacer.await;
     }
 
+    /// The requests and signatures of all identities so far.
+    pub(super) fn signing(&self) -> Signing {
+        let each = || self.0.identities.iter().map(Client::signing);
+        Signing {
+            requests: each().map(|it| it.requests).sum(),
+            signatures: each().map(|it| it.signatures).sum(),
+        }
+    }
+
     /// Returns the progress so far, and begins a new interval.
     pub(super) fn next_interval(&self) -> Progress {
         self.0.progress.lock().next_interval()
@@ -161,6 +183,10 @@ impl Shared {
         self.stop.load(Ordering::Relaxed)
     }
 
+    fn identity(&self, client: u32) -> &Client {
+        &self.identities[client as usize % self.identities.len()]
+    }
+
     fn unsent(&self, start: Instant) {
         self.recorder.lock().unsent(start, Instant::now());
     }
@@ -169,8 +195,8 @@ impl Shared {
     async fn one(&self, client: u32, seen: &mut Seen, intended: Instant) {
         let outcome = match &self.history {
             None => match self.workload.key_to_read() {
-                Some(key) => self.client.get(&key).await.map(drop),
-                None => self.client.transact(&self.workload.puts()).await.map(drop),
+                Some(key) => self.identity(client).get(&key).await.map(drop),
+                None => self.identity(client).transact(&self.workload.puts()).await.map(drop),
             },
             Some(history) => self.step(client, seen, history).await,
         };
@@ -205,7 +231,7 @@ impl Shared {
     ) -> Result<(), ClientError> {
         let mut entry = self.workload.step(client, self.keys, |key| seen.get(key).cloned());
         let clock = || history.lock().nanoseconds(Instant::now());
-        let error = match entry.carry_out(&self.client, clock).await {
+        let error = match entry.carry_out(self.identity(client), clock).await {
             Ok(known) => {
                 match known {
                     Some(value) if seen.len() < SEEN_MAX => seen.insert(entry.key.clone(), value),

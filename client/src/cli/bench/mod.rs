@@ -3,6 +3,7 @@
 pub(super) mod compare;
 pub mod histogram;
 pub mod history;
+mod identities;
 mod intervals;
 mod load;
 mod progress;
@@ -14,6 +15,7 @@ mod workload;
 
 use clap::Args;
 use conclave_config::ExitCode;
+use conclave_consensus::clients::read_wire::Consistency;
 use conclave_consensus::common::message::REQUEST_WINDOW;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -24,6 +26,7 @@ use super::output::{Failure, Format};
 use crate::client::Client;
 use crate::text::parse_duration;
 use compare::plan::{Pair, parse_faults};
+use identities::{IDENTITIES_MAX, Identities};
 use load::Load;
 use recorder::Window;
 use report::Report;
@@ -34,7 +37,9 @@ use workload::{Keys, Workload};
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Closed loop: each of N clients sends its next transaction when the last one has its reply. All share
-this home's identity, one session and one connection per replica.
+this home's identity, one session and one connection per replica, and requests that are ready
+together share a signature. With --identities the clients are spread over that many keys, which this
+home adds to the cluster for the run; that takes an admin, such as client0 of a testnet.
 
 Open loop (--rate): transactions start by a schedule, whatever the cluster does, and latency counts
 from the scheduled start; --clients then only bounds how many are in flight.
@@ -54,6 +59,9 @@ pub(super) struct Bench {
     /// Number of closed loops, or the most transactions in flight in an open loop
     #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u32).range(1..), value_name = "N")]
     clients: u32,
+    /// Spreads the clients over N keys, each with its own session, connections and signatures
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=IDENTITIES_MAX), conflicts_with = "compare", value_name = "N")]
+    identities: u32,
     /// Bytes of each value
     #[arg(long, default_value_t = 512, value_name = "BYTES")]
     size: usize,
@@ -107,8 +115,9 @@ impl Bench {
             if self.receipts { common.connect_with_receipts()? } else { common.connect()? };
         let consistency =
             self.reads.map(|level| level.consistency(client.genesis())).transpose()?;
-        let client = client.with_consistency(consistency.unwrap_or_default());
-        let measured = self.measure(&client).await;
+        let consistency = consistency.unwrap_or_default();
+        let client = client.with_consistency(consistency);
+        let measured = self.measure_spread(&client, consistency, common).await;
         close(&client).await;
         let report = measured?;
         match common.format(Format::Simple) {
@@ -125,6 +134,12 @@ impl Bench {
                 "--clients {}: a session has at most {REQUEST_WINDOW} requests in flight, so more \
                  loops than that would wait for each other; use up to {REQUEST_WINDOW}",
                 self.clients
+            )));
+        }
+        if self.identities > self.clients {
+            return Err(Failure::invalid(format!(
+                "--identities {0} needs --clients {0} or more, since each client uses one key",
+                self.identities
             )));
         }
         if self.duration.is_zero() {
@@ -144,7 +159,28 @@ impl Bench {
         Ok(())
     }
 
-    async fn measure(&self, client: &Client) -> Result<Report, Failure> {
+    /// Measures with the home's own identity, or with those that it adds.
+    async fn measure_spread(
+        &self,
+        client: &Client,
+        consistency: Consistency,
+        common: &Common,
+    ) -> Result<Report, Failure> {
+        self.prepare(client).await?;
+        if self.identities == 1 {
+            return self.measure(client, vec![client.clone()]).await;
+        }
+        let mut identities = Identities::new(client.clone(), common.home()?)?;
+        let measured = async {
+            let added = identities.add(self.identities).await?.into_iter();
+            self.measure(client, added.map(|it| it.with_consistency(consistency)).collect()).await
+        };
+        let measured = measured.await;
+        identities.revoke().await;
+        measured
+    }
+
+    async fn prepare(&self, client: &Client) -> Result<(), Failure> {
         if self.check_size(client).is_err() {
             // The limit may have been raised.
             client.catch_up().await;
@@ -153,7 +189,11 @@ impl Bench {
         // The first transaction opens the session, and fails here if the cluster cannot be reached.
         client.get(&[client.prefix(), b"bench"].concat()).await?;
         client.learn_prefix().await?;
-        self.check_size(client)?;
+        self.check_size(client)
+    }
+
+    /// Runs the load on `senders`, and watches the replicas through `client`.
+    async fn measure(&self, client: &Client, senders: Vec<Client>) -> Result<Report, Failure> {
         let workload = match self.reads {
             Some(_) => Workload::reads(client, self.size).await?,
             None => Workload::new(client.prefix(), self.size, self.ops_per_transaction)
@@ -171,8 +211,8 @@ impl Bench {
                 Some(run_blocking(create).await?)
             }
         };
-        let load = Load::new(client.clone(), workload, window, history, self.keys);
-        let usage = tokio::spawn(usage_at(client.clone(), window.start));
+        let load = Load::spread(senders, workload, window, history, self.keys);
+        let usage = tokio::spawn(usage_at(client.clone(), load.clone(), window.start));
         let (running, ended) = tokio::sync::oneshot::channel();
         let run = async {
             match self.rate {
@@ -180,7 +220,7 @@ impl Bench {
                 Some(rate) => load.open(self.clients, rate).await,
             }
             drop(running);
-            Usage::read(client).await
+            Usage::under(&load, client).await
         };
         let unit = if self.reads.is_none() && self.history.is_none() { "put" } else { "op" };
         let (after, intervals) =
@@ -191,9 +231,9 @@ impl Bench {
     }
 }
 
-async fn usage_at(client: Client, start: Instant) -> Usage {
+async fn usage_at(client: Client, load: Load, start: Instant) -> Usage {
     tokio::time::sleep_until(start.into()).await;
-    Usage::read(&client).await
+    Usage::under(&load, &client).await
 }
 
 fn parse_rate(text: &str) -> Result<f64, String> {

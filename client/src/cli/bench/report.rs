@@ -23,6 +23,8 @@ pub(super) struct Report {
     replicas: usize,
     f: usize,
     clients: u32,
+    identities: u32,
+    mean_bundle: Option<f64>,
     size: usize,
     per_transaction: u32,
     keys: Keys,
@@ -53,6 +55,8 @@ impl Report {
             replicas: sizes.n(),
             f: sizes.f(),
             clients: bench.clients,
+            identities: bench.identities,
+            mean_bundle: before.mean_bundle(after),
             size: bench.size,
             per_transaction: bench.ops_per_transaction,
             keys: bench.written,
@@ -75,10 +79,14 @@ impl Report {
 
     /// The conditions that a reader must know to compare the figures with others.
     fn conditions(&self) -> Vec<String> {
+        let sessions = match self.identities {
+            1 => "one session".to_owned(),
+            many => format!("{many} identities"),
+        };
         let load = match self.rate {
-            None => format!("closed loop of {} clients, one session", self.clients),
+            None => format!("closed loop of {} clients, {sessions}", self.clients),
             Some(rate) => format!(
-                "open loop of {rate} transactions/s, at most {} in flight, latency from the schedule",
+                "open loop of {rate} transactions/s, at most {} in flight, {sessions}, latency from the schedule",
                 self.clients
             ),
         };
@@ -104,7 +112,7 @@ impl Report {
         lines.push(
             match Faults::tolerated_by(&self.protocol) {
                 Faults::Byzantine => format!(
-                    "authentication: ed25519 signature on every request, mutual TLS 1.3, and {} matching{} replies for each \
+                    "authentication: ed25519 signature on every request or bundle of requests, mutual TLS 1.3, and {} matching{} replies for each \
                      result",
                     self.f + 1,
                     if self.receipts { ", signed" } else { "" }
@@ -131,6 +139,8 @@ impl Report {
             "protocol": self.protocol,
             "replicas": self.replicas,
             "clients": self.clients,
+            "identities": self.identities,
+            "mean_bundle": self.mean_bundle.map(rounded),
             "size_bytes": self.size,
             "ops_per_transaction": self.per_transaction,
             "keys_order": self.keys.order.name(),
@@ -197,6 +207,9 @@ impl Report {
         ];
         if let Some(ns) = self.per_operation(self.client_cpu_ns) {
             figures.push(("client's CPU per operation", format!("{:.2} µs", ns / 1000.0)));
+        }
+        if let Some(mean) = self.mean_bundle {
+            figures.push(("mean bundle", format!("{mean:.1} requests per signature")));
         }
         if recorder.unsent_count() > 0 {
             figures.push(("scheduled but never started", thousands(recorder.unsent_count())));

@@ -4,7 +4,9 @@ use conclave_consensus::common::types::ReplicaId;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::load::Load;
 use crate::client::Client;
+use crate::driver::Signing;
 
 /// The longest wait for the replicas' status. They answer within milliseconds, and under load
 /// within the time of a batch.
@@ -19,6 +21,7 @@ pub(super) struct Usage {
     pub(super) view: Option<u64>,
     /// The resident memory of the replica that has most.
     pub(super) rss_bytes_max: Option<u64>,
+    signing: Signing,
 }
 
 /// Counters of one replica, or sums over all of them.
@@ -46,7 +49,20 @@ impl Usage {
             };
             Some((row.member.id, counters))
         });
-        Self { replicas: replicas.collect(), client_cpu_ns: own_cpu_ns(), view, rss_bytes_max }
+        let (replicas, signing) = (replicas.collect(), Signing::default());
+        Self { replicas, client_cpu_ns: own_cpu_ns(), view, rss_bytes_max, signing }
+    }
+
+    /// As [`Self::read`], with the signatures of this load.
+    pub(super) async fn under(load: &Load, client: &Client) -> Self {
+        Self { signing: load.signing(), ..Self::read(client).await }
+    }
+
+    /// The requests for each signature between `self` and `after`; `None` if nothing was signed.
+    pub(super) fn mean_bundle(&self, after: &Self) -> Option<f64> {
+        let requests = after.signing.requests.checked_sub(self.signing.requests)?;
+        let signatures = after.signing.signatures.checked_sub(self.signing.signatures)?;
+        (signatures > 0).then(|| requests as f64 / signatures as f64)
     }
 
     /// The sum of what the replicas used between `self` and `after`; `None` if one is missing or
