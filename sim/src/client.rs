@@ -57,6 +57,9 @@ pub struct Habit {
 /// Shortest and longest time that a new process takes to connect to each replica, microseconds.
 const CONNECT: (u64, u64) = (500, 20_000);
 
+/// Where requests can share a signature, so many of a thousand are followed by another at once.
+const GATHERS_PERMILLE: u64 = 700;
+
 /// A request that has no answer yet.
 struct PendingRequest {
     /// Its records in the history.
@@ -93,6 +96,8 @@ pub struct Client {
     next_at: u64,
     wake_at: Option<u64>,
     random: Random,
+    /// Decides how many requests share a bundle.
+    gathering: Random,
     /// Requests that were answered.
     pub answered: u64,
 }
@@ -129,6 +134,7 @@ impl Client {
             numbered: 0,
             next_at: 0,
             wake_at: None,
+            gathering: random.clone().fork(),
             random,
             answered: 0,
         };
@@ -401,19 +407,12 @@ impl Client {
             }
             return;
         }
-        let (transaction, operations) = self.invent(fabric.now);
-        let Ok((ticket, told)) = self.session.submit(transaction.encode(), fabric.now_ms()) else {
-            self.next_at = fabric.now + 5_000;
-            return;
-        };
-        self.left -= 1;
-        self.lives_for -= 1;
-        let (low, high) = self.habit.pause;
-        self.next_at = fabric.now + self.random.between(low, high);
-        let first = history.operations.len();
-        history.operations.extend(operations);
-        let records = (first..history.operations.len()).collect();
-        self.asked.insert(ticket, PendingRequest { records, called: fabric.now });
+        while self.gather(fabric.now, history)
+            && self.session.makes_bundles()
+            && self.may_ask()
+            && self.gathering.chance(GATHERS_PERMILLE)
+        {}
+        let told = self.session.send_gathered(fabric.now_ms());
         let request = told.iter().find_map(|event| match event {
             Told::Send { frame: ClientFrame::Submit { request, .. }, .. } => Some(request.digest()),
             _ => None,
@@ -424,6 +423,24 @@ impl Client {
         }
         self.carry_out(fabric, history, told);
         request.into_iter().for_each(|request| self.hear_former_members(fabric, request));
+    }
+
+    /// Gives the session a new request. Returns whether it took it.
+    fn gather(&mut self, now: u64, history: &mut History) -> bool {
+        let (transaction, operations) = self.invent(now);
+        let Ok(ticket) = self.session.gather(transaction.encode()) else {
+            self.next_at = now + 5_000;
+            return false;
+        };
+        self.left -= 1;
+        self.lives_for -= 1;
+        let (low, high) = self.habit.pause;
+        self.next_at = self.next_at.max(now) + self.random.between(low, high);
+        let first = history.operations.len();
+        history.operations.extend(operations);
+        let records = (first..history.operations.len()).collect();
+        self.asked.insert(ticket, PendingRequest { records, called: now });
+        true
     }
 
     /// Lets the members of the genesis that it knows to be removed answer a new request falsely.

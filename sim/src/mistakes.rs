@@ -3,6 +3,7 @@
 //! A guard `mistake!("name")` stands at each of these places and is the constant `false` in every build but the
 //! simulator's. [`super::mutants`] hunts them all; a test compares this list with the sources.
 
+mod bundles;
 mod members;
 mod pruning;
 mod reads;
@@ -195,7 +196,12 @@ pub fn named(name: &str) -> Option<&'static Mistake> {
 
 /// Every mistake.
 pub fn all() -> impl Iterator<Item = &'static Mistake> {
-    ALL.iter().chain(members::ALL).chain(voters::ALL).chain(reads::ALL).chain(pruning::ALL)
+    ALL.iter()
+        .chain(members::ALL)
+        .chain(voters::ALL)
+        .chain(reads::ALL)
+        .chain(pruning::ALL)
+        .chain(bundles::ALL)
 }
 
 /// The mistakes that need no change of members.

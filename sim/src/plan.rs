@@ -326,7 +326,10 @@ impl Plan {
         // Attackers are drawn from a generator of their own, so that a new attack changes only the runs in which it
         // takes part.
         let attacking = if healthy || !liars { &Attackers::None } else { &options.attackers };
-        let (mut traitors, hostile) = attackers(&mut random.fork(), n, attacking);
+        let (mut traitors, mut hostile) = attackers(&mut random.fork(), n, attacking);
+        if members.is_some() && *attacking == Attackers::Random {
+            members::forge_bundles(seed, &mut traitors, &mut hostile);
+        }
         let ends = usize::from(all) + clients.len() + hostile.len();
         let conditions = weather(&mut random, calm);
         let mut faults = Vec::new();

@@ -72,6 +72,7 @@ pub const CATALOGUE: &[Entry] = &[
     run(43, "forged and withheld changes", &["change-forger"]),
     run(44, "ignored changes and split consents", &["change-ignorer", "consent-splitter"]),
     elsewhere(45, "former members", "sim/src/adversary/former_members.rs"),
+    run(46, "forged bundles", &["bundle-forging-client", "bundle-forger"]),
 ];
 
 /// The number of an attack.
@@ -89,7 +90,7 @@ mod tests {
     #[test]
     fn each_catalogue_entry_names_known_attacks_or_an_existing_file() {
         let numbers: Vec<u8> = CATALOGUE.iter().map(|entry| entry.number).collect();
-        assert_eq!(numbers, (1..=45).collect::<Vec<u8>>());
+        assert_eq!(numbers, (1..=46).collect::<Vec<u8>>());
         let known: Vec<&str> = all().iter().map(|attack| attack.name).collect();
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
         for Entry { number, attacks, elsewhere, .. } in CATALOGUE {

@@ -153,7 +153,7 @@ pub(super) fn attacks() -> Vec<Attack> {
 }
 
 /// Asks for a first session; sent again it gets the same answer.
-fn open(context: &mut ClientContext<'_>) {
+pub(super) fn open(context: &mut ClientContext<'_>) {
     let body = RequestBody::OpenSession { opened: 0, close: None, nonce: [6; 16] };
     let request = context.request(context.key.public(), body);
     for to in context.replicas() {

@@ -16,6 +16,7 @@ mod asymmetric_partitioner;
 mod attested_checkpoint;
 mod backup_replayer;
 mod body_hoarder;
+mod bundle_forgers;
 pub mod catalogue;
 mod censor;
 mod change_forger;
@@ -108,13 +109,19 @@ pub fn of_members() -> Vec<Attack> {
     [[outsider::attack(), change_forger::attack()], consent_liars::attacks()].concat()
 }
 
+/// Attacks on bundles. Only seeds that switch draw them.
+#[must_use]
+pub fn of_bundles() -> Vec<Attack> {
+    bundle_forgers::attacks()
+}
+
 /// Every attack.
 #[must_use]
 pub fn all() -> Vec<Attack> {
-    [early(), late(), of_members()].concat()
+    [early(), late(), of_members(), of_bundles()].concat()
 }
 
-/// All attacks but the late ones and those on members.
+/// All attacks but the late ones and those on members and bundles.
 #[must_use]
 pub fn early() -> Vec<Attack> {
     let mut attacks = vec![

@@ -7,6 +7,7 @@
 mod accountability;
 mod acknowledged;
 mod agreement;
+mod bundles;
 mod caps;
 mod certificates;
 mod charges;
@@ -312,6 +313,7 @@ group! {
         leaving: leaving::Leaving,
         seats: seats::Seats,
         forwards: forwards::Forwards,
+        bundles: bundles::Bundles,
         rejoins: rejoins::Rejoins,
         signatures: signatures::OneSignature,
         acknowledged: acknowledged::Acknowledged,

@@ -8,7 +8,7 @@ use conclave_config::Protocol;
 const FAULTY: Shape = Shape { changes: Changes::Always, ..FAULTS };
 
 /// The members of a small cluster change, and nothing fails.
-const QUIET: Shape = Shape { calm: true, replicas: Some(4), ..FAULTY };
+pub(super) const QUIET: Shape = Shape { calm: true, replicas: Some(4), ..FAULTY };
 
 const CALM: &[Shape] = &[QUIET];
 
@@ -18,7 +18,7 @@ const fn wanting(wish: &'static str) -> Shape {
     Shape { wish: Some(wish), ..QUIET }
 }
 
-const fn lying(attack: &'static str) -> Shape {
+pub(super) const fn lying(attack: &'static str) -> Shape {
     Shape { attack: Who::Named(attack), ..QUIET }
 }
 

@@ -20,6 +20,9 @@ const PERMILLE: u64 = 350;
 /// Seeds of a thousand with changes in which every replica of the genesis is replaced.
 const RENEWALS_PERMILLE: u64 = 120;
 
+/// Seeds of a thousand with changes that have each attack on bundles.
+const FORGERS_PERMILLE: u64 = 120;
+
 /// Spare replicas of a story about members.
 const STORY_SPARES: u16 = 3;
 
@@ -87,7 +90,7 @@ impl MemberPlan {
             matches!(options.story, StoryChoice::Story(name) if story::changes_members(name));
         let is_drawn = random.chance(PERMILLE) && is_plain && !options.hasty;
         let needs = matches!(&options.attackers, Attackers::Named(name)
-            if adversary::of_members().iter().any(|attack| attack.name == name));
+            if [adversary::of_members(), adversary::of_bundles()].concat().iter().any(|attack| attack.name == name));
         let changes = match options.changes {
             Changes::Random => is_drawn || needs || options.wish.is_some(),
             Changes::Always => true,
@@ -139,6 +142,22 @@ impl MemberPlan {
             if options.attackers == Attackers::Random && self.random.chance(500) {
                 attacks.insert(0, self.random.pick(&adversary::of_members()).name);
             }
+        }
+    }
+}
+
+/// Now and then lets a client or the liars of a cluster that switches forge bundles.
+pub(super) fn forge_bundles(
+    seed: u64,
+    traitors: &mut [(u16, Vec<&'static str>)],
+    hostile: &mut Vec<&'static str>,
+) {
+    let mut random = Random::new(seed ^ u64::from_le_bytes(*b"bundles."));
+    for attack in adversary::of_bundles().into_iter().filter(|_| random.chance(FORGERS_PERMILLE)) {
+        match attack.make {
+            Make::Client(_) if hostile.is_empty() => hostile.push(attack.name),
+            Make::Client(_) => {}
+            Make::Replica(_) => traitors.iter_mut().for_each(|(_, it)| it.insert(0, attack.name)),
         }
     }
 }

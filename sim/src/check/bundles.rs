@@ -1,0 +1,74 @@
+//! Bundles, with PBFT: no correct replica proposes or executes a bundled request before the switch, or one that fails a
+//! check which remembers nothing. A correct primary's batch of bundled requests is no evidence against it.
+
+use super::{Check, Fact, Roles};
+use crate::engine::AnyMessage;
+use conclave_consensus::agreement::engine::Evidence;
+use conclave_consensus::agreement::pbft::message::{Message, PrePrepare};
+use conclave_consensus::common::message::{Batch, kind};
+use conclave_consensus::common::types::{Epoch, ReplicaId};
+use conclave_crypto::digest::Digest;
+use conclave_crypto::keys::KeyCache;
+use std::collections::BTreeSet;
+
+/// The batches with bundled requests that were judged, each with its epoch.
+#[derive(Default)]
+pub(super) struct Bundles {
+    judged: BTreeSet<(Epoch, Digest)>,
+    keys: KeyCache,
+}
+
+impl Check for Bundles {
+    fn name(&self) -> &'static str {
+        "bundles"
+    }
+
+    fn see(&mut self, fact: &Fact<'_>, roles: &Roles) -> Result<(), String> {
+        match *fact {
+            Fact::Sent { replica, message: AnyMessage::Pbft(Message::PrePrepare(proposal)) }
+                if self.is_new(proposal.vote.statement.epoch, &proposal.batch) =>
+            {
+                self.judge(proposal.vote.statement.epoch, &proposal.batch, roles)
+                    .and_then(|()| is_innocent(replica, proposal, roles))
+                    .map_err(|what| format!("r{replica} proposes {what}"))
+            }
+            Fact::Executed { replica, executed }
+                if roles.is_sound(replica)
+                    && self.is_new(executed.header.epoch, &executed.batch) =>
+            {
+                self.judge(executed.header.epoch, &executed.batch, roles)
+                    .map_err(|what| format!("r{replica} executes {what}"))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+impl Bundles {
+    fn is_new(&mut self, epoch: Epoch, batch: &Batch) -> bool {
+        batch.requests.iter().any(|request| request.is_bundled())
+            && self.judged.insert((epoch, batch.digest()))
+    }
+
+    fn judge(&self, epoch: Epoch, batch: &Batch, roles: &Roles) -> Result<(), &'static str> {
+        if !roles.epochs.is_governed(epoch) {
+            return Err("a bundled request before the switch");
+        }
+        let cluster = roles.genesis.cluster();
+        if batch.requests.iter().any(|request| request.verify(&self.keys, &cluster).is_err()) {
+            return Err("a request that its client did not sign");
+        }
+        Ok(())
+    }
+}
+
+fn is_innocent(replica: u16, proposal: &PrePrepare, roles: &Roles) -> Result<(), &'static str> {
+    let (statement, basis) = (proposal.vote.statement, vec![proposal.batch.bytes().to_vec()]);
+    let signed = (statement.body(), proposal.vote.signature);
+    let evidence =
+        Evidence::unfounded(ReplicaId(replica), statement.epoch, kind::PRE_PREPARE, signed, basis);
+    match evidence.fault(&roles.genesis.cluster()) {
+        Ok(_) => Err("genuine bundles, and they are evidence against it"),
+        Err(_) => Ok(()),
+    }
+}
