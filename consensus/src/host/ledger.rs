@@ -16,7 +16,6 @@ use crate::execution::own_snapshot::OwnSnapshot;
 use crate::execution::staging::{FetchNumber, TransferTarget};
 use crate::execution::state_machine::StateMachine;
 use crate::execution::storage::{Storage, StorageError};
-use conclave_crypto::mistake;
 use conclave_crypto::signature::Signed;
 use conclave_crypto::{mistake, reached};
 use std::collections::VecDeque;
