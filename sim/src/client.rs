@@ -223,9 +223,14 @@ impl Client {
         self.carry_out(fabric, history, told);
     }
 
-    /// Whether this process has all its answers, and the client has more requests for the next one.
+    /// Whether this process has all its answers, and the client has more requests or needs another session.
     fn is_over(&self) -> bool {
-        self.lives_for == 0 && self.left > 0 && self.asked.is_empty()
+        self.lives_for == 0 && (self.left > 0 || self.has_lost_session()) && self.asked.is_empty()
+    }
+
+    /// Whether its inherited session takes no more requests.
+    fn has_lost_session(&self) -> bool {
+        self.session.is_inherited() && self.session.session().is_none()
     }
 
     /// Ends a process that has all its answers, and lets the next one connect.
@@ -571,7 +576,7 @@ impl Client {
         fabric
             .trace
             .line(now, format_args!("c{client} answered after {} ms", (now - called) / 1000));
-        if self.session.is_inherited() && self.session.session().is_none() {
+        if self.has_lost_session() {
             // The next process opens a session of its own.
             self.lives_for = 0;
             if let Outcome::Refused(Refusal::Stale(_)) = completion.outcome {

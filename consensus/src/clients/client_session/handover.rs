@@ -82,7 +82,7 @@ impl ClientSession {
     /// Continues the numbers of a session that this block shows to be open.
     pub(super) fn inherited(&mut self, handover: Handover, block: &BlockHeader) {
         reached!("a process inherits a session");
-        self.acknowledged = handover.used.salted(self.salt()).0;
+        self.acknowledged = handover.used.salted(self.random_bits()).0;
         // If the question took a block, as it does once the first one is pruned, it would take one for each later heir.
         self.opening = (block.height == handover.height).then_some(handover);
     }
@@ -100,7 +100,7 @@ impl ClientSession {
     }
 
     /// Random bits of this process alone.
-    fn salt(&self) -> u64 {
+    fn random_bits(&self) -> u64 {
         let nonce = if mistake!("heirs-share-a-salt") { [0; 16] } else { self.nonce };
         u128::from_le_bytes(nonce) as u64
     }
