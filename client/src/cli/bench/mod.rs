@@ -79,11 +79,11 @@ pub(super) struct Bench {
     ops_per_transaction: u32,
     #[command(flatten)]
     written: Keys,
-    /// Has every reply signed, as for receipts
+    /// Has every reply signed and every linearizable read ordered, as for receipts
     #[arg(long, conflicts_with = "compare")]
     receipts: bool,
     /// Reads instead of writing, at this level: see `conclave get --help`
-    #[arg(long, value_enum, value_name = "LEVEL", conflicts_with_all = ["history", "compare", "receipts", "ops_per_transaction"])]
+    #[arg(long, value_enum, value_name = "LEVEL", conflicts_with_all = ["history", "compare", "ops_per_transaction"])]
     reads: Option<Level>,
     /// Mixed operations on shared keys, recorded as JSON lines
     #[arg(long, value_name = "FILE", conflicts_with = "ops_per_transaction")]
