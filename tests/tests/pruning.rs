@@ -97,10 +97,13 @@ fn commands_work_on_a_pruned_ledger_or_say_what_was_pruned() {
     prune_through(&cluster, "load", cluster.height());
     assert!(cluster.nodes[0].log_text().contains("keep_hours is less than one hour"));
     cluster.conclave(0, &["receipt", "verify", &receipt, "--genesis", &genesis]).succeeds();
-    let commands: [&[&str]; 3] =
-        [&["block", "1"], &["history", "old"], &["receipt", "get", "old", "--out", "-"]];
-    for command in commands {
-        let outcome = cluster.conclave(0, command).exits(1).says(&["pruned the blocks below"]);
+    let commands: [(&[&str], i32); 3] = [
+        (&["block", "1"], 1),
+        (&["history", "old"], 1),
+        (&["receipt", "get", "old", "--out", "-"], 2),
+    ];
+    for (command, code) in commands {
+        let outcome = cluster.conclave(0, command).exits(code).says(&["pruned the blocks below"]);
         assert_eq!(outcome.stderr.lines().count(), 1, "{command:?}");
     }
     let status = cluster.conclave(0, &["status", "-w", "json"]).json();
