@@ -419,15 +419,15 @@ impl Client {
         {}
         let told = self.session.send_gathered(fabric.now_ms());
         let request = told.iter().find_map(|event| match event {
-            Told::Send { frame: ClientFrame::Submit { request, .. }, .. } => Some(request.digest()),
+            Told::Send { frame: ClientFrame::Submit { request, .. }, .. } => Some((request.key(), request.digest())),
             _ => None,
         });
-        if request.is_some_and(|request| !self.home.is_new(request)) {
-            let what = format!("a new request of c{} equals an earlier one", self.index);
+        if request.is_some_and(|(key, _)| !self.home.is_new(key)) {
+            let what = format!("a new request of c{} could pass for an earlier one", self.index);
             fabric.checks.report("homes can be copied", what, fabric.now);
         }
         self.carry_out(fabric, history, told);
-        request.into_iter().for_each(|request| self.hear_former_members(fabric, request));
+        request.into_iter().for_each(|(_, digest)| self.hear_former_members(fabric, digest));
     }
 
     /// Gives the session a new request. Returns whether it took it.

@@ -3,7 +3,7 @@
 
 use super::random::Random;
 use conclave_consensus::clients::client_session::{Handover, SessionState};
-use conclave_crypto::digest::Digest;
+use conclave_consensus::common::message::RequestKey;
 use std::collections::BTreeSet;
 
 /// How often a home is restored from its backup between two processes, in a thousand.
@@ -20,7 +20,7 @@ pub(super) struct ClientHome {
     hands_on: bool,
     backup: Option<(SessionState, Handover)>,
     /// The requests of all its processes.
-    requests: BTreeSet<Digest>,
+    requests: BTreeSet<RequestKey>,
     random: Random,
 }
 
@@ -49,8 +49,9 @@ impl ClientHome {
         left
     }
 
-    /// Notes a request, and returns whether it differs from all earlier ones. If not, it would get the reply of one.
-    pub(super) fn is_new(&mut self, request: Digest) -> bool {
+    /// Notes a request, and returns whether its key differs from those of all earlier ones. If not, an equal transaction
+    /// would get the earlier reply and never execute.
+    pub(super) fn is_new(&mut self, request: RequestKey) -> bool {
         self.requests.insert(request)
     }
 }
