@@ -1,6 +1,7 @@
 //! The part of a correct client that makes quorum reads, with a real [`QuorumReader`].
 //!
-//! It reads a few keys at once, and waits until all these reads have ended.
+//! It reads a few keys at once, and waits until all these reads have ended. A reader avoids replicas that are
+//! behind, so each time it also sends an empty batch to every voter, whose reply only the checks look at.
 
 use super::check::Fact;
 use super::client::{self, Habit};
@@ -8,9 +9,10 @@ use super::fabric::Fabric;
 use super::history::{Action, Found, History, Operation};
 use super::random::Random;
 use conclave_consensus::clients::quorum_reader::{Agreed, QuorumReader, Reach, ReadEvent};
-use conclave_consensus::clients::read_wire::{self, Answer};
+use conclave_consensus::clients::read_batch::{ReadBatch, Results};
+use conclave_consensus::clients::read_wire::{self, Answer, Question};
 use conclave_consensus::common::epoch_chain::MemberKeys;
-use conclave_consensus::common::outcome::Outcome;
+use conclave_consensus::common::outcome::{self, Outcome};
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::kv::Transaction;
@@ -28,8 +30,10 @@ pub(super) struct QuorumReads {
     /// When the present reads began, and when the next ones begin. Microseconds.
     called: u64,
     next_at: u64,
-    /// The replicas that have replied since the present reads began.
+    /// The replicas that have replied to the present reads, from a state with the voters that the client knew then.
     replied: BTreeSet<u16>,
+    /// The token of the last empty batch. Those of the reader are far higher.
+    probe: u64,
     /// The reads that the session has to order.
     pub(super) to_order: VecDeque<usize>,
     random: Random,
@@ -52,6 +56,7 @@ impl QuorumReads {
             called: 0,
             next_at: random.below(50_000),
             replied: BTreeSet::new(),
+            probe: 0,
             to_order: VecDeque::new(),
             random,
         }
@@ -82,7 +87,13 @@ impl QuorumReads {
     /// Handles a frame of an authenticated replica. [`Self::run`] has to follow.
     pub(super) fn frame(&mut self, fabric: &Fabric, from: u16, bytes: &[u8]) {
         if let Ok(answer) = read_wire::decode::<Answer>(bytes, wire::FRAME_BYTES_MAX) {
-            self.replied.insert(from);
+            if let outcome::Found::State(state) = &answer.found
+                && answer.token > self.probe
+                && let Ok(results) = wire::decode::<Results>(&state.answer, wire::FRAME_BYTES_MAX)
+                && results.members == self.reader.members().digest()
+            {
+                self.replied.insert(from);
+            }
             self.reader.on_answer(ReplicaId(from), answer, fabric.now_ms());
         }
     }
@@ -124,6 +135,9 @@ impl QuorumReads {
         self.next_at = called + self.random.between(500, self.habit.pause.1.max(20_000));
         self.replied.clear();
         fabric.saw(&Fact::AsksToRead { client });
+        self.probe += 1;
+        let probe = ReadBatch { digests: true, transactions: Vec::new() }.question(self.probe);
+        self.reader.members().members().iter().for_each(|voter| self.ask(fabric, voter.id, &probe));
         let latest_ms = now_ms + 2 * fabric.genesis.limits.view_change_timeout_ms;
         for _ in 0..self.random.between(1, 2) {
             let key = format!("k{}", self.random.below(self.habit.keys)).into_bytes();
@@ -134,14 +148,16 @@ impl QuorumReads {
         }
     }
 
+    fn ask(&self, fabric: &mut Fabric, ReplicaId(replica): ReplicaId, question: &Question) {
+        fabric.saw(&Fact::AsksVoter { client: self.client, replica, token: question.token });
+        fabric.send_ask(self.client, replica, &Arc::new(read_wire::encode(question)));
+    }
+
     fn carry_out(&mut self, fabric: &mut Fabric, history: &mut History) {
         let (client, now) = (self.client, fabric.now);
         while let Some(event) = self.reader.poll() {
             match event {
-                ReadEvent::Ask(ReplicaId(replica), question) => {
-                    fabric.saw(&Fact::AsksVoter { client, replica, token: question.token });
-                    fabric.send_ask(client, replica, &Arc::new(read_wire::encode(&question)));
-                }
+                ReadEvent::Ask(voter, question) => self.ask(fabric, voter, &question),
                 ReadEvent::Agreed(record, Agreed { state, ceiling }) => {
                     let (height, replied) = (state.height, &self.replied);
                     fabric.saw(&Fact::QuorumRead { client, replied, height, ceiling });

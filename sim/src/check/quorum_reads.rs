@@ -1,8 +1,9 @@
 //! Quorum reads: the two halves of the argument that they are linearizable, each of which breaks long before a client
 //! sees an old value.
 //!
-//! A correct replica replies from a state that has every slot for which it had sent COMMIT when it was asked. A client
-//! accepts a result only from a quorum of the present voters, and its heights bracket the ledger's.
+//! A correct replica replies from a state that has its stable checkpoint and every slot for which it had sent COMMIT
+//! when it was asked. A client accepts a result only from a quorum of the present voters, and its heights bracket the
+//! ledger's.
 
 use super::{Check, Fact, Roles};
 use crate::engine::AnyMessage;
@@ -24,6 +25,9 @@ pub(super) struct QuorumReads {
     committed: BTreeMap<u16, Place>,
     /// That COMMIT when the replica was asked, by replica, client and token.
     asked: BTreeMap<(u16, u16, u64), Place>,
+    /// The stable checkpoint of each replica's process, now and when it was asked. The next process may not know it.
+    stable: BTreeMap<u16, Sequence>,
+    stable_when_asked: BTreeMap<(u16, u16, u64), Sequence>,
 }
 
 impl Check for QuorumReads {
@@ -41,16 +45,29 @@ impl Check for QuorumReads {
                 let highest = self.committed.entry(replica).or_default();
                 *highest = (vote.statement.epoch, vote.statement.sequence).max(*highest);
             }
+            Fact::Stepped { replica, status, .. } => {
+                self.stable.insert(replica, status.stable);
+            }
+            Fact::Started { replica, .. } => {
+                self.stable.remove(&replica);
+                self.stable_when_asked.retain(|(asked, ..), _| *asked != replica);
+            }
             Fact::AsksToRead { client } => {
                 self.began.insert(client, self.executed);
             }
             Fact::AsksVoter { client, replica, token } => {
                 let committed = self.committed.get(&replica).copied().unwrap_or_default();
                 self.asked.insert((replica, client, token), committed);
+                let stable = self.stable.get(&replica).copied().unwrap_or_default();
+                self.stable_when_asked.insert((replica, client, token), stable);
             }
             Fact::ServedBatch { replica, client, token, epoch, height }
                 if roles.is_sound(replica) =>
             {
+                let stable = self.stable_when_asked.get(&(replica, client, token));
+                if let Some(stable) = stable.filter(|stable| height < **stable) {
+                    return Err(format!("r{replica} reads at {height} after checkpoint {stable}"));
+                }
                 let least = self.asked.get(&(replica, client, token)).copied().unwrap_or_default();
                 if (epoch, height) < least {
                     let slot = least.1;

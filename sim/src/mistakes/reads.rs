@@ -19,13 +19,13 @@ pub(super) const ALL: &[Mistake] = &[
         "read-ignores-earlier-views",
         "a read waits only for slots that were prepared in the present view",
         CHECK,
-        &[Shape { calm: true, hasty: true, ..FAULTS }, FAULTS],
+        &[told("two-certificates")],
     ),
     mistake(
         "read-ignores-stable-checkpoint",
         "a replica replies to a read from a ledger below its stable checkpoint",
         CHECK,
-        &[FAULTS],
+        &[FAULTS, told("forgets-twice")],
     ),
     mistake(
         "read-served-without-journal",
@@ -38,7 +38,7 @@ pub(super) const ALL: &[Mistake] = &[
         "read-of-other-voters-counted",
         "a client counts replies from states with other voters than it knows",
         CHECK,
-        &[Shape { changes: Changes::Always, calm: true, ..FAULTS }],
+        &[Shape { changes: Changes::Always, wish: Some("add"), calm: true, ..FAULTS }],
     ),
     mistake(
         "read-results-not-compared",
