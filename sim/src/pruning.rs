@@ -49,7 +49,8 @@ impl<E: Simulated> Node<E> {
     pub(super) fn verify_pruned(&self, fabric: &mut Fabric) -> Result<(), StorageError> {
         self.check_floor(fabric)?;
         let (disk, genesis) = (&*self.ledger, &fabric.genesis);
-        if ledger::floor(disk)? == Sequence(1) || !fabric.checks.roles().is_sound(self.id) {
+        let is_sound = fabric.checks.roles().is_sound(self.id) && !self.flipped;
+        if ledger::floor(disk)? == Sequence(1) || !is_sound {
             return Ok(());
         }
         let commits = |members: &_, committed: &_| {

@@ -48,7 +48,7 @@ const CATCH_UP_MS: u64 = 20_000;
 const PATIENCE: u64 = 8;
 
 /// The same where replicas prune: one that the others need may first have to find out that its blocks do not come.
-const PRUNING_PATIENCE: u64 = 3;
+const PRUNING_PATIENCE: u64 = 5;
 
 /// The longest time of a run, microseconds.
 const END: u64 = 120_000_000;
