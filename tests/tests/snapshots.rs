@@ -120,7 +120,7 @@ fn a_raft_snapshot_taken_under_load_replaces_a_lost_ledger() {
 fn after_a_change_of_members_a_snapshot_verifies_and_a_wiped_replica_rejoins_from_it() {
     let mut cluster = Cluster::start();
     cluster.nodes[2].stop();
-    cluster.rotate(3, &[]);
+    cluster.rotate(3, &["--force"]);
     cluster.wait_rotated(3);
     let written = cluster.conclave(0, &["put", "last", "write", "-w", "json"]).succeeds().json();
     wait::until("the write at the replica", || {
