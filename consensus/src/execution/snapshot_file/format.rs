@@ -95,8 +95,13 @@ impl<R: Read> Records<R> {
         let (bytes, _) = record
             .filter(|(bytes, sum)| checksum(bytes).as_bytes() == *sum)
             .ok_or_else(|| invalid(format!("the record at byte {offset} fails its checksum")))?;
-        wire::decode_stored(bytes)
-            .map_err(|_| invalid(format!("the record at byte {offset} is malformed")))
+        // A length inside a value may claim as much memory as the decoder's limit, so short ones get the lower limit.
+        let value = if bytes.len() <= wire::FRAME_BYTES_MAX {
+            wire::decode(bytes, wire::FRAME_BYTES_MAX)
+        } else {
+            wire::decode_stored(bytes)
+        };
+        value.map_err(|_| invalid(format!("the record at byte {offset} is malformed")))
     }
 
     /// Checks that nothing follows, and returns the length of the file.
