@@ -47,7 +47,7 @@ fn bundle(
     SignedRequest::bundle(requests, &mut Salts::new(key, &nonce.to_le_bytes()), key, cluster)
 }
 
-/// Returns a bundled request with one of its parts changed.
+/// Returns a bundled request, which must have operations, with one of its parts changed.
 fn altered(random: &mut Random, genuine: &SignedRequest) -> SignedRequest {
     let mut bundle = genuine.bundle_path().expect("the request is bundled");
     let (mut bytes, mut signature) = (genuine.bytes().to_vec(), genuine.signature());
@@ -156,14 +156,21 @@ impl Adversary for ForgingReplica {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::testing::request;
     use crate::keys;
     use conclave_consensus::agreement::engine::Verifier;
+    use conclave_consensus::common::message::RequestBody;
+    use conclave_consensus::common::types::{RequestNumber, SessionId};
     use conclave_crypto::simulation::take_verifications;
 
     fn full_bundle() -> Vec<SignedRequest> {
-        let requests: Vec<_> = (1..=64).map(|number| request(0, number).request()).collect();
-        bundle(&requests, &keys::client(0), &Digest::ZERO, 0)
+        let key = keys::client(0);
+        let request = |number| {
+            let (session, number) = (SessionId(1), RequestNumber(number));
+            let (acknowledged, operations) = (RequestNumber(0), b"put".to_vec());
+            let body = RequestBody::Submit { session, number, acknowledged, operations };
+            Request { client: key.public(), body }
+        };
+        bundle(&Vec::from_iter((1..=64).map(request)), &key, &Digest::ZERO, 0)
     }
 
     #[test]
