@@ -419,7 +419,9 @@ impl Client {
         {}
         let told = self.session.send_gathered(fabric.now_ms());
         let request = told.iter().find_map(|event| match event {
-            Told::Send { frame: ClientFrame::Submit { request, .. }, .. } => Some((request.key(), request.digest())),
+            Told::Send { frame: ClientFrame::Submit { request, .. }, .. } => {
+                Some((request.key(), request.digest()))
+            }
             _ => None,
         });
         if request.is_some_and(|(key, _)| !self.home.is_new(key)) {

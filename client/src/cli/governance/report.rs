@@ -136,7 +136,7 @@ pub(in crate::cli) fn waiting(overview: &Overview) -> Vec<Waiting> {
         waits_for: format!(
             "the leader to order it, which needs a quorum of running voters{}",
             if matches!(pending.step, Step::Update { .. }) {
-                "; with Raft, a quorum of the others"
+                "; where replicas do not lie, a quorum of the others"
             } else {
                 ""
             }
