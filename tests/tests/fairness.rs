@@ -99,7 +99,8 @@ fn requests_of_unregistered_clients_that_a_peer_forwards_are_not_ordered() {
         let count = cluster.nodes[id].metric("conclave_peer_messages_refused_total")?;
         if count >= 50.0 { Ok(()) } else { Err(format!("{count} refused")) }
     };
-    for id in [0, 1, 2] {
+    // The primary skips such requests without counting a refusal, since a correct peer may forward a revoked client's.
+    for id in [1, 2] {
         wait::until("requests of unregistered clients to be refused", || refused(id));
     }
     load.wait_for_more(200);
