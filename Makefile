@@ -36,12 +36,12 @@ MEASURE ?=
 # Options for `make protocols`, as in `make protocols COMPARE="--faults 2"`. With them, `make compare` does the same.
 COMPARE ?=
 
-.PHONY: help build test demo screenshots bench compare protocols fuzz sim siege dist tools
+.PHONY: help build test test-long demo screenshots bench compare protocols fuzz sim siege dist tools
 
 ## help: this list
 help:
 	echo "Usage: make TARGET"
-	sed -n 's/^## \([a-z]*\): \(.*\)/  \1\t\2/p' $(MAKEFILE_LIST) | expand -t 15
+	sed -n 's/^## \([a-z-]*\): \(.*\)/  \1\t\2/p' $(MAKEFILE_LIST) | expand -t 15
 
 ## build: all programs, optimized
 build:
@@ -55,6 +55,12 @@ test:
 	.ci/tools test
 	$(ROCKSDB)
 	.ci/gate
+
+## test-long: the suites that take too long for CI: planted mistakes, rare rules, each micro-benchmark once
+test-long:
+	.ci/tools build
+	$(ROCKSDB)
+	.ci/gate long
 
 ## demo: four organizations, one story: faults, recovery and proofs, in about a minute
 demo:
