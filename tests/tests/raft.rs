@@ -295,12 +295,10 @@ fn a_replica_that_lacks_too_many_blocks_is_given_the_state() {
     load.wait_for_more(1000);
     cluster.nodes[2].start();
     let late = &cluster.nodes[2];
-    wait::until("the replica to be ready", || late.ready());
-    let log = late.log_text();
-    assert!(
-        log.contains("the certified state is in place"),
-        "the replica was sent blocks instead of the state"
-    );
+    wait::until("the replica to install a state", || {
+        let has_state = late.log_text().contains("the certified state is in place");
+        if has_state { late.ready() } else { Err("it has not".to_owned()) }
+    });
     wait::until("the blocks below the state", || match late.status_number("first_block")? {
         1 => Ok(()),
         first => Err(format!("it begins at {first}")),

@@ -283,8 +283,12 @@ impl Pbft {
     /// Asks for the state of the stable checkpoint if too many blocks lead to it. If the ledger is empty, more than one
     /// checkpoint interval is too many.
     pub(super) fn consider_install(&mut self) {
-        let Some(certificate) = &self.checkpoints.stable else { return };
-        let height = certificate.checkpoint.height;
+        let height = match &self.checkpoints.stable {
+            Some(certificate) => certificate.checkpoint.height,
+            // Its Rejoin may overtake the certificate, and an idle cluster makes no further checkpoint.
+            None if self.configuration.is_governed() && self.began_this_epoch() => self.base,
+            None => return,
+        };
         let (delivered, executed) = (self.delivered, self.executed);
         let interval = self.limits.checkpoint_interval;
         if self.checkpoints.installation.begin(height, delivered, executed, interval, self.now_ms) {

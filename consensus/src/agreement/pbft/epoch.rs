@@ -208,6 +208,11 @@ impl Pbft {
         }
     }
 
+    /// Whether this replica's own Rejoin began the epoch in force.
+    pub(super) fn began_this_epoch(&self) -> bool {
+        self.epochs.marker.as_ref().is_some_and(|marker| marker.since == Some(self.epoch()))
+    }
+
     pub(super) fn on_rejoin(&mut self, from: ReplicaId, rejoin: Signed<Rejoin>) {
         let Rejoin { epoch, replica, .. } = rejoin.value;
         if self.is_of_another_epoch(&rejoin.value) {
