@@ -1,12 +1,15 @@
-//! The votes in VIEW-CHANGEs whose signatures this replica has checked.
+//! The votes in VIEW-CHANGEs, and the relayed consents, whose signatures this replica has checked.
 //!
 //! Each VIEW-CHANGE carries a quorum's votes for every prepared slot, and all carry nearly the same ones. Remembered, they
-//! cost n checks for a slot instead of n².
+//! cost n checks for a slot instead of n². The same holds for the consents, which all replicas relay every second.
 
 use crate::common::generations::Generations;
+use crate::common::membership::Member;
+use crate::common::version::{self, Consent};
+use crate::common::wire;
 use conclave_crypto::digest::{Digest, digest};
 use conclave_crypto::keys::VerifyingKey;
-use conclave_crypto::signature::{Signature, SignatureError};
+use conclave_crypto::signature::{Signature, SignatureError, Signed};
 use conclave_crypto::{mistake, reached};
 use parking_lot::Mutex;
 
@@ -33,6 +36,24 @@ impl CheckedVotes {
         key.verify(covered, signature)?;
         self.0.lock().insert(name, ());
         Ok(())
+    }
+
+    /// Gives the result of [`version::is_authentic`], from memory where it can. The members do not change before a switch.
+    pub(super) fn is_authentic(
+        &self,
+        consent: &Signed<Consent>,
+        members: &[Member],
+        cluster: &Digest,
+    ) -> bool {
+        let name = digest("checked-consent", &[&wire::encode(consent)]);
+        if self.0.lock().get(&name).is_some() {
+            return true;
+        }
+        let is_authentic = version::is_authentic(consent, members, cluster);
+        if is_authentic {
+            self.0.lock().insert(name, ());
+        }
+        is_authentic
     }
 }
 

@@ -26,7 +26,7 @@ use crate::common::message::{
 };
 use crate::common::quorum::Faults;
 use crate::common::types::{Epoch, ReplicaId, Sequence, View};
-use crate::common::version::{self, ClusterVersion, Consent, Switch};
+use crate::common::version::{ClusterVersion, Consent, Switch};
 use crate::common::wire;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::VerifyingKey;
@@ -297,7 +297,8 @@ impl Decoder<'_> {
         if !consents.is_sorted_by(|one, next| one.value.replica < next.value.replica) {
             return Err(Reject::Protocol("consents that are not in id order"));
         }
-        if !consents.iter().all(|it| version::is_authentic(it, members, &self.context.cluster)) {
+        let checked = &self.context.progress.checked_votes;
+        if !consents.iter().all(|it| checked.is_authentic(it, members, &self.context.cluster)) {
             return Err(Reject::Signature("consent"));
         }
         Ok(())

@@ -11,7 +11,7 @@
 //! | `new_view`, `proposals`      | §4.4 NEW-VIEW: building, checking and entering                            |
 //! | `suspect`                    | §4.5.2 how long every timeout is, request timers, SUSPECT, slow primaries |
 //! | `progress`                   | the state by which decoders refuse messages that are out of date          |
-//! | `checked_votes`              | the signatures in VIEW-CHANGEs that need no second check                  |
+//! | `checked_votes`              | the votes in VIEW-CHANGEs, and the consents, that need no second check    |
 //! | `vouching`                   | which backups check the clients' signatures in a batch                    |
 //! | `catch_up`, `fetching`       | §4.6 STATUS, what replicas that are behind are sent and ask for           |
 //! | `reading`                    | from which height on this replica replies to a quorum read                |

@@ -47,7 +47,7 @@ pub struct Progress {
     pub absent: Arc<BTreeMap<ReplicaId, Sequence>>,
     /// The VIEW-CHANGEs and NEW-VIEWs that are known.
     pub changes: Changes,
-    /// The votes in VIEW-CHANGEs that need no second check.
+    /// The votes in VIEW-CHANGEs, and the consents, that need no second check.
     pub checked_votes: Arc<CheckedVotes>,
 }
 
