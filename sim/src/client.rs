@@ -5,7 +5,7 @@
 //!
 //! Frames leave as they do in the driver of the real client: copies for replicas that need not answer are kept for a
 //! while and sent together, so that they may arrive long after the request was decided. A client may also be a series
-//! of processes, like a script that runs one command after the other: each connects anew, opens a session or
+//! of processes, like a script that runs one command after the other: each connects again, opens a session or
 //! inherits one, and ends with its last answer.
 
 use super::adversary::former_members;
