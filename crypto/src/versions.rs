@@ -48,6 +48,8 @@ pub enum Feature {
     QuorumReads,
     /// A replica decodes requests that share a signature.
     Bundles,
+    /// A replica serves pages at a revision, feeds of changes and the timers of leases.
+    Coordination,
 }
 
 impl WireProtocol {
@@ -64,6 +66,7 @@ impl WireProtocol {
                 Feature::Epochs,
                 Feature::QuorumReads,
                 Feature::Bundles,
+                Feature::Coordination,
             ],
         }
     }
@@ -158,6 +161,7 @@ mod tests {
             (Feature::Epochs, 7),
             (Feature::QuorumReads, 8),
             (Feature::Bundles, 9),
+            (Feature::Coordination, 10),
         ] {
             let has = |version: Version| version.has(feature);
             assert!(WireProtocol::Client.versions().all(|it| has(it) == (it.number() >= since)));

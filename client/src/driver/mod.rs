@@ -529,6 +529,7 @@ impl Driver {
                 replica.has_quorum_reads = version.has(Feature::QuorumReads);
                 replica.can_be_browsed = version.has(Feature::Browsing);
                 replica.decodes_bundles = version.has(Feature::Bundles);
+                replica.coordinates = version.has(Feature::Coordination);
                 replica.details = None;
                 replica.down = None;
                 replica.heard = Some(Instant::now());

@@ -47,6 +47,9 @@ pub(super) struct Replica {
     pub(super) can_be_browsed: bool,
     /// Whether the current connection has the feature [`Bundles`](conclave_crypto::versions::Feature::Bundles).
     pub(super) decodes_bundles: bool,
+    /// Whether the current connection has the feature
+    /// [`Coordination`](conclave_crypto::versions::Feature::Coordination).
+    pub(super) coordinates: bool,
     /// The details that came with the last status.
     pub(super) details: Option<StatusDetails>,
     pub(super) heard: Option<Instant>,
@@ -316,6 +319,7 @@ impl Driver {
             has_quorum_reads: false,
             can_be_browsed: false,
             decodes_bundles: false,
+            coordinates: false,
             details: None,
             heard: None,
             down: None,
