@@ -137,6 +137,8 @@ pub struct Metrics {
     pub messages_sent: Counter,
     /// Pieces of evidence held.
     pub evidence: Gauge,
+    /// Feeds that are open for watching clients.
+    pub(crate) feeds: Gauge,
     /// Executed height.
     pub height: Gauge,
     /// View in force.
@@ -191,6 +193,7 @@ impl Default for Metrics {
             ledger_disk: LedgerDisk::default(),
             messages_sent: Counter::default(),
             evidence: Gauge::default(),
+            feeds: Gauge::default(),
             height: Gauge::default(),
             view: Gauge::default(),
             stable: Gauge::default(),
@@ -262,6 +265,7 @@ impl Metrics {
             m.messages_sent.clone(),
         );
         conclave.register("evidence", "Proofs of misbehaviour held", m.evidence.clone());
+        conclave.register("feeds", "Feeds that are open for watching clients", m.feeds.clone());
         conclave.register("height", "Executed height", m.height.clone());
         conclave.register("view", "Current view", m.view.clone());
         conclave.register("stable_checkpoint", "Height of the stable checkpoint", m.stable.clone());

@@ -4,12 +4,14 @@
 use super::Shared;
 use super::browse::BrowseQueue;
 use super::executor_thread::Task;
+use super::feeds::FeedQueue;
 use super::inbox::{Inbox, Source};
 use super::status_queue::StatusQueue;
 use crate::transport::{ClientEndpointHandle, ConnectionId};
 use bytes::Bytes;
 use conclave_consensus::clients::browse_wire;
 use conclave_consensus::clients::client_wire::NodeFrame;
+use conclave_consensus::clients::feed_wire;
 use conclave_consensus::clients::read_wire::{self, Answer};
 use conclave_consensus::clients::reads::{Read, Reads};
 use conclave_consensus::common::message::SignedRequest;
@@ -31,6 +33,7 @@ pub(crate) struct Ingress {
     pub ask_engine: Box<dyn Fn(ClientId, ReadToken) -> bool + Send + Sync>,
     pub status_queue: Arc<StatusQueue>,
     pub browse_queue: Arc<BrowseQueue>,
+    pub feeds: Arc<FeedQueue>,
     pub shared: Arc<Shared>,
 }
 
@@ -42,10 +45,11 @@ impl Ingress {
         self.read_more();
     }
 
-    /// Lets the executor look after the reads that waited for room in their connections.
+    /// Resumes the reads and feeds that waited for room in their connections.
     pub(crate) fn read_more(&self) {
         // The queue refuses this only when the process is stopping.
         let _ = self.executor.push(Source::Internal, 0, Task::ReadMore);
+        self.feeds.wake();
     }
 
     /// Handles one frame of an authenticated client, the one at `index` of its delivery.
@@ -59,6 +63,10 @@ impl Ingress {
     ) {
         if browse_wire::is_in(frame) && endpoint.has(connection, Feature::Browsing) {
             let offence = self.browse_queue.push(endpoint, connection, client, frame);
+            return self.shared.abuse_budget.spend(&client, offence);
+        }
+        if feed_wire::is_in(frame) && endpoint.has(connection, Feature::Coordination) {
+            let offence = self.feeds.push(connection, client, frame);
             return self.shared.abuse_budget.spend(&client, offence);
         }
         let has_reads = || endpoint.has(connection, Feature::Reads);

@@ -56,11 +56,14 @@ pub enum Attack {
     /// Keeps its ledger at an old state, and replies to every read from it at once. Stopped by clients, which need equal
     /// results of a quorum.
     StaleReads,
+    /// Omits, alters and invents the events that it sends to watchers. Stopped by clients, which need f+1 replicas to
+    /// agree on the next change.
+    FalseEvents,
 }
 
 impl Attack {
     /// All of them.
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 13] = [
         Self::Equivocate,
         Self::Silent,
         Self::Slow,
@@ -73,6 +76,7 @@ impl Attack {
         Self::ForgedRequests,
         Self::Strangers,
         Self::StaleReads,
+        Self::FalseEvents,
     ];
 
     /// The attack's name on the command line.
@@ -91,6 +95,7 @@ impl Attack {
             Self::ForgedRequests => "forged-requests",
             Self::Strangers => "strangers",
             Self::StaleReads => "stale-reads",
+            Self::FalseEvents => "false-events",
         }
     }
 
@@ -131,7 +136,8 @@ impl Attack {
             | Self::Spam
             | Self::Checkpoints
             | Self::Strangers
-            | Self::StaleReads => Verdict::Pass,
+            | Self::StaleReads
+            | Self::FalseEvents => Verdict::Pass,
         }
     }
 
@@ -159,7 +165,8 @@ impl Attack {
             | Self::Slow
             | Self::VoteEquivocator
             | Self::ForgedRequests
-            | Self::StaleReads => Vec::new(),
+            | Self::StaleReads
+            | Self::FalseEvents => Vec::new(),
         }
     }
 }

@@ -6,6 +6,7 @@
 //! nothing but lie would be found out too soon.
 
 mod attacks;
+mod false_events;
 pub mod lone_leader;
 pub mod lone_primary;
 mod stale_ledger;
@@ -13,6 +14,7 @@ mod stale_ledger;
 pub use attacks::{Attack, AttackContext};
 
 use self::stale_ledger::StaleLedger;
+use crate::runtime::feeds::TAMPER;
 use crate::server::{EngineStart, LostJournal, Recovered, Recovery};
 use conclave_consensus::agreement::engine::{
     After, Committed, DecodeContext, Effect, Engine, EngineStatus, Input, Record, Reject, To,
@@ -75,6 +77,13 @@ static ATTACK: OnceLock<(Attack, Option<PathBuf>)> = OnceLock::new();
 pub fn start(attack: Attack, signal: Option<PathBuf>) -> EngineStart<Traitor> {
     let (attack, _) = ATTACK.get_or_init(|| (attack, signal));
     tracing::warn!(attack = attack.name(), "this replica is a traitor");
+    if *attack == Attack::FalseEvents {
+        let _ = TAMPER.set(|report| {
+            if ATTACK.get().is_some_and(|(_, signal)| signal.as_ref().is_none_or(|it| it.exists())) {
+                false_events::falsify(report);
+            }
+        });
+    }
     let lost_journal = LostJournal::Rejoin(Pbft::rejoin_marker);
     EngineStart { lost_journal, hands_over: false, recover }
 }

@@ -114,8 +114,8 @@ impl Lane {
         self.ready.notify_one();
     }
 
-    /// Whether less than a quarter of the lane is taken, so that even a longest frame fits. If not, [`Self::room`] ends as
-    /// soon as this is so again.
+    /// Whether less than a quarter of the lane's bytes and at most half of its frames are taken, so that even a longest
+    /// frame fits. If not, [`Self::room`] ends as soon as this is so again.
     pub(super) fn has_room(&self) -> bool {
         let mut queue = self.lock();
         queue.room_awaited = !self.is_mostly_free(&queue);
@@ -128,7 +128,7 @@ impl Lane {
     }
 
     fn is_mostly_free(&self, queue: &Queue) -> bool {
-        queue.bytes < self.caps.bytes_max / 4
+        queue.bytes < self.caps.bytes_max / 4 && queue.frames.len() <= self.caps.frames_max / 2
     }
 
     /// Bytes that wait.

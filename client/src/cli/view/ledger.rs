@@ -193,7 +193,7 @@ pub(super) fn text(bytes: &[u8]) -> String {
 }
 
 /// A key as a part of an address.
-fn id(key: &[u8]) -> String {
+pub(super) fn id(key: &[u8]) -> String {
     let encode = |byte: &u8| match byte {
         b'/' | b'-' | b'_' | b'.' => char::from(*byte).to_string(),
         _ if byte.is_ascii_alphanumeric() => char::from(*byte).to_string(),

@@ -11,7 +11,7 @@
 //! | `timeline`      | puts these messages on one axis of time                         |
 //! | `chain`         | the latest blocks with their signers                            |
 //! | `liars`         | fetches and verifies the evidence behind accusations            |
-//! | `ledger*`       | keys, histories and blocks; fetches and checks receipts         |
+//! | `ledger*`       | keys, their changes and histories, blocks and receipts          |
 //! | `members`       | organizations, clients and proposals, and an owner's vote       |
 //! | `demonstration` | the story and the buttons of `conclave demo --view`             |
 //!
@@ -22,6 +22,7 @@ mod chain;
 pub(in crate::cli) mod demonstration;
 mod feed;
 mod ledger;
+mod ledger_changes;
 mod ledger_receipts;
 mod liars;
 mod members;

@@ -30,7 +30,7 @@ use tokio::net::TcpListener;
 use super::demonstration::{Ask, Demonstration};
 use super::members::Owner;
 use super::site::{Reply, Site};
-use super::{assets, chain, ledger, ledger_receipts, members, replay};
+use super::{assets, chain, ledger, ledger_changes, ledger_receipts, members, replay};
 use crate::cli::output::Failure;
 use crate::client::Client;
 
@@ -141,6 +141,7 @@ fn routes() -> Router<Site> {
         .merge(members::routes())
         .merge(replay::routes())
         .merge(ledger::routes())
+        .merge(ledger_changes::routes())
         .merge(ledger_receipts::routes())
 }
 

@@ -12,21 +12,28 @@ export async function call(path, body) {
   return reply;
 }
 
-/** Calls `on.picture` and `on.board` with each event of that name, and `on.link` with whether the server replies. */
-export function listen(on) {
+/**
+ * Calls the function of `on` that has the name of each event of a route, and `onLink` with whether the server replies.
+ * Returns a function that stops it.
+ */
+export function listen(path, on, onLink) {
   let source = null;
   // Browsers allow six connections to one address, and replicas take notes while a page listens. So a page in the
   // background closes its connection.
   const connect = () => {
     source?.close();
     if (document.hidden) return;
-    source = new EventSource("events");
-    for (const name of ["picture", "board"]) source.addEventListener(name, event => on[name](JSON.parse(event.data)));
-    source.onopen = () => on.link(true);
-    source.onerror = () => on.link(false);
+    source = new EventSource(path);
+    for (const name of Object.keys(on)) source.addEventListener(name, event => on[name](JSON.parse(event.data)));
+    source.onopen = () => onLink(true);
+    source.onerror = () => onLink(false);
   };
   document.addEventListener("visibilitychange", connect);
   connect();
+  return () => {
+    document.removeEventListener("visibilitychange", connect);
+    source?.close();
+  };
 }
 
 /** The first line of an error's text, as a sentence. */

@@ -1,22 +1,30 @@
-// The tree of keys. A folder is read when it is opened, a page at a time.
+// The tree of keys. A folder is read when it is opened, a page at a time, and a watch keeps it current.
 
 import { call } from "./api.js";
 import { fill, h, icon } from "./dom.js";
 import { card } from "./frame.js";
 import { keyAddress } from "./ledger-parts.js";
-import { counted } from "./words.js";
+import { counted, number } from "./words.js";
 
 /** Typing must pause for this long before the keys are read again. */
 const TYPING_MS = 200;
 
+/** In a folder with this many rows, a new row pushes the last one behind "Show more". */
+const ROWS_MAX = 200;
+
+/** The latest changes are applied to each page again, since it may have been read before them. */
+const RECENT_MAX = 500;
+
 /** `onOpenAgain` is called when the selected key is clicked, which changes no address. */
 export function keyTree(onOpenAgain) {
   const opened = new Set();
-  let [selected, typing] = [null, 0];
+  let [selected, typing, recent] = [null, 0, []];
+  const folders = new WeakMap();
   const input = h("input", { type: "search", placeholder: "Key starts with…", "aria-label": "Key starts with", autocomplete: "off", spellcheck: "false", maxlength: 4096 });
   const tree = h(".tree.scroll");
   const note = h("p.soft.small", { hidden: true }, "Deleted keys are not indexed yet.");
-  const frame = card("keys", h("label.search.row", icon("search"), input), tree, note);
+  const following = h("p.soft.small.following", { hidden: true });
+  const frame = card("keys", h("label.search.row", icon("search"), input), tree, note, following);
   const typed = () => encodeURIComponent(input.value.toWellFormed?.() ?? input.value);
   input.addEventListener("input", () => {
     clearTimeout(typing);
@@ -31,21 +39,32 @@ export function keyTree(onOpenAgain) {
     fill(tree, folder(typed(), input.value ? "No key starts like this." : "The ledger has no keys yet."));
   }
 
+  /** Reads the tree again, after changes were missed. */
+  function reset() {
+    [recent, following.hidden] = [[], true];
+    reload();
+  }
+
   function folder(prefix, ifEmpty) {
     const list = h("ul");
+    const moreRow = from => {
+      const row = h("li", h("button.link.item", { onclick: () => load(from, row) }, "Show more"));
+      return row;
+    };
+    folders.set(list, { prefix: bytes(prefix), moreRow });
     const load = async (from, place) => {
       try {
         const page = await call("ledger/keys", { prefix, from });
         if (!list.isConnected) return;
-        const more = h("li", h("button.link.item", { onclick: () => load(page.next, more) }, "Show more"));
         const rows = page.children.map(child => (child.folder ? folderRow(child) : keyRow(child)));
         const hadFocus = place.contains(document.activeElement);
         if (!place.isConnected) return;
-        place.replaceWith(...rows, ...(page.next == null ? [] : [more]));
+        place.replaceWith(...rows, ...(page.next == null ? [] : [moreRow(page.next)]));
         if (hadFocus) rows[0]?.firstChild.focus();
         if (list.childElementCount === 0) list.append(h("li.note", ifEmpty));
         frame.head("Keys", null, page.mark);
         note.hidden = page.has_deleted;
+        recent.forEach(update);
       } catch (error) {
         fill(place, h("p.note", error.message, " ", h("button.link", { onclick: () => load(from, place) }, "Try again")));
       }
@@ -88,7 +107,51 @@ export function keyTree(onOpenAgain) {
     reload();
   }
 
-  return { element: frame.element, reload, select };
+  /** Shows the keys that changed up to a revision. */
+  function apply(revision, keys) {
+    keys.forEach(update);
+    recent = [...recent, ...keys].slice(-RECENT_MAX);
+    if (revision === null) return;
+    following.textContent = `Live, at revision ${number(revision)}.`;
+    following.hidden = false;
+  }
+
+  /** Updates or adds the row that stands for a key in the innermost open folder. */
+  function update({ id, text, version }) {
+    const key = bytes(id);
+    const list = [...tree.querySelectorAll("ul")].filter(it => key.startsWith(folders.get(it).prefix)).at(-1);
+    if (!list) return;
+    const { prefix, moreRow } = folders.get(list);
+    const depth = prefix.split("/").length;
+    const isFolder = id.split("/").length > depth;
+    const child = path => (isFolder ? `${path.split("/", depth).join("/")}/` : path);
+    const [name, rows] = [child(key), [...list.children].filter(rowId)];
+    const next = rows.find(row => bytes(rowId(row)) >= name);
+    if (next && bytes(rowId(next)) === name) {
+      if (!isFolder) describe(next.firstChild, version);
+      return;
+    }
+    list.querySelector(":scope > .note")?.remove();
+    // A last row without a key stands for pages that are not read yet.
+    const unread = list.childElementCount > rows.length ? list.lastElementChild : null;
+    if (!next && unread) return;
+    const row = list.insertBefore(isFolder ? folderRow({ id: child(id), text: child(text) }) : keyRow({ id, text, version }), next ?? null);
+    if (rows.length < ROWS_MAX) return;
+    const last = next ? rows.at(-1) : row;
+    unread?.remove();
+    last.replaceWith(moreRow(rowId(last)));
+  }
+
+  return { element: frame.element, reset, select, apply };
+}
+
+function rowId(row) {
+  return row.firstElementChild?.dataset.key ?? row.firstElementChild?.dataset.folder;
+}
+
+/** The bytes of an id as a string, which sorts as keys do. */
+function bytes(id) {
+  return id.replace(/%([0-9a-f]{2})/gi, (_, digits) => String.fromCharCode(parseInt(digits, 16)));
 }
 
 function describe(link, version) {

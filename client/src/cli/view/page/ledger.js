@@ -1,9 +1,9 @@
 // The screen "Ledger": the tree of keys, a key's history, a block, and a place to drop a receipt.
 //
 // Its addresses are `#ledger/key/ID` and `#ledger/block/HEIGHT`. Reading a history adds a block to the ledger, so it is
-// read only when the user asks for it, and never again by itself.
+// read only when the user asks for it, and never again by itself. The tree follows changes by a watch.
 
-import { call } from "./api.js";
+import { call, listen } from "./api.js";
 import { download, h, icon } from "./dom.js";
 import { legend, openDialog, verdict } from "./frame.js";
 import { blockCard } from "./ledger-block.js";
@@ -22,7 +22,9 @@ const INVITATION = ["The ledger keeps every version of every key.", "Choose a ke
 function create() {
   let [picture, address, shown, limit, command] = [null, null, null, VERSIONS, ""];
   const save = h("button", { hidden: true, onclick: saveHistory }, icon("down"), "Download history");
-  const head = verdict(save);
+  let stopFollowing = null;
+  const again = h("button", { hidden: true, onclick: () => openKey(shown.id) }, "Show the new change");
+  const head = verdict(again, save);
   const tree = keyTree(() => openKey(shown?.id ?? address.slice("key/".length)));
   const block = blockCard(height => {
     if (location.hash === blockAddress(height)) block.show(height);
@@ -43,13 +45,15 @@ function create() {
   history.say("No key is chosen.");
   block.say("No block is chosen.");
   addEventListener("hashchange", () => {
-    if (!element.isConnected) address = null;
+    if (element.isConnected) return;
+    address = null;
+    stopFollowing?.();
   });
 
   function show(state, rest) {
     picture = state.picture;
     receipts.element.hidden = !picture.proves;
-    if (address === null) tree.reload();
+    if (address === null) follow();
     if (rest !== address) {
       address = rest;
       const [, kind, name] = rest.match(/^(key|block)\/(.+)/s) ?? [];
@@ -60,13 +64,26 @@ function create() {
     foot.show(picture, command || "conclave history KEY");
   }
 
+  /** Reads the tree and keeps it current. A connection that was closed or lost has missed changes. */
+  function follow() {
+    let [links, hasMissed] = [0, false];
+    const changes = ({ revision, keys, missed }) => {
+      if (missed || hasMissed) tree.reset();
+      hasMissed = false;
+      tree.apply(revision, keys);
+      if (keys.some(key => key.id === shown?.id && key.version !== shown.version)) again.hidden = false;
+    };
+    tree.reset();
+    stopFollowing = listen("ledger/changes", { changes }, () => { hasMissed = links++ > 0; });
+  }
+
   function openBlock(height) {
     block.show(height);
     command = /^\d{1,20}$/.test(height) ? `conclave block ${height}` : "";
   }
 
   function openKey(id, versions = VERSIONS) {
-    [shown, limit, save.hidden] = [null, versions, true];
+    [shown, limit, save.hidden, again.hidden] = [null, versions, true, true];
     history.say("Reading the history…");
     newest(call("ledger/history", { key: id, limit }), read => {
       [shown, save.hidden] = [read, false];

@@ -72,11 +72,10 @@ function switchTheme() {
 
 byId("theme").addEventListener("click", switchTheme);
 addEventListener("hashchange", show);
-listen({
+listen("events", {
   picture: onPicture,
   board: board => {
     state.board = board;
     showSoon();
   },
-  link: isUp => { byId("offline").hidden = isUp; },
-});
+}, isUp => { byId("offline").hidden = isUp; });

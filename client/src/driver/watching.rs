@@ -1,0 +1,171 @@
+//! Connects [`Watches`] to the driver's callers, links and clock.
+
+use conclave_consensus::clients::feed_wire::{HEARTBEAT_MS, Report};
+use conclave_consensus::clients::watch::{
+    Action, Barrier, Replicas, StreamId, Update, WatchId, WatchOptions, Watches,
+};
+use conclave_consensus::common::types::ReplicaId;
+use conclave_consensus::execution::kv::call::Revision;
+use std::collections::BTreeMap;
+use tokio::sync::{mpsc, oneshot};
+use tracing::{debug, warn};
+
+use super::Driver;
+use crate::calls::CallFailure;
+use crate::client::Client;
+use crate::error::ClientError;
+
+/// A message about watches to the driver. Their channel has no bound, because a destructor cannot wait for one.
+#[derive(Debug)]
+pub(crate) enum WatchCommand {
+    /// Opens a stream. The client takes barriers for it.
+    Open(StreamId, mpsc::UnboundedSender<Queued>, Client),
+    Add {
+        stream: StreamId,
+        watch: WatchId,
+        options: WatchOptions,
+        barrier: Barrier,
+        reply: oneshot::Sender<Revision>,
+    },
+    Cancel(StreamId, WatchId),
+    RequestProgress(StreamId, Revision),
+    /// Updates of this size were read.
+    Read(StreamId, u64),
+    Close(StreamId),
+    /// The barrier that the driver started has ended.
+    Barrier(Result<Barrier, CallFailure>),
+}
+
+/// An update in the queue of its stream. [`Watches`] bounds that queue.
+#[derive(Debug)]
+pub(crate) struct Queued {
+    pub(crate) update: Update,
+    pub(crate) bytes: u64,
+    /// The number of watches that were added to the stream before it.
+    pub(crate) added: u64,
+}
+
+/// The driver's part in watching.
+pub(super) struct Watching {
+    pub(super) watches: Watches,
+    pub(super) commands: mpsc::UnboundedReceiver<WatchCommand>,
+    sender: mpsc::UnboundedSender<WatchCommand>,
+    readers: BTreeMap<StreamId, Reader>,
+}
+
+struct Reader {
+    updates: mpsc::UnboundedSender<Queued>,
+    client: Client,
+    added: u64,
+}
+
+impl Watching {
+    pub(super) fn new() -> Self {
+        let (sender, commands) = mpsc::unbounded_channel();
+        Self { watches: Watches::new(HEARTBEAT_MS), commands, sender, readers: BTreeMap::new() }
+    }
+
+    fn take_barrier(&mut self, now_ms: u64) {
+        let Some(reader) = self.readers.values().next() else {
+            return self.watches.on_barrier(None, now_ms);
+        };
+        let (client, sender) = (reader.client.clone(), self.sender.clone());
+        tokio::spawn(async move {
+            let _ = sender.send(WatchCommand::Barrier(client.watch_barrier().await));
+        });
+    }
+
+    fn on_barrier(&mut self, barrier: Result<Barrier, CallFailure>, now_ms: u64) {
+        if let Err(error) = &barrier {
+            debug!(%error, "cannot tell whether the watches are current");
+        }
+        if matches!(barrier, Err(CallFailure::Client(ClientError::Rejected { .. }))) {
+            let streams = std::mem::take(&mut self.readers).into_keys();
+            streams.for_each(|stream| self.watches.close(stream));
+        }
+        self.watches.on_barrier(barrier.ok(), now_ms);
+    }
+}
+
+impl Driver {
+    pub(crate) fn watch_commands(&self) -> mpsc::UnboundedSender<WatchCommand> {
+        self.watching.sender.clone()
+    }
+
+    pub(super) fn on_watch_command(&mut self, command: WatchCommand) {
+        // An update is stamped when it is queued, so earlier ones have to be queued before a watch is added.
+        if matches!(command, WatchCommand::Add { .. }) {
+            self.serve_watches();
+        }
+        let now_ms = self.now_ms();
+        let Watching { watches, readers, .. } = &mut self.watching;
+        match command {
+            WatchCommand::Open(stream, updates, client) => {
+                readers.insert(stream, Reader { updates, client, added: 0 });
+            }
+            WatchCommand::Add { stream, watch, options, barrier, reply } => {
+                if let Some(reader) = readers.get_mut(&stream) {
+                    reader.added += 1;
+                    // A caller that gave up has dropped its end.
+                    let _ = reply.send(watches.add(stream, watch, options, barrier, now_ms));
+                }
+            }
+            WatchCommand::Cancel(stream, watch) => watches.cancel(stream, watch),
+            WatchCommand::RequestProgress(stream, revision) => {
+                watches.request_progress(stream, revision);
+            }
+            WatchCommand::Read(stream, bytes) => watches.on_read(stream, bytes, now_ms),
+            WatchCommand::Close(stream) => {
+                readers.remove(&stream);
+                watches.close(stream);
+            }
+            WatchCommand::Barrier(barrier) => self.watching.on_barrier(barrier, now_ms),
+        }
+    }
+
+    pub(super) fn on_feed_report(&mut self, id: ReplicaId, frame: &[u8], now_ms: u64) {
+        match Report::decode(frame) {
+            Ok(report) => self.watching.watches.on_report(id, report, now_ms),
+            Err(error) => {
+                warn!(replica = id.0, %error, "sent a frame that cannot be decoded");
+                self.reset(id);
+            }
+        }
+    }
+
+    /// Tells the watches which replicas count, after a connection or the members have changed.
+    pub(super) fn update_watches(&mut self) {
+        let serving = self.replicas.iter().filter(|(_, it)| it.connected && it.coordinates);
+        self.watching.watches.set_replicas(Replicas {
+            members: Some(self.epochs.chain().members().digest()),
+            count: self.replicas.len(),
+            needed: self.needed,
+            connected: serving.map(|(id, _)| *id).collect(),
+        });
+    }
+
+    /// Carries out the actions of the watches.
+    pub(super) fn serve_watches(&mut self) {
+        if let Some(leader) = self.leader() {
+            self.watching.watches.set_leader(leader);
+        }
+        while let Some(action) = self.watching.watches.poll() {
+            match action {
+                Action::Send(id, request) => self.queue(id, &request.encode()),
+                Action::Barrier => {
+                    let now_ms = self.now_ms();
+                    self.watching.take_barrier(now_ms);
+                }
+                Action::Deliver { stream, update, bytes } => {
+                    if let Some(Reader { updates, added, .. }) = self.watching.readers.get(&stream) {
+                        // A stream that was dropped is about to be closed.
+                        let _ = updates.send(Queued { update, bytes, added: *added });
+                    }
+                }
+                Action::Contradicted(id) => {
+                    warn!(replica = id.0, "omitted, invented or altered an event");
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,161 @@
+//! Finds the changes of a revision for a feed: in memory if they are recent, and else in the changelog.
+
+use crate::common::types::ClientId;
+use crate::execution::changelog::{self, BlockChanges, ReadError};
+use crate::execution::kv::Revisions;
+use crate::execution::kv::call::Revision;
+use crate::execution::ledger::LedgerHandle;
+use crate::execution::storage::{Storage, StorageError};
+use crate::host::{Debts, Offence};
+use conclave_crypto::mistake;
+use parking_lot::Mutex;
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The most bytes of recent blocks, unless the newest alone has more.
+const RECENT_BYTES_MAX: usize = 16 << 20;
+
+/// The blocks of the changelog that stay in memory, because a large one takes many turns of a feed.
+const STORED_MAX: usize = 4;
+
+/// The charge for finding a block in the changelog, in bytes that take as long to read.
+const SEEK_BYTES: usize = 1 << 10;
+
+/// The changes of the latest blocks, which the ledger's owner shares with the [`FeedHost`](super::FeedHost). It holds
+/// none while there is no feed.
+#[derive(Default)]
+pub struct RecentChanges(Mutex<Option<Recent>>);
+
+#[derive(Default)]
+struct Recent {
+    /// In order, each with its bytes.
+    blocks: VecDeque<(Arc<BlockChanges>, usize)>,
+    bytes: usize,
+}
+
+/// The sources of changes.
+pub(super) struct Blocks<S> {
+    ledger: LedgerHandle<S>,
+    recent: Arc<RecentChanges>,
+    /// The ledger's revision when it was last read.
+    read: Revision,
+    stored: VecDeque<BlockChanges>,
+    /// Paces each client's reads of the changelog. Its other frames are not held up for them.
+    debts: Debts,
+}
+
+impl RecentChanges {
+    /// Takes the changes of a block that is written. Returns whether feeds wait for them.
+    pub fn push(&self, block: &Arc<BlockChanges>) -> bool {
+        let mut recent = self.0.lock();
+        let Some(Recent { blocks, bytes }) = recent.as_mut() else { return false };
+        let added = block.bytes();
+        *bytes += added;
+        while *bytes > RECENT_BYTES_MAX
+            && let Some((_, dropped)) = blocks.pop_front()
+        {
+            *bytes -= dropped;
+        }
+        blocks.push_back((Arc::clone(block), added));
+        true
+    }
+
+    /// Forgets all blocks, because a state was installed: they may be those of a ledger that had diverged.
+    pub fn clear(&self) {
+        if let Some(recent) = self.0.lock().as_mut() {
+            *recent = Recent::default();
+        }
+    }
+
+    fn last(&self) -> Option<Revision> {
+        Some(self.0.lock().as_ref()?.blocks.back()?.0.last())
+    }
+
+    fn find(&self, revision: Revision) -> Option<Arc<BlockChanges>> {
+        let recent = self.0.lock();
+        let blocks = &recent.as_ref()?.blocks;
+        let (block, _) = blocks.get(blocks.partition_point(|(block, _)| block.last() < revision))?;
+        (block.first() <= revision).then(|| Arc::clone(block))
+    }
+}
+
+impl<S: Storage> Blocks<S> {
+    pub(super) fn new(ledger: LedgerHandle<S>, recent: Arc<RecentChanges>) -> Self {
+        Self { ledger, recent, read: Revision(0), stored: VecDeque::new(), debts: Debts::default() }
+    }
+
+    /// Has the recent blocks kept, or frees all blocks.
+    pub(super) fn follow(&mut self, has_feeds: bool) {
+        let mut recent = self.recent.0.lock();
+        if has_feeds {
+            recent.get_or_insert_default();
+        } else {
+            *recent = None;
+            self.stored.clear();
+        }
+    }
+
+    pub(super) fn forget_stored(&mut self) {
+        self.stored.clear();
+    }
+
+    /// A revision that the ledger has reached; its newest one if `reads` is set.
+    pub(super) fn current(&mut self, reads: bool) -> Result<Revision, StorageError> {
+        if reads {
+            self.read = Revisions::load(self.ledger.storage())?.map_or(Revision(0), |it| it.current);
+        }
+        Ok(self.read.max(self.recent.last().unwrap_or_default()))
+    }
+
+    /// Until when a client may not read a revision, if that is not in memory and it has read too much.
+    pub(super) fn throttled(&self, revision: Revision, client: &ClientId, now_ms: u64) -> Option<u64> {
+        let until = self.debts.throttled_until(client, Duration::from_millis(now_ms))?;
+        let until_ms = u64::try_from(until.as_millis() + 1).unwrap_or(u64::MAX);
+        self.recent.find(revision).is_none().then_some(until_ms)
+    }
+
+    /// Passes the first block with a change at or after a revision to `read`. Returns about the bytes that this looked
+    /// at, or `None` if the ledger has the revision and no such block.
+    pub(super) fn visit(
+        &mut self,
+        revision: Revision,
+        (client, now_ms): (&ClientId, u64),
+        read: impl FnOnce(&BlockChanges, &S) -> Result<(), ReadError>,
+    ) -> Result<Option<usize>, ReadError> {
+        let storage = self.ledger.storage();
+        if let Some(block) = self.recent.find(revision) {
+            return read(&block, storage).map(|()| Some(size_of_val(block.changes())));
+        }
+        let holds = |block: &BlockChanges| (block.first()..=block.last()).contains(&revision);
+        let kept = self.stored.iter().position(holds).and_then(|at| self.stored.remove(at));
+        let paid = kept.as_ref().map_or(0, BlockChanges::bytes);
+        let Some(block) = kept.map_or_else(|| load(storage, revision), |block| Ok(Some(block)))?
+        else {
+            return Ok(None);
+        };
+        let result = read(&block, storage);
+        let bytes = block.bytes() - paid + SEEK_BYTES;
+        let charge = Offence::Read { operations: 0, result: bytes };
+        self.debts.charge(client, charge, Duration::from_millis(now_ms));
+        self.stored.push_front(block);
+        self.stored.truncate(STORED_MAX);
+        result.map(|()| Some(bytes))
+    }
+}
+
+/// As [`Blocks::visit`] finds a block. A feed must end where the changelog has a gap, as after an installed state.
+fn load(storage: &impl Storage, revision: Revision) -> Result<Option<BlockChanges>, ReadError> {
+    // No change has revision 0 or 1.
+    if revision <= Revision(1) {
+        return Ok(None);
+    }
+    match changelog::next(storage, revision.previous()) {
+        Err(ReadError::Dropped) if mistake!("feed-skips-missing-history") => Ok(None),
+        // An installed state may be older than a ledger that had diverged.
+        Ok(None) if Revisions::load(storage)?.is_none_or(|it| it.current < revision) => {
+            Err(ReadError::Dropped)
+        }
+        found => found,
+    }
+}

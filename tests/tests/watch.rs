@@ -1,0 +1,159 @@
+//! Watches against real replicas: with a liar, across restarts and changes of primary and keys, and from the command line.
+
+use conclave_client::{Client, WatchError, WatchOptions, Watcher};
+use conclave_config::ExitCode;
+use conclave_config::client_config::ClientHome;
+use conclave_consensus::execution::kv::call::{Call, Put, Revision, Txn};
+use conclave_tests::traitor::Attack;
+use conclave_tests::{Cluster, Setup, binaries, wait};
+use serde_json::{Value, json};
+use std::io::{BufRead as _, BufReader};
+use std::process::{Command, Stdio};
+use std::time::Duration;
+use tokio::runtime::Runtime;
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+#[test]
+fn a_watch_is_complete_beside_a_liar_and_across_a_new_primary_a_restart_and_a_new_key() {
+    let mut cluster = Cluster::start();
+    let (primary, traitor) = (cluster.primary(), (cluster.primary() + 2) % 4);
+    cluster.nodes[traitor].stop();
+    cluster.nodes[traitor].start_as_traitor(Attack::FalseEvents);
+    cluster.wait_ready();
+    let mut user = User::new(&cluster);
+    let mut watcher = user.watch(WatchOptions::prefix("k/"));
+    let feeds = |node: usize, count: f64| {
+        let open = cluster.nodes[node].metric("conclave_feeds")?;
+        if open == count { Ok(()) } else { Err(format!("{open} are open")) }
+    };
+    wait::until("the traitor's feed", || feeds(traitor, 1.0));
+    user.write_and_see(&mut watcher);
+
+    cluster.nodes[primary].kill();
+    user.write_and_see(&mut watcher);
+    cluster.nodes[primary].start();
+    cluster.wait_ready();
+    cluster.wait_owned();
+    cluster.rotate(primary, &[]);
+    cluster.wait_rotated(primary);
+    // Each proof now needs the restarted replica, under its new key.
+    cluster.nodes[(primary + 1) % 4].kill();
+    user.write_and_see(&mut watcher);
+
+    let mut late = user.watch(WatchOptions::prefix("k/").starting_at(watcher.revision().next()));
+    user.sees(&mut late, 0);
+}
+
+#[test]
+fn a_watch_follows_a_new_leader_and_the_command_prints_runs_and_fails_as_documented() {
+    let mut cluster = Cluster::start_with(&Setup::raft());
+    let mut user = User::new(&cluster);
+    let mut watcher = user.watch(WatchOptions::prefix("k/"));
+    user.write_and_see(&mut watcher);
+    let leader = cluster.primary();
+    cluster.nodes[leader].kill();
+    user.write_and_see(&mut watcher);
+
+    // More than a stream holds and than a feed has credit for, in revisions that take several reports.
+    let seen = user.written.len();
+    (0..8).for_each(|_| user.write(300 << 10));
+    user.sees(&mut watcher, seen);
+    let last = user.call(Put::new("elsewhere", "v").into());
+    user.runtime.block_on(watcher.request_progress()).expect("a barrier");
+    let progress = user.runtime.block_on(watcher.next()).expect("progress");
+    assert_eq!((progress.revision, progress.events.len()), (last, 0));
+
+    the_command_watches(&cluster, last.next());
+    let mut late = user.watch(WatchOptions::key("c").starting_at(last));
+    assert_eq!(user.runtime.block_on(late.next()), Err(WatchError::Compacted(last.next())));
+}
+
+fn the_command_watches(cluster: &Cluster, first: Revision) {
+    let run = |words: &[&str]| cluster.conclave(0, &[&["--timeout", "1m"], words].concat());
+    let rev = first.to_string();
+    let mut child = Command::new(binaries::conclave())
+        .arg("--home")
+        .arg(cluster.client_home(0))
+        .args(["--timeout", "1m", "-w", "json", "watch", "c", "--prefix", "--prev-kv", "--rev", &rev])
+        .args(["--", "sh", "-c", r#"test "$ETCD_WATCH_EVENT_TYPE" = '"PUT"'"#])
+        .stdout(Stdio::piped())
+        .spawn()
+        .expect("the command starts");
+    for words in [&["put", "c", "one"][..], &["put", "d", "other"], &["put", "c", "two"], &["del", "c"]] {
+        run(words).succeeds();
+    }
+    let lines = BufReader::new(child.stdout.take().expect("a pipe")).lines();
+    let events: Vec<Value> = lines.map(|line| line.unwrap().parse().unwrap()).collect();
+    assert_eq!(child.wait().expect("an end").code(), Some(ExitCode::Error as i32));
+    let (one, two) = (first.0, first.0 + 2);
+    let previous = |value: &str, revision: u64, version: u64| json!({"key": "c", "value": value, "revision": revision, "version": version});
+    let expected = [
+        json!({"type": "put", "key": "c", "value": "one", "revision": one, "version": 1}),
+        json!({"type": "put", "key": "c", "value": "two", "revision": two, "version": 2, "prev_kv": previous("one", one, 1)}),
+        json!({"type": "delete", "key": "c", "value": null, "revision": two + 1, "version": 0, "prev_kv": previous("two", two, 2)}),
+    ];
+    assert_eq!(events, expected);
+
+    run(&["compact", &rev]).succeeds();
+    let script = r#"echo "$ETCD_WATCH_REVISION $ETCD_WATCH_KEY $ETCD_WATCH_VALUE $(cat)"; exit 9"#;
+    let failed = run(&["watch", "c", "--rev", &rev, "--", "sh", "-c", script]);
+    let failed = failed.exits(ExitCode::Error as i32).says(&["exit status: 9"]);
+    assert_eq!(failed.stdout, format!("PUT\nc\none\n{rev} \"c\" \"one\" one\n"));
+    let compacted = run(&["watch", "c", "--rev", &first.previous().to_string()]);
+    compacted.exits(ExitCode::Refused as i32).says(&["compacted", &rev]);
+    run(&["watch", "b", "a"]).exits(ExitCode::InvalidInput as i32).says(&["END"]);
+}
+
+/// A client that remembers what it wrote under `k/`.
+struct User {
+    runtime: Runtime,
+    client: Client,
+    written: Vec<(Revision, Vec<(Vec<u8>, Vec<u8>)>)>,
+}
+
+impl User {
+    fn new(cluster: &Cluster) -> Self {
+        let home = ClientHome::load(cluster.client_home(0)).expect("a client's home");
+        let runtime = Runtime::new().expect("a runtime");
+        let client = runtime.block_on(async { Client::connect_without_receipts(home) });
+        Self { runtime, client: client.expect("a client").with_timeout(TIMEOUT), written: Vec::new() }
+    }
+
+    fn watch(&self, options: WatchOptions) -> Watcher {
+        self.runtime.block_on(self.client.watch(options)).expect("a watch")
+    }
+
+    fn call(&self, call: Call) -> Revision {
+        self.runtime.block_on(self.client.call(&call)).expect("a call").revision
+    }
+
+    /// Sets three keys in one revision.
+    fn write(&mut self, value_bytes: usize) {
+        let value = vec![self.written.len() as u8; value_bytes];
+        let pairs = ["k/a", "k/b", "k/c"].map(|key| (key.into(), value.clone())).to_vec();
+        let put = |(key, value): (Vec<u8>, Vec<u8>)| Put::new(key, value).into();
+        let txn = Txn { then: pairs.iter().cloned().map(put).collect(), ..Txn::default() };
+        let revision = self.call(txn.into());
+        self.written.push((revision, pairs));
+    }
+
+    /// Writes often enough for each kind of the traitor's lies.
+    fn write_and_see(&mut self, watcher: &mut Watcher) {
+        let seen = self.written.len();
+        (0..8).for_each(|_| self.write(10));
+        self.sees(watcher, seen);
+    }
+
+    /// Asserts that a watcher yields exactly the writes from this one on.
+    fn sees(&self, watcher: &mut Watcher, from: usize) {
+        for (revision, pairs) in &self.written[from..] {
+            let next = async { tokio::time::timeout(TIMEOUT, watcher.next()).await };
+            let changes = self.runtime.block_on(next).expect("events in time").expect("events");
+            let entries = changes.events.iter().map(|event| event.entry.clone());
+            let seen: Vec<_> = entries.map(|entry| (entry.key, entry.value)).collect();
+            assert_eq!(changes.revision, *revision);
+            assert!(seen == *pairs, "other events in revision {revision}");
+        }
+    }
+}
