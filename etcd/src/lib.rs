@@ -1,1 +1,61 @@
-//! etcd's v3 API in front of a Conclave cluster.
+//! etcd's v3 API in front of a Conclave cluster: the server behind `conclave gateway`.
+//!
+//! The gateway stores nothing. It turns each request into a call on a [`Cluster`], which is a client that checks the
+//! replicas' replies, and turns the result into etcd's response.
+//!
+//! | file                                  | job                                                      |
+//! |---------------------------------------|----------------------------------------------------------|
+//! | `server`, `tls`                       | accepts connections                                      |
+//! | `routes`                              | keeps browsers out, and maps each path to its handler    |
+//! | `body`, `grpc`, `json`, `messages`    | reads requests and writes responses                      |
+//! | `kv`, `watch`, `lease`, `maintenance` | etcd's services                                          |
+//! | `gateway`, `metrics`                  | the state that all requests share                        |
+//! | `status`                              | etcd's codes and texts for errors                        |
+//! | `cluster`                             | the traits that `conclave gateway` implements            |
+
+#![warn(missing_docs)]
+
+mod body;
+mod cluster;
+#[cfg(test)]
+mod fixture;
+mod gateway;
+mod grpc;
+mod json;
+mod kv;
+mod lease;
+mod maintenance;
+mod messages;
+mod metrics;
+mod routes;
+mod server;
+mod status;
+mod tls;
+mod watch;
+
+pub use cluster::{Cluster, ClusterError, Pending, RenewedLease, TimeToLive, Watches};
+pub use gateway::Identity;
+pub use server::{ListenError, Server};
+pub use tls::{Tls, TlsError};
+
+/// The decoders of a transaction, which contains every other request on keys, for the fuzzer.
+#[doc(hidden)]
+pub mod for_fuzzer {
+    use prost::Message as _;
+
+    use crate::json::FromJson as _;
+    use crate::kv::requests::txn;
+    use crate::messages::kv::TxnRequest;
+
+    /// Whether these bytes are a valid transaction in protobuf.
+    #[must_use]
+    pub fn is_protobuf_txn(bytes: &[u8]) -> bool {
+        TxnRequest::decode(bytes).is_ok_and(|request| txn(request).is_ok())
+    }
+
+    /// Whether these bytes are a valid transaction in JSON.
+    #[must_use]
+    pub fn is_json_txn(bytes: &[u8]) -> bool {
+        TxnRequest::from_json(bytes).and_then(txn).is_ok()
+    }
+}

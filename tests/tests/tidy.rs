@@ -30,7 +30,7 @@ const ENGINE_NAMES_ALLOWED: [&str; 12] = [
 ];
 
 /// Crates that do IO, know the time or are another layer, by the crate that must not depend on them.
-const DEPENDENCIES_FORBIDDEN: [(&str, &[&str]); 5] = [
+const DEPENDENCIES_FORBIDDEN: [(&str, &[&str]); 6] = [
     (
         "crypto",
         &[
@@ -58,6 +58,7 @@ const DEPENDENCIES_FORBIDDEN: [(&str, &[&str]); 5] = [
         ],
     ),
     ("config", &["conclave-node", "conclave-client", "tokio", "quinn", "rocksdb"]),
+    ("etcd", &["conclave-node", "conclave-client", "rocksdb"]),
     (
         "client",
         &[
@@ -74,7 +75,7 @@ const DEPENDENCIES_FORBIDDEN: [(&str, &[&str]); 5] = [
 ];
 
 /// Modules whose files import each other one way, and how code of the same crate names them beside `super`.
-const LAYERED: [(&str, &str); 12] = [
+const LAYERED: [(&str, &str); 13] = [
     ("client/src", "crate::"),
     ("client/src/cli/import", "crate::cli::import::"),
     ("client/src/driver", "crate::driver::"),
@@ -86,6 +87,7 @@ const LAYERED: [(&str, &str); 12] = [
     ("consensus/src/state_sync", "crate::state_sync::"),
     ("crypto/src", "crate::"),
     ("crypto/src/quic", "crate::quic::"),
+    ("etcd/src", "crate::"),
     ("node/src/runtime", "crate::runtime::"),
 ];
 
@@ -156,7 +158,9 @@ fn root() -> PathBuf {
 fn sources() -> Vec<Source> {
     let root = root();
     let mut sources = Vec::new();
-    for package in ["crypto", "consensus", "config", "node", "client", "sim", "tests", "benches"] {
+    for package in
+        ["crypto", "consensus", "config", "etcd", "node", "client", "sim", "tests", "benches"]
+    {
         collect(&root, &root.join(package), &mut sources);
     }
     assert!(sources.len() > 20, "the tree was not found at {}", root.display());
@@ -397,7 +401,7 @@ fn is_word(character: char) -> bool {
 #[test]
 fn every_package_takes_part_in_the_workspaces_lints() {
     let mut found = String::new();
-    for package in ["crypto", "consensus", "config", "node", "client", "tests", "benches"] {
+    for package in ["crypto", "consensus", "config", "etcd", "node", "client", "tests", "benches"] {
         let manifest = fs::read_to_string(root().join(package).join("Cargo.toml")).unwrap();
         if !manifest.contains("[lints]\nworkspace = true") {
             writeln!(found, "{package}/Cargo.toml: [lints] workspace = true is missing").unwrap();

@@ -4,9 +4,11 @@
 pub mod bench;
 mod block;
 mod browsing;
+mod call_text;
 mod cas;
 mod cluster;
 mod common;
+mod compact;
 mod connectivity;
 mod delete;
 mod demo;
@@ -15,6 +17,7 @@ mod evidence;
 mod findings;
 #[doc(hidden)]
 pub mod for_demo;
+mod gateway;
 mod genesis;
 mod get;
 mod governance;
@@ -22,6 +25,9 @@ mod governance_status;
 mod history;
 pub mod import;
 mod init;
+mod key_source;
+mod lease;
+mod lock;
 mod members;
 mod observer;
 pub mod output;
@@ -32,9 +38,11 @@ mod receipt;
 mod receipt_file;
 mod receipt_get;
 mod status;
+mod token;
 mod txn;
 mod typed;
 mod view;
+mod watch;
 
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use conclave_config::ExitCode;
@@ -69,8 +77,21 @@ enum Command {
     Txn(txn::Txn),
     /// Sets a key if it holds an expected value
     Cas(cas::Cas),
+    /// Gives up the revisions below a given one
+    #[command(visible_alias = "compaction")]
+    Compact(compact::Compact),
+    /// Grants, renews, revokes and inspects leases, with which keys expire
+    Lease(lease::LeaseCommand),
+    /// Holds a lock while a command runs, and gives the command a fencing token
+    Lock(lock::LockCommand),
+    /// Campaigns in an election, or follows its leader
+    Elect(lock::Elect),
+    /// Prints the changes of keys as they happen, and runs a command for each
+    Watch(watch::Watch),
     /// Writes the records of a CSV or JSON-lines file, each exactly once
     Import(import::Import),
+    /// Serves etcd's API, so that etcd's tools and libraries work with this cluster
+    Gateway(gateway::Gateway),
     /// Lists every version of a key with its author, time and block, and checks that none is missing
     History(history::HistoryCommand),
     /// Shows a block with its signers and transactions
@@ -105,6 +126,8 @@ enum Command {
     Genesis(genesis::GenesisCommand),
     /// Fetches the receipt of any version of a key, or checks a receipt offline
     Receipt(receipt::ReceiptCommand),
+    /// Checks the fencing token of a lock offline
+    Token(token::TokenCommand),
     /// Proofs that a replica misbehaved: lists and fetches them, and checks a file offline
     Evidence(evidence::EvidenceCommand),
     /// Measures the cluster under load
@@ -120,7 +143,8 @@ enum Command {
 /// Runs the command line and returns the exit code for the process.
 ///
 /// The command `demo` returns only if it cannot start. It replaces the calling process by the program `conclave-demo`,
-/// which has to lie beside the calling program, or in `../lib/conclave` from there.
+/// which has to lie beside the calling program, or in `../lib/conclave` from there. `lock` and `elect` end the calling
+/// process if the command that they run fails, with that command's exit code.
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     run_parsed(parse(arguments.into_iter().collect()), dispatch)
 }
@@ -179,7 +203,13 @@ fn dispatch(arguments: Arguments) -> Result<ExitCode, Failure> {
         Command::Delete(command) => common.block_on(command.run(common)),
         Command::Txn(command) => common.block_on(command.run(common)),
         Command::Cas(command) => common.block_on(command.run(common)),
+        Command::Compact(command) => common.block_on(command.run(common)),
+        Command::Lease(command) => command.run(common),
+        Command::Lock(command) => command.run(common),
+        Command::Elect(command) => command.run(common),
+        Command::Watch(command) => common.serve(command.run(common)),
         Command::Import(command) => common.block_on(command.run(common)),
+        Command::Gateway(command) => common.serve(command.run(common)),
         Command::History(command) => common.block_on(command.run(common)),
         Command::Block(command) => common.block_on(command.run(common)),
         Command::Status(command) => common.block_on(command.run(common)),
@@ -197,6 +227,7 @@ fn dispatch(arguments: Arguments) -> Result<ExitCode, Failure> {
         Command::Init(command) => command.run(common),
         Command::Genesis(command) => command.run(common),
         Command::Receipt(command) => command.run(common),
+        Command::Token(command) => command.run(common),
         Command::Evidence(command) => command.run(common),
         Command::Bench(command) => common.block_on(command.run(common)),
         Command::Demo(command) => command.run(),
@@ -238,7 +269,15 @@ mod tests {
             "conclave put",
             "conclave put k v -w yaml",
             "conclave get k --timeout soon",
+            "conclave gateway --cert-file c --key-file k",
+            "conclave gateway --trusted-ca-file a",
             "conclave receipt verify",
+            "conclave lock",
+            "conclave lock a true",
+            "conclave lock a --ttl soon",
+            "conclave elect a",
+            "conclave elect a b --listen",
+            "conclave token verify f --genesis g",
             "conclave evidence",
             "conclave evidence verify f",
             "conclave evidence list --genesis g",

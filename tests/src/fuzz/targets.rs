@@ -13,6 +13,10 @@ use conclave_consensus::agreement::pbft::certificate::verify_commit_certificate;
 use conclave_consensus::agreement::pbft::message::{Message, Sealed};
 use conclave_consensus::agreement::pbft::{Pbft, PbftConfig, Progress};
 use conclave_consensus::clients::client_wire::{ClientFrame, NodeFrame};
+use conclave_consensus::clients::feed_wire::{self, Demand, FeedId, Filter, Report};
+use conclave_consensus::clients::page_wire::{
+    Page, PageBatch, PageEntry, PageQuery, PageReply, PageResult, Tip,
+};
 use conclave_consensus::clients::read_batch::{ReadBatch, ReadResult, Results};
 use conclave_consensus::clients::receipt::Receipt;
 use conclave_consensus::common::epoch_ends::EpochEnds;
@@ -21,8 +25,10 @@ use conclave_consensus::common::message::{Batch, LedgerTip, SignedRequest, kind}
 use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence};
 use conclave_consensus::common::wire;
-use conclave_consensus::execution::kv::Transaction;
+use conclave_consensus::execution::kv::{Transaction, call};
+use conclave_consensus::execution::leases::Vote;
 use conclave_consensus::execution::ledger::StoredBlock;
+use conclave_consensus::execution::sessions::RequestPosition;
 use conclave_consensus::state_sync::{TransferMessage, TransferRequest};
 use conclave_crypto::framing::{FrameAssembler, Hello, frame_header};
 use conclave_crypto::signature::Signed;
@@ -86,8 +92,16 @@ pub fn targets() -> Vec<Target> {
         requests(&maker),
         bundled_requests(&maker),
         outcomes(),
+        calls(),
+        call_results(),
         read_batches(),
         read_results(),
+        feed_requests(),
+        feed_reports(),
+        lease_votes(),
+        page_batches(),
+        page_replies(),
+        encoded("page", &[page()]),
         batches(&maker),
         encoded::<StoredBlock>("ledger-block", &maker.blocks()),
         commit_certificates(&maker),
@@ -98,6 +112,8 @@ pub fn targets() -> Vec<Target> {
         snapshot(),
         framing(),
         hello(&maker),
+        etcd_protobuf(),
+        etcd_json(),
         genesis_file(),
         node_file(),
         client_file(),
@@ -110,6 +126,26 @@ fn encoded<T: Serialize + DeserializeOwned + 'static>(name: &'static str, seeds:
         Ok(value) => Verdict::Accepted(wire::encode(&value)),
         Err(_) => Verdict::Refused,
     })
+}
+
+/// Each message of a few bytes becomes a struct of a hundred, so allocations are not checked.
+fn etcd_txn(name: &'static str, seed: &[u8], is_valid: fn(&[u8]) -> bool) -> Target {
+    let verdict = move |input: &[u8]| if is_valid(input) { Verdict::Taken } else { Verdict::Refused };
+    Target { allocates_freely: true, ..Target::new(name, vec![seed.to_vec()], verdict) }
+}
+
+fn etcd_protobuf() -> Target {
+    // A compare, then a put, or else a nested transaction with a range.
+    let seed = b"\x0a\x07\x10\x02\x1a\x01k\x30\x05\x12\x08\x12\x06\x0a\x01k\x12\x01v\
+                 \x1a\x0b\x22\x09\x12\x07\x0a\x05\x0a\x01k\x18\x01";
+    etcd_txn("etcd-protobuf", seed, conclave_etcd::for_fuzzer::is_protobuf_txn)
+}
+
+fn etcd_json() -> Target {
+    let seed = br#"{"compare":[{"key":"aw==","target":"MOD","mod_revision":"5"}],
+        "success":[{"requestPut":{"key":"aw==","value":"dg==","prev_kv":true}}],
+        "failure":[{"request_txn":{"success":[{"request_range":{"key":"aw","limit":1}}]}}]}"#;
+    etcd_txn("etcd-json", seed, conclave_etcd::for_fuzzer::is_json_txn).text()
 }
 
 fn snapshot() -> Target {
@@ -312,6 +348,61 @@ fn read_results() -> Target {
     encoded("read-results", &[Results { epoch, members, results }])
 }
 
+fn feed_requests() -> Target {
+    let filter = Filter::covering(&[call::KeyRange::key("a"), call::KeyRange::prefix("b")], true);
+    let open = Demand::Open { filter, from: call::Position::default() };
+    let demands = [open, Demand::Acknowledge(7), Demand::Probe(call::Revision(7)), Demand::Close];
+    let feed = FeedId { channel: 1, serial: 7 };
+    let seeds = demands.map(|demand| feed_wire::Request { feed, demand }.encode());
+    Target::new("feed-request", seeds.into(), |input| {
+        let request = feed_wire::Request::decode(input).ok().filter(feed_wire::Request::is_valid);
+        request.map_or(Verdict::Refused, |it| Verdict::Accepted(it.encode()))
+    })
+}
+
+fn feed_reports() -> Target {
+    let (entry, previous) = (call::Entry::default(), Some(call::Entry::default()));
+    let event = call::Event { index: 1, kind: call::EventKind::Put, entry, previous };
+    let (feed, until) = (FeedId { channel: 1, serial: 7 }, event.position());
+    let changes = vec![feed_wire::Change { event, previous_omitted: false }; 2];
+    let seed = Report { feed, from: call::Position::default(), changes, until, lacks: false };
+    Target::new("feed-report", vec![seed.encode()], |input| {
+        Report::decode(input).map_or(Verdict::Refused, |it| Verdict::Accepted(it.encode()))
+    })
+}
+
+fn page_batches() -> Target {
+    let seed = PageBatch { digests: true, queries: vec![(7, PageQuery::barrier()); 2] };
+    Target::new("page-batch", vec![seed.encode()], |input| {
+        PageBatch::decode(input).map_or(Verdict::Refused, |it| Verdict::Accepted(it.encode()))
+    })
+}
+
+fn page_replies() -> Target {
+    let (tip, content) = (Tip::default(), ReadResult::Whole(wire::encode(&page())));
+    let members = content.digest();
+    let found = PageResult::Page { since: tip.revision, revision: tip.revision.next(), content };
+    let seed = PageReply { members, tip, results: vec![(7, found), (8, PageResult::Dropped)] };
+    Target::new("page-reply", vec![seed.encode()], |input| {
+        PageReply::decode(input).map_or(Verdict::Refused, |it| Verdict::Accepted(it.encode()))
+    })
+}
+
+fn page() -> Page {
+    let (create_height, mod_height) = (Sequence(1), Sequence(2));
+    let entry = PageEntry { entry: Default::default(), create_height, mod_height };
+    Page { entries: vec![entry; 2], count: 3, next: Some(b"k".to_vec()) }
+}
+
+fn lease_votes() -> Target {
+    let lease = conclave_consensus::execution::kv::call::LeaseId(7);
+    let leases = vec![(lease, RequestPosition { height: Sequence(9), index: 2 }); 3];
+    let vote = Vote { voters: genesis().membership.digest(), leases };
+    Target::new("lease-vote", vec![vote.encode()], |input| {
+        Vote::decode(input).map_or(Verdict::Refused, |vote| Verdict::Accepted(vote.encode()))
+    })
+}
+
 /// Only the seeds are signed, although the verifier remembers their bundle.
 fn bundled_requests(maker: &Maker) -> Target {
     let (genuine, cluster, verifier) = (maker.bundled(), maker.cluster, Verifier::default());
@@ -325,6 +416,14 @@ fn bundled_requests(maker: &Maker) -> Target {
         let is_right = is_signed == genuine.contains(&request);
         Verdict::Accepted(if is_right { wire::encode(&request) } else { Vec::new() })
     })
+}
+
+fn calls() -> Target {
+    Target::new("call", super::calls::calls(), super::calls::call_verdict)
+}
+
+fn call_results() -> Target {
+    Target::new("call-result", super::calls::results(), super::calls::result_verdict)
 }
 
 fn outcomes() -> Target {

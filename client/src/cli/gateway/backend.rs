@@ -1,0 +1,132 @@
+//! The cluster as the gateway needs it, implemented with [`Client`].
+
+use conclave_consensus::clients::watch::{Update, WatchId, WatchOptions};
+use conclave_consensus::execution::kv::call::{Call, CallError, LeaseId, Reply, Revision};
+use conclave_etcd::{Cluster, ClusterError, Pending, RenewedLease, TimeToLive, Watches};
+use std::task::{Context, Poll};
+
+use crate::calls::{CallFailure, Called};
+use crate::client::Client;
+use crate::error::ClientError;
+use crate::lease::{self, Lease};
+use crate::watch::{WatchControl, WatchStream};
+
+/// Two clients of one home, each with its own session and connections.
+#[derive(Clone)]
+pub(super) struct Backend {
+    pub calls: Client,
+    /// For renewals, barriers and watches. A lock would be lost if its renewal had to wait behind a flood of calls.
+    pub control: Client,
+}
+
+struct Stream(WatchControl, WatchStream);
+
+impl Cluster for Backend {
+    fn call(&self, call: Call) -> Pending<'_, Reply> {
+        Box::pin(async move {
+            let Called { revision, response, .. } = self.calls.query(&call).await?;
+            Ok(Reply { revision, response })
+        })
+    }
+
+    fn barrier(&self) -> Pending<'_, Revision> {
+        Box::pin(async move { Ok(self.control.barrier().await?.revision) })
+    }
+
+    fn renew(&self, lease: LeaseId) -> Pending<'_, Option<RenewedLease>> {
+        Box::pin(async move {
+            let renewed = self.control.renew_lease(lease).await?;
+            Ok(renewed.map(|Lease { ttl, valid_until, revision, .. }| RenewedLease {
+                ttl,
+                valid_until,
+                revision,
+            }))
+        })
+    }
+
+    fn time_to_live(&self, lease: LeaseId, with_keys: bool) -> Pending<'_, Option<TimeToLive>> {
+        Box::pin(async move {
+            let found = self.calls.time_to_live(lease, with_keys).await?;
+            Ok(found.map(|lease::TimeToLive { granted, remaining, keys, revision }| TimeToLive {
+                granted,
+                remaining,
+                keys,
+                revision,
+            }))
+        })
+    }
+
+    fn leases(&self) -> Pending<'_, (Vec<LeaseId>, Revision)> {
+        Box::pin(async move { Ok(self.calls.leases().await?) })
+    }
+
+    fn watches(&self) -> Box<dyn Watches> {
+        let (control, stream) = self.control.watch_stream();
+        Box::new(Stream(control, stream))
+    }
+
+    fn request_bytes_max(&self) -> usize {
+        self.calls.limits().request_bytes_max as usize
+    }
+}
+
+impl Watches for Stream {
+    fn add(&self, id: WatchId, options: WatchOptions) -> Pending<'static, Revision> {
+        let control = self.0.clone();
+        Box::pin(async move { Ok(control.add(id, options).await?) })
+    }
+
+    fn cancel(&self, id: WatchId) {
+        self.0.cancel(id);
+    }
+
+    fn request_progress(&self) -> Pending<'static, ()> {
+        let control = self.0.clone();
+        Box::pin(async move { Ok(control.request_progress().await?) })
+    }
+
+    fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<Update>> {
+        self.1.poll_next(context)
+    }
+}
+
+impl From<CallFailure> for ClusterError {
+    fn from(failure: CallFailure) -> Self {
+        match failure {
+            CallFailure::Refused(error) => Self::Refused(error),
+            CallFailure::NotSwitched => Self::Refused(CallError::NotSwitched),
+            CallFailure::Client(ClientError::Refused(refusal)) => Self::Refused(refusal.into()),
+            CallFailure::Client(error) if lacks_reply(&error) => Self::NoReply(error.to_string()),
+            CallFailure::Client(error @ ClientError::Rejected { .. }) => {
+                Self::Rejected(error.to_string())
+            }
+            CallFailure::Client(error) => Self::Failed(error.to_string()),
+        }
+    }
+}
+
+/// Whether an error leaves open what the cluster says to the request.
+fn lacks_reply(error: &ClientError) -> bool {
+    error.is_unknown()
+        || matches!(
+            error,
+            ClientError::Unreachable { .. } | ClientError::HomeBusy(_) | ClientError::Stopped
+        )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::error::IN_FLIGHT;
+
+    #[test]
+    fn a_write_that_may_have_run_is_never_reported_as_refused() {
+        let rejected = |reason: &str| ClientError::Rejected { reason: reason.into(), foreign: false };
+        let reported = |error| ClusterError::from(CallFailure::Client(error));
+        assert!(matches!(reported(rejected("revoked")), ClusterError::Rejected(_)));
+        let lost = ClientError::Answer(String::new());
+        for unknown in [rejected(IN_FLIGHT), ClientError::SessionClosed, ClientError::Stopped, lost] {
+            assert!(matches!(reported(unknown), ClusterError::NoReply(_)));
+        }
+    }
+}

@@ -1,0 +1,54 @@
+//! The state that all requests share.
+
+use conclave_consensus::execution::kv::call::Revision;
+use std::sync::atomic::{AtomicU64, Ordering};
+use tonic::Status;
+
+use crate::body::Budget;
+use crate::cluster::Cluster;
+use crate::messages::ResponseHeader;
+use crate::metrics::Metrics;
+
+/// How the gateway presents itself: as the only member of an etcd cluster.
+#[derive(Clone, Debug)]
+pub struct Identity {
+    /// The cluster id in every response.
+    pub cluster_id: u64,
+    /// The member id in every response.
+    pub member_id: u64,
+    /// The URL at which clients reach the gateway.
+    pub client_url: String,
+}
+
+pub(crate) struct Gateway {
+    pub cluster: Box<dyn Cluster>,
+    pub identity: Identity,
+    pub metrics: Metrics,
+    pub budget: Budget,
+    /// The highest revision in any header so far.
+    latest: AtomicU64,
+}
+
+impl Gateway {
+    pub(crate) fn new(cluster: Box<dyn Cluster>, identity: Identity) -> Self {
+        let (metrics, budget) = (Metrics::new(), Budget::default());
+        Self { cluster, identity, metrics, budget, latest: AtomicU64::new(0) }
+    }
+
+    /// The header of a response at this revision.
+    pub(crate) fn header(&self, revision: Revision) -> ResponseHeader {
+        self.latest.fetch_max(revision.0, Ordering::Relaxed);
+        let Identity { cluster_id, member_id, .. } = self.identity;
+        ResponseHeader { cluster_id, member_id, revision: revision.0.cast_signed() }
+    }
+
+    /// The header of a response for which the cluster named no revision.
+    pub(crate) fn latest_header(&self) -> ResponseHeader {
+        self.header(Revision(self.latest.load(Ordering::Relaxed)))
+    }
+
+    /// Asks the cluster for its revision, and returns the header.
+    pub(crate) async fn current_header(&self) -> Result<ResponseHeader, Status> {
+        Ok(self.header(self.cluster.barrier().await?))
+    }
+}

@@ -1,0 +1,113 @@
+//! Writes responses on keys, and errors, as JSON.
+
+use data_encoding::BASE64;
+use http::StatusCode;
+use serde_json::{Value, json};
+use tonic::{Code, Status};
+
+use crate::messages::kv::{
+    DeleteRangeResponse, PutResponse, RangeResponse, Response, ResponseOp, TxnResponse,
+};
+use crate::messages::{KeyValue, ResponseHeader};
+
+/// A response or a field that has a JSON form.
+pub(crate) trait ToJson {
+    /// Null for a default value, which is left out.
+    fn to_json(&self) -> Value;
+}
+
+/// The HTTP status and the body that report an error.
+pub(crate) fn error(status: &Status) -> (StatusCode, Value) {
+    let code = match status.code() {
+        Code::InvalidArgument | Code::FailedPrecondition | Code::OutOfRange => {
+            StatusCode::BAD_REQUEST
+        }
+        Code::Unauthenticated => StatusCode::UNAUTHORIZED,
+        Code::PermissionDenied => StatusCode::FORBIDDEN,
+        Code::NotFound => StatusCode::NOT_FOUND,
+        Code::AlreadyExists | Code::Aborted => StatusCode::CONFLICT,
+        Code::ResourceExhausted => StatusCode::TOO_MANY_REQUESTS,
+        Code::Unimplemented => StatusCode::NOT_IMPLEMENTED,
+        Code::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
+        Code::DeadlineExceeded => StatusCode::GATEWAY_TIMEOUT,
+        Code::Ok | Code::Cancelled | Code::Unknown | Code::Internal | Code::DataLoss => {
+            StatusCode::INTERNAL_SERVER_ERROR
+        }
+    };
+    let text = status.message();
+    (code, json!({ "code": status.code() as i32, "error": text, "message": text }))
+}
+
+/// Implements [`ToJson`] for messages whose fields have the same names in JSON.
+macro_rules! objects {
+    ($($message:ident { $($field:ident),* })*) => {$(
+        impl ToJson for $message {
+            fn to_json(&self) -> Value {
+                let Self { $($field),* } = self;
+                object(&[$((stringify!($field), $field)),*])
+            }
+        }
+    )*};
+}
+
+objects! {
+    ResponseHeader { cluster_id, member_id, revision }
+    KeyValue { key, create_revision, mod_revision, version, value, lease }
+    RangeResponse { header, kvs, more, count }
+    PutResponse { header, prev_kv }
+    DeleteRangeResponse { header, deleted, prev_kvs }
+    TxnResponse { header, succeeded, responses }
+}
+
+impl ToJson for ResponseOp {
+    fn to_json(&self) -> Value {
+        match &self.response {
+            Some(Response::Range(it)) => object(&[("response_range", it)]),
+            Some(Response::Put(it)) => object(&[("response_put", it)]),
+            Some(Response::DeleteRange(it)) => object(&[("response_delete_range", it)]),
+            Some(Response::Txn(it)) => object(&[("response_txn", it)]),
+            None => object(&[]),
+        }
+    }
+}
+
+impl ToJson for u64 {
+    fn to_json(&self) -> Value {
+        (*self != 0).then(|| self.to_string()).into()
+    }
+}
+
+impl ToJson for i64 {
+    fn to_json(&self) -> Value {
+        (*self != 0).then(|| self.to_string()).into()
+    }
+}
+
+impl ToJson for bool {
+    fn to_json(&self) -> Value {
+        self.then_some(true).into()
+    }
+}
+
+impl ToJson for Vec<u8> {
+    fn to_json(&self) -> Value {
+        (!self.is_empty()).then(|| BASE64.encode(self)).into()
+    }
+}
+
+impl<T: ToJson> ToJson for Vec<T> {
+    fn to_json(&self) -> Value {
+        if self.is_empty() { Value::Null } else { self.iter().map(T::to_json).collect() }
+    }
+}
+
+impl<T: ToJson> ToJson for Option<T> {
+    fn to_json(&self) -> Value {
+        self.as_ref().map_or(Value::Null, T::to_json)
+    }
+}
+
+fn object(fields: &[(&str, &dyn ToJson)]) -> Value {
+    let fields = fields.iter().map(|(name, field)| ((*name).to_owned(), field.to_json()));
+    Value::Object(fields.filter(|(_, value)| !value.is_null()).collect())
+}

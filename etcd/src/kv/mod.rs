@@ -1,0 +1,58 @@
+//! The service `KV`.
+
+pub(crate) mod requests;
+pub(crate) mod responses;
+#[cfg(test)]
+mod tests;
+
+use conclave_consensus::execution::kv::call::{Call, Op, OpResult, Response, Revision};
+use tonic::Status;
+
+use crate::gateway::Gateway;
+use crate::messages::kv::{
+    CompactionRequest, DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse,
+    RangeRequest, RangeResponse, TxnRequest, TxnResponse,
+};
+use crate::messages::{HeaderOnly, ResponseHeader};
+use crate::status::{COMPACTED, mismatched_reply};
+
+impl Gateway {
+    pub(crate) async fn range(&self, request: RangeRequest) -> Result<RangeResponse, Status> {
+        let ran = self.run(requests::range(request)?.into()).await?;
+        let (header, OpResult::Range(result)) = ran else { return Err(mismatched_reply()) };
+        Ok(responses::range(header, result))
+    }
+
+    pub(crate) async fn put(&self, request: PutRequest) -> Result<PutResponse, Status> {
+        let ran = self.run(requests::put(request)?.into()).await?;
+        let (header, OpResult::Put(result)) = ran else { return Err(mismatched_reply()) };
+        Ok(responses::put(header, result))
+    }
+
+    pub(crate) async fn delete_range(
+        &self,
+        request: DeleteRangeRequest,
+    ) -> Result<DeleteRangeResponse, Status> {
+        let ran = self.run(requests::delete(request)?.into()).await?;
+        let (header, OpResult::Delete(result)) = ran else { return Err(mismatched_reply()) };
+        Ok(responses::delete(header, result))
+    }
+
+    pub(crate) async fn txn(&self, request: TxnRequest) -> Result<TxnResponse, Status> {
+        let ran = self.run(requests::txn(request)?.into()).await?;
+        let (header, OpResult::Txn(result)) = ran else { return Err(mismatched_reply()) };
+        Ok(responses::txn(header, result))
+    }
+
+    pub(crate) async fn compact(&self, request: CompactionRequest) -> Result<HeaderOnly, Status> {
+        let revision = u64::try_from(request.revision).map_err(|_| COMPACTED)?;
+        let reply = self.cluster.call(Call::Compact(Revision(revision))).await?;
+        Ok(HeaderOnly { header: Some(self.header(reply.revision)) })
+    }
+
+    async fn run(&self, op: Op) -> Result<(ResponseHeader, OpResult), Status> {
+        let reply = self.cluster.call(Call::Op(op)).await?;
+        let Response::Op(result) = reply.response else { return Err(mismatched_reply()) };
+        Ok((self.header(reply.revision), result))
+    }
+}

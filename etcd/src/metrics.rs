@@ -1,0 +1,85 @@
+//! The gateway's metrics, as `/metrics` shows them.
+
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
+use prometheus_client::registry::Registry;
+use std::sync::Arc;
+use std::time::Instant;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tonic::{Code, Status};
+
+use crate::status::TOO_MANY_REQUESTS;
+
+/// The most open connections.
+const CONNECTIONS_MAX: usize = 8192;
+
+/// The most open streams of `Watch` and `LeaseKeepAlive`.
+const STREAMS_MAX: usize = 8192;
+
+/// The most watches of all streams together.
+const WATCHES_MAX: usize = 65_536;
+
+/// The metrics of requests, and the counts of everything that clients hold open.
+pub(crate) struct Metrics {
+    registry: Registry,
+    durations: Family<[(&'static str, &'static str); 1], Histogram>,
+    failures: Family<[(&'static str, String); 2], Counter>,
+    pub connections: Capped,
+    pub streams: Capped,
+    pub watches: Capped,
+}
+
+/// A gauge with a cap. It counts the permits that have not been dropped.
+pub(crate) struct Capped {
+    permits: Arc<Semaphore>,
+    max: usize,
+    gauge: Gauge,
+}
+
+impl Metrics {
+    pub(crate) fn new() -> Self {
+        let mut registry = Registry::with_prefix("conclave_gateway");
+        let histogram: fn() -> Histogram = || Histogram::new(exponential_buckets(0.0005, 2.0, 16));
+        let (durations, failures) = (Family::new_with_constructor(histogram), Family::default());
+        registry.register("request_seconds", "Time until a response began", durations.clone());
+        registry.register("failures", "Requests that got an error", failures.clone());
+        let mut capped = |name: &str, help: &str, max| {
+            let gauge = Gauge::default();
+            registry.register(name, help, gauge.clone());
+            Capped { permits: Arc::new(Semaphore::new(max)), max, gauge }
+        };
+        let connections = capped("connections", "Open connections", CONNECTIONS_MAX);
+        let streams = capped("streams", "Open streams of watches and renewals", STREAMS_MAX);
+        let watches = capped("watches", "Open watches", WATCHES_MAX);
+        Self { registry, durations, failures, connections, streams, watches }
+    }
+
+    /// Counts a request, and its failure if it has one.
+    pub(crate) fn record(&self, method: &'static str, began: Instant, failure: Option<Code>) {
+        self.durations.get_or_create(&[("method", method)]).observe(began.elapsed().as_secs_f64());
+        if let Some(code) = failure {
+            let labels = [("method", method.to_owned()), ("code", format!("{code:?}"))];
+            self.failures.get_or_create(&labels).inc();
+        }
+    }
+
+    /// All metrics, in the text format of OpenMetrics.
+    pub(crate) fn text(&self) -> String {
+        for Capped { permits, max, gauge } in [&self.connections, &self.streams, &self.watches] {
+            gauge.set((max - permits.available_permits()) as i64);
+        }
+        let mut text = String::new();
+        // Writing to a string does not fail.
+        let _ = prometheus_client::encoding::text::encode(&mut text, &self.registry);
+        text
+    }
+}
+
+impl Capped {
+    /// Counts one more, unless the cap is reached.
+    pub(crate) fn take(&self) -> Result<OwnedSemaphorePermit, Status> {
+        Arc::clone(&self.permits).try_acquire_owned().map_err(|_| TOO_MANY_REQUESTS.into())
+    }
+}
