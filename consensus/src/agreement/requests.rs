@@ -17,6 +17,7 @@
 //! each may have only about as many requests proposed and undecided as the others usually have (module `share`).
 
 use crate::common::message::{RequestKey, SignedRequest};
+use crate::common::tagged;
 use crate::common::types::{ClientId, ReplicaId, RequestNumber, Sequence, SessionId};
 use conclave_crypto::{mistake, reached};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -391,7 +392,7 @@ impl RequestQueue {
     }
 
     /// Starts anew for a new view or term, in which nothing is proposed yet. Only its leader sets `keep_forwarded`: all
-    /// others keep only what their own clients sent.
+    /// others keep only what their own clients sent. Nobody keeps a vote to end leases.
     pub fn restart(&mut self, keep_forwarded: bool) {
         self.turns.clear();
         self.unproposed = 0;
@@ -410,10 +411,13 @@ impl RequestQueue {
                 if std::mem::take(&mut pending.proposed) {
                     reached!("a request of a batch that was given up waits again");
                 }
+                let stays = outlasts_view(&pending.request);
                 match pending.origin {
-                    Origin::Direct => lane.direct.push_back(key),
-                    Origin::Forwarded(_) if keep_forwarded => lane.forwarded.push_back(key),
-                    Origin::Forwarded(_) => {
+                    Origin::Direct if stays => lane.direct.push_back(key),
+                    Origin::Forwarded(_) if stays && keep_forwarded => {
+                        lane.forwarded.push_back(key);
+                    }
+                    Origin::Direct | Origin::Forwarded(_) => {
                         if let Some(pending) = lane.pending.remove(&key) {
                             release(&mut self.usage, lane, &pending);
                         }
@@ -468,6 +472,12 @@ impl RequestQueue {
 /// until the request is ordered.
 fn drops_late_copy(origin: Origin) -> bool {
     (origin == Origin::Direct) != mistake!("late-copy-waits")
+}
+
+/// Whether a request goes on waiting in a new view or term. A vote to end leases does not: it may be due only to the old
+/// leader's failure, and would overtake the renewals that this failure held up.
+fn outlasts_view(request: &SignedRequest) -> bool {
+    !request.has_tag(tagged::LEASES) || mistake!("lease-votes-wait-across-views")
 }
 
 fn give_turn(

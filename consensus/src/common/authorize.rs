@@ -5,10 +5,14 @@
 //! | connect | its key is registered | the roster's `clients` | the node's handshake |
 //! | have a request forwarded by a peer | its key is registered | [`is_registered`] | an engine whose peers may lie |
 //! | send a request on a connection | it is the request's client | [`is_own_request`] | the ingress |
-//! | have a request executed | its key is registered; a replica's key only sends notices | [`request`] | the executor |
+//! | have a request executed | its key is registered; a replica's key only sends notices and votes on leases | [`request`] | the executor |
 //! | run a transaction, and read any key | it is not an owner | [`transaction`] | the executor |
 //! | put and delete | it is not a reader | [`writing`] | the key-value store |
 //! | put or delete a given key | the key begins with its prefix | [`key`] | the key-value store |
+//! | delete a range | all keys that can lie in it begin with its prefix | | `Call::check`, which knows ranges |
+//! | compact | it may delete the range of all keys | | the same |
+//! | renew or revoke a lease, or attach a key to it | it is not a reader, and its prefix covers the granter's | [`lease`] | the leases |
+//! | attach a given key | the key begins with the granter's prefix | [`leased_key`] | the leases |
 //! | add or revoke a client | it is an admin or an owner of that organization | [`management`] | the registry |
 //! | propose, vote, or change a replica | it is the owner of a voter, or of that replica | | the registry, which knows the owners |
 //!
@@ -34,7 +38,7 @@ pub enum Sender {
     Client(Arc<ClientEntry>),
     /// An owner, which only governs.
     Owner,
-    /// A voter, learner or observer, which only sends notices.
+    /// A voter, learner or observer, which only sends notices and votes on leases.
     Replica(ReplicaId),
 }
 
@@ -70,11 +74,11 @@ pub fn is_own_request(sender: &ClientId, request: &SignedRequest) -> bool {
 /// Authorizes a request to be executed. `sender` is the kind of its key, if the ledger knows the key.
 ///
 /// # Errors
-/// [`Refusal::NotRegistered`] for an unknown key, and for a replica's key on anything but governance.
+/// [`Refusal::NotRegistered`] for an unknown key, and for a replica's key on anything but governance and leases.
 pub fn request(sender: Option<Sender>, request: &SignedRequest) -> Result<Sender, Refusal> {
-    let governs =
-        || request.operations().and_then(|it| tagged::body(tagged::GOVERNANCE, it)).is_some();
-    sender.filter(|it| !matches!(it, Sender::Replica(_)) || governs()).ok_or(Refusal::NotRegistered)
+    let suits_replica = || request.has_tag(tagged::GOVERNANCE) || request.has_tag(tagged::LEASES);
+    let sender = sender.filter(|it| !matches!(it, Sender::Replica(_)) || suits_replica());
+    sender.ok_or(Refusal::NotRegistered)
 }
 
 /// Authorizes a key to run transactions, and returns its entry.
@@ -141,4 +145,20 @@ pub fn writing(client: &ClientEntry) -> Result<(), Refusal> {
 /// [`Refusal::Prefix`] if the key lies outside the client's prefix.
 pub fn key(client: &ClientEntry, key: &[u8]) -> Result<(), Refusal> {
     if key.starts_with(&client.prefix) { Ok(()) } else { Err(Refusal::Prefix) }
+}
+
+/// Authorizes a client that may write to renew or revoke a lease whose granter had this prefix, or to attach keys to it.
+///
+/// # Errors
+/// [`Refusal::Prefix`] if the lease may have keys that the client cannot write.
+pub fn lease(client: &ClientEntry, granters_prefix: &[u8]) -> Result<(), Refusal> {
+    if mistake!("lease-prefix-unchecked") { Ok(()) } else { key(client, granters_prefix) }
+}
+
+/// Authorizes a key to be attached to a lease whose granter had this prefix.
+///
+/// # Errors
+/// [`Refusal::Prefix`] if the granter could delete a key outside its prefix by revoking the lease.
+pub fn leased_key(granters_prefix: &[u8], key: &[u8]) -> Result<(), Refusal> {
+    if key.starts_with(granters_prefix) { Ok(()) } else { Err(Refusal::Prefix) }
 }

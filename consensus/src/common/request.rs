@@ -5,6 +5,7 @@
 use super::bundle::{self, BUNDLE_MAX, BundlePath, Salts};
 use super::kind;
 use super::quorum::Faults;
+use super::tagged;
 use super::types::{ClientId, RequestNumber, SessionId};
 use super::wire::{self, WireError};
 use conclave_crypto::digest::{Digest, digest};
@@ -113,7 +114,7 @@ pub struct SignedRequest {
 }
 
 /// Offset of the operations in the encoding of a Submit: key 32, variant 4, three numbers, length.
-const OPERATIONS_OFFSET: usize = 32 + 4 + 8 * 3 + 8;
+pub(super) const OPERATIONS_OFFSET: usize = 32 + 4 + 8 * 3 + 8;
 
 /// The zeros that stand in place of a signature where replicas do not lie.
 pub(crate) fn unsigned() -> Signature {
@@ -328,6 +329,12 @@ impl SignedRequest {
     #[must_use]
     pub fn operations(&self) -> Option<&[u8]> {
         (self.key.session != SessionId(0)).then(|| &self.bytes()[OPERATIONS_OFFSET..])
+    }
+
+    /// Whether its operations have this [tag](tagged).
+    #[must_use]
+    pub fn has_tag(&self, tag: u8) -> bool {
+        self.operations().and_then(|operations| tagged::body(tag, operations)).is_some()
     }
 }
 

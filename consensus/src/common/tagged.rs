@@ -3,7 +3,7 @@
 //! | bytes | content                                       |
 //! |-------|-----------------------------------------------|
 //! | 8     | 0xFF each                                     |
-//! | 1     | the tag: 1 for governance, 2 for reads        |
+//! | 1     | the tag: one of the constants here            |
 //! | rest  | the operation, in the encoding of its tag     |
 //!
 //! A transaction begins with the number of its compares, which is never that high. So a cluster whose version lacks the
@@ -14,6 +14,15 @@ pub const GOVERNANCE: u8 = 1;
 
 /// The tag of a batch of reads. It is used in questions only, and never ordered.
 pub const READS: u8 = 2;
+
+/// The tag of a call of the store.
+pub const CALL: u8 = 3;
+
+/// The tag of a batch of queries for pages. It is used in questions only, and never ordered.
+pub const PAGES: u8 = 4;
+
+/// The tag of a replica's vote to end leases, and of a client's question about a lease's timer.
+pub const LEASES: u8 = 5;
 
 const MARK: [u8; 8] = [0xFF; 8];
 

@@ -4,6 +4,7 @@
 //! less often, until the roster shows that it was executed.
 
 use crate::common::join::Join;
+use crate::common::membership::Member;
 use crate::common::message::{Request, RequestBody, SignedRequest};
 use crate::common::quorum::Faults;
 use crate::common::roster::{Roster, Stage};
@@ -59,14 +60,25 @@ impl Notices {
         self.sent = Some((notice.clone(), monotonic_ms + wait_ms, wait_ms));
         // Queues drop a request whose number they know to be decided. The clock keeps the numbers rising across restarts.
         self.number = self.number.next().max(RequestNumber(wall.0));
-        let body = RequestBody::Submit {
-            session: SessionId(1),
-            number: self.number,
-            acknowledged: self.number.minus(1),
-            operations: Operation::Notice(notice).encode(),
-        };
+        Some(self.sign(SessionId(1), self.number, Operation::Notice(notice).encode()))
+    }
+
+    /// A request under the replica's key, which acknowledges the earlier ones of its session.
+    pub(super) fn sign(
+        &self,
+        session: SessionId,
+        number: RequestNumber,
+        operations: Vec<u8>,
+    ) -> SignedRequest {
+        let acknowledged = number.minus(1);
+        let body = RequestBody::Submit { session, number, acknowledged, operations };
         let request = Request { client: self.key.public(), body };
-        Some(SignedRequest::issue(&request, &self.key, &self.cluster, self.faults))
+        SignedRequest::issue(&request, &self.key, &self.cluster, self.faults)
+    }
+
+    /// Whether the replica is one of these members, with the key that it signs by.
+    pub(super) fn is_among(&self, members: &[Member]) -> bool {
+        members.iter().any(|member| member.id == self.id && member.key == self.key.public())
     }
 
     /// The first notice that the ledger lacks.

@@ -1,5 +1,6 @@
 //! The owner of the engine: hands it events, and passes each of its effects on.
 
+use super::leases::{LeaseNews, LeaseVoter};
 use super::notices::Notices;
 use super::{BackgroundTask, LedgerTask};
 use crate::agreement::engine::{Effect, Engine, Input, Reject, Suspicion, To};
@@ -28,6 +29,8 @@ pub enum ReplicaEvent<M> {
     Halt(String),
     /// The operator names this replica's owner, with a number above that of each earlier owner.
     Owner(u64, Box<Signed<Join>>),
+    /// News of the ledger's timers of leases.
+    Leases(LeaseNews),
     /// Stop after the next step.
     Stop {
         /// Whether to journal the engine's last records. After a failure they may not be true.
@@ -106,6 +109,9 @@ pub struct ReplicaHost<E: Engine> {
     /// Whether the engine cannot go on: it gets no more events, and its effects are dropped.
     ended: bool,
     notices: Option<Notices>,
+    lease_voter: LeaseVoter,
+    /// The time of a tick that the timers of leases have yet to get.
+    lease_tick_ms: Option<u64>,
     roster: Option<Arc<Roster>>,
 }
 
@@ -124,6 +130,8 @@ impl<E: Engine> ReplicaHost<E> {
             stop: None,
             ended: false,
             notices: None,
+            lease_voter: LeaseVoter::default(),
+            lease_tick_ms: None,
             roster: None,
         };
         let step = host.replica.order(recovered);
@@ -131,7 +139,7 @@ impl<E: Engine> ReplicaHost<E> {
         host
     }
 
-    /// Lets this replica name its owner, and report as a learner that it is ready.
+    /// Lets this replica name its owner, report as a learner that it is ready, and vote to end leases.
     #[must_use]
     pub fn with_notices(self, notices: Notices) -> Self {
         Self { notices: Some(notices), ..self }
@@ -184,6 +192,7 @@ impl<E: Engine> ReplicaHost<E> {
                     notices.set_owner(number, *owner);
                 }
             }
+            ReplicaEvent::Leases(news) => self.lease_voter.on_news(news),
             ReplicaEvent::Halt(reason) => {
                 (self.halt, self.ended) = (Some(reason), true);
                 self.ready.clear();
@@ -217,6 +226,13 @@ impl<E: Engine> ReplicaHost<E> {
         if let (Some(now), Some(notices), Some(roster)) = (now, &mut self.notices, &self.roster) {
             let notice = notices.due(roster, self.replica.engine().is_ready_to_vote(), now);
             self.requests.extend(notice.map(Arc::new));
+            if roster.configuration.is_governed() {
+                let status = self.replica.engine().status();
+                let vote = self.lease_voter.due(&status, roster, notices, now);
+                // As the first input of the next step, the vote reaches the engine in the view that it was cast in.
+                self.inputs.extend(vote.map(|vote| Input::Requests(vec![vote])));
+                self.lease_tick_ms = self.lease_voter.ticks(now.0).then_some(now.0);
+            }
         }
     }
 
@@ -254,7 +270,10 @@ impl<E: Engine> ReplicaHost<E> {
         if let Some(reason) = self.halt.take() {
             return Some(ReplicaOutput::Halted { reason });
         }
-        let effect = self.ready.pop_front()?;
+        let Some(effect) = self.ready.pop_front() else {
+            let tick_ms = self.lease_tick_ms.take().filter(|_| !self.ended)?;
+            return Some(ReplicaOutput::Ledger(LedgerTask::Tick(tick_ms)));
+        };
         if matches!(effect, Effect::RolledBack { .. } | Effect::Halt { .. }) {
             self.ended = true;
             self.ready.clear();

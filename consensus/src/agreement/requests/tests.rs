@@ -15,12 +15,16 @@ pub(super) fn sized_request(number: u64, bytes: usize) -> Arc<SignedRequest> {
 }
 
 fn signed(client: u8, number: u64, acknowledged: u64, bytes: usize) -> Arc<SignedRequest> {
+    submit(client, number, acknowledged, vec![client; bytes])
+}
+
+fn submit(client: u8, number: u64, acknowledged: u64, operations: Vec<u8>) -> Arc<SignedRequest> {
     let key = SecretKey::from_seed([client; 32]);
     let body = RequestBody::Submit {
         session: SessionId(1),
         number: RequestNumber(number),
         acknowledged: RequestNumber(acknowledged),
-        operations: vec![client; bytes],
+        operations,
     };
     let request = Request { client: key.public(), body };
     Arc::new(SignedRequest::sign(&request, &key, &Digest::ZERO))
@@ -387,4 +391,16 @@ fn a_replica_that_never_leads_forgets_decided_requests() {
     assert_eq!(lane.pending.len(), 2);
     assert!(lane.direct.len() <= GONE_MAX + 5, "{} keys", lane.direct.len());
     assert_eq!(numbers(&queue.take(9, 1 << 20)), [1, 1_000]);
+}
+
+#[test]
+fn a_new_view_drops_own_and_forwarded_votes_on_leases() {
+    let mut queue = RequestQueue::new();
+    let vote = |replica| submit(replica, 1, 0, tagged::join(tagged::LEASES, &[]));
+    assert_eq!(queue.offer(vote(1), Origin::Direct, 0), Offered::New);
+    assert_eq!(queue.offer(vote(2), Origin::Forwarded(ReplicaId(2)), 0), Offered::New);
+    ask(&mut queue, 3, 1..=1);
+    queue.restart(true);
+    assert_eq!((queue.len(), queue.unproposed()), (1, 1));
+    assert_eq!(queue.take(9, usize::MAX), [request(3, 1, 0)]);
 }

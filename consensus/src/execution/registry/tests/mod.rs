@@ -1,6 +1,7 @@
 //! Governance, executed block by block on the fixture's ledger.
 
 mod clients;
+mod leases;
 mod proposals;
 mod replicas;
 mod versions;

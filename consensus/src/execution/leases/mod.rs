@@ -1,0 +1,190 @@
+//! Leases in the replicated state: keys that are removed when their holder stops renewing them.
+//!
+//! No clock is replicated, and the time of a block is the primary's word. So the state knows only where in the log a
+//! lease was last renewed. Each replica times the lease from there by its own clock (`host/leases`), and casts a
+//! [`Vote`] when the time is up. The lease ends with the vote that makes f+1, one of which is a correct replica's.
+//!
+//! Rows in [`Table::Coordination`]; the lease's id is big endian:
+//!
+//! | key                    | value                                            |
+//! |------------------------|--------------------------------------------------|
+//! | `l`, lease (8)         | its [`Record`], canonical encoding               |
+//! | `k`, lease (8), key    | 1; one row for each key of the lease             |
+//! | `c`, client's key (32) | the leases that it has granted and that exist (4) |
+
+mod calls;
+#[cfg(test)]
+pub(crate) mod fixture;
+#[cfg(test)]
+mod tests;
+mod votes;
+
+use crate::common::types::ClientId;
+use crate::common::wire;
+use crate::execution::kv::Writer;
+use crate::execution::kv::call::LeaseId;
+use crate::execution::ledger::{damaged, parse};
+use crate::execution::overlay::Overlay;
+use crate::execution::sessions::RequestPosition;
+use crate::execution::state_machine::StateView;
+use crate::execution::storage::{StorageError, Table, TableReader};
+use serde::{Deserialize, Serialize};
+
+pub(crate) use calls::{execute, permit_attach};
+pub(crate) use votes::Electorate;
+pub use votes::{Tally, VOTE_LEASES_MAX, Vote};
+
+/// The shortest time to live, seconds. A grant that asks for less gets this.
+pub const TTL_S_MIN: u64 = 2;
+
+/// The longest time to live, seconds, as in etcd.
+pub const TTL_S_MAX: u64 = 9_000_000_000;
+
+/// The most leases that one client has granted and that still exist.
+pub const CLIENT_LEASES_MAX: u32 = 65_536;
+
+/// The most keys of one lease.
+pub const LEASE_KEYS_MAX: u32 = 16_384;
+
+/// The most leases that one call renews.
+pub const RENEWALS_MAX: usize = 4_096;
+
+const RECORD: u8 = b'l';
+const KEY: u8 = b'k';
+const COUNT: u8 = b'c';
+
+/// A lease.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Record {
+    /// How long it lasts after each renewal, seconds.
+    pub ttl_s: u64,
+    /// The client that granted it.
+    pub granter: ClientId,
+    /// The granter's prefix, within which all its keys lie.
+    #[serde(with = "serde_bytes")]
+    pub prefix: Vec<u8>,
+    /// The number of its keys.
+    pub keys: u32,
+    /// The request that last renewed it, or else granted it.
+    pub renewal: RequestPosition,
+    /// The votes to end it since then, if there are any.
+    pub tally: Option<Tally>,
+}
+
+impl Record {
+    /// The lease with this id, if it exists.
+    ///
+    /// # Errors
+    /// When the storage fails or the row is damaged.
+    pub fn read(state: &dyn TableReader, lease: LeaseId) -> Result<Option<Self>, StorageError> {
+        let key = row_key(RECORD, lease, &[]);
+        let row = state.get(Table::Coordination, &key)?;
+        row.map(|row| parse(Table::Coordination, &key, &row)).transpose()
+    }
+
+    /// All leases, in the order of their ids.
+    ///
+    /// # Errors
+    /// As [`Self::read`].
+    pub fn all(state: &dyn TableReader) -> Result<Vec<(LeaseId, Self)>, StorageError> {
+        let rows = state.scan(Table::Coordination, &[RECORD], Some(&[RECORD + 1]), usize::MAX)?;
+        let record = |(key, row): &(Vec<u8>, Vec<u8>)| {
+            Ok((id_in(key)?, parse(Table::Coordination, key, row)?))
+        };
+        rows.iter().map(record).collect()
+    }
+
+    /// The leases that a block wrote, each as the block left it; `None` for one that ended.
+    pub(crate) fn written(block: &Overlay) -> Result<Vec<(LeaseId, Option<Self>)>, StorageError> {
+        let record = |(key, row): (&[u8], Option<&[u8]>)| {
+            let record = row.map(|row| parse(Table::Coordination, key, row)).transpose()?;
+            Ok((id_in(key)?, record))
+        };
+        let written = block.written(Table::Coordination);
+        written.filter(|(key, _)| key.first() == Some(&RECORD)).map(record).collect()
+    }
+
+    fn write(&self, view: &mut dyn StateView, lease: LeaseId) {
+        view.set(Table::Coordination, row_key(RECORD, lease, &[]), Some(wire::encode(self)));
+    }
+}
+
+/// Adds a key to a lease that does not have it.
+pub(crate) fn attach(
+    view: &mut dyn StateView,
+    lease: LeaseId,
+    key: &[u8],
+) -> Result<(), StorageError> {
+    view.set(Table::Coordination, row_key(KEY, lease, key), Some(vec![1]));
+    count_keys(view, lease, 1)
+}
+
+/// Takes a key from the lease that has it, which may be ending.
+pub(crate) fn detach(
+    view: &mut dyn StateView,
+    lease: LeaseId,
+    key: &[u8],
+) -> Result<(), StorageError> {
+    view.set(Table::Coordination, row_key(KEY, lease, key), None);
+    count_keys(view, lease, -1)
+}
+
+fn count_keys(view: &mut dyn StateView, lease: LeaseId, more: i32) -> Result<(), StorageError> {
+    if let Some(mut record) = Record::read(&*view, lease)? {
+        record.keys = record.keys.saturating_add_signed(more);
+        record.write(view, lease);
+    }
+    Ok(())
+}
+
+/// Removes a lease, and all its keys in the writer's revision.
+fn end(writer: &mut Writer<'_>, lease: LeaseId, record: &Record) -> Result<(), StorageError> {
+    let view = writer.view();
+    view.set(Table::Coordination, row_key(RECORD, lease, &[]), None);
+    let granted = granted_by(&*view, &record.granter)?;
+    set_granted(view, &record.granter, granted.saturating_sub(1));
+    for key in keys_of(&*view, lease, record)? {
+        writer.delete(&key)?;
+    }
+    Ok(())
+}
+
+/// The keys of a lease, in order.
+fn keys_of(
+    state: &dyn TableReader,
+    lease: LeaseId,
+    record: &Record,
+) -> Result<Vec<Vec<u8>>, StorageError> {
+    // The count ends the scan, so that it passes no removed rows of other leases.
+    let from = row_key(KEY, lease, &[]);
+    let rows = state.scan(Table::Coordination, &from, Some(&[KEY + 1]), record.keys as usize)?;
+    let key = |(row, _): (Vec<u8>, Vec<u8>)| {
+        let key = row.strip_prefix(from.as_slice()).map(<[u8]>::to_vec);
+        key.ok_or_else(|| damaged(Table::Coordination, &from, "a lease lacks some of its keys"))
+    };
+    rows.into_iter().map(key).collect()
+}
+
+fn granted_by(state: &dyn TableReader, client: &ClientId) -> Result<u32, StorageError> {
+    let key = count_key(client);
+    let row = state.get(Table::Coordination, &key)?;
+    row.map_or(Ok(0), |row| parse(Table::Coordination, &key, &row))
+}
+
+fn set_granted(view: &mut dyn StateView, client: &ClientId, leases: u32) {
+    view.set(Table::Coordination, count_key(client), (leases > 0).then(|| wire::encode(&leases)));
+}
+
+fn count_key(client: &ClientId) -> Vec<u8> {
+    [&[COUNT][..], client.as_bytes()].concat()
+}
+
+fn row_key(kind: u8, lease: LeaseId, key: &[u8]) -> Vec<u8> {
+    [&[kind][..], &lease.0.to_be_bytes(), key].concat()
+}
+
+/// The lease that the key of a record names.
+fn id_in(key: &[u8]) -> Result<LeaseId, StorageError> {
+    let id = key.get(1..).and_then(|id| id.try_into().ok()).map(u64::from_be_bytes);
+    id.map(LeaseId).ok_or_else(|| damaged(Table::Coordination, key, "the key names no lease"))
+}

@@ -1,0 +1,180 @@
+//! The timers on a real ledger, and the voter on the statuses of an engine.
+
+use super::*;
+use crate::agreement::engine::{EngineStatus, ReplicaRole};
+use crate::clients::lease_timers::TimerQuery;
+use crate::common::message::SignedRequest;
+use crate::common::outcome::Found;
+use crate::common::quorum::Faults;
+use crate::common::roster::Roster;
+use crate::common::types::{Epoch, ReplicaId, Sequence, Timestamp};
+use crate::common::wire;
+use crate::execution::executor::fixture::{ADMIN, genesis, key, open};
+use crate::execution::kv::call::{LeaseCall, LeaseId};
+use crate::execution::leases::fixture::Leasing;
+use crate::execution::storage::{Table, TableReader};
+use crate::host::Notices;
+use conclave_crypto::digest::Digest;
+use std::sync::Arc;
+
+/// The timers of replica 0.
+struct Timed {
+    leasing: Leasing,
+    timers: LeaseTimers,
+    monotonic_ms: u64,
+}
+
+impl Timed {
+    /// A ledger whose lease has just been granted.
+    fn with_lease(ttl_s: u64) -> (Self, LeaseId) {
+        let mut timed = Self { leasing: Leasing::new(), timers: LeaseTimers::default(), monotonic_ms: 0 };
+        assert!(timed.timers.resume(&timed.leasing.ledger).unwrap().is_none());
+        let lease = timed.leasing.grant(ADMIN, 1, ttl_s);
+        assert!(matches!(timed.follow()[..], [LeaseNews::Exist(true)]));
+        timed.tick(0);
+        (timed, lease)
+    }
+
+    fn follow(&mut self) -> Vec<LeaseNews> {
+        self.timers.on_executed(&mut self.leasing.ledger, false).unwrap()
+    }
+
+    fn tick(&mut self, after_ms: u64) -> Option<Vote> {
+        self.monotonic_ms += after_ms;
+        let news = self.timers.on_tick(&self.leasing.ledger, self.monotonic_ms).unwrap()?;
+        let LeaseNews::Overdue(vote) = news else { panic!("{news:?}") };
+        Some(vote)
+    }
+
+    /// Lets time pass in ticks, and returns the report of the last one.
+    fn run(&mut self, ms: u64) -> Option<Vote> {
+        (0..ms / 100).fold(None, |_, _| self.tick(100))
+    }
+
+    fn remaining_ms(&self, lease: LeaseId) -> Option<u64> {
+        let question = TimerQuery::new(lease, Sequence(0)).operations();
+        let found = self.timers.read(&self.leasing.ledger, &question);
+        let Some(Found::State(state)) = found else { panic!("{found:?}") };
+        wire::decode(&state.answer, 9).unwrap()
+    }
+
+    /// Loses the power, and starts again an hour later.
+    fn restart(&mut self) {
+        self.leasing.storage.crash(0);
+        (self.leasing.ledger, self.timers) = (open(&self.leasing.storage), LeaseTimers::default());
+        let news = self.timers.resume(&self.leasing.ledger).unwrap();
+        assert!(matches!(news, Some(LeaseNews::Exist(true))));
+        self.tick(3_600_000);
+    }
+}
+
+#[test]
+fn a_lease_is_overdue_a_second_after_its_time_and_until_the_state_has_the_vote() {
+    let (mut timed, lease) = Timed::with_lease(5);
+    timed.run(3_000);
+    timed.leasing.lease(ADMIN, LeaseCall::Renew(vec![lease])).unwrap();
+    timed.follow();
+    timed.run(1_000);
+    timed.leasing.put(ADMIN, "a", lease).unwrap();
+    timed.follow();
+    assert_eq!(timed.remaining_ms(lease), Some(4_000), "attaching a key renews nothing");
+    assert_eq!(timed.run(4_900), None);
+    let vote = timed.leasing.ballot(&[lease]);
+    assert_eq!([timed.run(100), timed.run(100)], [Some(vote.clone()), Some(vote.clone())]);
+    timed.leasing.vote(0, &vote);
+    assert!(matches!(timed.follow()[..], [LeaseNews::Executed(_)]));
+    assert_eq!((timed.run(100), timed.remaining_ms(lease)), (None, Some(0)));
+    timed.leasing.vote(1, &vote);
+    assert!(matches!(timed.follow()[..], [LeaseNews::Exist(false)]));
+    assert_eq!(timed.remaining_ms(lease), None);
+    let starts = timed.leasing.storage.scan(Table::Meta, b"lease-start", Some(b"lease-t"), 1);
+    assert!(starts.unwrap().is_empty());
+}
+
+#[test]
+fn neither_the_time_of_a_block_nor_a_paused_process_ends_a_lease() {
+    let (mut timed, lease) = Timed::with_lease(5);
+    timed.leasing.time = Timestamp(3_600_000);
+    timed.leasing.block(None, Vec::new());
+    timed.follow();
+    assert_eq!((timed.tick(3_600_000), timed.remaining_ms(lease)), (None, Some(4_500)));
+}
+
+#[test]
+fn timers_go_on_after_restarts_and_installs_and_lose_less_than_ten_seconds() {
+    let (mut timed, lease) = Timed::with_lease(25);
+    timed.run(19_000);
+    timed.restart();
+    assert_eq!(timed.remaining_ms(lease), Some(15_000));
+    timed.run(10_000);
+    timed.restart();
+    timed.run(1_000);
+    // The timers do not see this block, as if it came with a fetched state.
+    let fresh = timed.leasing.grant(ADMIN, 2, 25);
+    timed.timers.reload(&timed.leasing.ledger).unwrap();
+    assert_eq!([lease, fresh].map(|it| timed.remaining_ms(it)), [Some(4_000), Some(25_000)]);
+    assert_eq!(timed.run(5_000), Some(timed.leasing.ballot(&[lease])));
+}
+
+/// The voter of replica 0, for which a lease is always overdue.
+struct Voting {
+    voter: LeaseVoter,
+    roster: Roster,
+    quiet_ms: u64,
+}
+
+impl Voting {
+    fn new() -> Self {
+        let roster = Roster::of_genesis(&genesis());
+        let quiet_ms = 2 * roster.configuration.limits.view_change_timeout_ms;
+        Self { voter: LeaseVoter::default(), roster, quiet_ms }
+    }
+
+    fn due(&mut self, role: ReplicaRole, view: u64, now_ms: u64) -> Option<Arc<SignedRequest>> {
+        let status = EngineStatus {
+            epoch: Epoch(0),
+            view,
+            role: role.name().to_owned(),
+            primary: None,
+            normal: true,
+            decided: Sequence(0),
+            stable: Sequence(0),
+            proven: Sequence(0),
+            pending: 0,
+            view_changes: 0,
+            suspicion: None,
+        };
+        let signer = Notices::new(ReplicaId(0), Arc::new(key(0)), Digest::ZERO, Faults::Crash);
+        self.voter.on_news(LeaseNews::Overdue(Vote { voters: Digest::ZERO, leases: Vec::new() }));
+        self.voter.due(&status, &self.roster, &signer, (now_ms, Timestamp(now_ms)))
+    }
+}
+
+#[test]
+fn a_replica_has_one_vote_in_flight_and_casts_none_early_in_a_view() {
+    let mut voting = Voting::new();
+    let (role, quiet_ms) = (ReplicaRole::Backup, voting.quiet_ms);
+    assert_eq!([voting.due(role, 0, 0), voting.due(role, 0, quiet_ms - 1)], [None, None]);
+    let first = voting.due(role, 0, quiet_ms).unwrap();
+    assert_eq!(voting.due(role, 0, quiet_ms + 100), None);
+    assert_eq!(voting.due(role, 0, quiet_ms + 500), Some(Arc::clone(&first)));
+    voting.voter.on_news(LeaseNews::Executed(vec![first.key()]));
+    let second = voting.due(role, 0, quiet_ms + 600).unwrap();
+    voting.voter.on_news(LeaseNews::Executed(vec![first.key()]));
+    assert_eq!(voting.due(role, 0, quiet_ms + 700), None, "a replay does not end the wait");
+    assert_eq!([voting.due(role, 1, 90_000), voting.due(role, 1, 90_001)], [None, None]);
+    let third = voting.due(role, 1, 90_000 + quiet_ms).unwrap();
+    assert!(first.key() < second.key() && second.key() < third.key());
+}
+
+#[test]
+fn followers_learners_and_rejoining_replicas_cast_no_votes() {
+    use ReplicaRole::{Follower, Leader, Learner, Primary, Rejoining};
+    for (role, votes) in
+        [(Primary, true), (Leader, true), (Follower, false), (Learner, false), (Rejoining, false)]
+    {
+        let mut voting = Voting::new();
+        voting.due(role, 0, 0);
+        assert_eq!(voting.due(role, 0, 90_000).is_some(), votes, "{role:?}");
+    }
+}
