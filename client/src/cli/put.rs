@@ -2,14 +2,18 @@
 
 use clap::Args;
 use conclave_config::ExitCode;
+use conclave_consensus::execution::kv::call::{self, LeaseId, OpResult, PutLease, Response};
 use serde_json::{Map, Value};
 use std::ffi::OsString;
 use std::io::IsTerminal as _;
 
 use super::common::{Common, closing, read_stdin};
+use super::lease::parse_id;
 use super::output::{Failure, Format, Table, print, print_json};
 use super::receipt_file::ReceiptTo;
 use super::typed::Typed;
+use crate::client::Client;
+use crate::error::ClientError;
 use crate::text::insert_bytes;
 
 /// Arguments of `put`.
@@ -25,10 +29,21 @@ pub(super) struct Put {
     /// Takes the value from standard input, even an empty one
     #[arg(long, conflicts_with = "value")]
     stdin: bool,
+    /// Attaches the key to this lease, which removes it when it ends
+    #[arg(long, value_parser = parse_id, value_name = "ID")]
+    lease: Option<LeaseId>,
     #[command(flatten)]
     typed: Typed,
     #[command(flatten)]
     receipt: ReceiptTo,
+}
+
+/// A put that is final.
+struct Written {
+    version: u64,
+    height: u64,
+    /// The text of its receipt, if one was asked for.
+    proof: Option<Vec<u8>>,
 }
 
 impl Put {
@@ -42,10 +57,10 @@ impl Put {
         let receipt = self.receipt.open(client.genesis()).await?;
         let printed = !receipt.takes_stdout();
         common.writes();
-        let (version, committed) = closing(&client, client.put(&key, &value)).await?;
-        let height = committed.height.0;
+        let written = self.write(&client, &key, value);
+        let Written { version, height, proof } = closing(&client, written).await?;
         common.written(height);
-        receipt.write(&committed).await?;
+        receipt.write_text(proof).await?;
         if !printed {
             return Ok(ExitCode::Ok);
         }
@@ -69,6 +84,20 @@ impl Put {
             }
         }
         Ok(ExitCode::Ok)
+    }
+
+    /// Only a put with a lease is a call, so that any other works before the cluster has switched to version 2.
+    async fn write(&self, client: &Client, key: &[u8], value: Vec<u8>) -> Result<Written, Failure> {
+        let Some(lease) = self.lease else {
+            let (version, committed) = client.put(key, &value).await?;
+            return Ok(Written { version, height: committed.height.0, proof: committed.receipt() });
+        };
+        let put = call::Put { lease: PutLease::Attach(lease), ..call::Put::new(key, value) };
+        let called = client.call(&put.into()).await?;
+        let Response::Op(OpResult::Put(result)) = &called.response else {
+            return Err(ClientError::unreadable("a result that does not match the request").into());
+        };
+        Ok(Written { version: result.version, height: called.height.0, proof: called.receipt() })
     }
 
     /// Reads the value from standard input if none was typed. A script that passes an empty variable without quotes

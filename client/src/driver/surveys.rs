@@ -1,0 +1,43 @@
+//! Asks every voter a stale read whose result differs from replica to replica. The caller weighs the replies and keeps
+//! the time.
+
+use conclave_consensus::clients::read_wire::{self, Consistency, Question};
+use conclave_consensus::common::outcome::{Found, State};
+use conclave_consensus::common::types::ReplicaId;
+use std::collections::BTreeMap;
+use tokio::sync::mpsc;
+
+use super::Driver;
+
+/// A question to all connected voters.
+#[derive(Debug)]
+pub(crate) struct Survey {
+    pub(crate) operations: Vec<u8>,
+    pub(crate) replies: mpsc::Sender<(ReplicaId, State)>,
+}
+
+/// The questions in flight, by replica and token. Each has a caller that waits, or is removed with the next survey.
+pub(super) type Surveys = BTreeMap<(ReplicaId, u64), mpsc::Sender<(ReplicaId, State)>>;
+
+impl Driver {
+    pub(super) fn survey(&mut self, Survey { operations, replies }: Survey) {
+        self.surveys.retain(|_, caller| !caller.is_closed());
+        let token = self.next_token;
+        self.next_token += 1;
+        let consistency = Consistency::Stale;
+        let frame = read_wire::encode(&Question { token, consistency, operations });
+        let able = self.replicas.iter().filter(|(_, it)| it.connected && it.coordinates);
+        for id in able.map(|(id, _)| *id).collect::<Vec<_>>() {
+            self.surveys.insert((id, token), replies.clone());
+            self.queue(id, &frame);
+        }
+    }
+
+    /// Passes on the reply to a question of [`Self::surveys`].
+    pub(super) fn on_survey_reply(&mut self, id: ReplicaId, token: u64, found: Found) {
+        if let (Some(caller), Found::State(state)) = (self.surveys.remove(&(id, token)), found) {
+            // A caller that is still busy with earlier replies asks again.
+            let _ = caller.try_send((id, state));
+        }
+    }
+}

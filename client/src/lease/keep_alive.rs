@@ -1,0 +1,195 @@
+//! Renews a lease in the background, and tells its holder when it is lost.
+
+use conclave_consensus::execution::kv::call::LeaseId;
+use std::time::Instant;
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+use tokio::time::{sleep_until, timeout_at};
+
+use super::Lease;
+use crate::calls::CallFailure;
+use crate::client::Client;
+use crate::error::ClientError;
+
+/// Renews a lease after each third of its time to live, until it is lost or this is dropped. Dropping it does not revoke
+/// the lease.
+///
+/// A process may be paused at any moment, also just after it has checked its lease. So a system that the holder writes
+/// to needs a fencing token as well.
+#[derive(Debug)]
+pub struct KeepAlive {
+    held: watch::Receiver<Held>,
+    task: JoinHandle<()>,
+}
+
+/// The reason why a holder can no longer rely on its lease. A loss is final.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum LeaseLost {
+    /// The cluster no longer has it.
+    #[error("the lease has expired or was revoked")]
+    Ended,
+    /// Its time to live passed before a renewal was confirmed. The cluster may end it at any moment.
+    #[error("the lease could not be renewed within its time to live")]
+    Expired,
+    /// This client cannot renew it, for this reason.
+    #[error("the lease cannot be renewed: {0}")]
+    Refused(String),
+}
+
+#[derive(Debug)]
+struct Held {
+    lease: Lease,
+    lost: Option<LeaseLost>,
+}
+
+impl Client {
+    /// Starts to keep a lease alive. Must be called within a tokio runtime.
+    #[must_use = "the renewals stop when this is dropped"]
+    pub fn keep_alive(&self, lease: Lease) -> KeepAlive {
+        let client = self.clone();
+        KeepAlive::start(lease, move |id| {
+            let client = client.clone();
+            async move { client.renew_lease(id).await }
+        })
+    }
+}
+
+impl KeepAlive {
+    /// The lease as of its last renewal.
+    #[must_use]
+    pub fn lease(&self) -> Lease {
+        self.held.borrow().lease
+    }
+
+    /// Whether the lease is lost. This reads the clock, so it is right even just after the process was paused.
+    #[must_use]
+    pub fn is_lost(&self) -> bool {
+        self.held.borrow().check().is_err()
+    }
+
+    /// Waits until the lease is lost, which is at [`Lease::valid_until`] at the latest. Cancel safe.
+    pub async fn lost(&self) -> LeaseLost {
+        let mut held = self.held.clone();
+        let lost = held.wait_for(|held| held.check().is_err()).await;
+        lost.ok().and_then(|held| held.check().err()).unwrap_or(LeaseLost::Expired)
+    }
+
+    /// Waits for the next renewal. Cancel safe.
+    ///
+    /// # Errors
+    /// When the lease is lost.
+    pub async fn renewed(&mut self) -> Result<Lease, LeaseLost> {
+        let is_kept = self.held.changed().await.is_ok();
+        let lease = self.held.borrow_and_update().check()?;
+        if is_kept { Ok(lease) } else { Err(LeaseLost::Expired) }
+    }
+
+    fn start<F>(lease: Lease, renew: impl Fn(LeaseId) -> F + Send + 'static) -> Self
+    where
+        F: Future<Output = Result<Option<Lease>, CallFailure>> + Send + 'static,
+    {
+        let (sender, held) = watch::channel(Held { lease, lost: None });
+        Self { held, task: tokio::spawn(keep(sender, renew)) }
+    }
+}
+
+impl Drop for KeepAlive {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+impl Held {
+    fn check(&self) -> Result<Lease, LeaseLost> {
+        match &self.lost {
+            Some(lost) => Err(lost.clone()),
+            None if Instant::now() >= self.lease.valid_until => Err(LeaseLost::Expired),
+            None => Ok(self.lease),
+        }
+    }
+}
+
+async fn keep<F>(held: watch::Sender<Held>, renew: impl Fn(LeaseId) -> F)
+where
+    F: Future<Output = Result<Option<Lease>, CallFailure>>,
+{
+    loop {
+        let Ok(lease) = held.borrow().check() else { break };
+        sleep_until((lease.valid_until - lease.ttl * 2 / 3).into()).await;
+        if lease.remaining().is_zero() {
+            break;
+        }
+        let renewed = match timeout_at(lease.valid_until.into(), renew(lease.id)).await {
+            Ok(Ok(renewed)) => renewed.ok_or(LeaseLost::Ended),
+            // The gathering of renewals paces the attempts.
+            Ok(Err(failure)) if is_temporary(&failure) => continue,
+            Ok(Err(failure)) => Err(LeaseLost::Refused(failure.to_string())),
+            Err(_) => break,
+        };
+        // The holder may have seen the loss already, so a late renewal must not undo it.
+        held.send_modify(|held| match held.check().and(renewed) {
+            Ok(lease) => held.lease = lease,
+            Err(lost) => held.lost = Some(lost),
+        });
+    }
+    held.send_modify(|held| held.lost = held.lost.take().or(Some(LeaseLost::Expired)));
+}
+
+fn is_temporary(failure: &CallFailure) -> bool {
+    matches!(
+        failure,
+        CallFailure::Client(
+            ClientError::Unreachable { .. }
+                | ClientError::SessionClosed
+                | ClientError::Answer(_)
+                | ClientError::HomeBusy(_)
+        )
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use conclave_consensus::execution::kv::call::Revision;
+    use std::future::{pending, ready};
+    use std::sync::Mutex;
+    use std::time::Duration;
+
+    /// A lease of an hour whose renewal is due, and which is valid for this long.
+    fn due(valid_for: Duration, revision: u64) -> Lease {
+        let (ttl, valid_until) = (Duration::from_secs(3_600), Instant::now() + valid_for);
+        Lease { id: LeaseId(7), ttl, valid_until, revision: Revision(revision) }
+    }
+
+    const LONG: Duration = Duration::from_secs(600);
+
+    #[tokio::test]
+    async fn a_holder_renews_through_temporary_failures_until_its_lease_has_ended() {
+        let outcomes = [Err(ClientError::SessionClosed.into()), Ok(Some(due(LONG, 2))), Ok(None)];
+        let outcomes = Mutex::new(outcomes.into_iter());
+        let renew = move |_| ready(outcomes.lock().unwrap().next().unwrap());
+        let mut keep_alive = KeepAlive::start(due(LONG, 1), renew);
+        assert_eq!(keep_alive.lost().await, LeaseLost::Ended);
+        assert_eq!((keep_alive.lease().revision, keep_alive.is_lost()), (Revision(2), true));
+        assert_eq!(keep_alive.renewed().await, Err(LeaseLost::Ended));
+    }
+
+    #[tokio::test]
+    async fn a_holder_that_gets_no_reply_loses_its_lease_by_its_own_clock() {
+        let lease = due(Duration::from_millis(5), 1);
+        assert_eq!(KeepAlive::start(lease, |_| pending()).lost().await, LeaseLost::Expired);
+        assert!(lease.remaining().is_zero());
+    }
+
+    #[tokio::test]
+    async fn a_renewal_that_is_confirmed_too_late_does_not_undo_the_loss() {
+        let lease = due(Duration::from_millis(50), 1);
+        let paused = move |_| async move {
+            std::thread::sleep(lease.remaining());
+            Ok(Some(due(LONG, 2)))
+        };
+        let mut keep_alive = KeepAlive::start(lease, paused);
+        assert_eq!(keep_alive.renewed().await, Err(LeaseLost::Expired));
+        assert_eq!(keep_alive.lease(), lease);
+    }
+}

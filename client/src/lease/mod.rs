@@ -1,0 +1,193 @@
+//! Leases: keys that are removed when their holder stops renewing them.
+//!
+//! ```no_run
+//! # async fn example(client: conclave_client::Client) -> Result<(), conclave_client::CallFailure> {
+//! use conclave_consensus::execution::kv::call::{Put, PutLease};
+//!
+//! let lease = client.grant_lease(std::time::Duration::from_secs(10), None).await?;
+//! let put = Put { lease: PutLease::Attach(lease.id), ..Put::new("workers/7", "ready") };
+//! client.call(&put.into()).await?;
+//! let lost = client.keep_alive(lease).lost().await;
+//! eprintln!("no longer registered: {lost}");
+//! # Ok(())
+//! # }
+//! ```
+
+mod keep_alive;
+mod renewals;
+
+use conclave_consensus::clients::lease_timers::{Median, TimerQuery};
+use conclave_consensus::clients::read_wire::Consistency;
+use conclave_consensus::common::types::Sequence;
+use conclave_consensus::execution::kv::call::{
+    Call, CallError, LeaseCall, LeaseId, LeaseResponse, Reply, Response, Revision,
+};
+use serde_bytes::ByteBuf;
+use std::time::{Duration, Instant};
+use tokio::sync::mpsc;
+use tokio::time::MissedTickBehavior;
+
+use crate::calls::{CallFailure, Called};
+use crate::client::Client;
+use crate::driver::{Command, Survey};
+use crate::error::{ClientError, unreachable_advice};
+
+pub use keep_alive::{KeepAlive, LeaseLost};
+pub(crate) use renewals::Renewals;
+
+/// The replicas are asked for their timers again after this time, since some may have been behind or not connected.
+const SURVEY_INTERVAL: Duration = Duration::from_millis(200);
+
+/// A lease as of its grant or of one renewal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Lease {
+    /// Its id.
+    pub id: LeaseId,
+    /// Its time to live.
+    pub ttl: Duration,
+    /// Until then it does not expire, though it may be revoked. The time counts from before the request was sent: a
+    /// reply may be late, and the replicas' timers have been running meanwhile.
+    pub valid_until: Instant,
+    /// The revision of the store at the grant or renewal.
+    pub revision: Revision,
+}
+
+/// The state of a lease, as [`Client::time_to_live`] finds it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TimeToLive {
+    /// The time to live that was granted.
+    pub granted: Duration,
+    /// The median of a quorum's timers. It is an estimate; a holder relies on [`Lease::valid_until`].
+    pub remaining: Duration,
+    /// Its keys in order, if they were asked for.
+    pub keys: Vec<Vec<u8>>,
+    /// The revision of the store at the read.
+    pub revision: Revision,
+}
+
+impl Lease {
+    /// The time for which it is still sure not to expire.
+    #[must_use]
+    pub fn remaining(&self) -> Duration {
+        self.valid_until.saturating_duration_since(Instant::now())
+    }
+
+    fn new(id: LeaseId, ttl_s: u64, sent: Instant, revision: Revision) -> Self {
+        let ttl = Duration::from_secs(ttl_s);
+        Self { id, ttl, valid_until: sent + ttl, revision }
+    }
+}
+
+impl Client {
+    /// Begins a lease, with this id or one that the cluster chooses. The time to live is rounded up to whole seconds,
+    /// and to at least two. Nothing renews the lease until [`Self::keep_alive`] is called.
+    ///
+    /// # Errors
+    /// As [`Self::call`]. The cluster refuses a reader, an id that is in use, and more than 65,536 leases of a client.
+    pub async fn grant_lease(
+        &self,
+        ttl: Duration,
+        id: Option<LeaseId>,
+    ) -> Result<Lease, CallFailure> {
+        let ttl_s = ttl.as_secs().saturating_add(u64::from(ttl.subsec_nanos() > 0));
+        let sent = Instant::now();
+        let called = self.call(&Call::Lease(LeaseCall::Grant { lease: id, ttl_s })).await?;
+        let Response::Lease(LeaseResponse::Granted { lease, ttl_s }) = called.response else {
+            return Err(mismatch());
+        };
+        Ok(Lease::new(lease, ttl_s, sent, called.revision))
+    }
+
+    /// Ends a lease, and removes its keys in one revision.
+    ///
+    /// # Errors
+    /// As [`Self::call`]. The cluster refuses a lease that does not exist, or whose prefix this client's does not cover.
+    pub async fn revoke_lease(&self, id: LeaseId) -> Result<Called, CallFailure> {
+        self.call(&Call::Lease(LeaseCall::Revoke(id))).await
+    }
+
+    /// Reads a lease and the replicas' timers of it; `None` if it does not exist.
+    ///
+    /// # Errors
+    /// When no quorum replies in time.
+    pub async fn time_to_live(
+        &self,
+        id: LeaseId,
+        with_keys: bool,
+    ) -> Result<Option<TimeToLive>, CallFailure> {
+        let inspect = LeaseCall::Inspect { lease: id, keys: with_keys };
+        let Called { response, revision, height, .. } = match self.read_leases(inspect).await {
+            Err(CallFailure::Refused(CallError::LeaseNotFound(_))) => return Ok(None),
+            other => other?,
+        };
+        let Response::Lease(LeaseResponse::Inspected { ttl_s, keys }) = response else {
+            return Err(mismatch());
+        };
+        let Median::Remaining(remaining_ms) = self.median_timer(id, height).await? else {
+            return Ok(None);
+        };
+        Ok(Some(TimeToLive {
+            granted: Duration::from_secs(ttl_s),
+            remaining: Duration::from_millis(remaining_ms),
+            keys: keys.into_iter().map(ByteBuf::into_vec).collect(),
+            revision,
+        }))
+    }
+
+    /// Lists all leases in the order of their ids, with the revision of the store. More than 1,024 are read in pages,
+    /// and one that begins or ends meanwhile may or may not be listed.
+    ///
+    /// # Errors
+    /// When no quorum replies in time.
+    pub async fn leases(&self) -> Result<(Vec<LeaseId>, Revision), CallFailure> {
+        let mut all = Vec::new();
+        loop {
+            let page = self.read_leases(LeaseCall::List { after: all.last().copied() }).await?;
+            let Response::Lease(LeaseResponse::Listed { leases, more }) = page.response else {
+                return Err(mismatch());
+            };
+            all.extend(leases);
+            if !more {
+                return Ok((all, page.revision));
+            }
+        }
+    }
+
+    /// Runs a linearizable read, without a block if the replicas agree in time.
+    async fn read_leases(&self, call: LeaseCall) -> Result<Called, CallFailure> {
+        let call = Call::Lease(call);
+        let read = self.read_unordered(call.encode(), Consistency::Linearizable, Instant::now());
+        let Some(state) = read.await? else { return self.call(&call).await };
+        let Reply { revision, response } =
+            Reply::decode(&state.answer).map_err(ClientError::unreadable)??;
+        Ok(Called { response, revision, height: state.height, proof: None })
+    }
+
+    async fn median_timer(&self, id: LeaseId, height: Sequence) -> Result<Median, ClientError> {
+        let (start, sizes) = (Instant::now(), self.epochs().members().sizes());
+        let now_ms = || u64::try_from(start.elapsed().as_millis()).unwrap_or(u64::MAX);
+        let mut query = TimerQuery::new(id, height);
+        let (sender, mut replies) = mpsc::channel(sizes.n());
+        let mut rounds = tokio::time::interval(SURVEY_INTERVAL);
+        rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        while start.elapsed() < self.timeout() {
+            tokio::select! {
+                _ = rounds.tick() => {
+                    let survey = Survey { operations: query.operations(), replies: sender.clone() };
+                    self.tell(Command::Survey(survey)).await?;
+                }
+                Some((replica, state)) = replies.recv() => query.on_reply(replica, &state, now_ms()),
+            }
+            if let Some(median) = query.median(sizes.quorum(), now_ms()) {
+                return Ok(median);
+            }
+        }
+        let (answered, needed) = (query.replies(), sizes.quorum());
+        let why = unreachable_advice(answered, needed);
+        Err(ClientError::Unreachable { answered, of: sizes.n(), needed, unknown: false, why })
+    }
+}
+
+fn mismatch() -> CallFailure {
+    ClientError::unreadable("a result that does not match the request").into()
+}

@@ -1,0 +1,160 @@
+//! Gathers a client's renewals into few calls.
+//!
+//! Every renewal has to be ordered, and stays in the ledger. In a shared call it takes 8 bytes instead of a signed
+//! request. A renewal leaves at once, unless another call left within the last 100 ms.
+
+use conclave_consensus::common::outcome::Refusal;
+use conclave_consensus::execution::kv::call::{
+    Call, LeaseCall, LeaseId, LeaseResponse, Renewal, Response, Revision,
+};
+use conclave_consensus::execution::leases::RENEWALS_MAX;
+use std::io;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+use tokio::sync::oneshot;
+
+use super::{Lease, mismatch};
+use crate::calls::{CallFailure, Called};
+use crate::client::Client;
+use crate::driver::{Command, Transact};
+use crate::error::ClientError;
+
+/// The time for which renewals gather after a call has left.
+const GATHERING: Duration = Duration::from_millis(100);
+
+/// The renewals that wait for the next call. `None` while no task sends calls: a task that stayed would keep its client
+/// from ending when the program drops it.
+#[derive(Debug, Default)]
+pub(crate) struct Renewals(Mutex<Option<Vec<Waiting>>>);
+
+#[derive(Debug)]
+struct Waiting {
+    lease: LeaseId,
+    deadline: Instant,
+    reply: oneshot::Sender<Result<(Renewal, Revision), CallFailure>>,
+}
+
+impl Client {
+    /// Restarts the timers of a lease once; `None` if it does not exist.
+    ///
+    /// Concurrent renewals share a call, which goes ahead of this client's other requests that wait to be sent.
+    ///
+    /// # Errors
+    /// As [`Self::call`]. The cluster refuses a reader, and a client whose prefix does not cover that of the lease.
+    pub async fn renew_lease(&self, id: LeaseId) -> Result<Option<Lease>, CallFailure> {
+        let (sent, (reply, outcome)) = (Instant::now(), oneshot::channel());
+        if self.renewals().add(Waiting { lease: id, deadline: sent + self.timeout(), reply }) {
+            tokio::spawn(self.clone().send_renewals());
+        }
+        match outcome.await.map_err(|_| ClientError::Stopped)?? {
+            (Renewal::Renewed { ttl_s }, revision) => Ok(Some(Lease::new(id, ttl_s, sent, revision))),
+            (Renewal::NotFound, _) => Ok(None),
+            (Renewal::Foreign, _) => Err(Refusal::Prefix.into()),
+        }
+    }
+
+    /// Sends the waiting renewals until none has come for a while. No call waits for the reply to an earlier one.
+    async fn send_renewals(self) {
+        while let Some(mut waiting) = self.renewals().take() {
+            let spare = self.transaction_bytes_max().saturating_sub(renewal(&[]).encode().len());
+            let leases_max = (spare / size_of::<LeaseId>()).clamp(1, RENEWALS_MAX);
+            while !waiting.is_empty() {
+                let gathered = waiting.split_off(waiting.len().saturating_sub(leases_max));
+                tokio::spawn(self.clone().renew_gathered(gathered));
+            }
+            tokio::time::sleep(GATHERING).await;
+        }
+    }
+
+    async fn renew_gathered(self, gathered: Vec<Waiting>) {
+        // A caller that gave up has dropped its end of the channel.
+        match self.order_renewals(&gathered).await {
+            Ok((outcomes, revision)) => {
+                for (waiting, outcome) in gathered.into_iter().zip(outcomes) {
+                    let _ = waiting.reply.send(Ok((outcome, revision)));
+                }
+            }
+            Err(failure) => {
+                for waiting in gathered {
+                    let _ = waiting.reply.send(Err(copy_failure(&failure)));
+                }
+            }
+        }
+    }
+
+    async fn order_renewals(
+        &self,
+        gathered: &[Waiting],
+    ) -> Result<(Vec<Renewal>, Revision), CallFailure> {
+        let (called, (reply, proven)) = (Instant::now(), oneshot::channel());
+        let deadline = gathered.iter().map(|waiting| waiting.deadline).fold(called, Instant::max);
+        let operations = renewal(gathered).encode();
+        // A renewal may run twice, so the driver can treat it like a read and repeat it in another session.
+        let transact = Transact { operations, writes: false, called, deadline, reply };
+        self.tell(Command::TransactFirst(transact)).await?;
+        let proven = proven.await.map_err(|_| ClientError::Stopped)??;
+        let Called { response, revision, .. } = Called::new(proven, false)?;
+        let Response::Lease(LeaseResponse::Renewed(outcomes)) = response else {
+            return Err(mismatch());
+        };
+        Ok((outcomes, revision))
+    }
+}
+
+impl Renewals {
+    /// Adds a renewal, and returns whether the caller has to start the task that sends it.
+    fn add(&self, waiting: Waiting) -> bool {
+        let mut all = self.lock();
+        let is_idle = all.is_none();
+        all.get_or_insert_default().push(waiting);
+        is_idle
+    }
+
+    /// Takes the renewals that wait. If there are none, the task has to end.
+    fn take(&self) -> Option<Vec<Waiting>> {
+        let mut all = self.lock();
+        let waiting = all.take().filter(|waiting| !waiting.is_empty())?;
+        *all = Some(Vec::new());
+        Some(waiting)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Option<Vec<Waiting>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn renewal(gathered: &[Waiting]) -> Call {
+    Call::Lease(LeaseCall::Renew(gathered.iter().map(|waiting| waiting.lease).collect()))
+}
+
+/// The failure of a call, for one of the callers that shared it.
+fn copy_failure(failure: &CallFailure) -> CallFailure {
+    match failure {
+        CallFailure::Client(error) => copy_error(error).into(),
+        CallFailure::Refused(error) => CallFailure::Refused(error.clone()),
+        CallFailure::NotSwitched => CallFailure::NotSwitched,
+    }
+}
+
+/// Errors of the operating system cannot be cloned, so their copies keep only kind and text.
+fn copy_error(error: &ClientError) -> ClientError {
+    let copy_io = |error: &io::Error| io::Error::new(error.kind(), error.to_string());
+    match *error {
+        ClientError::Unreachable { answered, of, needed, unknown, ref why } => {
+            ClientError::Unreachable { answered, of, needed, unknown, why: why.clone() }
+        }
+        ClientError::SessionClosed => ClientError::SessionClosed,
+        ClientError::Refused(ref refusal) => ClientError::Refused(refusal.clone()),
+        ClientError::Rejected { ref reason, foreign } => {
+            ClientError::Rejected { reason: reason.clone(), foreign }
+        }
+        ClientError::Invalid(_) | ClientError::Config(_) => ClientError::Invalid(error.to_string()),
+        ClientError::Answer(ref text) => ClientError::Answer(text.clone()),
+        ClientError::Home { ref path, ref source } => {
+            ClientError::Home { path: path.clone(), source: copy_io(source) }
+        }
+        ClientError::HomeBusy(processes) => ClientError::HomeBusy(processes),
+        ClientError::Socket(ref source) => ClientError::Socket(copy_io(source)),
+        ClientError::Stopped => ClientError::Stopped,
+    }
+}

@@ -1,0 +1,77 @@
+//! Leases on real replicas, by the command and by the library.
+#![allow(clippy::unwrap_used, reason = "a test whose own cluster refuses it fails")]
+
+use conclave_client::{Client, LeaseLost};
+use conclave_config::client_config::ClientHome;
+use conclave_consensus::execution::kv::call::LeaseId;
+use conclave_tests::{Cluster, Setup, wait};
+use std::time::{Duration, Instant};
+
+#[test]
+fn with_pbft_a_lease_ends_by_revocation_or_by_votes_in_a_new_view() {
+    leases_end(Setup::default());
+}
+
+#[test]
+fn with_raft_a_lease_ends_by_revocation_or_by_the_vote_of_a_new_leader() {
+    leases_end(Setup::raft());
+}
+
+fn leases_end(setup: Setup) {
+    let mut cluster = Cluster::start_with(&Setup { roles: vec![(1, "writer", "acme/")], ..setup });
+    let long = grant(&cluster, "1h");
+    run(&cluster, &["put", "kept", "value", "--lease", &long]);
+    let left = run(&cluster, &["lease", "timetolive", &long, "--keys"]);
+    assert!(left.contains("TTL(3600s), remaining(3") && left.ends_with("keys([kept])\n"), "{left}");
+    assert_eq!(run(&cluster, &["lease", "list"]), format!("found 1 leases\n{long}\n"));
+    cluster.conclave(1, &["lease", "revoke", &long]).exits(4).says(&["prefix"]);
+    cluster.conclave(1, &["lease", "keep-alive", &long]).exits(4).says(&["prefix"]);
+    cluster.conclave(0, &["put", "key", "value", "--lease", "7"]).exits(4).says(&["not exist"]);
+    a_holder_learns_of_a_revocation(&cluster);
+
+    // On a busy machine the lease may end before its key is attached.
+    let (short, granted) = wait::until("a key with a short lease", || {
+        let (granted, lease) = (Instant::now(), grant(&cluster, "2"));
+        let put = cluster.conclave(0, &["put", "--lease", &lease, "brief", "value"]);
+        if put.code == 0 { Ok((lease, granted)) } else { Err(put.stderr) }
+    });
+    let primary = cluster.primary();
+    cluster.nodes[primary].kill();
+    wait::until("the end of the short lease", || {
+        let found = run(&cluster, &["get", "brief"]);
+        if found.is_empty() { Ok(()) } else { Err(found) }
+    });
+    assert!(granted.elapsed() >= Duration::from_secs(2));
+    assert!(run(&cluster, &["lease", "timetolive", &short]).ends_with("already expired\n"));
+    let renewed = run(&cluster, &["lease", "keep-alive", "--once", &long]);
+    assert_eq!(renewed, format!("lease {long} keepalived with TTL(3600)\n"));
+    assert_eq!(run(&cluster, &["get", "kept"]), "kept\nvalue\n");
+    assert_eq!(run(&cluster, &["lease", "revoke", &long]), format!("lease {long} revoked\n"));
+    assert_eq!(run(&cluster, &["get", "kept"]), "");
+}
+
+fn a_holder_learns_of_a_revocation(cluster: &Cluster) {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    runtime.block_on(async {
+        let client = Client::connect(ClientHome::load(cluster.client_home(0)).unwrap()).unwrap();
+        let client = client.with_timeout(wait::DEADLINE);
+        let mut lease = client.grant_lease(Duration::from_secs(3_600), None).await.unwrap();
+        let (found, missing) =
+            tokio::join!(client.renew_lease(lease.id), client.renew_lease(LeaseId(7)));
+        assert!(found.unwrap().unwrap().valid_until > lease.valid_until);
+        assert_eq!(missing.unwrap(), None, "each of the gathered renewals has its own outcome");
+        client.revoke_lease(lease.id).await.unwrap();
+        // As if half of its time had passed, so that the next renewal is due.
+        lease.valid_until -= lease.ttl / 2;
+        assert_eq!(client.keep_alive(lease).lost().await, LeaseLost::Ended);
+        client.close().await;
+    });
+}
+
+fn grant(cluster: &Cluster, ttl: &str) -> String {
+    run(cluster, &["lease", "grant", ttl]).split(' ').nth(1).unwrap().to_owned()
+}
+
+fn run(cluster: &Cluster, words: &[&str]) -> String {
+    cluster.conclave(0, &[&["--timeout", "60s"], words].concat()).succeeds().stdout
+}
