@@ -16,7 +16,7 @@
 //! # }
 //! ```
 //!
-//! Reading order: [`client`] (what callers see), `driver` (the task that owns the session),
+//! Reading order: [`client`] (what callers see), [`calls`] and [`listing`] (revisions, as in etcd), `driver` (the task that owns the session),
 //! `connection` (QUIC to one replica), [`home`] (sessions across processes), [`browse`] (blocks and histories),
 //! `cli` (the command).
 //!
@@ -34,6 +34,7 @@
 #![warn(missing_docs)]
 
 pub mod browse;
+pub mod calls;
 #[cfg(feature = "cli")]
 pub mod cli;
 pub mod client;
@@ -43,6 +44,9 @@ mod driver;
 pub mod error;
 mod governing;
 pub mod home;
+pub mod lease;
+pub mod listing;
+pub mod lock;
 mod proven_height;
 mod request_size;
 pub mod script;
@@ -50,8 +54,16 @@ mod socket;
 mod status;
 mod stored_members;
 pub mod text;
+pub mod watch;
 
+pub use calls::{CallFailure, Called};
 pub use client::{Client, Committed, DetailedStatus, ReplicaStatus, Swapped};
+pub use conclave_consensus::clients::lock::{Fence, FencingToken, TokenError};
+pub use conclave_consensus::clients::watch::{Update, WatchId, WatchOptions};
 pub use error::ClientError;
 pub use governing::{GovernError, Governed};
+pub use lease::{KeepAlive, Lease, LeaseLost, TimeToLive};
+pub use listing::Listed;
+pub use lock::{Leaders, Leadership, Lock, LockError};
 pub use proven_height::LedgerWentBack;
+pub use watch::{Changes, WatchControl, WatchError, WatchStream, Watcher};

@@ -33,6 +33,7 @@ pub mod proxy;
 pub mod quic;
 pub mod raw_client;
 pub mod recorder;
+mod running;
 pub mod siege;
 mod skip;
 pub mod wait;
@@ -46,5 +47,6 @@ pub use conclave_linearizability::linearizable;
 pub use conclave_node::traitor;
 #[cfg(feature = "simulation")]
 pub use conclave_sim as sim;
+pub use running::Running;
 pub use skip::skipped;
 pub use workload::Workload;

@@ -156,7 +156,7 @@ impl Common {
         })
     }
 
-    /// As [`Self::block_on`], for a command that serves a page: an interrupt is its normal end, with exit code 0.
+    /// As [`Self::block_on`], for a command that has no end of its own: an interrupt is its normal end, with exit code 0.
     pub(super) fn serve(
         &self,
         command: impl Future<Output = Result<ExitCode, Failure>>,
@@ -169,10 +169,7 @@ impl Common {
         &self,
         command: impl Future<Output = Result<ExitCode, Failure>>,
     ) -> Result<Option<ExitCode>, Failure> {
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()
-            .map_err(|error| Failure::new(ExitCode::Io, format!("cannot start: {error}")))?;
+        let runtime = runtime()?;
         let ended = runtime.block_on(async {
             tokio::select! {
                 // Polls `interrupted` first, so that signals are watched for before the command begins.
@@ -197,6 +194,12 @@ pub(super) fn require_proofs(genesis: &Genesis, what: &str) -> Result<(), Failur
         "a cluster of protocol {} has no {what}: its replicas are trusted not to lie, and prove nothing to others",
         genesis.protocol
     )))
+}
+
+/// The runtime of a command, which has one thread.
+pub(super) fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    runtime.map_err(|error| Failure::new(ExitCode::Io, format!("cannot start: {error}")))
 }
 
 async fn interrupted() -> Result<(), Failure> {

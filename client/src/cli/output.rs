@@ -4,8 +4,10 @@ use conclave_config::terminal::for_terminal;
 use conclave_config::{ConfigError, ExitCode};
 use std::io::{self, IsTerminal as _, Write as _};
 
+use crate::calls::CallFailure;
 use crate::error::ClientError;
 use crate::governing::GovernError;
+use crate::lock::LockError;
 pub use crate::text::{printable, printable_start};
 
 /// The shape of a command's output.
@@ -48,6 +50,18 @@ impl Failure {
 
 impl From<ClientError> for Failure {
     fn from(error: ClientError) -> Self {
+        Self::new(error.exit_code(), error.to_string())
+    }
+}
+
+impl From<CallFailure> for Failure {
+    fn from(error: CallFailure) -> Self {
+        Self::new(error.exit_code(), error.to_string())
+    }
+}
+
+impl From<LockError> for Failure {
+    fn from(error: LockError) -> Self {
         Self::new(error.exit_code(), error.to_string())
     }
 }

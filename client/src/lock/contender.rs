@@ -1,0 +1,181 @@
+//! One contender for a lock: its lease, its wait in line, and the watch on its own key.
+
+use conclave_consensus::clients::lock::{Claim, Standing};
+use conclave_consensus::clients::read_wire::Consistency;
+use conclave_consensus::clients::watch::WatchOptions;
+use conclave_consensus::execution::kv::call::{Call, CallError, KeyRange, Range, Revision};
+use std::convert::Infallible;
+use std::time::Duration;
+use tokio::runtime::Handle;
+
+use super::LockError;
+use crate::calls::{CallFailure, Called};
+use crate::client::Client;
+use crate::error::ClientError;
+use crate::lease::KeepAlive;
+use crate::watch::WatchError;
+
+/// A lease that is kept alive, and its claim on a lock. Dropping it revokes the lease in the background.
+#[derive(Debug)]
+pub(crate) struct Contender {
+    client: Client,
+    claim: Claim,
+    keep_alive: KeepAlive,
+    has_left: bool,
+}
+
+/// The proof that a contender has become the holder.
+#[derive(Debug)]
+pub(crate) struct Acquired {
+    pub(super) token: Revision,
+    pub(super) receipt: Option<Vec<u8>>,
+    /// The revision at which its key was seen to be the oldest.
+    revision: Revision,
+}
+
+impl Contender {
+    /// Grants the lease. The contender is not in line yet.
+    pub(crate) async fn new(client: &Client, name: &[u8], ttl: Duration) -> Result<Self, LockError> {
+        let client = client.clone().with_consistency(Consistency::Linearizable);
+        let lease = client.grant_lease(ttl, None).await?;
+        let (claim, keep_alive) = (Claim::new(name, lease.id), client.keep_alive(lease));
+        Ok(Self { client, claim, keep_alive, has_left: false })
+    }
+
+    /// Gets in line with this value, and waits until it is first.
+    pub(crate) async fn acquire(&self, value: &[u8]) -> Result<Acquired, LockError> {
+        self.while_leased(async {
+            let mut called = self.client.call(&self.claim.enqueue(value)).await?;
+            loop {
+                let (created, predecessor) = match standing(&called)? {
+                    Standing::Holds { token } => return Ok(Acquired::new(token, &called)),
+                    Standing::Waits { created, predecessor } => (created, predecessor),
+                    Standing::Removed => return Err(LockError::Removed),
+                };
+                let (predecessor, revision) = (KeyRange::key(predecessor), called.revision);
+                retrying(|| until_changed(&self.client, predecessor.clone(), revision)).await?;
+                // The predecessor may have been a waiter that left, and our own key may be gone.
+                let inspect = self.claim.inspect(created);
+                called = retrying(|| self.client.call(&inspect)).await?;
+            }
+        })
+        .await
+    }
+
+    /// Gets in line with this value; `None` unless it is first.
+    pub(crate) async fn try_acquire(&self, value: &[u8]) -> Result<Option<Acquired>, LockError> {
+        self.while_leased(async {
+            let called = self.client.call(&self.claim.enqueue(value)).await?;
+            match standing(&called)? {
+                Standing::Holds { token } => Ok(Some(Acquired::new(token, &called))),
+                Standing::Waits { .. } => Ok(None),
+                Standing::Removed => Err(LockError::Removed),
+            }
+        })
+        .await
+    }
+
+    /// Revokes the lease, which removes the key.
+    pub(crate) async fn leave(mut self) -> Result<(), CallFailure> {
+        self.has_left = true;
+        if self.is_lost() {
+            // It ends by itself, and the cluster may be out of reach.
+            return Ok(());
+        }
+        match self.client.revoke_lease(self.claim.lease()).await {
+            Ok(_) | Err(CallFailure::Refused(CallError::LeaseNotFound(_))) => Ok(()),
+            Err(failure) => Err(failure),
+        }
+    }
+
+    /// Waits until the lease is lost or the key is gone. Without the watch, a holder would never learn that its key was
+    /// deleted, and would learn of a revocation only at its next renewal.
+    pub(super) async fn lost(&self, acquired: &Acquired) -> LockError {
+        let removed = async {
+            let (own, mut revision) = (Range::new(KeyRange::key(self.claim.key())), acquired.revision);
+            loop {
+                retrying(|| until_changed(&self.client, own.keys.clone(), revision)).await?;
+                let listed = retrying(|| self.client.list(&own)).await?;
+                let created = listed.result.entries.first().map(|entry| entry.create_revision);
+                if created != Some(acquired.token) {
+                    return Err::<Infallible, _>(LockError::Removed);
+                }
+                revision = listed.revision;
+            }
+        };
+        let Err(lost) = self.while_leased(removed).await;
+        lost
+    }
+
+    pub(super) fn is_lost(&self) -> bool {
+        self.keep_alive.is_lost()
+    }
+
+    pub(super) fn claim(&self) -> &Claim {
+        &self.claim
+    }
+
+    pub(super) async fn call(&self, call: &Call) -> Result<Called, CallFailure> {
+        self.client.call(call).await
+    }
+
+    /// Runs `work` until the lease is lost. Its result counts only if the lease is still valid: a reply may be old.
+    async fn while_leased<T>(
+        &self,
+        work: impl Future<Output = Result<T, LockError>>,
+    ) -> Result<T, LockError> {
+        tokio::select! {
+            biased;
+            lost = self.keep_alive.lost() => Err(lost.into()),
+            result = work => {
+                if self.is_lost() { Err(self.keep_alive.lost().await.into()) } else { result }
+            }
+        }
+    }
+}
+
+impl Drop for Contender {
+    fn drop(&mut self) {
+        if let Some(runtime) = Handle::try_current().ok().filter(|_| !self.has_left) {
+            let (client, lease) = (self.client.clone(), self.claim.lease());
+            // If this fails, the lease ends by itself.
+            runtime.spawn(async move { drop(client.revoke_lease(lease).await) });
+        }
+    }
+}
+
+impl Acquired {
+    fn new(token: Revision, called: &Called) -> Self {
+        Self { token, receipt: called.receipt(), revision: called.revision }
+    }
+}
+
+/// Waits until one of these keys changes after a revision, or may have changed: the revisions after it are compacted.
+pub(super) async fn until_changed(
+    client: &Client,
+    range: KeyRange,
+    after: Revision,
+) -> Result<(), CallFailure> {
+    let options = WatchOptions::range(&range.from, range.to.as_deref());
+    match client.watch(options.starting_at(after.next())).await?.next().await {
+        Ok(_) | Err(WatchError::Compacted(_)) => Ok(()),
+        Err(WatchError::Stopped) => Err(ClientError::Stopped.into()),
+    }
+}
+
+/// Repeats a read for as long as it times out. A long wait has to outlast a change of the primary.
+pub(super) async fn retrying<T, F: Future<Output = Result<T, CallFailure>>>(
+    read: impl Fn() -> F,
+) -> Result<T, CallFailure> {
+    loop {
+        match read().await {
+            Err(CallFailure::Client(ClientError::Unreachable { .. })) => {}
+            result => return result,
+        }
+    }
+}
+
+fn standing(called: &Called) -> Result<Standing, CallFailure> {
+    let unreadable = || ClientError::unreadable("a result that is not that of a claim").into();
+    Standing::of(&called.response).ok_or_else(unreadable)
+}

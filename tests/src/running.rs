@@ -1,0 +1,59 @@
+//! A program that runs beside a test.
+
+use crate::wait;
+use rustix::process::{Pid, Signal, kill_process};
+use std::fs::{self, File};
+use std::path::PathBuf;
+use std::process::{Child, Command, Stdio};
+
+/// A program that runs until it is dropped, with its standard output in a file.
+#[derive(Debug)]
+pub struct Running {
+    child: Child,
+    output: PathBuf,
+}
+
+impl Running {
+    /// Starts a program, whose standard input stays open.
+    #[must_use]
+    pub fn start(command: &mut Command, output: PathBuf) -> Self {
+        let file = File::create(&output).expect("our own directory");
+        let child = command.stdin(Stdio::piped()).stdout(file).spawn().expect("the program starts");
+        Self { child, output }
+    }
+
+    /// All that it has printed so far.
+    #[must_use]
+    pub fn output(&self) -> String {
+        fs::read_to_string(&self.output).expect("our own file")
+    }
+
+    /// Waits until the program has printed `text`, and returns all of its output.
+    pub fn prints(&self, text: &str) -> String {
+        wait::until(&format!("the output {text:?}"), || {
+            let output = self.output();
+            if output.contains(text) { Ok(output) } else { Err(output) }
+        })
+    }
+
+    /// Sends it a signal.
+    pub fn signal(&self, signal: Signal) {
+        kill_process(Pid::from_child(&self.child), signal).expect("our own child");
+    }
+
+    /// Waits for its end, and returns its exit code; `None` if a signal ended it.
+    pub fn ends(&mut self) -> Option<i32> {
+        let status = wait::until("the program to end", || {
+            self.child.try_wait().expect("our own child").ok_or_else(String::new)
+        });
+        status.code()
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        // It may have ended already.
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
