@@ -3,6 +3,7 @@
 mod backups;
 mod commands;
 mod configuration;
+mod coordination;
 mod members;
 mod shell;
 mod tutorial;

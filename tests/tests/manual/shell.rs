@@ -37,6 +37,12 @@ impl Shell {
         Running(shell.expect("a shell"))
     }
 
+    /// Starts a command that runs until it is interrupted, with its output in a file.
+    pub(super) fn spawn(&self, line: &str, output: PathBuf) -> conclave_tests::Running {
+        let arguments = self.arguments(&format!("exec {line}"));
+        conclave_tests::Running::start(Command::new("sh").args(arguments), output)
+    }
+
     fn arguments(&self, script: &str) -> Vec<String> {
         let programs = binaries::conclave().with_file_name("");
         let setup =
