@@ -200,6 +200,7 @@ fn a_presenter_tells_the_whole_story_with_a_clicker() {
         ("expel", "Baltic Port Authority has its seat", "until the newcomer voted"),
         ("revoke", "revoked a stolen key", "Gate 5 stays shut."),
         ("receipts", "every receipt still holds", "From after the change"),
+        ("fence", "its late order fails", "The late order is refused"),
         ("price", "has a price", "CPU for one write"),
         ("finale", "Only Raft lost writes.", "Writers waited for a second signature."),
     ];
@@ -216,7 +217,7 @@ fn a_presenter_tells_the_whole_story_with_a_clicker() {
         }
         browser.until_text("h1", headline);
         browser.until_text(".stage", shown);
-        assert_eq!(browser.text(".counter"), format!("Step {number} of 15"));
+        assert_eq!(browser.text(".counter"), format!("Step {number} of 16"));
         assert!(!browser.text("main").contains("Corruption"), "RocksDB's words are folded away");
         browser.prefer(&[
             STILL,
@@ -264,7 +265,7 @@ fn an_audience_breaks_the_cluster_of_a_demonstration_and_repairs_it() {
     browser.prefer(&[STILL]);
     browser.open(&page.url());
     browser.click("#skip");
-    browser.until_text(".counter", "Step 15 of 15");
+    browser.until_text(".counter", "Step 16 of 16");
     let press = |button: &str, result: &str| {
         browser.click(&format!("[data-act={button}]"));
         browser.until_text(".news li", result);
@@ -274,7 +275,7 @@ fn an_audience_breaks_the_cluster_of_a_demonstration_and_repairs_it() {
     press("cut-1", "Meridian Freight: its network");
     browser.until_text("h1", "Stopped to stay safe");
     browser.until_text(".labels", "Cut off");
-    browser.inspect("story-15-stopped");
+    browser.inspect("story-16-stopped");
     press("repair-1", "Meridian Freight: its replica runs");
     browser.until_text("h1", "The ledger is writing: 3 of 4");
 
@@ -291,7 +292,7 @@ fn an_audience_breaks_the_cluster_of_a_demonstration_and_repairs_it() {
     press("lie-3", "Atlas Marine Insurance: its replica now");
     browser.until_text(".labels", "Proven liar");
     browser.until_text(".proof", "CHECKPOINT");
-    browser.inspect("story-15-lie");
+    browser.inspect("story-16-lie");
     browser.click("#tabs [href='#cluster']");
     browser.until_text(".verdict p", "Atlas Marine Insurance is proven to have lied.");
     browser.click("#proofs");

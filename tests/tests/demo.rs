@@ -26,7 +26,8 @@ fn the_installed_programs_alone_run_the_whole_demonstration() {
     let told = command::run_with_input(&conclave, ["demo", "--fast"], "", limit);
     let told = told.succeeds().stdout;
     assert!(!told.contains("skipped"), "{told}");
-    assert!(told.contains("all 14 steps in"), "{told}");
+    assert!(told.contains("all 15 steps in"), "{told}");
+    assert!(told.contains("is stale: the lock has passed to the holder of token"), "{told}");
     assert!(told.contains("replica 4 votes in place of replica"), "{told}");
     assert!(told.contains("acknowledged writes are gone, and nobody noticed"), "{told}");
 }

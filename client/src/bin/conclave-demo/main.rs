@@ -3,6 +3,7 @@
 
 mod audience;
 mod data;
+mod fencing;
 mod members;
 mod price;
 mod slides;

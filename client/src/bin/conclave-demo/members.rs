@@ -218,12 +218,12 @@ impl Story {
         succeeded(run(&self.client_binary(), &[arguments, &["--home", &home]].concat()).await?)
     }
 
-    fn client_binary(&self) -> std::path::PathBuf {
+    pub(super) fn client_binary(&self) -> std::path::PathBuf {
         self.binary.with_file_name("conclave")
     }
 
     /// The path of a file beside the cluster's homes.
-    fn path(&self, name: &str) -> String {
+    pub(super) fn path(&self, name: &str) -> String {
         self.directory.join("cluster").join(name).to_string_lossy().into_owned()
     }
 }

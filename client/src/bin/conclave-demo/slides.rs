@@ -60,6 +60,11 @@ pub(super) const RECEIPTS: Slide = slide(
     "Old receipts, new members",
     "An auditor still has only the genesis file of the first day.",
 );
+pub(super) const FENCE: Slide = slide(
+    Scene::Exhibits,
+    "A lock’s holder freezes",
+    "Only one program may steer a crane. The one that holds the lock is paused.",
+);
 pub(super) const PRICE: Slide = slide(
     Scene::Comparison,
     "The same load, two protocols",
@@ -276,6 +281,36 @@ pub(super) fn receipts(verified: &[(u64, String)]) -> Outcome {
             "The members have changed, and *every receipt still holds*.",
             "A new receipt carries the old members’ signatures on the change, so the first genesis file is enough.",
             [proven("2 of 2", "receipts verified"), figure("1", "genesis file for both")],
+        )
+    }
+}
+
+/// `holders` and `tokens` are those of the holder that was paused, and of the one after it.
+pub(super) fn fenced(holders: [&str; 2], tokens: [u64; 2], took: Duration) -> Outcome {
+    let [stale, current] = tokens.map(thousands);
+    let exhibits = vec![
+        Exhibit {
+            title: "The new holder".to_owned(),
+            text: format!("{} steers the crane with token {current}.", holders[1]),
+            note: "The crane checks the token’s receipt, and remembers the number.".to_owned(),
+            holds: true,
+        },
+        Exhibit {
+            title: "The late order is refused".to_owned(),
+            text: format!("{} wakes up with token {stale}.", holders[0]),
+            note: "Its receipt is genuine, but the crane has seen a higher token.".to_owned(),
+            holds: false,
+        },
+    ];
+    Outcome {
+        exhibits,
+        ..outcome(
+            "A frozen program lost its lock, and *its late order fails*.",
+            "The replicas voted to pass the lock on. Each holder gets a higher number than the last.",
+            [
+                figure(seconds(took), "until the lock passed on"),
+                figure("0", "replicas were asked by the crane"),
+            ],
         )
     }
 }

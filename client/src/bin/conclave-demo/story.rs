@@ -41,7 +41,7 @@ const MARK_BYTES: usize = 4096;
 pub(super) struct Story {
     pub(super) binary: PathBuf,
     pub(super) directory: PathBuf,
-    fast: bool,
+    pub(super) fast: bool,
     pub(super) stage: Stage,
     /// It runs only while a page tells the story.
     pub(super) traffic: Traffic,
@@ -51,7 +51,7 @@ pub(super) struct Story {
 
 impl Story {
     pub(super) fn new(binary: &Path, directory: &Path, fast: bool) -> Self {
-        let stage = Stage::new(14);
+        let stage = Stage::new(15);
         Self {
             binary: binary.to_path_buf(),
             directory: directory.to_path_buf(),
@@ -87,7 +87,7 @@ impl Story {
     }
 
     /// Runs the steps in which the organizations use the cluster, it survives each fault that it promises to
-    /// survive, and its members change.
+    /// survive, its members change, and a lock passes on.
     pub(super) async fn survive(&mut self, cluster: &mut Cluster) -> Result<(), Failure> {
         let sample = self.import(cluster).await?;
         self.read(cluster, &sample).await?;
@@ -99,7 +99,8 @@ impl Story {
         let liar = self.run_lying_primary(cluster).await?;
         self.expel(cluster, liar).await?;
         self.revoke().await?;
-        self.prove_across_changes(cluster).await
+        self.prove_across_changes(cluster).await?;
+        self.fence(cluster).await
     }
 
     /// Runs the steps with two more clusters, which show what it costs to tolerate lies, and how many writes a lying
