@@ -105,55 +105,8 @@ impl Cluster {
         warm_up: Duration,
         duration: Duration,
     ) -> Result<Sample, Failure> {
-        let measured =
-            timeout(warm_up + duration + PATIENCE, self.closed_loops(case, warm_up, duration));
-        let measured = measured.await.map_err(|_| failed("a request got no reply"))?;
-        let recorder = measured.map_err(failed)?;
-        if recorder.operations() == 0 {
-            return Err(failed("no request began during the run; give it a longer --duration"));
-        }
-        Ok(Sample {
-            operations: recorder.operations(),
-            duration_s: recorder.elapsed().as_secs_f64(),
-            ops_per_second: recorder.operations_per_second(),
-            p50_ms: recorder.latencies().percentile_ms(50.0),
-            p99_ms: recorder.latencies().percentile_ms(99.0),
-            ..Sample::default()
-        })
-    }
-
-    /// Runs the clients. A request that fails ends the load, since the figures would be unfair to etcd.
-    async fn closed_loops(
-        &self,
-        case: &Case,
-        warm_up: Duration,
-        duration: Duration,
-    ) -> Result<Recorder, Error> {
-        let leader = self.leader().await?;
-        let connections = (0..case.clients.min(CONNECTIONS_MAX)).map(|_| Connection::open(leader));
-        let connections = try_join_all(connections).await?;
-        let workload = Workload { run: rand::rng().next_u64(), next: Cell::new(0) };
-        // The first write also waits until the new leader serves.
-        for _ in 0..if case.reads { READ_KEYS } else { 1 } {
-            workload.write(&connections[0], 1).await?;
-        }
-        let window = Window::new(Instant::now(), warm_up, duration);
-        let recorder = RefCell::new(Recorder::new(window));
-        let client = async |connection: &Connection| {
-            while Instant::now() < window.end {
-                let start = Instant::now();
-                if case.reads {
-                    workload.read(connection).await?;
-                } else {
-                    workload.write(connection, case.puts).await?;
-                }
-                let operations = case.puts.into();
-                recorder.borrow_mut().record(start, Instant::now(), operations, Ended::Committed);
-            }
-            Ok::<_, Error>(())
-        };
-        try_join_all(connections.iter().cycle().take(case.clients as usize).map(client)).await?;
-        Ok(recorder.into_inner())
+        let leader = self.leader().await.map_err(failed)?;
+        load(leader, case, warm_up, duration).await.map_err(failed)
     }
 
     /// Waits until a node leads, and returns its address for clients.
@@ -170,6 +123,51 @@ impl Cluster {
         };
         timeout(PATIENCE, search).await.map_err(|_| "no node leads".into())
     }
+}
+
+/// Puts the load of a case on any server of etcd's API.
+pub(super) async fn load(
+    server: SocketAddr,
+    case: &Case,
+    warm_up: Duration,
+    duration: Duration,
+) -> Result<Sample, Error> {
+    let loops = closed_loops(server, case, warm_up, duration);
+    let measured = timeout(warm_up + duration + PATIENCE, loops).await;
+    Ok(Sample::of(&measured.map_err(|_| "a request got no reply")??)?)
+}
+
+/// Runs the clients. A request that fails ends the load, since the figures would be unfair to the server.
+async fn closed_loops(
+    server: SocketAddr,
+    case: &Case,
+    warm_up: Duration,
+    duration: Duration,
+) -> Result<Recorder, Error> {
+    let connections = (0..case.clients.min(CONNECTIONS_MAX)).map(|_| Connection::open(server));
+    let connections = try_join_all(connections).await?;
+    let workload = Workload { run: rand::rng().next_u64(), next: Cell::new(0) };
+    // The first write also waits until the new leader serves.
+    for _ in 0..if case.reads { READ_KEYS } else { 1 } {
+        workload.write(&connections[0], 1).await?;
+    }
+    let window = Window::new(Instant::now(), warm_up, duration);
+    let recorder = RefCell::new(Recorder::new(window));
+    let client = async |connection: &Connection| {
+        while Instant::now() < window.end {
+            let start = Instant::now();
+            if case.reads {
+                workload.read(connection).await?;
+            } else {
+                workload.write(connection, case.puts).await?;
+            }
+            let operations = case.puts.into();
+            recorder.borrow_mut().record(start, Instant::now(), operations, Ended::Committed);
+        }
+        Ok::<_, Error>(())
+    };
+    try_join_all(connections.iter().cycle().take(case.clients as usize).map(client)).await?;
+    Ok(recorder.into_inner())
 }
 
 /// Asks a node's metrics whether it leads.

@@ -1,13 +1,15 @@
 //! Everything that a comparison has measured, as `figures.json` keeps it.
 
+use conclave_client::cli::bench::recorder::Recorder;
 use conclave_client::cli::for_demo::{Machine, number};
 use conclave_client::cli::output::Failure;
+use conclave_config::ExitCode;
 use serde::{Deserialize, Serialize};
 use std::path::Path;
 
 use super::plan::{Case, Plan};
 
-/// The result of one run. The fields are those of `conclave bench -w json`.
+/// The result of one run. The fields up to `mean_bundle` are those of `conclave bench -w json`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Sample {
     pub(super) operations: u64,
@@ -21,6 +23,35 @@ pub(super) struct Sample {
     pub(super) cpu_us_per_op: Option<f64>,
     /// Requests for each signature of a client.
     pub(super) mean_bundle: Option<f64>,
+    /// From the start of a put until a watcher has its event.
+    pub(super) event_p99_ms: Option<f64>,
+    /// Seconds of CPU time in each second, of all replicas together.
+    pub(super) replicas_cores: Option<f64>,
+    /// The same of the client.
+    pub(super) client_cores: Option<f64>,
+}
+
+impl Sample {
+    /// The result of a load that ran in this process.
+    pub(super) fn of(recorder: &Recorder) -> Result<Self, Failure> {
+        if recorder.operations() == 0 {
+            let message = "no request began during the run; give it a longer --duration";
+            return Err(Failure::new(ExitCode::Error, message));
+        }
+        Ok(Self {
+            operations: recorder.operations(),
+            duration_s: recorder.elapsed().as_secs_f64(),
+            ops_per_second: recorder.operations_per_second(),
+            p50_ms: recorder.latencies().percentile_ms(50.0),
+            p99_ms: recorder.latencies().percentile_ms(99.0),
+            ..Self::default()
+        })
+    }
+
+    /// The cores of replicas and client together.
+    pub(super) fn cores(&self) -> Option<f64> {
+        Some(self.replicas_cores? + self.client_cores?)
+    }
 }
 
 /// One case in one round.
@@ -81,7 +112,11 @@ impl Figures {
     pub(super) fn add_run(&mut self, case: Case, round: u32, measured: Result<Sample, Failure>) {
         match measured {
             Ok(sample) => {
-                eprintln!("{}/s, p50 {} ms", number(sample.ops_per_second), number(sample.p50_ms));
+                let (rate, p50) = (number(sample.ops_per_second), number(sample.p50_ms));
+                match sample.cores() {
+                    Some(cores) => eprintln!("{} cores", number(cores)),
+                    None => eprintln!("{rate}/s, p50 {p50} ms"),
+                }
                 self.runs.push(Run { case, round, sample });
             }
             Err(failure) => self.add_failure(case, &failure),

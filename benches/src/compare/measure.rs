@@ -6,7 +6,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 
 use super::figures::Sample;
-use super::plan::{Case, System};
+use super::plan::{Case, Sizes, System};
 use super::{conclave, etcd};
 
 /// The programs, the place and the times with which cases are measured.
@@ -14,6 +14,7 @@ pub(super) struct Bench {
     conclave: conclave::Programs,
     etcd: Option<etcd::Program>,
     place: PathBuf,
+    sizes: Sizes,
     warm_up: Duration,
     duration: Duration,
 }
@@ -28,11 +29,12 @@ impl Bench {
     pub(super) fn new(
         place: &Path,
         etcd: Option<&Path>,
+        sizes: Sizes,
         warm_up: Duration,
         duration: Duration,
     ) -> Result<Self, Failure> {
         let (conclave, etcd) = (conclave::Programs::find()?, etcd::Program::find(etcd)?);
-        Ok(Self { conclave, etcd, place: place.to_owned(), warm_up, duration })
+        Ok(Self { conclave, etcd, place: place.to_owned(), sizes, warm_up, duration })
     }
 
     pub(super) fn etcd_version(&self) -> Option<String> {
@@ -47,7 +49,9 @@ impl Bench {
     pub(super) async fn run(&self, case: &Case) -> Result<Sample, Failure> {
         let directory = self.directory()?;
         let cluster = self.start(case, directory.path()).await?;
-        cluster.load(case, self.warm_up, self.duration).await
+        // On one machine a block of a large cluster takes up to a second, and a run needs many.
+        let times = u32::try_from(case.replicas / 8).unwrap_or(u32::MAX).max(1);
+        cluster.load(case, self.sizes, self.warm_up * times, self.duration * times).await
     }
 
     /// Measures a new cluster again and again, until it holds this many keys.
@@ -57,7 +61,7 @@ impl Bench {
         let mut samples: Vec<Sample> = Vec::new();
         // The loop ends, since a run without a single put is a failure.
         while samples.iter().map(|sample| sample.operations).sum::<u64>() < keys {
-            samples.push(cluster.load(case, Duration::ZERO, self.duration).await?);
+            samples.push(cluster.load(case, self.sizes, Duration::ZERO, self.duration).await?);
         }
         Ok(samples)
     }
@@ -79,11 +83,12 @@ impl Cluster {
     async fn load(
         &self,
         case: &Case,
+        sizes: Sizes,
         warm_up: Duration,
         duration: Duration,
     ) -> Result<Sample, Failure> {
         match self {
-            Self::Conclave(cluster) => cluster.load(case, warm_up, duration).await,
+            Self::Conclave(cluster) => cluster.load(case, sizes, warm_up, duration).await,
             Self::Etcd(cluster) => cluster.load(case, warm_up, duration).await,
         }
     }

@@ -3,9 +3,10 @@
 //!
 //! `plan` says which cases each row and plot needs. Every round measures each case once, on a new cluster that is the
 //! only one running, so that a machine whose speed drifts treats all alike. `conclave` and `etcd` start these clusters
-//! and put them under load. `figures` holds the results, from which alone `table` and `plots` are made.
+//! and put them under load; `coordination` has the loads on watches, leases and locks. `figures` holds the results, from which alone `table` and `plots` are made.
 
 mod conclave;
+mod coordination;
 mod etcd;
 mod figures;
 mod grpc;
@@ -25,7 +26,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use figures::Figures;
 use measure::Bench;
-use plan::{Part, Plan};
+use plan::{Part, Plan, Sizes};
 
 /// The file with every figure of every run.
 const FIGURES: &str = "figures.json";
@@ -55,11 +56,13 @@ struct Arguments {
     /// The sizes of PBFT clusters in the plot of replicas
     #[arg(long, default_value = "4,7,16,31", value_delimiter = ',', value_name = "N,…")]
     replicas: Vec<usize>,
+    #[command(flatten)]
+    sizes: Sizes,
     /// The program of etcd [default: etcd, if it is installed]
     #[arg(long, value_name = "PROGRAM")]
     etcd: Option<PathBuf>,
     /// Measures nothing, and makes table and plots from this figures.json
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["only", "rounds", "duration", "warm_up", "growth_keys", "replicas", "etcd"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["only", "rounds", "duration", "warm_up", "growth_keys", "replicas", "watchers", "write_rate", "leases", "etcd"])]
     from: Option<PathBuf>,
 }
 
@@ -110,8 +113,9 @@ async fn measure(arguments: &Arguments) -> Result<Figures, Failure> {
         rounds: *rounds,
         warm_up_s: warm_up.as_secs_f64(),
         duration_s: duration.as_secs_f64(),
+        sizes: arguments.sizes,
     };
-    let bench = Bench::new(out, arguments.etcd.as_deref(), *warm_up, *duration)?;
+    let bench = Bench::new(out, arguments.etcd.as_deref(), arguments.sizes, *warm_up, *duration)?;
     let mut figures = Figures::new(plan.clone(), out, bench.etcd_version());
     let cases: Vec<_> = plan.cases().into_iter().filter(|case| bench.can_run(case)).collect();
     for round in 1..=*rounds {

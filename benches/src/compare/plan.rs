@@ -1,14 +1,18 @@
 //! The rows and plots, and the cases that have to be measured for them.
 
-use clap::ValueEnum;
+use clap::{Args, ValueEnum, value_parser};
 use serde::{Deserialize, Serialize};
 use std::fmt;
+use std::time::Duration;
 
 /// Bytes of each value.
 pub(super) const VALUE_BYTES: usize = 512;
 
 /// The numbers of clients in the plot of latency.
 pub(super) const CLIENTS: [u32; 5] = [1, 4, 16, 64, 256];
+
+/// The time to live of leases and locks.
+pub(super) const LEASE_TTL: Duration = Duration::from_secs(10);
 
 /// A row of the table or a plot, as `--only` names it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
@@ -32,6 +36,14 @@ pub(super) enum Part {
     Price,
     /// CPU time on each of 31 replicas against each of 4
     Cpu,
+    /// Puts through `conclave gateway` against etcd, 256 clients
+    Gateway,
+    /// The latency of watchers' events against that of their puts
+    Watchers,
+    /// CPU time for leases that are kept alive
+    Leases,
+    /// The handover of a lock against a put
+    Handover,
     /// Latency against throughput
     LatencyPlot,
     /// Throughput against the size of the ledger
@@ -63,8 +75,8 @@ impl System {
     /// Closed loops of single puts, on the smallest cluster that tolerates one fault.
     pub(super) fn with(self, clients: u32) -> Case {
         let replicas = if self == Self::Pbft { 4 } else { 3 };
-        let (puts, identities) = (1, 1);
-        Case { system: self, replicas, clients, puts, identities, receipts: false, reads: false }
+        let (puts, identities, receipts, reads, load) = (1, 1, false, false, Load::Requests);
+        Case { system: self, replicas, clients, puts, identities, receipts, reads, load }
     }
 
     /// Closed loops of large transactions.
@@ -87,6 +99,39 @@ pub(super) struct Case {
     pub(super) receipts: bool,
     /// Whether the clients make linearizable reads instead of puts.
     pub(super) reads: bool,
+    #[serde(default)]
+    pub(super) load: Load,
+}
+
+/// The work of a case's clients.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Load {
+    /// Puts or reads, by the system's own protocol.
+    #[default]
+    Requests,
+    /// The same by etcd's protocol, through `conclave gateway`.
+    Gateway,
+    /// Puts at a fixed rate, each of which one watcher gets.
+    Watchers,
+    /// Renewals of leases.
+    Leases,
+    /// A lock that passes back and forth.
+    Handovers,
+}
+
+/// The sizes of the loads on watches and leases.
+#[derive(Clone, Copy, Debug, Default, Args, Serialize, Deserialize)]
+pub(super) struct Sizes {
+    /// The number of watchers in the row `watchers`
+    #[arg(long, default_value_t = 1_000, value_parser = value_parser!(u64).range(1..), value_name = "N")]
+    pub(super) watchers: u64,
+    /// The puts a second in that row
+    #[arg(long, default_value_t = 3_000, value_parser = value_parser!(u32).range(1..), value_name = "N")]
+    pub(super) write_rate: u32,
+    /// The number of leases in the row `leases`
+    #[arg(long, default_value_t = 10_000, value_parser = value_parser!(u32).range(1..), value_name = "N")]
+    pub(super) leases: u32,
 }
 
 impl Case {
@@ -98,7 +143,7 @@ impl Case {
 
 impl fmt::Display for Case {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { system, replicas, clients, puts, identities, receipts, reads } = *self;
+        let Self { system, replicas, clients, puts, identities, receipts, reads, load } = *self;
         let plural = if clients == 1 { "" } else { "s" };
         write!(f, "{} on {replicas} replicas, {clients} client{plural}", system.name())?;
         let details = [
@@ -106,6 +151,7 @@ impl fmt::Display for Case {
             (identities > 1, format!("{identities} identities")),
             (receipts, "receipts".to_owned()),
             (reads, "reads".to_owned()),
+            (load != Load::Requests, format!("{load:?}").to_lowercase()),
         ];
         details.iter().filter(|(applies, _)| *applies).try_for_each(|(_, it)| write!(f, ", {it}"))
     }
@@ -117,6 +163,10 @@ pub(super) enum Metric {
     Throughput,
     Latency,
     CpuOfEachReplica,
+    /// Of one case: the p99 of its events, and that of its puts.
+    EventLatency,
+    /// Of one case: the CPU time of replicas and client together, and that of one core.
+    Cores,
 }
 
 /// A row of the table: the ratio of a metric in the first case to that in the second.
@@ -164,6 +214,25 @@ impl Part {
                 Metric::CpuOfEachReplica,
                 [31, 4].map(Case::of_replicas),
             ),
+            Self::Gateway => throughput(
+                "PBFT, 256 clients through `conclave gateway` / etcd",
+                [Case { load: Load::Gateway, ..Pbft.with(256) }, Etcd.with(256)],
+            ),
+            Self::Watchers => row(
+                "PBFT, p99 of watchers' events / of their puts",
+                Metric::EventLatency,
+                [Case { load: Load::Watchers, ..Pbft.with(2) }; 2],
+            ),
+            Self::Leases => row(
+                "PBFT, CPU of all replicas and a client that keeps leases alive / one core",
+                Metric::Cores,
+                [Case { load: Load::Leases, ..Pbft.with(1) }; 2],
+            ),
+            Self::Handover => row(
+                "PBFT, handover of a lock, p50 / put",
+                Metric::Latency,
+                [Case { load: Load::Handovers, ..Pbft.with(2) }, Pbft.with(1)],
+            ),
             Self::LatencyPlot | Self::GrowthPlot | Self::ReplicasPlot => None,
         }
     }
@@ -178,6 +247,8 @@ pub(super) struct Plan {
     pub(super) rounds: u32,
     pub(super) warm_up_s: f64,
     pub(super) duration_s: f64,
+    #[serde(default)]
+    pub(super) sizes: Sizes,
 }
 
 impl Plan {
@@ -200,8 +271,8 @@ impl Plan {
             cases.extend(self.replicas.iter().copied().map(Case::of_replicas));
         }
         cases.sort_by_key(|case| {
-            let Case { system, replicas, clients, puts, identities, receipts, reads } = *case;
-            (reads, puts, clients, replicas, system as u8, identities, receipts)
+            let Case { system, replicas, clients, puts, identities, receipts, reads, load } = *case;
+            (reads, puts, clients, replicas, system as u8, identities, receipts, load as u8)
         });
         cases.dedup();
         cases

@@ -1,11 +1,12 @@
 //! The table: both sides of each row and their ratio, with the conditions under which they were measured.
 
 use conclave_client::cli::for_demo::{median_of, number};
+use conclave_client::text::thousands;
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::figures::{Figures, Run};
-use super::plan::{Metric, Part, Row, VALUE_BYTES};
+use super::plan::{LEASE_TTL, Metric, Part, Row, Sizes, VALUE_BYTES};
 
 /// A figure over all rounds.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
@@ -41,21 +42,26 @@ struct Line {
 
 impl Line {
     fn new(Row { part, title, metric, cases }: Row, figures: &Figures) -> Self {
-        let value = |run: &Run| match metric {
+        let value = |run: &Run, side: usize| match metric {
             Metric::Throughput => Some(run.sample.ops_per_second),
             Metric::Latency => Some(run.sample.p50_ms),
             Metric::CpuOfEachReplica => Some(run.sample.cpu_us_per_op? / run.case.replicas as f64),
+            Metric::EventLatency => [run.sample.event_p99_ms, Some(run.sample.p99_ms)][side],
+            Metric::Cores => [run.sample.cores(), Some(1.0)][side],
         };
         let unit = match metric {
             Metric::Throughput if cases[0].reads => "reads/s",
             Metric::Throughput => "puts/s",
-            Metric::Latency => "ms",
+            Metric::Latency | Metric::EventLatency => "ms",
+            Metric::Cores => "cores",
             Metric::CpuOfEachReplica => "µs",
         };
-        let [first, second] = cases.map(|case| Spread::of(figures.runs_of(case).filter_map(value)));
+        let [first, second] = [0, 1].map(|side| {
+            Spread::of(figures.runs_of(cases[side]).filter_map(|run| value(run, side)))
+        });
         let ratio = Spread::of(figures.runs_of(cases[0]).filter_map(|run| {
             let other = figures.runs_of(cases[1]).find(|other| other.round == run.round)?;
-            Some(value(run)? / value(other)?)
+            Some(value(run, 0)? / value(other, 1)?)
         }));
         let mean_bundle =
             median_of(figures.runs_of(cases[0]).filter_map(|run| run.sample.mean_bundle));
@@ -119,6 +125,7 @@ fn conditions(figures: &Figures) -> Vec<String> {
             None => "etcd is not installed, so the rows that compare with it have only Conclave's figures.".to_owned(),
         },
     ];
+    sentences.extend(coordination(figures));
     let failed = figures.runs.iter().filter(|run| run.sample.errors > 0);
     sentences.extend(
         failed.map(|run| format!("{}: {} transactions failed.", run.case, run.sample.errors)),
@@ -127,15 +134,40 @@ fn conditions(figures: &Figures) -> Vec<String> {
     sentences
 }
 
+/// The sentences about the loads on watches and leases, if those ran.
+fn coordination(figures: &Figures) -> impl Iterator<Item = String> {
+    let Sizes { watchers, write_rate, leases } = figures.plan.sizes;
+    let samples = || figures.runs.iter().map(|run| &run.sample);
+    let watched = samples().filter(|sample| sample.event_p99_ms.is_some());
+    let watched = median_of(watched.map(|sample| sample.ops_per_second)).map(|rate| {
+        format!(
+            "{} watchers had a key each, and got {} puts a second of the {} that were due.",
+            thousands(watchers),
+            number(rate),
+            thousands(write_rate.into())
+        )
+    });
+    let kept = median_of(samples().filter_map(|sample| sample.client_cores)).map(|cores| {
+        format!(
+            "{} leases of {} s were measured for at least that long; their client took {} cores.",
+            thousands(leases.into()),
+            LEASE_TTL.as_secs(),
+            number(cores)
+        )
+    });
+    watched.into_iter().chain(kept)
+}
+
 #[cfg(test)]
 mod tests {
     use super::super::figures::Sample;
-    use super::super::plan::{Case, Plan, System};
+    use super::super::plan::{Case, Load, Plan, System};
     use super::*;
 
     fn figures(part: Part, runs: &[(Case, u32, f64)]) -> Figures {
         let (parts, replicas) = (vec![part], Vec::new());
-        let plan = Plan { parts, replicas, rounds: 3, warm_up_s: 1.0, duration_s: 4.0 };
+        let sizes = Sizes { watchers: 1_000, write_rate: 3_000, leases: 10_000 };
+        let plan = Plan { parts, replicas, sizes, rounds: 3, warm_up_s: 1.0, duration_s: 4.0 };
         let mut figures = Figures::new(plan, std::path::Path::new("."), None);
         for &(case, round, value) in runs {
             let sample =
@@ -158,6 +190,17 @@ mod tests {
         let text = markdown(&figures(Part::Puts, &runs));
         let row = "| 2.00 (1.00 to 3.00) | 300 puts/s (200 to 900) | 150 puts/s (100 to 200) |";
         assert!(text.contains(row), "{text}");
+    }
+
+    #[test]
+    fn events_are_compared_with_the_puts_of_their_own_run_and_the_true_rate_is_named() {
+        let case = Case { load: Load::Watchers, ..System::Pbft.with(2) };
+        let mut figures = figures(Part::Watchers, &[(case, 1, 2500.0)]);
+        let sample = &mut figures.runs[0].sample;
+        (sample.event_p99_ms, sample.p99_ms) = (Some(300.0), 200.0);
+        let text = markdown(&figures);
+        assert!(text.contains("| 1.50 | 300 ms | 200 ms |"), "{text}");
+        assert!(text.contains("got 2,500 puts a second of the 3,000"), "{text}");
     }
 
     #[test]
