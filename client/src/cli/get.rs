@@ -2,23 +2,26 @@
 
 use clap::{Args, ValueEnum};
 use conclave_config::ExitCode;
+use conclave_consensus::clients::page_wire::PageQuery;
 use conclave_consensus::clients::read_wire::Consistency;
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::types::ReplicaId;
-use conclave_consensus::execution::kv::{KeyValue, prefix_end};
+use conclave_consensus::execution::kv::call::{KeyRange, Range, Revision};
+use conclave_consensus::execution::kv::prefix_end;
 use serde_json::{Value, json};
 use std::ffi::OsString;
 use std::ops::RangeInclusive;
+use std::time::Instant;
 
-use super::common::{
-    Common, ENTRY_HEADER, closing, entry_json, entry_row, found_json, print_aside,
-};
+use super::common::{Common, ENTRY_HEADER, closing, entry_row, found_json, print_aside};
+use super::key_source::{Key, KeySource, Origin, Part, has_revisions};
 use super::observer::connect_to_observer;
 use super::output::{Failure, Format, Table, json_line, warn};
 use super::pages::Pages;
 use super::receipt_file::{ReceiptFile, ReceiptTo};
 use super::typed::Typed;
-use crate::client::{Client, Committed};
+use crate::calls::CallFailure;
+use crate::client::Client;
 use crate::script::range_end;
 use crate::text::one_line;
 
@@ -35,13 +38,15 @@ pub(super) struct Get {
     /// --escapes) means all keys from KEY on, and an empty END means KEY alone
     #[arg(conflicts_with_all = ["prefix", "from_key"])]
     end: Option<OsString>,
-    /// All keys that start with KEY, in order. A reply carries at most 1 MiB; what follows is read
-    /// at another height, with a warning, and a receipt proves one reply
+    /// All keys that start with KEY, in order and at one revision. A receipt proves at most 1 MiB
     #[arg(long)]
     prefix: bool,
     /// All keys from KEY on
     #[arg(long, conflicts_with = "prefix")]
     from_key: bool,
+    /// Reads the keys as they were at this revision; 0 means the current one, which -w json shows
+    #[arg(long, value_name = "N", conflicts_with = "file")]
+    rev: Option<u64>,
     /// The maximum number of keys; 0 means no limit
     #[arg(long, value_name = "N")]
     limit: Option<u32>,
@@ -124,10 +129,9 @@ impl Level {
 /// A summary of the range that was read.
 struct Read {
     count: usize,
-    more: bool,
     /// The lowest and the highest height at which a page was read.
     heights: RangeInclusive<u64>,
-    last: Committed,
+    last: Origin,
 }
 
 impl Get {
@@ -159,12 +163,20 @@ impl Get {
             );
         }
         let format = common.format(Format::Simple);
+        let started = Instant::now();
+        let at_revision = self.reads_at_revision(&client, format, range.is_some()).await?;
+        // Learning the cluster's version is part of the wait for the reply.
+        let timeout = client.timeout().saturating_sub(started.elapsed());
+        let client = client.with_timeout(timeout);
         let count = match range {
             Some(to) => {
-                let limit = self.limit.filter(|limit| *limit > 0 && !self.count_only);
-                self.run_range(format, &client, receipt, (key.clone(), to), limit).await?
+                let source = self.source(&client, KeyRange { from: key.clone(), to }, at_revision);
+                self.run_range(format, &client, receipt, source).await?
             }
-            None => self.run_key(format, &client, receipt, &key).await?,
+            None => {
+                let part = closing(&client, self.read_key(&client, &key, at_revision)).await?;
+                self.print_key(format, receipt, &key, part).await?
+            }
         };
         if self.require && count == 0 {
             let key = String::from_utf8_lossy(&key).into_owned();
@@ -174,32 +186,88 @@ impl Get {
         Ok(ExitCode::Ok)
     }
 
-    async fn run_key(
+    /// Whether to read pages at a revision. The plain read of one key gains nothing by that.
+    async fn reads_at_revision(
+        &self,
+        client: &Client,
+        format: Format,
+        is_range: bool,
+    ) -> Result<bool, CallFailure> {
+        let gains = is_range || format == Format::Json || self.keys_only || self.count_only;
+        Ok(self.revision().is_some()
+            || (gains && !self.receipt.is_wanted() && has_revisions(client).await?))
+    }
+
+    fn revision(&self) -> Option<Revision> {
+        self.rev.filter(|revision| *revision > 0).map(Revision)
+    }
+
+    fn limit(&self) -> Option<u32> {
+        self.limit.filter(|limit| *limit > 0 && !self.count_only)
+    }
+
+    fn is_sorted(&self) -> bool {
+        self.sort_by.is_some_and(|by| by != SortBy::Key) || self.order == Some(Order::Descend)
+    }
+
+    fn source<'a>(&self, client: &'a Client, keys: KeyRange, at_revision: bool) -> KeySource<'a> {
+        // If the keys are sorted, the limit is applied afterwards.
+        let limit = self.limit().filter(|_| !self.is_sorted());
+        if !at_revision {
+            let mut pages = Pages::new(client, keys.from, keys.to, limit);
+            pages.in_one_answer = self.receipt.is_wanted();
+            return KeySource::Transactions(pages);
+        }
+        let range = Range {
+            revision: self.revision(),
+            keys_only: self.keys_only && self.sort_by != Some(SortBy::Value),
+            count_only: self.count_only,
+            ..Range::new(keys)
+        };
+        KeySource::at_revision(client, PageQuery::first(&range), limit)
+    }
+
+    async fn read_key(
+        &self,
+        client: &Client,
+        key: &[u8],
+        at_revision: bool,
+    ) -> Result<Part, Failure> {
+        if at_revision {
+            let part = self.source(client, KeyRange::key(key), true).next().await?;
+            return part.ok_or_else(no_reply);
+        }
+        let (found, committed) = client.get(key).await?;
+        Ok(Part::of_transaction(Vec::from_iter(found), false, &committed))
+    }
+
+    async fn print_key(
         &self,
         format: Format,
-        client: &Client,
         receipt: ReceiptFile,
         key: &[u8],
+        Part { keys, count, mut origin }: Part,
     ) -> Result<usize, Failure> {
         let printed = !receipt.takes_stdout();
-        let (found, committed) = closing(client, client.get(key)).await?;
-        receipt.write(&committed).await?;
-        let (count, height) = (usize::from(found.is_some()), committed.height.0);
+        receipt.write_text(origin.receipt.take()).await?;
+        let read = Read { count, heights: origin.height..=origin.height, last: origin };
         let text = match format {
             _ if !printed => Vec::new(),
-            _ if self.count_only => count_text(format, count, &(height..=height), height),
-            Format::Simple if self.print_value_only => match found {
-                Some(entry) => [entry.value.as_slice(), b"\n"].concat(),
+            _ if self.count_only => count_text(format, &read),
+            Format::Simple if self.print_value_only => match keys.first() {
+                Some(found) => [found.entry.value.as_slice(), b"\n"].concat(),
                 None => Vec::new(),
             },
-            Format::Simple => self.lines(found.as_slice()),
-            Format::Table => self.table(found.as_slice()),
+            Format::Simple => self.lines(&keys),
+            Format::Table => self.table(&keys),
             Format::Json => {
-                let mut object = found_json(key, found.as_ref());
+                let mut object = keys.first().map_or_else(|| found_json(key, None), Key::json);
+                object.insert("found".into(), (count > 0).into());
                 if self.keys_only {
                     without_value(&mut object);
                 }
-                object.insert("height".into(), height.into());
+                object.insert("height".into(), read.last.height.into());
+                object.extend(read.last.revision.map(|it| ("revision".to_owned(), it.0.into())));
                 json_line(&Value::from(object))
             }
         };
@@ -212,45 +280,35 @@ impl Get {
         format: Format,
         client: &Client,
         receipt: ReceiptFile,
-        (from, to): (Vec<u8>, Option<Vec<u8>>),
-        limit: Option<u32>,
+        source: KeySource<'_>,
     ) -> Result<usize, Failure> {
         let printed = !receipt.takes_stdout();
-        let sorted =
-            self.sort_by.is_some_and(|by| by != SortBy::Key) || self.order == Some(Order::Descend);
-        let whole = sorted || format == Format::Table;
-        // If the keys are sorted, the limit is applied afterwards.
-        let mut pages = Pages::new(client, from, to, limit.filter(|_| !sorted));
-        pages.in_one_answer = !matches!(receipt, ReceiptFile::None);
-        let Read { count, heights, last, .. } = if self.count_only || !printed {
-            let read = closing(client, read(pages, |_| None)).await?;
+        let Read { count, heights, last } = if self.count_only || !printed {
+            let read = closing(client, read(source, |_| None)).await?;
             if printed {
-                print_aside(count_text(format, read.count, &read.heights, read.last.height.0))
-                    .await?;
+                print_aside(count_text(format, &read)).await?;
             }
             read
-        } else if whole {
-            let mut entries = Vec::new();
-            let reading = read(pages, |page| {
-                entries.extend(page);
+        } else if self.is_sorted() || format == Format::Table {
+            let mut keys = Vec::new();
+            let reading = read(source, |page| {
+                keys.extend(page);
                 None
             });
             let mut read = closing(client, reading).await?;
-            if sorted {
-                read.more |= self.sort(&mut entries, limit);
+            if self.is_sorted() {
+                read.last.more |= self.sort(&mut keys);
             }
+            read.count = keys.len();
             let text = match format {
-                Format::Simple => self.lines(&entries),
-                Format::Table => self.table(&entries),
-                Format::Json => {
-                    let listed = self.json(&entries, true);
-                    [START_JSON, &listed, &end_json(entries.len(), &read)].concat()
-                }
+                Format::Simple => self.lines(&keys),
+                Format::Table => self.table(&keys),
+                Format::Json => [START_JSON, &self.json(&keys, true), &end_json(&read)].concat(),
             };
             print_aside(text).await?;
-            Read { count: entries.len(), ..read }
+            read
         } else {
-            self.stream(format, client, pages).await?
+            self.stream(format, client, source).await?
         };
         if heights.start() != heights.end() {
             warn(&format!(
@@ -259,7 +317,7 @@ impl Get {
                 heights.end()
             ));
         }
-        receipt.write(&last).await?;
+        receipt.write_text(last.receipt).await?;
         Ok(count)
     }
 
@@ -268,10 +326,10 @@ impl Get {
         &self,
         format: Format,
         client: &Client,
-        pages: Pages<'_>,
+        source: KeySource<'_>,
     ) -> Result<Read, Failure> {
         let mut first = true;
-        let reading = read(pages, |page| {
+        let reading = read(source, |page| {
             let start = std::mem::take(&mut first);
             if format == Format::Simple {
                 return Some(self.lines(&page));
@@ -281,33 +339,38 @@ impl Get {
         });
         let read = closing(client, reading).await?;
         if format == Format::Json {
-            print_aside(end_json(read.count, &read)).await?;
+            print_aside(end_json(&read)).await?;
         }
         Ok(read)
     }
 
     /// Sorts all entries and cuts them at the limit; returns whether any were left out.
-    fn sort(&self, entries: &mut Vec<KeyValue>, limit: Option<u32>) -> bool {
+    fn sort(&self, entries: &mut Vec<Key>) -> bool {
         match self.sort_by.unwrap_or(SortBy::Key) {
             SortBy::Key => {}
-            SortBy::Create => entries.sort_by_key(|entry| entry.create_revision),
-            SortBy::Modify => entries.sort_by_key(|entry| entry.mod_revision),
-            SortBy::Version => entries.sort_by_key(|entry| entry.version),
-            SortBy::Value => entries.sort_by(|a, b| a.value.cmp(&b.value)),
+            // Revisions tell the transactions of one block apart.
+            SortBy::Create => {
+                entries.sort_by_key(|key| (key.entry.create_revision, key.revisions.map(|it| it.0)));
+            }
+            SortBy::Modify => {
+                entries.sort_by_key(|key| (key.entry.mod_revision, key.revisions.map(|it| it.1)));
+            }
+            SortBy::Version => entries.sort_by_key(|key| key.entry.version),
+            SortBy::Value => entries.sort_by(|a, b| a.entry.value.cmp(&b.entry.value)),
         }
         if self.order == Some(Order::Descend) {
             entries.reverse();
         }
-        let limit = limit.map_or(entries.len(), |limit| limit as usize);
+        let limit = self.limit().map_or(entries.len(), |limit| limit as usize);
         let more = entries.len() > limit;
         entries.truncate(limit);
         more
     }
 
     /// Key and value on lines of their own, as etcdctl prints them.
-    fn lines(&self, entries: &[KeyValue]) -> Vec<u8> {
+    fn lines(&self, keys: &[Key]) -> Vec<u8> {
         let mut text = Vec::new();
-        for entry in entries {
+        for Key { entry, .. } in keys {
             if !self.print_value_only {
                 text.extend_from_slice(&one_line(&entry.key));
                 text.push(b'\n');
@@ -320,10 +383,10 @@ impl Get {
         text
     }
 
-    fn table(&self, entries: &[KeyValue]) -> Vec<u8> {
+    fn table(&self, keys: &[Key]) -> Vec<u8> {
         let is_shown = |column: &&str| !(self.keys_only && *column == "value");
         let mut table = Table::new(&Vec::from_iter(ENTRY_HEADER.into_iter().filter(is_shown)));
-        for entry in entries {
+        for Key { entry, .. } in keys {
             let cells = ENTRY_HEADER.into_iter().zip(entry_row(entry));
             table.row(cells.filter(|(column, _)| is_shown(column)).map(|(_, cell)| cell));
         }
@@ -331,13 +394,13 @@ impl Get {
     }
 
     /// The entries as part of a JSON list; `start` says whether the list begins with them.
-    fn json(&self, entries: &[KeyValue], start: bool) -> Vec<u8> {
+    fn json(&self, keys: &[Key], start: bool) -> Vec<u8> {
         let mut text = String::new();
-        for (index, entry) in entries.iter().enumerate() {
+        for (index, key) in keys.iter().enumerate() {
             if index > 0 || !start {
                 text.push(',');
             }
-            let mut object = entry_json(entry);
+            let mut object = key.json();
             if self.keys_only {
                 without_value(&mut object);
             }
@@ -349,51 +412,54 @@ impl Get {
 
 /// Reads all pages, and prints what `show` returns for each of them until nobody reads the output any more.
 async fn read(
-    mut pages: Pages<'_>,
-    mut show: impl FnMut(Vec<KeyValue>) -> Option<Vec<u8>>,
+    mut source: KeySource<'_>,
+    mut show: impl FnMut(Vec<Key>) -> Option<Vec<u8>>,
 ) -> Result<Read, Failure> {
     let mut count = 0;
     let mut last = None;
     let (mut lowest, mut highest) = (u64::MAX, 0);
-    while let Some(page) = pages.next().await? {
-        count += page.entries.len();
-        // A stale read may return a later page from an earlier height.
-        let height = page.committed.height.0;
-        (lowest, highest) = (lowest.min(height), highest.max(height));
-        last = Some((page.more, page.committed));
-        if let Some(text) = show(page.entries)
+    while let Some(part) = source.next().await? {
+        count += part.count;
+        // A stale transaction may return a later page from an earlier height.
+        (lowest, highest) = (lowest.min(part.origin.height), highest.max(part.origin.height));
+        last = Some(part.origin);
+        if let Some(text) = show(part.keys)
             && !print_aside(text).await?
         {
             break;
         }
     }
-    let (more, last) = last.ok_or_else(|| Failure::new(ExitCode::Error, "no reply arrived"))?;
-    Ok(Read { count, more, heights: lowest..=highest, last })
+    Ok(Read { count, heights: lowest..=highest, last: last.ok_or_else(no_reply)? })
+}
+
+fn no_reply() -> Failure {
+    Failure::new(ExitCode::Error, "no reply arrived")
 }
 
 /// The start of the JSON document, before the entries of a range.
 const START_JSON: &[u8] = b"{\"entries\":[";
 
 /// The end of the JSON document, after the entries of a range.
-fn end_json(count: usize, read: &Read) -> Vec<u8> {
-    let (more, height, heights) = (read.more, read.last.height, heights_json(&read.heights));
-    format!("],\"count\":{count},\"more\":{more},\"height\":{height},\"heights\":{heights}}}\n")
-        .into_bytes()
+fn end_json(read: &Read) -> Vec<u8> {
+    format!("],{}}}\n", summary_json(read)).into_bytes()
 }
 
-/// The field `heights`. Only if both are equal does the output show the ledger as it was at one moment.
-fn heights_json(heights: &RangeInclusive<u64>) -> Value {
-    json!({ "lowest": heights.start(), "highest": heights.end() })
+/// The JSON fields that describe a read. Only if both `heights` are equal does the output show the ledger as it was at
+/// one moment.
+fn summary_json(Read { count, heights, last }: &Read) -> String {
+    let Origin { more, height, revision, .. } = last;
+    let heights = json!({ "lowest": heights.start(), "highest": heights.end() });
+    let revision = revision.map(|it| format!(",\"revision\":{it}")).unwrap_or_default();
+    format!("\"count\":{count},\"more\":{more},\"height\":{height},\"heights\":{heights}{revision}")
 }
 
 /// The output of `--count-only`.
-fn count_text(format: Format, count: usize, heights: &RangeInclusive<u64>, height: u64) -> Vec<u8> {
-    if format != Format::Json {
-        return format!("{count}\n").into_bytes();
-    }
-    json_line(
-        &json!({ "count": count, "more": false, "height": height, "heights": heights_json(heights) }),
-    )
+fn count_text(format: Format, read: &Read) -> Vec<u8> {
+    let text = match format {
+        Format::Json => format!("{{{}}}\n", summary_json(read)),
+        Format::Simple | Format::Table => format!("{}\n", read.count),
+    };
+    text.into_bytes()
 }
 
 fn without_value(object: &mut serde_json::Map<String, Value>) {

@@ -31,6 +31,8 @@ pub(crate) struct Known {
     pub(crate) version: ClusterVersion,
     /// Whether the replicas that can be reached know of nothing newer.
     pub(crate) is_current: bool,
+    /// Whether `version` is announced, or no announcement can be expected.
+    pub(crate) has_version: bool,
     pub(crate) signing: Signing,
 }
 
@@ -96,7 +98,7 @@ impl Driver {
     pub(super) fn follow(&mut self) {
         // A client of an observer trusts that one replica, whoever votes.
         if self.observes {
-            return;
+            return self.update_watches();
         }
         let members = Arc::clone(self.epochs.chain().members());
         if members.digest() != self.known.borrow().chain.members().digest() {
@@ -112,6 +114,8 @@ impl Driver {
         self.on_events(events.unwrap_or_default());
         self.share_known();
         self.update_quorum_reader();
+        self.update_page_reader();
+        self.update_watches();
         self.answer_settled_questions();
         self.fail_if_rejected();
     }
@@ -120,7 +124,11 @@ impl Driver {
         let all_spoke = self.replicas.values().all(|replica| !replica.will_announce);
         let settings = self.epochs.settings();
         let is_current = !is_behind(&self.epochs) && (settings.is_some() || all_spoke);
+        // Replicas of earlier releases announce nothing, and cannot take part in a later version.
+        let earlier = self.replicas.values().filter(|it| it.connected && !it.coordinates).count();
+        let has_version = settings.is_some() || all_spoke || earlier >= self.needed;
         self.known.send_modify(|known| {
+            known.has_version = has_version;
             known.is_current = is_current;
             if known.chain.newest() != self.epochs.chain().newest() {
                 known.chain.clone_from(self.epochs.chain());

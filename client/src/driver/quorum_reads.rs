@@ -1,7 +1,7 @@
 //! Connects the [`QuorumReader`] to the driver's callers, links and clock.
 
 use conclave_config::client_config::ClientHome;
-use conclave_consensus::clients::quorum_reader::{Agreed, QuorumReader, Reach, ReadEvent};
+use conclave_consensus::clients::quorum_reader::{Agreed, QuorumReader, ReadEvent};
 use conclave_consensus::clients::read_wire;
 use conclave_consensus::common::epoch_chain::EpochChain;
 use std::sync::Arc;
@@ -31,14 +31,7 @@ impl Driver {
             self.quorum_reader.set_members(Arc::clone(members));
         }
         for (id, replica) in &self.replicas {
-            let reach = if replica.connected && replica.has_quorum_reads {
-                Reach::Ready
-            } else if replica.connected || replica.down.is_some() {
-                Reach::Unavailable
-            } else {
-                Reach::Connecting
-            };
-            self.quorum_reader.set_reach(*id, reach);
+            self.quorum_reader.set_reach(*id, replica.reach(replica.has_quorum_reads));
         }
     }
 
@@ -46,8 +39,10 @@ impl Driver {
         let transfers = self.replicas.values().filter_map(|it| it.link.long_transfer_at());
         if let Some(at) = transfers.max() {
             self.quorum_reader.on_long_transfer(self.ms_at(at));
+            self.page_reader.on_long_transfer(self.ms_at(at));
         }
         self.quorum_reader.on_tick(self.ms_at(now));
+        self.page_reader.on_tick(self.ms_at(now));
     }
 
     /// Carries out the reader's actions. While `more_follow`, reads go on gathering until a batch is full.
@@ -68,7 +63,7 @@ impl Driver {
         }
     }
 
-    fn ms_at(&self, at: Instant) -> u64 {
+    pub(super) fn ms_at(&self, at: Instant) -> u64 {
         u64::try_from(at.saturating_duration_since(self.start).as_millis()).unwrap_or(u64::MAX)
     }
 }

@@ -5,6 +5,7 @@
 //! linearizable one is a [quorum read](super::quorum_reads).
 
 use conclave_consensus::clients::client_session::ResendInterval;
+use conclave_consensus::clients::page_reader;
 use conclave_consensus::clients::read_wire::{self, Answer, Consistency, Question};
 use conclave_consensus::common::outcome::{Found, State};
 use conclave_consensus::common::types::ReplicaId;
@@ -125,6 +126,11 @@ fn believed<'a>(states: impl Iterator<Item = &'a State> + Clone, needed: usize) 
 }
 
 impl Driver {
+    /// The leader, as far as replies have shown it.
+    pub(super) fn leader(&self) -> Option<ReplicaId> {
+        self.reads.leader.or_else(|| self.session.as_ref()?.primary())
+    }
+
     pub(super) fn read(&mut self, read: Read) {
         if self.faults.replicas_may_lie() && read.consistency != Consistency::Stale {
             return self.read_from_quorum(read);
@@ -168,7 +174,7 @@ impl Driver {
             return there.into_iter().collect();
         }
         let leads = asked.read.consistency != Consistency::Stale;
-        let leader = self.reads.leader.or_else(|| self.session.as_ref()?.primary());
+        let leader = self.leader();
         // If this leader was asked before, it did not answer, and another replica is asked.
         let leader = leader.filter(|id| leads && there.contains(id) && !asked.of.contains(id));
         let one = leader.unwrap_or_else(|| {
@@ -186,6 +192,12 @@ impl Driver {
                 return self.reset(id);
             }
         };
+        if page_reader::TOKENS.contains(&token) {
+            return self.page_reader.on_answer(id, Answer { token, found }, self.now_ms());
+        }
+        if self.surveys.contains_key(&(id, token)) {
+            return self.on_survey_reply(id, token, found);
+        }
         let Some(asked) = self.reads.asked.get_mut(&token) else {
             // The answer belongs to a quorum read, or to a read that has ended.
             return self.quorum_reader.on_answer(id, Answer { token, found }, self.now_ms());

@@ -4,6 +4,7 @@
 use conclave_config::dial::system_resolver;
 use conclave_consensus::clients::client_session::{COPIES_MS, Destination};
 use conclave_consensus::clients::client_wire::{ClientFrame, NodeStatus, StatusDetails};
+use conclave_consensus::clients::quorum_reader::Reach;
 use conclave_consensus::common::membership::Member;
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::common::wire;
@@ -60,6 +61,17 @@ impl Replica {
     /// Whether it can be asked for reads that are not ordered.
     pub(super) fn can_be_read(&self) -> bool {
         self.connected && self.answers_reads
+    }
+
+    /// Whether it can be asked for something that needs a feature, which its connection has or lacks.
+    pub(super) fn reach(&self, has_feature: bool) -> Reach {
+        if self.connected && has_feature {
+            Reach::Ready
+        } else if self.connected || self.down.is_some() {
+            Reach::Unavailable
+        } else {
+            Reach::Connecting
+        }
     }
 }
 
@@ -185,6 +197,7 @@ impl Driver {
             let _ = transact.reply.send(Err(error()));
         }
         self.fail_reads(error);
+        self.fail_pages(error);
         self.deadlines.clear();
         for (_, caller) in std::mem::take(&mut self.callers) {
             let reason = format!("{reason}{}", if caller.writes { IN_FLIGHT } else { "" });

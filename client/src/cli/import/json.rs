@@ -260,6 +260,12 @@ struct JsonRecord<'a> {
     #[serde(rename = "create_revision")]
     _create_revision: Option<IgnoredAny>,
     mod_revision: Option<IgnoredAny>,
+    #[serde(rename = "revision")]
+    _revision: Option<IgnoredAny>,
+    #[serde(rename = "revisions")]
+    _revisions: Option<IgnoredAny>,
+    #[serde(rename = "lease")]
+    _lease: Option<IgnoredAny>,
     #[serde(rename = "version")]
     _version: Option<IgnoredAny>,
     #[serde(rename = "height")]

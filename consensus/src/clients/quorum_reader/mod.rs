@@ -30,7 +30,7 @@ use std::sync::Arc;
 const BATCH_READS_MAX: usize = 32;
 
 /// The most bytes of a batch of several reads. It fits into a frame under the lowest `request_bytes_max`.
-const BATCH_BYTES_MAX: usize = 2_900;
+pub(super) const BATCH_BYTES_MAX: usize = 2_900;
 
 /// The token of the first read. Lower tokens are left to the caller's other questions.
 const FIRST_TOKEN: u64 = 1 << 63;

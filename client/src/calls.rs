@@ -1,0 +1,172 @@
+//! Ordered calls: the requests that follow etcd's data model, with revisions and leases.
+
+use conclave_config::ExitCode;
+use conclave_consensus::clients::client_session::{Completion, Proof};
+use conclave_consensus::clients::page_wire::Tip;
+use conclave_consensus::clients::receipt::Receipt;
+use conclave_consensus::common::epoch_chain::EpochLink;
+use conclave_consensus::common::outcome::{Outcome, Refusal};
+use conclave_consensus::common::types::Sequence;
+use conclave_consensus::common::version::ClusterVersion;
+use conclave_consensus::execution::kv::call::{Call, CallError, Reply, Response, Revision};
+use std::time::Instant;
+
+use crate::client::Client;
+use crate::crowded_out::ATTEMPTS_MAX;
+use crate::driver::Proven;
+use crate::error::ClientError;
+
+/// The result of a call.
+#[derive(Debug)]
+pub struct Called {
+    /// The part that depends on the kind of call.
+    pub response: Response,
+    /// The revision of the store after the call.
+    pub revision: Revision,
+    /// The height of the block that executed the call, or of the ledger that an unordered read saw.
+    pub height: Sequence,
+    pub(crate) proof: Option<Box<(Proof, Vec<EpochLink>)>>,
+}
+
+/// The reason why a call, a listing or a barrier has no result.
+#[derive(Debug, thiserror::Error)]
+pub enum CallFailure {
+    /// No proven reply came, or the request did not reach the store.
+    #[error(transparent)]
+    Client(#[from] ClientError),
+    /// The store refused the call, which changed nothing.
+    #[error(transparent)]
+    Refused(CallError),
+    /// The cluster still has version 1.
+    #[error("{}; `conclave status` shows whose consent is missing", CallError::NotSwitched)]
+    NotSwitched,
+}
+
+impl Called {
+    /// The text of a receipt file, as [`Committed::receipt`](crate::Committed::receipt) has it for a transaction.
+    #[must_use]
+    pub fn receipt(&self) -> Option<Vec<u8>> {
+        let (proof, links) = self.proof.as_deref()?;
+        Some(Receipt::new(proof, links).to_json().into_bytes())
+    }
+
+    pub(crate) fn new(proven: Proven, provable: bool) -> Result<Self, CallFailure> {
+        let Proven { completion: Completion { outcome, proof, .. }, links } = proven;
+        let Reply { revision, response } = match outcome {
+            Outcome::Executed(result) => Reply::decode(&result).map_err(ClientError::unreadable)??,
+            Outcome::Refused(refusal) => return Err(ClientError::Refused(refusal).into()),
+            Outcome::Duplicate { height, .. } => return Err(ClientError::answer_gone(height).into()),
+            Outcome::Opened { .. } => {
+                return Err(ClientError::unreadable("a session instead of a result").into());
+            }
+        };
+        let height = proof.block.header.height;
+        Ok(Self { response, revision, height, proof: provable.then(|| Box::new((proof, links))) })
+    }
+}
+
+impl CallFailure {
+    /// The exit code of a process that ends with this error.
+    #[must_use]
+    pub fn exit_code(&self) -> ExitCode {
+        match self {
+            Self::Client(error) => error.exit_code(),
+            Self::Refused(_) | Self::NotSwitched => ExitCode::Refused,
+        }
+    }
+
+    /// Whether the call may have taken effect in spite of the error.
+    #[must_use]
+    pub fn is_unknown(&self) -> bool {
+        matches!(self, Self::Client(error) if error.is_unknown())
+    }
+}
+
+impl From<CallError> for CallFailure {
+    fn from(error: CallError) -> Self {
+        if error == CallError::NotSwitched { Self::NotSwitched } else { Self::Refused(error) }
+    }
+}
+
+impl From<Refusal> for CallFailure {
+    fn from(refusal: Refusal) -> Self {
+        Self::Refused(refusal.into())
+    }
+}
+
+impl Client {
+    /// Orders one atomic call, even one that only reads, and returns when it is final and f+1 replicas have proven it.
+    /// [`Self::query`] saves a read its block.
+    ///
+    /// A call is submitted again only if it was refused because others had used up the budget of its block.
+    ///
+    /// # Errors
+    /// [`CallFailure::is_unknown`] says whether the call may have run all the same.
+    pub async fn call(&self, call: &Call) -> Result<Called, CallFailure> {
+        let mut operations = call.encode();
+        if operations.len() > self.transaction_bytes_max() {
+            // The limit may have been raised.
+            self.catch_up().await;
+        }
+        let (bytes, limit) = (operations.len() as u64, self.transaction_bytes_max() as u64);
+        if bytes > limit {
+            return Err(Refusal::TooLarge { what: "request".to_owned(), bytes, limit }.into());
+        }
+        let called = Instant::now();
+        for _ in 1..ATTEMPTS_MAX {
+            match self.call_once(operations, call, called).await {
+                Err(CallFailure::Refused(CallError::BlockFull)) => operations = call.encode(),
+                result => return result,
+            }
+        }
+        self.call_once(operations, call, called).await
+    }
+
+    /// Gives up the revisions below this one: they can no longer be read or watched. Blocks are not affected.
+    ///
+    /// # Errors
+    /// As [`Self::call`]. The cluster refuses a revision that is compacted already or lies in the future, and a client
+    /// that has a prefix.
+    pub async fn compact(&self, revision: Revision) -> Result<Called, CallFailure> {
+        self.call(&Call::Compact(revision)).await
+    }
+
+    /// Fails unless the cluster has switched to version 2.
+    pub(crate) async fn require_switch(&self) -> Result<(), CallFailure> {
+        let called = Instant::now();
+        if !self.has_switched().await {
+            // The reply tells a cluster that has not switched from one that has not announced it.
+            self.order_barrier(called).await?;
+        }
+        Ok(())
+    }
+
+    /// Orders a call that does nothing, and returns the state at its place in the log.
+    pub(crate) async fn order_barrier(&self, called: Instant) -> Result<Tip, CallFailure> {
+        let barrier = self.call_once(Call::Barrier.encode(), &Call::Barrier, called).await?;
+        let Called { response: Response::Barrier { compacted }, revision, height, .. } = barrier
+        else {
+            return Err(ClientError::unreadable("a result that is not that of a barrier").into());
+        };
+        Ok(Tip { height, revision, compacted })
+    }
+
+    /// Whether the replicas have announced version 2. Waits for them for half of the timeout at most.
+    pub(crate) async fn has_switched(&self) -> bool {
+        if self.cluster_version() < ClusterVersion::GOVERNED {
+            let mut known = self.known();
+            let announced = async { drop(known.wait_for(|known| known.has_version).await) };
+            let _ = tokio::time::timeout(self.timeout() / 2, announced).await;
+        }
+        self.cluster_version() >= ClusterVersion::GOVERNED
+    }
+
+    async fn call_once(
+        &self,
+        operations: Vec<u8>,
+        call: &Call,
+        called: Instant,
+    ) -> Result<Called, CallFailure> {
+        Called::new(self.order(operations, !call.is_read(), called).await?, self.has_receipts())
+    }
+}

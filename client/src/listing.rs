@@ -1,0 +1,297 @@
+//! Reads at a revision, which add no block: the barrier, listings of any size, and transactions that only read.
+
+use conclave_consensus::clients::page_reader::{self, Freshness, Paged};
+use conclave_consensus::clients::page_wire::{PageBatch, PageQuery, PageReply, Tip};
+use conclave_consensus::clients::read_wire::Consistency;
+use conclave_consensus::common::outcome::Refusal;
+use conclave_consensus::execution::kv::Answer;
+use conclave_consensus::execution::kv::call::{
+    Call, CallError, Compare, Op, OpResult, Range, RangeResult, Response, Revision, Target, Txn,
+    TxnResult,
+};
+use std::time::{Duration, Instant};
+use tokio::sync::oneshot;
+
+use crate::calls::{CallFailure, Called};
+use crate::client::Client;
+use crate::driver::{Command, PageRead};
+use crate::error::ClientError;
+
+/// How often a read of the current revision begins at most, if compaction overtakes it.
+const STARTS_MAX: usize = 8;
+
+/// The wait before a trusted replica is asked again that has not reached a revision yet.
+const CATCH_UP_PAUSE: Duration = Duration::from_millis(20);
+
+/// The result of [`Client::list`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Listed {
+    /// The entries, and the number of keys in the range.
+    pub result: RangeResult,
+    /// The current revision of the store, also if a past one was read.
+    pub revision: Revision,
+}
+
+/// The pages of a range, which all show one revision. See [`Client::pages`].
+#[derive(Debug)]
+pub struct Pages<'a> {
+    client: &'a Client,
+    query: Option<PageQuery>,
+    /// The state at which the read takes effect, once that is known.
+    tip: Option<Tip>,
+}
+
+impl Pages<'_> {
+    /// The next page; `None` after the last one. Even an empty range has one page. Each has the client's whole timeout.
+    ///
+    /// # Errors
+    /// As [`Client::list`], and [`CallError::Compacted`] if compaction overtakes the pages.
+    pub async fn next(&mut self) -> Result<Option<Paged>, CallFailure> {
+        let Some(query) = self.query.clone() else { return Ok(None) };
+        let paged = match self.tip {
+            Some(tip) => self.client.page_under(tip, query.clone(), Instant::now()).await?,
+            None => self.client.first_page(&query).await?,
+        };
+        (self.query, self.tip) = (query.after(&paged.page, paged.revision), Some(paged.tip));
+        Ok(Some(paged))
+    }
+}
+
+impl Client {
+    /// Returns a height, a revision and a compaction that cover all that was decided before this call, and that f+1
+    /// replicas have proven. It is linearizable whatever the client's [consistency](Self::with_consistency), and as a
+    /// rule takes one round trip, which concurrent callers share.
+    ///
+    /// # Errors
+    /// When no proof came in time, or the cluster has not switched to version 2.
+    pub async fn barrier(&self) -> Result<Tip, CallFailure> {
+        let client = self.clone().with_consistency(Consistency::Linearizable);
+        Ok(client.first_page(&PageQuery::barrier()).await?.tip)
+    }
+
+    /// Reads a range of any size at one revision, as etcd's Range does, with the client's
+    /// [consistency](Self::with_consistency). There is no receipt; [`Self::call`] has one.
+    ///
+    /// # Errors
+    /// As [`Self::barrier`], and when the revision is compacted or lies in the future.
+    pub async fn list(&self, range: &Range) -> Result<Listed, CallFailure> {
+        let (result, tip) = self.list_from_start(range).await?;
+        Ok(Listed { result, revision: tip.revision })
+    }
+
+    /// Reads a range one page at a time, in key order, so that it need not fit into memory.
+    #[must_use]
+    pub fn pages(&self, query: PageQuery) -> Pages<'_> {
+        Pages { client: self, query: Some(query), tip: None }
+    }
+
+    /// As [`Self::call`], but a call that only reads keys is not ordered. It has no receipt then, and may read ranges of
+    /// any size and past revisions.
+    ///
+    /// # Errors
+    /// As [`Self::call`] and [`Self::list`].
+    pub async fn query(&self, call: &Call) -> Result<Called, CallFailure> {
+        let (result, tip) = match call {
+            Call::Op(Op::Range(range)) => {
+                let (result, tip) = self.list_from_start(range).await?;
+                (OpResult::Range(result), tip)
+            }
+            Call::Op(Op::Txn(txn)) if call.is_read() => {
+                let (result, tip) = restarting(|| self.read_txn(txn)).await?;
+                (OpResult::Txn(result), tip)
+            }
+            Call::Op(_) | Call::Barrier | Call::Compact(_) | Call::Lease(_) => {
+                return self.call(call).await;
+            }
+        };
+        let response = Response::Op(result);
+        Ok(Called { response, revision: tip.revision, height: tip.height, proof: None })
+    }
+
+    async fn list_from_start(&self, range: &Range) -> Result<(RangeResult, Tip), CallFailure> {
+        let list = || collect(range, self.pages(PageQuery::first(range)));
+        if range.revision.is_some() { list().await } else { restarting(list).await }
+    }
+
+    async fn read_txn(&self, txn: &Txn) -> Result<(TxnResult, Tip), CallFailure> {
+        let tip = self.first_page(&PageQuery::barrier()).await?.tip;
+        Ok((self.txn_under(tip, txn).await?, tip))
+    }
+
+    /// Evaluates a transaction that only reads, at the revision of `tip`.
+    async fn txn_under(&self, tip: Tip, txn: &Txn) -> Result<TxnResult, CallFailure> {
+        let mut succeeded = true;
+        for compare in &txn.compares {
+            succeeded = succeeded && self.holds_under(tip, compare).await?;
+        }
+        let mut results = Vec::new();
+        for op in txn.branch(succeeded) {
+            results.push(match op {
+                Op::Range(range) => {
+                    OpResult::Range(collect(range, self.pages_under(tip, range)).await?.0)
+                }
+                Op::Txn(nested) => OpResult::Txn(Box::pin(self.txn_under(tip, nested)).await?),
+                Op::Put(_) | Op::Delete(_) => unreachable!("the transaction only reads"),
+            });
+        }
+        Ok(TxnResult { succeeded, results })
+    }
+
+    async fn holds_under(&self, tip: Tip, compare: &Compare) -> Result<bool, CallFailure> {
+        let keys_only = !matches!(compare.target, Target::Value(_));
+        let range = Range { keys_only, ..Range::new(compare.keys.clone()) };
+        let (mut pages, mut is_empty) = (self.pages_under(tip, &range), true);
+        while let Some(Paged { page, .. }) = pages.next().await? {
+            if !page.entries.iter().all(|found| compare.holds(Some(&found.entry))) {
+                return Ok(false);
+            }
+            is_empty &= page.entries.is_empty();
+        }
+        Ok(!is_empty || compare.holds(None))
+    }
+
+    fn pages_under(&self, tip: Tip, range: &Range) -> Pages<'_> {
+        Pages { client: self, query: Some(PageQuery::first(range)), tip: Some(tip) }
+    }
+
+    /// Reads the page with which a read takes effect.
+    async fn first_page(&self, query: &PageQuery) -> Result<Paged, CallFailure> {
+        let called = Instant::now();
+        // An observer announces nothing, and its reply shows the version.
+        if !self.observes() {
+            self.require_switch().await?;
+        }
+        self.check_keys(query).await?;
+        let is_stale = self.consistency() == Consistency::Stale;
+        let freshness = if is_stale { Freshness::Stale } else { Freshness::Linearizable };
+        if let Some(paged) = self.page(query.clone(), freshness, called).await? {
+            return Ok(paged);
+        }
+        self.page_under(self.order_barrier(called).await?, query.clone(), called).await
+    }
+
+    /// Reads a page for a read that takes effect at a state which is proven already.
+    async fn page_under(
+        &self,
+        tip: Tip,
+        query: PageQuery,
+        called: Instant,
+    ) -> Result<Paged, CallFailure> {
+        let revision = query.revision.unwrap_or(tip.revision);
+        if revision > tip.revision {
+            return Err(CallError::FutureRevision { current: tip.revision }.into());
+        }
+        if revision < tip.compacted {
+            return Err(CallError::Compacted { oldest: tip.compacted }.into());
+        }
+        let query = PageQuery { revision: Some(revision), ..query };
+        let paged = self.page(query, Freshness::Decided, called).await?;
+        let paged = paged.ok_or_else(|| ClientError::unreadable("no replica serves pages"))?;
+        Ok(Paged { tip, ..paged })
+    }
+
+    /// Reads one page; `None` if a barrier has to be ordered first.
+    async fn page(
+        &self,
+        query: PageQuery,
+        freshness: Freshness,
+        called: Instant,
+    ) -> Result<Option<Paged>, CallFailure> {
+        if !self.genesis().faults().replicas_may_lie() || self.observes() {
+            return self.page_of_one_replica(query, freshness, called).await;
+        }
+        let (reply, answer) = oneshot::channel();
+        let (deadline, _permit) = (called + self.timeout(), self.page_permit().await?);
+        let read = PageRead { query, freshness, called, deadline, reply, _permit };
+        self.tell(Command::Page(read)).await?;
+        answer.await.map_err(|_| ClientError::Stopped)?
+    }
+
+    async fn page_of_one_replica(
+        &self,
+        query: PageQuery,
+        freshness: Freshness,
+        called: Instant,
+    ) -> Result<Option<Paged>, CallFailure> {
+        let operations = PageBatch { digests: false, queries: vec![(0, query.clone())] }.encode();
+        let mut consistency = self.consistency();
+        loop {
+            match self.read_unordered(operations.clone(), consistency, called).await? {
+                Some(state) => {
+                    let reply = trusted_reply(&state.answer)?;
+                    if let Some(outcome) = page_reader::trust(query.clone(), freshness, reply) {
+                        return Ok(Some(outcome?));
+                    }
+                }
+                // The leader is out of reach, but every replica will have the revision.
+                None if freshness == Freshness::Decided && consistency != Consistency::Stale => {
+                    consistency = Consistency::Stale;
+                }
+                None => return Ok(None),
+            }
+            if called.elapsed() >= self.timeout() {
+                return Err(self.still_behind().into());
+            }
+            tokio::time::sleep(CATCH_UP_PAUSE).await;
+        }
+    }
+
+    fn still_behind(&self) -> ClientError {
+        let of = self.epochs().members().members().len();
+        let why = "\n  the replicas that reply have not reached the revision".to_owned();
+        ClientError::Unreachable { answered: 1, of, needed: 1, unknown: false, why }
+    }
+
+    /// A replica would take a question that does not fit into a frame for an attack.
+    async fn check_keys(&self, PageQuery { keys, .. }: &PageQuery) -> Result<(), CallFailure> {
+        // The range of one key ends with a zero byte after it.
+        let end = keys.to.as_ref().map_or(0, |to| to.len().saturating_sub(1));
+        let bytes = keys.from.len().max(end) as u64;
+        let limit = || u64::from(self.limits().key_bytes_max);
+        if bytes > limit() {
+            // The limit may have been raised.
+            self.catch_up().await;
+        }
+        if bytes > limit() {
+            return Err(Refusal::TooLarge { what: "key".to_owned(), bytes, limit: limit() }.into());
+        }
+        Ok(())
+    }
+}
+
+/// Runs a read of the current revision, and starts it again if compaction overtakes it.
+async fn restarting<T, F: Future<Output = Result<T, CallFailure>>>(
+    read: impl Fn() -> F,
+) -> Result<T, CallFailure> {
+    for _ in 1..STARTS_MAX {
+        match read().await {
+            Err(CallFailure::Refused(CallError::Compacted { .. })) => {}
+            result => return result,
+        }
+    }
+    read().await
+}
+
+/// Reads all pages of a range, and keeps no more entries than its result needs.
+async fn collect(range: &Range, mut pages: Pages<'_>) -> Result<(RangeResult, Tip), CallFailure> {
+    let (mut entries, mut count, mut tip) = (Vec::new(), 0, Tip::default());
+    while let Some(paged) = pages.next().await? {
+        (count, tip) = (count + paged.page.count, paged.tip);
+        entries.extend(paged.page.entries.into_iter().map(|found| found.entry));
+        let needed = range.limit.saturating_add(1);
+        if range.limit > 0 && entries.len() as u64 > needed.saturating_mul(2) {
+            let best = Range { limit: needed, keys_only: false, ..range.clone() };
+            entries = best.finish(entries, 0).entries;
+        }
+    }
+    Ok((range.finish(entries, count), tip))
+}
+
+/// The reply of a trusted replica. One that does not know pages, or this client, refuses them as a transaction.
+fn trusted_reply(answer: &[u8]) -> Result<PageReply, CallFailure> {
+    PageReply::decode(answer).ok_or_else(|| match Answer::decode(answer) {
+        Ok(Answer::Refused(Refusal::Malformed(_))) => CallFailure::NotSwitched,
+        Ok(Answer::Refused(refusal)) => refusal.into(),
+        Ok(Answer::Done { .. }) | Err(_) => ClientError::unreadable("it holds no page").into(),
+    })
+}
