@@ -12,9 +12,12 @@
 //! Words may stand in double quotes with the escapes of a C string, or in single quotes as they are. A key or a value
 //! that looks like an option needs quotes. As in etcd, the END `"\x00"` means all keys from KEY on.
 //!
+//! A script with a compare such as `revision("k") = "12"` is a call, which [`parse_call`] reads.
+//!
 //! An extra blank line moves all operations after it into the next part. [`parse`] refuses a script where this has
 //! certainly happened, and [`doubt`] warns of one where it has probably happened.
 
+use conclave_consensus::execution::kv::call::{self, Delete, KeyRange, Op, Put, Range, Txn};
 use conclave_consensus::execution::kv::{
     Compare, Operation, Relation, Target, Transaction, prefix_end,
 };
@@ -37,6 +40,55 @@ pub struct ScriptError {
 /// [`ScriptError`] at the first line that is no compare or operation, or that follows the third part; also for a script
 /// of which nothing can ever run.
 pub fn parse(script: &str) -> Result<Transaction, ScriptError> {
+    read(script, Unit::Heights)
+}
+
+/// Reads a script that compares a `revision`, which only a call can do; `None` for any other script.
+///
+/// # Errors
+/// As [`parse`], and for a compare of heights, which a call does not know.
+pub fn parse_call(script: &str) -> Result<Option<Txn>, ScriptError> {
+    let mut compares = script.lines().map(str::trim).take_while(|line| !line.is_empty());
+    if !compares.any(|line| line.split('(').next().is_some_and(|it| it.trim() == "revision")) {
+        return Ok(None);
+    }
+    let Transaction { compares, then, otherwise } = read(script, Unit::Revisions)?;
+    let ops = |operations: Vec<Operation>| operations.into_iter().map(call_op).collect();
+    let compares = compares.into_iter().map(call_compare).collect();
+    Ok(Some(Txn { compares, then: ops(then), otherwise: ops(otherwise) }))
+}
+
+/// The numbers by which a script compares when a key was written.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Unit {
+    Heights,
+    Revisions,
+}
+
+fn call_compare(Compare { key, relation, target }: Compare) -> call::Compare {
+    let signed = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
+    let target = match target {
+        Target::Value(value) => call::Target::Value(value),
+        Target::CreateRevision(number) => call::Target::CreateRevision(signed(number)),
+        Target::ModRevision(number) => call::Target::ModRevision(signed(number)),
+        Target::Version(number) => call::Target::Version(signed(number)),
+    };
+    call::Compare { keys: KeyRange::key(key), relation, target }
+}
+
+fn call_op(operation: Operation) -> Op {
+    match operation {
+        Operation::Put { key, value } => Put::new(key, value).into(),
+        Operation::Get { key } => Range::new(KeyRange::key(key)).into(),
+        Operation::Delete { key } => Delete::new(KeyRange::key(key)).into(),
+        Operation::Range { from, to, limit } => {
+            let keys = KeyRange { from, to: to.map(serde_bytes::ByteBuf::into_vec) };
+            Range { limit: limit.into(), ..Range::new(keys) }.into()
+        }
+    }
+}
+
+fn read(script: &str, unit: Unit) -> Result<Transaction, ScriptError> {
     let mut transaction = Transaction::default();
     let mut part = 0;
     for (index, text) in script.lines().enumerate() {
@@ -44,7 +96,7 @@ pub fn parse(script: &str) -> Result<Transaction, ScriptError> {
         let at = |reason| ScriptError { line: index + 1, reason };
         match part {
             _ if text.is_empty() => part += 1,
-            0 => transaction.compares.push(compare(text).map_err(at)?),
+            0 => transaction.compares.push(compare(text, unit).map_err(at)?),
             1 => transaction.then.push(operation(text).map_err(at)?),
             2 => transaction.otherwise.push(operation(text).map_err(at)?),
             _ => return Err(at("a script has three parts, and this is a fourth".into())),
@@ -80,7 +132,7 @@ pub fn warning(transaction: &Transaction) -> Option<&'static str> {
 /// The earlier name of [`warning`].
 pub use self::warning as doubt;
 
-fn compare(text: &str) -> Result<Compare, String> {
+fn compare(text: &str, unit: Unit) -> Result<Compare, String> {
     const EXPECTED: &str =
         "expected a compare such as value(\"key\") = \"text\" or mod(\"key\") > \"0\"";
     let malformed = || format!("{EXPECTED}, found: {text}");
@@ -111,10 +163,18 @@ fn compare(text: &str) -> Result<Compare, String> {
     };
     let target = match property.trim() {
         "value" | "val" => Target::Value(right),
+        "revision" if unit == Unit::Revisions => Target::ModRevision(number()?),
+        "create" | "c" | "mod" | "m" if unit == Unit::Revisions => {
+            return Err(format!(
+                "{property}(…) compares heights, and cannot be used beside revision(…)"
+            ));
+        }
         "create" | "c" => Target::CreateRevision(number()?),
         "mod" | "m" => Target::ModRevision(number()?),
         "version" | "ver" => Target::Version(number()?),
-        other => return Err(format!("expected value, create, mod or version, found: {other}")),
+        other => {
+            return Err(format!("expected value, create, mod, version or revision, found: {other}"));
+        }
     };
     Ok(Compare { key, relation, target })
 }
@@ -288,6 +348,25 @@ mod tests {
     }
 
     #[test]
+    fn a_script_that_compares_a_revision_is_a_call() {
+        assert_eq!(parse_call("mod(k) = 7\n\nput revision(k) v"), Ok(None));
+        let keys = KeyRange::key("k");
+        let compare = |relation, target| call::Compare { keys: keys.clone(), relation, target };
+        let expected = Txn {
+            compares: vec![
+                compare(Relation::Greater, call::Target::Version(0)),
+                compare(Relation::Equal, call::Target::ModRevision(7)),
+            ],
+            then: vec![Put::new("k", "v").into(), Delete::new(KeyRange::key("j")).into()],
+            otherwise: vec![Range { limit: 2, ..Range::new(KeyRange::prefix("k")) }.into()],
+        };
+        let script = "ver(k) > 0\nrevision(\"k\") = 7\n\nput k v\ndel j\n\nget k --prefix --limit=2";
+        assert_eq!(parse_call(script), Ok(Some(expected)));
+        let mixed = parse_call("revision(k) = 7\nmod(k) = 3").unwrap_err();
+        assert_eq!((mixed.line, mixed.reason.contains("compares heights")), (2, true));
+    }
+
+    #[test]
     fn quoted_words_hold_spaces_escapes_and_bytes() {
         let transaction = parse("\nput 'a b' \"line\\n\\x00\\xff \\\"q\\\" é\"\n").unwrap();
         let value = b"line\n\x00\xff \"q\" \xc3\xa9".to_vec();
@@ -348,7 +427,7 @@ mod tests {
     fn a_bad_line_is_named_with_its_number_and_the_reason() {
         for (script, line, reason) in [
             ("mod(k) > x", 1, "whole number"),
-            ("lease(k) = 1", 1, "expected value, create, mod or version"),
+            ("lease(k) = 1", 1, "expected value, create, mod, version or revision"),
             ("value(k) ~ v", 1, "expected a compare"),
             ("value(k = v", 1, "expected a compare"),
             ("value(k) = v w", 1, "nothing may follow"),

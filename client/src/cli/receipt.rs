@@ -2,20 +2,25 @@
 
 use clap::{Args, Subcommand};
 use conclave_config::{ExitCode, date, genesis};
-use conclave_consensus::clients::receipt::{RECEIPT_BYTES_MAX, Receipt, VerifiedReceipt};
+use conclave_consensus::clients::call_json;
+use conclave_consensus::clients::receipt::{
+    RECEIPT_BYTES_MAX, Receipt, VerifiedReceipt, call_words,
+};
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::message::RequestBody;
 use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::governance::{self, Reply};
+use conclave_consensus::execution::kv::call::{self, Call, Op, OpResult, Response};
 use conclave_consensus::execution::kv::{
-    Answer, Compare, Operation, OperationResult, Relation, Target, Transaction,
+    Answer, Compare, Operation, OperationResult, Target, Transaction,
 };
 use serde_json::{Value, json};
 use std::fs::File;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
+use super::call_text;
 use super::common::{Common, require_proofs};
 use super::import::decode;
 use super::output::{Failure, Format, Table, print_json};
@@ -126,6 +131,9 @@ impl Contents {
                 if let Some(operation) = governance::Operation::decode(operations) {
                     return only(&operation.to_string(), decision(outcome).into());
                 }
+                if let Some(asked) = call_words::asked(operations) {
+                    return Self::of_call(operations, &asked, outcome);
+                }
                 wire::decode::<Transaction>(operations, wire::FRAME_BYTES_MAX).ok()
             }
             RequestBody::OpenSession { .. } => return only("open a session", Value::Null),
@@ -151,6 +159,32 @@ impl Contents {
             }
             Some(Answer::Refused(refusal)) => only("refused", refusal.to_string().into()),
             None => only("not a reply of the key-value store", Value::Null),
+        }
+    }
+
+    /// The contents of a call or of a vote on leases. `asked` has its words.
+    fn of_call(operations: &[u8], asked: &[String], outcome: &Outcome) -> Self {
+        let only = |what: String, result| Self { results: vec![(what, result)], ..Self::default() };
+        let reply = match outcome {
+            Outcome::Executed(result) => call::Reply::decode(result).ok(),
+            Outcome::Refused(refusal) => Some(Err(refusal.clone().into())),
+            Outcome::Opened { .. } | Outcome::Duplicate { .. } => None,
+        };
+        match (Call::decode(operations), reply) {
+            (_, None) => only("not a reply of the key-value store".to_owned(), Value::Null),
+            (_, Some(Err(error))) => only("refused".to_owned(), error.to_string().into()),
+            (Ok(Call::Op(op)), Some(Ok(call::Reply { response: Response::Op(result), .. }))) => {
+                let (compares, succeeded) = match (&op, &result) {
+                    (Op::Txn(txn), OpResult::Txn(ran)) => (txn.compares.as_slice(), ran.succeeded),
+                    _ => ([].as_slice(), true),
+                };
+                Self {
+                    compares: compares.iter().map(call_words::condition).collect(),
+                    succeeded: Some(succeeded),
+                    results: call_text::results(&op, &result),
+                }
+            }
+            (_, Some(reply)) => only(asked.join(" "), call_json::reply(&reply)),
         }
     }
 }
@@ -189,13 +223,7 @@ fn compare_text(Compare { key, relation, target }: &Compare) -> String {
         Target::ModRevision(height) => ("mod", height.to_string()),
         Target::Version(version) => ("version", version.to_string()),
     };
-    let relation = match relation {
-        Relation::Equal => "=",
-        Relation::NotEqual => "!=",
-        Relation::Less => "<",
-        Relation::Greater => ">",
-    };
-    format!("{property}({}) {relation} {right}", quoted(key))
+    format!("{property}({}) {} {right}", quoted(key), relation.symbol())
 }
 
 /// The organization of the client that signed the request; `None` if the genesis does not list that client.

@@ -2,9 +2,11 @@
 
 use clap::Args;
 use conclave_config::ExitCode;
+use conclave_consensus::execution::kv::call::{self, Call, Op, OpResult, Response};
 use conclave_consensus::execution::kv::{Operation, OperationResult};
 use serde_json::{Map, Value, json};
 
+use super::call_text;
 use super::common::{Common, closing, entry_json, found_json, print_aside, read_stdin};
 use super::output::{Failure, Format, Table, json_line, warn};
 use super::receipt_file::ReceiptTo;
@@ -26,7 +28,11 @@ them hold, and what runs otherwise. A part may be empty. For example:
 
     get ship/42
 
-Compares: value, create, mod and version, each with =, !=, < or >.
+Compares: value, create, mod, version and revision, each with =, !=, < or >.
+
+revision(KEY) is the revision that last changed the key, or 0; it needs cluster version 2. A script
+with it runs by etcd's rules: it cannot compare create or mod, put a key twice, or put and delete
+one, and every compare of an absent key's value fails.
 
 Operations: put KEY VALUE, get KEY [END | --prefix | --from-key] [--limit=N], del KEY. The END
 \"\\x00\" means all keys from KEY on.
@@ -37,7 +43,7 @@ backslash escapes as in C: \\\" \\\\ \\n \\t \\x00 \\101 \\u00e9. Without quotes
 Different from etcd on purpose:
   - value(KEY) != \"text\" holds if the key is absent; in etcd every compare of its value then fails.
   - create and mod are heights of blocks. Transactions in one block share a height, so a key can
-    change while its mod stays the same; compare version as well to notice every put.
+    change while its mod stays the same; compare revision, or version as well, to notice every put.
   - put and del take no options, and del removes one key. A key or value that looks like an option,
     such as --ignore-value, is refused unless it is in quotes.")]
 pub(super) struct Txn {
@@ -49,8 +55,11 @@ impl Txn {
     pub(super) async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
         let script = String::from_utf8(read_stdin("script").await?)
             .map_err(|_| Failure::invalid("the script on stdin is not UTF-8 text"))?;
-        let transaction =
-            script::parse(&script).map_err(|error| Failure::invalid(error.to_string()))?;
+        let invalid = |error: script::ScriptError| Failure::invalid(error.to_string());
+        if let Some(txn) = script::parse_call(&script).map_err(invalid)? {
+            return self.call(common, txn).await;
+        }
+        let transaction = script::parse(&script).map_err(invalid)?;
         if let Some(warning) = script::warning(&transaction) {
             warn(warning);
         }
@@ -108,6 +117,54 @@ impl Txn {
         print_aside(text).await?;
         Ok(ExitCode::Ok)
     }
+
+    /// Runs a script that compares revisions.
+    async fn call(self, common: &Common, txn: call::Txn) -> Result<ExitCode, Failure> {
+        let client = common.connect_for(&self.receipt)?;
+        let receipt = self.receipt.open(client.genesis()).await?;
+        let printed = !receipt.takes_stdout();
+        let op = Op::Txn(txn);
+        if !op.is_read() {
+            common.writes();
+        }
+        let called = closing(&client, client.call(&Call::Op(op.clone()))).await?;
+        let (Op::Txn(txn), Response::Op(result @ OpResult::Txn(ran))) = (&op, &called.response)
+        else {
+            return Err(Failure::new(ExitCode::Error, "the reply is not that of a transaction"));
+        };
+        let (height, revision) = (called.height.0, called.revision);
+        if txn.branch(ran.succeeded).iter().all(Op::is_read) {
+            common.wrote_nothing();
+        } else {
+            common.written(height);
+        }
+        receipt.write_text(called.receipt()).await?;
+        let outcome = if ran.succeeded { "SUCCESS" } else { "FAILURE" };
+        let results = call_text::results(&op, result);
+        let text = match common.format(Format::Simple) {
+            _ if !printed => Vec::new(),
+            Format::Simple => {
+                let mut text = format!("{outcome}\n").into_bytes();
+                ran.results.iter().for_each(|result| append_call_lines(&mut text, result));
+                text
+            }
+            Format::Table => {
+                let mut table = Table::new(&["operation", "result"]);
+                for (operation, result) in results {
+                    table.row([operation, result.to_string()]);
+                }
+                format!("{outcome} at revision {revision}\n{}", table.render()).into_bytes()
+            }
+            Format::Json => json_line(&json!({
+                "succeeded": ran.succeeded,
+                "results": Value::from_iter(results.into_iter().map(|(_, result)| result)),
+                "height": height,
+                "revision": revision,
+            })),
+        };
+        print_aside(text).await?;
+        Ok(ExitCode::Ok)
+    }
 }
 
 /// Appends a blank line, and then the lines that etcdctl prints for such a result.
@@ -121,10 +178,24 @@ fn append_lines(text: &mut Vec<u8>, result: &OperationResult) {
         OperationResult::Get(found) => found.as_slice(),
         OperationResult::Range { entries, .. } => entries,
     };
-    for entry in entries {
-        text.extend_from_slice(&one_line(&entry.key));
-        text.push(b'\n');
-        text.extend_from_slice(&one_line(&entry.value));
+    entries.iter().for_each(|entry| append_entry(text, &entry.key, &entry.value));
+}
+
+/// As [`append_lines`], for an operation of a call.
+fn append_call_lines(text: &mut Vec<u8>, result: &OpResult) {
+    text.push(b'\n');
+    match result {
+        OpResult::Put(_) | OpResult::Txn(_) => text.extend_from_slice(b"OK\n"),
+        OpResult::Delete(delete) => text.extend(format!("{}\n", delete.deleted).into_bytes()),
+        OpResult::Range(range) => {
+            range.entries.iter().for_each(|entry| append_entry(text, &entry.key, &entry.value));
+        }
+    }
+}
+
+fn append_entry(text: &mut Vec<u8>, key: &[u8], value: &[u8]) {
+    for bytes in [key, value] {
+        text.extend_from_slice(&one_line(bytes));
         text.push(b'\n');
     }
 }

@@ -162,6 +162,18 @@ impl Batch {
         &self.bytes
     }
 
+    /// For each request, the offset in the [encoding](Self::bytes) at which its operations begin, if it has any.
+    pub(crate) fn operations_offsets(&self) -> impl Iterator<Item = usize> {
+        // The requests come last, and each begins with its length.
+        let requests_bytes: usize = self.requests.iter().map(|it| it.wire_bytes()).sum();
+        let mut end = self.bytes.len().saturating_sub(requests_bytes);
+        self.requests.iter().map(move |request| {
+            let start = end;
+            end += request.wire_bytes();
+            start + size_of::<u64>() + super::request::OPERATIONS_OFFSET
+        })
+    }
+
     /// The digest that votes name.
     #[must_use]
     pub fn digest(&self) -> Digest {

@@ -5,13 +5,16 @@
 //! reach the [`storage`] in one write. [`governance`] changes members, clients and limits.
 //! [`state_trie`] is the digest of the whole state that replicas compare.
 //! A state that was fetched from peers enters the ledger through [`staging`]. [`history`] links the changes of each key.
+//! The [`changelog`] has the recent changes of all keys by revision, and [`leases`] end keys whose holder is gone.
 //! A ledger that prunes its blocks keeps its [`own_snapshot`] in their place.
 //! [`snapshot_file`] saves a certified state, checks it, and makes a ledger of it.
 
+pub mod changelog;
 pub mod executor;
 pub mod governance;
 pub mod history;
 pub mod kv;
+pub mod leases;
 pub mod ledger;
 pub mod memory_storage;
 pub mod overlay;

@@ -8,6 +8,7 @@
 mod gaps;
 
 use crate::common::types::Sequence;
+use crate::execution::changelog::Recording;
 use crate::execution::history::Replaced;
 use crate::execution::state_machine::StateView;
 use crate::execution::storage::{Storage, StorageError, Table, TableReader, Visitor, WriteBatch};
@@ -59,6 +60,11 @@ impl Overlay {
     pub(crate) fn removed(&self, table: Table) -> impl Iterator<Item = &[u8]> {
         let changes = self.0[slot(table)].changes.iter();
         changes.filter(|(_, value)| value.is_none()).map(|(key, _)| key.as_slice())
+    }
+
+    /// The writes to a table, in the order of their keys.
+    pub(crate) fn written(&self, table: Table) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
+        self.0[slot(table)].changes.iter().map(|(key, value)| (key.as_slice(), value.as_deref()))
     }
 
     /// All writes in the order of table and key.
@@ -170,6 +176,9 @@ pub struct BlockView<'a, S> {
     /// the block is executed.
     empty: [RefCell<EmptyRanges>; Table::REPLICATED.len()],
     replaced: Replaced,
+    recording: Recording,
+    /// The offset in the batch of the operations that are being executed.
+    operations_offset: usize,
 }
 
 impl<'a, S: Storage> BlockView<'a, S> {
@@ -181,7 +190,19 @@ impl<'a, S: Storage> BlockView<'a, S> {
             overlay: Overlay::default(),
             empty: Default::default(),
             replaced: Replaced::default(),
+            recording: Recording::default(),
+            operations_offset: 0,
         }
+    }
+
+    /// Tells where in the batch the operations of the next request lie, so that its changes can refer to their values.
+    pub(crate) fn begin_request(&mut self, operations_offset: usize) {
+        self.operations_offset = operations_offset;
+    }
+
+    /// Takes the changes of keys that the block has made.
+    pub(crate) fn take_recording(&mut self) -> Recording {
+        std::mem::take(&mut self.recording)
     }
 
     /// Adds the rows by which histories lead from this block to earlier ones to `write`.
@@ -240,19 +261,28 @@ impl<S: Storage> StateView for BlockView<'_, S> {
     fn set(&mut self, table: Table, key: Vec<u8>, value: Option<Vec<u8>>) {
         self.overlay.set(table, key, value);
     }
+
+    fn record(&mut self, revision: Recording) {
+        self.recording.append(revision, self.operations_offset);
+    }
+
+    fn replaced_bytes(&self) -> usize {
+        self.recording.replaced_bytes()
+    }
 }
 
 /// One transaction's writes over a view; dropped unless committed.
 pub struct TransactionView<'a> {
     below: &'a mut dyn StateView,
     overlay: Overlay,
+    recording: Recording,
 }
 
 impl<'a> TransactionView<'a> {
     /// A view without writes.
     #[must_use]
     pub fn new(below: &'a mut dyn StateView) -> Self {
-        Self { below, overlay: Overlay::default() }
+        Self { below, overlay: Overlay::default(), recording: Recording::default() }
     }
 
     /// Makes the writes part of the view below.
@@ -260,6 +290,7 @@ impl<'a> TransactionView<'a> {
         for (table, key, value) in self.overlay.into_writes() {
             self.below.set(table, key, value);
         }
+        self.below.record(self.recording);
     }
 }
 
@@ -300,6 +331,14 @@ impl TableReader for TransactionView<'_> {
 impl StateView for TransactionView<'_> {
     fn set(&mut self, table: Table, key: Vec<u8>, value: Option<Vec<u8>>) {
         self.overlay.set(table, key, value);
+    }
+
+    fn record(&mut self, revision: Recording) {
+        self.recording.append(revision, 0);
+    }
+
+    fn replaced_bytes(&self) -> usize {
+        self.below.replaced_bytes() + self.recording.replaced_bytes()
     }
 }
 

@@ -6,6 +6,7 @@
 
 use crate::common::membership::{ClientEntry, Limits};
 use crate::common::types::{Sequence, Timestamp};
+use crate::execution::changelog::Recording;
 use crate::execution::storage::{StorageError, Table, TableReader};
 
 /// The facts about its block, its client and the cluster that a transaction may use.
@@ -27,6 +28,14 @@ pub struct Context<'a> {
 pub trait StateView: TableReader {
     /// Sets (`Some`) or removes (`None`) a key.
     fn set(&mut self, table: Table, key: Vec<u8>, value: Option<Vec<u8>>);
+
+    /// Takes the changes of one revision for the changelog. A [`Writer`](crate::execution::kv::Writer) calls this.
+    fn record(&mut self, _revision: Recording) {}
+
+    /// The bytes of replaced rows that the block has kept for the changelog so far.
+    fn replaced_bytes(&self) -> usize {
+        0
+    }
 }
 
 /// The state machine that the ledger replicates.

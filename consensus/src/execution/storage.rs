@@ -40,11 +40,15 @@ pub enum Table {
     Staging = 11,
     /// Proofs of misbehaviour.
     Evidence = 12,
+    /// Replicated state, from cluster version 2 on: the counter of revisions, and the leases.
+    Coordination = 13,
+    /// The recent changes of keys, from cluster version 2 on.
+    Changelog = 14,
 }
 
 impl Table {
     /// All tables, in the order of their numbers.
-    pub const ALL: [Table; 13] = [
+    pub const ALL: [Table; 15] = [
         Table::Meta,
         Table::Journal,
         Table::Blocks,
@@ -58,10 +62,13 @@ impl Table {
         Table::Dirty,
         Table::Staging,
         Table::Evidence,
+        Table::Coordination,
+        Table::Changelog,
     ];
 
     /// The tables whose content the state root covers.
-    pub const REPLICATED: [Table; 3] = [Table::Store, Table::Sessions, Table::Registry];
+    pub const REPLICATED: [Table; 4] =
+        [Table::Store, Table::Sessions, Table::Registry, Table::Coordination];
 
     /// The table's name on disk and in messages.
     #[must_use]
@@ -80,6 +87,8 @@ impl Table {
             Table::Dirty => "dirty",
             Table::Staging => "staging",
             Table::Evidence => "evidence",
+            Table::Coordination => "coordination",
+            Table::Changelog => "changelog",
         }
     }
 }

@@ -46,7 +46,7 @@ pub(super) fn target_of(storage: &MemoryStorage, height: u64) -> TransferTarget 
 
 /// Everything that must be equal in the end.
 pub(super) fn content(storage: &MemoryStorage) -> Vec<(Table, Entry)> {
-    let tables = [Table::Store, Table::Sessions, Table::Registry, Table::Trie, Table::Staging];
+    let tables = [Table::REPLICATED.as_slice(), &[Table::Trie, Table::Staging]].concat();
     tables
         .into_iter()
         .flat_map(|table| {

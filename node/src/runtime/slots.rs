@@ -8,7 +8,8 @@ use conclave_consensus::clients::client_wire::SlotHistory;
 use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::types::{ReplicaId, Sequence};
 use conclave_consensus::common::wire;
-use conclave_consensus::execution::kv::{Answer, OperationResult};
+use conclave_consensus::execution::kv::call::{OpResult, Reply, Response};
+use conclave_consensus::execution::kv::{Answer, Implied, OperationResult};
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -159,11 +160,24 @@ fn writes_in(outcome: &[u8]) -> Option<usize> {
     let Outcome::Executed(answer) = wire::decode(outcome, wire::FRAME_BYTES_MAX).ok()? else {
         return None;
     };
+    if let Some(implied) = Implied::of(&answer) {
+        let response = Reply::decode(&answer).ok()?.ok()?.response;
+        let puts = if let Response::Op(result) = &response { puts_in(result) } else { 0 };
+        return Some(puts + implied.removed.len());
+    }
     let Answer::Done { results, .. } = Answer::decode(&answer).ok()? else { return None };
     let is_write = |result: &&OperationResult| {
         matches!(result, OperationResult::Put { .. } | OperationResult::Delete { deleted: true })
     };
     Some(results.iter().filter(is_write).count())
+}
+
+fn puts_in(result: &OpResult) -> usize {
+    match result {
+        OpResult::Put(_) => 1,
+        OpResult::Range(_) | OpResult::Delete(_) => 0,
+        OpResult::Txn(txn) => txn.results.iter().map(puts_in).sum(),
+    }
 }
 
 #[cfg(test)]

@@ -11,6 +11,9 @@
 //! | `default`         | facts (below)       | facts, `journal_number` (u64 big endian), `replica` (32, a public key) |
 //! | [`Table::name`]   | `meta`, `journal`   | all other tables, and a `meta` of its own   |
 //!
+//! Earlier releases refuse an instance with a column family that they do not know. So the tables of cluster version 2
+//! ([`Kind::later_tables`]) are created by the first write to them, and read as empty until then.
+//!
 //! | fact      | bytes                                               |
 //! |-----------|-----------------------------------------------------|
 //! | `kind`    | `journal` or `ledger`                               |
@@ -28,6 +31,7 @@
 
 mod cause;
 mod disk;
+mod families;
 mod layered;
 mod lengths;
 mod open;
@@ -52,9 +56,10 @@ use conclave_consensus::execution::storage::{
 };
 use conclave_crypto::PublicKey;
 use conclave_crypto::cpu_time::Purpose;
+use families::{Database, Families, Handle, existing_handle, facts_handle, table_handle};
 use parking_lot::RwLock;
 use reclaiming::Reclaimer;
-use rocksdb::{ColumnFamily, DB, DBRawIteratorWithThreadMode};
+use rocksdb::DBRawIteratorWithThreadMode;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -97,7 +102,7 @@ impl Kind {
         }
     }
 
-    /// The tables it holds.
+    /// The tables that it holds from its creation on.
     #[must_use]
     pub const fn tables(self) -> &'static [Table] {
         match self {
@@ -119,6 +124,15 @@ impl Kind {
         }
     }
 
+    /// The tables that it holds once they have been written.
+    #[must_use]
+    pub const fn later_tables(self) -> &'static [Table] {
+        match self {
+            Kind::Journal => &[],
+            Kind::Ledger => &[Table::Coordination, Table::Changelog],
+        }
+    }
+
     /// The instance's directory below a node's data directory.
     #[must_use]
     pub fn directory(self, data: &Path) -> PathBuf {
@@ -130,8 +144,9 @@ impl Kind {
 ///
 /// Invariant: at most one process has it open for writing.
 pub struct RocksStorage {
-    db: Arc<DB>,
+    db: Arc<Database>,
     kind: Kind,
+    resources: SharedResources,
     path: PathBuf,
     journal_number: Option<Arc<AtomicU64>>,
     disk: LedgerDisk,
@@ -156,7 +171,13 @@ impl std::fmt::Debug for RocksStorage {
 }
 
 impl RocksStorage {
-    fn over(db: DB, kind: Kind, path: PathBuf, writable: bool) -> Self {
+    fn over(
+        db: Database,
+        kind: Kind,
+        path: PathBuf,
+        resources: &SharedResources,
+        writable: bool,
+    ) -> Self {
         let behind = (writable && kind == Kind::Ledger).then(RwLock::default);
         let (db, broken) = (Arc::new(db), OnceLock::new());
         let opened = Instant::now();
@@ -165,6 +186,7 @@ impl RocksStorage {
         Self {
             db,
             kind,
+            resources: resources.clone(),
             path,
             journal_number: None,
             disk,
@@ -249,7 +271,7 @@ impl RocksStorage {
         native.put(FACT_FORMAT, format);
         self.put(native, Durability::Synced)?;
         // The journal uses no log of RocksDB, so only a flush makes the fact durable.
-        self.db.flush_cf(facts_handle(&self.db)?).map_err(|e| self.failed("flush", &e))
+        self.db.flush_cf(&facts_handle(&self.db)?).map_err(|e| self.failed("flush", &e))
     }
 
     /// Moves everything into table files and syncs them: the last act of a graceful stop, after
@@ -259,11 +281,8 @@ impl RocksStorage {
     /// When the storage fails.
     pub fn flush(&self) -> Result<(), StorageError> {
         self.drain_buffer()?;
-        let mut handles = vec![facts_handle(&self.db)?];
-        for table in self.kind.tables() {
-            handles.push(table_handle(&self.db, *table)?);
-        }
-        let options = rocksdb::FlushOptions::default();
+        let handles = self.handles()?;
+        let (handles, options) = (Vec::from_iter(&handles), rocksdb::FlushOptions::default());
         self.db.flush_cfs_opt(&handles, &options).map_err(|e| self.failed("flush", &e))
     }
 
@@ -273,7 +292,7 @@ impl RocksStorage {
     /// When the storage fails.
     pub(crate) fn flush_table(&self, table: Table) -> Result<(), StorageError> {
         self.drain_buffer()?;
-        self.db.flush_cf(table_handle(&self.db, table)?).map_err(|e| self.failed("flush", &e))
+        self.db.flush_cf(&table_handle(&self.db, table)?).map_err(|e| self.failed("flush", &e))
     }
 
     /// Memory and disk in use, for metrics.
@@ -282,21 +301,39 @@ impl RocksStorage {
     /// When the storage fails.
     pub fn usage(&self) -> Result<Usage, StorageError> {
         let mut usage = Usage::default();
-        let mut handles = vec![facts_handle(&self.db)?];
-        for table in self.kind.tables() {
-            handles.push(table_handle(&self.db, *table)?);
-        }
-        for handle in handles {
+        for handle in self.handles()? {
             for (property, total) in [
                 ("rocksdb.cur-size-all-mem-tables", &mut usage.memtable_bytes),
                 ("rocksdb.live-sst-files-size", &mut usage.table_file_bytes),
                 ("rocksdb.live-blob-file-size", &mut usage.blob_file_bytes),
             ] {
-                let value = self.db.property_int_value_cf(handle, property);
+                let value = self.db.property_int_value_cf(&handle, property);
                 *total += value.map_err(|e| self.failed("inspection", &e))?.unwrap_or(0);
             }
         }
         Ok(usage)
+    }
+
+    /// Every column family that exists.
+    fn handles(&self) -> Result<Vec<Handle<'_>>, StorageError> {
+        let mut handles = vec![facts_handle(&self.db)?];
+        for table in self.kind.tables().iter().chain(self.kind.later_tables()) {
+            handles.extend(existing_handle(&self.db, *table)?);
+        }
+        Ok(handles)
+    }
+
+    /// Creates the later tables in which this batch is the first to put a row. Only the ledger's owner writes them.
+    fn create_tables(&self, batch: &WriteBatch) -> Result<(), StorageError> {
+        for table in self.kind.later_tables() {
+            let fills = |write: &Write| matches!(write, Write::Put(into, ..) if into == table);
+            if self.db.cf_handle(table.name()).is_none() && batch.writes.iter().any(fills) {
+                let options = options::column_family(Some(*table), &self.resources);
+                let created = self.db.create_cf(table.name(), &options);
+                created.map_err(|e| self.failed("creation of a table", &e))?;
+            }
+        }
+        Ok(())
     }
 
     /// Writes the buffered changes to RocksDB. Readers wait meanwhile, so that they find each key in one place or the
@@ -314,8 +351,9 @@ impl RocksStorage {
             return Ok(());
         }
         let mut native = rocksdb::WriteBatch::default();
+        let mut families = Families::of(&self.db);
         for (table, key, value) in behind.iter() {
-            change(&self.db, &mut native, table, key, value)?;
+            families.change(&mut native, table, key, value)?;
         }
         self.put(native, Durability::Buffered)?;
         behind.clear();
@@ -326,16 +364,19 @@ impl RocksStorage {
         // Reserves room for the whole batch: if it had to grow, the values of large blocks would be copied once more.
         let bytes: usize = batch.writes.iter().map(|write| write.bytes() + RECORD_BYTES).sum();
         let mut native = rocksdb::WriteBatch::with_capacity_bytes(bytes + 4 * RECORD_BYTES);
+        let mut families = Families::of(&self.db);
         for write in &batch.writes {
             match write {
                 Write::Put(table, key, value) => {
-                    change(&self.db, &mut native, *table, key, Some(value))?;
+                    families.change(&mut native, *table, key, Some(value))?;
                 }
-                Write::Delete(table, key) => change(&self.db, &mut native, *table, key, None)?,
+                Write::Delete(table, key) => families.change(&mut native, *table, key, None)?,
                 // RocksDB refuses a range that ends before it starts; it holds no key.
                 Write::DeleteRange(_, from, to) if from >= to => {}
                 Write::DeleteRange(table, from, to) => {
-                    native.delete_range_cf(table_handle(&self.db, *table)?, from, to);
+                    if let Some(handle) = families.get(*table)? {
+                        native.delete_range_cf(handle, from, to);
+                    }
                 }
             }
         }
@@ -391,8 +432,8 @@ impl TableReader for RocksStorage {
         {
             return Ok(value.clone());
         }
-        let handle = table_handle(&self.db, table)?;
-        self.db.get_cf(handle, key).map_err(|e| self.failed("read", &e))
+        let Some(handle) = existing_handle(&self.db, table)? else { return Ok(None) };
+        self.db.get_cf(&handle, key).map_err(|e| self.failed("read", &e))
     }
 
     fn inspect(
@@ -408,8 +449,8 @@ impl TableReader for RocksStorage {
             value.as_deref().into_iter().for_each(look);
             return Ok(());
         }
-        let handle = table_handle(&self.db, table)?;
-        let value = self.db.get_pinned_cf(handle, key).map_err(|e| self.failed("read", &e))?;
+        let Some(handle) = existing_handle(&self.db, table)? else { return Ok(()) };
+        let value = self.db.get_pinned_cf(&handle, key).map_err(|e| self.failed("read", &e))?;
         value.as_deref().into_iter().for_each(look);
         Ok(())
     }
@@ -423,8 +464,8 @@ impl TableReader for RocksStorage {
     ) -> Result<(), StorageError> {
         let _time = Purpose::Storage.begin();
         self.drain_buffer()?;
-        let handle = table_handle(&self.db, table)?;
-        let iterator = self.db.raw_iterator_cf_opt(handle, options::range(to));
+        let Some(handle) = existing_handle(&self.db, table)? else { return Ok(()) };
+        let iterator = self.db.raw_iterator_cf_opt(&handle, options::range(to));
         visit_entries(iterator, table, from, to, visitor)
     }
 }
@@ -454,8 +495,8 @@ impl Storage for RocksStorage {
     fn last(&self, table: Table, below: Option<&[u8]>) -> Result<Option<Entry>, StorageError> {
         let _time = Purpose::Storage.begin();
         self.drain_buffer()?;
-        let handle = table_handle(&self.db, table)?;
-        let mut iterator = self.db.raw_iterator_cf_opt(handle, options::range(None));
+        let Some(handle) = existing_handle(&self.db, table)? else { return Ok(None) };
+        let mut iterator = self.db.raw_iterator_cf_opt(&handle, options::range(None));
         match below {
             None => iterator.seek_to_last(),
             Some(below) => {
@@ -471,6 +512,7 @@ impl Storage for RocksStorage {
     }
 
     fn write(&self, batch: WriteBatch, durability: Durability) -> Result<(), StorageError> {
+        self.create_tables(&batch)?;
         if let Some(behind) = &self.behind
             && WriteBuffer::takes(&batch, durability)
         {
@@ -510,40 +552,8 @@ impl Drop for RocksStorage {
     }
 }
 
-/// Adds the new value of a key to a batch; `None` removes the key.
-fn change(
-    db: &DB,
-    batch: &mut rocksdb::WriteBatch,
-    table: Table,
-    key: &[u8],
-    value: Option<&[u8]>,
-) -> Result<(), StorageError> {
-    let handle = table_handle(db, table)?;
-    match value {
-        Some(value) => batch.put_cf(handle, key, value),
-        None => batch.delete_cf(handle, key),
-    }
-    Ok(())
-}
-
-fn facts_handle(db: &DB) -> Result<&ColumnFamily, StorageError> {
-    named_handle(db, FACTS)
-}
-
-fn table_handle(db: &DB, table: Table) -> Result<&ColumnFamily, StorageError> {
-    named_handle(db, table.name())
-}
-
-fn named_handle<'a>(db: &'a DB, name: &str) -> Result<&'a ColumnFamily, StorageError> {
-    db.cf_handle(name).ok_or_else(|| StorageError {
-        operation: "look-up of a table",
-        location: db.path().display().to_string(),
-        reason: format!("this instance has no table {name}"),
-    })
-}
-
 fn visit_entries(
-    mut iterator: DBRawIteratorWithThreadMode<'_, DB>,
+    mut iterator: DBRawIteratorWithThreadMode<'_, Database>,
     table: Table,
     from: &[u8],
     to: Option<&[u8]>,

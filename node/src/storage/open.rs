@@ -1,15 +1,16 @@
 //! Creates and opens instances, and tells apart the reasons why one cannot be opened.
 
 use super::cause::Cause;
+use super::families::Database;
 use super::options::{self, OpenMode};
 use super::place::{InstanceDraft, is_vacant};
 use super::{
     CONSENTED_FORMAT, FACT_CLUSTER, FACT_FORMAT, FACT_KIND, FACTS, FORMAT, Kind, RocksStorage,
     SharedResources,
 };
-use conclave_consensus::execution::storage::StorageError;
+use conclave_consensus::execution::storage::{StorageError, Table};
 use conclave_crypto::digest::Digest;
-use rocksdb::{DB, Options};
+use rocksdb::Options;
 use rustix::process::{Flock, FlockType, fcntl_getlk};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -190,11 +191,11 @@ impl RocksStorage {
         resources: &SharedResources,
     ) -> Result<Self, OpenError> {
         let named = Named { kind, path };
-        named.check_names(resources)?;
+        let tables = named.tables(resources)?;
         let database = options::database(kind, OpenMode::Serve, resources, path);
-        let families = options::column_families(kind, resources);
+        let families = options::column_families(&tables, resources);
         let db =
-            DB::open_cf_descriptors(&database, path, families).map_err(|e| named.refused(&e))?;
+            Database::open_cf_descriptors(&database, path, families).map_err(|e| named.refused(&e))?;
         let found = named.check_facts(&db)?;
         if found != *cluster {
             return Err(OpenError::OtherCluster {
@@ -204,7 +205,7 @@ impl RocksStorage {
                 expected: *cluster,
             });
         }
-        let storage = Self::over(db, kind, path.to_owned(), true);
+        let storage = Self::over(db, kind, path.to_owned(), resources, true);
         match storage.cut_file().map_err(|e| named.io(&e.reason))? {
             Some(reason) => Err(named.corrupt(&reason)),
             None => Ok(storage),
@@ -245,7 +246,7 @@ impl RocksStorage {
         how: OpenMode,
     ) -> Result<(Self, Digest), OpenError> {
         let named = Named { kind, path };
-        named.check_names(resources)?;
+        let tables = named.tables(resources)?;
         // A read-only instance takes no lock. If a node starts later, files vanish under it.
         if let Some(holder) = holder(path) {
             return Err(OpenError::Locked { kind: kind.name(), path: path.to_owned(), holder });
@@ -253,11 +254,11 @@ impl RocksStorage {
         let database = options::database(kind, how, resources, path);
         // With descriptors and not by names alone: without the options of its blob files a
         // read-only instance finds no value that lies in one.
-        let families = options::column_families(kind, resources);
-        let db = DB::open_cf_descriptors_read_only(&database, path, families, false)
+        let families = options::column_families(&tables, resources);
+        let db = Database::open_cf_descriptors_read_only(&database, path, families, false)
             .map_err(|e| named.refused(&e))?;
         let cluster = named.check_facts(&db)?;
-        let storage = Self::over(db, kind, path.to_owned(), false);
+        let storage = Self::over(db, kind, path.to_owned(), resources, false);
         Ok((storage, cluster))
     }
 }
@@ -314,21 +315,22 @@ impl Named<'_> {
         resources: &SharedResources,
     ) -> Result<RocksStorage, OpenError> {
         let database = options::database(self.kind, OpenMode::Create, resources, draft);
-        let families = options::column_families(self.kind, resources);
+        let families = options::column_families(self.kind.tables(), resources);
         let db =
-            DB::open_cf_descriptors(&database, draft, families).map_err(|e| self.refused(&e))?;
+            Database::open_cf_descriptors(&database, draft, families).map_err(|e| self.refused(&e))?;
         let mut facts = rocksdb::WriteBatch::default();
         facts.put(FACT_KIND, self.kind.name());
         facts.put(FACT_FORMAT, FORMAT.to_be_bytes());
         facts.put(FACT_CLUSTER, cluster.as_bytes());
         db.write_opt(facts, &options::write(self.kind, true)).map_err(|e| self.refused(&e))?;
-        let mut storage = RocksStorage::over(db, self.kind, draft.to_owned(), true);
+        let mut storage = RocksStorage::over(db, self.kind, draft.to_owned(), resources, true);
         storage.is_draft = true;
         Ok(storage)
     }
 
-    /// Refuses an instance that is not there, one with tables that this build does not know, and one that lacks a table.
-    fn check_names(&self, resources: &SharedResources) -> Result<(), OpenError> {
+    /// The tables of the instance. Refuses one that is not there, one with tables that this build does not know, and one
+    /// that lacks a table with which it was created.
+    fn tables(&self, resources: &SharedResources) -> Result<Vec<Table>, OpenError> {
         if is_vacant(self.path).map_err(|e| self.io(&e.to_string()))? {
             return Err(OpenError::Missing { kind: self.kind.name(), path: self.path.to_owned() });
         }
@@ -337,22 +339,22 @@ impl Named<'_> {
         }
         let database: Options =
             options::database(self.kind, OpenMode::Inspect, resources, self.path);
-        let names = DB::list_cf(&database, self.path).map_err(|e| self.refused(&e))?;
-        let known = |name: &str| {
-            name == FACTS || self.kind.tables().iter().any(|table| table.name() == name)
-        };
+        let names = Database::list_cf(&database, self.path).map_err(|e| self.refused(&e))?;
+        let mut tables = [self.kind.tables(), self.kind.later_tables()].concat();
+        tables.retain(|table| names.iter().any(|name| name == table.name()));
+        let known = |name: &str| name == FACTS || tables.iter().any(|table| table.name() == name);
         if let Some(name) = names.iter().find(|name| !known(name)) {
             return Err(self.newer(format!("a table {name:?}")));
         }
         // A manifest that was cut short lists only some of the tables.
-        match self.kind.tables().iter().find(|table| !names.iter().any(|it| it == table.name())) {
+        match self.kind.tables().iter().find(|table| !tables.contains(table)) {
             Some(table) => Err(self.corrupt(&format!("its table {} is missing", table.name()))),
-            None => Ok(()),
+            None => Ok(tables),
         }
     }
 
     /// Checks the kind and the format that the instance names, and returns the cluster that it belongs to.
-    fn check_facts(&self, db: &DB) -> Result<Digest, OpenError> {
+    fn check_facts(&self, db: &Database) -> Result<Digest, OpenError> {
         let format = self.fact(db, FACT_FORMAT)?;
         let format = <[u8; 4]>::try_from(format.as_slice())
             .map_err(|_| self.corrupt("its format is not 4 bytes"))?;
@@ -373,7 +375,7 @@ impl Named<'_> {
         Ok(Digest::from(cluster))
     }
 
-    fn fact(&self, db: &DB, name: &[u8]) -> Result<Vec<u8>, OpenError> {
+    fn fact(&self, db: &Database, name: &[u8]) -> Result<Vec<u8>, OpenError> {
         let value = db.get(name).map_err(|e| self.refused(&e))?;
         value.ok_or_else(|| {
             self.corrupt(&format!("it does not say its {}", String::from_utf8_lossy(name)))

@@ -14,7 +14,7 @@ use std::path::Path;
 const JOURNAL_BUFFER_BYTES: usize = 48 << 20;
 /// One memtable of a busy ledger table. Bytes.
 const LEDGER_BUFFER_BYTES: usize = 16 << 20;
-/// Batches from this size on live in blob files, so that compactions do not copy them. Bytes.
+/// Batches and rows of the changelog from this size on live in blob files, so that compactions do not copy them. Bytes.
 const BODY_BLOB_BYTES_MIN: u64 = 1 << 10;
 /// The same for values of the store. They are written at random places, so that compactions would copy each of them more
 /// often the larger the state is. Bytes.
@@ -192,13 +192,13 @@ fn recovery(kind: Kind, how: OpenMode) -> DBRecoveryMode {
     }
 }
 
-/// Every column family of an instance: one per table, and `default` for the instance's own facts.
+/// The column families of an instance with these tables: one per table, and `default` for the instance's own facts.
 pub(super) fn column_families(
-    kind: Kind,
+    tables: &[Table],
     resources: &SharedResources,
 ) -> Vec<ColumnFamilyDescriptor> {
     let facts = ColumnFamilyDescriptor::new(super::FACTS, column_family(None, resources));
-    let tables = kind.tables().iter().map(|table| {
+    let tables = tables.iter().map(|table| {
         ColumnFamilyDescriptor::new(table.name(), column_family(Some(*table), resources))
     });
     std::iter::once(facts).chain(tables).collect()
@@ -242,16 +242,22 @@ pub(super) fn column_family(table: Option<Table>, resources: &SharedResources) -
         Some(Table::Journal) => JOURNAL_BUFFER_BYTES,
         // All of one checkpoint's rows fit: they are deleted before they are flushed.
         Some(Table::Dirty) => 2 * LEDGER_BUFFER_BYTES,
-        Some(Table::Bodies | Table::Store | Table::Blocks | Table::Trie | Table::Staging) => {
-            LEDGER_BUFFER_BYTES
-        }
+        Some(
+            Table::Bodies
+            | Table::Store
+            | Table::Blocks
+            | Table::Trie
+            | Table::Staging
+            | Table::Changelog,
+        ) => LEDGER_BUFFER_BYTES,
         Some(
             Table::Meta
             | Table::Commits
             | Table::Checkpoints
             | Table::Sessions
             | Table::Registry
-            | Table::Evidence,
+            | Table::Evidence
+            | Table::Coordination,
         )
         | None => LEDGER_BUFFER_BYTES / 4,
     });
@@ -270,10 +276,13 @@ pub(super) fn column_family(table: Option<Table>, resources: &SharedResources) -
     if table == Some(Table::Trie) {
         options.set_max_bytes_for_level_base(TRIE_LEVEL_BYTES);
     }
-    if table == Some(Table::Bodies) {
+    if matches!(table, Some(Table::Bodies | Table::Changelog)) {
         options.set_enable_blob_files(true);
         options.set_min_blob_size(BODY_BLOB_BYTES_MIN);
         options.set_blob_file_size(64 << 20);
+    }
+    // The changelog is bounded and mostly never read, so compressing it would only cost time.
+    if table == Some(Table::Bodies) {
         options.set_blob_compression_type(DBCompressionType::Lz4);
     }
     options

@@ -1,10 +1,11 @@
 //! A power loss can leave a ledger's newest write-ahead log on the disk, but not the end of an older one.
 
+use super::families::Database;
 use super::options::{self, OpenMode};
 use super::{Kind, OpenError, RocksStorage, SharedResources};
 use conclave_consensus::execution::storage::{Durability, Table, TableReader as _, WriteBatch};
 use conclave_crypto::Digest;
-use rocksdb::{ColumnFamilyDescriptor, DB};
+use rocksdb::ColumnFamilyDescriptor;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
@@ -32,8 +33,8 @@ fn write_several_logs(ledger: &Path) -> (RocksStorage, Ends) {
     });
     let database = options::database(Kind::Ledger, OpenMode::Serve, &resources, ledger);
     let db =
-        DB::open_cf_descriptors(&database, ledger, families).expect("the ledger can be opened");
-    let storage = RocksStorage::over(db, Kind::Ledger, ledger.to_owned(), true);
+        Database::open_cf_descriptors(&database, ledger, families).expect("the ledger can be opened");
+    let storage = RocksStorage::over(db, Kind::Ledger, ledger.to_owned(), &resources, true);
     let mut ends = Ends::new();
     for number in 0..WRITES {
         let mut batch = WriteBatch::default();

@@ -3,9 +3,8 @@
 //! RocksDB frees a row only when a compaction passes it, and a blob file only when all its rows are freed. Blocks are
 //! written in the order of their heights, so no compaction would ever pass the pruned ones.
 
-use super::table_handle;
+use super::families::{Database, table_handle};
 use conclave_consensus::execution::storage::Table;
-use rocksdb::DB;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::thread::{self, JoinHandle};
@@ -37,12 +36,12 @@ struct Deleted {
 
 /// The running thread. Dropping it ends all background work of the database.
 pub(super) struct Reclaimer {
-    db: Arc<DB>,
+    db: Arc<Database>,
     running: Option<(SyncSender<Deleted>, JoinHandle<()>)>,
 }
 
 impl Reclaimer {
-    pub(super) fn start(db: Arc<DB>) -> Self {
+    pub(super) fn start(db: Arc<Database>) -> Self {
         let (sender, receiver) = sync_channel(WAITING_MAX);
         let own = Arc::clone(&db);
         let thread =
@@ -71,7 +70,7 @@ impl Drop for Reclaimer {
     }
 }
 
-fn run(db: &DB, queue: &Receiver<Deleted>) {
+fn run(db: &Database, queue: &Receiver<Deleted>) {
     let mut waiting: Vec<Deleted> = Vec::new();
     let mut compacted = [0; OVERWRITTEN.len()];
     loop {
@@ -97,16 +96,16 @@ fn run(db: &DB, queue: &Receiver<Deleted>) {
 }
 
 /// A compaction that fails makes RocksDB refuse the next write, which reports the cause.
-fn compact(db: &DB, table: Table, from: Option<&[u8]>, to: Option<&[u8]>) {
+fn compact(db: &Database, table: Table, from: Option<&[u8]>, to: Option<&[u8]>) {
     if let Ok(handle) = table_handle(db, table) {
-        db.compact_range_cf(handle, from, to);
+        db.compact_range_cf(&handle, from, to);
     }
 }
 
 /// The size of a table's files.
-pub(super) fn file_bytes(db: &DB, table: Table) -> u64 {
+pub(super) fn file_bytes(db: &Database, table: Table) -> u64 {
     let Ok(handle) = table_handle(db, table) else { return 0 };
-    let size = |property: &str| db.property_int_value_cf(handle, property).ok().flatten();
+    let size = |property: &str| db.property_int_value_cf(&handle, property).ok().flatten();
     ["rocksdb.live-sst-files-size", "rocksdb.live-blob-file-size"]
         .into_iter()
         .filter_map(size)

@@ -1,19 +1,19 @@
 //! A view of one moment that keeps its database open for as long as it lives.
 
-use super::{table_handle, visit_entries};
+use super::families::{Database, existing_handle};
+use super::visit_entries;
 use conclave_consensus::execution::storage::{StorageError, Table, TableReader, Visitor};
-use rocksdb::DB;
 use std::sync::Arc;
 
 /// Keys that are looked up together. Each value pins a block of the cache until it is copied.
 const KEYS_PER_READ: usize = 256;
 
-type View<'a> = rocksdb::Snapshot<'a>;
+type View<'a> = rocksdb::SnapshotWithThreadMode<'a, Database>;
 
 // RocksDB's snapshot borrows its database. This cell owns both, and drops the snapshot first.
 self_cell::self_cell!(
     struct Pinned {
-        owner: Arc<DB>,
+        owner: Arc<Database>,
         #[covariant]
         dependent: View,
     }
@@ -25,15 +25,16 @@ pub(super) struct RocksSnapshot {
 }
 
 impl RocksSnapshot {
-    pub(super) fn new(db: Arc<DB>) -> Self {
+    pub(super) fn new(db: Arc<Database>) -> Self {
         Self { pinned: Pinned::new(db, |db| db.snapshot()) }
     }
 }
 
 impl TableReader for RocksSnapshot {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError> {
-        let handle = table_handle(self.pinned.borrow_owner(), table)?;
-        self.pinned.borrow_dependent().get_cf(handle, key).map_err(|error| failed(table, &error))
+        let db = self.pinned.borrow_owner();
+        let Some(handle) = existing_handle(db, table)? else { return Ok(None) };
+        self.pinned.borrow_dependent().get_cf(&handle, key).map_err(|error| failed(table, &error))
     }
 
     fn get_sorted(
@@ -42,12 +43,12 @@ impl TableReader for RocksSnapshot {
         keys: &[Vec<u8>],
     ) -> Result<Vec<Option<Vec<u8>>>, StorageError> {
         let db = self.pinned.borrow_owner();
-        let handle = table_handle(db, table)?;
+        let Some(handle) = existing_handle(db, table)? else { return Ok(vec![None; keys.len()]) };
         let mut options = rocksdb::ReadOptions::default();
         options.set_snapshot(self.pinned.borrow_dependent());
         let mut values = Vec::with_capacity(keys.len());
         for keys in keys.chunks(KEYS_PER_READ) {
-            for found in db.batched_multi_get_cf_opt(handle, keys, true, &options) {
+            for found in db.batched_multi_get_cf_opt(&handle, keys, true, &options) {
                 let value = found.map_err(|error| failed(table, &error))?;
                 values.push(value.map(|value| value.to_vec()));
             }
@@ -62,9 +63,10 @@ impl TableReader for RocksSnapshot {
         to: Option<&[u8]>,
         visitor: Visitor<'_>,
     ) -> Result<(), StorageError> {
-        let handle = table_handle(self.pinned.borrow_owner(), table)?;
+        let db = self.pinned.borrow_owner();
+        let Some(handle) = existing_handle(db, table)? else { return Ok(()) };
         let options = super::options::range(to);
-        let iterator = self.pinned.borrow_dependent().raw_iterator_cf_opt(handle, options);
+        let iterator = self.pinned.borrow_dependent().raw_iterator_cf_opt(&handle, options);
         visit_entries(iterator, table, from, to, visitor)
     }
 }

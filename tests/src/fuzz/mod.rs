@@ -9,6 +9,7 @@
 //! Each execution is checked for three things: the decoder does not panic; it encodes an accepted input as the same
 //! bytes again; and it allocates little more than the frame cap, whatever lengths the input claims.
 
+mod calls;
 mod corpus;
 mod mutate;
 mod snapshots;

@@ -6,11 +6,11 @@
 //! refuse every other text. So that they can verify new receipts, [`with_characters`] writes the text as they do. In a
 //! receipt that is read, each such character may be shown or written as a number.
 
-use super::Receipt;
+use super::{Receipt, call_words};
 use crate::common::outcome::Outcome;
 use crate::common::{tagged, wire};
 use crate::execution::governance::{self, Reply};
-use crate::execution::kv::{Answer, Operation, OperationResult, Transaction};
+use crate::execution::kv::{Answer, Operation, OperationResult, Transaction, call};
 use serde::{Deserialize, Serialize};
 use std::ops::RangeInclusive;
 
@@ -45,13 +45,20 @@ pub(super) struct Reading {
 
 impl Reading {
     pub(super) fn of(receipt: &Receipt) -> Self {
+        if let Some(asked) = receipt.request.operations().and_then(call_words::asked) {
+            let result = executed(&receipt.result).and_then(|it| call::Reply::decode(&it).ok());
+            let answered =
+                result.map_or_else(|| answered(&receipt.result), |it| call_words::answered(&it));
+            return Self { asked: cut(asked), answered: cut(answered) };
+        }
         if let Some(operations) = receipt.request.operations()
             && let Some((tag, body)) = tagged::split(operations)
         {
             let unknown = || format!("{} bytes of an operation with the tag {tag}", body.len());
             let asked =
                 governance::Operation::decode(operations).map_or_else(unknown, |it| it.to_string());
-            let decided = reply(&receipt.result).map(|reply| vec![reply.to_string()]);
+            let reply = executed(&receipt.result).and_then(|it| Reply::decode(&it));
+            let decided = reply.map(|reply| vec![reply.to_string()]);
             return Self {
                 asked: vec![asked],
                 answered: decided.unwrap_or_else(|| answered(&receipt.result)),
@@ -80,12 +87,12 @@ impl Reading {
     }
 }
 
-/// The reply of governance in a result.
-fn reply(result: &[u8]) -> Option<Reply> {
+/// The reply in the result of a request that was executed.
+fn executed(result: &[u8]) -> Option<Vec<u8>> {
     let Outcome::Executed(reply) = wire::decode(result, wire::FRAME_BYTES_MAX).ok()? else {
         return None;
     };
-    Reply::decode(&reply)
+    Some(reply)
 }
 
 fn asked(operations: &[u8]) -> Vec<String> {
@@ -149,7 +156,7 @@ fn found(result: &OperationResult) -> String {
     }
 }
 
-fn shown(bytes: &[u8]) -> String {
+pub(super) fn shown(bytes: &[u8]) -> String {
     if bytes.len() > SHOWN_BYTES_MAX {
         let start = bytes[..SHOWN_BYTES_MAX].escape_ascii();
         return format!("\"{start}\"… ({} bytes)", bytes.len());

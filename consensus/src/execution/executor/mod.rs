@@ -13,6 +13,7 @@
 //! An installed state counts as a checkpoint. Where replicas do not lie it may be that of any block, and its receiver
 //! may then honour other marks than its peers, until the next multiple of K. Headers and states do not depend on that.
 
+mod calling;
 #[cfg(test)]
 mod crash_tests;
 #[cfg(test)]
@@ -23,12 +24,15 @@ pub(crate) mod fixture;
 mod governing;
 #[cfg(test)]
 mod install_tests;
+mod leases;
 mod open;
 mod reading;
 mod replace;
 mod replay;
 mod stable;
 mod staged;
+#[cfg(test)]
+pub(crate) mod switched;
 #[cfg(test)]
 mod tests;
 
@@ -42,9 +46,13 @@ use crate::common::message::{
     RequestKey, SignedRequest,
 };
 use crate::common::outcome::{Outcome, Refusal};
+use crate::common::tagged;
 use crate::common::types::{ReplicaId, Sequence, Timestamp};
 use crate::common::version::Consent;
 use crate::common::wire;
+use crate::execution::changelog::{BlockChanges, Log};
+use crate::execution::kv::BlockBudget;
+use crate::execution::leases::Record;
 use crate::execution::ledger::{
     self, BlockResult, META_CHECKPOINT, META_EPOCH, META_PENDING, META_TIP, PendingCheckpoint,
     TipRecord, TrieLock, dirty_key, height_key, pending_key, read, results_key,
@@ -60,6 +68,7 @@ use conclave_crypto::merkle::MerkleTree;
 use conclave_crypto::signature::{Signature, Signed};
 use conclave_crypto::{mistake, reached};
 use fetching::Fetching;
+use leases::LeaseChanges;
 use std::cell::OnceCell;
 use std::sync::Arc;
 
@@ -92,10 +101,20 @@ pub struct Executed {
     pub results: Vec<BlockResult>,
     /// The Merkle tree over the answers.
     pub tree: MerkleTree,
+    /// The block's changes of keys, if it has any and the cluster has switched to version 2.
+    pub changes: Option<Arc<BlockChanges>>,
     /// The checkpoint's job, if the block is a checkpoint. Another thread runs these jobs, in order.
     pub checkpoint: Option<CheckpointJob>,
     /// This replica's attestation of the block, signed when an answer first needs it.
     pub attestation: OnceCell<(ReplicaId, Signature)>,
+}
+
+/// The facts and the budgets that the requests of a block share.
+struct Block {
+    timestamp: Timestamp,
+    /// The bytes that its answers may still take.
+    answer_bytes_max: usize,
+    work: BlockBudget,
 }
 
 /// The owner of a ledger. One per storage.
@@ -112,6 +131,8 @@ pub struct Executor<S, M> {
     epoch: Option<NextEpoch>,
     registry: Registry,
     sessions: SessionTable,
+    changelog: Log,
+    lease_changes: LeaseChanges,
     trie: TrieLock,
     /// The certified state from which this ledger was found to differ. Nothing is executed until it is installed.
     diverged: Option<CheckpointCertificate>,
@@ -280,10 +301,11 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         let storage = self.storage.clone();
         let mut view = BlockView::new(&*storage);
         let timestamp = self.block_timestamp(batch.timestamp);
+        self.lease_changes = LeaseChanges::default();
         self.registry.pass_time(&mut view, timestamp);
         self.close_revoked_sessions(&mut view)?;
         let keys = batch.requests.iter().map(|request| request.key()).collect();
-        let results = self.requests(&mut view, &batch.requests, height, timestamp)?;
+        let results = self.requests(&mut view, &batch, height, timestamp)?;
         let changed = self.change(&mut view, &batch, height, timestamp);
         self.close_revoked_sessions(&mut view)?;
         self.sessions.flush(&mut view);
@@ -311,16 +333,20 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         write.put(Table::Bodies, height_key(height), batch.bytes());
         write.put(Table::Commits, height_key(height), proof);
         view.write_links(&mut write, height);
-        write_state(&mut write, dirty_key(self.tip.interval_start, height), view.into_overlay());
+        let changes = self.write_changes(&mut view, &mut write, height, &batch)?;
+        let overlay = view.into_overlay();
+        self.lease_changes.records = Record::written(&overlay)?;
+        write_state(&mut write, dirty_key(self.tip.interval_start, height), overlay);
         let checkpoint =
             self.advance(&mut write, &header, hash, batch.checkpoint, &next, &batch)?;
         storage.write(write, Durability::Buffered)?;
+        self.changelog.trim(&*storage)?;
         let checkpoint = match checkpoint {
             Some(pending) => Some(self.job(pending, Some(storage.snapshot()?))),
             None => None,
         };
         let attestation = OnceCell::new();
-        Ok(Executed { header, hash, batch, keys, results, tree, checkpoint, attestation })
+        Ok(Executed { header, hash, batch, keys, results, tree, changes, checkpoint, attestation })
     }
 
     /// Whether the ledger has executed this sequence already. An engine may hand a batch over twice.
@@ -370,17 +396,19 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
     fn requests(
         &mut self,
         view: &mut BlockView<'_, S>,
-        requests: &[Arc<SignedRequest>],
+        batch: &Batch,
         height: Sequence,
         timestamp: Timestamp,
     ) -> Result<Vec<BlockResult>, StorageError> {
         self.sessions.follow(self.configuration().version);
-        let mut budget = BLOCK_ANSWER_BYTES_MAX;
+        let (requests, work) = (&batch.requests, BlockBudget::default());
+        let mut block = Block { timestamp, answer_bytes_max: BLOCK_ANSWER_BYTES_MAX, work };
         let mut outcomes = Vec::with_capacity(requests.len());
-        for (index, request) in (0u32..).zip(requests) {
+        for ((index, request), offset) in (0u32..).zip(requests).zip(batch.operations_offsets()) {
+            view.begin_request(offset);
             let place = RequestPosition { height, index };
-            let outcome = self.request(view, request, place, timestamp, budget)?;
-            budget = budget.saturating_sub(outcome.encoded_bytes());
+            let outcome = self.request(view, request, place, &mut block)?;
+            block.answer_bytes_max = block.answer_bytes_max.saturating_sub(outcome.encoded_bytes());
             outcomes.push(outcome);
         }
         if self.configuration().is_governed() && !mistake!("ambiguous-revision-reported") {
@@ -403,17 +431,22 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         view: &mut BlockView<'_, S>,
         request: &SignedRequest,
         place: RequestPosition,
-        timestamp: Timestamp,
-        answer_bytes_max: usize,
+        block: &mut Block,
     ) -> Result<Outcome, StorageError> {
+        let (timestamp, answer_bytes_max) = (block.timestamp, block.answer_bytes_max);
         let sender = match authorize::request(self.registry.sender(&request.key().client), request)
         {
             Ok(sender) => sender,
             Err(refusal) => return Ok(Outcome::Refused(refusal)),
         };
-        // A notice has no session.
-        if let Sender::Replica(_) = sender {
-            return self.govern(view, &sender, request, timestamp, 0).map(Outcome::Executed);
+        // Notices and votes on leases have no session.
+        if let Sender::Replica(replica) = sender {
+            let result = if request.has_tag(tagged::LEASES) {
+                self.count_lease_vote(view, replica, request, place.height, answer_bytes_max)
+            } else {
+                self.govern(view, &sender, request, timestamp, 0)
+            };
+            return result.map(Outcome::Executed);
         }
         let Some(operations) = request.operations() else {
             let close = match request.request().body {
@@ -452,7 +485,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
             return Ok(Outcome::Refused(Refusal::TooLarge { what, bytes, limit }));
         }
         let context = Context { height: place.height, timestamp, client, limits, answer_bytes_max };
-        self.machine.execute(view, &context, operations).map(Outcome::Executed)
+        self.run(view, &context, place, &mut block.work, operations).map(Outcome::Executed)
     }
 
     /// Makes this block the tip, in memory and in `write`. Returns the pending checkpoint if the block is a checkpoint.

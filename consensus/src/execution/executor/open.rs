@@ -1,10 +1,12 @@
 //! Opening a ledger, and finishing what a kill or a power loss interrupted.
 
+use super::leases::LeaseChanges;
 use super::{Executor, Fetching, write_state};
 use crate::common::configuration::Configuration;
 use crate::common::membership::Genesis;
 use crate::common::types::{ReplicaId, Sequence, Timestamp};
 use crate::common::wire;
+use crate::execution::changelog::Log;
 use crate::execution::ledger::{
     self, LedgerHandle, META_CLUSTER, META_CONSENT, META_DIVERGED, META_EPOCH, META_FORMAT,
     META_TIP, TipRecord, TrieLock, dirty_key, read,
@@ -89,6 +91,8 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
             epoch,
             registry,
             sessions: SessionTable::default(),
+            changelog: Log::open(&*storage)?,
+            lease_changes: LeaseChanges::default(),
             trie: TrieLock::default(),
             diverged,
             fetching: Fetching::default(),

@@ -7,16 +7,18 @@ use crate::common::outcome::{Found, State};
 use crate::common::types::ClientId;
 use crate::common::wire;
 use crate::execution::governance::Operation;
-use crate::execution::kv::Answer;
+use crate::execution::kv::call::{Call, CallError, Reply};
+use crate::execution::kv::{Answer, BlockBudget};
 use crate::execution::overlay::BlockView;
+use crate::execution::sessions::RequestPosition;
 use crate::execution::state_machine::{Context, StateMachine};
 use crate::execution::storage::{Storage, StorageError};
 
 impl<S: Storage, M: StateMachine> Executor<S, M> {
-    /// Runs a read-only transaction, or a read of governance, at the tip.
+    /// Runs a read-only transaction or call, or a read of governance, at the tip.
     ///
-    /// The answer is [`Found::NotReadOnly`] if the transaction would change
-    /// something, and [`Found::Elsewhere`] if this ledger has diverged or does not know the client.
+    /// The answer is [`Found::NotReadOnly`] if the transaction would change something, or if the call needs the
+    /// budget of a block, and [`Found::Elsewhere`] if this ledger has diverged or does not know the client.
     ///
     /// # Errors
     /// When the storage fails.
@@ -46,8 +48,10 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
             answer_bytes_max: BLOCK_ANSWER_BYTES_MAX,
         };
         let mut view = BlockView::new(&*self.storage);
-        let answer = self.machine.execute(&mut view, &context, operations)?;
+        let (position, mut work) = (RequestPosition { height, index: 0 }, BlockBudget::of_a_read());
+        let answer = self.run(&mut view, &context, position, &mut work, operations)?;
+        let is_too_long = Call::is_in(operations) && answer == Reply::encode(&Err(CallError::BlockFull));
         let changes = view.into_overlay().into_writes().next().is_some();
-        Ok(if changes { Found::NotReadOnly } else { found(answer) })
+        Ok(if changes || is_too_long { Found::NotReadOnly } else { found(answer) })
     }
 }

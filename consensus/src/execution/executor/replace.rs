@@ -4,6 +4,7 @@ use super::Executor;
 use crate::common::message::{BlockHeader, Checkpoint, CheckpointCertificate};
 use crate::common::types::{Sequence, Timestamp};
 use crate::common::wire;
+use crate::execution::changelog::Log;
 use crate::execution::history::links_key;
 use crate::execution::ledger::{
     self, ASIDE, ASIDE_END, FirstBlock, META_CHECKPOINT, META_DIVERGED, META_EPOCH, META_FIRST,
@@ -42,6 +43,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         if self.diverged.as_ref() != Some(certificate) {
             write.delete_range(Table::Evidence, ASIDE, ASIDE_END);
         }
+        self.changelog.clear(&mut write);
         write.put(Table::Meta, META_DIVERGED, wire::encode(certificate));
         write.delete_range(Table::Meta, META_PENDING, [META_PENDING, &END].concat());
         let done: Option<Checkpoint> = read(&*self.storage, Table::Meta, META_CHECKPOINT)?;
@@ -137,12 +139,14 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         }
         write.delete_range(Table::Meta, META_PENDING, [META_PENDING, &END].concat());
         write.delete_range(Table::Dirty, [], END);
+        self.changelog.clear(&mut write);
         write.delete(Table::Meta, META_EPOCH);
         write.delete(Table::Meta, META_DIVERGED);
         write.delete(Table::Meta, META_TRIE_AHEAD);
         self.storage.write(write, Durability::Synced)?;
         self.registry = Registry::load(&*self.storage)?;
         self.sessions = SessionTable::default();
+        self.changelog = Log::open(&*self.storage)?;
         self.tip = tip;
         self.epoch = None;
         self.diverged = None;

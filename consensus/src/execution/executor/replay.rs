@@ -213,7 +213,8 @@ impl<S: Storage> Storage for StateOnly<S> {
 
     fn write(&self, mut batch: WriteBatch, _: Durability) -> Result<(), StorageError> {
         batch.writes.retain(|write| {
-            !matches!(write, Write::Put(Table::Blocks | Table::Bodies | Table::Commits, ..))
+            use Table::{Blocks, Bodies, Changelog, Commits};
+            !matches!(write, Write::Put(Blocks | Bodies | Commits | Changelog, ..))
         });
         self.0.write(batch, Durability::Buffered)
     }

@@ -1,13 +1,14 @@
 //! Revisions that a read must not report, because its block changes the key again.
 //!
-//! A revision is a height, so two writes of one block have the same revision. A read between them would report a
+//! For a transaction a revision is a height, so two writes of one block have the same revision. A read between them would report a
 //! revision that the key still has after the second write. A later compare with that revision would hold, and its
 //! transaction would overwrite a value that its client never saw.
 //!
 //! So such a read reports a revision that is one too low. The key never has that one again, the compare fails, and the
 //! client's next read is of a later block.
 
-use super::{Answer, KeyValue, Operation, OperationResult, Transaction};
+use super::changes::of_tagged;
+use super::{Answer, KeyChange, KeyValue, Operation, OperationResult, Transaction};
 use crate::common::types::Sequence;
 use crate::common::wire;
 use crate::execution::state_machine::Finished;
@@ -23,6 +24,10 @@ pub(super) fn lower_revisions(height: Sequence, transactions: &mut [Finished<'_>
     // The keys that later operations change, and whether one of those deletes the key.
     let mut later: BTreeMap<Vec<u8>, bool> = BTreeMap::new();
     for finished in transactions[first..].iter_mut().rev() {
+        // A call reports revisions, which are never ambiguous, but its writes count.
+        for (key, change) in of_tagged(finished.operations, finished.result).unwrap_or_default() {
+            *later.entry(key).or_default() |= change == KeyChange::Delete;
+        }
         let (Ok(transaction), Ok(Answer::Done { succeeded, mut results })) = (
             wire::decode::<Transaction>(finished.operations, wire::FRAME_BYTES_MAX),
             Answer::decode(finished.result),

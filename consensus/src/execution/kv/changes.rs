@@ -1,9 +1,11 @@
 //! Derives from a request and its result which keys it changed, without the state.
 
-use super::{Answer, Operation, OperationResult, Transaction};
+use super::call::{Call, Op, OpResult, PutResult, Reply, Response};
+use super::{Answer, Implied, Operation, OperationResult, Transaction};
 use crate::common::message::SignedRequest;
 use crate::common::outcome::Outcome;
 use crate::common::wire;
+use serde_bytes::ByteBuf;
 
 /// A change of one key by one operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,18 +39,29 @@ impl KeyChange {
 }
 
 /// The keys that a request changed, in the order of its operations. `result` is the encoding of its [`Outcome`].
-/// A request that was refused, repeated or is not a transaction of the store changed none.
+/// A request that was refused, repeated or does not concern the store changed none.
 #[must_use]
 pub fn changes(request: &SignedRequest, result: &[u8]) -> Vec<(Vec<u8>, KeyChange)> {
-    let ran = || {
-        let transaction: Transaction =
-            wire::decode(request.operations()?, wire::FRAME_BYTES_MAX).ok()?;
-        let Ok(Outcome::Executed(answer)) = wire::decode(result, wire::FRAME_BYTES_MAX) else {
-            return None;
-        };
-        let Ok(Answer::Done { succeeded, results }) = Answer::decode(&answer) else { return None };
-        let branch = if succeeded { transaction.then } else { transaction.otherwise };
-        Some(branch.into_iter().zip(results))
+    let (Some(operations), Ok(Outcome::Executed(answer))) =
+        (request.operations(), wire::decode(result, wire::FRAME_BYTES_MAX))
+    else {
+        return Vec::new();
+    };
+    of_tagged(operations, &answer).unwrap_or_else(|| of_transaction(operations, &answer))
+}
+
+/// As [`changes`], for one key.
+#[must_use]
+pub fn changes_of(key: &[u8], request: &SignedRequest, result: &[u8]) -> Vec<KeyChange> {
+    let all = changes(request, result).into_iter();
+    all.filter_map(|(changed, change)| (changed == key).then_some(change)).collect()
+}
+
+fn of_transaction(operations: &[u8], answer: &[u8]) -> Vec<(Vec<u8>, KeyChange)> {
+    let (Ok(transaction), Ok(Answer::Done { succeeded, results })) =
+        (wire::decode::<Transaction>(operations, wire::FRAME_BYTES_MAX), Answer::decode(answer))
+    else {
+        return Vec::new();
     };
     let change = |ran| match ran {
         (Operation::Put { key, value }, OperationResult::Put { version }) => {
@@ -59,12 +72,26 @@ pub fn changes(request: &SignedRequest, result: &[u8]) -> Vec<(Vec<u8>, KeyChang
         }
         _ => None,
     };
-    ran().into_iter().flatten().filter_map(change).collect()
+    let branch = if succeeded { transaction.then } else { transaction.otherwise };
+    branch.into_iter().zip(results).filter_map(change).collect()
 }
 
-/// As [`changes`], for one key.
-#[must_use]
-pub fn changes_of(key: &[u8], request: &SignedRequest, result: &[u8]) -> Vec<KeyChange> {
-    let all = changes(request, result).into_iter();
-    all.filter_map(|(changed, change)| (changed == key).then_some(change)).collect()
+/// The changes of a request whose result begins with [`Implied`] changes; `None` for any other. Such a request changes a
+/// key at most once, so its puts come first here and its deletes after them.
+pub(super) fn of_tagged(operations: &[u8], answer: &[u8]) -> Option<Vec<(Vec<u8>, KeyChange)>> {
+    let Implied { removed, kept } = Implied::of(answer)?;
+    let mut changes = Vec::new();
+    if let (Ok(Call::Op(op)), Ok(Ok(Reply { response: Response::Op(result), .. }))) =
+        (Call::decode(operations), Reply::decode(answer))
+    {
+        let mut kept = kept.into_iter().map(ByteBuf::into_vec);
+        for ran in op.ran(&result) {
+            if let (Op::Put(put), OpResult::Put(PutResult { version, .. })) = ran {
+                let value = put.value.clone().or_else(|| kept.next()).unwrap_or_default();
+                changes.push((put.key.clone(), KeyChange::Put { version: *version, value }));
+            }
+        }
+    }
+    changes.extend(removed.into_iter().map(|key| (key.into_vec(), KeyChange::Delete)));
+    Some(changes)
 }

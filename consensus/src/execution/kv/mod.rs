@@ -3,17 +3,33 @@
 //! One request is one atomic [`Transaction`]: if all compares hold, `then` runs, and if not, `otherwise` runs. A key
 //! has the height that created it, the height that last modified it, and a version that counts modifications since
 //! creation, as etcd's keys do.
+//!
+//! From cluster version 2 on a request may be a [`call`] instead, which has all of etcd's operations and counts in dense
+//! [`Revisions`]. Both kinds of request change the same [`Row`]s, and both do so through a [`Writer`].
 
 mod ambiguous;
+mod budget;
 mod build;
+pub mod call;
+mod calls;
 mod changes;
+mod implied;
+mod revisions;
+mod row;
 mod store;
 #[cfg(test)]
 mod tests;
+mod writer;
 
+pub use budget::{BlockBudget, Budget};
 pub use build::prefix_end;
+pub use calls::{CallContext, Stop, execute_call};
 pub use changes::{KeyChange, changes, changes_of};
-pub use store::{ANSWER_BYTES_MAX, KeyValueStore, OPERATIONS_MAX, RANGE_BYTES_MAX, Stored};
+pub use implied::Implied;
+pub use revisions::Revisions;
+pub use row::{Row, Stored};
+pub use store::{ANSWER_BYTES_MAX, KeyValueStore, OPERATIONS_MAX, RANGE_BYTES_MAX};
+pub use writer::Writer;
 
 use crate::common::types::Sequence;
 use serde::{Deserialize, Serialize};
@@ -52,6 +68,19 @@ pub enum Relation {
     Less,
     /// >
     Greater,
+}
+
+impl Relation {
+    /// Its sign in scripts and in JSON.
+    #[must_use]
+    pub const fn symbol(self) -> &'static str {
+        match self {
+            Self::Equal => "=",
+            Self::NotEqual => "!=",
+            Self::Less => "<",
+            Self::Greater => ">",
+        }
+    }
 }
 
 /// The properties a [`Compare`] can look at. An absent key has revisions and version 0 and no value;

@@ -4,19 +4,10 @@
 //! on the state. After that only the size of the rows that it reads can lead to a refusal, and then none of its writes
 //! remain.
 //!
-//! A row may be a thousand times as large as the operation that names it. So rows are copied only into the answer,
-//! whose size is capped. Beyond the rows in the answer, an operation looks at one row at most, and does not copy it.
-//!
-//! A key's row in [`Table::Store`], under the key itself:
-//!
-//! | bytes | content                                              |
-//! |-------|------------------------------------------------------|
-//! | 8     | height that created it, least significant byte first |
-//! | 8     | height that last modified it                         |
-//! | 8     | version: modifications since creation, from 1        |
-//! | rest  | the value                                            |
+//! A row may be a thousand times as large as the operation that names it. So rows are copied only into the answer and
+//! the changelog, whose sizes are capped. Beyond the rows in the answer, an operation looks at one row at most.
 
-use super::{Answer, KeyValue, OperationResult, Relation};
+use super::{Answer, KeyValue, OperationResult, Relation, Stored, Writer};
 use crate::common::authorize;
 use crate::common::outcome::Refusal;
 use crate::common::types::Sequence;
@@ -24,6 +15,7 @@ use crate::common::wire;
 use crate::execution::overlay::TransactionView;
 use crate::execution::state_machine::{Context, Finished, StateMachine, StateView};
 use crate::execution::storage::{StorageError, Table};
+use conclave_crypto::mistake;
 use serde::Deserialize;
 use serde_bytes::Bytes;
 use std::ops::ControlFlow;
@@ -41,55 +33,9 @@ pub const OPERATIONS_MAX: usize = 16_384;
 /// Bytes of an entry in an answer beside its key and value: two lengths and three numbers.
 const ENTRY_OVERHEAD: usize = 40;
 
-const ROW_HEADER: usize = 24;
-
 /// The key-value store as a state machine.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct KeyValueStore;
-
-/// A row of [`Table::Store`], parsed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Stored<'a> {
-    /// The height that created the key.
-    pub create_revision: u64,
-    /// The height that last modified it.
-    pub mod_revision: u64,
-    /// Modifications since creation, from 1.
-    pub version: u64,
-    /// The value.
-    pub value: &'a [u8],
-}
-
-impl<'a> Stored<'a> {
-    /// Parses a row.
-    ///
-    /// # Errors
-    /// [`StorageError`] when the stored row is damaged.
-    pub fn parse(row: &'a [u8]) -> Result<Self, StorageError> {
-        let number = |at: usize| {
-            row.get(at..at + 8).and_then(|bytes| bytes.try_into().ok()).map(u64::from_le_bytes)
-        };
-        match (number(0), number(8), number(16)) {
-            (Some(create_revision), Some(mod_revision), Some(version)) => {
-                Ok(Self { create_revision, mod_revision, version, value: &row[ROW_HEADER..] })
-            }
-            _ => Err(StorageError {
-                operation: "decode",
-                location: Table::Store.name().to_owned(),
-                reason: format!("a row of {} bytes is too short", row.len()),
-            }),
-        }
-    }
-
-    fn row(&self) -> Vec<u8> {
-        let mut row = Vec::with_capacity(ROW_HEADER + self.value.len());
-        row.extend_from_slice(&self.create_revision.to_le_bytes());
-        row.extend_from_slice(&self.mod_revision.to_le_bytes());
-        row.extend_from_slice(&self.version.to_le_bytes());
-        row.extend_from_slice(self.value);
-        row
-    }
-}
 
 /// A [`super::Transaction`] that borrows its keys and values from the request's bytes: same encoding, no copies.
 #[derive(Deserialize)]
@@ -193,21 +139,29 @@ fn run(view: &mut dyn StateView, context: &Context<'_>, operations: &[u8]) -> Re
     // written before that read.
     if branch.len() > 1 && branch.iter().any(Operation::reads) {
         let mut layer = TransactionView::new(view);
-        let results = steps(&mut layer, context, branch, &mut budget)?;
+        let results = steps(&mut layer, context, operations, branch, &mut budget)?;
         layer.commit();
         return Ok(Answer::Done { succeeded, results });
     }
-    let results = steps(view, context, branch, &mut budget)?;
+    let results = steps(view, context, operations, branch, &mut budget)?;
     Ok(Answer::Done { succeeded, results })
 }
 
+/// Runs a branch, which borrows from `operations`, as one revision.
 fn steps(
     view: &mut dyn StateView,
     context: &Context<'_>,
+    operations: &[u8],
     branch: &[Operation<'_>],
     budget: &mut usize,
 ) -> Result<Vec<OperationResult>, Stop> {
-    branch.iter().map(|operation| step(view, context, operation, budget)).collect()
+    let mut writer = Writer::new(view, context.height);
+    let results = branch.iter().map(|operation| step(&mut writer, operations, operation, budget));
+    let results = results.collect::<Result<_, _>>()?;
+    if !mistake!("transaction-takes-no-revision") {
+        writer.finish();
+    }
+    Ok(results)
 }
 
 /// Checks all that does not depend on the state: role, prefix and sizes.
@@ -247,11 +201,11 @@ fn permit_write(key: &[u8], context: &Context<'_>) -> Result<(), Refusal> {
     sized("key", key, context.limits.key_bytes_max)
 }
 
-fn sized(what: &str, bytes: &[u8], limit: u32) -> Result<(), Refusal> {
+pub(super) fn sized(what: &str, bytes: &[u8], limit: u32) -> Result<(), Refusal> {
     too_large(what, bytes.len(), limit as usize)
 }
 
-fn too_large(what: &str, bytes: usize, limit: usize) -> Result<(), Refusal> {
+pub(super) fn too_large(what: &str, bytes: usize, limit: usize) -> Result<(), Refusal> {
     if bytes <= limit {
         return Ok(());
     }
@@ -303,7 +257,7 @@ impl Compare<'_> {
 }
 
 impl Relation {
-    fn between<T: Ord + ?Sized>(self, left: &T, right: &T) -> bool {
+    pub(super) fn between<T: Ord + ?Sized>(self, left: &T, right: &T) -> bool {
         match self {
             Relation::Equal => left == right,
             Relation::NotEqual => left != right,
@@ -320,39 +274,27 @@ impl Operation<'_> {
 }
 
 fn step(
-    view: &mut dyn StateView,
-    context: &Context<'_>,
+    writer: &mut Writer<'_>,
+    operations: &[u8],
     operation: &Operation<'_>,
     budget: &mut usize,
 ) -> Result<OperationResult, Stop> {
     match operation {
         Operation::Put { key, value } => {
-            let height = context.height.0;
-            let before = |stored: Option<Stored<'_>>| {
-                stored.map_or((height, 0), |stored| (stored.create_revision, stored.version))
-            };
-            let (create_revision, version) = inspect(view, key, before)?;
-            let version = version.saturating_add(1);
-            let stored = Stored { create_revision, mod_revision: height, version, value };
-            view.set(Table::Store, key.to_vec(), Some(stored.row()));
-            Ok(OperationResult::Put { version })
+            let offset = value.as_ptr().addr() - operations.as_ptr().addr();
+            Ok(OperationResult::Put { version: writer.put_from(key, value, Some(offset), None)? })
         }
         Operation::Get { key } => {
             let mut found = None;
-            view.inspect(Table::Store, key, &mut |row| found = Some(read(key, row, budget)))?;
+            writer.view().inspect(Table::Store, key, &mut |row| {
+                found = Some(read(key, row, budget));
+            })?;
             Ok(OperationResult::Get(found.transpose()?))
         }
-        Operation::Delete { key } => {
-            let mut deleted = false;
-            view.inspect(Table::Store, key, &mut |_| deleted = true)?;
-            if deleted {
-                view.set(Table::Store, key.to_vec(), None);
-            }
-            Ok(OperationResult::Delete { deleted })
-        }
+        Operation::Delete { key } => Ok(OperationResult::Delete { deleted: writer.delete(key)? }),
         Operation::Range { from, to, limit } => {
             let limit = if *limit == 0 { usize::MAX } else { *limit as usize };
-            range(view, from, to.map(|to| &**to), limit, budget)
+            range(writer.view(), from, to.map(|to| &**to), limit, budget)
         }
     }
 }
@@ -385,7 +327,7 @@ fn range(
 }
 
 fn entry_bytes(key: &[u8], row: &[u8]) -> usize {
-    ENTRY_OVERHEAD + key.len() + row.len().saturating_sub(ROW_HEADER)
+    ENTRY_OVERHEAD + key.len() + Stored::parse(row).map_or(0, |stored| stored.value.len())
 }
 
 /// Copies an entry into the answer, if the rest of the budget allows it.

@@ -30,7 +30,7 @@
 //! [`crate::execution::own_snapshot`] to [`Table::Staging`] and [`Table::Meta`].
 //!
 //! The replicated tables are described where they are written: [`crate::execution::kv`], [`crate::execution::sessions`],
-//! [`crate::execution::registry`].
+//! [`crate::execution::registry`]. So is the local [`crate::execution::changelog`].
 
 mod chain;
 mod checkpoint;

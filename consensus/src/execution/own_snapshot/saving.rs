@@ -18,7 +18,8 @@ const STEP_BYTES: usize = if cfg!(test) || simulation::ENABLED { 1 << 10 } else 
 const STEPS_PER_SYNC: u64 = 8;
 
 /// The tables of a state, in the order of their numbers.
-const TABLES: [Table; 4] = [Table::Store, Table::Sessions, Table::Registry, Table::Trie];
+const TABLES: [Table; 5] =
+    [Table::Store, Table::Sessions, Table::Registry, Table::Trie, Table::Coordination];
 
 /// A snapshot that is being saved. If the process ends first, the next attempt deletes its rows.
 pub(crate) struct Saving {

@@ -12,7 +12,8 @@ use std::ops::ControlFlow;
 const CHUNK_BYTES: usize = if cfg!(test) { 300 } else { 1 << 20 };
 
 /// The tables of a snapshot, in the order of the file.
-const TABLES: [Table; 4] = [Table::Trie, Table::Store, Table::Sessions, Table::Registry];
+const TABLES: [Table; 5] =
+    [Table::Trie, Table::Store, Table::Sessions, Table::Registry, Table::Coordination];
 
 /// The bytes of a snapshot, in chunks of about 1 MiB. It hashes no row: [`read`](super::read) tells whether the storage
 /// held the certified state. After an error the chunks so far are no snapshot.

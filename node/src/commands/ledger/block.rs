@@ -1,18 +1,17 @@
 //! `ledger show` and `ledger export`: blocks in a form to be read and processed.
 
 use super::extended::Ledger;
-use super::{Home, Output, governance, height, print, unreadable};
+use super::{Home, Output, calls, governance, height, print, unreadable};
 use crate::commands::CommandError;
 use conclave_config::{CommitCertificateText, ExitCode, Protocol, date};
+use conclave_consensus::clients::call_json::{bytes, merged};
 use conclave_consensus::common::message::{
     BlockHeader, Change, CheckpointCertificate, RequestBody, SignedRequest,
 };
 use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::common::wire;
-use conclave_consensus::execution::kv::{
-    Answer, Compare, KeyValue, Operation, OperationResult, Relation,
-};
+use conclave_consensus::execution::kv::{Answer, Compare, KeyValue, Operation, OperationResult};
 use conclave_consensus::execution::kv::{Stored, Target, Transaction};
 use conclave_consensus::execution::ledger::{
     BlockResult, StoredBlock, awaits_certified_state, certificate, floor, header,
@@ -297,6 +296,9 @@ fn request((signed, result): (&Arc<SignedRequest>, &BlockResult)) -> Value {
     if let Some((operation, reply)) = governance::executed(signed, result) {
         (value["transaction"], value["outcome"]) = governance::json(&operation, &reply);
     }
+    if let Some(call) = calls::json(signed, result) {
+        (value["transaction"], value["outcome"]) = call;
+    }
     value["signed_base64"] = json!(BASE64.encode(signed.bytes()));
     if let Some(path) = signed.bundle_path() {
         value["bundle"] = json!(path);
@@ -320,19 +322,13 @@ fn transaction(operations: &[u8]) -> Value {
 }
 
 fn compare(compare: &Compare) -> Value {
-    let relation = match compare.relation {
-        Relation::Equal => "=",
-        Relation::NotEqual => "!=",
-        Relation::Less => "<",
-        Relation::Greater => ">",
-    };
     let target = match &compare.target {
         Target::Value(value) => bytes("value", value),
         Target::CreateRevision(number) => json!({ "create_revision": number }),
         Target::ModRevision(number) => json!({ "mod_revision": number }),
         Target::Version(number) => json!({ "version": number }),
     };
-    merged([bytes("key", &compare.key), json!({ "relation": relation }), target])
+    merged([bytes("key", &compare.key), json!({ "relation": compare.relation.symbol() }), target])
 }
 
 fn operation(operation: &Operation) -> Value {
@@ -391,26 +387,6 @@ fn key_value(entry: &KeyValue) -> Value {
         "version": entry.version,
     });
     merged([bytes("key", &entry.key), bytes("value", &entry.value), revisions])
-}
-
-/// Merges the fields of all parts into one object.
-fn merged<const N: usize>(parts: [Value; N]) -> Value {
-    let mut all = serde_json::Map::new();
-    for part in parts {
-        if let Value::Object(fields) = part {
-            all.extend(fields);
-        }
-    }
-    Value::Object(all)
-}
-
-/// Returns bytes as a string under this name, or, if they are no UTF-8, as base64 under this name with `_base64`.
-fn bytes(name: &str, bytes: &[u8]) -> Value {
-    let (name, text) = match std::str::from_utf8(bytes) {
-        Ok(text) => (name.to_owned(), text.to_owned()),
-        Err(_) => (format!("{name}_base64"), BASE64.encode(bytes)),
-    };
-    Value::Object(serde_json::Map::from_iter([(name, Value::String(text))]))
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 
 mod audit;
 mod block;
+mod calls;
 mod decisions;
 mod diff;
 mod extended;

@@ -224,7 +224,7 @@ fn behind_journal(
 
 /// Reads every row in two ways, so that each block of each file passes its checksum.
 fn read_through(storage: &RocksStorage) -> Result<(), StorageError> {
-    for table in Kind::Ledger.tables() {
+    for table in Kind::Ledger.tables().iter().chain(Kind::Ledger.later_tables()) {
         let mut from = Vec::new();
         loop {
             let rows = storage.scan(*table, &from, None, ROWS_PER_READ)?;

@@ -1,0 +1,69 @@
+//! The executor's part in calls and revisions: it tells calls from transactions, starts the counter at the switch, and
+//! keeps the changelog.
+
+use super::Executor;
+use crate::common::message::{Batch, Change};
+use crate::common::types::Sequence;
+use crate::execution::changelog::BlockChanges;
+use crate::execution::kv::call::Call;
+use crate::execution::kv::{BlockBudget, CallContext, Revisions, execute_call};
+use crate::execution::overlay::BlockView;
+use crate::execution::sessions::RequestPosition;
+use crate::execution::state_machine::{Context, StateMachine};
+use crate::execution::storage::{Storage, StorageError, WriteBatch};
+use std::sync::Arc;
+
+impl<S: Storage, M: StateMachine> Executor<S, M> {
+    /// The revisions at the tip; `None` until the cluster has switched to version 2.
+    #[must_use]
+    pub fn revisions(&self) -> Option<Revisions> {
+        self.changelog.revisions()
+    }
+
+    /// Deletes the blocks below `floor`, and before them their changes, which refer to them.
+    pub(crate) fn prune(&mut self, floor: Sequence) -> Result<(), StorageError> {
+        self.changelog.prune(&*self.storage, floor)?;
+        self.reader.prune(floor)
+    }
+
+    /// Runs a client's call or transaction and returns its result. Before the switch a call is a malformed transaction.
+    pub(super) fn run(
+        &self,
+        view: &mut BlockView<'_, S>,
+        request: &Context<'_>,
+        position: RequestPosition,
+        work: &mut BlockBudget,
+        operations: &[u8],
+    ) -> Result<Vec<u8>, StorageError> {
+        if !(Call::is_in(operations) && self.configuration().is_governed()) {
+            return self.machine.execute(view, request, operations);
+        }
+        let budget = work.begin(request.answer_bytes_max);
+        let mut context = CallContext { request, position, budget };
+        let result = execute_call(view, &mut context, operations)?;
+        work.end(&context.budget);
+        Ok(result)
+    }
+
+    /// Starts the counter of revisions if this block has switched the cluster, and adds the block's changes to `write`.
+    pub(super) fn write_changes(
+        &mut self,
+        view: &mut BlockView<'_, S>,
+        write: &mut WriteBatch,
+        height: Sequence,
+        batch: &Arc<Batch>,
+    ) -> Result<Option<Arc<BlockChanges>>, StorageError> {
+        if !self.configuration().is_governed() {
+            return Ok(None);
+        }
+        let revisions = match Revisions::load(&*view)? {
+            Some(revisions) => revisions,
+            None if matches!(batch.change, Some(Change::Version(_))) => {
+                Revisions::start(view, height)?
+            }
+            None => return Err(Revisions::missing()),
+        };
+        let recording = view.take_recording();
+        Ok(self.changelog.append(write, (height, batch), revisions, recording).map(Arc::new))
+    }
+}

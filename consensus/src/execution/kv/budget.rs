@@ -1,0 +1,125 @@
+//! Bounds on the work of calls. A call of a few bytes can name every key, so it is charged for the rows that it
+//! examines, and refused once they exceed its budget. All replicas count alike, so a refusal is part of the ledger.
+
+use super::ANSWER_BYTES_MAX;
+use super::call::CallError;
+use crate::common::outcome::Refusal;
+
+/// The most that one call examines.
+const CALL_MAX: Work = Work { rows: 65_536, bytes: 64 << 20 };
+
+/// The most that the calls of one block examine beyond what is free.
+const BLOCK_MAX: Work = Work { rows: 4 * CALL_MAX.rows, bytes: 4 * CALL_MAX.bytes };
+
+/// The part of each call that its block is not charged for, so that a few scans cannot starve the small calls.
+const FREE: Work = Work { rows: 64, bytes: 64 << 10 };
+
+/// The most that a call examines beyond what is free if it is not ordered. Blocks wait for such a read.
+const READ_MAX: Work = Work { rows: 1_024, bytes: ANSWER_BYTES_MAX };
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Work {
+    rows: usize,
+    bytes: usize,
+}
+
+/// The work that is left for the calls of a block.
+#[derive(Debug)]
+pub struct BlockBudget {
+    left: Work,
+}
+
+/// The budget of one call.
+#[derive(Debug)]
+pub struct Budget {
+    examined: Work,
+    /// The block's budget when the call began.
+    block: Work,
+    answered_bytes: usize,
+    /// The bytes that the block's answers could still take when the call began.
+    block_answer_bytes: usize,
+}
+
+impl Work {
+    fn minus(self, other: Self) -> Self {
+        Self {
+            rows: self.rows.saturating_sub(other.rows),
+            bytes: self.bytes.saturating_sub(other.bytes),
+        }
+    }
+
+    fn exceeds(self, limit: Self) -> bool {
+        self.rows > limit.rows || self.bytes > limit.bytes
+    }
+}
+
+impl Default for BlockBudget {
+    fn default() -> Self {
+        Self { left: BLOCK_MAX }
+    }
+}
+
+impl BlockBudget {
+    /// The budget for one read that is not ordered.
+    #[must_use]
+    pub fn of_a_read() -> Self {
+        Self { left: READ_MAX }
+    }
+
+    /// Whether no call has been charged yet.
+    #[must_use]
+    pub fn is_unused(&self) -> bool {
+        self.left == BLOCK_MAX
+    }
+
+    /// The budget of the next call, when the block's answers may still take so many bytes.
+    #[must_use]
+    pub fn begin(&self, answer_bytes_max: usize) -> Budget {
+        Budget {
+            examined: Work::default(),
+            block: self.left,
+            answered_bytes: 0,
+            block_answer_bytes: answer_bytes_max,
+        }
+    }
+
+    /// Charges the block for a call, whether it was refused or not.
+    pub fn end(&mut self, call: &Budget) {
+        self.left = self.left.minus(call.examined.minus(FREE));
+    }
+}
+
+impl Budget {
+    /// Counts one row that has so many bytes with its key. A look-up that finds none counts as a row of 0 bytes.
+    ///
+    /// # Errors
+    /// [`CallError::TooMuchWork`] or [`CallError::BlockFull`].
+    pub fn examine(&mut self, bytes: usize) -> Result<(), CallError> {
+        self.examined.rows += 1;
+        self.examined.bytes = self.examined.bytes.saturating_add(bytes);
+        if self.examined.exceeds(CALL_MAX) {
+            Err(CallError::TooMuchWork)
+        } else if self.examined.minus(FREE).exceeds(self.block) {
+            Err(CallError::BlockFull)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Counts bytes that go into the call's result.
+    ///
+    /// # Errors
+    /// [`Refusal::TooLarge`] or [`CallError::BlockFull`]; the bytes are not counted then.
+    pub fn answer(&mut self, bytes: usize) -> Result<(), CallError> {
+        let total = self.answered_bytes.saturating_add(bytes);
+        if total > ANSWER_BYTES_MAX {
+            let (bytes, limit) = (total as u64, ANSWER_BYTES_MAX as u64);
+            return Err(Refusal::TooLarge { what: "answer".to_owned(), bytes, limit }.into());
+        }
+        if total > self.block_answer_bytes {
+            return Err(CallError::BlockFull);
+        }
+        self.answered_bytes = total;
+        Ok(())
+    }
+}

@@ -1,0 +1,113 @@
+//! Executing calls.
+//!
+//! A call runs in a layer of its own, which is dropped if the call is refused. It reads the present state only: the
+//! changelog differs between replicas, so a result that depended on it would split the ledger.
+
+mod ops;
+#[cfg(test)]
+mod tests;
+
+use super::call::{Call, CallError, Reply, Response, Revision};
+use super::{Budget, Implied, Revisions, Writer};
+use crate::common::outcome::Refusal;
+use crate::execution::leases;
+use crate::execution::overlay::TransactionView;
+use crate::execution::sessions::RequestPosition;
+use crate::execution::state_machine::{Context, StateView};
+use crate::execution::storage::StorageError;
+
+/// The facts that a call may use, and its budget.
+#[derive(Debug)]
+pub struct CallContext<'a> {
+    /// The block, the client and the limits.
+    pub request: &'a Context<'a>,
+    /// The request's place in the ledger.
+    pub position: RequestPosition,
+    /// The work that the call may still do.
+    pub budget: Budget,
+}
+
+/// Why a call ends without effect.
+#[derive(Debug)]
+pub enum Stop {
+    /// Every replica refuses it alike.
+    Refused(CallError),
+    /// This replica's storage failed.
+    Storage(StorageError),
+}
+
+impl From<CallError> for Stop {
+    fn from(error: CallError) -> Self {
+        Self::Refused(error)
+    }
+}
+
+impl From<Refusal> for Stop {
+    fn from(refusal: Refusal) -> Self {
+        Self::Refused(refusal.into())
+    }
+}
+
+impl From<StorageError> for Stop {
+    fn from(error: StorageError) -> Self {
+        Self::Storage(error)
+    }
+}
+
+/// Executes the call in these operations, in a cluster that has switched, and returns its result.
+///
+/// # Errors
+/// Only when the storage fails.
+pub fn execute_call(
+    view: &mut dyn StateView,
+    context: &mut CallContext<'_>,
+    operations: &[u8],
+) -> Result<Vec<u8>, StorageError> {
+    let mut layer = TransactionView::new(view);
+    match run(&mut layer, context, operations) {
+        Ok((implied, reply)) => {
+            layer.commit();
+            Ok(implied.result(&Ok(reply)))
+        }
+        Err(Stop::Refused(error)) => Ok(Reply::encode(&Err(error))),
+        Err(Stop::Storage(error)) => Err(error),
+    }
+}
+
+fn run(
+    view: &mut dyn StateView,
+    context: &mut CallContext<'_>,
+    operations: &[u8],
+) -> Result<(Implied, Reply), Stop> {
+    let (call, offsets) = Call::decode_with_offsets(operations)?;
+    call.check(context.request.client, context.request.limits)?;
+    let mut writer = Writer::new(view, context.request.height);
+    let before = writer.revisions()?.ok_or_else(Revisions::missing)?;
+    let mut implied = Implied::default();
+    let response = match &call {
+        Call::Barrier => Response::Barrier { compacted: before.compacted },
+        Call::Op(op) => {
+            Response::Op(ops::execute(&mut writer, context, &mut implied, before, op, &offsets)?)
+        }
+        Call::Compact(revision) => {
+            compacted(before, *revision)?.store(writer.view());
+            Response::Compacted
+        }
+        Call::Lease(call) => {
+            let response = leases::execute(&mut writer, context, call)?;
+            implied.add_removed(writer.removed(), &mut context.budget);
+            Response::Lease(response)
+        }
+    };
+    let revision = writer.finish().unwrap_or(before.current);
+    Ok((implied, Reply { revision, response }))
+}
+
+/// The revisions after a compaction, which has to move on from the last one.
+fn compacted(before: Revisions, revision: Revision) -> Result<Revisions, CallError> {
+    before.check(revision)?;
+    if revision == before.compacted {
+        return Err(CallError::Compacted { oldest: revision });
+    }
+    Ok(Revisions { compacted: revision, ..before })
+}

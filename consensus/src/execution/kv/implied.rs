@@ -1,0 +1,53 @@
+//! The changes of a call that its request does not spell out.
+//!
+//! Whoever reads a block must be able to tell which keys it changed without having the state. So the result of a call
+//! begins with the keys that it removed and the values that its puts kept.
+
+use super::Budget;
+use super::call::{CallError, Reply};
+use crate::common::tagged;
+use crate::common::wire::{self, WireError};
+use serde::{Deserialize, Serialize};
+use serde_bytes::ByteBuf;
+
+/// The bytes of a length in the encoding.
+const LENGTH_BYTES: usize = 8;
+
+/// The first part of a call's result.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Implied {
+    /// The keys that were removed, in that order. Those of an ended lease are listed as far as the result has capacity.
+    pub removed: Vec<ByteBuf>,
+    /// The value of each put that ran and named none, in order.
+    pub kept: Vec<ByteBuf>,
+}
+
+impl Implied {
+    /// Lists the keys that ended with a lease, as far as the budget allows. A lease must end whatever its size.
+    pub fn add_removed<'a>(&mut self, keys: impl Iterator<Item = &'a [u8]>, budget: &mut Budget) {
+        self.removed.extend(keys.map_while(|key| charged(key, budget).ok()));
+    }
+
+    /// The bytes of a result that begins with these changes.
+    #[must_use]
+    pub fn result(&self, result: &Result<Reply, CallError>) -> Vec<u8> {
+        tagged::join(tagged::CALL, &wire::encode(&(self, result)))
+    }
+
+    /// The changes with which a result begins; `None` if it is not the result of a call.
+    #[must_use]
+    pub fn of(result: &[u8]) -> Option<Self> {
+        Some(Self::split(result)?.ok()?.0)
+    }
+
+    /// The first part of a call's result, and the bytes after it; `None` for any other result.
+    pub(super) fn split(result: &[u8]) -> Option<Result<(Self, &[u8]), WireError>> {
+        tagged::body(tagged::CALL, result).map(|it| wire::decode_first(it, wire::FRAME_BYTES_MAX))
+    }
+}
+
+/// Copies a key or value into a result, if the budget allows it.
+pub(super) fn charged(bytes: &[u8], budget: &mut Budget) -> Result<ByteBuf, CallError> {
+    budget.answer(LENGTH_BYTES + bytes.len())?;
+    Ok(ByteBuf::from(bytes))
+}

@@ -1,0 +1,32 @@
+//! Calls, and replicas' votes on leases, in `ledger show` and `ledger export`.
+
+use conclave_consensus::clients::call_json::{self, bytes};
+use conclave_consensus::common::message::SignedRequest;
+use conclave_consensus::common::outcome::Outcome;
+use conclave_consensus::common::wire;
+use conclave_consensus::execution::kv::Implied;
+use conclave_consensus::execution::kv::call::{Call, Reply};
+use conclave_consensus::execution::leases::Vote;
+use conclave_consensus::execution::ledger::BlockResult;
+use serde_json::{Value, json};
+
+/// The readable form of a request that was executed as a call or a vote, and of its result. Before the switch none was,
+/// whatever its bytes are, so the lines of earlier blocks stay as earlier releases wrote them.
+pub(super) fn json(request: &SignedRequest, result: &BlockResult) -> Option<(Value, Value)> {
+    let operations = request.operations()?;
+    let Ok(Outcome::Executed(result)) = wire::decode(&result.outcome, wire::FRAME_BYTES_MAX) else {
+        return None;
+    };
+    let removed = Implied::of(&result)?.removed;
+    let removed: Value = removed.iter().map(|key| bytes("key", key)).collect();
+    let reply = call_json::reply(&Reply::decode(&result).ok()?);
+    let asked = match (Call::decode(operations), Vote::decode(operations)) {
+        (Ok(call), _) => json!({ "call": call_json::call(&call) }),
+        (Err(_), Some(vote)) => {
+            let leases = vote.leases.iter().map(|(lease, _)| lease.to_string());
+            json!({ "vote": { "leases": Value::from_iter(leases) } })
+        }
+        (Err(_), None) => bytes("operations", operations),
+    };
+    Some((asked, json!({ "call": reply, "removed": removed })))
+}
