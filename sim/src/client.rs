@@ -11,9 +11,11 @@
 use super::adversary::former_members;
 use super::check::Fact;
 use super::client_home::ClientHome;
+use super::coordination::{Connections, Coordinator};
 use super::fabric::{Event, Fabric, Frame};
 use super::history::{Action, Found, History, Operation};
 use super::keys;
+use super::plan::coordination::CoordinationPlan;
 use super::quorum_reads::QuorumReads;
 use super::random::Random;
 use super::reader::Reader;
@@ -92,6 +94,8 @@ pub struct Client {
     reader: Option<Reader>,
     /// Reads beside the session, where replicas may lie.
     quorum_reads: Option<QuorumReads>,
+    /// Calls, pages, watches and leases, in a run that has them.
+    coordinator: Option<Coordinator>,
     numbered: u64,
     next_at: u64,
     wake_at: Option<u64>,
@@ -131,6 +135,7 @@ impl Client {
             asked: BTreeMap::new(),
             reader,
             quorum_reads,
+            coordinator: None,
             numbered: 0,
             next_at: 0,
             wake_at: None,
@@ -141,6 +146,17 @@ impl Client {
         client.carry_out(fabric, &mut History::default(), told);
         client.wake_later(fabric);
         client
+    }
+
+    /// Lets it use calls, reads at a revision, watches and leases too.
+    pub fn coordinate(&mut self, fabric: &mut Fabric, plan: &mut CoordinationPlan) {
+        self.coordinator = Some(Coordinator::new(fabric, self.index, plan, self.session.members()));
+        self.wake_later(fabric);
+    }
+
+    /// The thing that its coordination still waits for, and since when at most; microseconds.
+    pub fn awaited(&mut self, fabric: &Fabric) -> Option<(&'static str, u64)> {
+        self.coordinator.as_mut()?.unfinished(fabric.reference.as_ref()?)
     }
 
     /// Whether it has nothing left to ask or to wait for.
@@ -184,6 +200,9 @@ impl Client {
         if let Some(reads) = &mut self.quorum_reads {
             reads.ask_for(more);
         }
+        if let Some(coordinator) = &mut self.coordinator {
+            coordinator.ask_for(more);
+        }
         self.next_at = fabric.now;
         self.wake_later(fabric);
     }
@@ -206,6 +225,7 @@ impl Client {
     /// Begins a process that knows nothing of the one before it but which session to close or to inherit.
     fn begin(&mut self, fabric: &mut Fabric, history: &mut History, handover: Option<Handover>) {
         self.asked.clear();
+        self.coordinator.iter_mut().for_each(Coordinator::on_new_session);
         self.queued.iter_mut().for_each(Vec::clear);
         self.copies_due = None;
         self.lives_for = self.habit.life;
@@ -301,12 +321,14 @@ impl Client {
             return;
         }
         self.connected[usize::from(replica)] = true;
+        self.coordinator.iter_mut().for_each(|coordinator| coordinator.on_connected(replica));
         // The clients of a cluster that stays at version 1 are those of a release without announcements.
         if fabric.links.follow_members() {
             fabric.send_ask(self.index, replica, &Arc::new(epoch_wire::FOLLOW.to_vec()));
         }
         let told = self.session.on_connected(ReplicaId(replica));
         self.carry_out(fabric, history, told);
+        self.run_coordinator(fabric, history);
         self.read_from_quorum(fabric, history);
     }
 
@@ -320,6 +342,12 @@ impl Client {
 
     /// Handles a frame of an authenticated replica.
     pub fn frame(&mut self, fabric: &mut Fabric, history: &mut History, from: u16, bytes: &[u8]) {
+        let connections = Connections { voters: self.session.members(), connected: &self.connected };
+        if let Some(coordinator) = &mut self.coordinator
+            && coordinator.frame(fabric, (from, bytes), &connections)
+        {
+            return self.run_coordinator(fabric, history);
+        }
         if let Some(reader) = &mut self.reader
             && read_wire::is_in(bytes)
         {
@@ -363,7 +391,24 @@ impl Client {
         if let Some(reader) = &mut self.reader {
             reader.wake(fabric, history, self.session.members().members());
         }
+        self.run_coordinator(fabric, history);
         self.read_from_quorum(fabric, history);
+        self.wake_later(fabric);
+    }
+
+    /// Lets its coordination go on, and submits the requests of that.
+    fn run_coordinator(&mut self, fabric: &mut Fabric, history: &mut History) {
+        let Some(coordinator) = &mut self.coordinator else { return };
+        let connections = Connections { voters: self.session.members(), connected: &self.connected };
+        coordinator.run(fabric, &connections);
+        while let Some(coordinator) = &mut self.coordinator
+            && let Some(order) = coordinator.to_order.front()
+            && let Ok((ticket, told)) = self.session.submit(order.operations.clone(), fabric.now_ms())
+        {
+            coordinator.on_submitted(ticket);
+            self.asked.insert(ticket, PendingRequest { records: Vec::new(), called: fabric.now });
+            self.carry_out(fabric, history, told);
+        }
         self.wake_later(fabric);
     }
 
@@ -389,7 +434,8 @@ impl Client {
         let copies = self.copies_due.map(|due| due.max(fabric.now + 1));
         let read = self.reader.as_ref().and_then(Reader::due);
         let read = read.or_else(|| self.quorum_reads.as_ref()?.due(fabric.now));
-        let read = read.map(|due| due.max(fabric.now + 1));
+        let coordination = self.coordinator.as_ref().and_then(|it| it.due(fabric.now));
+        let read = read.into_iter().chain(coordination).min().map(|due| due.max(fabric.now + 1));
         let Some(at) = timer.into_iter().chain(next).chain(copies).chain(read).min() else {
             return;
         };
@@ -574,6 +620,9 @@ impl Client {
         }
         let links = self.session.links_before(completion.proof.block.header.epoch);
         fabric.saw(&Fact::Answered { client, completion, links, called });
+        if let Some(coordinator) = &mut self.coordinator {
+            coordinator.on_completed(fabric, completion, links);
+        }
         let now = fabric.now;
         fabric
             .trace

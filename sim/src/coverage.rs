@@ -1,4 +1,4 @@
-//! Coverage marks in the product, and in [`super::observed`]: they show which rules and rare branches the runs of a
+//! Coverage marks in the product, and in the simulator's observers and clients: they show which rules and rare branches the runs of a
 //! hunt reached.
 
 use std::collections::BTreeMap;
@@ -24,6 +24,12 @@ pub const MARKS: &[Mark] = &[
     required("a VIEW-CHANGE that NEW-VIEW names is fetched", "View change"),
     required("a batch is fetched by its digest", "Normal case"),
     required("a block that differs is set aside", "Checkpoints"),
+    required("a past revision is read", "Coordination"),
+    required("a barrier is ordered", "Coordination"),
+    required("a watcher gets events", "Coordination"),
+    required("a watch is compacted", "Coordination"),
+    required("a liar's feed is found out", "Coordination"),
+    required("votes end a lease", "Coordination"),
     required("a snapshot is saved", "Pruning"),
     required("blocks are pruned", "Pruning"),
     required("a ledger without its older blocks needs a snapshot", "Pruning"),
@@ -312,7 +318,9 @@ mod tests {
     fn the_list_names_every_mark_of_the_product_and_no_other() {
         let mut found = BTreeSet::new();
         names_below("consensus/src", "reached!(\"", &mut found);
-        names_below("sim/src/observed.rs", "reached!(\"", &mut found);
+        for part in ["sim/src/observed.rs", "sim/src/coordination", "sim/src/check/store"] {
+            names_below(part, "reached!(\"", &mut found);
+        }
         let listed: BTreeSet<String> = MARKS.iter().map(|mark| mark.name.to_owned()).collect();
         assert_eq!(listed.len(), MARKS.len(), "a mark is listed twice");
         let missing: Vec<_> = found.difference(&listed).collect();

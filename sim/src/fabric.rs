@@ -1,6 +1,7 @@
 //! The surroundings of the simulated processes: virtual time, the queue of events, the links, and the observers.
 
 use super::backups::Backups;
+use super::check::store::Reference;
 use super::check::{Checks, Fact};
 use super::chronicle::Chronicle;
 use super::observed;
@@ -275,6 +276,8 @@ pub struct Fabric {
     pub trace: Trace,
     /// The checks of all properties.
     pub checks: Checks,
+    /// The model of the store, in a run whose clients use revisions.
+    pub reference: Option<Reference>,
     /// The newest state of governance.
     pub chronicle: Chronicle,
     /// The cluster's genesis.
@@ -314,6 +317,7 @@ impl Fabric {
             old_frames: OldFrames::default(),
             trace: Trace::default(),
             checks,
+            reference: None,
             backups: Backups::default(),
             chronicle: Chronicle::new(&genesis),
             cluster: genesis.cluster(),
@@ -429,6 +433,11 @@ impl Fabric {
     pub fn saw(&mut self, fact: &Fact<'_>) {
         observed::see(fact, self.genesis.limits.checkpoint_interval);
         self.checks.see(fact, self.now);
+        if let Some(reference) = &mut self.reference
+            && let Err((property, what)) = reference.see(fact, self.checks.roles(), self.now)
+        {
+            self.checks.report(property, what, self.now);
+        }
     }
 
     /// Sends a frame from one replica to another.

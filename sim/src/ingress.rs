@@ -7,6 +7,7 @@ use super::node::{Node, Task};
 use conclave_consensus::agreement::engine::Input;
 use conclave_consensus::clients::client_wire::{NodeFrame, NodeStatus};
 use conclave_consensus::clients::epoch_wire::{EPOCH_ENDS_MAX, ends_frame};
+use conclave_consensus::clients::feed_wire;
 use conclave_consensus::common::message::SignedRequest;
 use conclave_consensus::common::types::{ClientId, Sequence};
 use conclave_consensus::common::wire;
@@ -37,6 +38,9 @@ impl<E: Simulated> Node<E> {
     pub fn client_frame(&mut self, fabric: &mut Fabric, client: u16, frame: &[u8]) {
         let Some(process) = &self.process else { return };
         let Some(&id) = process.clients.get(&client) else { return };
+        if feed_wire::is_in(frame) {
+            return self.feed_frame(fabric, (client, id), frame);
+        }
         let (output, offence) = process.ingress.frame(client, id, frame, || true);
         let full = process.inbox.len().max(process.tasks.len()) >= REQUESTS_MAX;
         match output {

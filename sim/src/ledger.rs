@@ -1,6 +1,7 @@
 //! The executor thread and the background thread of a simulated process, as the node has them.
 
 use super::check::Fact;
+use super::disk::LedgerDisk;
 use super::engine::Simulated;
 use super::fabric::Fabric;
 use super::node::{Ended, Loss, Node, Process, Task};
@@ -13,7 +14,7 @@ use conclave_consensus::common::epoch_chain::EpochChain;
 use conclave_consensus::common::message::{BlockReplies, Change, SignedRequest};
 use conclave_consensus::common::outcome::{Found, State};
 use conclave_consensus::common::wire;
-use conclave_consensus::execution::executor::Executed;
+use conclave_consensus::execution::executor::{Executed, LedgerHandle};
 use conclave_consensus::execution::staging::TransferTarget;
 use conclave_consensus::execution::storage::StorageError;
 use conclave_consensus::host::{
@@ -120,6 +121,7 @@ impl<E: Simulated> Node<E> {
             self.owe();
         }
         fabric.checks.roles_mut().damaged.remove(&self.id);
+        self.process.iter().for_each(|process| process.feeds.recent.clear());
         let (replica, height, now) = (self.id, target.height(), fabric.now);
         fabric.saw(&Fact::Installed { replica, target });
         let (ends, epoch) = (self.epoch_ends().len() as u64, target.header.next_epoch);
@@ -155,6 +157,27 @@ impl<E: Simulated> Node<E> {
             fabric.trace.line(now, format_args!("r{replica} executed {change}; epoch {next}"));
         }
         self.answer(fabric, executed);
+        self.traitor_executed(fabric, executed);
+        if let (Some(process), Some(changes)) = (&self.process, &executed.changes)
+            && process.feeds.recent.push(changes)
+        {
+            self.serve_feeds(fabric);
+        }
+    }
+
+    /// Shows the model of the store a block that the last process wrote just before it died, if no other replica has
+    /// executed it yet. Clients can read it from now on.
+    pub(super) fn show_unseen_blocks(&self, fabric: &mut Fabric, ledger: &LedgerHandle<LedgerDisk>) {
+        while let Some(reference) = &mut fabric.reference
+            && fabric.checks.roles().is_sound(self.id)
+            && let Ok(Some(block)) = ledger.block(reference.height().next())
+        {
+            let block = (&block.header, &*block.batch, &block.results[..]);
+            if let Err((property, what)) = reference.execute(block, fabric.checks.roles(), fabric.now)
+            {
+                fabric.checks.report(property, what, fabric.now);
+            }
+        }
     }
 
     /// Charges for the requests that this block ordered in vain, and sends its answers to the connections that wait for
@@ -219,6 +242,7 @@ impl<E: Simulated> Node<E> {
                     }
                     self.answer_read_with(fabric, &read, found);
                 }
+                Some(ReadOutput::Pages(paging)) => self.serve_pages(fabric, paging)?,
                 Some(ReadOutput::Ask(token)) => {
                     self.queue(fabric, ReplicaEvent::Input(Input::Read(token)));
                 }
@@ -249,7 +273,7 @@ impl<E: Simulated> Node<E> {
         self.answer_read_with(fabric, read, Found::Elsewhere { leader });
     }
 
-    fn answer_read_with(&mut self, fabric: &mut Fabric, read: &Read<u16>, found: Found) {
+    pub(super) fn answer_read_with(&mut self, fabric: &mut Fabric, read: &Read<u16>, found: Found) {
         let answer = read_wire::encode(&Answer { token: read.question.token, found });
         fabric.send_answer(self.id, read.connection, &Arc::new(answer));
     }

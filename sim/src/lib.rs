@@ -12,11 +12,11 @@
 //! | [`plan`]      | what a seed means                                                                  |
 //! | [`world`]     | the event loop, the faults, healing, and the end                                   |
 //! | [`fabric`]    | time, the queue of events, links                                                   |
-//! | [`node`]      | one replica, with `effects` (its replica thread), `ledger` (executor, background), `ingress`, `transfer` |
+//! | [`node`]      | one replica, with `effects` (its replica thread), `ledger` (executor, background), `ingress`, `feeds`, `transfer` |
 //! | [`story`]     | faults that wait for each other                                                    |
 //! | [`engine`]    | what differs between the protocols                                                 |
 //! | [`disk`]      | what survives a process; `backups` are the snapshots that operators restore        |
-//! | [`client`]    | correct clients, with `reader` and `client_home`; [`history`] keeps what they saw  |
+//! | [`client`]    | correct clients, with `reader`, `coordination` and `client_home`; [`history`] keeps what they saw |
 //! | [`operators`] | owners and admins, who read the [`chronicle`] and write into each replica's [`home`] |
 //! | [`adversary`] | traitors and hostile clients                                                       |
 //! | [`check`]     | the properties                                                                     |
@@ -37,12 +37,14 @@ pub mod check;
 pub mod chronicle;
 pub mod client;
 mod client_home;
+mod coordination;
 pub mod coverage;
 pub mod crash_points;
 pub mod disk;
 mod effects;
 pub mod engine;
 pub mod fabric;
+mod feeds;
 pub mod home;
 pub mod hunt;
 mod ingress;

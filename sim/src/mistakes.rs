@@ -4,12 +4,14 @@
 //! simulator's. [`super::mutants`] hunts them all; a test compares this list with the sources.
 
 mod bundles;
+mod coordination;
 mod members;
 mod pruning;
 mod reads;
 mod voters;
 
 use super::operators::Wish;
+use super::plan::coordination::Coordination;
 use super::plan::members::Changes;
 use super::plan::pruning::Pruning;
 use super::plan::{Attackers, Options, StoryChoice};
@@ -36,6 +38,8 @@ pub struct Shape {
     pub wish: Option<&'static str>,
     /// Whether replicas prune their blocks.
     pub pruning: Pruning,
+    /// Whether clients use revisions, watches and leases.
+    pub coordination: Coordination,
 }
 
 /// The attackers in a [`Shape`].
@@ -71,6 +75,7 @@ impl Shape {
             story,
             changes,
             pruning,
+            coordination: self.coordination,
         }
     }
 
@@ -92,7 +97,10 @@ impl Shape {
         };
         let (changes, pruning) = (self.changes.arguments(), self.pruning.arguments());
         let wish = self.wish.map_or(String::new(), |name| format!(" --wish {name}"));
-        format!("{protocol}{replicas}{attack}{calm}{hasty}{story}{changes}{wish}{pruning}")
+        let coordination = self.coordination.arguments();
+        format!(
+            "{protocol}{replicas}{attack}{calm}{hasty}{story}{changes}{wish}{pruning}{coordination}"
+        )
     }
 }
 
@@ -121,6 +129,7 @@ const SEED: Shape = Shape {
     changes: Changes::Never,
     wish: None,
     pruning: Pruning::Never,
+    coordination: Coordination::Never,
 };
 
 /// Faults, and nobody lies.
@@ -202,6 +211,7 @@ pub fn all() -> impl Iterator<Item = &'static Mistake> {
         .chain(reads::ALL)
         .chain(pruning::ALL)
         .chain(bundles::ALL)
+        .chain(coordination::ALL)
 }
 
 /// The mistakes that need no change of members.

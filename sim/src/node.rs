@@ -12,6 +12,7 @@ use super::check::Fact;
 use super::disk::{JournalDisk, LedgerDisk};
 use super::engine::{Recovery, Simulated, StartError};
 use super::fabric::{Event, Fabric, Wake};
+use super::feeds::Feeds;
 use super::home::{Home, Standing};
 use super::order::{Counted, Shared};
 use super::transfer::transfer_of;
@@ -141,6 +142,7 @@ pub(super) struct Process<E: Simulated> {
     pub working: bool,
     pub transfer: TransferHost<LedgerDisk>,
     pub ingress: IngressHost<u16>,
+    pub feeds: Feeds,
     /// The clients that are connected. Each has one connection.
     pub clients: BTreeMap<u16, ClientId>,
     pub debts: Debts,
@@ -469,6 +471,7 @@ impl<E: Simulated> Node<E> {
                 return false;
             }
         };
+        self.show_unseen_blocks(fabric, &executor.reader());
         self.begin(fabric, engine, effects, executor);
         fabric.saw(&Fact::Started { replica: self.id, boot: self.boot });
         self.carry_out(fabric);
@@ -569,6 +572,7 @@ impl<E: Simulated> Node<E> {
             background: BackgroundHost::new(Arc::clone(&self.ledger), executor.reader()),
             accusations: executor.reader().accusations().expect("memory can be read"),
             reader: executor.reader(),
+            feeds: Feeds::new(executor.reader()),
             ledger: LedgerHost::new(executor, Arc::clone(&reads)),
             tasks: VecDeque::new(),
             executing: false,
@@ -716,6 +720,7 @@ impl<E: Simulated> Node<E> {
                 }
                 self.step(fabric, false);
                 self.poll_transfer(fabric);
+                self.serve_feeds(fabric);
             }
             Wake::Synced => self.synced(fabric),
             Wake::Execute => self.execute_tasks(fabric),

@@ -4,12 +4,14 @@
 //! runs that differ reach more than runs that have all kinds in them. Combinations that need several faults at the
 //! right times are in [`rare`].
 
+pub mod coordination;
 mod crashes;
 mod everyday;
 pub mod members;
 pub mod pruning;
 pub mod rare;
 
+use self::coordination::{Coordination, CoordinationPlan};
 use self::everyday::Everyday;
 use self::members::{Changes, MemberPlan};
 use self::pruning::Pruning;
@@ -61,6 +63,8 @@ pub struct Options {
     pub wish: Option<Wish>,
     /// Whether replicas prune their blocks.
     pub pruning: Pruning,
+    /// Whether clients use revisions, watches and leases.
+    pub coordination: Coordination,
 }
 
 /// Faults that come together.
@@ -237,6 +241,8 @@ pub struct Plan {
     pub members: Option<MemberPlan>,
     /// The blocks that each replica keeps; empty in a run without pruning.
     pub retentions: Vec<Option<Retention>>,
+    /// The clients' use of revisions, watches and leases, if the run has any.
+    pub coordination: Option<CoordinationPlan>,
     /// The limits in the genesis.
     pub limits: Limits,
     /// Time between two ticks of a process, microseconds.
@@ -286,12 +292,14 @@ impl Plan {
     /// The plan of a seed.
     #[must_use]
     pub fn new(seed: u64, options: &Options) -> Self {
-        let mut plan = Self::without_pruning(seed, options);
+        let mut plan = Self::basic(seed, options);
         pruning::add(&mut plan, options);
+        coordination::add(&mut plan, options);
         plan
     }
 
-    fn without_pruning(seed: u64, options: &Options) -> Self {
+    /// The plan without pruning and coordination.
+    fn basic(seed: u64, options: &Options) -> Self {
         let mut random = Random::new(seed);
         let real_signatures = random.chance(REAL_SIGNATURES_PERMILLE);
         let keyed = !real_signatures || options.protocol == Protocol::Raft;
@@ -370,6 +378,7 @@ impl Plan {
             n,
             members,
             retentions: Vec::new(),
+            coordination: None,
             limits,
             tick,
             speeds,

@@ -12,8 +12,10 @@ use self::members::Changing;
 use super::adversary::{self, HostileClient, Make, Traitor};
 use super::backups::Backups;
 use super::check::keeping::{self, Stability};
+use super::check::store::{GOES_ON, Reference};
 use super::check::{Checks, Fact, Roles, Violation, linearizable, liveness};
 use super::client::Client;
+use super::coordination;
 use super::engine::Simulated;
 use super::fabric::{Conditions, Event, Fabric};
 use super::history::History;
@@ -129,7 +131,11 @@ impl<E: Simulated> World<E> {
         let is_quiet = plan.is_quiet();
         let Plan { n, limits, tick, speeds, skews, paces, conditions, faults, .. } = plan;
         let connections = plan.clients.len() + plan.hostile.len();
-        let genesis = Arc::new(genesis::<E>(n, connections as u16, limits));
+        let mut genesis = genesis::<E>(n, connections as u16, limits);
+        if plan.coordination.is_some() && plan.clients.len() > 1 {
+            coordination::confine(&mut genesis, plan.clients.len() as u16 - 1);
+        }
+        let genesis = Arc::new(genesis);
         let mut random = plan.random;
         let n = n + plan.members.as_ref().map_or(0, |members| members.spares.len() as u16);
         let traitors = plan.traitors.iter().map(|(id, _)| *id).collect();
@@ -158,9 +164,14 @@ impl<E: Simulated> World<E> {
             fabric.schedule(TRAITOR_TICK, Event::Traitor { id: *id });
         }
         let clients = (0u16..).zip(&plan.clients);
-        let clients: Vec<Client> = clients
+        let mut clients: Vec<Client> = clients
             .map(|(index, habit)| Client::new(&mut fabric, index, *habit, random.fork()))
             .collect();
+        if let Some(mut coordination) = plan.coordination {
+            let prunes = !plan.retentions.is_empty();
+            fabric.reference = Some(Reference::new(coordination.is_calm, prunes));
+            clients.iter_mut().for_each(|it| it.coordinate(&mut fabric, &mut coordination));
+        }
         let guests = (clients.len() as u16..).zip(&plan.hostile);
         let hostile = guests
             .filter_map(|(index, name)| guest(&mut fabric, &mut random, index, name))
@@ -560,6 +571,7 @@ impl<E: Simulated> World<E> {
             }
         }
         if self.content_at.is_none()
+            && self.watch_coordination(healed, bound_ms + CATCH_UP_MS)
             && self.clients.iter().all(Client::is_content)
             && self.changes_are_over()
         {
@@ -576,6 +588,20 @@ impl<E: Simulated> World<E> {
             Some(_) | None => {}
         }
         self.fabric.schedule(WATCH, Event::Watch);
+    }
+
+    /// Returns whether all clients have finished coordinating, and reports one that has waited longer than the bound.
+    fn watch_coordination(&mut self, healed: u64, bound_ms: u64) -> bool {
+        let (now, mut is_finished) = (self.fabric.now, true);
+        for client in &mut self.clients {
+            let Some((what, since)) = client.awaited(&self.fabric) else { continue };
+            is_finished = false;
+            if liveness::overdue(since, healed, now, bound_ms) {
+                let what = format!("c{} waits longer than {bound_ms} ms for {what}", client.index);
+                self.fabric.checks.report(GOES_ON, what, now);
+            }
+        }
+        is_finished
     }
 
     /// Called once clients have had all answers since `since` and replicas have caught up. Some runs go on for as long
@@ -672,7 +698,7 @@ fn guest(
 /// A digest of all rows of the replicated tables.
 fn rows(storage: &impl Storage) -> u128 {
     let mut digest = Trace::default();
-    for table in [Table::Store, Table::Sessions, Table::Registry] {
+    for table in Table::REPLICATED {
         let rows = storage.scan(table, b"", None, usize::MAX).expect("memory can be read");
         for (key, value) in rows {
             digest.bytes(&key);

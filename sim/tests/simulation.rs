@@ -7,6 +7,7 @@ use conclave_sim::client::Habit;
 use conclave_sim::coverage::RAFT;
 use conclave_sim::crash_points::{CrashScene, Victim, every};
 use conclave_sim::hunt::{Hunt, Until, hunt};
+use conclave_sim::plan::coordination::Coordination;
 use conclave_sim::plan::members::Changes;
 use conclave_sim::plan::{Attackers, Fault, Options, Plan, StoryChoice};
 use conclave_sim::run;
@@ -55,6 +56,26 @@ fn raft_keeps_every_property_in_every_seed_of_its_suite() {
     let missing = found.coverage.missing();
     let missing: Vec<_> = missing.iter().filter(|mark| mark.rule == RAFT).collect();
     assert!(missing.is_empty(), "no seed reaches {missing:?}");
+}
+
+/// Seeds for each protocol in which all clients coordinate, beside those of the suites in which they do.
+const COORDINATING: u64 = 100;
+
+#[test]
+fn pages_watches_and_leases_keep_their_properties_with_both_protocols() {
+    let jobs = std::thread::available_parallelism().map_or(1, usize::from);
+    for (protocol, marks) in [
+        (Protocol::Pbft, &["a watcher gets events", "a liar's feed is found out", "a barrier is ordered"][..]),
+        (Protocol::Raft, &["a watcher gets events", "a watch is compacted"]),
+    ] {
+        let options = Options { protocol, coordination: Coordination::Always, ..Options::default() };
+        let until = Until::Seeds(COORDINATING);
+        let found = hunt(&Hunt { from: 0, until, jobs, options, stop_at_first: false }, &|_| ());
+        assert!(found.findings.is_empty(), "{protocol}: {:?}", found.findings);
+        for mark in marks.iter().chain(&["a past revision is read", "votes end a lease"]) {
+            assert!(found.coverage.reached().contains_key(mark), "{protocol} never reaches: {mark}");
+        }
+    }
 }
 
 /// Seeds of each hunt for marks that only one attack or story reaches.

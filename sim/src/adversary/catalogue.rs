@@ -73,6 +73,9 @@ pub const CATALOGUE: &[Entry] = &[
     run(44, "ignored changes and split consents", &["change-ignorer", "consent-splitter"]),
     elsewhere(45, "former members", "sim/src/adversary/former_members.rs"),
     run(46, "forged bundles", &["bundle-forging-client", "bundle-forger"]),
+    run(47, "false pages and barriers", &["page-forger", "future-barrier", "stale-barrier"]),
+    run(48, "false feeds", &["event-hider", "event-forger", "feed-refuser"]),
+    run(49, "early and withheld votes on leases", &["lease-thief", "lease-keeper"]),
 ];
 
 /// The number of an attack.
@@ -90,7 +93,7 @@ mod tests {
     #[test]
     fn each_catalogue_entry_names_known_attacks_or_an_existing_file() {
         let numbers: Vec<u8> = CATALOGUE.iter().map(|entry| entry.number).collect();
-        assert_eq!(numbers, (1..=46).collect::<Vec<u8>>());
+        assert_eq!(numbers, (1..=49).collect::<Vec<u8>>());
         let known: Vec<&str> = all().iter().map(|attack| attack.name).collect();
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
         for Entry { number, attacks, elsewhere, .. } in CATALOGUE {

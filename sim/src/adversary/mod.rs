@@ -30,6 +30,7 @@ mod dying;
 mod epoch_liar;
 mod equivocating_primary;
 mod evidence_forger;
+mod feed_liar;
 mod fetch_spammer;
 pub mod forge;
 mod forged_batch;
@@ -39,12 +40,14 @@ mod hostile;
 mod hostile_sessions;
 mod kept_view_change;
 mod key_grinder;
+mod lease_liar;
 mod lone_server;
 mod lone_suspect;
 mod malformed;
 mod mutator;
 mod new_view_liar;
 mod outsider;
+mod page_liar;
 mod raft_liars;
 mod read_liar;
 pub mod receipt_tamperer;
@@ -115,13 +118,19 @@ pub fn of_bundles() -> Vec<Attack> {
     bundle_forgers::attacks()
 }
 
+/// Attacks on pages, feeds and leases. Only seeds whose clients coordinate draw them.
+#[must_use]
+pub fn of_coordination() -> Vec<Attack> {
+    [page_liar::attacks(), feed_liar::attacks(), lease_liar::attacks()].concat()
+}
+
 /// Every attack.
 #[must_use]
 pub fn all() -> Vec<Attack> {
-    [early(), late(), of_members(), of_bundles()].concat()
+    [early(), late(), of_members(), of_bundles(), of_coordination()].concat()
 }
 
-/// All attacks but the late ones and those on members and bundles.
+/// All attacks but the late ones and those on members, bundles and coordination.
 #[must_use]
 pub fn early() -> Vec<Attack> {
     let mut attacks = vec![

@@ -11,11 +11,14 @@ use conclave_consensus::agreement::pbft::certificate::primary;
 use conclave_consensus::agreement::pbft::message::{Message, Vote};
 use conclave_consensus::agreement::raft::{self, Raft};
 use conclave_consensus::clients::client_wire::{ClientFrame, NodeFrame};
+use conclave_consensus::clients::feed_wire::Report;
+use conclave_consensus::clients::page_wire::PageReply;
 use conclave_consensus::clients::read_batch::{ReadBatch, Results};
 use conclave_consensus::common::membership::{Genesis, Membership};
 use conclave_consensus::common::roster::Roster;
 use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, Timestamp, View};
 use conclave_consensus::common::wire;
+use conclave_consensus::execution::executor::Executed;
 use conclave_consensus::state_sync::TransferMessage;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
@@ -94,6 +97,22 @@ pub trait Adversary {
     /// Called for the results of each batch of reads, and may change them and their height.
     fn reading(&mut self, batch: &ReadBatch<'_>, height: &mut Sequence, results: &mut Results) {
         let _ = (batch, height, results);
+    }
+
+    /// Called for each reply with pages, and may change it.
+    fn paging(&mut self, reply: &mut PageReply) {
+        let _ = reply;
+    }
+
+    /// Called for each report of a feed, and may change it. Returns whether it is sent.
+    fn reporting(&mut self, report: &mut Report) -> bool {
+        let _ = report;
+        true
+    }
+
+    /// Called for each block that the honest half has executed.
+    fn executed(&mut self, context: &mut TraitorContext<'_>, block: &Executed) {
+        let _ = (context, block);
     }
 
     /// Called for each frame of a client. Returns whether the honest half sees it.
@@ -295,6 +314,16 @@ impl Traitor {
         self.adversaries.iter_mut().for_each(|mind| mind.reading(batch, height, results));
     }
 
+    /// Lets the adversaries change a reply with pages.
+    pub(crate) fn page(&mut self, reply: &mut PageReply) {
+        self.adversaries.iter_mut().for_each(|mind| mind.paging(reply));
+    }
+
+    /// Lets the adversaries change a report of a feed. Returns whether it is sent.
+    pub(crate) fn report(&mut self, report: &mut Report) -> bool {
+        self.adversaries.iter_mut().all(|mind| mind.reporting(report))
+    }
+
     /// A traitor that plays the attacks of these names.
     #[must_use]
     pub fn playing(random: &mut Random, names: &[&str]) -> Self {
@@ -395,6 +424,13 @@ impl<E: Simulated> Node<E> {
             for mind in adversaries {
                 mind.tick(context);
             }
+        });
+    }
+
+    /// Shows the traitor a block that its honest half has executed.
+    pub(crate) fn traitor_executed(&mut self, fabric: &mut Fabric, block: &Executed) {
+        let _ = self.as_traitor(fabric, |adversaries, context| {
+            adversaries.iter_mut().for_each(|mind| mind.executed(context, block));
         });
     }
 

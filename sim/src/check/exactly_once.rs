@@ -5,7 +5,7 @@ use super::{Check, Fact, Roles};
 use conclave_consensus::common::message::RequestKey;
 use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::types::Sequence;
-use conclave_consensus::common::wire;
+use conclave_consensus::common::{tagged, wire};
 use conclave_consensus::execution::governance::Operation;
 use std::collections::BTreeMap;
 
@@ -33,8 +33,9 @@ impl Check for ExactlyOnce {
             let outcome = wire::decode::<Outcome>(&result.outcome, wire::FRAME_BYTES_MAX)
                 .map_err(|_| format!("block {height} holds a result that is no outcome"))?;
             let request = &executed.batch.requests[index as usize];
-            // A replica's notice has no session, because executing it again changes nothing.
-            if let Some(Operation::Notice(_)) = request.operations().and_then(Operation::decode) {
+            // A replica's notices and votes have no session, because executing them again changes nothing.
+            let operation = request.operations().and_then(Operation::decode);
+            if matches!(operation, Some(Operation::Notice(_))) || request.has_tag(tagged::LEASES) {
                 continue;
             }
             match outcome {

@@ -30,6 +30,7 @@ mod revisions;
 mod seats;
 mod signatures;
 mod state;
+pub mod store;
 mod switches;
 #[cfg(test)]
 pub(crate) mod testing;
@@ -183,6 +184,8 @@ pub struct Roles {
     pub forgetful: BTreeSet<u16>,
     /// Replicas whose ledger a fault of the disk changed unnoticed, until certified state is in place again.
     pub damaged: BTreeSet<u16>,
+    /// Replicas whose ledger was ever changed so.
+    pub ever_damaged: BTreeSet<u16>,
 }
 
 impl Roles {
@@ -197,6 +200,7 @@ impl Roles {
             clients: (0..clients).map(|id| (keys::client(id).public(), id)).collect(),
             forgetful: BTreeSet::new(),
             damaged: BTreeSet::new(),
+            ever_damaged: BTreeSet::new(),
         }
     }
 

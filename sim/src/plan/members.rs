@@ -2,7 +2,7 @@
 //!
 //! It is drawn from a generator of its own, so that the seeds without changes stay as they are.
 
-use super::{Attackers, Options, StoryChoice};
+use super::{Attackers, Options, StoryChoice, coordination};
 use crate::adversary::{self, Make};
 use crate::client::Habit;
 use crate::operators::{Abuse, Whom, Wish};
@@ -37,7 +37,7 @@ pub enum Changes {
     Random,
     /// In every run
     Always,
-    /// In no run; the cluster stays at version 1
+    /// In no run; the cluster stays at version 1 unless its clients are to coordinate
     Never,
 }
 
@@ -96,12 +96,14 @@ impl MemberPlan {
             Changes::Always => true,
             Changes::Never => false,
         };
-        if is_told {
+        // Coordination needs the switch of versions, and no change of members.
+        if is_told || (!changes && coordination::is_asked(options)) {
+            let spares = if is_told { STORY_SPARES } else { 1 };
             return Some(Self {
                 upgrades: new_cluster(n),
                 wishes: Vec::new(),
                 together: usize::MAX,
-                spares: vec![Vec::new(); STORY_SPARES.into()],
+                spares: vec![Vec::new(); spares.into()],
                 stale_files: false,
                 disturbed: 0,
                 random,

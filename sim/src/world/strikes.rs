@@ -199,7 +199,9 @@ impl<E: Simulated> World<E> {
             Fault::FlipBit { id, choice }
                 if self.may_lose(id) && self.nodes[usize::from(id)].flip(choice) =>
             {
-                self.fabric.checks.roles_mut().damaged.insert(id);
+                let roles = self.fabric.checks.roles_mut();
+                roles.damaged.insert(id);
+                roles.ever_damaged.insert(id);
             }
             _ => {}
         }

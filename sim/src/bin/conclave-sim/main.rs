@@ -10,6 +10,7 @@ use conclave_sim::hunt::{self, Found, Hunt, Until};
 use conclave_sim::mistakes::{self, Mistake};
 use conclave_sim::mutants::{self, Searched};
 use conclave_sim::operators::Wish;
+use conclave_sim::plan::coordination::Coordination;
 use conclave_sim::plan::members::Changes;
 use conclave_sim::plan::pruning::Pruning;
 use conclave_sim::plan::{Attackers, Options, Plan, StoryChoice};
@@ -156,6 +157,9 @@ struct Setting {
     /// Whether replicas prune their blocks
     #[arg(long, value_enum, default_value_t)]
     pruning: Pruning,
+    /// Whether clients use calls, reads at a revision, watches, leases and locks
+    #[arg(long, value_enum, default_value_t)]
+    coordination: Coordination,
     /// A mistake to make in the product; `conclave-sim mutants` tries all
     #[arg(long, value_name = "NAME", value_parser = mistake)]
     mistake: Option<&'static Mistake>,
@@ -165,7 +169,7 @@ impl Setting {
     fn options(&self) -> Options {
         let (replicas, attackers) = (self.replicas, self.attack.clone());
         let mistake = self.mistake.map(|mistake| mistake.name);
-        let Self { calm, hasty, changes, wish, pruning, .. } = *self;
+        let Self { calm, hasty, changes, wish, pruning, coordination, .. } = *self;
         let story = self.story.unwrap_or_default();
         let protocol = self.protocol;
         Options {
@@ -179,6 +183,7 @@ impl Setting {
             changes,
             wish,
             pruning,
+            coordination,
         }
     }
 
@@ -201,7 +206,10 @@ impl Setting {
         let (changes, pruning) = (self.changes.arguments(), self.pruning.arguments());
         let wish =
             self.wish.and_then(Wish::name).map_or(String::new(), |it| format!(" --wish {it}"));
-        format!("{protocol}{replicas}{attack}{calm}{hasty}{story}{changes}{wish}{pruning}{mistake}")
+        let coordination = self.coordination.arguments();
+        format!(
+            "{protocol}{replicas}{attack}{calm}{hasty}{story}{changes}{wish}{pruning}{coordination}{mistake}"
+        )
     }
 }
 

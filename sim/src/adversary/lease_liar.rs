@@ -1,0 +1,95 @@
+//! The liars in leases.
+//!
+//! Tries: votes to end each lease as soon as it is granted or renewed, for that renewal or for another one. Or, as the
+//! primary, orders no vote of another replica, so that a dead holder keeps its lock.
+//! Stopped by: a lease ends only by f+1 votes of the present voters for its last renewal. Votes are requests, so the
+//! request timers remove a primary that withholds them.
+
+use super::{Adversary, Attack, Make, TraitorContext};
+use conclave_consensus::agreement::pbft::message::Message;
+use conclave_consensus::common::message::{Request, RequestBody, SignedRequest};
+use conclave_consensus::common::outcome::Outcome;
+use conclave_consensus::common::types::{ReplicaId, RequestNumber, SessionId};
+use conclave_consensus::common::{tagged, wire};
+use conclave_consensus::execution::executor::Executed;
+use conclave_consensus::execution::kv::call::{
+    Call, LeaseCall, LeaseId, LeaseResponse, Reply, Response,
+};
+use conclave_consensus::execution::leases::Vote;
+use conclave_consensus::execution::sessions::RequestPosition;
+use std::sync::Arc;
+
+pub(super) fn attacks() -> Vec<Attack> {
+    vec![
+        Attack {
+            name: "lease-thief",
+            tries: "votes to end every lease at once",
+            make: Make::Replica(|random| {
+                Box::new(Thief { offset: random.below(2) as u32, number: RequestNumber(0) })
+            }),
+        },
+        Attack {
+            name: "lease-keeper",
+            tries: "orders no vote that would end a lease",
+            make: Make::Replica(|_| Box::new(Keeper)),
+        },
+    ]
+}
+
+struct Thief {
+    /// Added to the index of each renewal; with 1 its votes name a renewal that is not the lease's.
+    offset: u32,
+    number: RequestNumber,
+}
+
+struct Keeper;
+
+impl Adversary for Thief {
+    fn executed(&mut self, context: &mut TraitorContext<'_>, block: &Executed) {
+        let mut leases = Vec::new();
+        for (index, (request, result)) in (0..).zip(block.batch.requests.iter().zip(&block.results))
+        {
+            let renewal = RequestPosition { height: block.header.height, index: index + self.offset };
+            let renewed = renewed(request, &result.outcome).unwrap_or_default();
+            leases.extend(renewed.into_iter().map(|lease| (lease, renewal)));
+        }
+        if leases.is_empty() || context.is_primary() {
+            return;
+        }
+        self.number = self.number.next();
+        let body = RequestBody::Submit {
+            session: SessionId(2),
+            number: self.number,
+            acknowledged: RequestNumber(0),
+            operations: Vote { voters: block.header.membership, leases }.encode(),
+        };
+        let request = Request { client: context.key().public(), body };
+        let vote = SignedRequest::sign(&request, context.key(), &context.cluster);
+        context.send(context.knows.primary, &Message::Forward(vec![Arc::new(vote)]));
+    }
+}
+
+impl Adversary for Keeper {
+    fn receiving(
+        &mut self,
+        _: &mut TraitorContext<'_>,
+        _: ReplicaId,
+        _: &[u8],
+        message: Option<&Message>,
+    ) -> bool {
+        let Some(Message::Forward(requests)) = message else { return true };
+        !requests.iter().any(|request| request.has_tag(tagged::LEASES))
+    }
+}
+
+/// The leases that a request granted or tried to renew.
+fn renewed(request: &SignedRequest, outcome: &[u8]) -> Option<Vec<LeaseId>> {
+    let Outcome::Executed(result) = wire::decode(outcome, wire::FRAME_BYTES_MAX).ok()? else {
+        return None;
+    };
+    match (Call::decode(request.operations()?).ok()?, Reply::decode(&result).ok()?.ok()?.response) {
+        (_, Response::Lease(LeaseResponse::Granted { lease, .. })) => Some(vec![lease]),
+        (Call::Lease(LeaseCall::Renew(leases)), _) => Some(leases),
+        _ => None,
+    }
+}

@@ -1,0 +1,211 @@
+//! The properties of revisions, watches and leases, in runs whose clients use them.
+//!
+//! The [`Reference`] executes each block in a model of its own. Every result in a block, every page and every event has
+//! to equal the model's. Unlike the other checks it knows the time, and clients ask it what they still have to wait for.
+
+mod calls;
+mod leases;
+mod model;
+mod reads;
+mod watches;
+
+pub use reads::Decided;
+pub use watches::Watcher;
+
+use self::calls::Caller;
+use self::model::Model;
+use super::{Fact, Roles};
+use conclave_consensus::common::message::{Batch, BlockHeader, Change, SignedRequest};
+use conclave_consensus::common::outcome::{Outcome, Refusal};
+use conclave_consensus::common::types::{Epoch, Sequence};
+use conclave_consensus::common::{tagged, wire};
+use conclave_consensus::execution::kv::call::{Call, CallError, LeaseResponse, Reply, Response};
+use conclave_consensus::execution::kv::{Answer, Operation, Transaction};
+use conclave_consensus::execution::ledger::BlockResult;
+use conclave_consensus::execution::sessions::RequestPosition;
+use conclave_crypto::digest::Digest;
+use std::collections::BTreeMap;
+
+/// Every call and every vote has the result that the model gives it.
+pub const RESULTS: &str = "results equal the model's";
+
+/// A barrier or a page shows a revision of the model, which is no older than the read.
+pub const PAGES: &str = "pages are linearizable";
+
+/// A watcher gets the model's events, in order and in whole revisions.
+pub const EVENTS: &str = "watchers get every event";
+
+/// A read or a watch is told that its revision is compacted only if it is gone, and where to go on.
+pub const COMPACTED: &str = "only lost revisions are compacted";
+
+/// No correct replica votes to end a lease before its holder's time to live has passed.
+pub const LEASES_LAST: &str = "leases last";
+
+/// Once the faults have ended, reads end, watchers catch up and abandoned leases end.
+pub const GOES_ON: &str = "coordination goes on";
+
+/// A receipt proves a fencing token if, and only if, its key was the oldest of the lock.
+pub const TOKENS: &str = "only holders have tokens";
+
+/// A property that is broken, and a description of how.
+pub type Broken = (&'static str, String);
+
+/// The model, and the circumstances of a run that its checks depend on.
+pub struct Reference {
+    model: Model,
+    /// The last block that the model has executed.
+    height: Sequence,
+    /// When each request of a correct client was first sent, microseconds.
+    sent: BTreeMap<Digest, u64>,
+    /// The view in which each replica last voted, and since when; microseconds.
+    views: BTreeMap<u16, ((Epoch, u64), u64)>,
+    /// The digest of the voters whose votes the model holds.
+    voters: Option<Digest>,
+    /// Whether links and disks work, and nobody disturbs agreement.
+    is_calm: bool,
+    /// Whether a correct replica may lack changes above the compaction.
+    has_gaps: bool,
+}
+
+impl Reference {
+    /// The reference before the first block.
+    #[must_use]
+    pub fn new(is_calm: bool, prunes: bool) -> Self {
+        Self {
+            model: Model::default(),
+            height: Sequence(0),
+            sent: BTreeMap::new(),
+            views: BTreeMap::new(),
+            voters: None,
+            is_calm,
+            has_gaps: prunes,
+        }
+    }
+
+    /// The last block that the model has executed.
+    #[must_use]
+    pub fn height(&self) -> Sequence {
+        self.height
+    }
+
+    /// Takes in a fact; `now` is in microseconds.
+    ///
+    /// # Errors
+    /// If it breaks a property.
+    pub fn see(&mut self, fact: &Fact<'_>, roles: &Roles, now: u64) -> Result<(), Broken> {
+        match *fact {
+            Fact::Asked { request, .. } => {
+                self.sent.entry(request.digest()).or_insert(now);
+            }
+            Fact::Installed { .. } => self.has_gaps = true,
+            Fact::Executed { replica, executed } if roles.is_sound(replica) => {
+                self.execute((&executed.header, &executed.batch, &executed.results), roles, now)?;
+            }
+            Fact::Stepped { replica, status, .. } if status.normal => {
+                let view = (status.epoch, status.view);
+                if self.views.get(&replica).is_none_or(|(known, _)| *known != view) {
+                    self.views.insert(replica, (view, now));
+                }
+            }
+            Fact::Sent { replica, message } => self.judge_proposal(replica, message, roles, now)?,
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Executes a block of a sound replica, if it is the next one.
+    ///
+    /// # Errors
+    /// If it breaks a property.
+    pub fn execute(
+        &mut self,
+        (header, batch, results): (&BlockHeader, &Batch, &[BlockResult]),
+        roles: &Roles,
+        now: u64,
+    ) -> Result<(), Broken> {
+        let height = header.height;
+        if height <= self.height {
+            return Ok(());
+        }
+        assert_eq!(height, self.height.next(), "the model misses a block");
+        self.height = height;
+        self.follow_voters(header.epoch, roles);
+        for (index, (request, result)) in (0..).zip(batch.requests.iter().zip(results)) {
+            let outcome = wire::decode(&result.outcome, wire::FRAME_BYTES_MAX);
+            let (Some(operations), Ok(Outcome::Executed(result))) = (request.operations(), outcome)
+            else {
+                continue;
+            };
+            match tagged::split(operations) {
+                None => self.transaction(operations, &result),
+                Some((tagged::CALL, _)) => {
+                    self.call(request, &result, RequestPosition { height, index }, roles)?;
+                }
+                Some((tagged::LEASES, _)) => self.vote(request, &result, header, roles, now)?,
+                Some(_) => {}
+            }
+        }
+        if matches!(batch.change, Some(Change::Version(_))) && header.next_epoch > header.epoch {
+            self.model.switch(height);
+        }
+        Ok(())
+    }
+
+    /// Applies the branch that a transaction took. The check of linearizability judges that choice.
+    fn transaction(&mut self, operations: &[u8], result: &[u8]) {
+        let transaction = wire::decode::<Transaction>(operations, wire::FRAME_BYTES_MAX);
+        let (Ok(transaction), Ok(Answer::Done { succeeded, .. })) =
+            (transaction, Answer::decode(result))
+        else {
+            return;
+        };
+        let mut draft = self.model.draft(self.height);
+        for operation in if succeeded { transaction.then } else { transaction.otherwise } {
+            match operation {
+                Operation::Put { key, value } => {
+                    draft.put(&key, value, None);
+                }
+                Operation::Delete { key } => draft.delete(&key),
+                Operation::Get { .. } | Operation::Range { .. } => {}
+            }
+        }
+        let writes = draft.finish();
+        self.model.commit(writes);
+    }
+
+    fn call(
+        &mut self,
+        request: &SignedRequest,
+        result: &[u8],
+        position: RequestPosition,
+        roles: &Roles,
+    ) -> Result<(), Broken> {
+        let client = roles.genesis.clients.iter().find(|it| it.key == request.key().client);
+        let call = request.operations().and_then(|operations| Call::decode(operations).ok());
+        let (Some(client), Some(call)) = (client, call) else { return Ok(()) };
+        let height = position.height;
+        let reply = Reply::decode(result)
+            .map_err(|error| (RESULTS, format!("a result in block {height}: {error}")))?;
+        let chosen = match &reply {
+            // The model knows no limits.
+            Err(CallError::Refused(Refusal::TooLarge { .. })) => return Ok(()),
+            Ok(Reply { response: Response::Lease(LeaseResponse::Granted { lease, .. }), .. }) => {
+                Some(*lease)
+            }
+            _ => None,
+        };
+        let sent = self.sent.get(&request.digest()).copied().unwrap_or_default();
+        let caller = Caller { prefix: &client.prefix, position, sent, chosen };
+        let expected = self.model.call(&call, &caller);
+        if reply.as_ref().ok() == expected.as_ref() {
+            return Ok(());
+        }
+        Err((RESULTS, format!("block {height} gives {call:?} {reply:?} for {expected:?}")))
+    }
+
+    /// Whether a client may fail to get a proof of changes above the compaction: a correct replica lacks them, or a
+    /// liar says that it does while the others are out of reach.
+    fn excuses_compaction(&self, roles: &Roles) -> bool {
+        self.has_gaps || !roles.forgetful.is_empty() || (!self.is_calm && !roles.traitors.is_empty())
+    }
+}

@@ -1,0 +1,105 @@
+//! Barriers and pages show a revision of the model that covers all that was decided when the read began.
+
+use super::calls::is_selected;
+use super::{Broken, COMPACTED, PAGES, Reference, Roles};
+use conclave_consensus::clients::page_reader::Paged;
+use conclave_consensus::clients::page_wire::{PageQuery, Tip};
+use conclave_consensus::execution::kv::call::{CallError, Entry, KeyRange, Revision};
+
+/// The revision and the compaction that were decided at some time.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Decided {
+    /// The revision.
+    pub revision: Revision,
+    /// The oldest revision that could be read.
+    pub compacted: Revision,
+}
+
+impl Reference {
+    /// The state of the model.
+    #[must_use]
+    pub fn decided(&self) -> Decided {
+        Decided { revision: self.model.revision, compacted: self.model.compacted }
+    }
+
+    /// Judges the outcome of a read that has to cover `began`.
+    ///
+    /// # Errors
+    /// If it breaks a property.
+    pub fn judge_read(
+        &self,
+        began: Decided,
+        query: &PageQuery,
+        outcome: &Result<Paged, CallError>,
+        roles: &Roles,
+    ) -> Result<(), Broken> {
+        let now = self.decided();
+        let is_current = |revision| (began.revision..=now.revision).contains(&revision);
+        match (outcome, query.revision) {
+            (Ok(paged), asked) => {
+                let Tip { revision, compacted, height } = paged.tip;
+                if !is_current(revision)
+                    || !(began.compacted..=now.compacted).contains(&compacted)
+                    || height > self.height
+                {
+                    return Err((PAGES, format!("{:?} is not {began:?} to {now:?}", paged.tip)));
+                }
+                let is_asked = |asked| asked == paged.revision && asked >= began.compacted;
+                if !asked.map_or(is_current(paged.revision), is_asked) {
+                    let shown = paged.revision;
+                    return Err((PAGES, format!("a read of {asked:?} after {began:?} shows {shown}")));
+                }
+                self.judge_page(query, paged)
+            }
+            (Err(CallError::FutureRevision { current }), Some(asked))
+                if is_current(*current) && asked > *current =>
+            {
+                Ok(())
+            }
+            (Err(CallError::Compacted { oldest }), Some(asked)) => {
+                self.judge_compaction(asked, *oldest, roles)
+            }
+            (Err(error), asked) => {
+                Err((PAGES, format!("a read of {asked:?} from {began:?} to {now:?}: {error}")))
+            }
+        }
+    }
+
+    /// Judges the claim that a revision is gone, and that a client may go on at `oldest`.
+    pub(super) fn judge_compaction(
+        &self,
+        asked: Revision,
+        oldest: Revision,
+        roles: &Roles,
+    ) -> Result<(), Broken> {
+        let Decided { revision, compacted } = self.decided();
+        if asked >= compacted && !self.excuses_compaction(roles) {
+            return Err((COMPACTED, format!("{asked} is refused after a compaction at {compacted}")));
+        }
+        if oldest <= asked || oldest > revision.next() {
+            return Err((COMPACTED, format!("{asked} is refused in favour of {oldest}, at {revision}")));
+        }
+        Ok(())
+    }
+
+    /// A page may end anywhere after its first key. It has to be right about the keys that it covers.
+    fn judge_page(&self, query: &PageQuery, paged: &Paged) -> Result<(), Broken> {
+        let Paged { revision, page, .. } = paged;
+        let to = page.next.clone().or_else(|| query.keys.to.clone());
+        let covered = self.model.at(*revision, &KeyRange { from: query.keys.from.clone(), to });
+        let count = covered.len() as u64;
+        let selected =
+            covered.into_iter().filter(|entry| is_selected(entry, query.created, query.modified));
+        let expected: Vec<Entry> = selected
+            .take(query.entries_max as usize)
+            .map(|entry| if query.values { entry } else { Entry { value: Vec::new(), ..entry } })
+            .collect();
+        if page.count == count
+            && (count > 0 || page.next.is_none())
+            && page.entries.iter().map(|found| &found.entry).eq(&expected)
+        {
+            return Ok(());
+        }
+        Err((PAGES, format!("{query:?} at {revision} has {page:?} for {expected:?} of {count}")))
+    }
+}

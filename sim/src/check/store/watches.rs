@@ -1,0 +1,62 @@
+//! A watcher gets exactly the model's events from its start on: in order, in whole revisions, and without a gap.
+
+use super::{Broken, EVENTS, Reference, Roles};
+use conclave_consensus::clients::watch::{Update, WatchOptions};
+use conclave_consensus::execution::kv::call::{Event, Revision};
+
+/// The position of one watch.
+#[derive(Clone, Debug)]
+pub struct Watcher {
+    /// Its options.
+    pub options: WatchOptions,
+    /// It has all its events below this revision.
+    pub next: Revision,
+}
+
+impl Reference {
+    /// Judges the next update of a watcher, and moves the watcher past it.
+    ///
+    /// # Errors
+    /// If it breaks a property.
+    pub fn judge_update(
+        &self,
+        watcher: &mut Watcher,
+        update: &Update,
+        roles: &Roles,
+    ) -> Result<(), Broken> {
+        let Watcher { options, next } = watcher;
+        let expected = self.model.next_events(*next, &options.range);
+        let (revision, is_right) = match update {
+            Update::Events { revision, events, .. } => {
+                let shown = |event: &Event| Event {
+                    previous: event.previous.clone().filter(|_| options.prev_kv),
+                    ..event.clone()
+                };
+                let is_equal = |(at, expected): &(Revision, Vec<Event>)| {
+                    at == revision && events.iter().map(|it| shown(it)).eq(expected.iter().map(shown))
+                };
+                (*revision, expected.as_ref().is_some_and(is_equal))
+            }
+            Update::Progress { revision, .. } => {
+                let is_complete = expected.as_ref().is_none_or(|(at, _)| at > revision);
+                let exists = *revision <= self.model.revision;
+                (*revision, is_complete && exists && revision.next() >= *next)
+            }
+            Update::Compacted { compact_revision, .. } => {
+                return self.judge_compaction(*next, *compact_revision, roles);
+            }
+        };
+        if !is_right {
+            return Err((EVENTS, format!("{options:?} at {next} gets {update:?} for {expected:?}")));
+        }
+        *next = revision.next();
+        Ok(())
+    }
+
+    /// Whether a watcher has all its events up to a revision.
+    #[must_use]
+    pub fn has_all(&self, watcher: &Watcher, through: Revision) -> bool {
+        let next = self.model.next_events(watcher.next, &watcher.options.range);
+        next.is_none_or(|(revision, _)| revision > through)
+    }
+}

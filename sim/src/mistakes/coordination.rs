@@ -1,0 +1,178 @@
+//! The mistakes in revisions, pages, watches, leases and locks.
+
+use super::{FAULTS, Mistake, Shape, Who, mistake};
+use crate::check::store::{COMPACTED, EVENTS, GOES_ON, LEASES_LAST, PAGES, RESULTS, TOKENS};
+use crate::plan::coordination::Coordination;
+use crate::plan::members::Changes;
+use crate::plan::pruning::Pruning;
+use conclave_config::Protocol;
+
+/// Four replicas whose clients coordinate during faults.
+const FAULTY: Shape = Shape { coordination: Coordination::Always, replicas: Some(4), ..FAULTS };
+
+/// Nobody lies and nothing fails.
+const CALM: Shape = Shape { calm: true, ..FAULTY };
+
+/// Three replicas of Raft during faults.
+const RAFT: Shape = Shape { protocol: Protocol::Raft, replicas: Some(3), ..FAULTY };
+
+/// The same while they prune their blocks, and so lose their changes.
+const PRUNING: Shape = Shape { pruning: Pruning::Always, ..RAFT };
+
+/// The same without faults. It is the cheapest kind of run.
+const CALM_RAFT: Shape = Shape { calm: true, ..RAFT };
+
+/// A voter is added.
+const ADDING: Shape = Shape { changes: Changes::Always, wish: Some("add"), ..CALM };
+
+/// One of four replicas plays this attack, and nothing else goes wrong.
+const fn liar(attack: &'static str) -> Shape {
+    Shape { attack: Who::Named(attack), ..CALM }
+}
+
+pub(super) const ALL: &[Mistake] = &[
+    mistake(
+        "transaction-takes-no-revision",
+        "a transaction changes keys without a revision and without events",
+        &[RESULTS, PAGES, EVENTS],
+        &[CALM_RAFT],
+    ),
+    mistake(
+        "range-delete-beyond-prefix",
+        "only the first key of a deleted range has to lie within the client's prefix",
+        &[RESULTS],
+        &[CALM_RAFT],
+    ),
+    mistake(
+        "compacted-revision-dropped",
+        "a compaction drops the changes of its own revision",
+        &[COMPACTED],
+        &[CALM_RAFT],
+    ),
+    mistake(
+        "page-shows-later-changes",
+        "a page of a past revision shows the current rows",
+        &[PAGES],
+        &[CALM_RAFT],
+    ),
+    mistake(
+        "pages-not-compared",
+        "a client accepts a page from f+1 replicas whose pages differ",
+        &[PAGES],
+        &[liar("page-forger")],
+    ),
+    mistake(
+        "barrier-too-low",
+        "the barrier covers only f+1 of a quorum's tips",
+        &[PAGES],
+        &[Shape { calm: false, ..liar("stale-barrier") }],
+    ),
+    mistake(
+        "barrier-unconfirmed",
+        "a barrier counts before f+1 replicas have reached it",
+        &[PAGES],
+        &[liar("future-barrier")],
+    ),
+    mistake(
+        "barrier-of-other-voters",
+        "a barrier counts replies from states with other voters than the client knows",
+        &[PAGES],
+        &[ADDING],
+    ),
+    mistake(
+        "watch-trusts-one-replica",
+        "a client takes a change, or that there is none, from one replica",
+        &[EVENTS],
+        &[liar("event-forger")],
+    ),
+    mistake(
+        "watch-confirms-a-later-change",
+        "a change counts as confirmed although it is not the next one of f+1 replicas",
+        &[EVENTS],
+        &[liar("event-hider")],
+    ),
+    mistake(
+        "watch-delivers-half-a-revision",
+        "a watcher gets the changes of a revision before all are confirmed",
+        &[EVENTS],
+        &[liar("event-hider")],
+    ),
+    mistake(
+        "watch-joins-a-feed-without-its-range",
+        "a new watch shares a feed that does not carry its keys",
+        &[EVENTS, GOES_ON],
+        &[CALM_RAFT],
+    ),
+    mistake(
+        "progress-ignores-late-watches",
+        "a stream reports the progress of its foremost feed",
+        &[EVENTS],
+        &[CALM_RAFT],
+    ),
+    mistake(
+        "feed-skips-missing-history",
+        "a feed passes over the changes that its replica lacks",
+        &[EVENTS, GOES_ON],
+        &[PRUNING],
+    ),
+    mistake(
+        "watch-trusts-silence",
+        "a client never checks a feed that has stopped moving",
+        &[GOES_ON],
+        &[RAFT],
+    ),
+    mistake(
+        "watch-waits-for-lost-history",
+        "a watch waits for changes that too few correct replicas have",
+        &[GOES_ON],
+        &[Shape { pruning: Pruning::Always, ..liar("feed-refuser") }],
+    ),
+    mistake(
+        "watch-resumes-at-the-barrier",
+        "a compacted watch is told to go on at a revision that the replicas lack too",
+        &[COMPACTED],
+        &[Shape { calm: true, ..PRUNING }],
+    ),
+    mistake(
+        "lease-prefix-unchecked",
+        "a client may renew or revoke a lease whose keys lie outside its prefix",
+        &[RESULTS],
+        &[CALM_RAFT],
+    ),
+    mistake(
+        "lease-ends-by-one-vote",
+        "the vote of one replica ends a lease",
+        &[RESULTS],
+        &[liar("lease-thief")],
+    ),
+    mistake(
+        "lease-vote-outlasts-renewal",
+        "a vote counts for another renewal than it names",
+        &[RESULTS],
+        &[liar("lease-thief")],
+    ),
+    mistake(
+        "lease-votes-outlast-their-voters",
+        "votes on a lease still count after the voters have changed",
+        &[RESULTS],
+        &[Shape { attack: Who::Named("lease-thief"), ..ADDING }],
+    ),
+    mistake(
+        "lease-votes-overtake-renewals",
+        "a replica votes to end leases as soon as a new view begins",
+        &[LEASES_LAST],
+        &[liar("lease-keeper")],
+    ),
+    mistake(
+        "lease-votes-wait-across-views",
+        "a vote that waits for the old primary is ordered by the new one",
+        &[LEASES_LAST],
+        &[liar("lease-keeper")],
+    ),
+    mistake(
+        "token-of-a-waiter",
+        "the receipt of a claim that waits for a lock proves a fencing token",
+        &[TOKENS],
+        &[CALM],
+    ),
+];
