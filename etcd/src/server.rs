@@ -126,7 +126,7 @@ async fn serve_connection(
         .timer(TokioTimer::new())
         .auto_date_header(false)
         .max_concurrent_streams(REQUESTS_MAX)
-        // A client cancels all its requests at once when a deadline passes, which is no attack.
+        // A client cancels all its requests at once when a deadline passes, which is not an attack.
         .max_pending_accept_reset_streams(REQUESTS_MAX as usize)
         .max_local_error_reset_streams(None)
         // Larger than the window of a stream, so that one whose requests wait does not stall the others.

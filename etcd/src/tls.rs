@@ -23,7 +23,7 @@ pub enum TlsError {
     #[error("it is not a list of valid certificates in PEM")]
     Authorities,
     /// The key is not that of the certificate, or is of an unsupported kind.
-    #[error("it cannot be used with the certificate: {0}")]
+    #[error("it does not fit the certificate: {0}")]
     Unusable(rustls::Error),
 }
 
