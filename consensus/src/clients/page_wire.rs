@@ -180,6 +180,12 @@ impl PageQuery {
         })
     }
 
+    /// Whether a replica may have to pass many rows for it, or to undo many changes.
+    #[must_use]
+    pub fn may_take_long(&self) -> bool {
+        !self.keys.is_empty() && (self.keys.single().is_none() || self.revision.is_some())
+    }
+
     /// The most bytes that the query takes in a batch.
     #[must_use]
     pub fn wire_bytes(&self) -> usize {

@@ -335,8 +335,10 @@ impl<T> PageReader<T> {
             Stage::Gathered => u64::MAX,
             Stage::Paused { until_ms } => *until_ms,
             Stage::Asked(round) => {
-                // A long scan must not be asked for again and again while it runs.
-                let patience_ms = self.view_change_timeout_ms.div_ceil(4) << read.rounds.min(4);
+                // A long scan must not cost a block, nor be asked for again and again while it runs.
+                let quarters = if read.tally.query.may_take_long() { 8 } else { 1 };
+                let first_ms = self.view_change_timeout_ms.div_ceil(4) * quarters;
+                let patience_ms = first_ms << read.rounds.min(4);
                 let overdue_ms = round.asked_ms.max(self.transfer_ms) + patience_ms;
                 overdue_ms.min(round.grace_until_ms.unwrap_or(u64::MAX))
             }

@@ -270,7 +270,7 @@ fn a_read_starts_again_with_new_voters_and_counts_no_state_of_the_former_ones() 
 #[test]
 fn a_read_that_gets_no_reply_ends_in_time() {
     for (freshness, ended_ms) in
-        [(Freshness::Linearizable, TIMEOUT_MS / 4), (Freshness::Stale, LATEST_MS)]
+        [(Freshness::Linearizable, 2 * TIMEOUT_MS), (Freshness::Stale, LATEST_MS)]
     {
         let mut client = Client::reading(freshness, None);
         while client.ended.is_none() {
@@ -278,6 +278,10 @@ fn a_read_that_gets_no_reply_ends_in_time() {
         }
         assert_eq!((client.ended, client.now_ms), (Some(None), ended_ms));
     }
+    let mut client = Client::current();
+    client.reader.read((), PageQuery::barrier(), Freshness::Linearizable, LATEST_MS);
+    client.poll();
+    assert_eq!(client.reader.next_tick_ms(), Some(TIMEOUT_MS / 4), "a barrier needs no scan");
 }
 
 #[test]
