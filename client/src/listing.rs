@@ -155,7 +155,7 @@ impl Client {
     }
 
     /// Reads the page with which a read takes effect.
-    async fn first_page(&self, query: &PageQuery) -> Result<Paged, CallFailure> {
+    pub(crate) async fn first_page(&self, query: &PageQuery) -> Result<Paged, CallFailure> {
         let called = Instant::now();
         // An observer announces nothing, and its reply shows the version.
         if !self.observes() {

@@ -3,6 +3,8 @@
 //! A watch goes on by itself across restarts of replicas, view changes and changes of members. While too few replicas
 //! can be reached it waits.
 
+use conclave_consensus::clients::page_wire::PageQuery;
+use conclave_consensus::clients::read_wire::Consistency;
 use conclave_consensus::clients::watch::{
     Barrier, StreamId, UNREAD_BYTES_MAX, Update, WatchId, WatchOptions,
 };
@@ -84,29 +86,68 @@ impl Client {
     /// # Errors
     /// As [`Self::barrier`]. A start that is compacted is an error of [`Watcher::next`].
     pub async fn watch(&self, options: WatchOptions) -> Result<Watcher, CallFailure> {
-        let (control, stream) = self.watch_stream();
-        let created = control.add(WatchId(0), options).await?;
-        Ok(Watcher { stream, created, compacted: None })
+        Watcher::begin(self.watch_stream(), options).await
+    }
+
+    /// As [`Self::watch`], for a client that must add no block. Where replicas may lie, a barrier is ordered if a quorum
+    /// is slow, so this watch takes stale ones, and may begin in the past.
+    #[cfg(feature = "cli")]
+    pub(crate) async fn watch_without_blocks(
+        &self,
+        options: WatchOptions,
+    ) -> Result<Watcher, CallFailure> {
+        let may_order = self.genesis().faults().replicas_may_lie();
+        let barriers = if may_order { Consistency::Stale } else { Consistency::Linearizable };
+        Watcher::begin(self.clone().with_consistency(barriers).open_stream(), options).await
     }
 
     /// Opens a stream without watches.
     #[must_use]
     pub fn watch_stream(&self) -> (WatchControl, WatchStream) {
+        self.clone().with_consistency(Consistency::Linearizable).open_stream()
+    }
+
+    /// Opens a stream whose barriers have this client's consistency.
+    fn open_stream(&self) -> (WatchControl, WatchStream) {
         static STREAMS: AtomicU64 = AtomicU64::new(0);
         let stream = StreamId(STREAMS.fetch_add(1, Ordering::Relaxed));
         let control = WatchControl { client: self.clone(), stream, added: Arc::default() };
         let (sender, updates) = mpsc::unbounded_channel();
-        control.tell(WatchCommand::Open(stream, sender, self.clone()));
+        let client = self.clone();
+        let start_barrier = move || drop(tokio::spawn(client.clone().check_watches()));
+        control.tell(WatchCommand::Open(stream, sender, Box::new(start_barrier)));
         (control.clone(), WatchStream { control, updates, read_bytes: 0 })
     }
 
-    pub(crate) async fn watch_barrier(&self) -> Result<Barrier, CallFailure> {
-        let tip = self.barrier().await?;
+    /// Takes a barrier for the driver, which needs one to tell a quiet store from a feed that is stuck.
+    async fn check_watches(self) {
+        let command = match self.watch_barrier().await {
+            Ok(barrier) => WatchCommand::Barrier(Some(barrier)),
+            Err(CallFailure::Client(ClientError::Rejected { .. })) => WatchCommand::Rejected,
+            Err(error) => {
+                tracing::debug!(%error, "cannot tell whether the watches are current");
+                WatchCommand::Barrier(None)
+            }
+        };
+        // The driver may have ended.
+        let _ = self.watch_commands().send(command);
+    }
+
+    async fn watch_barrier(&self) -> Result<Barrier, CallFailure> {
+        let tip = self.first_page(&PageQuery::barrier()).await?.tip;
         Ok(Barrier { revision: tip.revision, floor: tip.compacted })
     }
 }
 
 impl Watcher {
+    async fn begin(
+        (control, stream): (WatchControl, WatchStream),
+        options: WatchOptions,
+    ) -> Result<Self, CallFailure> {
+        let created = control.add(WatchId(0), options).await?;
+        Ok(Self { stream, created, compacted: None })
+    }
+
     /// The revision of the store when the watch began. Without a start, its events are those of later revisions.
     #[must_use]
     pub fn revision(&self) -> Revision {

@@ -5,10 +5,9 @@ use conclave_config::ExitCode;
 use conclave_config::client_config::ClientHome;
 use conclave_consensus::execution::kv::call::{Call, Put, Revision, Txn};
 use conclave_tests::traitor::Attack;
-use conclave_tests::{Cluster, Setup, binaries, wait};
+use conclave_tests::{Cluster, Running, Setup, binaries, wait};
 use serde_json::{Value, json};
-use std::io::{BufRead as _, BufReader};
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 use tokio::runtime::Runtime;
 
@@ -72,20 +71,16 @@ fn a_watch_follows_a_new_leader_and_the_command_prints_runs_and_fails_as_documen
 fn the_command_watches(cluster: &Cluster, first: Revision) {
     let run = |words: &[&str]| cluster.conclave(0, &[&["--timeout", "1m"], words].concat());
     let rev = first.to_string();
-    let mut child = Command::new(binaries::conclave())
-        .arg("--home")
-        .arg(cluster.client_home(0))
-        .args(["--timeout", "1m", "-w", "json", "watch", "c", "--prefix", "--prev-kv", "--rev", &rev])
-        .args(["--", "sh", "-c", r#"test "$ETCD_WATCH_EVENT_TYPE" = '"PUT"'"#])
-        .stdout(Stdio::piped())
-        .spawn()
-        .expect("the command starts");
+    let mut command = Command::new(binaries::conclave());
+    command.arg("--home").arg(cluster.client_home(0)).args(["--timeout", "1m", "-w", "json"]);
+    command.args(["watch", "c", "--prefix", "--prev-kv", "--rev", &rev]);
+    command.args(["--", "sh", "-c", r#"test "$ETCD_WATCH_EVENT_TYPE" = '"PUT"'"#]);
+    let mut watching = Running::start(&mut command, cluster.scratch("events"));
     for words in [&["put", "c", "one"][..], &["put", "d", "other"], &["put", "c", "two"], &["del", "c"]] {
         run(words).succeeds();
     }
-    let lines = BufReader::new(child.stdout.take().expect("a pipe")).lines();
-    let events: Vec<Value> = lines.map(|line| line.unwrap().parse().unwrap()).collect();
-    assert_eq!(child.wait().expect("an end").code(), Some(ExitCode::Error as i32));
+    assert_eq!(watching.ends(), Some(ExitCode::Error as i32), "the delete fails its command");
+    let events: Vec<Value> = watching.output().lines().map(|line| line.parse().unwrap()).collect();
     let (one, two) = (first.0, first.0 + 2);
     let previous = |value: &str, revision: u64, version: u64| json!({"key": "c", "value": value, "revision": revision, "version": version});
     let expected = [
@@ -105,11 +100,14 @@ fn the_command_watches(cluster: &Cluster, first: Revision) {
     run(&["watch", "b", "a"]).exits(ExitCode::InvalidInput as i32).says(&["END"]);
 }
 
+/// A key and its value.
+type Pair = (Vec<u8>, Vec<u8>);
+
 /// A client that remembers what it wrote under `k/`.
 struct User {
     runtime: Runtime,
     client: Client,
-    written: Vec<(Revision, Vec<(Vec<u8>, Vec<u8>)>)>,
+    written: Vec<(Revision, Vec<Pair>)>,
 }
 
 impl User {
@@ -132,7 +130,7 @@ impl User {
     fn write(&mut self, value_bytes: usize) {
         let value = vec![self.written.len() as u8; value_bytes];
         let pairs = ["k/a", "k/b", "k/c"].map(|key| (key.into(), value.clone())).to_vec();
-        let put = |(key, value): (Vec<u8>, Vec<u8>)| Put::new(key, value).into();
+        let put = |(key, value): Pair| Put::new(key, value).into();
         let txn = Txn { then: pairs.iter().cloned().map(put).collect(), ..Txn::default() };
         let revision = self.call(txn.into());
         self.written.push((revision, pairs));

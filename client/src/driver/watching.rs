@@ -8,18 +8,16 @@ use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::execution::kv::call::Revision;
 use std::collections::BTreeMap;
 use tokio::sync::{mpsc, oneshot};
-use tracing::{debug, warn};
+use tracing::warn;
 
 use super::Driver;
-use crate::calls::CallFailure;
-use crate::client::Client;
-use crate::error::ClientError;
+
+/// Starts a barrier, whose end comes as a [`WatchCommand`].
+pub(crate) type StartBarrier = Box<dyn Fn() + Send>;
 
 /// A message about watches to the driver. Their channel has no bound, because a destructor cannot wait for one.
-#[derive(Debug)]
 pub(crate) enum WatchCommand {
-    /// Opens a stream. The client takes barriers for it.
-    Open(StreamId, mpsc::UnboundedSender<Queued>, Client),
+    Open(StreamId, mpsc::UnboundedSender<Queued>, StartBarrier),
     Add {
         stream: StreamId,
         watch: WatchId,
@@ -32,8 +30,10 @@ pub(crate) enum WatchCommand {
     /// Updates of this size were read.
     Read(StreamId, u64),
     Close(StreamId),
-    /// The barrier that the driver started has ended.
-    Barrier(Result<Barrier, CallFailure>),
+    /// The barrier that the driver started has ended; `None` if it failed.
+    Barrier(Option<Barrier>),
+    /// It failed because the replicas reject this client, which ends all streams.
+    Rejected,
 }
 
 /// An update in the queue of its stream. [`Watches`] bounds that queue.
@@ -55,7 +55,7 @@ pub(super) struct Watching {
 
 struct Reader {
     updates: mpsc::UnboundedSender<Queued>,
-    client: Client,
+    start_barrier: StartBarrier,
     added: u64,
 }
 
@@ -63,27 +63,6 @@ impl Watching {
     pub(super) fn new() -> Self {
         let (sender, commands) = mpsc::unbounded_channel();
         Self { watches: Watches::new(HEARTBEAT_MS), commands, sender, readers: BTreeMap::new() }
-    }
-
-    fn take_barrier(&mut self, now_ms: u64) {
-        let Some(reader) = self.readers.values().next() else {
-            return self.watches.on_barrier(None, now_ms);
-        };
-        let (client, sender) = (reader.client.clone(), self.sender.clone());
-        tokio::spawn(async move {
-            let _ = sender.send(WatchCommand::Barrier(client.watch_barrier().await));
-        });
-    }
-
-    fn on_barrier(&mut self, barrier: Result<Barrier, CallFailure>, now_ms: u64) {
-        if let Err(error) = &barrier {
-            debug!(%error, "cannot tell whether the watches are current");
-        }
-        if matches!(barrier, Err(CallFailure::Client(ClientError::Rejected { .. }))) {
-            let streams = std::mem::take(&mut self.readers).into_keys();
-            streams.for_each(|stream| self.watches.close(stream));
-        }
-        self.watches.on_barrier(barrier.ok(), now_ms);
     }
 }
 
@@ -100,8 +79,8 @@ impl Driver {
         let now_ms = self.now_ms();
         let Watching { watches, readers, .. } = &mut self.watching;
         match command {
-            WatchCommand::Open(stream, updates, client) => {
-                readers.insert(stream, Reader { updates, client, added: 0 });
+            WatchCommand::Open(stream, updates, start_barrier) => {
+                readers.insert(stream, Reader { updates, start_barrier, added: 0 });
             }
             WatchCommand::Add { stream, watch, options, barrier, reply } => {
                 if let Some(reader) = readers.get_mut(&stream) {
@@ -119,7 +98,11 @@ impl Driver {
                 readers.remove(&stream);
                 watches.close(stream);
             }
-            WatchCommand::Barrier(barrier) => self.watching.on_barrier(barrier, now_ms),
+            WatchCommand::Barrier(barrier) => watches.on_barrier(barrier, now_ms),
+            WatchCommand::Rejected => {
+                std::mem::take(readers).into_keys().for_each(|stream| watches.close(stream));
+                watches.on_barrier(None, now_ms);
+            }
         }
     }
 
@@ -154,7 +137,10 @@ impl Driver {
                 Action::Send(id, request) => self.queue(id, &request.encode()),
                 Action::Barrier => {
                     let now_ms = self.now_ms();
-                    self.watching.take_barrier(now_ms);
+                    match self.watching.readers.values().next() {
+                        Some(reader) => (reader.start_barrier)(),
+                        None => self.watching.watches.on_barrier(None, now_ms),
+                    }
                 }
                 Action::Deliver { stream, update, bytes } => {
                     if let Some(Reader { updates, added, .. }) = self.watching.readers.get(&stream) {
