@@ -228,6 +228,31 @@ fn a_newer_format_is_refused_as_newer() {
 }
 
 #[test]
+fn a_later_table_reads_as_empty_and_exists_only_from_its_first_row_on() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("ledger");
+    let families = || rocksdb::DB::list_cf(&rocksdb::Options::default(), &path).unwrap().len();
+    let (storage, table) = (create(&path), Table::Coordination);
+    let (released, before) = (families(), storage.snapshot().unwrap());
+    let mut removals = WriteBatch::default();
+    removals.delete(table, b"k");
+    removals.delete_range(table, b"a", b"z");
+    storage.write(removals, Durability::Synced).unwrap();
+    assert_eq!((storage.get(table, b"k").unwrap(), storage.last(table, None).unwrap()), (None, None));
+    assert_eq!(families(), released, "earlier releases still open it");
+    put(&storage, table, b"k", b"v");
+    storage.sync().unwrap();
+    assert_eq!(families(), released + 1);
+    assert!(before.scan(table, b"", None, 9).unwrap().is_empty());
+    drop((before, storage));
+    let (read_only, _) =
+        RocksStorage::open_read_only(Kind::Ledger, &path, &SharedResources::default()).unwrap();
+    assert_eq!(read_only.get(table, b"k").unwrap(), Some(b"v".to_vec()));
+    assert!(read_only.scan(Table::Changelog, b"", None, 9).unwrap().is_empty());
+    assert_eq!(open(&path).unwrap().get(table, b"k").unwrap(), Some(b"v".to_vec()));
+}
+
+#[test]
 fn an_instance_in_use_is_refused_with_its_holder() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("ledger");

@@ -36,8 +36,6 @@ pub(super) fn results() -> Vec<Vec<u8>> {
 }
 
 pub(super) fn result_verdict(input: &[u8]) -> Verdict {
-    match (Reply::decode(input), Implied::of(input)) {
-        (Ok(result), Some(implied)) => Verdict::Accepted(implied.result(&result)),
-        _ => Verdict::Refused,
-    }
+    let Some(implied) = Implied::of(input) else { return Verdict::Refused };
+    Reply::decode(input).map_or(Verdict::Refused, |result| Verdict::Accepted(implied.result(&result)))
 }

@@ -4,17 +4,16 @@ use super::{Record, Vote};
 use crate::agreement::engine::Committed;
 use crate::common::message::{Batch, Change, RequestBody, SignedRequest};
 use crate::common::outcome::Outcome;
-use crate::common::types::{ReplicaId, RequestNumber, SessionId, Timestamp};
-use crate::common::version::{ClusterVersion, Consent, LeftBehind, Switch};
+use crate::common::types::{RequestNumber, SessionId, Timestamp};
 use crate::execution::executor::fixture::{
-    ADMIN, Ledger, READER, WRITER, genesis, key, open, open_session, outcomes, run, sign,
+    ADMIN, Ledger, READER, WRITER, open, open_session, outcomes, run, sign,
 };
+use crate::execution::executor::switched::switch;
 use crate::execution::kv::call::{
     Call, CallError, LeaseCall, LeaseId, LeaseResponse, Put, PutLease, Reply, Response,
 };
 use crate::execution::memory_storage::MemoryStorage;
 use crate::execution::storage::{Table, TableReader};
-use conclave_crypto::signature::Signed;
 use std::sync::Arc;
 
 /// The ledger of replica 0, in which each client has a session.
@@ -29,14 +28,9 @@ pub(crate) struct Leasing {
 impl Leasing {
     pub(crate) fn new() -> Self {
         let storage = Arc::new(MemoryStorage::new());
-        let (ledger, version) = (open(&storage), ClusterVersion::GOVERNED);
+        let ledger = open(&storage);
         let mut this = Self { storage, ledger, time: Timestamp(1), number: RequestNumber(0) };
-        let consent = |id: u8| {
-            let (replica, leaves_behind) = (ReplicaId(id.into()), LeftBehind::Named(Vec::new()));
-            Signed::sign(Consent { replica, version, leaves_behind }, &key(id), &genesis().cluster())
-        };
-        let switch = Switch { version, consents: (0..4).map(consent).collect() };
-        this.block(Some(Change::Version(switch)), Vec::new());
+        this.block(Some(switch()), Vec::new());
         this.block(None, [ADMIN, WRITER, READER].map(|seed| open_session(seed, 0, None)).into());
         this
     }

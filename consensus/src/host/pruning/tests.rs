@@ -1,15 +1,14 @@
 use super::*;
 use crate::agreement::engine::Committed;
 use crate::common::message::{Batch, Change};
-use crate::common::types::{ReplicaId, Timestamp};
-use crate::common::version::{ClusterVersion, Consent, LeftBehind, Switch};
+use crate::common::types::Timestamp;
 use crate::execution::executor::Replay;
-use crate::execution::executor::fixture::{self, ADMIN, Ledger, genesis, key};
+use crate::execution::executor::fixture::{self, ADMIN, Ledger, genesis};
+use crate::execution::executor::switched::switch;
 use crate::execution::kv::{KeyValueStore, Transaction};
 use crate::execution::ledger::{Verified, execute_again, verify};
 use crate::execution::memory_storage::MemoryStorage;
 use crate::execution::storage::{Durability, TableReader as _, WriteBatch};
-use conclave_crypto::signature::Signed;
 
 /// Blocks are a second apart, so this keeps about six.
 const RETENTION: Retention = Retention { keep_ms: 5_000, snapshot_after_bytes: 0 };
@@ -40,20 +39,8 @@ impl Replica {
     }
 
     fn switched() -> Self {
-        let version = ClusterVersion::GOVERNED;
-        let consent = |id: u8| {
-            let (replica, leaves_behind) = (ReplicaId(id.into()), LeftBehind::Anybody);
-            Signed::sign(
-                Consent { replica, version, leaves_behind },
-                &key(id),
-                &genesis().cluster(),
-            )
-        };
         let mut replica = Self::unswitched();
-        replica.execute(Some(Change::Version(Switch {
-            version,
-            consents: (0..4).map(consent).collect(),
-        })));
+        replica.execute(Some(switch()));
         replica
     }
 
@@ -85,7 +72,7 @@ impl Replica {
             let oldest = self.pinned.unwrap_or(newest.0.height());
             self.now_ms += LOOK_MS;
             match self.pruner.tick(Served { newest, oldest, is_unfilled: false }, self.now_ms)? {
-                Some(Pruning::Floor(floor)) => self.ledger.reader().prune(floor)?,
+                Some(Pruning::Floor(floor)) => self.ledger.prune(floor)?,
                 Some(Pruning::Snapshot(outcome)) => outcomes.push(outcome),
                 None if self.pruner.is_busy => {}
                 None => break,

@@ -12,7 +12,7 @@ use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::kv::{Answer, Compare, KeyValue, Operation, OperationResult};
-use conclave_consensus::execution::kv::{Stored, Target, Transaction};
+use conclave_consensus::execution::kv::{Row, Target, Transaction};
 use conclave_consensus::execution::ledger::{
     BlockResult, StoredBlock, awaits_certified_state, certificate, floor, header,
     stable_certificate, stored_block,
@@ -149,13 +149,14 @@ pub(in crate::commands) fn write_state(
 }
 
 /// A row of the store as `conclave import` reads it. `None` for the rows in which that command notes its progress: in
-/// another cluster they would tell of imports that never ran there.
+/// another cluster they would tell of imports that never ran there. `None` also for a key with a lease, such as a lock:
+/// without its lease it would never end.
 pub(in crate::commands) fn state_line(
     key: &[u8],
     row: &[u8],
 ) -> Result<Option<Value>, StorageError> {
-    let value = Stored::parse(row)?.value;
-    if is_import_progress(key, value) {
+    let Row { value, lease, .. } = Row::parse(row)?;
+    if lease.is_some() || is_import_progress(key, value) {
         return Ok(None);
     }
     let mut line = bytes("key", key);

@@ -69,7 +69,7 @@ fn writes_look_at_the_row_they_replace_and_copy_none_of_it() {
         Operation::Delete { key: key(1) },
     ];
     let (_, shown) = run(&storage, &Transaction { then, ..Transaction::default() });
-    assert_eq!(shown, 2);
+    assert_eq!(shown, 2 + 1, "the two rows, and the counter of revisions");
 }
 
 #[test]
