@@ -1,6 +1,5 @@
 //! Ordered calls: the requests that follow etcd's data model, with revisions and leases.
 
-use conclave_config::ExitCode;
 use conclave_consensus::clients::client_session::{Completion, Proof};
 use conclave_consensus::clients::page_wire::Tip;
 use conclave_consensus::clients::receipt::Receipt;
@@ -16,6 +15,8 @@ use crate::crowded_out::ATTEMPTS_MAX;
 use crate::driver::Proven;
 use crate::error::ClientError;
 
+pub use crate::call_failure::CallFailure;
+
 /// The result of a call.
 #[derive(Debug)]
 pub struct Called {
@@ -26,20 +27,6 @@ pub struct Called {
     /// The height of the block that executed the call, or of the ledger that an unordered read saw.
     pub height: Sequence,
     pub(crate) proof: Option<Box<(Proof, Vec<EpochLink>)>>,
-}
-
-/// The reason why a call, a listing or a barrier has no result.
-#[derive(Debug, thiserror::Error)]
-pub enum CallFailure {
-    /// No proven reply came, or the request did not reach the store.
-    #[error(transparent)]
-    Client(#[from] ClientError),
-    /// The store refused the call, which changed nothing.
-    #[error(transparent)]
-    Refused(CallError),
-    /// The cluster still has version 1.
-    #[error("{}; `conclave status` shows whose consent is missing", CallError::NotSwitched)]
-    NotSwitched,
 }
 
 impl Called {
@@ -62,35 +49,6 @@ impl Called {
         };
         let height = proof.block.header.height;
         Ok(Self { response, revision, height, proof: provable.then(|| Box::new((proof, links))) })
-    }
-}
-
-impl CallFailure {
-    /// The exit code of a process that ends with this error.
-    #[must_use]
-    pub fn exit_code(&self) -> ExitCode {
-        match self {
-            Self::Client(error) => error.exit_code(),
-            Self::Refused(_) | Self::NotSwitched => ExitCode::Refused,
-        }
-    }
-
-    /// Whether the call may have taken effect in spite of the error.
-    #[must_use]
-    pub fn is_unknown(&self) -> bool {
-        matches!(self, Self::Client(error) if error.is_unknown())
-    }
-}
-
-impl From<CallError> for CallFailure {
-    fn from(error: CallError) -> Self {
-        if error == CallError::NotSwitched { Self::NotSwitched } else { Self::Refused(error) }
-    }
-}
-
-impl From<Refusal> for CallFailure {
-    fn from(refusal: Refusal) -> Self {
-        Self::Refused(refusal.into())
     }
 }
 

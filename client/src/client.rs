@@ -17,12 +17,14 @@ use conclave_consensus::execution::kv::{
 use conclave_crypto::digest::Digest;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 
 use crate::crowded_out::{ATTEMPTS_MAX, may_be_crowded_out};
-use crate::driver::{Browse, Command, Driver, Known, Proven, Read, Transact};
+use crate::driver::{Browse, Command, Driver, Known, Proven, Read, Transact, WatchCommand};
 use crate::error::ClientError;
+use crate::gathering::Gathering;
 use crate::proven_height::LedgerWentBack;
+use crate::renewal::WaitingRenewal;
 use crate::request_size::request_overhead;
 use crate::text::DURATION_MAX;
 
@@ -65,6 +67,10 @@ struct ClientInfo {
     went_back: Arc<OnceLock<LedgerWentBack>>,
     /// Whether the only replica is an observer.
     observes: bool,
+    /// A permit for each read of a page in flight.
+    page_permits: Arc<Semaphore>,
+    watch_commands: mpsc::UnboundedSender<WatchCommand>,
+    renewals: Gathering<WaitingRenewal>,
 }
 
 /// A final transaction, with its proof.
@@ -207,7 +213,10 @@ impl Client {
             key,
             entry: (entry, OnceLock::new()),
             went_back: driver.went_back(),
+            watch_commands: driver.watch_commands(),
             observes,
+            renewals: Gathering::new(),
+            page_permits: Arc::new(Semaphore::new(COMMANDS_MAX)),
         };
         tokio::spawn(driver.run(receiver, urgent_receiver));
         let (about, consistency) = (Arc::new(about), Consistency::default());
@@ -296,8 +305,30 @@ impl Client {
         self.about.known.borrow().signing
     }
 
+    pub(crate) fn renewals(&self) -> &Gathering<WaitingRenewal> {
+        &self.about.renewals
+    }
+
     pub(crate) fn has_receipts(&self) -> bool {
         self.about.receipts
+    }
+
+    pub(crate) fn observes(&self) -> bool {
+        self.about.observes
+    }
+
+    /// The driver's knowledge of the cluster, as it changes.
+    pub(crate) fn known(&self) -> watch::Receiver<Known> {
+        self.about.known.clone()
+    }
+
+    /// Waits until few enough pages are being read. They do not queue behind transactions.
+    pub(crate) async fn page_permit(&self) -> Result<OwnedSemaphorePermit, ClientError> {
+        Arc::clone(&self.about.page_permits).acquire_owned().await.map_err(|_| ClientError::Stopped)
+    }
+
+    pub(crate) fn watch_commands(&self) -> &mpsc::UnboundedSender<WatchCommand> {
+        &self.about.watch_commands
     }
 
     /// The cluster id.
@@ -558,7 +589,12 @@ impl Client {
 
     /// Passes a message of a [`Browser`](crate::browse::Browser) to the task that serves this client.
     pub(crate) async fn browse(&self, browse: Browse) -> Result<(), ClientError> {
-        self.urgent.send(Command::Browse(browse)).await.map_err(|_| ClientError::Stopped)
+        self.tell(Command::Browse(browse)).await
+    }
+
+    /// Passes a command to the task that serves this client, ahead of the transactions that wait.
+    pub(crate) async fn tell(&self, command: Command) -> Result<(), ClientError> {
+        self.urgent.send(command).await.map_err(|_| ClientError::Stopped)
     }
 
     /// Closes the connections, so that the replicas need not wait for their idle timeout. The session stays open until

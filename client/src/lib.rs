@@ -16,7 +16,8 @@
 //! # }
 //! ```
 //!
-//! Reading order: [`client`] (what callers see), [`calls`] and [`listing`] (revisions, as in etcd), `driver` (the task that owns the session),
+//! Reading order: [`client`] (what callers see), [`calls`] and [`listing`] (revisions, as in etcd), [`watch`], [`lease`]
+//! and [`lock`] (each with an example in `examples/coordination`), `driver` (the task that owns the session),
 //! `connection` (QUIC to one replica), [`home`] (sessions across processes), [`browse`] (blocks and histories),
 //! `cli` (the command).
 //!
@@ -34,6 +35,7 @@
 #![warn(missing_docs)]
 
 pub mod browse;
+mod call_failure;
 pub mod calls;
 #[cfg(feature = "cli")]
 pub mod cli;
@@ -42,12 +44,14 @@ mod connection;
 mod crowded_out;
 mod driver;
 pub mod error;
+mod gathering;
 mod governing;
 pub mod home;
 pub mod lease;
 pub mod listing;
 pub mod lock;
 mod proven_height;
+mod renewal;
 mod request_size;
 pub mod script;
 mod socket;

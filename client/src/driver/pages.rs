@@ -10,7 +10,7 @@ use std::time::Instant;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use super::Driver;
-use crate::calls::CallFailure;
+use crate::call_failure::CallFailure;
 use crate::error::ClientError;
 
 /// The read of one page, with the channel to the caller that waits for it.

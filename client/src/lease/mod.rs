@@ -33,7 +33,6 @@ use crate::driver::{Command, Survey};
 use crate::error::{ClientError, unreachable_advice};
 
 pub use keep_alive::{KeepAlive, LeaseLost};
-pub(crate) use renewals::Renewals;
 
 /// The replicas are asked for their timers again after this time, since some may have been behind or not connected.
 const SURVEY_INTERVAL: Duration = Duration::from_millis(200);

@@ -9,7 +9,6 @@ use conclave_consensus::execution::kv::call::{
 };
 use conclave_consensus::execution::leases::RENEWALS_MAX;
 use std::io;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
@@ -18,21 +17,11 @@ use crate::calls::{CallFailure, Called};
 use crate::client::Client;
 use crate::driver::{Command, Transact};
 use crate::error::ClientError;
+use crate::gathering::Collector;
+use crate::renewal::WaitingRenewal;
 
 /// The time for which renewals gather after a call has left.
 const GATHERING: Duration = Duration::from_millis(100);
-
-/// The renewals that wait for the next call. `None` while no task sends calls: a task that stayed would keep its client
-/// from ending when the program drops it.
-#[derive(Debug, Default)]
-pub(crate) struct Renewals(Mutex<Option<Vec<Waiting>>>);
-
-#[derive(Debug)]
-struct Waiting {
-    lease: LeaseId,
-    deadline: Instant,
-    reply: oneshot::Sender<Result<(Renewal, Revision), CallFailure>>,
-}
 
 impl Client {
     /// Restarts the timers of a lease once; `None` if it does not exist.
@@ -43,8 +32,9 @@ impl Client {
     /// As [`Self::call`]. The cluster refuses a reader, and a client whose prefix does not cover that of the lease.
     pub async fn renew_lease(&self, id: LeaseId) -> Result<Option<Lease>, CallFailure> {
         let (sent, (reply, outcome)) = (Instant::now(), oneshot::channel());
-        if self.renewals().add(Waiting { lease: id, deadline: sent + self.timeout(), reply }) {
-            tokio::spawn(self.clone().send_renewals());
+        let waiting = WaitingRenewal { lease: id, deadline: sent + self.timeout(), reply };
+        if let Some(collector) = self.renewals().add(waiting) {
+            tokio::spawn(self.clone().send_renewals(collector));
         }
         match outcome.await.map_err(|_| ClientError::Stopped)?? {
             (Renewal::Renewed { ttl_s }, revision) => Ok(Some(Lease::new(id, ttl_s, sent, revision))),
@@ -54,8 +44,8 @@ impl Client {
     }
 
     /// Sends the waiting renewals until none has come for a while. No call waits for the reply to an earlier one.
-    async fn send_renewals(self) {
-        while let Some(mut waiting) = self.renewals().take() {
+    async fn send_renewals(self, mut collector: Collector<WaitingRenewal>) {
+        while let Some(mut waiting) = collector.take() {
             let spare = self.transaction_bytes_max().saturating_sub(renewal(&[]).encode().len());
             let leases_max = (spare / size_of::<LeaseId>()).clamp(1, RENEWALS_MAX);
             while !waiting.is_empty() {
@@ -66,7 +56,7 @@ impl Client {
         }
     }
 
-    async fn renew_gathered(self, gathered: Vec<Waiting>) {
+    async fn renew_gathered(self, gathered: Vec<WaitingRenewal>) {
         // A caller that gave up has dropped its end of the channel.
         match self.order_renewals(&gathered).await {
             Ok((outcomes, revision)) => {
@@ -84,7 +74,7 @@ impl Client {
 
     async fn order_renewals(
         &self,
-        gathered: &[Waiting],
+        gathered: &[WaitingRenewal],
     ) -> Result<(Vec<Renewal>, Revision), CallFailure> {
         let (called, (reply, proven)) = (Instant::now(), oneshot::channel());
         let deadline = gathered.iter().map(|waiting| waiting.deadline).fold(called, Instant::max);
@@ -101,29 +91,7 @@ impl Client {
     }
 }
 
-impl Renewals {
-    /// Adds a renewal, and returns whether the caller has to start the task that sends it.
-    fn add(&self, waiting: Waiting) -> bool {
-        let mut all = self.lock();
-        let is_idle = all.is_none();
-        all.get_or_insert_default().push(waiting);
-        is_idle
-    }
-
-    /// Takes the renewals that wait. If there are none, the task has to end.
-    fn take(&self) -> Option<Vec<Waiting>> {
-        let mut all = self.lock();
-        let waiting = all.take().filter(|waiting| !waiting.is_empty())?;
-        *all = Some(Vec::new());
-        Some(waiting)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<Vec<Waiting>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-fn renewal(gathered: &[Waiting]) -> Call {
+fn renewal(gathered: &[WaitingRenewal]) -> Call {
     Call::Lease(LeaseCall::Renew(gathered.iter().map(|waiting| waiting.lease).collect()))
 }
 

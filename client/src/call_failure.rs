@@ -1,0 +1,50 @@
+//! The error of calls, listings, watches and leases.
+
+use conclave_config::ExitCode;
+use conclave_consensus::common::outcome::Refusal;
+use conclave_consensus::execution::kv::call::CallError;
+
+use crate::error::ClientError;
+
+/// The reason why a call, a listing or a barrier has no result.
+#[derive(Debug, thiserror::Error)]
+pub enum CallFailure {
+    /// No proven reply came, or the request did not reach the store.
+    #[error(transparent)]
+    Client(#[from] ClientError),
+    /// The store refused the call, which changed nothing.
+    #[error(transparent)]
+    Refused(CallError),
+    /// The cluster still has version 1.
+    #[error("{}; `conclave status` shows whose consent is missing", CallError::NotSwitched)]
+    NotSwitched,
+}
+
+impl CallFailure {
+    /// The exit code of a process that ends with this error.
+    #[must_use]
+    pub fn exit_code(&self) -> ExitCode {
+        match self {
+            Self::Client(error) => error.exit_code(),
+            Self::Refused(_) | Self::NotSwitched => ExitCode::Refused,
+        }
+    }
+
+    /// Whether the call may have taken effect in spite of the error.
+    #[must_use]
+    pub fn is_unknown(&self) -> bool {
+        matches!(self, Self::Client(error) if error.is_unknown())
+    }
+}
+
+impl From<CallError> for CallFailure {
+    fn from(error: CallError) -> Self {
+        if error == CallError::NotSwitched { Self::NotSwitched } else { Self::Refused(error) }
+    }
+}
+
+impl From<Refusal> for CallFailure {
+    fn from(refusal: Refusal) -> Self {
+        Self::Refused(refusal.into())
+    }
+}
