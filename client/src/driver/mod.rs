@@ -8,9 +8,12 @@
 mod browsing;
 mod bundling;
 mod epochs;
+mod pages;
 mod quorum_reads;
 mod reads;
 mod replicas;
+mod surveys;
+mod watching;
 
 use conclave_config::Addresses;
 use conclave_config::client_config::ClientHome;
@@ -20,8 +23,9 @@ use conclave_consensus::clients::client_session::{
 };
 use conclave_consensus::clients::client_wire::{ClientFrame, NodeFrame, StatusDetails};
 use conclave_consensus::clients::epoch_follower::EpochFollower;
+use conclave_consensus::clients::page_reader::PageReader;
 use conclave_consensus::clients::quorum_reader::QuorumReader;
-use conclave_consensus::clients::{browse_wire, epoch_wire, read_wire};
+use conclave_consensus::clients::{browse_wire, epoch_wire, feed_wire, read_wire};
 use conclave_consensus::common::bundle::BUNDLE_MAX;
 use conclave_consensus::common::epoch_chain::EpochLink;
 use conclave_consensus::common::membership::{Member, Membership};
@@ -54,9 +58,14 @@ use browsing::Queries;
 pub(crate) use browsing::{Browse, NotAsked};
 pub(crate) use bundling::Signing;
 pub(crate) use epochs::Known;
+pub(crate) use pages::PageRead;
 pub(crate) use reads::Read;
 use reads::{READS_MAX, ReadReply, Reads};
 use replicas::{PendingStatus, Replica};
+pub(crate) use surveys::Survey;
+use surveys::Surveys;
+use watching::Watching;
+pub(crate) use watching::{Queued, WatchCommand};
 
 /// Events queued between the connections and the driver. When the queue is full, the connections stop reading, and
 /// QUIC's flow control slows the replicas down.
@@ -89,7 +98,11 @@ const SLEEP_MAX: Duration = Duration::from_millis(500);
 #[derive(Debug)]
 pub(crate) enum Command {
     Transact(Transact),
+    /// A transaction that takes the next free place in the session's window, so that others cannot hold it up.
+    TransactFirst(Transact),
     Read(Read),
+    Survey(Survey),
+    Page(PageRead),
     Browse(Browse),
     HandOnSession,
     Status { deadline: Instant, reply: oneshot::Sender<Vec<DetailedStatus>> },
@@ -173,7 +186,10 @@ pub(crate) struct Driver {
     pending_status: BTreeMap<u64, PendingStatus>,
     reads: Reads,
     quorum_reader: QuorumReader<ReadReply>,
+    page_reader: PageReader<PageRead>,
     queries: Queries,
+    surveys: Surveys,
+    watching: Watching,
     next_token: u64,
     /// Whether something was queued since the last flush.
     dirty: bool,
@@ -205,9 +221,11 @@ impl Driver {
             limits,
             version,
             is_current: observes,
+            has_version: observes,
             signing: Signing::default(),
         };
         let quorum_reader = quorum_reads::reader(&home, &chain);
+        let page_reader = pages::reader(&home, &chain);
         let membership = home.genesis.membership;
         let proven = ProvenHeight::load(&home.config.session, home.cluster);
         let mut driver = Self {
@@ -245,7 +263,10 @@ impl Driver {
             pending_status: BTreeMap::new(),
             reads: Reads::new(home.genesis.limits.view_change_timeout_ms),
             quorum_reader,
+            page_reader,
             queries: Queries::new(),
+            surveys: Surveys::new(),
+            watching: Watching::new(),
             next_token: 0,
             dirty: false,
             copies_due: None,
@@ -286,6 +307,7 @@ impl Driver {
                     }
                 }
                 Some(command) = urgent.recv() => asked.push(command),
+                Some(command) = self.watching.commands.recv() => self.on_watch_command(command),
                 () = &mut sleep => self.on_time(),
             }
             for command in asked.drain(..) {
@@ -299,6 +321,8 @@ impl Driver {
             self.submit_waiting();
             self.send_gathered();
             self.serve_quorum_reads(!commands.is_empty() && !self.dirty && self.takes_commands());
+            self.serve_pages(!urgent.is_empty());
+            self.serve_watches();
             if std::mem::take(&mut self.dirty) {
                 self.flush();
                 // Let the writers run before the next signatures.
@@ -351,7 +375,9 @@ impl Driver {
 
     fn next_wake(&self) -> Instant {
         let session = self.session.as_ref().and_then(ClientSession::next_tick_ms);
-        let tick = session.into_iter().chain(self.quorum_reader.next_tick_ms()).min();
+        let readers = [self.quorum_reader.next_tick_ms(), self.page_reader.next_tick_ms()];
+        let tick = session.into_iter().chain(readers.into_iter().flatten()).min();
+        let tick = tick.into_iter().chain(self.watching.watches.next_tick_ms()).min();
         let tick = tick.map(|ms| self.start + Duration::from_millis(ms));
         let caller = self.deadlines.first().map(|(deadline, _)| *deadline);
         let waiting = self.waiting.iter().map(|transact| transact.deadline).min();
@@ -365,7 +391,7 @@ impl Driver {
 
     fn on_command(&mut self, command: Command) -> Option<oneshot::Sender<()>> {
         match command {
-            Command::Transact(transact) if self.observes => {
+            Command::Transact(transact) | Command::TransactFirst(transact) if self.observes => {
                 let text = "an observer only serves stale reads; send this request to the voters";
                 let _ = transact.reply.send(Err(ClientError::Invalid(text.to_owned())));
             }
@@ -373,7 +399,13 @@ impl Driver {
                 self.waiting_bytes += transact.operations.len();
                 self.waiting.push_back(transact);
             }
+            Command::TransactFirst(transact) => {
+                self.waiting_bytes += transact.operations.len();
+                self.waiting.push_front(transact);
+            }
             Command::Read(read) => self.read(read),
+            Command::Survey(survey) => self.survey(survey),
+            Command::Page(read) => self.read_page(read),
             Command::Browse(browse) => self.browse(browse),
             Command::HandOnSession => self.hands_on = true,
             Command::Status { deadline, reply } => {
@@ -591,6 +623,9 @@ impl Driver {
         if browse_wire::is_in(bytes) {
             return self.on_browse_reply(id, bytes);
         }
+        if feed_wire::is_in(bytes) {
+            return self.on_feed_report(id, bytes, now_ms);
+        }
         if epoch_wire::is_in(bytes) {
             return self.on_announcement(id, bytes);
         }
@@ -748,6 +783,7 @@ impl Driver {
         self.reads_on_time(now);
         self.quorum_reads_on_time(now);
         self.epochs_on_time(now);
+        self.watching.watches.on_tick(now_ms);
         let late = self.pending_status.iter().filter(|(_, question)| question.deadline <= now);
         for token in late.map(|(token, _)| *token).collect::<Vec<_>>() {
             self.answer_question(token);

@@ -1,5 +1,7 @@
 //! The owner of the ledger: executes decided batches, keeps certificates, installs fetched states and answers reads.
 
+use super::leases::{LeaseNews, LeaseTimers};
+use super::pages::{self, Paging};
 use super::{Offence, ReplicaEvent, TransferTask};
 use crate::agreement::engine::{Checkpointed, Committed, Input};
 use crate::clients::read_batch::{Part, ReadBatch};
@@ -49,6 +51,8 @@ pub enum LedgerTask {
     Consent(Box<Signed<Consent>>),
     /// Delete the blocks below this height.
     Prune(Sequence),
+    /// Advance the timers of leases to this monotonic time, milliseconds.
+    Tick(u64),
 }
 
 /// News of the ledger for the replica.
@@ -73,6 +77,8 @@ pub enum LedgerNews {
     Roster(Arc<Roster>),
     /// The disk holds the operator's consent.
     Consented(Box<Signed<Consent>>),
+    /// News of the timers of leases.
+    Leases(LeaseNews),
 }
 
 impl LedgerNews {
@@ -90,6 +96,7 @@ impl<M> From<LedgerNews> for ReplicaEvent<M> {
             LedgerNews::StableStored(height) => return Self::StableStored(height),
             LedgerNews::Checkpointed(checkpointed) => Input::Checkpointed(*checkpointed),
             LedgerNews::Halted(reason) => return Self::Halt(reason),
+            LedgerNews::Leases(news) => return Self::Leases(news),
             LedgerNews::Unserved => Input::Unserved,
             LedgerNews::Roster(roster) => Input::Roster(roster),
             LedgerNews::Consented(consent) => Input::Consent(*consent),
@@ -141,6 +148,8 @@ pub enum ReadOutput<C> {
         /// The charge for them.
         charge: Offence,
     },
+    /// Send the reply to the short queries for pages, and have the long ones run on another thread.
+    Pages(Paging<C>),
     /// Ask the replica by [`Input::Read`] from which height on the read may run.
     Ask(ReadToken),
     /// This replica cannot answer the read: refer the client to another one.
@@ -172,6 +181,7 @@ pub struct LedgerHost<S, M, C> {
     sought: Sequence,
     /// Whether decided batches are dropped, after [`LedgerNews::Halted`].
     halted: bool,
+    lease_timers: LeaseTimers,
 }
 
 impl<S: Storage, M: StateMachine, C> LedgerHost<S, M, C> {
@@ -179,7 +189,8 @@ impl<S: Storage, M: StateMachine, C> LedgerHost<S, M, C> {
     #[must_use]
     pub fn new(executor: Executor<S, M>, reads: Arc<Reads<C>>) -> Self {
         let (outputs, blocks) = (VecDeque::new(), VecDeque::new());
-        Self { executor, reads, outputs, blocks, sought: Sequence(0), halted: false }
+        let lease_timers = LeaseTimers::default();
+        Self { executor, reads, outputs, blocks, sought: Sequence(0), halted: false, lease_timers }
     }
 
     /// Read access to the executor.
@@ -222,6 +233,10 @@ impl<S: Storage, M: StateMachine, C> LedgerHost<S, M, C> {
             LedgerTask::Install(target, number) => self.install(target, number)?,
             LedgerTask::Fill(blocks) => self.fill(&blocks)?,
             LedgerTask::Prune(floor) => self.prune(floor)?,
+            LedgerTask::Tick(monotonic_ms) => {
+                let overdue = self.lease_timers.on_tick(&self.executor, monotonic_ms)?;
+                self.tell_of_leases(overdue);
+            }
             LedgerTask::EpochEnds(ends) => self.store_epoch_ends(&ends)?,
             LedgerTask::Consent(consent) => {
                 self.executor.store_consent(Signed::clone(&consent))?;
@@ -253,7 +268,9 @@ impl<S: Storage, M: StateMachine, C> LedgerHost<S, M, C> {
                     self.tell(LedgerNews::Roster(Arc::new(roster)));
                 }
                 let job = executed.checkpoint.clone().map(Box::new);
+                let news = self.lease_timers.on_executed(&mut self.executor, job.is_some())?;
                 self.outputs.push_back(LedgerOutput::Executed(Box::new(executed)));
+                self.tell_of_leases(news);
                 self.outputs.extend(job.map(LedgerOutput::Checkpoint));
             }
         }
@@ -286,6 +303,10 @@ impl<S: Storage, M: StateMachine, C> LedgerHost<S, M, C> {
 
     fn tell(&mut self, news: LedgerNews) {
         self.outputs.push_back(LedgerOutput::News(news));
+    }
+
+    fn tell_of_leases(&mut self, news: impl IntoIterator<Item = LeaseNews>) {
+        news.into_iter().for_each(|news| self.tell(LedgerNews::Leases(news)));
     }
 
     fn stable(&mut self, certificate: CheckpointCertificate) -> Result<(), StorageError> {
@@ -336,6 +357,8 @@ impl<S: Storage, M: StateMachine, C> LedgerHost<S, M, C> {
         self.look_for_missing(true)?;
         let proof = self.executor.proof()?;
         self.tell(LedgerNews::Installed { target, proof });
+        let news = self.lease_timers.reload(&self.executor)?;
+        self.tell_of_leases(news);
         self.blocks.extend(held);
         Ok(())
     }
@@ -372,16 +395,18 @@ impl<S: Storage, M: StateMachine, C> LedgerHost<S, M, C> {
         reached!("blocks are pruned");
         let reader = self.executor.reader();
         let missing = reader.missing()?;
-        reader.prune(floor)?;
+        self.executor.prune(floor)?;
         if reader.missing()? == missing { Ok(()) } else { self.look_for_missing(true) }
     }
 
     /// Tells the transfer what an earlier process left: blocks that are still to be fetched, and a state that peers
-    /// may need.
+    /// may need. The timers of leases go on where that process left them.
     ///
     /// # Errors
     /// When the storage fails.
     pub fn begin(&mut self) -> Result<(), StorageError> {
+        let news = self.lease_timers.resume(&self.executor)?;
+        self.tell_of_leases(news);
         self.look_for_missing(true)?;
         let tip = self.executor.height();
         let stable = self.executor.reader().stable(tip)?;
@@ -455,6 +480,11 @@ impl<S: Storage, M: StateMachine, C> LedgerHost<S, M, C> {
             self.reads.ask(read).map_or_else(ReadOutput::Elsewhere, ReadOutput::Ask)
         } else if ReadBatch::is_in(&read.question) {
             self.read_batch(read)?
+        } else if let Some(timer) = self.lease_timers.read(&self.executor, &read.question.operations)
+        {
+            ReadOutput::Found(read, timer)
+        } else if let Some(batch) = pages::batch_in(&self.executor, &read) {
+            ReadOutput::Pages(pages::serve(&self.executor, read, batch)?)
         } else {
             let found = self.executor.read(&read.client, &read.question.operations)?;
             ReadOutput::Found(read, found)

@@ -11,6 +11,8 @@
 //! connections get an answer. It names a client's [`Offence`], except for a bad signature or a full queue, which the
 //! caller finds when it verifies the request. [`Debts`] says how long the offender is not read.
 //!
+//! [`FeedHost`] reads the ledger beside its owner, and pushes its changes to the clients that watch them.
+//!
 //! A new [`Effect`](crate::agreement::engine::Effect) needs changes in [`crate::agreement::engine`], in the engine that emits it, and in the
 //! one `match` in [`ReplicaHost::poll`].
 
@@ -18,10 +20,13 @@ mod abuse;
 mod announcing;
 mod background;
 mod evidence;
+mod feeds;
 mod filling;
 mod ingress;
+mod leases;
 mod ledger;
 mod notices;
+mod pages;
 mod pruning;
 mod recent;
 mod replica;
@@ -32,12 +37,15 @@ pub use abuse::{Debts, Offence};
 pub use announcing::Announce;
 pub use background::{BackgroundHost, BackgroundTask};
 pub use evidence::{EvidenceKeeper, Examined, NewFault};
+pub use feeds::{FeedHost, FeedLinks, RecentChanges, feed_request};
 pub use filling::CertificateCheck;
 pub use ingress::{IngressHost, IngressOutput, queue_full};
+pub use leases::LeaseNews;
 pub use ledger::{
     LedgerHost, LedgerNews, LedgerOutput, LedgerTask, ReadOutput, ReadPermission, Recorded,
 };
 pub use notices::Notices;
+pub use pages::{PagesServed, Paging, Scan};
 pub use pruning::{Retention, SnapshotOutcome};
 pub use replica::{ReplicaEvent, ReplicaHost, ReplicaOutput};
 pub use transfer::{TransferHost, TransferNote, TransferOutput, TransferTask};
