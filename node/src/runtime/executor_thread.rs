@@ -1,8 +1,10 @@
 //! The executor thread owns the ledger: it executes, attests and answers, in order.
 
 use super::clocks::ClockRules;
+use super::feeds::FeedQueue;
 use super::home_queue::{HomeEvent, HomeHandle};
 use super::inbox::{Inbox, Portion, Source};
+use super::scans::ScanQueue;
 use super::waiting_reads::WaitingReads;
 use super::{Failure, Shared};
 use crate::metrics::gauge;
@@ -61,6 +63,8 @@ pub(crate) struct ExecutorThread<M> {
     pub mesh: PeerMeshHandle,
     pub home: HomeHandle,
     pub waiting_reads: WaitingReads,
+    pub feeds: Arc<FeedQueue>,
+    pub scans: Arc<ScanQueue>,
     /// Passes on a request to which the ledger has no answer at this height; false when there is no room for it.
     pub requests: Box<dyn Fn(SignedRequest, Sequence) -> bool + Send>,
     pub shared: Arc<Shared>,
@@ -245,6 +249,7 @@ impl<M: Send + 'static> ExecutorThread<M> {
         if let LedgerNews::Installed { target, .. } = &news {
             tracing::info!(height = target.height().0, "the certified state is in place");
             self.failure.recovered();
+            self.feeds.installed();
             self.show();
         }
         self.tell(news.into());
@@ -287,6 +292,7 @@ impl<M: Send + 'static> ExecutorThread<M> {
             self.shared.abuse_budget.spend(&client, offence);
         }
         self.answer(executed);
+        self.feeds.executed(executed);
         self.show();
     }
 
@@ -346,6 +352,14 @@ impl<M: Send + 'static> ExecutorThread<M> {
                 }
                 ReadOutput::Batch { read, found, reads, charge } => {
                     self.on_found(read, found, reads, charge);
+                }
+                ReadOutput::Pages((served, scan)) => {
+                    if let Some(served) = served {
+                        self.on_found(served.read, served.found, served.queries, served.charge);
+                    }
+                    if let Some(scan) = scan {
+                        self.scans.push(&self.clients, scan);
+                    }
                 }
                 ReadOutput::Ask(token) => self.tell(ReplicaEvent::Input(Input::Read(token))),
                 ReadOutput::Elsewhere(read) => self.send_elsewhere(&read),

@@ -11,6 +11,8 @@
 //! | transfer    | fetches and serves state, older blocks | its queue, its pace|
 //! | status      | answers to clients' questions          | questions, its pace|
 //! | browse      | replies with blocks and histories      | queries, the disk  |
+//! | scans       | reads long pages from snapshots        | its queue, the disk|
+//! | feeds       | pushes changes to watching clients     | blocks, its pace   |
 //! | home        | the members file                       | its pace, the ledger|
 //! | http        | its listener                           | sockets            |
 //!
@@ -28,6 +30,7 @@ pub(crate) mod cells;
 pub(crate) mod clocks;
 pub(crate) mod evidence;
 pub(crate) mod executor_thread;
+pub(crate) mod feeds;
 pub(crate) mod home;
 pub(crate) mod home_queue;
 pub(crate) mod inbox;
@@ -36,6 +39,7 @@ pub(crate) mod lease;
 pub(crate) mod members;
 pub(crate) mod peer_directory;
 pub(crate) mod replica_thread;
+pub(crate) mod scans;
 pub(crate) mod slots;
 pub(crate) mod snapshot_source;
 pub(crate) mod status_queue;

@@ -12,10 +12,12 @@ use crate::journal::{Journal, JournalThread};
 use crate::runtime::browse::BrowseQueue;
 use crate::runtime::cells::{ExecutorCell, ReplicaCell};
 use crate::runtime::executor_thread::Task;
+use crate::runtime::feeds::{FeedQueue, FeedThread};
 use crate::runtime::home::KnownMembers;
 use crate::runtime::home_queue::HomeHandle;
 use crate::runtime::inbox::{Inbox, Quota, Source, TURN_ITEMS};
 use crate::runtime::peer_directory::PeerDirectory;
+use crate::runtime::scans::{ScanQueue, ScanThread};
 use crate::runtime::status_queue::StatusQueue;
 use crate::runtime::verify::Verify;
 use crate::runtime::{Failure, Shared};
@@ -30,6 +32,7 @@ use conclave_consensus::clients::reads::Reads;
 use conclave_consensus::common::message::REQUEST_WINDOW;
 use conclave_consensus::execution::executor::Executor;
 use conclave_consensus::execution::kv::KeyValueStore;
+use conclave_consensus::execution::ledger::LedgerHandle;
 use conclave_consensus::host::{BackgroundTask, ReplicaEvent};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -85,6 +88,8 @@ pub(super) struct Threads<M> {
     background: Thread<()>,
     status_queue: Thread<()>,
     browse: Thread<()>,
+    scans: Thread<()>,
+    feeds: Thread<()>,
     home: Thread<()>,
 }
 
@@ -120,6 +125,8 @@ pub(super) struct Queues<M> {
     pub(super) background: Arc<Inbox<BackgroundTask>>,
     pub(super) reads: Arc<Reads<ConnectionId>>,
     pub(super) browse: Arc<BrowseQueue>,
+    pub(super) scans: Arc<ScanQueue>,
+    pub(super) feeds: Arc<FeedQueue>,
     pub(super) home: HomeHandle,
 }
 
@@ -131,6 +138,8 @@ impl<M> Queues<M> {
             background: Arc::new(Inbox::new(BACKGROUND_QUOTA)),
             reads: Arc::new(Reads::new(rand::random())),
             browse: Arc::new(BrowseQueue::new()),
+            scans: Arc::new(ScanQueue::new()),
+            feeds: Arc::new(FeedQueue::new()),
             home,
         }
     }
@@ -185,6 +194,7 @@ impl<M: Clone + Send + Sync + std::fmt::Debug + 'static> Threads<M> {
         resume(&executor, &queues, failure)?;
         let status_thread = status_thread(&status_queue, &executor, &clients, &shared);
         let browse = browse_thread(node, &queues, &executor, &clients, &shared)?;
+        let feeds = start_feeds(&queues, executor.reader(), &clients, &shared)?;
         let ends = (&mesh, &clients);
         let executor =
             executor_thread(executor, &verify, &queues, ingress_host, ends, &shared, &transfer);
@@ -210,6 +220,7 @@ impl<M: Clone + Send + Sync + std::fmt::Debug + 'static> Threads<M> {
         )?;
         let queue = queues.browse.clone();
         let browse = Thread::spawn("browse", failure, move || queue.close(), move || browse.run())?;
+        let scans = start_scans(&queues, &clients, &shared)?;
         let handle = queues.home.clone();
         let home = Thread::spawn("home", failure, move || handle.stop(), move || home.run())?;
         let release_handles = Box::new(move || {
@@ -230,6 +241,8 @@ impl<M: Clone + Send + Sync + std::fmt::Debug + 'static> Threads<M> {
             background,
             status_queue,
             browse,
+            scans,
+            feeds,
             home,
         })
     }
@@ -275,10 +288,35 @@ impl<M: Clone + Send + Sync + std::fmt::Debug + 'static> Threads<M> {
         self.background.end()?;
         self.status_queue.end()?;
         self.browse.end()?;
+        self.scans.end()?;
+        self.feeds.end()?;
         self.transport.stop();
         (self.release_handles)();
         Ok(())
     }
+}
+
+/// Starts the thread that reads long pages.
+fn start_scans<M>(
+    queues: &Queues<M>,
+    clients: &ClientEndpointHandle,
+    shared: &Arc<Shared>,
+) -> std::io::Result<Thread<()>> {
+    let queue = queues.scans.clone();
+    let scans = ScanThread { queue: queue.clone(), shared: shared.clone(), clients: clients.clone() };
+    Thread::spawn("scans", &shared.failure, move || queue.close(), move || scans.run())
+}
+
+/// Starts the thread that pushes changes to watching clients.
+fn start_feeds<M>(
+    queues: &Queues<M>,
+    ledger: LedgerHandle<RocksStorage>,
+    clients: &ClientEndpointHandle,
+    shared: &Arc<Shared>,
+) -> std::io::Result<Thread<()>> {
+    let (queue, clients) = (queues.feeds.clone(), clients.clone());
+    let feeds = FeedThread { queue: queue.clone(), ledger, clients, shared: shared.clone() };
+    Thread::spawn("feeds", &shared.failure, move || queue.close(), move || feeds.run())
 }
 
 /// Creates the cells through which other threads reach the replica and the executor.

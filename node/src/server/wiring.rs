@@ -76,6 +76,7 @@ pub(super) fn ingress<E: Engine + 'static>(
         }),
         status_queue: status_queue.clone(),
         browse_queue: queues.browse.clone(),
+        feeds: queues.feeds.clone(),
         shared: shared.clone(),
     }
 }
@@ -157,6 +158,8 @@ pub(super) fn executor_thread<E: Engine + 'static>(
         mesh: mesh.clone(),
         home: queues.home.clone(),
         waiting_reads: WaitingReads::new(queues.reads.clone()),
+        feeds: queues.feeds.clone(),
+        scans: queues.scans.clone(),
         // The verify pool checks the request's signature, so that the executor's thread can go on executing blocks.
         requests: Box::new(move |request, executed| resubmit.unanswered(request, executed)),
         shared: shared.clone(),
