@@ -156,8 +156,8 @@ pub(super) async fn until_changed(
     range: KeyRange,
     after: Revision,
 ) -> Result<(), CallFailure> {
-    let options = WatchOptions::range(&range.from, range.to.as_deref());
-    match client.watch(options.starting_at(after.next())).await?.next().await {
+    let options = WatchOptions::range(&range.from, range.to.as_deref()).starting_at(after.next());
+    match client.watch(options).await?.next().await {
         Ok(_) | Err(WatchError::Compacted(_)) => Ok(()),
         Err(WatchError::Stopped) => Err(ClientError::Stopped.into()),
     }

@@ -6,7 +6,7 @@ use conclave_client::{Fence, TokenError};
 use conclave_config::{ExitCode, genesis};
 use conclave_consensus::execution::kv::call::Revision;
 use rustix::process::{Pid, Signal, kill_process};
-use std::io::{self, Read as _, Write as _};
+use std::io::{self, BufRead as _, Read as _, Write as _};
 use std::os::unix::process::CommandExt as _;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -19,8 +19,8 @@ const LOCK: &str = "crane/7";
 /// The job that runs under the lock. For each line of its input it gives the crane an order, which carries its receipt.
 const JOB: &str = r#"while read -r _; do echo "$$ $CONCLAVE_LOCK_RECEIPT"; done"#;
 
-/// On a busy machine, a short lease may end before the job has begun.
-const ATTEMPTS_MAX: usize = 5;
+/// On a busy machine a short lease may end before the job has begun. Each further attempt doubles it.
+const ATTEMPTS_MAX: u32 = 4;
 
 /// The lease of the second holder, which outlasts the step.
 const SECOND_TTL: Duration = Duration::from_secs(60);
@@ -40,10 +40,7 @@ impl Story {
         let (first, second) = (ORGANIZATIONS[0], ORGANIZATIONS[1]);
         self.stage.step(slides::FENCE, "The holder of a lock is paused beyond its lease").await?;
         let mut crane = Fence::new(genesis::load(&cluster.genesis)?, LOCK.as_bytes(), Revision(0));
-        let ttl_s = if self.fast { 2 } else { 5 };
-        let (mut holder, order) = self.start_holder(ttl_s).await?;
-        signal(holder.pid(), Signal::STOP)?;
-        signal(order.job, Signal::STOP)?;
+        let (mut holder, order, ttl_s) = self.pause_a_holder().await?;
         let paused = Instant::now();
         let stale = crane.admit(&order.receipt).map_err(refused)?.revision;
         self.stage.say(&format!("{first} locks {LOCK}, and the crane accepts its token {stale}"))?;
@@ -73,24 +70,35 @@ impl Story {
         )
     }
 
-    /// Starts the first holder, and waits for its first order.
-    async fn start_holder(&self, ttl_s: u64) -> Result<(Holder, Order), Failure> {
-        let program = self.client_binary();
-        let mut command = Command::new(&program);
-        command.args(["lock", LOCK, "--ttl", &format!("{ttl_s}s"), "--home", &self.path("client0")]);
-        command.args(["--", "sh", "-c", JOB]).env("TMPDIR", &self.directory);
-        // If we are killed, the system ends a paused process only if it has a process group of its own.
-        command.process_group(0).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    /// Starts the first holder, and pauses it after its first order. Also returns the seconds that its lease lasts.
+    async fn pause_a_holder(&self) -> Result<(Holder, Order, u64), Failure> {
         let mut said = String::new();
-        for _ in 0..ATTEMPTS_MAX {
-            let child = command.spawn().map_err(|error| Failure::file("run", &program, &error))?;
-            let mut holder = Holder(child);
-            match holder.order().await {
-                Ok(order) => return Ok((holder, order)),
-                Err(_) => said = holder.complaint().await?,
+        for attempt in 0..ATTEMPTS_MAX {
+            let ttl_s = (if self.fast { 2 } else { 5 }) << attempt;
+            let mut holder = self.start_holder(ttl_s)?;
+            if let Ok(order) = holder.order().await {
+                signal(holder.pid(), Signal::STOP)?;
+                signal(order.job, Signal::STOP)?;
+                return Ok((holder, order, ttl_s));
             }
+            said = holder.complaint().await?;
         }
         Err(wrong(said))
+    }
+
+    fn start_holder(&self, ttl_s: u64) -> Result<Holder, Failure> {
+        let program = self.client_binary();
+        let holder = Command::new(&program)
+            .args(["lock", LOCK, "--ttl", &format!("{ttl_s}s"), "--home", &self.path("client0")])
+            .args(["--", "sh", "-c", JOB])
+            .env("TMPDIR", &self.directory)
+            // If we are killed, the system ends a paused process only if it has a process group of its own.
+            .process_group(0)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn();
+        holder.map(Holder).map_err(|error| Failure::file("run", &program, &error))
     }
 }
 
@@ -107,7 +115,7 @@ impl Holder {
             input.write_all(b"\n")?;
             // The job prints one line for each that it reads, so the buffer takes nothing more.
             let (mut output, mut line) = (io::BufReader::new(output), String::new());
-            io::BufRead::read_line(&mut output, &mut line)?;
+            output.read_line(&mut line)?;
             Ok((line, input, output.into_inner()))
         })
         .await?;
