@@ -117,4 +117,7 @@ fn status_names_proposals_and_observers_and_a_trusted_observer_serves_reads_alon
     read(&cluster, "0").exits(3).says(&["not an observer"]);
     cluster.nodes[..4].iter_mut().for_each(|node| node.kill());
     assert_eq!(read(&cluster, &observer).succeeds().stdout, "k\nv\n");
+    let listing = ["get", "k", "--prefix", "--observer", &observer, "-w", "json"];
+    let listed = cluster.conclave(0, &listing).succeeds().json();
+    assert_eq!((&listed["count"], &listed["revision"]), (&1.into(), &2.into()));
 }
