@@ -174,6 +174,12 @@ impl Receipt {
             epochs: text.epochs,
         };
         let mut written = receipt.text();
+        if text.format == FORMAT
+            && written.format != FORMAT
+            && let Some(reading) = reading::Reading::before_tags(&receipt)
+        {
+            (written.format, written.reading) = (text.format, reading);
+        }
         if text.reading.says_the_same_as(&written.reading) {
             written.reading = text.reading;
         }

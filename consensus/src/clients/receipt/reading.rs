@@ -64,6 +64,17 @@ impl Reading {
                 answered: decided.unwrap_or_else(|| answered(&receipt.result)),
             };
         }
+        Self::of_transaction(receipt)
+    }
+
+    /// The words that releases without tagged operations wrote, if one of them can have written this receipt: they take
+    /// any operations for a transaction, and know no bundle and no tagged result.
+    pub(super) fn before_tags(receipt: &Receipt) -> Option<Self> {
+        let is_tagged = executed(&receipt.result).is_some_and(|it| tagged::split(&it).is_some());
+        (!is_tagged && !receipt.request.is_bundled()).then(|| Self::of_transaction(receipt))
+    }
+
+    fn of_transaction(receipt: &Receipt) -> Self {
         let asked = match receipt.request.operations() {
             Some(operations) => asked(operations),
             None => vec!["open a session".to_owned()],

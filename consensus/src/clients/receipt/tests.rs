@@ -435,6 +435,41 @@ fn a_receipt_of_governance_has_version_2_and_says_what_was_decided() {
 }
 
 #[test]
+fn a_receipt_of_a_call_has_version_2_unless_an_earlier_release_took_it_for_a_transaction() {
+    use crate::common::outcome::Refusal;
+    use crate::execution::kv::call::{Call, OpResult, Put, PutResult, Reply, Response, Revision};
+    use serde_json::{Value, json};
+    let (seeds, call) = ([1, 2, 3, 4], Call::from(Put::new("colour", "red")).encode());
+    let text = |answer| {
+        let receipt = receipt_with((call.clone(), answer), header(0, 7, &seeds), &seeds, &[0, 2]);
+        serde_json::from_str::<Value>(&receipt.to_json()).unwrap()
+    };
+    let is_read = |text: &Value| Receipt::from_json(&text.to_string()).is_ok();
+    let as_version_1 = |mut text: Value, answered: &str| {
+        let asked = format!("{} bytes that are no transaction", call.len());
+        text["format"] = json!("conclave receipt, version 1");
+        text["reading"] = json!({ "asked": [asked], "answered": [answered] });
+        text
+    };
+
+    let response = Response::Op(OpResult::Put(PutResult { version: 1, previous: None }));
+    let reply = Reply::encode(&Ok(Reply { revision: Revision(5), response }));
+    let executed = text(reply.clone());
+    let answered = ["executed, at revision 5", "put: version 1"];
+    assert_eq!(executed["format"], "conclave receipt, version 2");
+    assert_eq!(executed["reading"]["asked"], json!(["put \"colour\" = \"red\""]));
+    assert_eq!(executed["reading"]["answered"], json!(answered));
+    assert!(is_read(&executed));
+    let unread = format!("executed, with {} bytes of answer", reply.len());
+    assert!(!is_read(&as_version_1(executed, &unread)));
+
+    let refusal = Refusal::Malformed("the operations are no transaction".to_owned());
+    let refused = text(wire::encode(&Answer::Refused(refusal.clone())));
+    assert!(is_read(&refused));
+    assert!(is_read(&as_version_1(refused, &format!("refused: {refusal}"))));
+}
+
+#[test]
 fn a_block_next_to_a_pinned_one_must_be_its_parent_or_its_child() {
     let mut child = header(0, 43, &[1, 2, 3, 4]);
     assert!(plain().verify(&genesis(), std::slice::from_ref(&child)).is_err());
