@@ -36,7 +36,13 @@ MEASURE ?=
 # Options for `make protocols`, as in `make protocols COMPARE="--faults 2"`. With them, `make compare` does the same.
 COMPARE ?=
 
-.PHONY: help build test test-long demo screenshots bench compare protocols fuzz sim siege dist tools
+# What `make conformance` runs, as in `make conformance SUITES="random etcdctl" PROTOCOLS=raft`; by default everything.
+# With PROGRAMS=DIR it builds nothing, and tests the programs of that directory.
+SUITES ?=
+PROTOCOLS ?= pbft raft
+PROGRAMS ?=
+
+.PHONY: help build test test-long conformance demo screenshots bench compare protocols fuzz sim siege dist tools
 
 ## help: this list
 help:
@@ -61,6 +67,10 @@ test-long:
 	.ci/tools build
 	$(ROCKSDB)
 	.ci/gate long
+
+## conformance: etcd's clients and test suites, and Kubernetes, against the gateway
+conformance: $(if $(PROGRAMS),,build)
+	exec tests/conformance/run --programs "$(or $(PROGRAMS),$(BIN))" --protocols "$(PROTOCOLS)" $(SUITES)
 
 ## demo: four organizations, one story: faults, recovery and proofs, in about a minute
 demo:
