@@ -102,11 +102,11 @@ impl Coordinator {
         Self {
             client,
             reads: Reads::new(fabric, client, voters, random.index(64)),
+            watchers: Watchers::new(client, plan.lossy_until, random.fork()),
             inventor: Inventor::new(random, plan.leases),
             plan: plan.clone(),
             stepped_at: 0,
             next_at: 0,
-            watchers: Watchers::new(client),
             to_order: VecDeque::new(),
             ordered: BTreeMap::new(),
             renewals: BTreeSet::new(),
@@ -231,6 +231,11 @@ impl Coordinator {
         if !fabric.chronicle.is_governed() {
             self.next_at = now + RETRY;
         } else if self.plan.steps > 0 && self.next_at <= now {
+            if self.plan.leases && self.stepped_at == 0 {
+                // An early lease meets the changes of members, most of which come early too.
+                let lease = self.inventor.lease();
+                self.order(&Call::Lease(LeaseCall::Grant { lease, ttl_s: TTL_S }), Intent::None);
+            }
             self.plan.steps -= 1;
             (self.stepped_at, self.next_at) = (now, now + self.inventor.random.below(self.plan.pause));
             self.step();

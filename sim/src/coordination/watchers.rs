@@ -2,8 +2,9 @@
 
 use super::reads::Purpose;
 use super::{Connections, judge};
-use crate::check::store::{EVENTS, Reference, Watcher};
+use crate::check::store::{COMPACTED, EVENTS, Reference, Watcher};
 use crate::fabric::Fabric;
+use crate::random::Random;
 use conclave_consensus::clients::page_wire::Tip;
 use conclave_consensus::clients::watch::{
     Action, Barrier, Replicas, StreamId, Update, WatchId, WatchOptions, Watches,
@@ -24,12 +25,18 @@ pub(super) struct Watchers {
     replicas: Replicas,
     watchers: BTreeMap<(StreamId, WatchId), Watcher>,
     added: u64,
+    /// The tip of the latest barrier.
+    tip: Tip,
+    /// Until when frames about feeds are lost, microseconds.
+    lossy_until: u64,
+    random: Random,
 }
 
 impl Watchers {
-    pub(super) fn new(client: u16) -> Self {
+    pub(super) fn new(client: u16, lossy_until: u64, random: Random) -> Self {
         let (watches, replicas) = (Watches::new(HEARTBEAT_MS), Replicas::default());
-        Self { client, watches, replicas, watchers: BTreeMap::new(), added: 0 }
+        let (watchers, tip) = (BTreeMap::new(), Tip::default());
+        Self { client, watches, replicas, watchers, added: 0, tip, lossy_until, random }
     }
 
     /// Whether each has all its events up to a revision.
@@ -70,6 +77,7 @@ impl Watchers {
     /// Does what a barrier was taken for.
     pub(super) fn on_barrier(&mut self, fabric: &mut Fabric, purpose: Purpose, tip: Tip) {
         let barrier = Barrier { revision: tip.revision, floor: tip.compacted };
+        self.tip = tip;
         match purpose {
             Purpose::Watch(stream, options) => {
                 // Progress is hardest to get right while a new watch catches up.
@@ -90,6 +98,7 @@ impl Watchers {
         let (client, now) = (self.client, fabric.now);
         while let Some(action) = self.watches.poll() {
             match action {
+                Action::Send(..) if now < self.lossy_until && self.random.chance(500) => {}
                 Action::Send(ReplicaId(to), request) => {
                     fabric.send_ask(client, to, &Arc::new(request.encode()));
                 }
@@ -145,6 +154,11 @@ impl Watchers {
             }
         }
         let Update::Compacted { watch, .. } = update else { return None };
+        // Replicas that have installed the barrier's state lack the changes of its revision too.
+        if revision != self.tip.compacted && revision <= self.tip.revision {
+            let what = format!("c{client} is to go on at {revision}, after {:?}", self.tip);
+            fabric.checks.report(COMPACTED, what, now);
+        }
         let ended = self.watchers.remove(&(stream, *watch))?;
         Some(Purpose::Watch(stream, ended.options.starting_at(revision)))
     }

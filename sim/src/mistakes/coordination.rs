@@ -140,6 +140,12 @@ pub(super) const ALL: &[Mistake] = &[
         &[CALM_RAFT],
     ),
     mistake(
+        "lease-timer-starts-at-zero",
+        "a lease is timed from the start of the replica's clock, and not from its renewal",
+        &[LEASES_LAST],
+        &[CALM_RAFT],
+    ),
+    mistake(
         "lease-ends-by-one-vote",
         "the vote of one replica ends a lease",
         &[RESULTS],

@@ -2,7 +2,7 @@
 //!
 //! It is drawn from a generator of its own, so that the other seeds stay as they are.
 
-use super::{Attackers, Options, Plan, StoryChoice};
+use super::{Attackers, Fault, Options, Plan, StoryChoice};
 use crate::adversary;
 use crate::random::Random;
 
@@ -39,6 +39,9 @@ pub struct CoordinationPlan {
     pub leases: bool,
     /// Whether they compact.
     pub compacts: bool,
+    /// Until this time every second frame that a client sends about a feed is lost, as at a replica whose queue is
+    /// full; microseconds.
+    pub lossy_until: u64,
     /// Whether links and disks work, and no attacker disturbs agreement.
     pub is_calm: bool,
     /// The clients' source of random numbers.
@@ -86,6 +89,9 @@ pub(super) fn add(plan: &mut Plan, options: &Options) {
         plan.faults.iter_mut().for_each(|(at, _)| *at = *at * until / plan.heal_at);
         plan.heal_at = until;
     }
+    if !plan.faults.is_empty() && random.chance(400) {
+        hold_back(&mut random, plan);
+    }
     if leases && attacks(plan).next().is_some() {
         plan.limits.rejoin_interval_ms = plan.limits.rejoin_interval_ms.max(REJOIN_INTERVAL_MS);
     }
@@ -100,7 +106,9 @@ pub(super) fn add(plan: &mut Plan, options: &Options) {
         && attacks(plan).all(attacks_it);
     let (steps, compacts) = (random.between(10, 30), random.chance(500));
     let pause = 2 * plan.heal_at / steps;
-    plan.coordination = Some(CoordinationPlan { steps, pause, leases, compacts, is_calm, random });
+    let lossy_until = if !plan.faults.is_empty() && random.chance(400) { plan.heal_at } else { 0 };
+    plan.coordination =
+        Some(CoordinationPlan { steps, pause, leases, compacts, lossy_until, is_calm, random });
 }
 
 /// Lets most liars attack coordination too, or nothing else.
@@ -114,6 +122,15 @@ fn arm(random: &mut Random, plan: &mut Plan) {
             attacks.insert(0, random.pick(&of_coordination).name);
         }
     }
+}
+
+/// Slows the links from all replicas to one, which clients then reach long before it has heard of a block.
+fn hold_back(random: &mut Random, plan: &mut Plan) {
+    let (to, at) = (random.index(plan.n.into()), random.below(plan.heal_at / 2));
+    let by = *random.pick(&[50_000, 200_000]);
+    let others = (0..plan.n.into()).filter(|from| *from != to);
+    plan.faults.extend(others.map(|from| (at, Fault::SlowLink { from, to, by })));
+    plan.faults.sort_by_key(|(at, _)| *at);
 }
 
 /// The attacks of all replicas, spare ones included.

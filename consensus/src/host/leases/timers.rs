@@ -23,6 +23,7 @@ use crate::execution::sessions::RequestPosition;
 use crate::execution::state_machine::StateMachine;
 use crate::execution::storage::{Durability, Storage, StorageError, Table, WriteBatch};
 use conclave_crypto::digest::Digest;
+use conclave_crypto::mistake;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A replica votes this long after the time to live has passed, milliseconds.
@@ -190,7 +191,8 @@ impl LeaseTimers {
         record: &Record,
         write: &mut WriteBatch,
     ) {
-        let (renewal, running_ms) = (record.renewal, self.running_ms);
+        let renewal = record.renewal;
+        let running_ms = if mistake!("lease-timer-starts-at-zero") { 0 } else { self.running_ms };
         let start = self.starts.entry(renewal.height).or_insert_with(|| {
             write.put(Table::Meta, start_key(renewal.height), wire::encode(&running_ms));
             Start { running_ms, leases: 0 }
