@@ -55,6 +55,20 @@ impl Pages<'_> {
         (self.query, self.tip) = (query.after(&paged.page, paged.revision), Some(paged.tip));
         Ok(Some(paged))
     }
+
+    /// As [`Self::next`], but if compaction has overtaken the pages, the rest of them show the current revision.
+    #[cfg(feature = "cli")]
+    pub(crate) async fn next_despite_compaction(&mut self) -> Result<Option<Paged>, CallFailure> {
+        for _ in 1..STARTS_MAX {
+            let result = self.next().await;
+            if !matches!(result, Err(CallFailure::Refused(CallError::Compacted { .. }))) {
+                return result;
+            }
+            self.query = self.query.take().map(|query| PageQuery { revision: None, ..query });
+            self.tip = None;
+        }
+        self.next().await
+    }
 }
 
 impl Client {

@@ -416,7 +416,7 @@ async fn read(
     mut show: impl FnMut(Vec<Key>) -> Option<Vec<u8>>,
 ) -> Result<Read, Failure> {
     let mut count = 0;
-    let mut last = None;
+    let mut last: Option<Origin> = None;
     let (mut lowest, mut highest) = (u64::MAX, 0);
     while let Some(part) = source.next().await? {
         count += part.count;
@@ -429,7 +429,10 @@ async fn read(
             break;
         }
     }
-    Ok(Read { count, heights: lowest..=highest, last: last.ok_or_else(no_reply)? })
+    let mut last = last.ok_or_else(no_reply)?;
+    // A watch that began after the last page's revision would miss changes of the earlier pages.
+    last.revision = last.revision.filter(|_| lowest == highest);
+    Ok(Read { count, heights: lowest..=highest, last })
 }
 
 fn no_reply() -> Failure {
@@ -440,26 +443,30 @@ fn no_reply() -> Failure {
 const START_JSON: &[u8] = b"{\"entries\":[";
 
 /// The end of the JSON document, after the entries of a range.
-fn end_json(read: &Read) -> Vec<u8> {
-    format!("],{}}}\n", summary_json(read)).into_bytes()
+fn end_json(Read { count, heights, last }: &Read) -> Vec<u8> {
+    let Origin { more, height, revision, .. } = last;
+    let heights = heights_json(heights);
+    let revision = revision.map(|it| format!(",\"revision\":{it}")).unwrap_or_default();
+    let fields = format!("\"count\":{count},\"more\":{more},\"height\":{height}");
+    format!("],{fields},\"heights\":{heights}{revision}}}\n").into_bytes()
 }
 
-/// The JSON fields that describe a read. Only if both `heights` are equal does the output show the ledger as it was at
-/// one moment.
-fn summary_json(Read { count, heights, last }: &Read) -> String {
-    let Origin { more, height, revision, .. } = last;
-    let heights = json!({ "lowest": heights.start(), "highest": heights.end() });
-    let revision = revision.map(|it| format!(",\"revision\":{it}")).unwrap_or_default();
-    format!("\"count\":{count},\"more\":{more},\"height\":{height},\"heights\":{heights}{revision}")
+/// The field `heights`. Only if both are equal does the output show the ledger as it was at one moment.
+fn heights_json(heights: &RangeInclusive<u64>) -> Value {
+    json!({ "lowest": heights.start(), "highest": heights.end() })
 }
 
 /// The output of `--count-only`.
-fn count_text(format: Format, read: &Read) -> Vec<u8> {
-    let text = match format {
-        Format::Json => format!("{{{}}}\n", summary_json(read)),
-        Format::Simple | Format::Table => format!("{}\n", read.count),
-    };
-    text.into_bytes()
+fn count_text(format: Format, Read { count, heights, last }: &Read) -> Vec<u8> {
+    if format != Format::Json {
+        return format!("{count}\n").into_bytes();
+    }
+    let (height, heights) = (last.height, heights_json(heights));
+    let mut object = json!({ "count": count, "more": false, "height": height, "heights": heights });
+    if let Some(revision) = last.revision {
+        object["revision"] = Value::from(revision.0);
+    }
+    json_line(&object)
 }
 
 fn without_value(object: &mut serde_json::Map<String, Value>) {

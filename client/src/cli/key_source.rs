@@ -20,6 +20,8 @@ pub(super) enum KeySource<'a> {
         pages: listing::Pages<'a>,
         /// The most keys that are still to be returned.
         left: usize,
+        /// Whether the user named no revision. Keys that were printed cannot be read again, so the rest may be newer.
+        is_current: bool,
     },
 }
 
@@ -53,8 +55,10 @@ impl<'a> KeySource<'a> {
     pub(super) fn at_revision(client: &'a Client, query: PageQuery, limit: Option<u32>) -> Self {
         // One more shows whether the limit leaves any out.
         let entries_max = limit.map_or(query.entries_max, |limit| u64::from(limit) + 1);
+        let is_current = query.revision.is_none();
         let pages = client.pages(PageQuery { entries_max, counts: entries_max == 0, ..query });
-        Self::AtRevision { pages, left: limit.map_or(usize::MAX, |limit| limit as usize) }
+        let left = limit.map_or(usize::MAX, |limit| limit as usize);
+        Self::AtRevision { pages, left, is_current }
     }
 
     /// The next part; `None` after the last one. Even an empty range has one.
@@ -65,7 +69,10 @@ impl<'a> KeySource<'a> {
                     Part::of_transaction(entries, more, &committed)
                 })
             }
-            Self::AtRevision { pages, left } => {
+            Self::AtRevision { pages, left, is_current: true } => {
+                pages.next_despite_compaction().await?.map(|paged| Part::of_page(paged, left))
+            }
+            Self::AtRevision { pages, left, is_current: false } => {
                 pages.next().await?.map(|paged| Part::of_page(paged, left))
             }
         })
