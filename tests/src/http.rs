@@ -1,5 +1,6 @@
 //! HTTP, for the few pages that a node serves.
 
+use crate::wait;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
@@ -13,15 +14,15 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// # Errors
 /// If nothing answers there, or the answer is no HTTP.
 pub fn get(address: SocketAddr, path: &str) -> Result<(u16, String), String> {
-    request("GET", address, path, "")
+    request("GET", address, path, "", TIMEOUT)
 }
 
-/// Posts JSON, and returns the status code and body of the response.
+/// Posts JSON, and returns the status code and body of the response. A post cannot be repeated, so it waits longer.
 ///
 /// # Errors
 /// As [`get`].
 pub fn post(address: SocketAddr, path: &str, json: &str) -> Result<(u16, String), String> {
-    request("POST", address, path, json)
+    request("POST", address, path, json, wait::DEADLINE)
 }
 
 fn request(
@@ -29,10 +30,11 @@ fn request(
     address: SocketAddr,
     path: &str,
     json: &str,
+    timeout: Duration,
 ) -> Result<(u16, String), String> {
     let failed = |error: std::io::Error| format!("{method} {address}{path}: {error}");
     let mut stream = TcpStream::connect_timeout(&address, TIMEOUT).map_err(failed)?;
-    stream.set_read_timeout(Some(TIMEOUT)).map_err(failed)?;
+    stream.set_read_timeout(Some(timeout)).map_err(failed)?;
     let request = format!(
         "{method} {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\nContent-Type: application/json\r\n\
          Content-Length: {}\r\n\r\n{json}",

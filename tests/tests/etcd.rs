@@ -51,7 +51,7 @@ fn json_routes(address: SocketAddr) {
     assert_eq!(post("deleterange", json!({"key": key}), 200)["deleted"], "1");
     let refused = post("range", json!({"key": key, "revision": "5"}), 400);
     assert_eq!(refused["message"], "etcdserver: mvcc: required revision is a future revision");
-    let (status, health) = http::get(address, "/health").expect("the gateway responds");
+    let (status, health) = wait::until("the gateway's health", || http::get(address, "/health"));
     assert_eq!(status, 200, "{health}");
 }
 
@@ -82,7 +82,7 @@ fn leases_and_locks(etcdctl: &Etcdctl<'_>) {
     assert!(etcdctl.output(&format!("lease timetolive --keys {lease}")).contains("[pilot]"));
     assert_eq!(etcdctl.output(&format!("lease revoke {lease}")), format!("lease {lease} revoked"));
     assert_eq!(etcdctl.output("get pilot"), "");
-    assert_eq!(etcdctl.output("lock berth echo held"), "held");
+    assert_eq!(etcdctl.output("lock --ttl=600 berth echo held"), "held");
     assert_eq!(etcdctl.output("get berth --prefix"), "");
 }
 

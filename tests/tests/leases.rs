@@ -4,7 +4,7 @@
 use conclave_client::{Client, LeaseLost};
 use conclave_config::client_config::ClientHome;
 use conclave_consensus::execution::kv::call::LeaseId;
-use conclave_tests::{Cluster, Setup, wait};
+use conclave_tests::{Cluster, Outcome, Setup, wait};
 use std::time::{Duration, Instant};
 
 #[test]
@@ -24,15 +24,17 @@ fn leases_end(setup: Setup) {
     let left = run(&cluster, &["lease", "timetolive", &long, "--keys"]);
     assert!(left.contains("TTL(3600s), remaining(3") && left.ends_with("keys([kept])\n"), "{left}");
     assert_eq!(run(&cluster, &["lease", "list"]), format!("found 1 leases\n{long}\n"));
-    cluster.conclave(1, &["lease", "revoke", &long]).exits(4).says(&["prefix"]);
-    cluster.conclave(1, &["lease", "keep-alive", &long]).exits(4).says(&["prefix"]);
-    cluster.conclave(0, &["put", "key", "value", "--lease", "7"]).exits(4).says(&["not exist"]);
+    conclave(&cluster, 1, &["lease", "revoke", &long]).exits(4).says(&["prefix"]);
+    conclave(&cluster, 1, &["lease", "keep-alive", &long]).exits(4).says(&["prefix"]);
+    conclave(&cluster, 0, &["put", "key", "value", "--lease", "7"]).exits(4).says(&["not exist"]);
     a_holder_learns_of_a_revocation(&cluster);
 
     // On a busy machine the lease may end before its key is attached.
+    let mut ttl_s = 1_u64;
     let (short, granted) = wait::until("a key with a short lease", || {
-        let (granted, lease) = (Instant::now(), grant(&cluster, "2"));
-        let put = cluster.conclave(0, &["put", "--lease", &lease, "brief", "value"]);
+        ttl_s += 1;
+        let (granted, lease) = (Instant::now(), grant(&cluster, &ttl_s.to_string()));
+        let put = conclave(&cluster, 0, &["put", "--lease", &lease, "brief", "value"]);
         if put.code == 0 { Ok((lease, granted)) } else { Err(put.stderr) }
     });
     let primary = cluster.primary();
@@ -41,7 +43,7 @@ fn leases_end(setup: Setup) {
         let found = run(&cluster, &["get", "brief"]);
         if found.is_empty() { Ok(()) } else { Err(found) }
     });
-    assert!(granted.elapsed() >= Duration::from_secs(2));
+    assert!(granted.elapsed() >= Duration::from_secs(ttl_s));
     assert!(run(&cluster, &["lease", "timetolive", &short]).ends_with("already expired\n"));
     let renewed = run(&cluster, &["lease", "keep-alive", "--once", &long]);
     assert_eq!(renewed, format!("lease {long} keepalived with TTL(3600)\n"));
@@ -73,5 +75,9 @@ fn grant(cluster: &Cluster, ttl: &str) -> String {
 }
 
 fn run(cluster: &Cluster, words: &[&str]) -> String {
-    cluster.conclave(0, &[&["--timeout", "60s"], words].concat()).succeeds().stdout
+    conclave(cluster, 0, words).succeeds().stdout
+}
+
+fn conclave(cluster: &Cluster, client: usize, words: &[&str]) -> Outcome {
+    cluster.conclave(client, &[&["--timeout", "60s"], words].concat())
 }

@@ -6,8 +6,9 @@ use rustix::process::Signal;
 use std::cell::Cell;
 use std::process::Command;
 
-/// Starts a process that ignores SIGTERM, prints its id and the lock's lease, and waits for it.
-const STUBBORN: &str = r#"trap '' TERM; sleep 600 & echo "$! $CONCLAVE_LOCK_LEASE"; wait"#;
+/// Starts a process that ignores SIGTERM, prints its id and the lock's lease, and waits for it. Reports one SIGINT.
+const STUBBORN: &str =
+    r#"trap '' TERM; trap 'echo heard' INT; sleep 600 & echo "$! $CONCLAVE_LOCK_LEASE"; wait; wait"#;
 
 #[test]
 fn a_command_runs_only_while_its_lock_is_held() {
@@ -75,7 +76,12 @@ impl Users<'_> {
             match name {
                 "revoked" => drop(self.output(&["lease", "revoke", lease])),
                 "deleted" => drop(self.output(&["del", "--prefix", "deleted/"])),
-                _ => holder.signal(Signal::KILL),
+                _ => {
+                    // The holder forwards signals only once it has started the command's watchdog.
+                    holder.signal(Signal::INT);
+                    holder.prints("heard");
+                    holder.signal(Signal::KILL);
+                }
             }
             assert_eq!(holder.ends(), code, "{name}");
             wait::until(&format!("the process under the lock {name} to die"), || {
