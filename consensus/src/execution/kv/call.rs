@@ -309,7 +309,7 @@ pub enum CallError {
     #[error("this client has 65,536 leases, which is the limit; revoke some")]
     TooManyLeases,
     /// The lease has as many keys as it may have.
-    #[error("lease {0} has 16,384 keys, which is the limit")]
+    #[error("lease {0} is full: the limit is 16,384 keys, or fewer if they are long")]
     LeaseFull(LeaseId),
 }
 

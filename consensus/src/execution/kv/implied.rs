@@ -16,14 +16,14 @@ const LENGTH_BYTES: usize = 8;
 /// The first part of a call's result.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Implied {
-    /// The keys that were removed, in that order. Those of an ended lease are listed as far as the result has capacity.
+    /// The keys that were removed, in that order. A vote lists them only as far as its result has capacity.
     pub removed: Vec<ByteBuf>,
     /// The value of each put that ran and named none, in order.
     pub kept: Vec<ByteBuf>,
 }
 
 impl Implied {
-    /// Lists the keys that ended with a lease, as far as the budget allows. A lease must end whatever its size.
+    /// Lists the keys that a vote removed, as far as the budget allows. A lease must end whatever its size.
     pub fn add_removed<'a>(&mut self, keys: impl Iterator<Item = &'a [u8]>, budget: &mut Budget) {
         self.removed.extend(keys.map_while(|key| charged(key, budget).ok()));
     }

@@ -2,7 +2,7 @@
 
 use super::{
     CLIENT_LEASES_MAX, KEY, LEASE_KEYS_MAX, RECORD, RENEWALS_MAX, Record, TTL_S_MAX, TTL_S_MIN,
-    end, granted_by, id_in, keys_of, row_key, set_granted,
+    end, granted_by, id_in, keys_of, row_key, set_granted, weight,
 };
 use crate::common::membership::ClientEntry;
 use crate::common::outcome::Refusal;
@@ -44,7 +44,7 @@ pub(crate) fn permit_attach(
     let record = existing(view, lease)?;
     authorize::lease(client, &record.prefix)?;
     authorize::leased_key(&record.prefix, key)?;
-    if record.keys >= LEASE_KEYS_MAX
+    if record.keys + weight(key) > LEASE_KEYS_MAX
         && view.get(Table::Coordination, &row_key(KEY, lease, key))?.is_none()
     {
         return Err(CallError::LeaseFull(lease).into());

@@ -29,6 +29,7 @@ use crate::execution::sessions::RequestPosition;
 use crate::execution::state_machine::StateView;
 use crate::execution::storage::{StorageError, Table, TableReader};
 use serde::{Deserialize, Serialize};
+use std::ops::ControlFlow;
 
 pub(crate) use calls::{execute, permit_attach};
 pub(crate) use votes::Electorate;
@@ -43,8 +44,11 @@ pub const TTL_S_MAX: u64 = 9_000_000_000;
 /// The most leases that one client has granted and that still exist.
 pub const CLIENT_LEASES_MAX: u32 = 65_536;
 
-/// The most keys of one lease.
+/// The most keys of one lease. A key counts once more for each 128 bytes that it has.
 pub const LEASE_KEYS_MAX: u32 = 16_384;
+
+/// The bytes for which a key counts once more. One block removes all keys of a lease, so their bytes need a bound too.
+const WEIGHT_BYTES: usize = 128;
 
 /// The most leases that one call renews.
 pub const RENEWALS_MAX: usize = 4_096;
@@ -63,7 +67,7 @@ pub struct Record {
     /// The granter's prefix, within which all its keys lie.
     #[serde(with = "serde_bytes")]
     pub prefix: Vec<u8>,
-    /// The number of its keys.
+    /// The number of its keys, as [`LEASE_KEYS_MAX`] counts them.
     pub keys: u32,
     /// The request that last renewed it, or else granted it.
     pub renewal: RequestPosition,
@@ -116,7 +120,7 @@ pub(crate) fn attach(
     key: &[u8],
 ) -> Result<(), StorageError> {
     view.set(Table::Coordination, row_key(KEY, lease, key), Some(vec![1]));
-    count_keys(view, lease, 1)
+    count_keys(view, lease, weight(key).cast_signed())
 }
 
 /// Takes a key from the lease that has it, which may be ending.
@@ -126,7 +130,12 @@ pub(crate) fn detach(
     key: &[u8],
 ) -> Result<(), StorageError> {
     view.set(Table::Coordination, row_key(KEY, lease, key), None);
-    count_keys(view, lease, -1)
+    count_keys(view, lease, -weight(key).cast_signed())
+}
+
+/// How often a key counts towards [`LEASE_KEYS_MAX`].
+fn weight(key: &[u8]) -> u32 {
+    1 + u32::from(u16::try_from(key.len() / WEIGHT_BYTES).unwrap_or(u16::MAX))
 }
 
 fn count_keys(view: &mut dyn StateView, lease: LeaseId, more: i32) -> Result<(), StorageError> {
@@ -157,12 +166,19 @@ fn keys_of(
 ) -> Result<Vec<Vec<u8>>, StorageError> {
     // The count ends the scan, so that it passes no removed rows of other leases.
     let from = row_key(KEY, lease, &[]);
-    let rows = state.scan(Table::Coordination, &from, Some(&[KEY + 1]), record.keys as usize)?;
-    let key = |(row, _): (Vec<u8>, Vec<u8>)| {
-        let key = row.strip_prefix(from.as_slice()).map(<[u8]>::to_vec);
-        key.ok_or_else(|| damaged(Table::Coordination, &from, "a lease lacks some of its keys"))
-    };
-    rows.into_iter().map(key).collect()
+    let (mut keys, mut left) = (Vec::new(), record.keys);
+    if left > 0 {
+        state.visit(Table::Coordination, &from, Some(&[KEY + 1]), &mut |row, _| {
+            let Some(key) = row.strip_prefix(from.as_slice()) else { return ControlFlow::Break(()) };
+            keys.push(key.to_vec());
+            left = left.saturating_sub(weight(key));
+            if left == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        })?;
+    }
+    if left > 0 {
+        return Err(damaged(Table::Coordination, &from, "a lease lacks some of its keys"));
+    }
+    Ok(keys)
 }
 
 fn granted_by(state: &dyn TableReader, client: &ClientId) -> Result<u32, StorageError> {

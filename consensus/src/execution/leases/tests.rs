@@ -154,6 +154,24 @@ fn a_full_lease_takes_no_key_and_each_voter_can_end_one_in_a_block() {
 }
 
 #[test]
+fn long_keys_fill_a_lease_sooner() {
+    let mut leasing = Leasing::new();
+    let lease = leasing.grant(ADMIN, 1, 9);
+    // Each of these keys counts 32 times.
+    let long = |number: u32| format!("{number:04000}");
+    for numbers in Vec::from_iter(0..LEASE_KEYS_MAX / 32).chunks(64) {
+        let then = numbers.iter().map(|number| attaching(&long(*number), lease).into()).collect();
+        leasing.call(ADMIN, &Txn { then, ..Txn::default() }.into()).unwrap();
+    }
+    assert_eq!(leasing.put(ADMIN, "short", lease), Err(CallError::LeaseFull(lease)));
+    leasing.submit(ADMIN, Transaction::delete(long(0)).encode());
+    leasing.put(ADMIN, "short", lease).unwrap();
+    assert_eq!(leasing.put(ADMIN, &long(0), lease), Err(CallError::LeaseFull(lease)));
+    leasing.lease(ADMIN, LeaseCall::Revoke(lease)).unwrap();
+    assert_eq!((leasing.keys().len(), rows(&leasing)), (0, 0));
+}
+
+#[test]
 fn the_largest_vote_fits_its_request() {
     let mut leasing = Leasing::new();
     let lease = leasing.grant(ADMIN, 1, 9);

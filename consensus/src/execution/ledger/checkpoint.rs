@@ -6,10 +6,11 @@
 //! start. Meanwhile execution goes on, and stores its dirty rows under the next interval. Jobs run in order of height,
 //! one at a time.
 
-use super::{META_CHECKPOINT, META_TRIE_AHEAD, dirty_key, parse, pending_key, read};
+use super::{META_CHECKPOINT, META_TRIE_AHEAD, dirty_key, pending_key, read};
 use crate::agreement::engine::{Checkpointed, NextEpoch};
 use crate::common::message::Checkpoint;
 use crate::common::types::{Epoch, Sequence};
+use crate::common::wire::{self, WireError};
 use crate::execution::state_trie::{self, DirtyLeaf, InnerCache};
 use crate::execution::storage::{Durability, Snapshot, Storage, StorageError, Table, WriteBatch};
 use conclave_crypto::digest::Digest;
@@ -119,7 +120,7 @@ impl CheckpointJob {
             let (state_root, mut batch) = fold(storage, &mut cache, *interval_start)?;
             let checkpoint =
                 Checkpoint { epoch: *epoch, height: *height, header: *header, state_root };
-            batch.put(Table::Meta, META_CHECKPOINT, crate::common::wire::encode(&checkpoint));
+            batch.put(Table::Meta, META_CHECKPOINT, wire::encode(&checkpoint));
             batch.delete(Table::Meta, pending_key(*height));
             batch.delete(Table::Meta, META_TRIE_AHEAD);
             let (from, to) = dirty_range(*interval_start);
@@ -218,15 +219,37 @@ fn dirty_between<S: Storage>(
     failed.map_or(Ok((changes, next)), Err)
 }
 
-/// The rows that one block changed.
+/// The rows that one block changed. They are decoded one by one: range deletes and leases remove keys that the batch
+/// does not name, so the list may be longer than [`wire::STORED_BYTES_MAX`].
 fn dirty_leaves(key: &[u8], value: &[u8]) -> Result<Vec<(Digest, DirtyLeaf)>, StorageError> {
-    let leaves = parse::<Vec<DirtyLeaf>>(Table::Dirty, key, value)?.into_iter();
-    let placed = leaves.map(|leaf| leaf.path().map(|path| (path, leaf)));
-    placed.collect::<Option<_>>().ok_or_else(|| super::damaged(Table::Dirty, key, "no table"))
+    let damaged = |reason: &str| super::damaged(Table::Dirty, key, reason);
+    let malformed = |error: WireError| damaged(&error.to_string());
+    let (count, mut rest) = wire::decode_first::<u64>(value, usize::MAX).map_err(malformed)?;
+    let mut leaves = Vec::new();
+    for _ in 0..count {
+        let (leaf, after) = wire::decode_first::<DirtyLeaf>(rest, usize::MAX).map_err(malformed)?;
+        leaves.push((leaf.path().ok_or_else(|| damaged("no table"))?, leaf));
+        rest = after;
+    }
+    if rest.is_empty() { Ok(leaves) } else { Err(malformed(WireError::Trailing(rest.len()))) }
 }
 
 fn dirty_range(interval_start: Sequence) -> (Vec<u8>, Vec<u8>) {
     let from = dirty_key(interval_start, Sequence(0));
     let to = dirty_key(interval_start.next(), Sequence(0));
     (from.to_vec(), to.to_vec())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_changed_rows_of_a_block_may_be_longer_than_any_other_stored_value() {
+        let leaf = DirtyLeaf::new(Table::Store, &vec![7; 64 << 10], None);
+        let count = wire::STORED_BYTES_MAX / leaf.key.len() + 1;
+        let row = wire::encode(&vec![&leaf; count]);
+        assert_eq!(dirty_leaves(b"", &row).unwrap().len(), count);
+        assert!(dirty_leaves(b"", &row[..100]).is_err());
+    }
 }

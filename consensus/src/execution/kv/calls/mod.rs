@@ -8,6 +8,7 @@ mod ops;
 mod tests;
 
 use super::call::{Call, CallError, Reply, Response, Revision};
+use super::implied::charged;
 use super::{Budget, Implied, Revisions, Writer};
 use crate::common::outcome::Refusal;
 use crate::execution::leases;
@@ -95,7 +96,10 @@ fn run(
         }
         Call::Lease(call) => {
             let response = leases::execute(&mut writer, context, call)?;
-            implied.add_removed(writer.removed(), &mut context.budget);
+            // As for a range delete, the block's answers bound the keys that its revocations remove.
+            for key in writer.removed() {
+                implied.removed.push(charged(key, &mut context.budget)?);
+            }
             Response::Lease(response)
         }
     };
