@@ -10,7 +10,7 @@ mod tests;
 use crate::clients::page_wire::{Page, PageEntry, PageQuery, PageResult, Tip};
 use crate::clients::read_batch::ReadResult;
 use crate::common::wire;
-use crate::execution::changelog::{self, ReadError};
+use crate::execution::changelog::{self, BlockChanges, ReadError};
 use crate::execution::kv::call::Revision;
 use crate::execution::kv::{RANGE_BYTES_MAX, Row};
 use crate::execution::overlay::after;
@@ -162,8 +162,12 @@ fn replaced_rows(
             {
                 continue;
             }
+            let previous = match block.previous_row(state, change) {
+                Ok(previous) => previous,
+                // The block was read in vain, and must not be read for free again and again.
+                Err(error) => return work.add_block(&block).and(Err(error.into())),
+            };
             // A row from after the revision belongs to a key that was created since.
-            let previous = block.previous_row(state, change)?;
             let Some(row) = previous.filter(|row| row.mod_revision <= revision) else { continue };
             let visible = query.visible(key, &row);
             size = size.with(&visible);
@@ -174,7 +178,7 @@ fn replaced_rows(
                 size = size.without(&last.remove());
             }
         }
-        work.add(ROW_WORK * block.changes().len() + block.bytes() / 8)?;
+        work.add_block(&block)?;
         seen = block.last().max(seen.next());
     }
     Ok(rows)
@@ -279,6 +283,10 @@ impl Work {
     /// Passing a row is cheaper than sending it.
     fn add_row(&mut self, bytes: usize) -> Result<(), Stop> {
         self.add(ROW_WORK + bytes / 8)
+    }
+
+    fn add_block(&mut self, block: &BlockChanges) -> Result<(), Stop> {
+        self.add(ROW_WORK * block.changes().len() + block.bytes() / 8)
     }
 
     fn add(&mut self, bytes: usize) -> Result<(), Stop> {

@@ -142,6 +142,19 @@ fn a_replica_refuses_a_revision_that_it_has_not_reached_or_cannot_go_back_to() {
 }
 
 #[test]
+fn a_query_that_meets_an_omitted_row_is_charged_for_the_rows_that_were_read() {
+    let mut store = Store::switched();
+    (0..9).for_each(|key: u8| store.put(&key.to_string(), vec![7; (1 << 20) - 48]));
+    let revision = store.revision();
+    store.call(ADMIN, &Delete::new(KeyRange::ALL).into()).unwrap();
+    let tip = Tip { revision: store.revision(), ..Tip::default() };
+    let (query, mut work) = (query(KeyRange::ALL, Some(revision)), Work::up_to(usize::MAX));
+    let result = serve((&*store.storage, tip), &query, false, &mut work).unwrap();
+    assert_eq!(result, Some(PageResult::Dropped));
+    assert!(work.bytes > 1 << 20, "{}", work.bytes);
+}
+
+#[test]
 fn long_queries_are_handed_away_with_their_state_and_charged_for_what_they_pass() {
     const VALUE_BYTES: usize = 600 << 10;
     let mut store = Store::switched();

@@ -53,8 +53,11 @@ pub fn next(
     if after >= current(state)? {
         return Ok(None);
     }
-    let block = find(state, after.next(), BlockChanges::decode)?;
-    let block = block.filter(|block| block.header.after <= after).ok_or(ReadError::Dropped)?;
+    // A block behind a gap is not decoded, since nobody is charged for it.
+    let block = find(state, after.next(), |header, changes| {
+        (header.after <= after).then(|| BlockChanges::decode(header, changes)).transpose()
+    })?;
+    let block = block.flatten().ok_or(ReadError::Dropped)?;
     // Only the block of the switch has no changes.
     if block.changes.is_empty() { next(state, block.last()) } else { Ok(Some(block)) }
 }
