@@ -181,7 +181,9 @@ impl Browser {
     }
 
     pub(super) fn author(&self, client: ClientId) -> Author {
-        Author { client, organization: self.organizations.get(&client).cloned().flatten() }
+        let organization = self.organizations.get(&client).cloned().flatten();
+        let replica = self.replicas.iter().find(|it| it.key == client).map(|it| it.id);
+        Author { client, organization, replica }
     }
 }
 

@@ -69,6 +69,8 @@ pub struct Author {
     pub client: ClientId,
     /// Its organization, which the genesis proves or the replicas name; `None` if neither knows the client.
     pub organization: Option<(String, Mark)>,
+    /// The current replica that has this key, if any. Replicas sign notices, and the votes that end leases.
+    pub replica: Option<ReplicaId>,
 }
 
 /// A replica whose reply contradicts what was proven or agreed. Its reply was not used. Replies are not signed, so

@@ -39,10 +39,11 @@ pub(super) fn gap_text(Gap { newest, reason }: &Gap) -> String {
     }
 }
 
-/// The organization of a client, or else its key.
+/// The organization of a client, the number of a replica, or else the key.
 pub(super) fn author_text(author: &Author) -> String {
     let organization = author.organization.as_ref().map(|(name, _)| name.clone());
-    organization.unwrap_or_else(|| format!("client {}", author.client))
+    let replica = author.replica.map(|id| format!("replica {id}"));
+    organization.or(replica).unwrap_or_else(|| format!("client {}", author.client))
 }
 
 /// Adds the fields that name a client to a JSON object.
