@@ -234,7 +234,8 @@ fn every_property_holds_in_seeds_whose_stories_led_to_a_violation() {
 /// refuse its old key by then, so only a members file lets it take the new one.
 #[test]
 fn a_replica_that_misses_the_certificate_of_its_own_rotation_comes_back() {
-    let options = Options { changes: Changes::Always, ..Options::default() };
+    let (changes, coordination) = (Changes::Always, Coordination::Never);
+    let options = Options { changes, coordination, ..Options::default() };
     assert_eq!(run::seed(463, &options).violation, None);
 }
 
