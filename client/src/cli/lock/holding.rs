@@ -30,6 +30,10 @@ The exit code is that of CMD. If the lease is lost, CMD is stopped and the exit 
 
 const RECEIPT_VARIABLE: &str = "CONCLAVE_LOCK_RECEIPT";
 
+/// The time that an interrupt leaves for the release. The interrupt may be the one that has ended the command, since a
+/// terminal sends it to both processes.
+const RELEASE_TIME: Duration = Duration::from_secs(2);
+
 /// Characters of a lock's name in a message.
 const NAME_SHOWN_MAX: usize = 80;
 
@@ -171,14 +175,20 @@ impl Run<'_> {
         Err(self.lost(&error, "; the command was stopped"))
     }
 
-    /// Waits until the lease is revoked, unless the user interrupts that. The lease would end by itself.
+    /// Waits until the lease is revoked. If that fails, the lease ends by itself.
     async fn release<E: std::fmt::Display>(&mut self, revoke: impl Future<Output = Result<(), E>>) {
-        tokio::select! {
-            revoked = revoke => if let Err(error) = revoked {
-                warn(&format!("{} passes on only when its lease ends: {error}", self.name()));
+        let interrupted = async {
+            self.interrupts.next().await;
+            tokio::time::sleep(RELEASE_TIME).await;
+        };
+        let reason = tokio::select! {
+            revoked = revoke => match revoked {
+                Ok(()) => return,
+                Err(error) => error.to_string(),
             },
-            _ = self.interrupts.next() => {}
-        }
+            () = interrupted => "interrupted".to_owned(),
+        };
+        warn(&format!("{} passes on only when its lease ends: {reason}", self.name()));
     }
 
     fn lost(&self, error: &LockError, consequence: &str) -> Failure {
