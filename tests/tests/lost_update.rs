@@ -20,7 +20,7 @@ fn a_compare_of_mod_fails_if_the_block_of_the_read_changed_the_key_again() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let _entered = runtime.enter();
     let home = ClientHome::load(cluster.client_home(0)).unwrap();
-    let client = Client::connect_without_receipts(home).unwrap();
+    let client = Client::connect_without_receipts(home).unwrap().with_quorum_reads(false);
     let mut cases = 0;
     wait::until("reads between two puts of one block", || {
         for _ in 0..20 {
