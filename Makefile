@@ -56,7 +56,7 @@ test:
 	$(ROCKSDB)
 	.ci/gate
 
-## test-long: the suites that take too long for CI: planted mistakes, rare rules, each micro-benchmark once
+## test-long: the suites that take too long for CI: slow sieges, planted mistakes, rare rules, each micro-benchmark once
 test-long:
 	.ci/tools build
 	$(ROCKSDB)
