@@ -40,9 +40,13 @@ impl Called {
     pub(crate) fn new(proven: Proven, provable: bool) -> Result<Self, CallFailure> {
         let Proven { completion: Completion { outcome, proof, .. }, links } = proven;
         let Reply { revision, response } = match outcome {
-            Outcome::Executed(result) => Reply::decode(&result).map_err(ClientError::unreadable)??,
+            Outcome::Executed(result) => {
+                Reply::decode(&result).map_err(ClientError::unreadable)??
+            }
             Outcome::Refused(refusal) => return Err(ClientError::Refused(refusal).into()),
-            Outcome::Duplicate { height, .. } => return Err(ClientError::answer_gone(height).into()),
+            Outcome::Duplicate { height, .. } => {
+                return Err(ClientError::answer_gone(height).into());
+            }
             Outcome::Opened { .. } => {
                 return Err(ClientError::unreadable("a session instead of a result").into());
             }

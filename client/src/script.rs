@@ -173,7 +173,9 @@ fn compare(text: &str, unit: Unit) -> Result<Compare, String> {
         "mod" | "m" => Target::ModRevision(number()?),
         "version" | "ver" => Target::Version(number()?),
         other => {
-            return Err(format!("expected value, create, mod, version or revision, found: {other}"));
+            return Err(format!(
+                "expected value, create, mod, version or revision, found: {other}"
+            ));
         }
     };
     Ok(Compare { key, relation, target })
@@ -360,7 +362,8 @@ mod tests {
             then: vec![Put::new("k", "v").into(), Delete::new(KeyRange::key("j")).into()],
             otherwise: vec![Range { limit: 2, ..Range::new(KeyRange::prefix("k")) }.into()],
         };
-        let script = "ver(k) > 0\nrevision(\"k\") = 7\n\nput k v\ndel j\n\nget k --prefix --limit=2";
+        let script =
+            "ver(k) > 0\nrevision(\"k\") = 7\n\nput k v\ndel j\n\nget k --prefix --limit=2";
         assert_eq!(parse_call(script), Ok(Some(expected)));
         let mixed = parse_call("revision(k) = 7\nmod(k) = 3").unwrap_err();
         assert_eq!((mixed.line, mixed.reason.contains("compares heights")), (2, true));

@@ -187,7 +187,11 @@ impl WatchControl {
     ///
     /// # Errors
     /// As [`Client::barrier`]. A start that is compacted yields [`Update::Compacted`] instead.
-    pub async fn add(&self, watch: WatchId, options: WatchOptions) -> Result<Revision, CallFailure> {
+    pub async fn add(
+        &self,
+        watch: WatchId,
+        options: WatchOptions,
+    ) -> Result<Revision, CallFailure> {
         let barrier = self.client.watch_barrier().await?;
         let (reply, created) = oneshot::channel();
         self.added.fetch_add(1, Ordering::SeqCst);

@@ -74,7 +74,8 @@ impl Watches for Script {
     fn add(&self, _: WatchId, options: WatchOptions) -> Pending<'static, Revision> {
         self.lock().added.push(options);
         let script = self.clone();
-        poll_fn(move |_| script.lock().created.pop_front().map_or(Poll::Pending, Poll::Ready)).boxed()
+        poll_fn(move |_| script.lock().created.pop_front().map_or(Poll::Pending, Poll::Ready))
+            .boxed()
     }
 
     fn cancel(&self, id: WatchId) {

@@ -25,7 +25,9 @@ pub(crate) fn decode<M: Message + Default>(body: &[u8]) -> Result<M, Status> {
 
 fn message_of(body: &[u8]) -> Result<&[u8], Status> {
     match body.split_first_chunk() {
-        Some((&[0, a, b, c, d], rest)) if u32::from_be_bytes([a, b, c, d]) as usize == rest.len() => {
+        Some((&[0, a, b, c, d], rest))
+            if u32::from_be_bytes([a, b, c, d]) as usize == rest.len() =>
+        {
             Ok(rest)
         }
         Some((&[1, ..], _)) => Err(own(Code::Unimplemented, "messages cannot be compressed")),

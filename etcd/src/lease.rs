@@ -95,7 +95,11 @@ impl Gateway {
 
     /// etcd's clients count the time to live from the response, so the seconds that have passed are taken off. If none
     /// are left, the lease is renewed again, because 0 would say that it does not exist.
-    async fn confirm(&self, id: i64, mut renewal: Option<RenewedLease>) -> Result<LeaseResponse, Status> {
+    async fn confirm(
+        &self,
+        id: i64,
+        mut renewal: Option<RenewedLease>,
+    ) -> Result<LeaseResponse, Status> {
         let mut repeats = 0;
         while let Some(renewed) = renewal {
             let ttl = seconds_left(&renewed, Instant::now()).cast_signed();
@@ -133,7 +137,10 @@ mod tests {
         RenewedLease { ttl: Duration::from_secs(86_400), valid_until, revision: Revision(7) }
     }
 
-    async fn keep_alive(renewals: Vec<Option<RenewedLease>>, ids: &[i64]) -> Vec<Result<i64, String>> {
+    async fn keep_alive(
+        renewals: Vec<Option<RenewedLease>>,
+        ids: &[i64],
+    ) -> Vec<Result<i64, String>> {
         let script = Script::default();
         script.lock().renewals = renewals.into();
         let requests: Vec<_> = ids.iter().map(|id| Ok(LeaseName { id: *id })).collect();

@@ -133,7 +133,11 @@ async fn serve_http(gateway: &Gateway, request: Request<Body>) -> Served {
     }
 }
 
-async fn unary<Q: Message + Default, R: Message + 'static, F: Future<Output = Result<R, Status>>>(
+async fn unary<
+    Q: Message + Default,
+    R: Message + 'static,
+    F: Future<Output = Result<R, Status>>,
+>(
     gateway: &Gateway,
     body: Body,
     handler: impl FnOnce(Q) -> F,
@@ -234,7 +238,11 @@ mod tests {
             &[("host", "127.0.0.1.example.com")],
         ] {
             for path in ["/v3/kv/put", "/metrics"] {
-                assert_eq!(text(&gateway(&script), post(path, headers)).await.0, 403, "{headers:?}");
+                assert_eq!(
+                    text(&gateway(&script), post(path, headers)).await.0,
+                    403,
+                    "{headers:?}"
+                );
             }
         }
         assert!(script.lock().calls.is_empty());

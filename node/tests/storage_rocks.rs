@@ -238,7 +238,10 @@ fn a_later_table_reads_as_empty_and_exists_only_from_its_first_row_on() {
     removals.delete(table, b"k");
     removals.delete_range(table, b"a", b"z");
     storage.write(removals, Durability::Synced).unwrap();
-    assert_eq!((storage.get(table, b"k").unwrap(), storage.last(table, None).unwrap()), (None, None));
+    assert_eq!(
+        (storage.get(table, b"k").unwrap(), storage.last(table, None).unwrap()),
+        (None, None)
+    );
     assert_eq!(families(), released, "earlier releases still open it");
     put(&storage, table, b"k", b"v");
     storage.sync().unwrap();

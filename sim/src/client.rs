@@ -342,7 +342,8 @@ impl Client {
 
     /// Handles a frame of an authenticated replica.
     pub fn frame(&mut self, fabric: &mut Fabric, history: &mut History, from: u16, bytes: &[u8]) {
-        let connections = Connections { voters: self.session.members(), connected: &self.connected };
+        let connections =
+            Connections { voters: self.session.members(), connected: &self.connected };
         if let Some(coordinator) = &mut self.coordinator
             && coordinator.frame(fabric, (from, bytes), &connections)
         {
@@ -399,11 +400,13 @@ impl Client {
     /// Lets its coordination go on, and submits the requests of that.
     fn run_coordinator(&mut self, fabric: &mut Fabric, history: &mut History) {
         let Some(coordinator) = &mut self.coordinator else { return };
-        let connections = Connections { voters: self.session.members(), connected: &self.connected };
+        let connections =
+            Connections { voters: self.session.members(), connected: &self.connected };
         coordinator.run(fabric, &connections);
         while let Some(coordinator) = &mut self.coordinator
             && let Some(order) = coordinator.to_order.front()
-            && let Ok((ticket, told)) = self.session.submit(order.operations.clone(), fabric.now_ms())
+            && let Ok((ticket, told)) =
+                self.session.submit(order.operations.clone(), fabric.now_ms())
         {
             coordinator.on_submitted(ticket);
             self.asked.insert(ticket, PendingRequest { records: Vec::new(), called: fabric.now });

@@ -167,13 +167,18 @@ impl<E: Simulated> Node<E> {
 
     /// Shows the model of the store a block that the last process wrote just before it died, if no other replica has
     /// executed it yet. Clients can read it from now on.
-    pub(super) fn show_unseen_blocks(&self, fabric: &mut Fabric, ledger: &LedgerHandle<LedgerDisk>) {
+    pub(super) fn show_unseen_blocks(
+        &self,
+        fabric: &mut Fabric,
+        ledger: &LedgerHandle<LedgerDisk>,
+    ) {
         while let Some(reference) = &mut fabric.reference
             && fabric.checks.roles().is_sound(self.id)
             && let Ok(Some(block)) = ledger.block(reference.height().next())
         {
             let block = (&block.header, &*block.batch, &block.results[..]);
-            if let Err((property, what)) = reference.execute(block, fabric.checks.roles(), fabric.now)
+            if let Err((property, what)) =
+                reference.execute(block, fabric.checks.roles(), fabric.now)
             {
                 fabric.checks.report(property, what, fabric.now);
             }

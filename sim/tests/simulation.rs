@@ -65,15 +65,22 @@ const COORDINATING: u64 = 100;
 fn pages_watches_and_leases_keep_their_properties_with_both_protocols() {
     let jobs = std::thread::available_parallelism().map_or(1, usize::from);
     for (protocol, marks) in [
-        (Protocol::Pbft, &["a watcher gets events", "a liar's feed is found out", "a barrier is ordered"][..]),
+        (
+            Protocol::Pbft,
+            &["a watcher gets events", "a liar's feed is found out", "a barrier is ordered"][..],
+        ),
         (Protocol::Raft, &["a watcher gets events", "a watch is compacted"]),
     ] {
-        let options = Options { protocol, coordination: Coordination::Always, ..Options::default() };
+        let options =
+            Options { protocol, coordination: Coordination::Always, ..Options::default() };
         let until = Until::Seeds(COORDINATING);
         let found = hunt(&Hunt { from: 0, until, jobs, options, stop_at_first: false }, &|_| ());
         assert!(found.findings.is_empty(), "{protocol}: {:?}", found.findings);
         for mark in marks.iter().chain(&["a past revision is read", "votes end a lease"]) {
-            assert!(found.coverage.reached().contains_key(mark), "{protocol} never reaches: {mark}");
+            assert!(
+                found.coverage.reached().contains_key(mark),
+                "{protocol} never reaches: {mark}"
+            );
         }
     }
 }

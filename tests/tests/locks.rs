@@ -7,8 +7,7 @@ use std::cell::Cell;
 use std::process::Command;
 
 /// Starts a process that ignores SIGTERM, prints its id and the lock's lease, and waits for it. Reports one SIGINT.
-const STUBBORN: &str =
-    r#"trap '' TERM; trap 'echo heard' INT; sleep 600 & echo "$! $CONCLAVE_LOCK_LEASE"; wait; wait"#;
+const STUBBORN: &str = r#"trap '' TERM; trap 'echo heard' INT; sleep 600 & echo "$! $CONCLAVE_LOCK_LEASE"; wait; wait"#;
 
 #[test]
 fn a_command_runs_only_while_its_lock_is_held() {
@@ -40,7 +39,9 @@ impl Users<'_> {
         lock(&["", "--", "true"]).exits(3).says(&["the name is empty"]);
         let holder = self.lock("a", "");
         holder.prints("a/");
-        lock(&["a", "--no-wait", "--", "true"]).exits(1).says(&["somebody else holds the lock 'a'"]);
+        lock(&["a", "--no-wait", "--", "true"])
+            .exits(1)
+            .says(&["somebody else holds the lock 'a'"]);
         self.until_claims("a", 1);
     }
 

@@ -114,7 +114,10 @@ fn the_library_reads_one_revision(cluster: &Cluster) {
         client.compact(listed.revision).await.expect("a compaction");
         let refused = client.list(&past).await.map(drop);
         let compacted = CallError::Compacted { oldest: listed.revision };
-        assert!(matches!(&refused, Err(CallFailure::Refused(it)) if *it == compacted), "{refused:?}");
+        assert!(
+            matches!(&refused, Err(CallFailure::Refused(it)) if *it == compacted),
+            "{refused:?}"
+        );
         client.close().await;
     });
 }

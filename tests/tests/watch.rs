@@ -76,7 +76,9 @@ fn the_command_watches(cluster: &Cluster, first: Revision) {
     command.args(["watch", "c", "--prefix", "--prev-kv", "--rev", &rev]);
     command.args(["--", "sh", "-c", r#"test "$ETCD_WATCH_EVENT_TYPE" = '"PUT"'"#]);
     let mut watching = Running::start(&mut command, cluster.scratch("events"));
-    for words in [&["put", "c", "one"][..], &["put", "d", "other"], &["put", "c", "two"], &["del", "c"]] {
+    for words in
+        [&["put", "c", "one"][..], &["put", "d", "other"], &["put", "c", "two"], &["del", "c"]]
+    {
         run(words).succeeds();
     }
     assert_eq!(watching.ends(), Some(ExitCode::Error as i32), "the delete fails its command");
@@ -115,7 +117,11 @@ impl User {
         let home = ClientHome::load(cluster.client_home(0)).expect("a client's home");
         let runtime = Runtime::new().expect("a runtime");
         let client = runtime.block_on(async { Client::connect_without_receipts(home) });
-        Self { runtime, client: client.expect("a client").with_timeout(TIMEOUT), written: Vec::new() }
+        Self {
+            runtime,
+            client: client.expect("a client").with_timeout(TIMEOUT),
+            written: Vec::new(),
+        }
     }
 
     fn watch(&self, options: WatchOptions) -> Watcher {

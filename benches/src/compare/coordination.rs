@@ -40,7 +40,8 @@ impl Run {
     pub(super) async fn watchers(&self, sizes: Sizes) -> Result<Sample, Failure> {
         let [writer, reader] = &self.clients;
         let key = |index: u64| format!("bench/{:010}", index % sizes.watchers).into_bytes();
-        let watchers = (0..sizes.watchers).map(|index| reader.watch(WatchOptions::key(&key(index))));
+        let watchers =
+            (0..sizes.watchers).map(|index| reader.watch(WatchOptions::key(&key(index))));
         let watchers = try_join_all(watchers).await?;
 
         let origin = Instant::now();
@@ -89,7 +90,8 @@ impl Run {
     /// One client keeps leases alive. The run lasts a TTL at least, so that it holds several renewals of each.
     pub(super) async fn leases(&self, sizes: Sizes) -> Result<Sample, Failure> {
         let client = &self.clients[0];
-        let grant = async |_| client.grant_lease(LEASE_TTL, None).await.map(|it| client.keep_alive(it));
+        let grant =
+            async |_| client.grant_lease(LEASE_TTL, None).await.map(|it| client.keep_alive(it));
         let grants = stream::iter(0..sizes.leases).map(grant).buffer_unordered(IN_FLIGHT_MAX);
         let leases: Vec<KeepAlive> = grants.try_collect().await?;
         sleep(self.warm_up).await;

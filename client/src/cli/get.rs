@@ -350,7 +350,8 @@ impl Get {
             SortBy::Key => {}
             // Revisions tell the transactions of one block apart.
             SortBy::Create => {
-                entries.sort_by_key(|key| (key.entry.create_revision, key.revisions.map(|it| it.0)));
+                entries
+                    .sort_by_key(|key| (key.entry.create_revision, key.revisions.map(|it| it.0)));
             }
             SortBy::Modify => {
                 entries.sort_by_key(|key| (key.entry.mod_revision, key.revisions.map(|it| it.1)));

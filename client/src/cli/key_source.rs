@@ -80,7 +80,11 @@ impl<'a> KeySource<'a> {
 }
 
 impl Part {
-    pub(super) fn of_transaction(entries: Vec<KeyValue>, more: bool, committed: &Committed) -> Self {
+    pub(super) fn of_transaction(
+        entries: Vec<KeyValue>,
+        more: bool,
+        committed: &Committed,
+    ) -> Self {
         let key = |entry| Key { entry, revisions: None, lease: None };
         let (height, receipt) = (committed.height.0, committed.receipt());
         let origin = Origin { height, revision: None, more, receipt };

@@ -150,7 +150,8 @@ fn show_time_to_live(
             insert_bytes(&mut object, "key", key);
             Value::from(object)
         };
-        let listed = if format == Format::Json { keys.iter().map(object).collect() } else { names.into() };
+        let listed =
+            if format == Format::Json { keys.iter().map(object).collect() } else { names.into() };
         fields.push(("keys", listed));
     }
     show(format, id, &line, fields)
@@ -184,7 +185,8 @@ fn show(
         Format::Simple => format!("lease {id} {words}\n").into_bytes(),
         Format::Table => {
             let (names, values): (Vec<_>, Vec<_>) = fields.unzip();
-            let cell = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+            let cell =
+                |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
             let mut table = Table::new(&names);
             table.row(values.iter().map(cell));
             table.render().into_bytes()

@@ -105,8 +105,13 @@ pub(crate) enum Command {
     Page(PageRead),
     Browse(Browse),
     HandOnSession,
-    Status { deadline: Instant, reply: oneshot::Sender<Vec<DetailedStatus>> },
-    Close { done: oneshot::Sender<()> },
+    Status {
+        deadline: Instant,
+        reply: oneshot::Sender<Vec<DetailedStatus>>,
+    },
+    Close {
+        done: oneshot::Sender<()>,
+    },
 }
 
 /// One transaction, with the channel to the caller that waits for it.

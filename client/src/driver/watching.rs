@@ -143,7 +143,8 @@ impl Driver {
                     }
                 }
                 Action::Deliver { stream, update, bytes } => {
-                    if let Some(Reader { updates, added, .. }) = self.watching.readers.get(&stream) {
+                    if let Some(Reader { updates, added, .. }) = self.watching.readers.get(&stream)
+                    {
                         // A stream that was dropped is about to be closed.
                         let _ = updates.send(Queued { update, bytes, added: *added });
                     }

@@ -37,7 +37,9 @@ impl Client {
             tokio::spawn(self.clone().send_renewals(collector));
         }
         match outcome.await.map_err(|_| ClientError::Stopped)?? {
-            (Renewal::Renewed { ttl_s }, revision) => Ok(Some(Lease::new(id, ttl_s, sent, revision))),
+            (Renewal::Renewed { ttl_s }, revision) => {
+                Ok(Some(Lease::new(id, ttl_s, sent, revision)))
+            }
             (Renewal::NotFound, _) => Ok(None),
             (Renewal::Foreign, _) => Err(Refusal::Prefix.into()),
         }

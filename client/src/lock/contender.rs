@@ -35,7 +35,11 @@ pub(crate) struct Acquired {
 
 impl Contender {
     /// Grants the lease. The contender is not in line yet.
-    pub(crate) async fn new(client: &Client, name: &[u8], ttl: Duration) -> Result<Self, LockError> {
+    pub(crate) async fn new(
+        client: &Client,
+        name: &[u8],
+        ttl: Duration,
+    ) -> Result<Self, LockError> {
         let client = client.clone().with_consistency(Consistency::Linearizable);
         let lease = client.grant_lease(ttl, None).await?;
         let (claim, keep_alive) = (Claim::new(name, lease.id), client.keep_alive(lease));
@@ -92,7 +96,8 @@ impl Contender {
     /// deleted, and would learn of a revocation only at its next renewal.
     pub(super) async fn lost(&self, acquired: &Acquired) -> LockError {
         let removed = async {
-            let (own, mut revision) = (Range::new(KeyRange::key(self.claim.key())), acquired.revision);
+            let (own, mut revision) =
+                (Range::new(KeyRange::key(self.claim.key())), acquired.revision);
             loop {
                 retrying(|| until_changed(&self.client, own.keys.clone(), revision)).await?;
                 let listed = retrying(|| self.client.list(&own)).await?;

@@ -23,7 +23,9 @@ pub fn call(call: &Call) -> Value {
         Call::Lease(LeaseCall::Renew(leases)) => {
             json!({ "op": "lease_renew", "leases": list(leases, id) })
         }
-        Call::Lease(LeaseCall::Revoke(lease)) => json!({ "op": "lease_revoke", "lease": id(lease) }),
+        Call::Lease(LeaseCall::Revoke(lease)) => {
+            json!({ "op": "lease_revoke", "lease": id(lease) })
+        }
         Call::Lease(LeaseCall::Inspect { lease, keys }) => {
             json!({ "op": "lease_inspect", "lease": id(lease), "keys": keys })
         }
@@ -180,7 +182,9 @@ fn lease_response(response: &LeaseResponse) -> Value {
         LeaseResponse::Inspected { ttl_s, keys } => {
             json!({ "ttl_s": ttl_s, "keys": list(keys, |key| bytes("key", key)) })
         }
-        LeaseResponse::Listed { leases, more } => json!({ "leases": list(leases, id), "more": more }),
+        LeaseResponse::Listed { leases, more } => {
+            json!({ "leases": list(leases, id), "more": more })
+        }
         LeaseResponse::Ended(leases) => json!({ "ended": list(leases, id) }),
     }
 }

@@ -480,7 +480,8 @@ impl<S: Storage, M: StateMachine, C> LedgerHost<S, M, C> {
             self.reads.ask(read).map_or_else(ReadOutput::Elsewhere, ReadOutput::Ask)
         } else if ReadBatch::is_in(&read.question) {
             self.read_batch(read)?
-        } else if let Some(timer) = self.lease_timers.read(&self.executor, &read.question.operations)
+        } else if let Some(timer) =
+            self.lease_timers.read(&self.executor, &read.question.operations)
         {
             ReadOutput::Found(read, timer)
         } else if let Some(batch) = pages::batch_in(&self.executor, &read) {

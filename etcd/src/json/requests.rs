@@ -127,9 +127,10 @@ impl<'a> Fields<'a> {
         if depth > 2 * NESTING_MAX {
             return Err(TOO_MANY_OPS.into());
         }
-        let values: BTreeMap<String, &RawValue> = serde_json::from_slice(text).map_err(|error| {
-            own(Code::InvalidArgument, format_args!("a JSON object was expected: {error}"))
-        })?;
+        let values: BTreeMap<String, &RawValue> =
+            serde_json::from_slice(text).map_err(|error| {
+                own(Code::InvalidArgument, format_args!("a JSON object was expected: {error}"))
+            })?;
         let values = values.into_iter().map(|(name, value)| (folded(&name), value)).collect();
         Ok(Self { values, depth })
     }

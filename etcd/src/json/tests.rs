@@ -51,6 +51,7 @@ fn deep_nesting_does_not_overflow_the_stack() {
 fn a_response_has_strings_for_integers_and_no_default_values() {
     let entry = KeyValue { key: b"a".to_vec(), version: 2, lease: -1, ..Default::default() };
     let response = RangeResponse { kvs: vec![entry], count: 1, ..Default::default() };
-    let expected = json!({ "kvs": [{ "key": "YQ==", "version": "2", "lease": "-1" }], "count": "1" });
+    let expected =
+        json!({ "kvs": [{ "key": "YQ==", "version": "2", "lease": "-1" }], "count": "1" });
     assert_eq!(response.to_json(), expected);
 }

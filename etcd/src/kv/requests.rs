@@ -123,7 +123,8 @@ fn compare(compare: Compare) -> Result<call::Compare, Status> {
         CompareResult::NotEqual => Relation::NotEqual,
     };
     // An operand that is missing, or is meant for another target, counts as zero.
-    let target = match (CompareTarget::try_from(compare.target).map_err(unknown)?, compare.operand) {
+    let target = match (CompareTarget::try_from(compare.target).map_err(unknown)?, compare.operand)
+    {
         (CompareTarget::Version, Some(Operand::Version(number))) => Target::Version(number),
         (CompareTarget::Version, _) => Target::Version(0),
         (CompareTarget::Create, Some(Operand::CreateRevision(at))) => Target::CreateRevision(at),

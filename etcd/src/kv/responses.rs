@@ -68,7 +68,11 @@ fn nested_txn(
         };
         ResponseOp { response: Some(response) }
     });
-    TxnResponse { header: Some(header), succeeded: result.succeeded, responses: responses.collect() }
+    TxnResponse {
+        header: Some(header),
+        succeeded: result.succeeded,
+        responses: responses.collect(),
+    }
 }
 
 fn changes_keys(result: &OpResult) -> bool {

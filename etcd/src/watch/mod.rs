@@ -253,7 +253,11 @@ impl Session {
 
     /// Clients resume after the revision in the header, so it is the watch's own and never a later one of the store.
     fn response(&self, watch_id: i64, revision: Revision) -> WatchResponse {
-        WatchResponse { header: Some(self.gateway.header(revision)), watch_id, ..Default::default() }
+        WatchResponse {
+            header: Some(self.gateway.header(revision)),
+            watch_id,
+            ..Default::default()
+        }
     }
 
     fn cancellation(&self, watch_id: i64) -> WatchResponse {

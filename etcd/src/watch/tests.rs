@@ -92,7 +92,11 @@ fn a_watch_that_cannot_be_is_created_and_cancelled_in_one_response() {
 #[test]
 fn an_empty_key_with_an_open_end_watches_all_keys() {
     let mut client = Client::new();
-    client.create(WatchCreateRequest { range_end: vec![0], start_revision: 3, ..Default::default() });
+    client.create(WatchCreateRequest {
+        range_end: vec![0],
+        start_revision: 3,
+        ..Default::default()
+    });
     let options = client.script.lock().added.remove(0);
     assert_eq!(options.range, KeyRange { from: vec![0], to: None });
     assert_eq!(options.start, Some(Revision(3)));

@@ -36,7 +36,12 @@ impl ScanQueue {
         let source = Source::Client(scan.read().client);
         if let Err(scan) = self.0.push(source, scan.bytes(), scan) {
             let read = scan.read();
-            reply(endpoint, read.connection, read.question.token, Found::Elsewhere { leader: None });
+            reply(
+                endpoint,
+                read.connection,
+                read.question.token,
+                Found::Elsewhere { leader: None },
+            );
         }
     }
 

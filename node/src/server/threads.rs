@@ -303,7 +303,8 @@ fn start_scans<M>(
     shared: &Arc<Shared>,
 ) -> std::io::Result<Thread<()>> {
     let queue = queues.scans.clone();
-    let scans = ScanThread { queue: queue.clone(), shared: shared.clone(), clients: clients.clone() };
+    let scans =
+        ScanThread { queue: queue.clone(), shared: shared.clone(), clients: clients.clone() };
     Thread::spawn("scans", &shared.failure, move || queue.close(), move || scans.run())
 }
 

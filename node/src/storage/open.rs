@@ -194,8 +194,8 @@ impl RocksStorage {
         let tables = named.tables(resources)?;
         let database = options::database(kind, OpenMode::Serve, resources, path);
         let families = options::column_families(&tables, resources);
-        let db =
-            Database::open_cf_descriptors(&database, path, families).map_err(|e| named.refused(&e))?;
+        let db = Database::open_cf_descriptors(&database, path, families)
+            .map_err(|e| named.refused(&e))?;
         let found = named.check_facts(&db)?;
         if found != *cluster {
             return Err(OpenError::OtherCluster {
@@ -316,8 +316,8 @@ impl Named<'_> {
     ) -> Result<RocksStorage, OpenError> {
         let database = options::database(self.kind, OpenMode::Create, resources, draft);
         let families = options::column_families(self.kind.tables(), resources);
-        let db =
-            Database::open_cf_descriptors(&database, draft, families).map_err(|e| self.refused(&e))?;
+        let db = Database::open_cf_descriptors(&database, draft, families)
+            .map_err(|e| self.refused(&e))?;
         let mut facts = rocksdb::WriteBatch::default();
         facts.put(FACT_KIND, self.kind.name());
         facts.put(FACT_FORMAT, FORMAT.to_be_bytes());

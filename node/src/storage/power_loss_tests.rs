@@ -32,8 +32,8 @@ fn write_several_logs(ledger: &Path) -> (RocksStorage, Ends) {
         ColumnFamilyDescriptor::new(table.map_or(super::FACTS, Table::name), family)
     });
     let database = options::database(Kind::Ledger, OpenMode::Serve, &resources, ledger);
-    let db =
-        Database::open_cf_descriptors(&database, ledger, families).expect("the ledger can be opened");
+    let db = Database::open_cf_descriptors(&database, ledger, families)
+        .expect("the ledger can be opened");
     let storage = RocksStorage::over(db, Kind::Ledger, ledger.to_owned(), &resources, true);
     let mut ends = Ends::new();
     for number in 0..WRITES {

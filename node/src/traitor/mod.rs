@@ -79,7 +79,8 @@ pub fn start(attack: Attack, signal: Option<PathBuf>) -> EngineStart<Traitor> {
     tracing::warn!(attack = attack.name(), "this replica is a traitor");
     if *attack == Attack::FalseEvents {
         let _ = TAMPER.set(|report| {
-            if ATTACK.get().is_some_and(|(_, signal)| signal.as_ref().is_none_or(|it| it.exists())) {
+            if ATTACK.get().is_some_and(|(_, signal)| signal.as_ref().is_none_or(|it| it.exists()))
+            {
                 false_events::falsify(report);
             }
         });

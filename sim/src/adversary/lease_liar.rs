@@ -49,7 +49,8 @@ impl Adversary for Thief {
         let mut leases = Vec::new();
         for (index, (request, result)) in (0..).zip(block.batch.requests.iter().zip(&block.results))
         {
-            let renewal = RequestPosition { height: block.header.height, index: index + self.offset };
+            let renewal =
+                RequestPosition { height: block.header.height, index: index + self.offset };
             let renewed = renewed(request, &result.outcome).unwrap_or_default();
             leases.extend(renewed.into_iter().map(|lease| (lease, renewal)));
         }

@@ -65,7 +65,17 @@ pub(crate) fn block(height: u64, requests: &[(u16, u64)]) -> Executed {
         next_epoch: Epoch(0),
     };
     let (hash, attestation) = (header.hash(), OnceCell::new());
-    Executed { header, hash, batch, keys, results, tree, changes: None, checkpoint: None, attestation }
+    Executed {
+        header,
+        hash,
+        batch,
+        keys,
+        results,
+        tree,
+        changes: None,
+        checkpoint: None,
+        attestation,
+    }
 }
 
 fn attestation(header: &BlockHeader, replica: u16) -> Signed<Attestation> {

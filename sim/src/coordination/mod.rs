@@ -193,7 +193,12 @@ impl Coordinator {
     }
 
     /// Handles the reply to a request, which may be one of its own.
-    pub(crate) fn on_completed(&mut self, fabric: &mut Fabric, done: &Completion, links: &[EpochLink]) {
+    pub(crate) fn on_completed(
+        &mut self,
+        fabric: &mut Fabric,
+        done: &Completion,
+        links: &[EpochLink],
+    ) {
         let Some(order) = self.ordered.remove(&done.ticket) else { return };
         let reply = match &done.outcome {
             Outcome::Executed(result) => Reply::decode(result).ok().and_then(Result::ok),
@@ -219,7 +224,9 @@ impl Coordinator {
                     reference.judge_token((LOCK.1, claim.key()), revision, token)
                 });
             }
-            (_, Response::Lease(LeaseResponse::Granted { lease, .. })) => self.hold(lease, fabric.now),
+            (_, Response::Lease(LeaseResponse::Granted { lease, .. })) => {
+                self.hold(lease, fabric.now)
+            }
             _ => {}
         }
     }
@@ -237,7 +244,8 @@ impl Coordinator {
                 self.order(&Call::Lease(LeaseCall::Grant { lease, ttl_s: TTL_S }), Intent::None);
             }
             self.plan.steps -= 1;
-            (self.stepped_at, self.next_at) = (now, now + self.inventor.random.below(self.plan.pause));
+            (self.stepped_at, self.next_at) =
+                (now, now + self.inventor.random.below(self.plan.pause));
             self.step();
         }
         while let Some((_, lease)) = self.renewals.first().copied().filter(|(at, _)| *at <= now) {

@@ -60,7 +60,12 @@ struct Reading {
 }
 
 impl Reads {
-    pub(super) fn new(fabric: &Fabric, client: u16, members: &Arc<MemberKeys>, spread: usize) -> Self {
+    pub(super) fn new(
+        fabric: &Fabric,
+        client: u16,
+        members: &Arc<MemberKeys>,
+        spread: usize,
+    ) -> Self {
         let timeout_ms = fabric.genesis.limits.view_change_timeout_ms;
         Self {
             client,
@@ -87,7 +92,13 @@ impl Reads {
     }
 
     /// Handles a reply of an authenticated replica. [`Self::run`] has to follow.
-    pub(super) fn on_answer(&mut self, fabric: &mut Fabric, from: u16, answer: Answer, voters: &MemberKeys) {
+    pub(super) fn on_answer(
+        &mut self,
+        fabric: &mut Fabric,
+        from: u16,
+        answer: Answer,
+        voters: &MemberKeys,
+    ) {
         let reply = match &answer.found {
             Found::State(state) => PageReply::decode(&state.answer),
             _ => None,
@@ -114,7 +125,8 @@ impl Reads {
         let Some(Reading { purpose, query, .. }) = self.reading.take() else { return };
         reached!("a barrier is ordered");
         let revision = query.revision.unwrap_or(tip.revision);
-        if matches!(purpose, Purpose::List(_)) && (tip.compacted..=tip.revision).contains(&revision) {
+        if matches!(purpose, Purpose::List(_)) && (tip.compacted..=tip.revision).contains(&revision)
+        {
             let query = PageQuery { revision: Some(revision), ..query };
             self.begin(fabric, purpose, query, Freshness::Decided);
         } else {
@@ -159,7 +171,8 @@ impl Reads {
         if reading.due.take_if(|due| *due <= fabric.now).is_none() {
             return;
         }
-        let (query, timeout_ms) = (reading.query.clone(), fabric.genesis.limits.view_change_timeout_ms);
+        let (query, timeout_ms) =
+            (reading.query.clone(), fabric.genesis.limits.view_change_timeout_ms);
         if voters.faults().replicas_may_lie() {
             let latest_ms = fabric.now_ms() + 2 * timeout_ms;
             return self.reader.read((), query, reading.freshness, latest_ms);
@@ -200,7 +213,8 @@ impl Reads {
 
     fn finish(&mut self, fabric: &mut Fabric, outcome: &Result<Paged, CallError>) {
         let Some(Reading { purpose, query, began, .. }) = self.reading.take() else { return };
-        let (client, now, found) = (self.client, fabric.now, outcome.as_ref().map(|it| it.revision));
+        let (client, now, found) =
+            (self.client, fabric.now, outcome.as_ref().map(|it| it.revision));
         fabric.trace.line(now, format_args!("c{client} read {:?}: {found:?}", query.revision));
         judge(fabric, client, |it, roles| it.judge_read(began, &query, outcome, roles));
         let Ok(Paged { tip, revision, page }) = outcome else { return };

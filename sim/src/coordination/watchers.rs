@@ -124,7 +124,9 @@ impl Watchers {
         self.added += 1;
         let (client, watch, now) = (self.client, WatchId(self.added), fabric.now);
         let created = self.watches.add(stream, watch, options.clone(), at, fabric.now_ms());
-        fabric.trace.line(now, format_args!("c{client} begins {watch:?} at {created}: {options:?}"));
+        fabric
+            .trace
+            .line(now, format_args!("c{client} begins {watch:?} at {created}: {options:?}"));
         judge(fabric, client, |reference, _| {
             let exists = (at.revision..=reference.decided().revision).contains(&created);
             if exists { Ok(()) } else { Err((EVENTS, format!("a watch begins at {created}"))) }
@@ -134,7 +136,12 @@ impl Watchers {
     }
 
     /// Judges an update. Returns the watch that takes the place of one which it ends.
-    fn deliver(&mut self, fabric: &mut Fabric, stream: StreamId, update: &Update) -> Option<Purpose> {
+    fn deliver(
+        &mut self,
+        fabric: &mut Fabric,
+        stream: StreamId,
+        update: &Update,
+    ) -> Option<Purpose> {
         let (watch, kind, revision) = match *update {
             Update::Events { watch, revision, .. } => {
                 reached!("a watcher gets events");

@@ -37,5 +37,6 @@ pub(super) fn results() -> Vec<Vec<u8>> {
 
 pub(super) fn result_verdict(input: &[u8]) -> Verdict {
     let Some(implied) = Implied::of(input) else { return Verdict::Refused };
-    Reply::decode(input).map_or(Verdict::Refused, |result| Verdict::Accepted(implied.result(&result)))
+    Reply::decode(input)
+        .map_or(Verdict::Refused, |result| Verdict::Accepted(implied.result(&result)))
 }

@@ -130,7 +130,8 @@ fn encoded<T: Serialize + DeserializeOwned + 'static>(name: &'static str, seeds:
 
 /// Each message of a few bytes becomes a struct of a hundred, so allocations are not checked.
 fn etcd_txn(name: &'static str, seed: &[u8], is_valid: fn(&[u8]) -> bool) -> Target {
-    let verdict = move |input: &[u8]| if is_valid(input) { Verdict::Taken } else { Verdict::Refused };
+    let verdict =
+        move |input: &[u8]| if is_valid(input) { Verdict::Taken } else { Verdict::Refused };
     Target { allocates_freely: true, ..Target::new(name, vec![seed.to_vec()], verdict) }
 }
 

@@ -103,7 +103,8 @@ fn a_key_is_found_in_the_tree_and_each_version_has_its_block_and_receipt() {
     browser.inspect("ledger-deleted");
 
     browser.until_text(".following", "Live, at revision");
-    let changes = ["put shipment/5 new", "put shipment/6 back", "del shipment/4", "put quay/1 free"];
+    let changes =
+        ["put shipment/5 new", "put shipment/6 back", "del shipment/4", "put quay/1 free"];
     transact(&cluster, 0, &changes.map(str::to_owned));
     browser.until_text("[data-key='shipment/4']", "deleted");
     browser.until_text("li:has(> [data-key='shipment/4']) + li", "shipment/5");

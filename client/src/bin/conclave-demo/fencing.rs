@@ -43,7 +43,8 @@ impl Story {
         let (mut holder, order, ttl_s) = self.pause_a_holder().await?;
         let paused = Instant::now();
         let stale = crane.admit(&order.receipt).map_err(refused)?.revision;
-        self.stage.say(&format!("{first} locks {LOCK}, and the crane accepts its token {stale}"))?;
+        self.stage
+            .say(&format!("{first} locks {LOCK}, and the crane accepts its token {stale}"))?;
         self.stage.say(&format!("its processes get SIGSTOP; the lease lasts {ttl_s} s"))?;
 
         self.stage.waiting("the replicas vote to end the lease");
@@ -66,7 +67,10 @@ impl Story {
         lock.unlock().await?;
         self.stage.done(
             slides::fenced([first, second], [stale.0, token.0], took),
-            &format!("the lock passed on after {:.1} s; the late write is refused", took.as_secs_f64()),
+            &format!(
+                "the lock passed on after {:.1} s; the late write is refused",
+                took.as_secs_f64()
+            ),
         )
     }
 
@@ -110,7 +114,8 @@ impl Holder {
     /// Lets the job give an order.
     async fn order(&mut self) -> Result<Order, Failure> {
         let silent = || wrong("the job under the lock gives no order".to_owned());
-        let (mut input, output) = self.0.stdin.take().zip(self.0.stdout.take()).ok_or_else(silent)?;
+        let (mut input, output) =
+            self.0.stdin.take().zip(self.0.stdout.take()).ok_or_else(silent)?;
         let (line, input, output) = blocking(move || {
             input.write_all(b"\n")?;
             // The job prints one line for each that it reads, so the buffer takes nothing more.

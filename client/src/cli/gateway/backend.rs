@@ -121,11 +121,13 @@ mod tests {
 
     #[test]
     fn a_write_that_may_have_run_is_never_reported_as_refused() {
-        let rejected = |reason: &str| ClientError::Rejected { reason: reason.into(), foreign: false };
+        let rejected =
+            |reason: &str| ClientError::Rejected { reason: reason.into(), foreign: false };
         let reported = |error| ClusterError::from(CallFailure::Client(error));
         assert!(matches!(reported(rejected("revoked")), ClusterError::Rejected(_)));
         let lost = ClientError::Answer(String::new());
-        for unknown in [rejected(IN_FLIGHT), ClientError::SessionClosed, ClientError::Stopped, lost] {
+        for unknown in [rejected(IN_FLIGHT), ClientError::SessionClosed, ClientError::Stopped, lost]
+        {
             assert!(matches!(reported(unknown), ClusterError::NoReply(_)));
         }
     }

@@ -36,10 +36,12 @@ impl Child {
             command.process_group(0);
         }
         let process = command.spawn();
-        let process =
-            process.map_err(|error| Failure::file("run", command.get_program().as_ref(), &error))?;
+        let process = process
+            .map_err(|error| Failure::file("run", command.get_program().as_ref(), &error))?;
         let watchdog = start_watchdog(process.id(), has_group).inspect_err(|error| {
-            warn(&format!("cannot run /bin/sh: {error}; if conclave is killed, the command goes on"));
+            warn(&format!(
+                "cannot run /bin/sh: {error}; if conclave is killed, the command goes on"
+            ));
         });
         Ok(Self { process, has_group, watchdog: watchdog.ok(), exits })
     }

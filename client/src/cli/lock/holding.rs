@@ -76,8 +76,11 @@ impl Holding {
     ) -> Result<ExitCode, Failure> {
         let code = runtime()?.block_on(async {
             let run = Run { holding: self, common, name, proposal, interrupts: Interrupts::new()? };
-            let client =
-                if self.command.is_empty() { common.connect() } else { common.connect_with_receipts() };
+            let client = if self.command.is_empty() {
+                common.connect()
+            } else {
+                common.connect_with_receipts()
+            };
             let client = client?.with_session_handover();
             closing(&client, run.hold(&client)).await
         })?;

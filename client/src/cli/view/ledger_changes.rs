@@ -61,7 +61,8 @@ impl Follower {
                 }
                 self.missed = true;
             } else if self.client.has_switched().await
-                && let Ok(watcher) = self.client.watch_without_blocks(WatchOptions::new(KeyRange::ALL)).await
+                && let Ok(watcher) =
+                    self.client.watch_without_blocks(WatchOptions::new(KeyRange::ALL)).await
             {
                 let revision = self.watcher.insert(watcher).revision();
                 return json!({"revision": revision, "keys": [], "missed": std::mem::take(&mut self.missed)});

@@ -68,8 +68,8 @@ impl Fence {
     /// # Errors
     /// If the receipt proves no token of this lock, or the token is stale. The fence is then unchanged.
     pub fn admit(&mut self, receipt: &[u8]) -> Result<FencingToken, TokenError> {
-        let text = str::from_utf8(receipt)
-            .map_err(|_| ReceiptError::Text("it is not text".to_owned()))?;
+        let text =
+            str::from_utf8(receipt).map_err(|_| ReceiptError::Text("it is not text".to_owned()))?;
         let verified = Receipt::from_json(text)?.verify(&self.genesis, &[])?;
         let token = FencingToken::of(&verified, &self.name)?.at_least(self.highest)?;
         self.highest = token.revision;

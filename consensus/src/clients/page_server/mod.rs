@@ -152,7 +152,8 @@ fn replaced_rows(
         for change in block.changes() {
             let key = &change.key;
             let is_beyond = || {
-                size.reaches(covered_max) && rows.last_key_value().is_some_and(|(last, _)| last < key)
+                size.reaches(covered_max)
+                    && rows.last_key_value().is_some_and(|(last, _)| last < key)
             };
             if change.position.revision <= revision
                 || !change.has_previous()

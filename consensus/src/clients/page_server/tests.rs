@@ -122,7 +122,10 @@ fn only_an_existing_key_vouches_for_earlier_revisions() {
         let PageResult::Page { since, .. } = served(&store, &query(keys, None)) else { panic!() };
         since.0
     };
-    assert_eq!([KeyRange::key("a"), KeyRange::key("c"), KeyRange::prefix("a")].map(since), [2, 4, 4]);
+    assert_eq!(
+        [KeyRange::key("a"), KeyRange::key("c"), KeyRange::prefix("a")].map(since),
+        [2, 4, 4]
+    );
 }
 
 #[test]
@@ -131,7 +134,8 @@ fn a_replica_refuses_a_revision_that_it_has_not_reached_or_cannot_go_back_to() {
     store.put("old", "v");
     store.limit_changelog(2, u64::MAX);
     (0..200).for_each(|_| store.put("busy", "v"));
-    let at = |store: &Store, key, revision| served(store, &query(KeyRange::key(key), Some(revision)));
+    let at =
+        |store: &Store, key, revision| served(store, &query(KeyRange::key(key), Some(revision)));
     let current = store.revision();
     assert_eq!(at(&store, "busy", current.next()), PageResult::Behind);
     assert_eq!(at(&store, "busy", Revision(3)), PageResult::Dropped);

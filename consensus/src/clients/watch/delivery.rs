@@ -56,7 +56,8 @@ impl Watches {
         let mut changes = changes.into_iter().peekable();
         while let Some(revision) = changes.peek().map(|change| change.event.position().revision) {
             let mut shares = BTreeMap::new();
-            while let Some(change) = changes.next_if(|it| it.event.position().revision == revision) {
+            while let Some(change) = changes.next_if(|it| it.event.position().revision == revision)
+            {
                 self.share_out(channel, change, &mut shares);
             }
             self.advance(channel, revision.next().min(until));

@@ -131,7 +131,8 @@ impl Watches {
     }
 
     fn attach(&mut self, key: Key, channel: u8) {
-        if let (Some(watch), Some(feed)) = (self.watches.get_mut(&key), self.feeds.get_mut(&channel))
+        if let (Some(watch), Some(feed)) =
+            (self.watches.get_mut(&key), self.feeds.get_mut(&channel))
         {
             assert!(feed.next <= watch.next, "a watch joins a feed that has passed its events");
             watch.channel = Some(channel);

@@ -84,5 +84,9 @@ impl Feed {
 /// A revision at which a watch can start although replicas lack history above the floor. A replica that has installed
 /// the barrier's state lacks the changes of the barrier's own revision.
 fn safe_start(barrier: Barrier) -> Revision {
-    if mistake!("watch-resumes-at-the-barrier") { barrier.revision } else { barrier.revision.next() }
+    if mistake!("watch-resumes-at-the-barrier") {
+        barrier.revision
+    } else {
+        barrier.revision.next()
+    }
 }

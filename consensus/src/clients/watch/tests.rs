@@ -84,7 +84,9 @@ impl World {
                 }
                 Action::Send(..) => {}
                 Action::Barrier => self.watches.on_barrier(Some(self.barrier()), self.now_ms),
-                Action::Deliver { stream, update, bytes } => self.updates.push((stream, update, bytes)),
+                Action::Deliver { stream, update, bytes } => {
+                    self.updates.push((stream, update, bytes))
+                }
                 Action::Contradicted(id) => _ = self.contradicted.insert(id.0),
             }
         }

@@ -104,9 +104,8 @@ impl Recording {
             return;
         }
         let mut firsts = BTreeMap::new();
-        let first_of = |(index, change): (usize, &Change)| {
-            *firsts.entry(change.key.clone()).or_insert(index)
-        };
+        let first_of =
+            |(index, change): (usize, &Change)| *firsts.entry(change.key.clone()).or_insert(index);
         let firsts: Vec<usize> = self.changes.iter().enumerate().map(first_of).collect();
         for (index, first) in firsts.into_iter().enumerate().filter(|(index, first)| index != first)
         {

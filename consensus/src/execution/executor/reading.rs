@@ -50,7 +50,8 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         let mut view = BlockView::new(&*self.storage);
         let (position, mut work) = (RequestPosition { height, index: 0 }, BlockBudget::of_a_read());
         let answer = self.run(&mut view, &context, position, &mut work, operations)?;
-        let is_too_long = Call::is_in(operations) && answer == Reply::encode(&Err(CallError::BlockFull));
+        let is_too_long =
+            Call::is_in(operations) && answer == Reply::encode(&Err(CallError::BlockFull));
         let changes = view.into_overlay().into_writes().next().is_some();
         Ok(if changes || is_too_long { Found::NotReadOnly } else { found(answer) })
     }

@@ -169,7 +169,9 @@ fn keys_of(
     let (mut keys, mut left) = (Vec::new(), record.keys);
     if left > 0 {
         state.visit(Table::Coordination, &from, Some(&[KEY + 1]), &mut |row, _| {
-            let Some(key) = row.strip_prefix(from.as_slice()) else { return ControlFlow::Break(()) };
+            let Some(key) = row.strip_prefix(from.as_slice()) else {
+                return ControlFlow::Break(());
+            };
             keys.push(key.to_vec());
             left = left.saturating_sub(weight(key));
             if left == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }

@@ -70,7 +70,11 @@ fn a_client_at_its_limit_gets_another_lease_when_one_has_ended() {
     let mut leasing = Leasing::new();
     let lease = leasing.grant(WRITER, 1, 9);
     let mut write = WriteBatch::default();
-    write.put(Table::Coordination, count_key(&key(WRITER).public()), wire::encode(&CLIENT_LEASES_MAX));
+    write.put(
+        Table::Coordination,
+        count_key(&key(WRITER).public()),
+        wire::encode(&CLIENT_LEASES_MAX),
+    );
     leasing.storage.write(write, Durability::Buffered).unwrap();
     let grant = LeaseCall::Grant { lease: None, ttl_s: 9 };
     assert_eq!(leasing.lease(WRITER, grant), Err(CallError::TooManyLeases));

@@ -75,7 +75,8 @@ impl RecentChanges {
     fn find(&self, revision: Revision) -> Option<Arc<BlockChanges>> {
         let recent = self.0.lock();
         let blocks = &recent.as_ref()?.blocks;
-        let (block, _) = blocks.get(blocks.partition_point(|(block, _)| block.last() < revision))?;
+        let (block, _) =
+            blocks.get(blocks.partition_point(|(block, _)| block.last() < revision))?;
         (block.first() <= revision).then(|| Arc::clone(block))
     }
 }
@@ -103,13 +104,19 @@ impl<S: Storage> Blocks<S> {
     /// A revision that the ledger has reached; its newest one if `reads` is set.
     pub(super) fn current(&mut self, reads: bool) -> Result<Revision, StorageError> {
         if reads {
-            self.read = Revisions::load(self.ledger.storage())?.map_or(Revision(0), |it| it.current);
+            self.read =
+                Revisions::load(self.ledger.storage())?.map_or(Revision(0), |it| it.current);
         }
         Ok(self.read.max(self.recent.last().unwrap_or_default()))
     }
 
     /// Until when a client may not read a revision, if that is not in memory and it has read too much.
-    pub(super) fn throttled(&self, revision: Revision, client: &ClientId, now_ms: u64) -> Option<u64> {
+    pub(super) fn throttled(
+        &self,
+        revision: Revision,
+        client: &ClientId,
+        now_ms: u64,
+    ) -> Option<u64> {
         let until = self.debts.throttled_until(client, Duration::from_millis(now_ms))?;
         let until_ms = u64::try_from(until.as_millis() + 1).unwrap_or(u64::MAX);
         self.recent.find(revision).is_none().then_some(until_ms)

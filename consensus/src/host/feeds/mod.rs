@@ -100,7 +100,12 @@ impl<S: Storage, C: Copy + Ord> FeedHost<S, C> {
     }
 
     /// Handles a request that [`feed_request`] has accepted.
-    pub fn request(&mut self, connection: C, client: ClientId, Request { feed: id, demand }: Request) {
+    pub fn request(
+        &mut self,
+        connection: C,
+        client: ClientId,
+        Request { feed: id, demand }: Request,
+    ) {
         let key = (connection, id.channel);
         let feed = self.feeds.get_mut(&key).filter(|feed| feed.id == id);
         match (demand, feed) {
@@ -169,7 +174,17 @@ impl<S: Storage, C: Copy + Ord> FeedHost<S, C> {
 impl Feed {
     fn new(id: FeedId, client: ClientId, filter: Filter, from: Position) -> Self {
         let (cursor, reported, probes) = (from, from, None);
-        Self { id, client, filter, cursor, reported, sent: 0, acknowledged: 0, probes, owes_report: true }
+        Self {
+            id,
+            client,
+            filter,
+            cursor,
+            reported,
+            sent: 0,
+            acknowledged: 0,
+            probes,
+            owes_report: true,
+        }
     }
 
     fn has_credit(&self) -> bool {
@@ -211,7 +226,8 @@ impl Feed {
                 return Ok(Some(until_ms));
             }
             let (revision, client) = (self.cursor.revision, self.client);
-            let take = |block: &BlockChanges, storage: &S| self.take(block, storage, sent_max, changes);
+            let take =
+                |block: &BlockChanges, storage: &S| self.take(block, storage, sent_max, changes);
             match blocks.visit(revision, (&client, now_ms), take)? {
                 Some(bytes) => looked_bytes += bytes,
                 // The revision of the switch has changed no key.

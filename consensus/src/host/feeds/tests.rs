@@ -68,7 +68,8 @@ impl Replica {
     fn said(&mut self) -> String {
         let text = |Report { changes, until, lacks, .. }: Report| {
             let keys = changes.iter().map(|it| it.event.entry.key.escape_ascii().to_string());
-            let (keys, end) = (keys.collect::<Vec<_>>().join(","), if lacks { " lacks" } else { "" });
+            let (keys, end) =
+                (keys.collect::<Vec<_>>().join(","), if lacks { " lacks" } else { "" });
             format!("{keys}<{}{end}", until.revision)
         };
         self.reports().into_iter().map(text).collect::<Vec<_>>().join(" ")

@@ -27,7 +27,8 @@ struct Timed {
 impl Timed {
     /// A ledger whose lease has just been granted.
     fn with_lease(ttl_s: u64) -> (Self, LeaseId) {
-        let mut timed = Self { leasing: Leasing::new(), timers: LeaseTimers::default(), monotonic_ms: 0 };
+        let mut timed =
+            Self { leasing: Leasing::new(), timers: LeaseTimers::default(), monotonic_ms: 0 };
         assert!(timed.timers.resume(&timed.leasing.ledger).unwrap().is_none());
         let lease = timed.leasing.grant(ADMIN, 1, ttl_s);
         assert!(matches!(timed.follow()[..], [LeaseNews::Exist(true)]));

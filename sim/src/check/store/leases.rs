@@ -6,9 +6,7 @@ use conclave_consensus::agreement::pbft::message::Message;
 use conclave_consensus::common::message::{BlockHeader, SignedRequest};
 use conclave_consensus::common::tagged;
 use conclave_consensus::common::types::{Epoch, ReplicaId};
-use conclave_consensus::execution::kv::call::{
-    KeyRange, LeaseResponse, Reply, Response, Revision,
-};
+use conclave_consensus::execution::kv::call::{KeyRange, LeaseResponse, Reply, Response, Revision};
 use conclave_consensus::execution::leases::Vote;
 use conclave_crypto::reached;
 
@@ -61,7 +59,8 @@ impl Reference {
                     return Err((LEASES_LAST, what));
                 }
                 lease.votes.insert(voter);
-                let faulty = if voters.faults().replicas_may_lie() { voters.sizes().f() } else { 0 };
+                let faulty =
+                    if voters.faults().replicas_may_lie() { voters.sizes().f() } else { 0 };
                 if lease.votes.len() > faulty {
                     reached!("votes end a lease");
                     self.model.end(id);
@@ -73,7 +72,9 @@ impl Reference {
         let expected = Reply { revision: self.model.revision, response };
         match Reply::decode(result) {
             Ok(Ok(reply)) if reply == expected => Ok(()),
-            found => Err((RESULTS, format!("block {height} gives a vote {found:?} for {expected:?}"))),
+            found => {
+                Err((RESULTS, format!("block {height} gives a vote {found:?} for {expected:?}")))
+            }
         }
     }
 

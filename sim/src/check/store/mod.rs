@@ -189,9 +189,9 @@ impl Reference {
         let chosen = match &reply {
             // The model knows no limits.
             Err(CallError::Refused(Refusal::TooLarge { .. })) => return Ok(()),
-            Ok(Reply { response: Response::Lease(LeaseResponse::Granted { lease, .. }), .. }) => {
-                Some(*lease)
-            }
+            Ok(Reply {
+                response: Response::Lease(LeaseResponse::Granted { lease, .. }), ..
+            }) => Some(*lease),
             _ => None,
         };
         let sent = self.sent.get(&request.digest()).copied().unwrap_or_default();
@@ -206,6 +206,8 @@ impl Reference {
     /// Whether a client may fail to get a proof of changes above the compaction: a correct replica lacks them, or a
     /// liar says that it does while the others are out of reach.
     fn excuses_compaction(&self, roles: &Roles) -> bool {
-        self.has_gaps || !roles.forgetful.is_empty() || (!self.is_calm && !roles.traitors.is_empty())
+        self.has_gaps
+            || !roles.forgetful.is_empty()
+            || (!self.is_calm && !roles.traitors.is_empty())
     }
 }

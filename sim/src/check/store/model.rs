@@ -109,7 +109,11 @@ impl Model {
     }
 
     /// The first revision from `from` on that changes keys of a range, with these changes.
-    pub(super) fn next_events(&self, from: Revision, range: &KeyRange) -> Option<(Revision, Vec<Event>)> {
+    pub(super) fn next_events(
+        &self,
+        from: Revision,
+        range: &KeyRange,
+    ) -> Option<(Revision, Vec<Event>)> {
         self.events.range(from..).find_map(|(revision, events)| {
             let events = events.iter().filter(|event| range.contains(&event.entry.key));
             let events: Vec<Event> = events.cloned().collect();

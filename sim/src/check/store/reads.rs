@@ -47,7 +47,10 @@ impl Reference {
                 let is_asked = |asked| asked == paged.revision && asked >= began.compacted;
                 if !asked.map_or(is_current(paged.revision), is_asked) {
                     let shown = paged.revision;
-                    return Err((PAGES, format!("a read of {asked:?} after {began:?} shows {shown}")));
+                    return Err((
+                        PAGES,
+                        format!("a read of {asked:?} after {began:?} shows {shown}"),
+                    ));
                 }
                 self.judge_page(query, paged)
             }
@@ -74,10 +77,16 @@ impl Reference {
     ) -> Result<(), Broken> {
         let Decided { revision, compacted } = self.decided();
         if asked >= compacted && !self.excuses_compaction(roles) {
-            return Err((COMPACTED, format!("{asked} is refused after a compaction at {compacted}")));
+            return Err((
+                COMPACTED,
+                format!("{asked} is refused after a compaction at {compacted}"),
+            ));
         }
         if oldest <= asked || oldest > revision.next() {
-            return Err((COMPACTED, format!("{asked} is refused in favour of {oldest}, at {revision}")));
+            return Err((
+                COMPACTED,
+                format!("{asked} is refused in favour of {oldest}, at {revision}"),
+            ));
         }
         Ok(())
     }

@@ -33,7 +33,8 @@ impl Reference {
                     ..event.clone()
                 };
                 let is_equal = |(at, expected): &(Revision, Vec<Event>)| {
-                    at == revision && events.iter().map(|it| shown(it)).eq(expected.iter().map(shown))
+                    at == revision
+                        && events.iter().map(|it| shown(it)).eq(expected.iter().map(shown))
                 };
                 (*revision, expected.as_ref().is_some_and(is_equal))
             }
@@ -47,7 +48,10 @@ impl Reference {
             }
         };
         if !is_right {
-            return Err((EVENTS, format!("{options:?} at {next} gets {update:?} for {expected:?}")));
+            return Err((
+                EVENTS,
+                format!("{options:?} at {next} gets {update:?} for {expected:?}"),
+            ));
         }
         *next = revision.next();
         Ok(())

@@ -1,9 +1,7 @@
 //! Decodes calls and replies. A derived decoder would follow nested transactions until the stack overflows, so the types
 //! that nest are decoded here, with bounds on their depth and on the number of their parts.
 
-use super::{
-    Call, CallError, NESTING_MAX, Op, OpResult, Put, Reply, Response, Txn, TxnResult,
-};
+use super::{Call, CallError, NESTING_MAX, Op, OpResult, Put, Reply, Response, Txn, TxnResult};
 use crate::common::outcome::Refusal;
 use crate::common::tagged;
 use crate::common::wire::{self, FRAME_BYTES_MAX, WireError};

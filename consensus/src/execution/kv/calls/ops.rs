@@ -127,7 +127,11 @@ impl Run<'_, '_, '_> {
             if range.selects(row.create_revision, row.mod_revision)
                 && limit.is_none_or(|limit| entries.len() as u64 <= limit)
             {
-                entries.push(if range.needs_values() { row.entry(key) } else { row.key_entry(key) });
+                entries.push(if range.needs_values() {
+                    row.entry(key)
+                } else {
+                    row.key_entry(key)
+                });
             }
             Ok(())
         })?;
@@ -159,7 +163,9 @@ impl Run<'_, '_, '_> {
         };
         let version = match &old_value {
             Some(kept) => self.writer.put(key, kept, lease)?,
-            None => self.writer.put_from(key, value.as_deref().unwrap_or_default(), offset, lease)?,
+            None => {
+                self.writer.put_from(key, value.as_deref().unwrap_or_default(), offset, lease)?
+            }
         };
         self.implied.kept.extend(old_value);
         Ok(PutResult { version, previous: old_entry })

@@ -115,7 +115,11 @@ fn a_range_filters_then_sorts_then_cuts_and_counts_all_its_keys() {
     ] {
         let result = read(&mut store, range.clone());
         let found: Vec<u8> = result.entries.iter().flat_map(|it| it.key.clone()).collect();
-        assert_eq!((&found[..], result.more, result.count), (keys.as_bytes(), more, 3), "{range:?}");
+        assert_eq!(
+            (&found[..], result.more, result.count),
+            (keys.as_bytes(), more, 3),
+            "{range:?}"
+        );
         assert!(result.entries.iter().all(|it| it.value.is_empty() == range.keys_only));
     }
     let backwards = KeyRange { from: b"c".to_vec(), to: Some(b"a".to_vec()) };

@@ -12,7 +12,8 @@ fn only_voters_end_a_lease_and_a_change_of_members_clears_their_votes() {
     cluster.submit(ADMIN, Call::Lease(LeaseCall::Grant { lease: Some(lease), ttl_s: 9 }).encode());
     let leases = vec![(lease, Record::read(&*cluster.storage, lease).unwrap().unwrap().renewal)];
     let ballot = |cluster: &Consortium| {
-        Vote { voters: cluster.ledger.configuration().members_digest, leases: leases.clone() }.encode()
+        Vote { voters: cluster.ledger.configuration().members_digest, leases: leases.clone() }
+            .encode()
     };
     let earlier = ballot(&cluster);
     assert!(ended(cluster.submit(3, earlier.clone())).is_empty());
