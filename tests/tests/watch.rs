@@ -82,7 +82,8 @@ fn the_command_watches(cluster: &Cluster, first: Revision) {
         run(words).succeeds();
     }
     assert_eq!(watching.ends(), Some(ExitCode::Error as i32), "the delete fails its command");
-    let events: Vec<Value> = watching.output().lines().map(|line| line.parse().unwrap()).collect();
+    let events: Vec<Value> =
+        watching.output().lines().map(|line| line.parse().expect("JSON")).collect();
     let (one, two) = (first.0, first.0 + 2);
     let previous = |value: &str, revision: u64, version: u64| json!({"key": "c", "value": value, "revision": revision, "version": version});
     let expected = [

@@ -40,8 +40,7 @@ impl Run {
     pub(super) async fn watchers(&self, sizes: Sizes) -> Result<Sample, Failure> {
         let [writer, reader] = &self.clients;
         let key = |index: u64| format!("bench/{:010}", index % sizes.watchers).into_bytes();
-        let watchers =
-            (0..sizes.watchers).map(|index| reader.watch(WatchOptions::key(&key(index))));
+        let watchers = (0..sizes.watchers).map(|index| reader.watch(WatchOptions::key(key(index))));
         let watchers = try_join_all(watchers).await?;
 
         let origin = Instant::now();

@@ -94,7 +94,7 @@ fn find_header(
 
 /// Decodes the value with which these bytes begin, and moves past it.
 fn take<T: DeserializeOwned>(bytes: &mut &[u8]) -> Result<T, StorageError> {
-    let (value, rest) = wire::decode_first(*bytes, usize::MAX)
+    let (value, rest) = wire::decode_first(bytes, usize::MAX)
         .map_err(|error| ledger::damaged(Table::Changelog, b"", &error.to_string()))?;
     *bytes = rest;
     Ok(value)

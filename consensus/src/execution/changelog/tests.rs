@@ -166,7 +166,9 @@ fn an_installed_state_brings_its_revision_and_begins_a_new_changelog() {
     behind.put("k", "v");
     (0..6).for_each(|_| ahead.put("k", "v"));
     let jobs = ahead.ledger.pending_checkpoints().unwrap();
-    let done = jobs.iter().filter_map(|job| job.run(&*ahead.storage).unwrap()).last().unwrap();
+    let mut done: Vec<_> =
+        jobs.iter().filter_map(|job| job.run(&*ahead.storage).unwrap()).collect();
+    let done = done.pop().unwrap();
     assert!(install(&mut behind.ledger, &ahead.storage, &certify(&checkpoint(1, &done))));
     assert_eq!(behind.revision(), Revision(7));
     assert_oldest(&behind, 7);
