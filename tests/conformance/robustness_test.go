@@ -19,7 +19,7 @@ import (
 )
 
 // revisionsBetweenFaults is the progress that the store must make before and after each fault.
-const revisionsBetweenFaults = 50
+const revisionsBetweenFaults = 100
 
 // TestRobustness runs the traffic of etcd's robustness tests over faults. etcd's validator then checks that the calls
 // were linearizable, and that watches and reads of the past agree with the requests in the ledger.
