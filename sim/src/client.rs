@@ -379,6 +379,7 @@ impl Client {
         if self.wake_at.is_some_and(|at| at <= fabric.now) {
             self.wake_at = None;
         }
+        self.give_up_oversized(fabric, history);
         self.live_on(fabric, history);
         if self.copies_due.take_if(|due| *due <= fabric.now).is_some() {
             (0..fabric.n).for_each(|replica| self.flush(fabric, replica));
@@ -395,6 +396,22 @@ impl Client {
         self.run_coordinator(fabric, history);
         self.read_from_quorum(fabric, history);
         self.wake_later(fabric);
+    }
+
+    /// Gives up a request that exceeds a lowered limit, since no replica accepts it. The window cannot move past that
+    /// request, so the client needs another session, as the real one does.
+    fn give_up_oversized(&mut self, fabric: &mut Fabric, history: &mut History) {
+        let Some(settings) = self.session.epochs().settings() else { return };
+        let (client, limit) = (self.index, settings.limits.request_bytes_max as usize);
+        if let Some(coordinator) = &mut self.coordinator
+            && let Some(bytes) = self.session.oldest_request_bytes().filter(|bytes| *bytes > limit)
+        {
+            fabric
+                .trace
+                .line(fabric.now, format_args!("c{client} gives up a request of {bytes} bytes"));
+            coordinator.forget_larger_than(limit);
+            self.restart(fabric, history);
+        }
     }
 
     /// Lets its coordination go on, and submits the requests of that.

@@ -172,6 +172,8 @@ fn every_property_holds_in_seeds_at_which_hunts_found_a_violation() {
         let outcome = run::seed(seed, &fixed_members());
         assert_eq!(outcome.violation, None, "seed {seed}");
     }
+    // A client waited for the reply to a call that exceeded a lowered `request_bytes_max`.
+    assert_eq!(run::seed(625, &Options::default()).violation, None, "seed 625");
     let four = Options { replicas: Some(4), ..fixed_members() };
     for seed in [
         60_009_736, 61_239_839, 61_371_483, 60_761_237, 62_233_198, 61_561_494, 60_533_503,

@@ -27,6 +27,7 @@ use conclave_consensus::clients::receipt::Receipt;
 use conclave_consensus::clients::watch::StreamId;
 use conclave_consensus::common::epoch_chain::{EpochLink, MemberKeys};
 use conclave_consensus::common::membership::Genesis;
+use conclave_consensus::common::message::SignedRequest;
 use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::common::wire;
@@ -161,6 +162,11 @@ impl Coordinator {
     /// Notes that a new session has replaced the client's. Requests without a reply are made again.
     pub(crate) fn on_new_session(&mut self) {
         self.to_order.extend(std::mem::take(&mut self.ordered).into_values());
+    }
+
+    /// Forgets the submitted requests that have more than `limit` bytes, so that they are not made again.
+    pub(crate) fn forget_larger_than(&mut self, limit: usize) {
+        self.ordered.retain(|_, it| SignedRequest::OVERHEAD_BYTES + it.operations.len() <= limit);
     }
 
     /// Notes a new connection.
