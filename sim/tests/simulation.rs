@@ -222,6 +222,9 @@ fn every_property_holds_in_seeds_at_which_hunts_found_a_violation() {
     for (seed, before) in violations {
         assert_eq!(run::seed(seed, &raft).violation, None, "seed {seed} of Raft; before, {before}");
     }
+    // A follower took the silence of replicas without blocks for a slow link, and then waited 32 seconds for each.
+    let changing = Options { protocol: Protocol::Raft, ..Options::default() };
+    assert_eq!(run::seed(482, &changing).violation, None, "seed 482 of Raft");
 }
 
 /// Seeds whose stories broke a property: a liar sent a Rejoin in each epoch, and the Rejoin of a correct replica was

@@ -6,7 +6,7 @@
 //!
 //! Each FETCH that the follower repeats brings a whole run once more if the first one was not lost but slow, and the
 //! copy delays what comes after it. So the follower waits longer after each FETCH without an answer, and longer where
-//! answers took long before.
+//! answers took long before. The time that it spent on replicas without the blocks is not part of an answer's time.
 //!
 //! A run may come before the ledger or the log has room for it. Its entries then wait here, and the follower asks for
 //! the next run once they are taken. The time for which its own ledger kept it waiting says nothing about the link.
@@ -61,6 +61,8 @@ pub(super) struct Fetching {
     behind: (Sequence, u64),
     /// How many replicas were asked since the last entry came.
     turn: usize,
+    /// The last replica that was asked because others sent nothing, and when it was first asked.
+    substitute: Option<(ReplicaId, u64)>,
     /// Whether entries were dropped because the leader's first heartbeat had not come.
     came_early: bool,
 }
@@ -77,8 +79,10 @@ impl Fetching {
 
     /// Notes that an entry came. One that is known already counts too: the next one comes behind it.
     fn moved(&mut self, bytes: usize, now_ms: u64, timeout_ms: u64) {
+        let substitute = self.substitute.take().filter(|(id, _)| Some(*id) == self.from);
+        let since_ms = substitute.map_or(self.awaited_ms, |(_, ms)| ms.max(self.awaited_ms));
         // After an outage, the wait was longer than the link needs.
-        let took_ms = now_ms.saturating_sub(self.awaited_ms).min(self.patience_ms(timeout_ms));
+        let took_ms = now_ms.saturating_sub(since_ms).min(self.patience_ms(timeout_ms));
         self.slowest_ms = self.slowest_ms.max(Some(took_ms));
         self.last_bytes = bytes;
         (self.awaited_ms, self.moved_ms) = (now_ms, now_ms);
@@ -264,7 +268,12 @@ impl Raft {
         let others = self.others().filter(|id| Some(*id) != self.leader);
         let all: Vec<ReplicaId> = self.leader.into_iter().chain(others).collect();
         self.fetching.turn += 1;
-        all.get((self.fetching.turn - 1).checked_rem(all.len())?).copied()
+        let next = *all.get((self.fetching.turn - 1).checked_rem(all.len())?)?;
+        // In a later round, an entry may be the slow answer to a FETCH of the first.
+        if (2..=all.len()).contains(&self.fetching.turn) {
+            self.fetching.substitute = Some((next, self.now_ms));
+        }
+        Some(next)
     }
 
     fn fetch_more(&mut self) {
