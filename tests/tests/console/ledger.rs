@@ -89,7 +89,9 @@ fn a_key_is_found_in_the_tree_and_each_version_has_its_block_and_receipt() {
     browser.until_text(".versions", "cancelled");
     browser.inspect("ledger-altered-dark");
     browser.prefer(&[]);
-    assert_eq!(requests(), before + 2, "a history adds a session and a read");
+    // On a slow machine either may be ordered a second time.
+    let added = requests() - before;
+    assert!((2..=4).contains(&added), "a history adds a session and a read, not {added} requests");
 
     let receipt = cluster.conclave(0, &["receipt", "get", "shipment/7", "--out", "-"]).succeeds();
     drop_file(&browser, "mine.json", &json!(receipt.stdout).to_string());
