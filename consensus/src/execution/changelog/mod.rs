@@ -1,7 +1,7 @@
 //! The changelog: this replica's record of the recent changes of keys, from which it serves watches and reads of past
 //! revisions.
 //!
-//! Execution gathers a block's changes in a [`Recording`]. The [`Log`] adds them to the block's own write batch, and
+//! Execution gathers a block's changes in a [`Recording`]. The `Log` adds them to the block's own write batch, and
 //! drops old ones. Readers get a block's [`BlockChanges`] from the executor, or from the storage by [`next`].
 //!
 //! The changelog is local. No root covers it, a replica that installs a state has none below that state, and execution
