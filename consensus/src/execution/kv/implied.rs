@@ -1,7 +1,7 @@
 //! The changes of a call that its request does not spell out.
 //!
-//! Whoever reads a block must be able to tell which keys it changed without having the state. So the result of a call
-//! begins with the keys that it removed and the values that its puts kept.
+//! Histories and audits read a block without the state, and must still tell which keys it changed. So the result of a
+//! call begins with the keys that it removed and the values that its puts kept.
 
 use super::Budget;
 use super::call::{CallError, Reply};
