@@ -9,9 +9,12 @@ pub mod log;
 pub mod metrics;
 mod new_file;
 pub mod process;
+mod program;
 pub mod runtime;
 pub mod server;
 pub mod storage;
 pub mod traitor;
 pub mod transfer;
 pub mod transport;
+
+pub use program::main;

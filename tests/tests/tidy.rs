@@ -20,7 +20,7 @@ const ENGINE_NAMES_ALLOWED: [&str; 12] = [
     "consensus/src/agreement/mod.rs",
     "config",
     // The one match on the engine.
-    "node/src/main.rs",
+    "node/src/program.rs",
     // Replicas that lie, each around an engine that does not.
     "node/src/traitor",
     "node/src/bin/conclave-traitor.rs",
