@@ -657,6 +657,10 @@ pub enum ReplicaRole {
     Learner,
     /// It follows the log and never votes.
     Observer,
+    /// Tendermint: it has the turn to propose in its current round.
+    Proposer,
+    /// Tendermint: it votes, and another replica has the turn to propose.
+    Validator,
 }
 
 impl ReplicaRole {
@@ -674,6 +678,8 @@ impl ReplicaRole {
             Self::Candidate => "candidate",
             Self::Learner => "learner",
             Self::Observer => "observer",
+            Self::Proposer => "proposer",
+            Self::Validator => "validator",
         }
     }
 }
@@ -724,6 +730,13 @@ impl EngineStatus {
     #[must_use]
     pub fn has_role(&self, role: ReplicaRole) -> bool {
         self.role == role.name()
+    }
+
+    /// Whether this replica is one of several that propose in turn. Its `view` is then a round, which begins at 0 with
+    /// each height, and its `primary` is the proposer of that round.
+    #[must_use]
+    pub fn takes_turns(&self) -> bool {
+        self.has_role(ReplicaRole::Proposer) || self.has_role(ReplicaRole::Validator)
     }
 
     /// Whether this replica lost its journal, and signs nothing but its Rejoin until that is ordered.

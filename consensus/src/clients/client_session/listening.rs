@@ -43,9 +43,9 @@ impl AnswerSelection {
     fn least(
         &self,
         members: impl Iterator<Item = ReplicaId>,
-        primary: ReplicaId,
+        primary: Option<ReplicaId>,
     ) -> Vec<ReplicaId> {
-        let mut others: Vec<_> = members.filter(|member| *member != primary).collect();
+        let mut others: Vec<_> = members.filter(|member| Some(*member) != primary).collect();
         others.sort_by_key(|member| {
             let helped = self.helped.get(member).copied().unwrap_or(0);
             (helped, std::cmp::Reverse(*member))
@@ -73,7 +73,11 @@ impl ClientSession {
             return self.listen_to_all();
         }
         let Some(session) = self.session() else { return };
-        let Destination::One(primary) = self.primary.destination(now_ms) else { return };
+        let primary = match self.primary.destination(now_ms) {
+            Destination::One(primary) => Some(primary),
+            Destination::All if self.primary.rotates() => None,
+            Destination::All | Destination::Copied(_) => return,
+        };
         let members = self.chain().members();
         let enough = 2 * members.sizes().f_plus_one() - 1;
         let mut least = self.listening.least(members.members().iter().map(|it| it.id), primary);

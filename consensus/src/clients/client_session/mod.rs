@@ -230,7 +230,8 @@ impl ClientSession {
         self.chain().members()
     }
 
-    /// The replica that the session takes for the primary. A wrong guess costs only time.
+    /// The replica that the session takes for the primary. A wrong guess costs only time. There is none where the
+    /// replicas propose in turn.
     #[must_use]
     pub fn primary(&self) -> Option<ReplicaId> {
         self.primary.primary()

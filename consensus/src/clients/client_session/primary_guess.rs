@@ -6,11 +6,14 @@
 //! view, and claims about older views are out of date, however many replicas make them. When the supposed primary does
 //! not answer in time, requests go to all replicas until one is completed and f+1 replicas name a primary again. Each
 //! further time that the same replica fails doubles how long the client avoids it.
+//!
+//! Where the replicas propose in turn there is no primary, and any of them may have to propose a request. Once f+1
+//! replicas say that they take turns, the client sends each request to all replicas and asks no more.
 
 use crate::clients::client_wire::NodeStatus;
 use crate::common::types::{Epoch, ReplicaId};
 use conclave_crypto::reached;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The destination of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,6 +48,10 @@ pub(super) struct PrimaryGuess {
     believed: Option<Claim>,
     /// The newest claim of each replica since the question `counts_from`; one entry per member.
     claims: BTreeMap<ReplicaId, Claim>,
+    /// The members that say that they propose in turn.
+    taking_turns: BTreeSet<ReplicaId>,
+    /// Whether f+1 members ever said so. A cluster never changes its protocol.
+    rotates: bool,
     /// Claims about earlier epochs are out of date.
     epoch: Epoch,
     token: u64,
@@ -64,6 +71,8 @@ impl PrimaryGuess {
             timeout_ms,
             believed: None,
             claims: BTreeMap::new(),
+            taking_turns: BTreeSet::new(),
+            rotates: false,
             epoch: Epoch(0),
             token: OWN_TOKEN,
             counts_from: OWN_TOKEN,
@@ -85,6 +94,7 @@ impl PrimaryGuess {
         self.epoch = epoch;
         // A former member's claim must not count among those of the new members.
         self.claims.clear();
+        self.taking_turns.clear();
         if self.believed.is_none_or(|(believed, ..)| believed < epoch) {
             (self.believed, self.doubt, self.all_until_ms) = (None, false, 0);
             self.ask_at_ms = now_ms;
@@ -94,6 +104,11 @@ impl PrimaryGuess {
     /// The replica that is taken for the primary, whether or not requests go to it alone now.
     pub(super) fn primary(&self) -> Option<ReplicaId> {
         self.believed.map(|(_, _, primary)| primary)
+    }
+
+    /// Whether the replicas are known to propose in turn.
+    pub(super) fn rotates(&self) -> bool {
+        self.rotates
     }
 
     /// The destination of the next new request.
@@ -121,7 +136,7 @@ impl PrimaryGuess {
 
     /// The token of a status question to send now, if one is due.
     pub(super) fn ask(&mut self, now_ms: u64) -> Option<u64> {
-        let needed = self.believed.is_none() || self.doubt;
+        let needed = !self.rotates && (self.believed.is_none() || self.doubt);
         if !needed || now_ms < self.ask_at_ms {
             return None;
         }
@@ -172,6 +187,11 @@ impl PrimaryGuess {
         f_plus_one: usize,
     ) {
         let engine = &status.engine;
+        if engine.takes_turns() {
+            self.taking_turns.insert(from);
+            self.rotates |= self.taking_turns.len() >= f_plus_one;
+            return;
+        }
         let counts = token >= self.counts_from && engine.normal && engine.epoch >= self.epoch;
         let Some(primary) = engine.primary.filter(|_| counts) else { return };
         let claim = (engine.epoch, engine.view, primary);

@@ -179,3 +179,10 @@ fn followers_learners_and_rejoining_replicas_cast_no_votes() {
         assert_eq!(voting.due(role, 0, 90_000).is_some(), votes, "{role:?}");
     }
 }
+
+#[test]
+fn a_new_round_delays_no_vote() {
+    let mut voting = Voting::new();
+    assert_eq!(voting.due(ReplicaRole::Validator, 0, 0), None);
+    assert!(voting.due(ReplicaRole::Proposer, 1, voting.quiet_ms).is_some());
+}

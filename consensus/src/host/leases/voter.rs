@@ -95,11 +95,16 @@ impl LeaseVoter {
     }
 
     /// Returns since when this replica can vote in its view, if it can. The engine drops all waiting votes when it
-    /// enters a view.
+    /// enters a view. Where replicas propose in turn, the whole epoch counts as one view: rounds begin with every
+    /// block, and a wait after each would keep leases alive for ever.
     fn follow_view(&mut self, status: &EngineStatus, monotonic_ms: u64) -> Option<u64> {
         let roles = [ReplicaRole::Primary, ReplicaRole::Backup, ReplicaRole::Leader];
-        let can_vote = status.normal && roles.into_iter().any(|role| status.has_role(role));
-        let view = can_vote.then_some((status.epoch, status.view));
+        let view = if status.takes_turns() {
+            Some(0)
+        } else {
+            roles.into_iter().any(|role| status.has_role(role)).then_some(status.view)
+        };
+        let view = view.filter(|_| status.normal).map(|view| (status.epoch, view));
         if view != self.view.map(|(view, _)| view) {
             (self.view, self.in_flight) = (view.map(|view| (view, monotonic_ms)), None);
         }

@@ -108,3 +108,24 @@ fn the_replica_to_detach_is_chosen_anew_after_4096_requests() {
     }
     assert_eq!(changes, [(4096, 3, true), (4096 + 16, 2, false)]);
 }
+
+#[test]
+fn where_replicas_propose_in_turn_all_get_each_request_and_2f_plus_1_reply() {
+    let mut cluster = Cluster::new();
+    let mut session = cluster.open();
+    session.primary = PrimaryGuess::new(TIMEOUT_MS);
+    for replica in [0, 1] {
+        assert!(!session.primary.rotates(), "one replica may lie");
+        let mut status = Box::new(node_status(Epoch(0), 0, ReplicaId(2)));
+        status.engine.role = "validator".into();
+        let frame = NodeFrame::Status { token: session.primary.token(), status };
+        let _ = session.on_frame(ReplicaId(replica), frame, 1);
+    }
+    assert_eq!((session.primary(), session.primary.ask(9_000)), (None, None));
+    for _ in 1..16 {
+        assert_eq!(round(&mut cluster, &mut session, [1, 3]), []);
+    }
+    assert_eq!(round(&mut cluster, &mut session, [1, 3]), [(2, false)]);
+    let (_, events) = session.submit(b"put".to_vec(), 2).unwrap();
+    assert_eq!((destinations(&events), told(&events)), (vec![(Destination::All, false)], vec![]));
+}
