@@ -99,7 +99,7 @@ struct Owners {
 }
 
 fn protocol(cluster: &Section<'_>) -> Result<Protocol, ConfigError> {
-    let name = cluster.string("protocol", "\"pbft\" or \"raft\"")?;
+    let name = cluster.string("protocol", "\"pbft\", \"raft\" or \"tendermint\"")?;
     name.parse().map_err(|error: ConfigError| cluster.error_at("protocol", error.to_string()))
 }
 

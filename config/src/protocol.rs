@@ -2,13 +2,16 @@
 
 use crate::error::ConfigError;
 use crate::nearest::nearest;
+use conclave_consensus::agreement::byzantine;
+use conclave_consensus::agreement::byzantine::certificate::{
+    CommitCertificate, verify_commit_certificate,
+};
 use conclave_consensus::agreement::engine::{Committed, JournalKey, Record};
 use conclave_consensus::agreement::journaled::{Journaled, JournaledBatch, Standing};
-use conclave_consensus::agreement::pbft::certificate::{
-    CommitCertificate, verify_prepared_certificate,
-};
-use conclave_consensus::agreement::pbft::{Pbft, verify_commit_certificate};
+use conclave_consensus::agreement::pbft::Pbft;
+use conclave_consensus::agreement::pbft::certificate::verify_prepared_certificate;
 use conclave_consensus::agreement::raft::{Raft, verify_proof};
+use conclave_consensus::agreement::tendermint::{Tendermint, verify_polka};
 use conclave_consensus::common::membership::Membership;
 use conclave_consensus::common::message::{BlockHeader, LedgerTip};
 use conclave_consensus::common::types::{ReplicaId, Term};
@@ -30,11 +33,13 @@ pub enum Protocol {
     Pbft,
     /// Raft (USENIX ATC'14): 2f+1 replicas, f of which may crash and none lies.
     Raft,
+    /// Tendermint (Buchman, Kwon and Milosevic, 2018): 3f+1 replicas, f of which may lie, take turns to propose.
+    Tendermint,
 }
 
 impl Protocol {
     /// All of them.
-    pub const ALL: [Self; 2] = [Self::Pbft, Self::Raft];
+    pub const ALL: [Self; 3] = [Self::Pbft, Self::Raft, Self::Tendermint];
 
     /// Its name in files and on command lines.
     #[must_use]
@@ -42,6 +47,7 @@ impl Protocol {
         match self {
             Self::Pbft => "pbft",
             Self::Raft => "raft",
+            Self::Tendermint => "tendermint",
         }
     }
 
@@ -51,6 +57,7 @@ impl Protocol {
         match self {
             Self::Pbft => "PBFT",
             Self::Raft => "Raft",
+            Self::Tendermint => "Tendermint",
         }
     }
 
@@ -58,7 +65,7 @@ impl Protocol {
     #[must_use]
     pub const fn replicas(self) -> RangeInclusive<usize> {
         match self {
-            Self::Pbft => 4..=REPLICAS_MAX,
+            Self::Pbft | Self::Tendermint => 4..=REPLICAS_MAX,
             // One leader sends everything to all others.
             Self::Raft => 1..=9,
         }
@@ -74,7 +81,7 @@ impl Protocol {
             return Ok(());
         }
         Err(match self {
-            Self::Pbft => {
+            Self::Pbft | Self::Tendermint => {
                 format!("expected {min} to {max}: {self} with at least {min} tolerates one liar")
             }
             Self::Raft => {
@@ -87,7 +94,7 @@ impl Protocol {
     #[must_use]
     pub const fn rejoins(self) -> bool {
         match self {
-            Self::Pbft => true,
+            Self::Pbft | Self::Tendermint => true,
             Self::Raft => false,
         }
     }
@@ -98,6 +105,7 @@ impl Protocol {
         match self {
             Self::Pbft => "view",
             Self::Raft => "term",
+            Self::Tendermint => "round",
         }
     }
 
@@ -105,7 +113,7 @@ impl Protocol {
     #[must_use]
     pub fn initial_records(self) -> Vec<Record> {
         match self {
-            Self::Pbft => Pbft::initial_records(),
+            Self::Pbft | Self::Tendermint => byzantine::initial_records(),
             Self::Raft => Raft::initial_records(),
         }
     }
@@ -122,6 +130,9 @@ impl Protocol {
         match self {
             Self::Pbft => Pbft::journaled(records, tip.height).map_err(|error| error.to_string()),
             Self::Raft => Raft::journaled(records, tip).map_err(|error| error.to_string()),
+            Self::Tendermint => {
+                Tendermint::journaled(records, tip.height).map_err(|error| error.to_string())
+            }
         }
     }
 
@@ -142,7 +153,11 @@ impl Protocol {
                 verify_prepared_certificate(cluster, membership, proof, *sequence, &batch.digest())
                     .map_err(|error| error.to_string())
             }
-            (Self::Pbft, Standing::Decided) | (Self::Raft, _) => {
+            (Self::Tendermint, Standing::Accepted(_)) => {
+                verify_polka(cluster, membership, proof, *sequence, &batch.digest())
+                    .map_err(|error| error.to_string())
+            }
+            (Self::Pbft | Self::Tendermint, Standing::Decided) | (Self::Raft, _) => {
                 self.verify_certificate(cluster, membership, committed)
             }
         }
@@ -182,7 +197,7 @@ impl Protocol {
         committed: &Committed,
     ) -> Result<(), String> {
         match self {
-            Self::Pbft => verify_commit_certificate(
+            Self::Pbft | Self::Tendermint => verify_commit_certificate(
                 cluster,
                 membership,
                 &committed.proof,
@@ -202,7 +217,7 @@ impl Protocol {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum CommitCertificateText {
-    /// PBFT: a quorum's COMMITs of one view.
+    /// PBFT: a quorum's COMMITs of one view. Tendermint: a quorum's precommits of one round.
     Commits(CommitCertificate),
     /// Raft: the term of the entry.
     Entry {
@@ -216,7 +231,9 @@ impl CommitCertificateText {
     #[must_use]
     pub fn decode(protocol: Protocol, bytes: &[u8]) -> Option<Self> {
         match protocol {
-            Protocol::Pbft => wire::decode(bytes, wire::CONTROL_BYTES_MAX).map(Self::Commits).ok(),
+            Protocol::Pbft | Protocol::Tendermint => {
+                wire::decode(bytes, wire::CONTROL_BYTES_MAX).map(Self::Commits).ok()
+            }
             Protocol::Raft => verify_proof(bytes).map(|term| Self::Entry { term }).ok(),
         }
     }
@@ -245,7 +262,7 @@ impl FromStr for Protocol {
             let meant = nearest(name, Self::ALL.map(Self::name))
                 .map_or_else(String::new, |meant| format!("; did you mean \"{meant}\"?"));
             ConfigError::Option(format!(
-                "unknown protocol {name:?}, expected \"pbft\" or \"raft\"{meant}"
+                "unknown protocol {name:?}, expected \"pbft\", \"raft\" or \"tendermint\"{meant}"
             ))
         })
     }

@@ -2,9 +2,11 @@
 //! restore never changes.
 
 use crate::protocol::Protocol;
+use conclave_consensus::agreement::byzantine::{self, EngineConfig};
 use conclave_consensus::agreement::engine::JournalKey;
-use conclave_consensus::agreement::pbft::{self, Pbft, PbftConfig};
+use conclave_consensus::agreement::pbft::Pbft;
 use conclave_consensus::agreement::raft::{self, Raft, RaftConfig};
+use conclave_consensus::agreement::tendermint::Tendermint;
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::message::LedgerTip;
 use conclave_consensus::common::types::{ReplicaId, Timestamp};
@@ -53,12 +55,17 @@ pub fn check_start(
 ) -> Result<(), String> {
     let (genesis, seed, now) = (Arc::new(genesis.clone()), 0, Timestamp(0));
     match protocol {
-        Protocol::Pbft => {
+        Protocol::Pbft | Protocol::Tendermint => {
             // This engine sends nothing, so any key will do.
             let key = Arc::new(SecretKey::from_seed([0; 32]));
-            let started = Pbft::recover(PbftConfig { id, key, genesis, seed }, records, tip, now);
+            let config = EngineConfig { id, key, genesis, seed };
+            let error = if protocol == Protocol::Tendermint {
+                Tendermint::recover(config, records, tip, now).err()
+            } else {
+                Pbft::recover(config, records, tip, now).err()
+            };
             // The start would discard an intact journal. Any other fault of it is there without a snapshot too.
-            if matches!(started, Err(pbft::RecoverError::RolledBack))
+            if error == Some(byzantine::RecoverError::RolledBack)
                 && !mistake!("restore-beside-older-journal")
             {
                 let reason = "the snapshot is of a later epoch than this replica's journal, which the replica would take \

@@ -178,7 +178,7 @@ pub struct ClientEntry {
 pub struct Genesis {
     /// A human name; part of the cluster id.
     pub name: String,
-    /// `pbft` or `raft`, as written in the file.
+    /// `pbft`, `raft` or `tendermint`, as written in the file.
     pub protocol: String,
     /// The limits that all replicas share.
     pub limits: Limits,

@@ -171,7 +171,8 @@ mod tests {
     }
 
     #[test]
-    fn pbft_tolerates_byzantine_faults_and_raft_tolerates_crashes() {
+    fn pbft_and_tendermint_tolerate_byzantine_faults_and_raft_tolerates_crashes() {
+        assert_eq!(Faults::tolerated_by("tendermint"), Faults::Byzantine);
         assert_eq!(Faults::tolerated_by("pbft"), Faults::Byzantine);
         assert_eq!(Faults::tolerated_by("raft"), Faults::Crash);
     }
