@@ -10,6 +10,7 @@ use conclave_consensus::agreement::engine::{JournalKey, Record};
 use conclave_consensus::agreement::replica::JournalWrite;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::memory_storage::MemoryStorage;
+use conclave_consensus::execution::state_trie;
 use conclave_consensus::execution::storage::{
     Durability, Entry, Snapshot, Storage, StorageError, Table, TableReader, Visitor, WriteBatch,
 };
@@ -193,6 +194,12 @@ impl LedgerDisk {
         let mut batch = WriteBatch::default();
         batch.put(Table::Store, key, value);
         self.memory.write(batch, Durability::Synced).is_ok()
+    }
+
+    /// Whether a row has another value than the state trie says.
+    pub fn differs_from_trie(&self) -> bool {
+        let differences = self.memory.snapshot().and_then(|now| state_trie::differences(&*now));
+        differences.is_ok_and(|rows| !rows.is_empty())
     }
 
     fn room(&self, operation: &'static str) -> Result<(), StorageError> {

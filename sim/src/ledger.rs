@@ -117,10 +117,14 @@ impl<E: Simulated> Node<E> {
     }
 
     fn installed(&mut self, fabric: &mut Fabric, target: &TransferTarget) {
-        if std::mem::take(&mut self.flipped) {
+        if self.flipped {
             self.owe();
+            // A replica that has not noticed its damage keeps the rows of subtrees that seem to be equal.
+            self.flipped = self.ledger.differs_from_trie();
         }
-        fabric.checks.roles_mut().damaged.remove(&self.id);
+        if !self.flipped {
+            fabric.checks.roles_mut().damaged.remove(&self.id);
+        }
         self.process.iter().for_each(|process| process.feeds.recent.clear());
         let (replica, height, now) = (self.id, target.height(), fabric.now);
         fabric.saw(&Fact::Installed { replica, target });

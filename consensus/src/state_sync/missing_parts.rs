@@ -402,12 +402,14 @@ impl StateSync {
         own: &LocalNode,
     ) -> Result<bool, StorageError> {
         let mine = own.leaf(&*self.reader, position, &leaf.path)?;
-        if mine.is_some_and(|mine| mine.digest == leaf.digest) {
+        let Some(table) = replicated(leaf.table) else { return Ok(false) };
+        // The trie does not know of a row that was damaged on disk, and the swap would refuse that row.
+        if mine.is_some_and(|mine| mine.digest == leaf.digest)
+            && self.reader.get(table, &leaf.key)?.is_some_and(|value| is_value_of(leaf, &value))
+        {
             return Ok(true);
         }
-        if let Some(table) = replicated(leaf.table)
-            && self.difference.as_ref().is_none_or(|(t, key)| (*t, key) > (table, &leaf.key))
-        {
+        if self.difference.as_ref().is_none_or(|(t, key)| (*t, key) > (table, &leaf.key)) {
             self.difference = Some((table, leaf.key.clone()));
         }
         Ok(false)

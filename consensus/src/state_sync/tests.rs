@@ -441,6 +441,18 @@ fn the_smallest_row_that_differs_is_named() {
 }
 
 #[test]
+fn a_row_that_was_damaged_behind_the_trie_is_fetched_with_its_page() {
+    let (storage, server) = (state(&many(3, &[1])), state(&many(4, &[1])));
+    let mut damage = WriteBatch::default();
+    damage.put(Table::Store, 1u32.to_be_bytes(), [0]);
+    storage.write(damage, Durability::Synced).unwrap();
+    let mut run = Run::new(&storage, &server, &[Manner::Honest]);
+    let progress = run.run(&target_of(&server, 1), 1 << 30).ok().unwrap();
+    assert_eq!((progress.fetched, progress.skipped), (2, 2));
+    assert_eq!(content(&storage), content(&server));
+}
+
+#[test]
 fn a_swap_to_a_state_that_is_not_staged_is_refused() {
     let (storage, server) = (state(&many(10, &[1])), state(&many(100, &[1])));
     let mut swap = Swap::begin(target_of(&server, 1), storage.snapshot().unwrap());
