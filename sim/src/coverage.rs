@@ -221,6 +221,7 @@ pub const MARKS: &[Mark] = &[
     raft("who is in an earlier term is told of the newer one"),
     raft("a follower asks for decided entries"),
     raft("decided entries are sent from a ledger"),
+    raft("a ledger lacks the entries that a follower needs"),
     raft("a follower forwards what clients asked it"),
     raft("a read is answered by a lease"),
     raft("a read is answered after a round of heartbeats"),

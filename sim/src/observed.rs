@@ -73,6 +73,7 @@ fn sent_by_raft(message: &raft::message::Message) {
         Message::Refused { .. } => reached!("a follower lacks what new entries follow on"),
         Message::NewerTerm { .. } => reached!("who is in an earlier term is told of the newer one"),
         Message::Fetch { .. } => reached!("a follower asks for decided entries"),
+        Message::NoBlocks { .. } => reached!("a ledger lacks the entries that a follower needs"),
         Message::Decided { .. } => reached!("decided entries are sent from a ledger"),
         Message::Forward(_) => reached!("a follower forwards what clients asked it"),
         _ => {}

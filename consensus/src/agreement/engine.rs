@@ -739,6 +739,18 @@ impl EngineStatus {
         self.has_role(ReplicaRole::Proposer) || self.has_role(ReplicaRole::Validator)
     }
 
+    /// The current round, where replicas [take turns](Self::takes_turns).
+    #[must_use]
+    pub fn round(&self) -> Option<u64> {
+        self.takes_turns().then_some(self.view)
+    }
+
+    /// The proposer of that round.
+    #[must_use]
+    pub fn proposer(&self) -> Option<ReplicaId> {
+        self.primary.filter(|_| self.takes_turns())
+    }
+
     /// Whether this replica lost its journal, and signs nothing but its Rejoin until that is ordered.
     #[must_use]
     pub fn is_rejoining(&self) -> bool {
@@ -794,6 +806,12 @@ pub trait Engine: Send + fmt::Display {
 
     /// A decided batch of the ledger as a message, for a replica that is behind.
     fn decided(committed: Committed) -> Self::Message;
+
+    /// The message that tells a replica that the ledger lacks the batch after this one. `None` where replicas may lie,
+    /// because nobody could trust it.
+    fn no_blocks(_after: Sequence) -> Option<Self::Message> {
+        None
+    }
 
     /// The end of an earlier epoch as a message, for a replica that is still in it.
     fn epoch_ended(_end: EpochEnd) -> Option<Self::Message> {

@@ -66,7 +66,8 @@ impl<S: Storage> BackgroundHost<S> {
         Ok(Some(LedgerTask::Checkpointed(Box::new(done), state)))
     }
 
-    /// The decided batches above `after`, as messages: a bounded run of them.
+    /// The decided batches above `after`, as messages: a bounded run of them, or the engine's word that the ledger lacks
+    /// the first.
     ///
     /// # Errors
     /// When the storage fails.
@@ -76,7 +77,12 @@ impl<S: Storage> BackgroundHost<S> {
         after: Sequence,
         now_ms: u64,
     ) -> Result<impl Iterator<Item = E::Message> + use<E, S>, StorageError> {
-        Ok(self.supplies.supply(to, after, now_ms)?.into_iter().map(E::decided))
+        let decided = self.supplies.supply(to, after, now_ms)?;
+        let no_blocks = match E::no_blocks(after) {
+            Some(message) if decided.is_empty() && self.supplies.lacks_next(after)? => Some(message),
+            Some(_) | None => None,
+        };
+        Ok(decided.into_iter().map(E::decided).chain(no_blocks))
     }
 
     /// The end of an epoch as a message, if the ledger knows it.

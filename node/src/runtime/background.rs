@@ -69,6 +69,6 @@ impl<E: Engine> Background<E> {
     }
 
     fn send(&self, to: ReplicaId, message: &E::Message) {
-        self.mesh.send(to, Class::Body, Bytes::from(E::encode(message)));
+        self.mesh.send_if(to, E::feature(message), Class::Body, Bytes::from(E::encode(message)));
     }
 }

@@ -1,12 +1,13 @@
 //! Decided entries for a follower that lacks entries which its leader no longer has in its log.
 //!
 //! Every ledger holds decided batches, each with its term. The leader sends a first run of them, and the follower asks
-//! for more until the leader's log reaches back far enough. If the leader cannot send them, the follower asks the other
-//! replicas, and if none of them can, it asks for a state.
+//! for more until the leader's log reaches back far enough. A replica whose ledger lacks them says so, and the follower
+//! asks for a state instead. If the leader is silent, as earlier releases are in that case, the follower asks the other
+//! replicas, and at last for a state too.
 //!
 //! Each FETCH that the follower repeats brings a whole run once more if the first one was not lost but slow, and the
 //! copy delays what comes after it. So the follower waits longer after each FETCH without an answer, and longer where
-//! answers took long before. The time that it spent on replicas without the blocks is not part of an answer's time.
+//! answers took long before.
 //!
 //! A run may come before the ledger or the log has room for it. Its entries then wait here, and the follower asks for
 //! the next run once they are taken. The time for which its own ledger kept it waiting says nothing about the link.
@@ -61,8 +62,6 @@ pub(super) struct Fetching {
     behind: (Sequence, u64),
     /// How many replicas were asked since the last entry came.
     turn: usize,
-    /// The last replica that was asked because others sent nothing, and when it was first asked.
-    substitute: Option<(ReplicaId, u64)>,
     /// Whether entries were dropped because the leader's first heartbeat had not come.
     came_early: bool,
 }
@@ -79,10 +78,8 @@ impl Fetching {
 
     /// Notes that an entry came. One that is known already counts too: the next one comes behind it.
     fn moved(&mut self, bytes: usize, now_ms: u64, timeout_ms: u64) {
-        let substitute = self.substitute.take().filter(|(id, _)| Some(*id) == self.from);
-        let since_ms = substitute.map_or(self.awaited_ms, |(_, ms)| ms.max(self.awaited_ms));
         // After an outage, the wait was longer than the link needs.
-        let took_ms = now_ms.saturating_sub(since_ms).min(self.patience_ms(timeout_ms));
+        let took_ms = now_ms.saturating_sub(self.awaited_ms).min(self.patience_ms(timeout_ms));
         self.slowest_ms = self.slowest_ms.max(Some(took_ms));
         self.last_bytes = bytes;
         (self.awaited_ms, self.moved_ms) = (now_ms, now_ms);
@@ -147,6 +144,22 @@ impl Raft {
     pub(super) fn on_fetch(&mut self, from: ReplicaId, after: Sequence) {
         if !self.follower_fetched(from, after) && after < self.executed {
             self.out.push(Effect::Supply { to: from, after });
+        }
+    }
+
+    /// Asks for a state in place of the next entries. If it may not, as when none was served just now, it asks each of
+    /// the other replicas for the entries without waiting.
+    pub(super) fn on_no_blocks(&mut self, from: ReplicaId, after: Sequence) {
+        if !self.takes_decided() || after != self.decided_without_gap() {
+            return;
+        }
+        self.install_for_want_of_blocks();
+        let is_awaited = self.fetching.from == Some(from) && self.takes_decided();
+        if is_awaited && self.fetching.turn < self.others().count() {
+            // This was a reply, so the wait for the next replica starts short.
+            (self.fetching.unanswered, self.fetching.awaited_ms) = (0, self.now_ms);
+            self.fetching.from = self.next_to_ask();
+            self.fetch_more();
         }
     }
 
@@ -268,12 +281,7 @@ impl Raft {
         let others = self.others().filter(|id| Some(*id) != self.leader);
         let all: Vec<ReplicaId> = self.leader.into_iter().chain(others).collect();
         self.fetching.turn += 1;
-        let next = *all.get((self.fetching.turn - 1).checked_rem(all.len())?)?;
-        // In a later round, an entry may be the slow answer to a FETCH of the first.
-        if (2..=all.len()).contains(&self.fetching.turn) {
-            self.fetching.substitute = Some((next, self.now_ms));
-        }
-        Some(next)
+        all.get((self.fetching.turn - 1).checked_rem(all.len())?).copied()
     }
 
     fn fetch_more(&mut self) {

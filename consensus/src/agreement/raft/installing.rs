@@ -23,8 +23,8 @@ impl Raft {
         }
     }
 
-    /// Asks for a state, since no replica that answers has the blocks which this one lacks. A replica that has executed
-    /// more was sent a state itself, and can pass one on.
+    /// Asks for a state, since the blocks that this replica lacks do not come. A replica that has executed them and does
+    /// not have them can pass on a state.
     ///
     /// A candidate does not ask: if it wins, it has to execute, which it cannot while it waits for a state.
     pub(super) fn install_for_want_of_blocks(&mut self) {

@@ -169,6 +169,12 @@ pub enum Message {
         /// The height of the sender's newest checkpoint.
         checkpointed: Sequence,
     },
+    /// Takes the place of decided entries that the sender has pruned, or that lie below a state that it was sent. Either
+    /// way it serves a state above them.
+    NoBlocks {
+        /// The sender's ledger lacks the block after this one.
+        after: Sequence,
+    },
 }
 
 impl Message {
@@ -180,11 +186,16 @@ impl Message {
     /// The feature that a connection needs to carry the message. Earlier releases cannot decode a change.
     pub(super) fn feature(&self) -> Option<Feature> {
         let is_change = |entry: &Entry| change_of(&entry.batch).is_some();
-        let is_new =
-            matches!(self, Self::Consents(_) | Self::Replicas { .. } | Self::ReplicasStored { .. })
-                || matches!(self, Self::Append(append) if append.entries.iter().any(is_change))
-                || matches!(self, Self::Decided { entry, .. } if is_change(entry));
-        is_new.then_some(Feature::Governance)
+        let is_new = matches!(
+            self,
+            Self::Consents(_)
+                | Self::Replicas { .. }
+                | Self::ReplicasStored { .. }
+                | Self::NoBlocks { .. }
+        );
+        let has_change = matches!(self, Self::Append(append) if append.entries.iter().any(is_change))
+            || matches!(self, Self::Decided { entry, .. } if is_change(entry));
+        (is_new || has_change).then_some(Feature::Governance)
     }
 }
 
@@ -227,6 +238,7 @@ impl fmt::Display for Message {
                 write!(f, "REPLICAS after {height} count={}", members.len())
             }
             Self::ReplicasStored { height, .. } => write!(f, "REPLICAS-STORED after {height}"),
+            Self::NoBlocks { after } => write!(f, "NO-BLOCKS after {after}"),
         }
     }
 }

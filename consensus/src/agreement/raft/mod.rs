@@ -269,6 +269,7 @@ impl Raft {
             Message::Forward(requests) => self.on_forward(from, requests),
             Message::Fetch { after } => self.on_fetch(from, after),
             Message::Decided { index, entry } => self.on_decided(from, index, entry),
+            Message::NoBlocks { after } => self.on_no_blocks(from, after),
             Message::Consents(consents) => self.on_consents(from, consents),
             Message::Replicas { height, members } => self.on_replicas(from, height, members),
             Message::ReplicasStored { height, checkpointed } => {
@@ -431,6 +432,10 @@ impl Engine for Raft {
         // If the ledger lost the proof, the message names a term that no replica reaches, and the receiver refuses it.
         let term = verify_proof(&proof).unwrap_or(Term(u64::MAX));
         Message::Decided { index, entry: Entry { term, batch } }
+    }
+
+    fn no_blocks(after: Sequence) -> Option<Message> {
+        Some(Message::NoBlocks { after })
     }
 
     fn membership(&self) -> Arc<Membership> {

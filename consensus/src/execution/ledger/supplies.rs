@@ -45,6 +45,14 @@ impl<S: Storage> BatchSupplier<S> {
         Ok(decided)
     }
 
+    /// Whether the block after this one was executed and is not in the ledger.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn lacks_next(&self, after: Sequence) -> Result<bool, StorageError> {
+        Ok(after < self.reader.height()? && self.reader.decided(after, 1, RUN_BYTES)?.is_empty())
+    }
+
     /// The end of this epoch. `None` if the ledger does not have it, or if the replica has used up its rate.
     ///
     /// # Errors
@@ -71,6 +79,15 @@ impl<S: Storage> BatchSupplier<S> {
 mod tests {
     use super::*;
     use crate::execution::executor::fixture::ledger_of;
+
+    #[test]
+    fn a_pruned_block_is_lacking_and_one_above_the_tip_is_not() {
+        let mut ledger = ledger_of(8, 1);
+        ledger.prune(Sequence(5)).expect("a ledger");
+        let supplies = BatchSupplier::new(ledger.reader());
+        let lacks = |after: &u64| supplies.lacks_next(Sequence(*after)).expect("a ledger");
+        assert!((0..10).filter(lacks).eq(0..4));
+    }
 
     #[test]
     fn each_peer_is_supplied_with_batches_at_a_limited_rate_of_its_own() {
