@@ -9,6 +9,7 @@ use conclave_sim::crash_points::{CrashScene, Victim, every};
 use conclave_sim::hunt::{Hunt, Until, hunt};
 use conclave_sim::plan::coordination::Coordination;
 use conclave_sim::plan::members::Changes;
+use conclave_sim::plan::pruning::Pruning;
 use conclave_sim::plan::{Attackers, Fault, Options, Plan, StoryChoice};
 use conclave_sim::run;
 
@@ -225,6 +226,32 @@ fn every_property_holds_in_seeds_at_which_hunts_found_a_violation() {
     // A follower took the silence of replicas without blocks for a slow link, and then waited 32 seconds for each.
     let changing = Options { protocol: Protocol::Raft, ..Options::default() };
     assert_eq!(run::seed(482, &changing).violation, None, "seed 482 of Raft");
+}
+
+/// Seeds at which replicas pruned blocks that another one lacked.
+#[test]
+fn a_replica_catches_up_with_peers_that_have_pruned() {
+    let coordinating = Options { coordination: Coordination::Always, ..Options::default() };
+    // A damaged row of its own made the installation of every state fail.
+    assert_eq!(run::seed(300_797, &coordinating).violation, None);
+    // A follower waited for each peer in turn, and longer each time.
+    let (changes, pruning) = (Changes::Always, Pruning::Always);
+    let pruning = Options { changes, pruning, ..Options::default() };
+    for (options, seeds) in
+        [(pruning, &[201_190, 201_789, 202_331, 202_396][..]), (coordinating, &[300_023, 301_994])]
+    {
+        let options = Options { protocol: Protocol::Raft, ..options };
+        for seed in seeds {
+            assert_eq!(run::seed(*seed, &options).violation, None, "seed {seed} of Raft");
+        }
+    }
+}
+
+/// The outsider became the primary with a new key, and deposed itself.
+#[test]
+fn an_outsider_whose_key_was_replaced_changes_no_view() {
+    let options = Options { changes: Changes::Always, ..Options::default() };
+    assert_eq!(run::seed(200_305, &options).violation, None);
 }
 
 /// Seeds whose stories broke a property: a liar sent a Rejoin in each epoch, and the Rejoin of a correct replica was

@@ -1,7 +1,7 @@
 //! The outsider: a learner, an observer or a former member that votes.
 //!
 //! Tries: answers every proposal, vote and CHECKPOINT that reaches it with its own, in whatever epoch and with the key
-//! that it first had, and suspects every view.
+//! that it first had. While it is not a voter it also suspects every view.
 //! Stopped by: a vote counts only if it is signed with the key that a voter has in the vote's epoch.
 
 use super::{Adversary, Attack, Make, TraitorContext, forge};
@@ -35,6 +35,7 @@ impl Adversary for Outsider {
     ) -> bool {
         let (key, cluster) = (keys::replica(context.id.0), context.cluster);
         let own = context.knows.membership.member(context.id);
+        let is_voter = own.is_some();
         // Two outsiders must not answer each other for ever.
         if own.is_some_and(|own| own.key == key.public()) || !context.random.chance(500) {
             return true;
@@ -55,7 +56,10 @@ impl Adversary for Outsider {
             let vote = |kind| forge::vote(&key, &cluster, kind, epoch, view, sequence, digest);
             context.send_all(&Message::Prepare(vote(kind::PREPARE)));
             context.send_all(&Message::Commit(vote(kind::COMMIT)));
-            context.send_all(&Message::Suspect { epoch, view });
+            // SUSPECT is not signed. A voter whose key was replaced would send a valid one, and depose itself as primary.
+            if !is_voter {
+                context.send_all(&Message::Suspect { epoch, view });
+            }
         }
         true
     }
