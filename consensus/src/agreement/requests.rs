@@ -17,6 +17,7 @@
 //! each may have only about as many requests proposed and undecided as the others usually have (module `share`).
 
 use crate::common::message::{RequestKey, SignedRequest};
+use crate::common::quorum::Quorums;
 use crate::common::tagged;
 use crate::common::types::{ClientId, ReplicaId, RequestNumber, Sequence, SessionId};
 use conclave_crypto::{mistake, reached};
@@ -31,7 +32,7 @@ mod share;
 
 use decided::Decided;
 use restriction::Restriction;
-use share::{Account, Route, Shares};
+use share::{Account, Route, SHARE_MIN, Shares};
 
 pub use forwarding::{FORWARD_ITEMS_MAX, frames, slow_link_ms};
 pub use pace::Pace;
@@ -128,6 +129,8 @@ pub struct RequestQueue {
     shares: Shares,
     /// Shares are not enforced while the ledger lags behind.
     shares_suspended: bool,
+    /// No share is smaller than this, see [`Self::fit_shares`].
+    share_floor: usize,
     full: Arc<BTreeSet<ClientId>>,
     decided: Decided,
     restriction: Option<Restriction>,
@@ -171,8 +174,14 @@ impl RequestQueue {
         self.shares_suspended = suspended;
     }
 
+    /// Fits the shares to the size of the cluster. In a large one the votes on a batch cost as much as several requests
+    /// for each replica, so smaller shares would slow a busy client and speed up no other.
+    pub fn fit_shares(&mut self, sizes: Quorums) {
+        self.share_floor = if sizes.is_large() { SHARE_MIN * sizes.n() } else { 0 };
+    }
+
     fn share(&self, account: &Account) -> usize {
-        if self.shares_suspended { usize::MAX } else { self.shares.of(account) }
+        if self.shares_suspended { usize::MAX } else { self.shares.of(account).max(self.share_floor) }
     }
 
     /// How many requests may be proposed: those within their clients' shares.
@@ -452,6 +461,26 @@ impl RequestQueue {
             pending.proposed = true;
             lane.proposed[Route::of(pending.origin) as usize] += 1;
             self.unproposed -= 1;
+        }
+    }
+
+    /// Makes the requests of a batch that was not decided wait again, ahead of their clients' others.
+    pub fn put_back(&mut self, requests: &[Arc<SignedRequest>]) {
+        for request in requests.iter().rev() {
+            let RequestKey { client, session, number } = request.key();
+            let Some(lane) = self.lanes.get_mut(&client) else { continue };
+            let pending = lane.pending.get_mut(&(session, number));
+            let Some(pending) = pending.filter(|pending| pending.proposed) else { continue };
+            pending.proposed = false;
+            lane.proposed[Route::of(pending.origin) as usize] -= 1;
+            self.unproposed += 1;
+            match pending.origin {
+                Origin::Direct => lane.direct.push_front((session, number)),
+                Origin::Forwarded(_) => lane.forwarded.push_front((session, number)),
+            }
+            if lane.turn.is_none() {
+                give_turn(&mut self.turns, &mut self.turns_given, lane, client);
+            }
         }
     }
 

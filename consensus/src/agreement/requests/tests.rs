@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::common::message::{Request, RequestBody};
+use crate::common::quorum::Faults;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
 
@@ -363,6 +364,17 @@ fn a_client_is_no_longer_limited_once_the_others_are_gone_for_some_batches() {
     }
     let rest = 1_000 - share::SAMPLES_MAX * share::SHARE_MIN;
     assert_eq!(queue.take(1_024, 1 << 20).len(), rest);
+}
+
+#[test]
+fn in_a_large_cluster_a_share_grows_with_the_number_of_replicas() {
+    for (replicas, expected) in [(4, 8), (16, 8), (31, 248)] {
+        let mut queue = RequestQueue::new();
+        queue.fit_shares(Faults::Byzantine.of(replicas));
+        ask(&mut queue, 1, 1..=1);
+        ask(&mut queue, 9, 1..=300);
+        assert_eq!(of(&queue.take(1_024, 1 << 20), 9), expected, "{replicas} replicas");
+    }
 }
 
 #[test]
