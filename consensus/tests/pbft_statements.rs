@@ -194,7 +194,7 @@ fn a_message_that_names_another_batch_or_sender_than_its_own_is_refused() {
     network.run_ms(10);
     let rejects = &network.node(1).rejects;
     for (reason, times) in [
-        ("against the protocol: PRE-PREPARE names another batch", 1),
+        ("against the protocol: the proposal names another batch", 1),
         ("against the protocol: the certificate decides another batch", 1),
         ("not from its sender", 2),
     ] {

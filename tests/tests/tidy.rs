@@ -10,9 +10,11 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Paths in which the engines may be called by name. All other code uses the trait `Engine`.
-const ENGINE_NAMES_ALLOWED: [&str; 12] = [
+const ENGINE_NAMES_ALLOWED: [&str; 13] = [
     "consensus/src/agreement/pbft",
     "consensus/src/agreement/raft",
+    // Judges the signed messages of all engines.
+    "consensus/src/agreement/evidence/fault.rs",
     // States which faults each protocol tolerates.
     "consensus/src/common/quorum.rs",
     // These declare the modules.
@@ -75,11 +77,12 @@ const DEPENDENCIES_FORBIDDEN: [(&str, &[&str]); 6] = [
 ];
 
 /// Modules whose files import each other one way, and how code of the same crate names them beside `super`.
-const LAYERED: [(&str, &str); 13] = [
+const LAYERED: [(&str, &str); 14] = [
     ("client/src", "crate::"),
     ("client/src/cli/import", "crate::cli::import::"),
     ("client/src/driver", "crate::driver::"),
     ("config/src", "crate::"),
+    ("consensus/src/agreement/byzantine", "crate::agreement::byzantine::"),
     ("consensus/src/agreement/pbft", "crate::agreement::pbft::"),
     ("consensus/src/agreement/raft", "crate::agreement::raft::"),
     ("consensus/src/execution/staging", "crate::execution::staging::"),
@@ -213,7 +216,7 @@ fn the_engines_are_called_by_name_only_where_one_is_chosen() {
     fail_if_any("an engine is named outside of its module; go through the Engine trait", &found);
 }
 
-/// `pbft` anywhere; `raft` unless it is the end of another word, as in "draft".
+/// `pbft` and `tendermint` anywhere; `raft` unless it is the end of another word, as in "draft".
 fn names_an_engine(code: &str) -> bool {
     let lower = code.to_ascii_lowercase();
     let raft = lower.match_indices("raft").any(|(at, _)| match code[..at].chars().next_back() {
@@ -221,7 +224,7 @@ fn names_an_engine(code: &str) -> bool {
         Some(before) => !before.is_ascii_uppercase(),
         None => true,
     });
-    raft || lower.contains("pbft")
+    raft || lower.contains("pbft") || lower.contains("tendermint")
 }
 
 #[test]

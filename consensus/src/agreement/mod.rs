@@ -1,12 +1,14 @@
 //! How replicas decide which batch comes next.
 //!
 //! [`engine`] defines the interface between an agreement protocol and everything else. [`replica`] runs an engine and
-//! holds back each effect until the records that it depends on are durable. There are two engines, [`pbft`] and
-//! [`raft`]; both take the requests that they order from [`requests`], and slow down by
-//! `checkpoint_lag`. [`installation`] decides when an engine that is far behind asks for a state. [`evidence`] proves
+//! holds back each effect until the records that it depends on are durable. The engines are [`pbft`] and
+//! [`tendermint`], which share [`byzantine`], and [`raft`]. All take the requests that they order from [`requests`], and
+//! slow down by `checkpoint_lag`.
+//! [`installation`] decides when an engine that is far behind asks for a state. [`evidence`] proves
 //! that a replica signed something that no correct replica signs. [`journaled`] reads what the journals of stopped
 //! replicas hold beyond a ledger.
 
+pub mod byzantine;
 mod checked_bundles;
 mod checkpoint_lag;
 pub mod engine;
@@ -17,7 +19,4 @@ pub mod pbft;
 pub mod raft;
 pub mod replica;
 pub mod requests;
-
-// The `evidence` module names no engine. By this alias it finds PBFT's rules on which statements no correct replica
-// makes.
-use pbft::evidence as statements;
+pub mod tendermint;

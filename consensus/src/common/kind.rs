@@ -2,11 +2,11 @@
 
 /// A client's request. It is signed for epoch 0 in every epoch, because it stays valid when the epoch changes.
 pub const REQUEST: u8 = 1;
-/// OSDI'99 §4.2 PRE-PREPARE.
+/// OSDI'99 §4.2 PRE-PREPARE, and Tendermint's PROPOSAL.
 pub const PRE_PREPARE: u8 = 2;
-/// OSDI'99 §4.2 PREPARE.
+/// OSDI'99 §4.2 PREPARE, and Tendermint's PREVOTE.
 pub const PREPARE: u8 = 3;
-/// OSDI'99 §4.2 COMMIT.
+/// OSDI'99 §4.2 COMMIT, and Tendermint's PRECOMMIT.
 pub const COMMIT: u8 = 4;
 /// OSDI'99 §4.3 CHECKPOINT.
 pub const CHECKPOINT: u8 = 5;

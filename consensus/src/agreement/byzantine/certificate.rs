@@ -1,17 +1,17 @@
-//! Prepared, commit and checkpoint certificates, which quorums sign, and how to check them without an engine.
+//! Votes and the certificates that quorums sign, and how to check them without an engine.
 //!
 //! A certificate keeps the individual signatures, so that anybody who has the members' keys can check it years later.
 //! Certificates list their signers in id order, each once, and hold exactly as many as are needed: two certificates
 //! about one fact differ in their signers only.
 //!
-//! The signed body of PRE-PREPARE, PREPARE and COMMIT is a [`Statement`] without its epoch, which
+//! The signed body of a proposal and of the votes of both phases is a [`Statement`] without its epoch, which
 //! stands before it in the signed bytes:
 //!
 //! | bytes | content                         |
 //! |-------|---------------------------------|
-//! | 8     | view, least significant first   |
+//! | 8     | view or round, least significant first   |
 //! | 8     | sequence, least significant first |
-//! | 32    | the batch's digest              |
+//! | 32    | the batch's digest, or zeros for nil |
 
 use super::checked_votes::CheckedVotes;
 use crate::common::epoch_chain::ChainError;
@@ -31,15 +31,25 @@ use std::collections::BTreeMap;
 pub struct Statement {
     /// The epoch whose members vote.
     pub epoch: Epoch,
-    /// The view; votes never cross views.
+    /// The view or round; votes never cross them.
     pub view: View,
     /// The slot.
     pub sequence: Sequence,
-    /// The batch's digest.
+    /// The batch's digest, or [`Self::NIL`].
     pub digest: Digest,
 }
 
 impl Statement {
+    /// The digest of a vote for no batch. It is not that of [`Batch::null`](crate::common::message::Batch::null), and no
+    /// certificate names it.
+    pub const NIL: Digest = Digest::ZERO;
+
+    /// Whether the vote is for no batch.
+    #[must_use]
+    pub fn is_nil(&self) -> bool {
+        self.digest == Self::NIL
+    }
+
     /// The signed body.
     #[must_use]
     pub fn body(&self) -> Vec<u8> {
@@ -95,17 +105,8 @@ pub fn keys_of(membership: &Membership) -> Result<Keys, CertificateError> {
         .collect()
 }
 
-fn check_signature(
-    keys: &Keys,
-    id: ReplicaId,
-    covered: &[u8],
-    signature: &Signature,
-) -> Result<(), CertificateError> {
-    let key = keys.get(&id).ok_or(CertificateError::Signers)?;
-    key.verify(covered, signature).map_err(|_| CertificateError::Signature(id))
-}
-
-fn check_signers(
+/// Checks that exactly so many distinct members sign, in id order.
+pub(crate) fn check_signers(
     signatures: &[(ReplicaId, Signature)],
     count: usize,
     keys: &Keys,
@@ -119,16 +120,6 @@ fn check_signers(
     }
 }
 
-/// PREPAREs of others that, with the PRE-PREPARE, make a batch prepared: a quorum less one.
-pub(super) fn prepares_needed(membership: &Membership) -> usize {
-    membership.sizes().quorum() - 1 - usize::from(mistake!("prepare-quorum-too-small"))
-}
-
-/// VIEW-CHANGEs in V: a quorum.
-pub(super) fn view_changes_needed(membership: &Membership) -> usize {
-    membership.sizes().quorum() - usize::from(mistake!("new-view-quorum-too-small"))
-}
-
 /// CHECKPOINTs that make a checkpoint stable: a quorum.
 pub(super) fn checkpoints_needed(membership: &Membership) -> usize {
     if mistake!("checkpoint-quorum-too-small") {
@@ -138,60 +129,7 @@ pub(super) fn checkpoints_needed(membership: &Membership) -> usize {
     }
 }
 
-/// A batch prepared (OSDI'99 §4.2): the PRE-PREPARE and quorum−1 PREPAREs of others.
-///
-/// Shape: statement 56 bytes, the primary's signature 64, then 66 for each PREPARE behind a u64.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PreparedCertificate {
-    /// The batch that prepared, with its slot, view and epoch.
-    pub statement: Statement,
-    /// The primary's signature of the PRE-PREPARE.
-    pub pre_prepare: Signature,
-    /// The PREPAREs in id order; the primary's is not among them.
-    pub prepares: Vec<(ReplicaId, Signature)>,
-}
-
-impl PreparedCertificate {
-    /// Checks the signers against the members, then every signature.
-    ///
-    /// # Errors
-    /// [`CertificateError`].
-    pub fn verify(
-        &self,
-        cluster: &Digest,
-        membership: &Membership,
-        keys: &Keys,
-    ) -> Result<(), CertificateError> {
-        self.verify_remembering(cluster, membership, keys, &CheckedVotes::default())
-    }
-
-    /// As [`Self::verify`], but checks no vote a second time.
-    pub(super) fn verify_remembering(
-        &self,
-        cluster: &Digest,
-        membership: &Membership,
-        keys: &Keys,
-        checked: &CheckedVotes,
-    ) -> Result<(), CertificateError> {
-        if self.statement.epoch != membership.epoch {
-            return Err(CertificateError::Subject);
-        }
-        let primary = primary(membership, self.statement.view);
-        check_signers(&self.prepares, prepares_needed(membership), keys)?;
-        if self.prepares.iter().any(|(id, _)| *id == primary) {
-            return Err(CertificateError::Signers);
-        }
-        let check = |id: ReplicaId, covered: &[u8], signature: &Signature| {
-            let key = keys.get(&id).ok_or(CertificateError::Signers)?;
-            checked.verify(key, covered, signature).map_err(|_| CertificateError::Signature(id))
-        };
-        check(primary, &self.statement.covered(cluster, kind::PRE_PREPARE), &self.pre_prepare)?;
-        let covered = self.statement.covered(cluster, kind::PREPARE);
-        self.prepares.iter().try_for_each(|(id, signature)| check(*id, &covered, signature))
-    }
-}
-
-/// A batch committed (OSDI'99 §4.2): a quorum of COMMITs of one view.
+/// A batch is decided: a quorum of COMMITs of one view (OSDI'99 §4.2), or of precommits of one round.
 ///
 /// Shape: statement 56 bytes, then 66 for each COMMIT behind a u64.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -213,15 +151,55 @@ impl CommitCertificate {
         membership: &Membership,
         keys: &Keys,
     ) -> Result<(), CertificateError> {
-        if self.statement.epoch != membership.epoch {
-            return Err(CertificateError::Subject);
-        }
-        check_signers(&self.commits, membership.sizes().quorum(), keys)?;
-        let covered = self.statement.covered(cluster, kind::COMMIT);
-        self.commits
-            .iter()
-            .try_for_each(|(id, signature)| check_signature(keys, *id, &covered, signature))
+        verify_quorum(&self.statement, kind::COMMIT, &self.commits, cluster, membership, keys)
     }
+}
+
+/// Checks that exactly a quorum of these members signed a statement for a batch, as a vote of this kind.
+///
+/// # Errors
+/// [`CertificateError`] that names what fails first.
+pub fn verify_quorum(
+    statement: &Statement,
+    kind: u8,
+    signatures: &[(ReplicaId, Signature)],
+    cluster: &Digest,
+    membership: &Membership,
+    keys: &Keys,
+) -> Result<(), CertificateError> {
+    check_quorum(statement, signatures, membership, keys)?;
+    check_signatures(signatures, &statement.covered(cluster, kind), keys, None)
+}
+
+/// Checks everything in a quorum's certificate but its signatures.
+pub(super) fn check_quorum(
+    statement: &Statement,
+    signatures: &[(ReplicaId, Signature)],
+    membership: &Membership,
+    keys: &Keys,
+) -> Result<(), CertificateError> {
+    // Correct replicas vote nil in every round that fails, so a quorum of such votes proves nothing.
+    if statement.epoch != membership.epoch || statement.is_nil() {
+        return Err(CertificateError::Subject);
+    }
+    check_signers(signatures, membership.sizes().quorum(), keys)
+}
+
+/// Checks signatures over the same bytes, but for those that were `checked` before.
+pub(crate) fn check_signatures(
+    signatures: &[(ReplicaId, Signature)],
+    covered: &[u8],
+    keys: &Keys,
+    checked: Option<&CheckedVotes>,
+) -> Result<(), CertificateError> {
+    signatures.iter().try_for_each(|(id, signature)| {
+        let key = keys.get(id).ok_or(CertificateError::Signers)?;
+        let verdict = match checked {
+            Some(checked) => checked.verify(key, covered, signature),
+            None => key.verify(covered, signature),
+        };
+        verdict.map_err(|_| CertificateError::Signature(*id))
+    })
 }
 
 /// Checks a commit certificate as the ledger keeps it, without an engine.
@@ -236,25 +214,6 @@ pub fn verify_commit_certificate(
     batch: &Digest,
 ) -> Result<(), CertificateError> {
     let certificate: CommitCertificate =
-        wire::decode(bytes, wire::CONTROL_BYTES_MAX).map_err(|_| CertificateError::Malformed)?;
-    if certificate.statement.sequence != sequence || certificate.statement.digest != *batch {
-        return Err(CertificateError::Subject);
-    }
-    certificate.verify(cluster, membership, &keys_of(membership)?)
-}
-
-/// Checks a prepared certificate as the journal keeps it, without an engine.
-///
-/// # Errors
-/// [`CertificateError`] when it does not prove that this batch prepared there among `membership`.
-pub fn verify_prepared_certificate(
-    cluster: &Digest,
-    membership: &Membership,
-    bytes: &[u8],
-    sequence: Sequence,
-    batch: &Digest,
-) -> Result<(), CertificateError> {
-    let certificate: PreparedCertificate =
         wire::decode(bytes, wire::CONTROL_BYTES_MAX).map_err(|_| CertificateError::Malformed)?;
     if certificate.statement.sequence != sequence || certificate.statement.digest != *batch {
         return Err(CertificateError::Subject);
@@ -283,11 +242,27 @@ pub fn verify_checkpoint(
     }
 }
 
-/// The primary of a view: `(first + view) mod n` (OSDI'99 §4.1).
-#[must_use]
-pub fn primary(membership: &Membership, view: View) -> ReplicaId {
-    let n = membership.members.len() as u64;
-    let turns = if mistake!("primary-never-changes") { 0 } else { view.0 % n };
-    let index = (membership.first % n + turns) % n;
-    membership.members[usize::try_from(index).expect("below the number of members")].id
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::common::message::Batch;
+    use crate::execution::executor::fixture;
+
+    #[test]
+    fn a_quorum_certifies_the_null_batch_but_never_nil() {
+        let genesis = fixture::genesis();
+        let (cluster, membership) = (genesis.cluster(), &genesis.membership);
+        let keys = keys_of(membership).unwrap();
+        let check = |kind, digest| {
+            let statement =
+                Statement { epoch: Epoch(0), view: View(2), sequence: Sequence(7), digest };
+            let covered = statement.covered(&cluster, kind);
+            let sign = |id: u8| (ReplicaId(id.into()), fixture::key(id).sign(&covered));
+            verify_quorum(&statement, kind, &[0, 1, 2].map(sign), &cluster, membership, &keys)
+        };
+        for kind in [kind::PREPARE, kind::COMMIT] {
+            assert_eq!(check(kind, Batch::null().digest()), Ok(()));
+            assert_eq!(check(kind, Statement::NIL), Err(CertificateError::Subject));
+        }
+    }
 }

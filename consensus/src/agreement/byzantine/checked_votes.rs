@@ -1,7 +1,8 @@
-//! The votes in VIEW-CHANGEs, and the relayed consents, whose signatures this replica has checked.
+//! The votes in certificates, and the relayed consents, whose signatures this replica has checked.
 //!
 //! Each VIEW-CHANGE carries a quorum's votes for every prepared slot, and all carry nearly the same ones. Remembered, they
-//! cost n checks for a slot instead of n². The same holds for the consents, which all replicas relay every second.
+//! cost n checks for a slot instead of n². The same holds for the polka in each precommit, and for the consents, which all
+//! replicas relay every second.
 
 use crate::common::generations::Generations;
 use crate::common::membership::Member;
@@ -22,7 +23,7 @@ pub struct CheckedVotes(Mutex<Generations<(), VOTES_MIN>>);
 
 impl CheckedVotes {
     /// Gives the result of [`VerifyingKey::verify`], from memory where it can.
-    pub(super) fn verify(
+    pub(crate) fn verify(
         &self,
         key: &VerifyingKey,
         covered: &[u8],
@@ -36,6 +37,11 @@ impl CheckedVotes {
         key.verify(covered, signature)?;
         self.0.lock().insert(name, ());
         Ok(())
+    }
+
+    /// Notes a signature that this replica has made itself.
+    pub(crate) fn remember(&self, key: &VerifyingKey, covered: &[u8], signature: &Signature) {
+        self.0.lock().insert(name(key, covered, signature), ());
     }
 
     /// Gives the result of [`version::is_authentic`], from memory where it can. The members do not change before a switch.

@@ -4,12 +4,12 @@
 //! that proof alone: voting does not wait for this replica's own state. [`Effect::Stable`], on which the host truncates
 //! its journal, is emitted only for a checkpoint that this replica's ledger holds too.
 
+use super::accusing::two_values;
 use super::certificate::checkpoints_needed;
-use super::evidence::two_values;
-use super::{Pbft, record};
+use super::message::Shared;
+use super::{Core, Hooks, record};
 use crate::agreement::engine::{Checkpointed, Effect, Reject, To, idle_mark_pause_ms};
 use crate::agreement::installation::Installation;
-use crate::agreement::pbft::message::Message;
 use crate::common::message::{Checkpoint, CheckpointCertificate, CheckpointVote};
 use crate::common::types::{Epoch, ReplicaId, Sequence};
 use crate::common::wire;
@@ -23,7 +23,7 @@ use std::sync::Arc;
 const AWAITING_MAX: usize = 8;
 
 #[derive(Default)]
-pub(super) struct Checkpoints {
+pub(crate) struct Checkpoints {
     /// CHECKPOINTs of heights in (h, h+L], one per height and sender.
     votes: BTreeMap<Sequence, BTreeMap<ReplicaId, Signed<CheckpointVote>>>,
     /// The newest CHECKPOINT of each member, also after its height became stable: from it a peer whose disk was rolled
@@ -32,14 +32,12 @@ pub(super) struct Checkpoints {
     /// Checkpoints of this replica's ledger above the last one for which [`Effect::Stable`] was emitted.
     own: BTreeMap<Sequence, Checkpoint>,
     /// The proof of h; none at the epoch's base.
-    pub(super) stable: Option<Arc<CheckpointCertificate>>,
+    pub(crate) stable: Option<Arc<CheckpointCertificate>>,
     awaiting: BTreeMap<Sequence, Arc<CheckpointCertificate>>,
     /// The newest checkpoint of this replica's ledger.
     pub(super) last: Sequence,
-    /// When the last batch was handed to the ledger.
-    pub(super) delivered_ms: u64,
-    /// When this primary last proposed an empty batch that asks for a checkpoint.
-    pub(super) marked_ms: u64,
+    /// When this replica last proposed an empty batch that asks for a checkpoint.
+    marked_ms: u64,
     /// How many such batches the ledger executed without a checkpoint.
     marks_in_vain: u32,
     pub(super) installation: Installation,
@@ -64,13 +62,8 @@ impl Checkpoints {
     }
 
     /// Whether the ledger executes nothing for now, however much is handed to it.
-    pub(super) fn stands_still(&self) -> bool {
+    pub(crate) fn stands_still(&self) -> bool {
         self.diverged || self.installing()
-    }
-
-    /// The newest CHECKPOINT of this member.
-    pub(super) fn newest_of(&self, member: ReplicaId) -> Option<Signed<CheckpointVote>> {
-        self.newest.get(&member).cloned()
     }
 
     fn keep(&mut self, member: ReplicaId, vote: Signed<CheckpointVote>) {
@@ -85,7 +78,7 @@ impl Checkpoints {
     /// Keeps a certificate until the ledger reaches its height. If too many wait, the second newest is dropped. If the
     /// lowest were dropped instead, a ledger that stays this many checkpoints behind would never reach a certificate
     /// that still waits, and the journal would grow for as long.
-    fn await_own(&mut self, certificate: Arc<CheckpointCertificate>) {
+    pub(super) fn await_own(&mut self, certificate: Arc<CheckpointCertificate>) {
         self.awaiting.insert(certificate.checkpoint.height, certificate);
         if self.awaiting.len() > AWAITING_MAX
             && let Some(second) = self.awaiting.keys().rev().nth(1).copied()
@@ -101,25 +94,27 @@ impl Checkpoints {
     }
 }
 
-impl Pbft {
+impl<E: Hooks> Core<E> {
     /// Takes a checkpoint that the ledger executed and synced.
-    pub(super) fn on_checkpointed(&mut self, checkpointed: Checkpointed) {
+    pub(crate) fn on_checkpointed(engine: &mut E, checkpointed: Checkpointed) {
         let Checkpointed { height, header, state_root, next } = checkpointed;
-        let epoch = self.epoch_of(height);
+        let core = engine.core_mut();
+        let epoch = core.epoch_of(height);
         let own = Checkpoint { epoch, height, header, state_root };
-        self.checkpoints.last = self.checkpoints.last.max(height);
-        self.checkpoints.marks_in_vain = 0;
-        self.keep_until_stable(own);
-        if self.awaiting_change.is_some_and(|awaiting_change| awaiting_change <= height) {
-            self.awaiting_change = None;
+        core.checkpoints.last = core.checkpoints.last.max(height);
+        core.checkpoints.marks_in_vain = 0;
+        core.keep_until_stable(own);
+        if core.awaiting_change.is_some_and(|awaiting_change| awaiting_change <= height) {
+            core.awaiting_change = None;
         }
         match next {
-            Some(next) if epoch == self.epoch() => self.end_epoch(next),
-            Some(_) | None => self.change_refused(height),
+            Some(next) if epoch == core.epoch() => Self::end_epoch(engine, next),
+            Some(_) | None => core.change_refused(height),
         }
-        self.compare_with_ledger();
-        self.due.sign_checkpoints = true;
-        self.on_executed(height);
+        let core = engine.core_mut();
+        core.compare_with_ledger();
+        core.due.sign_checkpoints = true;
+        core.on_executed(height);
     }
 
     /// §4.3: keeps this replica's own checkpoint. The log below it stays until a quorum certifies the checkpoint.
@@ -132,24 +127,23 @@ impl Pbft {
     }
 
     /// Signs and sends CHECKPOINT for the checkpoints above h that this replica's ledger holds.
-    pub(super) fn sign_checkpoints(&mut self) {
-        if !self.can_sign() || self.checkpoints.diverged {
+    pub(crate) fn sign_checkpoints(engine: &mut E) {
+        if !engine.core().can_sign() || engine.core().checkpoints.diverged {
             return;
         }
-        let id = self.id();
         // Each may become stable at once, which moves the window and may end the epoch.
-        while let Some(checkpoint) = self.next_to_sign() {
-            let height = checkpoint.height;
-            let vote = self.signer.sign(CheckpointVote { checkpoint, replica: id });
-            self.send(To::Others, Message::Checkpoint(vote.clone()));
-            self.checkpoints.keep(id, vote);
-            self.count_checkpoints(height);
+        while let Some(checkpoint) = engine.core().next_to_sign() {
+            let (core, height) = (engine.core_mut(), checkpoint.height);
+            let vote = core.sign(CheckpointVote { checkpoint, replica: core.id });
+            core.send(To::Others, Shared::Checkpoint(vote.clone()));
+            core.checkpoints.keep(core.id, vote);
+            Self::count_checkpoints(engine, height);
         }
     }
 
     /// The lowest own checkpoint of this window and epoch that this replica has not signed.
     fn next_to_sign(&self) -> Option<Checkpoint> {
-        let id = self.id();
+        let id = self.id;
         let mut own = self.checkpoints.own.range(self.low.next()..=self.high());
         let fresh = own.find(|(height, own)| {
             let votes = self.checkpoints.votes.get(*height);
@@ -158,31 +152,32 @@ impl Pbft {
         fresh.map(|(_, own)| own.clone())
     }
 
-    pub(super) fn on_checkpoint(&mut self, from: ReplicaId, vote: Signed<CheckpointVote>) {
+    pub(super) fn on_checkpoint(engine: &mut E, from: ReplicaId, vote: Signed<CheckpointVote>) {
         let Checkpoint { epoch, height, .. } = vote.value.checkpoint;
-        if epoch != self.epoch() {
-            return self.reject(from, Reject::EpochPast(epoch));
+        let core = engine.core_mut();
+        if epoch != core.epoch() {
+            return core.reject(from, Reject::EpochPast(epoch));
         }
-        if !super::log::in_window(height, self.low, self.limits.window) {
-            return self.reject(from, Reject::Window);
+        if !core.in_window(height) {
+            return core.reject(from, Reject::Window);
         }
-        if let Some(known) = self.checkpoints.votes.get(&height).and_then(|it| it.get(&from)) {
+        if let Some(known) = core.checkpoints.votes.get(&height).and_then(|it| it.get(&from)) {
             if known.value == vote.value {
-                return self.reject(from, Reject::Known);
+                return core.reject(from, Reject::Known);
             }
             reached!("two CHECKPOINTs for one height");
             let evidence = two_values(from, known, &vote);
-            self.accuse(evidence);
-            return self.reject(from, Reject::Protocol("two CHECKPOINTs for one height"));
+            core.accuse(evidence);
+            return core.reject(from, Reject::Protocol("two CHECKPOINTs for one height"));
         }
-        self.checkpoints.keep(from, vote);
-        self.count_checkpoints(height);
+        core.checkpoints.keep(from, vote);
+        Self::count_checkpoints(engine, height);
     }
 
     /// OSDI'99 §4.3: a quorum of equal CHECKPOINTs is the proof of a stable checkpoint.
-    fn count_checkpoints(&mut self, height: Sequence) {
-        let quorum = checkpoints_needed(&self.membership);
-        let Some(votes) = self.checkpoints.votes.get(&height) else { return };
+    fn count_checkpoints(engine: &mut E, height: Sequence) {
+        let quorum = checkpoints_needed(&engine.core().membership);
+        let Some(votes) = engine.core().checkpoints.votes.get(&height) else { return };
         let agreeing = votes.values().map(|vote| &vote.value.checkpoint).find(|checkpoint| {
             votes.values().filter(|vote| vote.value.checkpoint == **checkpoint).count() >= quorum
         });
@@ -194,65 +189,57 @@ impl Pbft {
             .map(|(id, vote)| (*id, vote.signature))
             .collect();
         reached!("a checkpoint becomes stable by the votes of a quorum");
-        self.adopt_stable(Arc::new(CheckpointCertificate { checkpoint, signatures }));
+        Self::adopt_stable(engine, Arc::new(CheckpointCertificate { checkpoint, signatures }));
     }
 
-    pub(super) fn on_stable(&mut self, from: ReplicaId, certificate: Arc<CheckpointCertificate>) {
-        if certificate.checkpoint.epoch != self.epoch() || certificate.checkpoint.height <= self.low
-        {
-            return self.reject(from, Reject::Known);
+    pub(super) fn on_stable(
+        engine: &mut E,
+        from: ReplicaId,
+        certificate: Arc<CheckpointCertificate>,
+    ) {
+        if !engine.core().raises_low(&certificate) {
+            return engine.core_mut().reject(from, Reject::Known);
         }
         reached!("a stable checkpoint is taken from a peer");
-        self.adopt_stable(certificate);
+        Self::adopt_stable(engine, certificate);
+    }
+
+    fn raises_low(&self, certificate: &CheckpointCertificate) -> bool {
+        certificate.checkpoint.epoch == self.epoch() && certificate.checkpoint.height > self.low
     }
 
     /// h moves to a proven stable checkpoint of this epoch; what lies at or below it is dropped.
-    pub(super) fn adopt_stable(&mut self, certificate: Arc<CheckpointCertificate>) {
-        let height = certificate.checkpoint.height;
-        if height <= self.low || certificate.checkpoint.epoch != self.epoch() {
+    pub(crate) fn adopt_stable(engine: &mut E, certificate: Arc<CheckpointCertificate>) {
+        let core = engine.core_mut();
+        if !core.raises_low(&certificate) {
             return;
         }
-        if let Some(reason) = self.rollback_in_checkpoint(&certificate) {
+        if let Some(reason) = core.rollback_in_checkpoint(&certificate) {
             reached!("a stable checkpoint proves a rollback");
-            self.rolled_back(reason);
+            core.roll_back(reason);
         }
         // Not lazy: an idle replica may write nothing else, and if its ledger is lost next, the journal has to know h.
-        self.persist(record::STABLE, wire::encode(certificate.as_ref()));
-        self.checkpoints.stable = Some(Arc::clone(&certificate));
-        self.raise_low(height);
-        self.await_own(certificate);
+        core.persist(record::STABLE, wire::encode(certificate.as_ref()));
+        core.checkpoints.stable = Some(Arc::clone(&certificate));
+        Self::raise_low(engine, certificate.checkpoint.height);
+        engine.core_mut().checkpoints.await_own(certificate);
         // The next epoch's start is journaled before the ledger hears that this one's end is stable.
-        self.finish_epoch();
-        self.compare_with_ledger();
-        self.consider_install();
-        self.due.sign_checkpoints = true;
-        self.due.deliver = true;
-        self.due.propose = true;
+        Self::finish_epoch(engine);
+        let core = engine.core_mut();
+        core.compare_with_ledger();
+        core.consider_install();
+        core.due.sign_checkpoints = true;
+        core.due.deliver = true;
+        core.due.propose = true;
     }
 
-    /// Moves the window. A few decided batches below it that were not handed to the ledger yet are kept.
-    pub(super) fn raise_low(&mut self, height: Sequence) {
-        assert!(height >= self.low, "h falls to {height}: {self}");
-        self.low = height;
-        let above = self.log.split_off(&height.next());
-        let below = std::mem::replace(&mut self.log, above);
-        for (sequence, instance) in below.range(self.delivered.next()..) {
-            if let Some(certificate) = &instance.decided
-                && let Some(batch) = instance.body(&certificate.statement.digest)
-            {
-                self.catch_up.keep_decided(self.delivered, *sequence, certificate, batch);
-            }
-        }
-        self.checkpoints.votes = self.checkpoints.votes.split_off(&height.next());
-        self.signer.forget_through(height);
-        self.decided_through = self.decided_through.max(height);
-        self.raise_decided_through();
-        self.next = self.next.max(height.next());
-        self.due.replay = true;
-    }
-
-    pub(super) fn await_own(&mut self, certificate: Arc<CheckpointCertificate>) {
-        self.checkpoints.await_own(certificate);
+    /// Moves the window.
+    pub(super) fn raise_low(engine: &mut E, height: Sequence) {
+        assert!(height >= engine.core().low, "h falls to {height}: {engine}");
+        let core = engine.core_mut();
+        core.low = height;
+        core.checkpoints.votes = core.checkpoints.votes.split_off(&height.next());
+        engine.on_low_raised();
     }
 
     /// Compares the certificates that wait with the ledger's checkpoints of the same height.
@@ -299,7 +286,7 @@ impl Pbft {
 
     /// Continues with blocks, since no replica serves the state. The replicas that served the last stable state may
     /// have forgotten it at a restart, and the next checkpoint may need this replica's vote to become stable.
-    pub(super) fn on_unserved(&mut self) {
+    pub(crate) fn on_unserved(&mut self) {
         if !self.checkpoints.diverged && self.checkpoints.installation.unserved(self.now_ms) {
             reached!("nobody serves the state, and blocks are fetched in its place");
             self.due.deliver = true;
@@ -307,77 +294,73 @@ impl Pbft {
     }
 
     /// Continues from a certified state that state transfer installed.
-    pub(super) fn on_installed(&mut self, certificate: CheckpointCertificate, next: Epoch) {
-        let height = certificate.checkpoint.height;
+    pub(crate) fn on_installed(engine: &mut E, certificate: CheckpointCertificate, next: Epoch) {
+        let (core, height) = (engine.core_mut(), certificate.checkpoint.height);
         reached!("certified state was installed");
-        if self.checkpoints.diverged {
+        if core.checkpoints.diverged {
             // If the ledger differed, the end of the epoch that it reported is as void as its blocks.
-            self.epochs.ending = None;
+            core.epochs.ending = None;
         }
-        self.epochs.installed = Some((height, next));
-        if next > self.epoch() {
+        core.epochs.installed = Some((height, next));
+        if next > core.epoch() {
             reached!("the installed state ends the epoch or is beyond it");
-            self.catch_up.void_above(height);
+            core.backlog.void_above(height);
         }
-        self.checkpoints.installation.installed();
-        self.checkpoints.diverged = false;
-        self.queue.forget_pending();
+        core.checkpoints.installation.installed();
+        core.checkpoints.diverged = false;
+        core.queue.forget_pending();
         // Exactly this height, even if the ledger was higher: one that had differed is handed the blocks above once
         // more.
-        self.executed = height;
-        self.delivered = height;
-        self.awaiting_change = None;
-        self.checkpoints.last = height;
-        self.checkpoints.own.clear();
-        self.checkpoints.own.insert(height, certificate.checkpoint.clone());
+        core.executed = height;
+        core.delivered = height;
+        core.awaiting_change = None;
+        core.checkpoints.last = height;
+        core.checkpoints.own.clear();
+        core.checkpoints.own.insert(height, certificate.checkpoint.clone());
         let certificate = Arc::new(certificate);
-        self.await_own(Arc::clone(&certificate));
-        self.adopt_stable(certificate);
-        self.compare_with_ledger();
-        self.decided_through = self.decided_through.max(self.delivered);
-        self.raise_decided_through();
-        self.next = self.next.max(self.decided_through.next());
-        self.due.deliver = true;
+        core.checkpoints.await_own(Arc::clone(&certificate));
+        Self::adopt_stable(engine, certificate);
+        engine.core_mut().compare_with_ledger();
+        engine.on_installed();
+        engine.core_mut().due.deliver = true;
     }
 
     /// The newest CHECKPOINTs of this replica above h, for a peer that may need them to reach a quorum.
-    pub(super) fn own_checkpoints(&self) -> Vec<Message> {
-        let id = self.id();
+    pub(super) fn own_checkpoints(&self) -> Vec<Shared> {
+        let id = self.id;
         let newest = self.checkpoints.votes.values().rev();
         newest
             .filter_map(|votes| votes.get(&id))
             .take(4)
             .cloned()
-            .map(Message::Checkpoint)
+            .map(Shared::Checkpoint)
             .collect()
     }
 
-    /// Whether this primary is idle and should propose an empty batch that asks for a checkpoint, so that a checkpoint
-    /// covers the last blocks too. A primary whose ledger is behind does not know which blocks are checkpoints, and may
-    /// wait for the state of one that no replica serves any more: it asks for checkpoints until one is stable.
-    pub(super) fn idle_mark_due(&self) -> bool {
-        let (unmarked, in_vain) = if self.executed == self.decided_through {
+    /// The newest CHECKPOINT of this member.
+    pub(crate) fn newest_checkpoint_of(&self, member: ReplicaId) -> Option<Signed<CheckpointVote>> {
+        self.checkpoints.newest.get(&member).cloned()
+    }
+
+    /// Whether an idle cluster needs an empty batch that asks for a checkpoint, so that a checkpoint covers the last
+    /// blocks too. A replica whose ledger is behind does not know which blocks are checkpoints, and may wait for the
+    /// state of one that no replica serves any more: it asks for checkpoints until one is stable.
+    pub(crate) fn idle_mark_due(&self, decided_through: Sequence) -> bool {
+        let (unmarked, in_vain) = if self.executed == decided_through {
             (self.checkpoints.last < self.executed, self.checkpoints.marks_in_vain)
         } else {
-            (self.low < self.decided_through, 0)
+            (self.low < decided_through, 0)
         };
-        let since = self.checkpoints.delivered_ms.max(self.checkpoints.marked_ms);
-        self.next == self.decided_through.next()
-            && unmarked
-            && self.now_ms.saturating_sub(since) >= idle_mark_pause_ms(in_vain)
+        let since = self.delivered_ms.max(self.checkpoints.marked_ms);
+        unmarked && self.now_ms.saturating_sub(since) >= idle_mark_pause_ms(in_vain)
     }
 
-    /// Notes that this idle primary asks for a checkpoint.
-    pub(super) fn marked(&mut self) {
+    /// Notes that an idle cluster is asked for a checkpoint.
+    pub(crate) fn marked(&mut self, decided_through: Sequence) {
         self.checkpoints.marked_ms = self.now_ms;
-        if self.executed == self.decided_through {
+        if self.executed == decided_through {
             self.checkpoints.marks_in_vain += 1;
         }
-    }
-
-    /// The epoch that decided this height.
-    pub(super) fn epoch_of(&self, height: Sequence) -> Epoch {
-        self.epoch_ends.deciding(height).unwrap_or(self.epoch())
     }
 }
 

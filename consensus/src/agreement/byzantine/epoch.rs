@@ -12,16 +12,17 @@
 //! the state root covers it, so replicas of all versions must compute it alike. The rule therefore holds even if that
 //! member lost its journal too. Two measures make up for this. Of several Rejoins the primary first proposes one after
 //! which a member leads that can vote. And a replica that knows that a primary cannot vote suspects it at once, see
-//! [`Pbft::cannot_lead`].
+//! [`Core::cannot_lead`].
 
-use super::message::Message;
+use super::message::Shared;
 use super::progress::PastEpoch;
 use super::record::{self, Marker};
-use super::{Pbft, RESERVE_AHEAD, rules};
-use crate::agreement::engine::{Committed, Effect, NextEpoch, Reject, To};
+use super::{Core, Hooks};
+use crate::agreement::engine::{Committed, Effect, JournalKey, NextEpoch, Reject, To};
 use crate::common::message::{Change, EpochEnd, Rejoin};
-use crate::common::types::{Epoch, ReplicaId, Sequence, Timestamp, View};
+use crate::common::types::{Epoch, ReplicaId, Sequence, Timestamp};
 use crate::common::wire;
+use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signed;
 use conclave_crypto::{mistake, reached};
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,6 +32,13 @@ use std::sync::Arc;
 const REJOIN_MS: u64 = 500;
 /// A Rejoin that execution refused is not proposed again for so long, milliseconds.
 const REFUSED_MS: u64 = 10_000;
+
+/// How an epoch differs from the one before.
+#[derive(Clone, Copy)]
+pub(crate) struct EpochStart {
+    pub(crate) new_members: bool,
+    pub(crate) new_limits: bool,
+}
 
 struct PendingRejoin {
     rejoin: Signed<Rejoin>,
@@ -71,17 +79,27 @@ impl Epochs {
     }
 }
 
-impl Pbft {
+impl<E: Hooks> Core<E> {
     /// The last sequence of this epoch, once it is known. If the ledger's state is of a later epoch already, the height
     /// of that state: no batch that this epoch decided above it is handed over.
-    pub(super) fn epoch_last(&self) -> Option<Sequence> {
+    pub(crate) fn epoch_last(&self) -> Option<Sequence> {
         let executed = self.epochs.ending.as_ref().map(|next| next.header.height);
         let installed = self.epochs.installed.filter(|(_, next)| *next > self.epoch());
         executed.or(installed.map(|(height, _)| height))
     }
 
+    /// Whether votes of this epoch count at this sequence, as far as its end is known.
+    pub(crate) fn in_epoch(&self, sequence: Sequence) -> bool {
+        self.epoch_last().is_none_or(|last| sequence <= last) || mistake!("epoch-end-ignored")
+    }
+
+    /// The epoch that decided this height.
+    pub(crate) fn epoch_of(&self, height: Sequence) -> Epoch {
+        self.epoch_ends.deciding(height).unwrap_or(self.epoch())
+    }
+
     /// Whether this replica waits for an epoch that a Rejoin with its nonce begins.
-    pub(super) fn rejoining(&self) -> bool {
+    pub(crate) fn rejoining(&self) -> bool {
         match self.epochs.marker {
             Some(Marker { since, .. }) => since.is_none_or(|since| since > self.epoch()),
             None => false,
@@ -89,26 +107,27 @@ impl Pbft {
     }
 
     /// Takes the end of the epoch: execution says that the change at this block took effect.
-    pub(super) fn end_epoch(&mut self, next: NextEpoch) {
-        let end = next.header.height;
-        self.epochs.delivered = None;
+    pub(super) fn end_epoch(engine: &mut E, next: NextEpoch) {
+        let (core, end) = (engine.core_mut(), next.header.height);
+        core.epochs.delivered = None;
         reached!("a change ends the epoch");
-        self.epochs.ending = Some(next);
-        self.catch_up.void_above(end);
-        self.finish_epoch();
+        core.epochs.ending = Some(next);
+        core.backlog.void_above(end);
+        Self::finish_epoch(engine);
     }
 
     /// Starts the next epoch once a quorum of CHECKPOINTs certifies the last block, with the header that this replica
     /// computed.
-    pub(super) fn finish_epoch(&mut self) {
-        if self.is_epoch_over()
-            && let Some(next) = &self.epochs.ending
-            && let Some(stable) = &self.checkpoints.stable
+    pub(super) fn finish_epoch(engine: &mut E) {
+        let core = engine.core();
+        if core.is_epoch_over()
+            && let Some(next) = &core.epochs.ending
+            && let Some(stable) = &core.checkpoints.stable
         {
             let NextEpoch { header, membership, batch } = next.clone();
             let certificate = stable.as_ref().clone();
             let end = EpochEnd { header, certificate, next: membership, batch };
-            self.start_epoch(Arc::new(end));
+            Self::start_epoch(engine, Arc::new(end));
         }
     }
 
@@ -121,24 +140,45 @@ impl Pbft {
         })
     }
 
-    pub(super) fn on_epoch_end(&mut self, from: ReplicaId, end: Arc<EpochEnd>) {
-        if end.header.epoch == self.epoch() {
-            self.start_epoch(end);
+    pub(super) fn on_epoch_end(engine: &mut E, from: ReplicaId, end: Arc<EpochEnd>) {
+        if end.header.epoch == engine.core().epoch() {
+            Self::start_epoch(engine, end);
             reached!("the end of an epoch is taken from a peer");
         } else {
-            self.reject(from, Reject::Known);
+            engine.core_mut().reject(from, Reject::Known);
         }
     }
 
-    fn start_epoch(&mut self, end: Arc<EpochEnd>) {
-        let last = end.header.height;
-        if self.halts_at(&end) {
+    fn start_epoch(engine: &mut E, end: Arc<EpochEnd>) {
+        let (core, last) = (engine.core_mut(), end.header.height);
+        if core.halts_at(&end) {
             return;
         }
-        if let Err(error) = self.follow(&end) {
+        let start = match core.follow(&end) {
+            Ok(start) => start,
             // Execution refuses weak keys, and a quorum executed this.
-            return self.halt(format!("the next epoch cannot start: {error}"));
-        }
+            Err(error) => return core.halt(&format!("the next epoch cannot start: {error}")),
+        };
+        core.keep_end(end);
+        let low = last.max(core.low);
+        Self::raise_low(engine, low);
+        engine.core_mut().reset_epoch(last);
+        engine.on_epoch_began(start);
+        let core = engine.core_mut();
+        core.compare_with_ledger();
+        core.consider_install();
+        core.due.deliver = true;
+        core.due.propose = true;
+        engine.restart_requests();
+        Self::report(engine);
+        let core = engine.core_mut();
+        core.tick_rejoin();
+        core.probe_new_members();
+        engine.check_leader();
+    }
+
+    /// Hands the end of an epoch to journal and ledger, and notes who has rejoined by it.
+    fn keep_end(&mut self, end: Arc<EpochEnd>) {
         let bytes = wire::encode(end.as_ref());
         self.journal_epoch_start(record::epoch_end(end.header.epoch), bytes.clone());
         self.journal_epoch_start(record::EPOCH, bytes);
@@ -147,49 +187,31 @@ impl Pbft {
             self.epochs.unable.remove(&rejoin.value.replica);
         }
         self.out.push(Effect::EpochEnded(Arc::clone(&end)));
-        self.raise_low(last.max(self.low));
         self.epoch_ends.push(end);
-        reached!("an epoch begins with a reservation of its own");
-        self.reset_epoch(last);
-        // A replica whose key has rotated starts again with its new key, and would have to abstain under a reservation.
-        let through = if self.is_voter() { last.plus(RESERVE_AHEAD) } else { last };
-        let reserved = record::Reserved { epoch: self.epoch(), view: View(0), through };
-        self.journal_epoch_start(record::RESERVED, wire::encode(&reserved));
-        self.reserved.push_back((through, self.persists));
-        self.compare_with_ledger();
-        self.consider_install();
-        self.restart_requests();
-        self.due.deliver = true;
-        self.report();
-        self.due.replay = true;
-        self.epochs.asked_ms = None;
-        self.tick_rejoin();
-        self.probe_new_members();
-        self.suspect();
-        self.due.propose = true;
     }
 
-    /// Resets the log and the view. Nothing of the old epoch counts any more.
+    /// Journals a record with which an epoch begins. Every vote in the epoch waits until the record is durable.
+    pub(crate) fn journal_epoch_start(&mut self, key: JournalKey, bytes: Vec<u8>) {
+        if !mistake!("epoch-start-not-durable") {
+            self.persist(key, bytes);
+        }
+    }
+
+    /// Nothing of the old epoch counts any more.
     fn reset_epoch(&mut self, last: Sequence) {
         self.base = last;
         self.low = last;
-        self.view = View(0);
-        self.active = true;
-        self.log.clear();
-        self.reserved.clear();
-        self.decided_through = last;
-        self.next = last.next();
-        self.signer.start_epoch();
         self.checkpoints.start_epoch();
-        let count = self.changes.count;
-        self.changes = super::view_change::ViewChanges { count, ..Default::default() };
-        self.changes.last_proposal = last;
-        self.suspicion.start_epoch(self.membership.members.len());
-        self.catch_up.start_epoch(last);
+        self.backlog.void_above(last);
+        self.early.clear();
+        for peer in self.catch_up.peers.values_mut() {
+            peer.busy_since_ms = None;
+        }
         self.epochs.ending = None;
         self.epochs.rejoins.clear();
         self.epochs.unable.retain(|member| self.membership.contains(*member));
         self.epochs.delivered = None;
+        self.epochs.asked_ms = None;
         self.accused.clear();
     }
 
@@ -198,8 +220,8 @@ impl Pbft {
         let Some(marker) = &mut self.epochs.marker else { return };
         let Some(Change::Rejoin(rejoin)) = &end.batch.change else { return };
         if marker.since.is_none()
-            && rejoin.value.replica == self.signer.id
-            && rules::is_own_nonce(rejoin.value.nonce, marker.nonce)
+            && rejoin.value.replica == self.id
+            && is_own_nonce(rejoin.value.nonce, marker.nonce)
         {
             reached!("an epoch begins by the own nonce");
             marker.since = Some(end.next.epoch);
@@ -213,23 +235,25 @@ impl Pbft {
         self.epochs.marker.as_ref().is_some_and(|marker| marker.since == Some(self.epoch()))
     }
 
-    pub(super) fn on_rejoin(&mut self, from: ReplicaId, rejoin: Signed<Rejoin>) {
+    pub(super) fn on_rejoin(engine: &mut E, from: ReplicaId, rejoin: Signed<Rejoin>) {
         let Rejoin { epoch, replica, .. } = rejoin.value;
-        if self.is_of_another_epoch(&rejoin.value) {
-            return self.reject(from, Reject::EpochPast(epoch));
+        let core = engine.core_mut();
+        if epoch != core.epoch() && !mistake!("rejoin-of-another-epoch-accepted") {
+            return core.reject(from, Reject::EpochPast(epoch));
         }
-        if self.epochs.unable.insert(replica) {
-            self.suspect();
+        if core.epochs.unable.insert(replica) {
+            engine.check_leader();
         }
-        let refused = self.epochs.refused.get(&replica);
-        if refused.is_some_and(|until| self.now_ms < *until) {
-            return self.reject(from, Reject::Known);
+        let clock = engine.request_clock();
+        let core = engine.core_mut();
+        let refused = core.epochs.refused.get(&replica);
+        if refused.is_some_and(|until| core.now_ms < *until) {
+            return core.reject(from, Reject::Known);
         }
-        let clock = self.request_clock();
-        let known = self.epochs.rejoins.get(&replica);
+        let known = core.epochs.rejoins.get(&replica);
         let since_ms = known.map_or(clock, |pending| pending.since_ms);
-        self.epochs.rejoins.insert(replica, PendingRejoin { rejoin, since_ms });
-        self.due.propose = true;
+        core.epochs.rejoins.insert(replica, PendingRejoin { rejoin, since_ms });
+        core.due.propose = true;
     }
 
     /// When the ledger accepts a Rejoin of this replica again, milliseconds of ledger time.
@@ -246,12 +270,12 @@ impl Pbft {
     ///
     /// A member that has started and asks its peers for its own votes is not among them: it has its answers sooner than
     /// a view can change, and where too few replicas answer there is no quorum to change it.
-    pub(super) fn cannot_lead(&self, member: ReplicaId) -> bool {
+    pub(crate) fn cannot_lead(&self, member: ReplicaId) -> bool {
         self.epochs.unable.contains(&member)
     }
 
     /// Notes that this member votes in this epoch after all: its journal was found again.
-    pub(super) fn forget_unable(&mut self, member: ReplicaId) {
+    pub(crate) fn forget_unable(&mut self, member: ReplicaId) {
         self.epochs.unable.remove(&member);
     }
 
@@ -283,18 +307,13 @@ impl Pbft {
         ring.next()
     }
 
-    /// A pending Rejoin has a request timer like any request.
-    pub(super) fn rejoin_overdue(&self, clock_ms: u64, from_ms: u64, timeout_ms: u64) -> bool {
+    /// The times on the request clock since which Rejoins wait. A Rejoin counts once it is due on every correct clock.
+    pub(crate) fn rejoins_wait_since(&self) -> impl Iterator<Item = u64> {
         let latest = self.wall.0.saturating_sub(self.limits.clock_window_ms);
         let latest = latest.max(self.epochs.ledger_time.0);
-        let overdue = self.epochs.rejoins.iter().any(|(replica, pending)| {
-            latest >= self.accepts_rejoin_from(*replica)
-                && clock_ms.saturating_sub(pending.since_ms.max(from_ms)) >= timeout_ms
-        });
-        if overdue {
-            reached!("a Rejoin is overdue");
-        }
-        overdue
+        let rejoins = self.epochs.rejoins.iter();
+        let due = rejoins.filter(move |(replica, _)| latest >= self.accepts_rejoin_from(**replica));
+        due.map(|(_, pending)| pending.since_ms)
     }
 
     /// Notes a change that is handed to the ledger. Later batches wait until execution says whether it took effect.
@@ -310,6 +329,14 @@ impl Pbft {
         }
         if let Some(Change::Rejoin(rejoin)) = &committed.batch.change {
             self.epochs.delivered = Some((committed.sequence, rejoin.value.replica));
+        }
+    }
+
+    /// Holds later batches back until the ledger has executed the change at this sequence, which may end the epoch.
+    fn await_change(&mut self, sequence: Sequence) {
+        if !mistake!("commits-pass-a-change") {
+            reached!("execution's word on a change is waited for");
+            self.awaiting_change = Some(sequence);
         }
     }
 
@@ -334,9 +361,15 @@ impl Pbft {
         let due = self.epochs.asked_ms.is_none_or(|last| self.now_ms >= last + REJOIN_MS);
         if due {
             self.epochs.asked_ms = Some(self.now_ms);
-            let rejoin = Rejoin { epoch: self.epoch(), replica: self.id(), nonce };
-            let message = Message::Rejoin(self.signer.sign(rejoin));
+            let rejoin = Rejoin { epoch: self.epoch(), replica: self.id, nonce };
+            let message = Shared::Rejoin(self.sign(rejoin));
             self.send_after(To::Others, message, 0);
         }
     }
+}
+
+/// Whether the Rejoin that began an epoch has this replica's nonce, and was not signed before its journal was last
+/// lost.
+fn is_own_nonce(nonce: Digest, own: Digest) -> bool {
+    nonce == own || mistake!("rejoin-nonce-ignored")
 }

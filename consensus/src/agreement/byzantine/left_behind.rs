@@ -3,8 +3,9 @@
 //! No peer has to say that it pruned them, since a faulty one could say that too. A replica below a stable checkpoint
 //! goes by the runs of blocks that it asked for in vain.
 
-use super::Pbft;
+use super::{Core, Hooks};
 use crate::agreement::engine::Effect;
+use crate::common::types::Sequence;
 use conclave_crypto::{mistake, reached};
 
 /// A peer is taken to lack the blocks after so many runs in a row of which it sent nothing.
@@ -13,11 +14,17 @@ const RUNS_MISSED_MAX: u32 = 2;
 /// A replica asks for a state at the earliest when it has been below a stable checkpoint for this long. Milliseconds.
 const BEHIND_MS: u64 = 2_000;
 
-impl Pbft {
+impl<E: Hooks> Core<E> {
     /// Asks for any state above the ledger's tip if the next blocks do not come.
-    pub(super) fn tick_left_behind(&mut self) {
+    pub(super) fn tick_left_behind(engine: &mut E) {
+        let here = Self::decided_here(engine);
+        engine.core_mut().consider_any_state(here);
+    }
+
+    /// `here` is the last decided batch that this replica has without a gap.
+    fn consider_any_state(&mut self, here: Sequence) {
         // Replicas prune only after the cluster has switched.
-        let is_behind = self.configuration.is_governed() && self.decided_here() < self.low;
+        let is_behind = self.configuration.is_governed() && here < self.low;
         if !is_behind || self.checkpoints.stands_still() {
             self.catch_up.behind_ms = None;
             return;
@@ -28,7 +35,7 @@ impl Pbft {
         };
         let least = self.delivered.next();
         if self.now_ms >= since_ms + BEHIND_MS
-            && self.gets_no_blocks()
+            && self.gets_no_blocks(here)
             && self.checkpoints.installation.begin_at(least, self.now_ms)
         {
             reached!("a state is asked for because the blocks do not come");
@@ -38,11 +45,11 @@ impl Pbft {
 
     /// Whether a peer sends no blocks and no other does, or f+1 peers send none. Without the second case a faulty peer
     /// could hold this replica back by sending one block now and then.
-    fn gets_no_blocks(&self) -> bool {
+    fn gets_no_blocks(&self, here: Sequence) -> bool {
         let peers = self.catch_up.peers.values();
         let lacking = peers.filter(|peer| peer.runs_missed >= RUNS_MISSED_MAX).count();
-        let is_stalled = self.now_ms >= self.checkpoints.delivered_ms + BEHIND_MS;
-        self.decided_here() == self.delivered
+        let is_stalled = self.now_ms >= self.delivered_ms + BEHIND_MS;
+        here == self.delivered
             && (lacking >= self.sizes().f_plus_one() || lacking > 0 && is_stalled)
             && !mistake!("pruned-blocks-awaited")
     }

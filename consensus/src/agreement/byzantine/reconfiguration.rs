@@ -7,12 +7,10 @@
 //! The configuration of an epoch follows from the ends of the epochs before it, never from the roster, because a
 //! replica enters an epoch without its state.
 
-use super::Pbft;
 use super::certificate::{self, CertificateError};
+use super::epoch::EpochStart;
 use super::progress::PastEpoch;
-use super::suspect::Suspecting;
-use crate::agreement::checkpoint_lag::CheckpointLag;
-use crate::agreement::requests::Pace;
+use super::{Core, Hooks};
 use crate::common::configuration::Configuration;
 use crate::common::membership::Membership;
 use crate::common::message::{Change, Configure, EpochEnd};
@@ -20,30 +18,31 @@ use crate::common::roster::Roster;
 use conclave_crypto::{mistake, reached};
 use std::sync::Arc;
 
-impl Pbft {
+impl<E: Hooks> Core<E> {
     /// Takes the ledger's roster.
-    pub(super) fn on_roster(&mut self, roster: Arc<Roster>) {
-        let before = std::mem::replace(&mut self.roster, roster);
-        self.note_dropped_learners(&before);
-        self.restrict_requests();
-        self.time_pending_change();
-        self.due.propose = true;
+    pub(crate) fn on_roster(engine: &mut E, roster: Arc<Roster>) {
+        let core = engine.core_mut();
+        let before = std::mem::replace(&mut core.roster, roster);
+        core.note_dropped_learners(&before);
+        core.restrict_requests();
+        core.due.propose = true;
+        Self::time_pending_change(engine);
     }
 
     /// Moves to the members and the configuration of the epoch after this end. Batches of the epoch that ended may
     /// still be missing here.
-    pub(super) fn follow(&mut self, end: &EpochEnd) -> Result<(), CertificateError> {
+    pub(super) fn follow(&mut self, end: &EpochEnd) -> Result<EpochStart, CertificateError> {
         let (membership, keys) = (Arc::clone(&self.membership), Arc::clone(&self.keys));
         let mut configuration = Configuration::clone(&self.configuration);
         if let Some(change) = &end.batch.change {
             configuration = configuration.after(change);
         }
-        self.configure(end.next.clone(), configuration)?;
+        let start = self.configure(end.next.clone(), configuration)?;
         self.note_leavers(&membership);
         let past = PastEpoch { membership, keys, end: end.header.height };
         Arc::make_mut(&mut self.epochs.past_epochs).push(past);
-        self.await_own(Arc::new(end.certificate.clone()));
-        Ok(())
+        self.checkpoints.await_own(Arc::new(end.certificate.clone()));
+        Ok(start)
     }
 
     /// Puts the members and the configuration of an epoch in force.
@@ -51,19 +50,16 @@ impl Pbft {
         &mut self,
         membership: Membership,
         configuration: Configuration,
-    ) -> Result<(), CertificateError> {
-        if membership.members != self.membership.members {
+    ) -> Result<EpochStart, CertificateError> {
+        let new_members = membership.members != self.membership.members;
+        if new_members {
             reached!("an epoch begins with other members");
             self.keys = Arc::new(certificate::keys_of(&membership)?);
-            self.absent = Arc::default();
         }
-        if configuration.limits != self.limits && !mistake!("limits-of-genesis-kept") {
+        let new_limits = configuration.limits != self.limits && !mistake!("limits-of-genesis-kept");
+        if new_limits {
             reached!("an epoch begins with other limits");
-            let limits = Arc::clone(&configuration.limits);
-            self.pace = Pace::new(limits.batch_bytes_max, limits.in_flight_max);
-            self.checkpoint_lag = CheckpointLag::new(&limits, limits.window);
-            self.suspicion.timeout_ms = limits.view_change_timeout_ms;
-            self.limits = limits;
+            self.limits = Arc::clone(&configuration.limits);
         }
         if configuration.version != self.configuration.version {
             self.switching.switched();
@@ -72,7 +68,7 @@ impl Pbft {
         self.configuration = Arc::new(configuration);
         self.take_seat();
         self.restrict_requests();
-        Ok(())
+        Ok(EpochStart { new_members, new_limits })
     }
 
     /// Drops the requests of revoked keys and those above the limits. Before the switch neither can change.
@@ -82,9 +78,9 @@ impl Pbft {
         }
     }
 
-    /// The change that the primary proposes next. Rejoins and other changes take turns, so that a liar can neither
+    /// The change that is proposed next. Rejoins and other changes take turns, so that a liar can neither
     /// put off its removal by rejoining nor the Rejoin of another by moving.
-    pub(super) fn pending_change(&self) -> Option<Change> {
+    pub(crate) fn pending_change(&self) -> Option<Change> {
         let switch = || self.pending_switch().map(|(switch, _)| Change::Version(switch.clone()));
         let other =
             || switch().or_else(|| self.pending_configure().cloned().map(Change::Configure));
@@ -103,25 +99,25 @@ impl Pbft {
     }
 
     /// Starts the timer of the oldest pending change, unless it runs already.
-    pub(super) fn time_pending_change(&mut self) {
-        let oldest = self.pending_configure().map(|configure| configure.pending);
-        if oldest != self.suspicion.pending_change.map(|(number, _)| number) {
-            self.suspicion.pending_change = oldest.map(|number| (number, self.request_clock()));
+    pub(super) fn time_pending_change(engine: &mut E) {
+        let clock = engine.request_clock();
+        let core = engine.core_mut();
+        let oldest = core.pending_configure().map(|configure| configure.pending);
+        if oldest != core.pending_since.map(|(number, _)| number) {
+            core.pending_since = oldest.map(|number| (number, clock));
         }
     }
 
-    /// Whether the switch or the oldest pending change has waited for this long. Without a timer, a primary would never
-    /// have to order its own removal.
-    pub(super) fn reconfiguration_overdue(&self, timeout_ms: u64) -> bool {
-        let Suspecting { clock_ms, from_ms, pending_change, .. } = self.suspicion;
+    /// The times on the request clock since which the switch and the oldest pending change wait. Without a timer, no
+    /// replica would ever have to propose its own removal.
+    pub(crate) fn reconfigurations_wait_since(&self) -> impl Iterator<Item = u64> {
         let switch = self.pending_switch().filter(|_| !mistake!("switch-has-no-timer"));
-        let configure = pending_change.filter(|_| !mistake!("pending-change-has-no-timer"));
-        let since = [switch.map(|(_, since)| *since), configure.map(|(_, since)| since)];
-        let is_overdue = |since: u64| clock_ms.saturating_sub(since.max(from_ms)) >= timeout_ms;
-        let overdue = since.into_iter().flatten().any(is_overdue);
-        if overdue {
-            reached!("a switch or a pending change is overdue");
-        }
-        overdue
+        let configure = self.pending_since.filter(|_| !mistake!("pending-change-has-no-timer"));
+        [switch.map(|(_, since)| *since), configure.map(|(_, since)| since)].into_iter().flatten()
+    }
+
+    /// Whether a change of any kind waits that a correct replica would propose.
+    pub(crate) fn change_waits(&self) -> bool {
+        self.rejoins_wait_since().chain(self.reconfigurations_wait_since()).next().is_some()
     }
 }

@@ -1,35 +1,42 @@
-//! Restores a replica's state from its journal and its ledger.
+//! Restores the core from the journal and the ledger.
 //!
-//! The ledger says which epochs ended and what was executed; the journal says what this replica
-//! signed or may have signed since. A record of an earlier epoch is void. Batches whose commit mark
-//! is journaled and which the ledger lost are handed over again.
+//! The ledger says which epochs ended and what was executed. The journal may know later epochs and a later stable
+//! checkpoint. The engine reads its own records afterwards.
 
 use super::catch_up::CatchUp;
-use super::certificate::{CertificateError, CommitCertificate, PreparedCertificate, keys_of};
+use super::certificate::{CertificateError, keys_of};
 use super::checkpoint::Checkpoints;
+use super::deliver::Backlog;
 use super::epoch::Epochs;
-use super::message::{Message, Sealed, ViewChange, Vote};
-use super::own_votes::Probe;
-use super::record::{self, Initial, Marker, Reserved, StoredNewView};
+use super::record::{self, Initial, Marker};
 use super::seats::Seats;
-use super::signer::Signer;
-use super::suspect::Suspecting;
 use super::switch::Switching;
-use super::view_change::ViewChanges;
-use super::{Due, Pbft, PbftConfig};
-use crate::agreement::checkpoint_lag::CheckpointLag;
-use crate::agreement::engine::{Effect, JournalKey, Record, Verifier};
-use crate::agreement::requests::{Pace, RequestQueue};
+use super::{Core, Due, Hooks};
+use crate::agreement::engine::{Effect, JournalKey, Verifier};
+use crate::agreement::journaled::{Journaled, JournaledBatch};
+use crate::agreement::requests::RequestQueue;
 use crate::common::epoch_ends::EpochEnds;
 use crate::common::membership::Genesis;
-use crate::common::message::{Batch, Checkpoint, CheckpointCertificate, EpochEnd, LedgerTip};
+use crate::common::message::{Checkpoint, CheckpointCertificate, EpochEnd, LedgerTip};
 use crate::common::roster::Roster;
-use crate::common::types::{Epoch, Sequence, Timestamp, View};
+use crate::common::types::{Epoch, ReplicaId, Sequence, Timestamp};
 use crate::common::wire;
-use conclave_crypto::digest::{Digest, digest};
-use conclave_crypto::{mistake, reached};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use conclave_crypto::keys::SecretKey;
+use conclave_crypto::reached;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+
+/// The configuration with which a replica recovers.
+pub struct EngineConfig {
+    /// Which member this replica is.
+    pub id: ReplicaId,
+    /// Its key.
+    pub key: Arc<SecretKey>,
+    /// The genesis, on which the cluster agreed.
+    pub genesis: Arc<Genesis>,
+    /// Seeds the tokens of OWN-VOTES queries, which only need to differ from start to start.
+    pub seed: u64,
+}
 
 /// Why a replica cannot start from this journal.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -65,10 +72,18 @@ impl RecoverError {
 }
 
 /// The journal as read, by slot.
-pub(super) struct Journal(pub(super) BTreeMap<JournalKey, Vec<u8>>);
+pub(crate) struct Journal(BTreeMap<JournalKey, Vec<u8>>);
 
 impl Journal {
-    pub(super) fn read<T: serde::de::DeserializeOwned>(
+    pub(crate) fn new(records: Vec<(JournalKey, Vec<u8>)>) -> Self {
+        Self(records.into_iter().collect())
+    }
+
+    pub(crate) fn bytes(&self, slot: JournalKey) -> Option<&[u8]> {
+        self.0.get(&slot).map(Vec::as_slice)
+    }
+
+    pub(crate) fn read<T: serde::de::DeserializeOwned>(
         &self,
         slot: JournalKey,
     ) -> Result<Option<T>, RecoverError> {
@@ -77,113 +92,88 @@ impl Journal {
         wire::decode_stored(bytes).map(Some).map_err(|_| RecoverError::Damaged(slot))
     }
 
-    pub(super) fn batch(&self, sequence: Sequence) -> Result<Option<Arc<Batch>>, RecoverError> {
-        let slot = record::body(sequence);
-        let Some(bytes) = self.0.get(&slot) else { return Ok(None) };
-        let batch = Batch::decode(bytes, wire::FRAME_BYTES_MAX);
-        batch.map(|batch| Some(Arc::new(batch))).map_err(|_| RecoverError::Damaged(slot))
-    }
-
-    pub(super) fn sequences(&self) -> BTreeSet<Sequence> {
+    pub(crate) fn sequences(&self) -> BTreeSet<Sequence> {
         let sequence = |slot: &JournalKey| match slot {
             JournalKey::Named(_) => None,
             JournalKey::Sequenced(sequence, _) => Some(*sequence),
         };
         self.0.keys().filter_map(sequence).collect()
     }
+
+    /// Describes the journal of a stopped replica, in which its engine has found these batches.
+    pub(crate) fn inspected(&self, batches: Vec<JournaledBatch>) -> Result<Journaled, RecoverError> {
+        let has_all_votes = match self.read::<Marker>(record::REJOIN)? {
+            Some(marker) => marker.since.is_some(),
+            None => self.0.contains_key(&record::INITIAL),
+        };
+        let stable = self.read::<CheckpointCertificate>(record::STABLE)?;
+        let stable = stable.map(|stable| stable.checkpoint.height);
+        let ended = self.read::<EpochEnd>(record::EPOCH)?.map(|end| end.header.height);
+        let decided_through = stable.max(ended).unwrap_or_default();
+        Ok(Journaled { has_all_votes, decided_through, log_end: None, batches })
+    }
 }
 
-impl Pbft {
-    /// The records that `init` writes into a new journal. No votes were cast before them.
-    #[must_use]
-    pub fn initial_records() -> Vec<Record> {
-        let initial = Initial { version: record::VERSION };
-        vec![Record { key: record::INITIAL, bytes: wire::encode(&initial), lazy: false }]
-    }
-
-    /// The record that the host writes, durably, into an empty journal that takes the place of a lost or rolled back
-    /// one. The replica then recovers from the new journal. Each such journal needs a new nonce.
-    #[must_use]
-    pub fn rejoin_marker(nonce: Digest) -> Record {
-        let marker = Marker { nonce, since: None };
-        Record { key: record::REJOIN, bytes: wire::encode(&marker), lazy: false }
-    }
-
-    /// The engine as it is after a start, and the effects to carry out first.
-    ///
-    /// # Errors
-    /// [`RecoverError`].
-    pub fn recover(
-        config: PbftConfig,
-        journal: Vec<(JournalKey, Vec<u8>)>,
+impl<E: Hooks> Core<E> {
+    /// The core as it is after a start. It holds the effects to carry out first.
+    pub(crate) fn recover(
+        config: EngineConfig,
+        journal: &Journal,
         tip: LedgerTip,
         now: Timestamp,
-    ) -> Result<(Self, Vec<Effect<Message>>), RecoverError> {
-        let journal = Journal(journal.into_iter().collect());
+    ) -> Result<Self, RecoverError> {
         let initial = journal.read::<Initial>(record::INITIAL)?;
         let marker = journal.read::<Marker>(record::REJOIN)?;
-        if initial.is_some_and(|initial| initial.version != record::VERSION) {
+        if initial.as_ref().is_some_and(|initial| initial.version != record::VERSION) {
             return Err(RecoverError::Damaged(record::INITIAL));
         }
-        if !journal.0.contains_key(&record::INITIAL) && marker.is_none() {
+        if initial.is_none() && marker.is_none() {
             return Err(RecoverError::Missing);
         }
         let (seed, genesis) = (config.seed, Arc::clone(&config.genesis));
-        let mut engine = Self::at_tip(config, &tip, now)?;
-        engine.epochs.marker = marker;
-        engine.take_seat();
-        engine.recover_epoch(&genesis, &journal, tip.epoch_ends)?;
-        engine.epochs.ending = tip.pending_epoch.filter(|next| next.header.epoch == engine.epoch());
-        engine.recover_stable(&journal, tip.stable)?;
-        engine.recover_leavers();
-        engine.epochs.installed = Some((tip.height, tip.membership.epoch));
-        engine.recover_view(&journal)?;
-        engine.recover_log(&journal)?;
-        engine.recover_probe(&journal, seed)?;
-        engine.journaled = engine.log.last_key_value().map_or(Sequence(0), |(last, _)| *last);
-        engine.deliver();
-        let effects = std::mem::take(&mut engine.out);
-        Ok((engine, effects))
+        let mut core = Self::at_tip(config, &tip, now)?;
+        core.epochs.marker = marker;
+        core.take_seat();
+        core.recover_epoch(&genesis, journal, tip.epoch_ends)?;
+        core.epochs.ending = tip.pending_epoch.filter(|next| next.header.epoch == core.epoch());
+        core.recover_stable(journal, tip.stable)?;
+        core.recover_leavers();
+        core.epochs.installed = Some((tip.height, tip.membership.epoch));
+        core.start_probe(seed);
+        Ok(core)
     }
 
-    /// The engine in the first epoch, at the height that the ledger executed.
-    fn at_tip(config: PbftConfig, tip: &LedgerTip, now: Timestamp) -> Result<Self, RecoverError> {
-        let PbftConfig { id, key, genesis, seed: _ } = config;
-        let cluster = genesis.cluster();
-        let membership = genesis.membership.clone();
-        let timeout_ms = genesis.limits.view_change_timeout_ms;
+    /// The core in the first epoch, at the height that the ledger executed.
+    fn at_tip(config: EngineConfig, tip: &LedgerTip, now: Timestamp) -> Result<Self, RecoverError> {
+        let EngineConfig { id, key, genesis, seed: _ } = config;
         let roster = Arc::new(Roster::of_genesis(&genesis));
         Ok(Self {
-            cluster,
-            limits: Arc::new(genesis.limits.clone()),
+            id,
+            key,
+            cluster: genesis.cluster(),
             verifier: Arc::new(Verifier::default()),
+            checked_votes: Arc::default(),
+            membership: Arc::new(genesis.membership.clone()),
+            keys: Arc::new(keys_of(&genesis.membership)?),
             configuration: Arc::clone(&roster.configuration),
             roster,
+            limits: Arc::new(genesis.limits.clone()),
             seats: Seats::default(),
-            signer: Signer::new(id, key, cluster),
-            keys: Arc::new(keys_of(&membership)?),
-            membership: Arc::new(membership),
             base: Sequence(0),
             epoch_ends: EpochEnds::default(),
-            view: View(0),
-            active: true,
             low: Sequence(0),
-            log: BTreeMap::new(),
-            next: tip.height.next(),
-            decided_through: tip.height,
             delivered: tip.height,
+            delivered_ms: 0,
             executed: tip.height,
             awaiting_change: None,
-            reserved: VecDeque::new(),
+            backlog: Backlog::default(),
             queue: RequestQueue::new(),
-            checkpoint_lag: CheckpointLag::new(&genesis.limits, genesis.limits.window),
-            pace: Pace::new(genesis.limits.batch_bytes_max, genesis.limits.in_flight_max),
             checkpoints: Checkpoints::recovered(tip.checkpoint.clone()),
             catch_up: CatchUp::default(),
-            suspicion: Suspecting::new(timeout_ms),
-            changes: ViewChanges::default(),
+            early: BTreeMap::new(),
             epochs: Epochs::default(),
             switching: Switching::default(),
+            pending_since: None,
             probe: None,
             rolled_back: false,
             now_ms: 0,
@@ -194,9 +184,6 @@ impl Pbft {
             due: Due::default(),
             accused: BTreeSet::new(),
             halted: false,
-            journaled: Sequence(0),
-            absent: Arc::default(),
-            checked_votes: Arc::default(),
         })
     }
 
@@ -270,11 +257,9 @@ impl Pbft {
             if epoch == self.epoch() && height > self.low {
                 self.low = height;
                 self.checkpoints.stable = Some(Arc::clone(&stable));
-                self.await_own(stable);
+                self.checkpoints.await_own(stable);
             }
         }
-        self.decided_through = self.low.max(self.delivered);
-        self.next = self.decided_through.next();
         let journaled = journaled.map_or(Sequence(0), |it| it.checkpoint.height);
         if let Some(stable) = self.checkpoints.stable.clone()
             && stable.checkpoint.height > journaled
@@ -287,147 +272,6 @@ impl Pbft {
         if !self.is_epoch_over() {
             self.compare_with_ledger();
         }
-        Ok(())
-    }
-
-    /// Restores the view: the highest for which this replica has a VIEW-CHANGE of its own or a NEW-VIEW. In the view of
-    /// a VIEW-CHANGE without its NEW-VIEW it cast no votes.
-    fn recover_view(&mut self, journal: &Journal) -> Result<(), RecoverError> {
-        let change = journal
-            .read::<Sealed<ViewChange>>(record::VIEW_CHANGE)?
-            .filter(|it| self.is_remembered(it));
-        let stored = journal
-            .read::<StoredNewView>(record::NEW_VIEW)?
-            .filter(|it| it.new_view.value().epoch == self.epoch());
-        let changed = change.as_ref().map_or(View(0), |it| it.value().view);
-        let entered = stored.as_ref().map_or(View(0), |it| it.new_view.value().view);
-        self.view = changed.max(entered);
-        self.active = entered == self.view;
-        if let Some(change) = change {
-            reached!("a start finds its VIEW-CHANGE");
-            let id = self.id();
-            Arc::make_mut(&mut self.changes.newest).insert(id, Arc::new(change));
-        }
-        let reserved = journal
-            .read::<Reserved>(record::RESERVED)?
-            .filter(|it| it.epoch == self.epoch() && it.view == self.view);
-        if let Some(Reserved { through, .. }) = reserved {
-            reached!("a start finds a reservation");
-            self.abstain_through(through);
-            self.reserved.push_back((through, 0));
-        }
-        if let Some(StoredNewView { new_view, changes }) = stored {
-            reached!("a start finds a NEW-VIEW");
-            let proposals = &new_view.value().proposals;
-            let last = proposals.last().map(|vote| vote.statement.sequence);
-            if self.active {
-                let named = |vote: &Vote| (vote.statement.sequence, vote.statement.digest);
-                self.signer.names(proposals.iter().map(named));
-                self.changes.last_proposal = last.unwrap_or(self.low);
-                let _ = self.adopt_proposals(proposals);
-            }
-            self.changes.kept = changes;
-            self.changes.new_view = Some(new_view);
-        }
-        self.next = self.next.max(self.changes.last_proposal.next());
-        Ok(())
-    }
-
-    fn recover_log(&mut self, journal: &Journal) -> Result<(), RecoverError> {
-        for sequence in journal.sequences() {
-            let batch = journal.batch(sequence)?;
-            let mark = journal.read::<CommitCertificate>(record::mark(sequence))?;
-            let certificate = journal.read::<PreparedCertificate>(record::prepared(sequence))?;
-            if let Some(certificate) = certificate
-                && certificate.statement.epoch == self.epoch()
-                && sequence > self.low
-            {
-                let batch = batch.clone().filter(|it| it.digest() == certificate.statement.digest);
-                // A certificate and its batch are written together.
-                let batch = batch.ok_or(RecoverError::Damaged(record::body(sequence)))?;
-                self.recover_undecided(sequence, certificate, batch);
-            }
-            if let (Some(mark), Some(batch)) = (mark, batch)
-                && mark.statement.digest == batch.digest()
-                && sequence > self.delivered
-                && mark.statement.epoch == self.epoch_of(sequence)
-            {
-                self.recover_mark(sequence, mark, batch);
-            }
-        }
-        self.raise_decided_through();
-        Ok(())
-    }
-
-    /// Restores a batch as prepared and no more: only a commit certificate lets the ledger execute it.
-    fn recover_undecided(
-        &mut self,
-        sequence: Sequence,
-        certificate: PreparedCertificate,
-        batch: Arc<Batch>,
-    ) {
-        if mistake!("undecided-batch-executed-at-start") && sequence > self.delivered {
-            let PreparedCertificate { statement, prepares: commits, .. } = &certificate;
-            let (statement, commits) = (*statement, commits.clone());
-            let decided = CommitCertificate { statement, commits };
-            self.recover_mark(sequence, decided, Arc::clone(&batch));
-        }
-        self.recover_prepared(sequence, certificate, batch);
-    }
-
-    fn recover_prepared(
-        &mut self,
-        sequence: Sequence,
-        certificate: PreparedCertificate,
-        batch: Arc<Batch>,
-    ) {
-        let (view, active) = (self.view, self.active);
-        let delivered = self.delivered;
-        let instance = self.log.entry(sequence).or_default();
-        instance.journaled = Some(batch.digest());
-        if active && certificate.statement.view == view {
-            let PreparedCertificate { statement, pre_prepare, prepares } = &certificate;
-            instance.proposal = Some(Vote { statement: *statement, signature: *pre_prepare });
-            let vote = |(id, signature): &(_, _)| (*id, (statement.digest, *signature));
-            instance.prepares = prepares.iter().map(vote).collect();
-        }
-        instance.prepared = Some(certificate);
-        if sequence > delivered {
-            instance.keep(batch);
-        }
-    }
-
-    fn recover_mark(&mut self, sequence: Sequence, mark: CommitCertificate, batch: Arc<Batch>) {
-        if sequence > self.low {
-            let instance = self.log.entry(sequence).or_default();
-            instance.decided = Some(Arc::new(mark));
-            reached!("a journaled decision is handed over again");
-            instance.keep(batch);
-        } else {
-            self.catch_up.keep_decided(self.delivered, sequence, &mark, &batch);
-        }
-    }
-
-    /// Prepares the question to the peers about this replica's earlier votes. A replica that is rejoining does not ask.
-    fn recover_probe(&mut self, journal: &Journal, seed: u64) -> Result<(), RecoverError> {
-        if self.rejoining() {
-            return Ok(());
-        }
-        let id = self.id();
-        let parts: [&[u8]; 2] = [&seed.to_le_bytes(), &id.0.to_le_bytes()];
-        let token = digest("own-votes", &parts).as_bytes()[..8].try_into().expect("eight bytes");
-        let mut probe = Probe::new(u64::from_le_bytes(token), self.epoch());
-        let reserved =
-            journal.read::<Reserved>(record::RESERVED)?.filter(|it| it.epoch == self.epoch());
-        probe.view = reserved.map_or(View(0), |it| it.view);
-        probe.through = reserved.map_or(self.base, |it| it.through);
-        probe.view_change = self.changes.newest.get(&id).map_or(View(0), |it| it.value().view);
-        // The journal holds only the newest NEW-VIEW, whichever replica led. An earlier one of this replica was
-        // journaled before.
-        let new_view = self.changes.new_view.as_ref().map(|it| it.value().view);
-        probe.new_view = new_view.unwrap_or(View(0));
-        probe.checkpoint = self.checkpoints.last.max(self.low);
-        self.probe = Some(probe);
         Ok(())
     }
 }

@@ -8,7 +8,7 @@
 //! CHECKPOINT to no other. So it stays, and the others stay connected to it, until a quorum of the new members has
 //! executed that end.
 
-use super::{BODIES_AHEAD, Pbft};
+use super::{BODIES_AHEAD, Core, Hooks};
 use crate::agreement::engine::ReplicaRole;
 use crate::common::membership::{Member, Membership};
 use crate::common::roster::{Roster, Stage};
@@ -43,18 +43,18 @@ pub(super) struct Seats {
     former: Vec<(Member, Option<u64>)>,
 }
 
-impl Pbft {
+impl<E: Hooks> Core<E> {
     /// Whether the epoch in force gives a vote to this replica's id and key.
-    pub(super) fn is_voter(&self) -> bool {
+    pub(crate) fn is_voter(&self) -> bool {
         self.seats.own == Seat::Voting
     }
 
     /// Finds this replica's seat in the epoch in force.
     pub(super) fn take_seat(&mut self) {
         let is_own = |member: &Member| {
-            member.key == self.signer.public_key() || mistake!("rotated-key-signs-on")
+            member.key == self.key.public() || mistake!("rotated-key-signs-on")
         };
-        self.seats.own = match (self.membership.member(self.id()), self.seats.own) {
+        self.seats.own = match (self.membership.member(self.id), self.seats.own) {
             (Some(member), _) if is_own(member) => Seat::Voting,
             (Some(_), _) => Seat::OtherKey,
             (None, Seat::Voting | Seat::OtherKey) => Seat::Leaving,
@@ -62,9 +62,10 @@ impl Pbft {
         };
     }
 
-    pub(super) fn role(&self) -> ReplicaRole {
+    /// This replica's role. `voting` is the one that the engine gives it while it has a vote and its journal.
+    pub(crate) fn role(&self, voting: ReplicaRole) -> ReplicaRole {
         let observes =
-            self.roster.learner(self.id()).is_some_and(|it| it.stage == Stage::Observing);
+            self.roster.learner(self.id).is_some_and(|it| it.stage == Stage::Observing);
         match self.seats.own {
             Seat::Removed => ReplicaRole::Removed,
             Seat::Leaving => ReplicaRole::Observer,
@@ -76,13 +77,28 @@ impl Pbft {
                 ReplicaRole::Rejoining
             }
             Seat::Following | Seat::OtherKey => ReplicaRole::Learner,
-            Seat::Voting if self.is_primary() => ReplicaRole::Primary,
-            Seat::Voting => ReplicaRole::Backup,
+            Seat::Voting => voting,
         }
     }
 
-    /// The replicas with which this one keeps connections. An entry may come more than once.
-    pub(super) fn known_replicas(&self) -> impl Iterator<Item = &Member> {
+    /// The replicas with which this one keeps connections.
+    pub(crate) fn peers(&self) -> Vec<Member> {
+        let mut peers = Vec::new();
+        for member in self.known_replicas() {
+            if !peers.contains(member) {
+                peers.push(member.clone());
+            }
+        }
+        peers
+    }
+
+    /// Whether this replica is one of [`Self::peers`].
+    pub(crate) fn knows(&self, id: ReplicaId) -> bool {
+        self.known_replicas().any(|replica| replica.id == id)
+    }
+
+    /// An entry may come more than once.
+    fn known_replicas(&self) -> impl Iterator<Item = &Member> {
         // The roster of an earlier epoch may name voters that have left since.
         let roster = Some(&self.roster).filter(|roster| roster.epoch >= self.epoch());
         let next = roster.into_iter().flat_map(|roster| {
@@ -94,10 +110,14 @@ impl Pbft {
         self.membership.members.iter().chain(learners).chain(next).chain(former)
     }
 
-    /// Whether a learner could vote at once: it hears a quorum that is not far ahead, and has its whole journal.
-    pub(super) fn could_vote(&self) -> bool {
+    /// Whether this is a learner that could vote at once: it hears a quorum that is not far ahead, and has its whole
+    /// journal.
+    pub(crate) fn is_ready_to_vote(&self) -> bool {
+        if self.is_voter() {
+            return false;
+        }
         let is_near = |voter: &ReplicaId| {
-            self.catch_up.recent_report(*voter, self.now_ms).is_some_and(|report| {
+            self.recent_report(*voter).is_some_and(|report| {
                 report.epoch <= self.epoch() && report.decided <= self.executed.plus(BODIES_AHEAD)
             })
         };
@@ -129,7 +149,7 @@ impl Pbft {
         };
         for learner in before.learners.iter().filter(|learner| !stays(learner.member.id)) {
             self.seats.former.push((learner.member.clone(), Some(self.now_ms + FAREWELL_MS)));
-            if learner.member.id == self.signer.id && self.seats.own == Seat::Following {
+            if learner.member.id == self.id && self.seats.own == Seat::Following {
                 self.seats.own = Seat::Removed;
             }
         }
@@ -165,10 +185,10 @@ impl Pbft {
     /// truth, and can help the others.
     fn has_quorum_executed_base(&self) -> bool {
         let has_executed = |voter: &ReplicaId| {
-            if *voter == self.id() {
+            if *voter == self.id {
                 return self.executed >= self.base;
             }
-            let report = self.catch_up.recent_report(*voter, self.now_ms);
+            let report = self.recent_report(*voter);
             report.is_some_and(|it| it.epoch >= self.epoch() && it.executed >= self.base)
         };
         self.low > self.base

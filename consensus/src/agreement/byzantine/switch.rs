@@ -4,9 +4,8 @@
 //! the operator may still put an earlier release back, which would take the record for damage. Such a replica halts
 //! only when the switch is decided, so no liar's claim can stop it.
 
-use super::Pbft;
-use super::log::Instance;
-use super::message::Message;
+use super::message::Shared;
+use super::{Core, Hooks};
 use crate::agreement::engine::{Effect, Reject, To};
 use crate::common::message::{Batch, Change, EpochEnd};
 use crate::common::quorum::Faults;
@@ -35,48 +34,51 @@ impl Switching {
         *self = Self { consented: self.consented, ..Self::default() };
     }
 
-    pub(super) fn consents(&self) -> Vec<Consent> {
-        self.heard.iter().map(|consent| consent.value.clone()).collect()
-    }
-
     fn has_consented(&self, version: ClusterVersion) -> bool {
         self.consented.is_some_and(|own| version <= own.min(ClusterVersion::NEWEST))
     }
 }
 
-impl Pbft {
-    /// Takes the consent of this replica's operator.
-    pub(super) fn on_consent(&mut self, consent: Signed<Consent>) {
-        self.switching.consented = self.switching.consented.max(Some(consent.value.version));
-        if self.may_switch()
-            && version::is_authentic(&consent, &self.membership.members, &self.cluster)
+impl<E: Hooks> Core<E> {
+    /// Takes the consent of this replica's operator. A switch may have been proposed already, and wait for this replica's
+    /// vote: the engine looks for that afterwards.
+    pub(crate) fn on_consent(engine: &mut E, consent: Signed<Consent>) {
+        let clock = engine.request_clock();
+        let core = engine.core_mut();
+        core.switching.consented = core.switching.consented.max(Some(consent.value.version));
+        if core.may_switch()
+            && version::is_authentic(&consent, &core.membership.members, &core.cluster)
         {
-            self.switching.heard.insert(consent);
-            self.complete_switch(&self.switching.heard.clone());
-            self.relay_consents(To::Others);
+            core.switching.heard.insert(consent);
+            core.complete_switch(&core.switching.heard.clone(), clock);
+            core.relay_consents(To::Others);
         }
-        // A switch may have been proposed already, and wait for this replica's vote.
-        for sequence in self.log.keys().copied().collect::<Vec<_>>() {
-            self.advance(sequence);
-        }
-        self.due.propose = true;
+        core.due.propose = true;
     }
 
     /// Takes the consents that a peer relays.
-    pub(super) fn on_consents(&mut self, from: ReplicaId, consents: Vec<Signed<Consent>>) {
-        if !self.may_switch() {
-            return self.reject(from, Reject::Known);
+    pub(super) fn on_consents(engine: &mut E, from: ReplicaId, consents: Vec<Signed<Consent>>) {
+        let clock = engine.request_clock();
+        let core = engine.core_mut();
+        if !core.may_switch() {
+            return core.reject(from, Reject::Known);
         }
         // A liar may have signed two consents of which neither replaces the other. So the peer's set is also tried by
         // itself: if it is complete there, the peer's timer runs.
         let mut theirs = Consents::default();
         for consent in consents {
             theirs.insert(consent.clone());
-            self.switching.heard.insert(consent);
+            core.switching.heard.insert(consent);
         }
-        if self.complete_switch(&self.switching.heard.clone()) || self.complete_switch(&theirs) {
-            self.relay_consents(To::Others);
+        let heard = core.switching.heard.clone();
+        if core.complete_switch(&heard, clock) || core.complete_switch(&theirs, clock) {
+            core.relay_consents(To::Others);
         }
+    }
+
+    /// The voters' consents that this replica has heard of.
+    pub(crate) fn consents(&self) -> Vec<Consent> {
+        self.switching.heard.iter().map(|consent| consent.value.clone()).collect()
     }
 
     /// Whether this build knows a higher version than the one in force.
@@ -85,7 +87,7 @@ impl Pbft {
     }
 
     /// Keeps the switch that these consents allow, unless one is known. Returns whether it did.
-    fn complete_switch(&mut self, consents: &Consents) -> bool {
+    fn complete_switch(&mut self, consents: &Consents, clock_ms: u64) -> bool {
         if self.switching.complete.is_some() {
             return false;
         }
@@ -94,7 +96,7 @@ impl Pbft {
             return false;
         };
         reached!("a set of consents is complete");
-        self.switching.complete = Some((switch, self.request_clock()));
+        self.switching.complete = Some((switch, clock_ms));
         self.due.propose = true;
         true
     }
@@ -106,13 +108,13 @@ impl Pbft {
             None => self.switching.heard.iter().cloned().collect(),
         };
         if mistake!("consents-of-others-not-relayed") {
-            consents.retain(|consent| consent.value.replica == self.id());
+            consents.retain(|consent| consent.value.replica == self.id);
         }
         if to == To::Others {
             self.switching.relayed_ms = self.now_ms;
         }
         if !consents.is_empty() {
-            self.send_after(to, Message::Consents(consents), 0);
+            self.send_after(to, Shared::Consents(consents), 0);
         }
     }
 
@@ -131,9 +133,9 @@ impl Pbft {
         complete.filter(|(switch, _)| self.switching.has_consented(switch.version))
     }
 
-    /// Whether the batch that is proposed for a slot switches to a version to which the operator has not consented.
-    pub(super) fn lacks_consent_for(&self, instance: &Instance) -> bool {
-        let lacks = instance.proposed_body().is_some_and(|it| self.unconsented(it).is_some());
+    /// Whether this batch switches to a version to which the operator has not consented.
+    pub(crate) fn lacks_consent_for(&self, batch: &Batch) -> bool {
+        let lacks = self.unconsented(batch).is_some();
         if lacks {
             reached!("a replica without consent does not vote for a switch");
         }

@@ -14,8 +14,12 @@
 //! | NEW-VIEW                  | view; another body                 | its V, from which another O follows |
 //! | CHECKPOINT, attestation   | height; another header or root     |                                 |
 //!
+//! Tendermint signs its proposal, prevote and precommit as the first three kinds, with the round as the view and zeros as
+//! the digest of nil.
+//!
 //! Of a pair the smaller body stands first, so that one pair has one encoding.
 
+mod fault;
 mod file;
 #[cfg(test)]
 mod tests;
@@ -167,7 +171,7 @@ impl Evidence {
     /// # Errors
     /// [`EvidenceError::Innocent`].
     pub fn fault(&self, cluster: &Digest) -> Result<Subject, EvidenceError> {
-        super::statements::fault(self, cluster)
+        fault::fault(self, cluster)
     }
 
     /// Checks that this proves the holder of `key` to be faulty. Nothing else decides that anywhere.
@@ -191,7 +195,7 @@ impl Evidence {
     }
 }
 
-/// The name of a kind of message in the papers.
+/// The name of a kind of message in OSDI'99, which is also the one in the names of files.
 #[must_use]
 pub fn kind_name(kind: u8) -> &'static str {
     match kind {

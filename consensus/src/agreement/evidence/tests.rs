@@ -173,6 +173,28 @@ fn an_evidence_file_with_any_byte_changed_is_refused() {
 }
 
 #[test]
+fn nil_contradicts_a_batch_in_its_own_round_and_step_only() {
+    let cluster = genesis().cluster();
+    let sign = |kind, round, digest| {
+        let (epoch, view, sequence) = (Epoch(0), View(round), Sequence(7));
+        words(&Vote::sign(Statement { epoch, view, sequence, digest }, kind, &key(1), &cluster))
+    };
+    let pair = |kind, one, other| Evidence::contradiction(ReplicaId(1), Epoch(0), kind, one, other);
+    for kind in [kind::PREPARE, kind::COMMIT] {
+        let nil = || sign(kind, 2, Statement::NIL);
+        let proven = verify(pair(kind, nil(), sign(kind, 2, name(1)))).unwrap();
+        assert_eq!(proven.accusation.subject, Subject { view: View(2), sequence: Sequence(7) });
+        assert!(innocent(pair(kind, nil(), sign(kind, 3, name(1)))), "another round");
+        assert!(innocent(pair(kind, nil(), nil())), "a repeated vote");
+    }
+    // A replica that prevotes for a batch precommits nil if it sees no polka.
+    for kind in [kind::PREPARE, kind::COMMIT] {
+        let votes = (sign(kind::PREPARE, 2, name(1)), sign(kind::COMMIT, 2, Statement::NIL));
+        assert_eq!(verify(pair(kind, votes.0, votes.1)), Err(EvidenceError::Signature(ReplicaId(1))));
+    }
+}
+
+#[test]
 fn statements_of_a_correct_replica_are_no_evidence_against_it() {
     let by = ReplicaId(1);
     let pair = |kind, one: &Vote, other: &Vote| {

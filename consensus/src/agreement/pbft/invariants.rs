@@ -3,15 +3,16 @@
 //! No message of a peer or client can break them, even if more than f replicas lie: they relate only what this replica
 //! has checked or made itself. If a bug breaks one, the replica stops before it sends anything of that step.
 
-use super::certificate::Statement;
+use super::Pbft;
 use super::log::Instance;
-use super::{Pbft, UNEXECUTED_MAX};
+use crate::agreement::byzantine::certificate::Statement;
 use crate::common::types::Sequence;
 
 impl Pbft {
     /// After every step: h, `delivered`, `decided_through` and `next` are in order, and the log lies in the window.
     pub(super) fn assert_order(&self) {
-        let Self { low, delivered, decided_through, next, .. } = *self;
+        let Self { decided_through, next, .. } = *self;
+        let (low, delivered) = (self.core.low, self.core.delivered);
         assert!(
             low <= decided_through && delivered <= decided_through && decided_through < next,
             "h={low} and delivered={delivered} lie above decided={decided_through}, or next={next} does not: {self}"
@@ -23,26 +24,8 @@ impl Pbft {
         );
         // If the ledger was lost, h is lower than before, and the journal may hold slots above h+L.
         assert!(
-            last.is_none_or(|(last, _)| *last <= self.high().max(self.journaled)),
+            last.is_none_or(|(last, _)| *last <= self.core.high().max(self.journaled)),
             "the log ends above h+L: {self}"
-        );
-        let kept = self.catch_up.backlog.first_key_value();
-        assert!(
-            kept.is_none_or(|(kept, _)| *kept > delivered),
-            "delivered batches are kept: {self}"
-        );
-    }
-
-    /// After every step: the batches that wait for the ledger are bounded and accounted for.
-    pub(super) fn assert_caps(&self) {
-        assert!(
-            self.delivered <= self.executed.plus(UNEXECUTED_MAX),
-            "the ledger was handed too many batches: {self}"
-        );
-        assert_eq!(
-            self.catch_up.backlog.is_empty(),
-            self.catch_up.backlog_bytes == 0,
-            "the bytes of the backlog are miscounted: {self}"
         );
     }
 

@@ -1,10 +1,11 @@
 //! The state of one slot of the log, in the current view and across views.
 
-use super::certificate::{CommitCertificate, PreparedCertificate};
-use super::message::Vote;
+use super::certificate::PreparedCertificate;
 use super::progress::Phase;
+use crate::agreement::byzantine::certificate::CommitCertificate;
+use crate::agreement::byzantine::message::Vote;
 use crate::common::message::Batch;
-use crate::common::types::{ReplicaId, Sequence, View};
+use crate::common::types::{ReplicaId, View};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::mistake;
 use conclave_crypto::signature::Signature;
@@ -23,11 +24,6 @@ pub(super) enum Check {
     Asked,
     /// A signature is not valid: the primary is faulty, and this replica never votes for the proposal.
     Failed,
-}
-
-/// Whether a sequence lies in (low, low + window].
-pub(super) fn in_window(sequence: Sequence, low: Sequence, window: u64) -> bool {
-    sequence > low && sequence <= low.plus(window)
 }
 
 /// One vote per sender.
@@ -70,6 +66,12 @@ impl Instance {
     /// The digest that the slot decided.
     pub(super) fn decision(&self) -> Option<Digest> {
         self.decided.as_ref().map(|certificate| certificate.statement.digest)
+    }
+
+    /// The proof of the slot's decision and its batch, if that is in memory.
+    pub(super) fn decided_with_body(&self) -> Option<(&CommitCertificate, &Arc<Batch>)> {
+        let certificate = self.decided.as_deref()?;
+        Some((certificate, self.body(&certificate.statement.digest)?))
     }
 
     /// The batch with this digest, if it is in memory.

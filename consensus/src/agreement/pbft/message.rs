@@ -3,28 +3,23 @@
 //! A frame is the canonical encoding of [`Message`]: a u32 that names the variant, then its
 //! fields. Votes are 124 bytes. Only `decode` makes messages out of a peer's bytes.
 
-use super::certificate::{CommitCertificate, PreparedCertificate, Statement};
+use super::certificate::PreparedCertificate;
+use crate::agreement::byzantine::certificate::Statement;
+use crate::agreement::byzantine::message::{INLINE_BYTES_MAX, Shared, Short, needs_governance};
 use crate::common::message::{
-    Batch, Change, CheckpointCertificate, CheckpointVote, EpochEnd, Rejoin, SignedRequest, kind,
+    Batch, CheckpointCertificate, CheckpointVote, EpochEnd, Rejoin, SignedRequest, kind,
 };
 use crate::common::types::{Epoch, ReplicaId, Sequence, View};
 use crate::common::version::Consent;
 use crate::common::wire;
 use conclave_crypto::digest::{Digest, digest};
-use conclave_crypto::signature::{Signable, Signature, Signed};
-use data_encoding::HEXLOWER;
+use conclave_crypto::signature::{Signable, Signed};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt;
 use std::sync::Arc;
 
-/// A signed statement. Its context tells which replica signed it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Vote {
-    /// The batch, slot, view and epoch of the vote.
-    pub statement: Statement,
-    /// The signature over the statement, as PRE-PREPARE, PREPARE or COMMIT.
-    pub signature: Signature,
-}
+// These names were released in this module.
+pub use crate::agreement::byzantine::message::{Decided, Report, Vote};
 
 /// OSDI'99 §4.2 PRE-PREPARE with its batch. The signature covers the batch by its digest only.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -144,34 +139,6 @@ impl<'de, T: Signable + Deserialize<'de>> Deserialize<'de> for Sealed<T> {
     }
 }
 
-/// How far a replica has come. Unsigned: nothing but its sender's word.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Report {
-    /// Its epoch.
-    pub epoch: Epoch,
-    /// The view it is in or changes to.
-    pub view: View,
-    /// Whether it votes in that view: false while it changes to it.
-    pub active: bool,
-    /// h: its stable checkpoint.
-    pub stable: Sequence,
-    /// The last sequence up to which it knows all decided batches.
-    pub decided: Sequence,
-    /// The last sequence it executed.
-    pub executed: Sequence,
-    /// During a view change: the replicas of which it has a VIEW-CHANGE for `view` or a higher one.
-    pub changes: Vec<ReplicaId>,
-}
-
-/// A decided batch of the ledger with its proof.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Decided {
-    /// The proof: which epoch, view and slot decided which digest.
-    pub certificate: CommitCertificate,
-    /// The batch.
-    pub batch: Arc<Batch>,
-}
-
 /// The newest votes of the asker that the answering replica knows.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OwnVotes {
@@ -258,10 +225,77 @@ pub enum Message {
     Consents(Vec<Signed<Consent>>),
 }
 
-/// Batches above this go on the stream of lower priority, bytes.
-const INLINE_BYTES_MAX: usize = 256 << 10;
+/// The pattern of the messages that belong to the shared layer. They are variants of [`Message`] itself, because their
+/// numbers are on the wire.
+macro_rules! shared_message {
+    () => {
+        Message::Checkpoint(_)
+            | Message::Status(_)
+            | Message::FetchBatch { .. }
+            | Message::Body { .. }
+            | Message::FetchDecided { .. }
+            | Message::Decided(_)
+            | Message::Stable(_)
+            | Message::EpochEnd(_)
+            | Message::Rejoin(_)
+            | Message::OwnVotesQuery { .. }
+            | Message::Consents(_)
+    };
+}
+pub(super) use shared_message;
+
+impl From<Shared> for Message {
+    fn from(shared: Shared) -> Self {
+        match shared {
+            Shared::Checkpoint(vote) => Self::Checkpoint(vote),
+            Shared::Status(report) => Self::Status(report),
+            Shared::FetchBatch { sequence, digest } => Self::FetchBatch { sequence, digest },
+            Shared::Body { sequence, batch } => Self::Body { sequence, batch },
+            Shared::FetchDecided { after } => Self::FetchDecided { after },
+            Shared::Decided(decided) => Self::Decided(decided),
+            Shared::Stable(certificate) => Self::Stable(certificate),
+            Shared::EpochEnd(end) => Self::EpochEnd(end),
+            Shared::Rejoin(rejoin) => Self::Rejoin(rejoin),
+            Shared::OwnVotesQuery { token } => Self::OwnVotesQuery { token },
+            Shared::Consents(consents) => Self::Consents(consents),
+        }
+    }
+}
 
 impl Message {
+    /// This message as the shared layer knows it, if it belongs there.
+    pub(super) fn shared(&self) -> Option<Shared> {
+        Some(match self {
+            Self::Checkpoint(vote) => Shared::Checkpoint(vote.clone()),
+            Self::Status(report) => Shared::Status(report.clone()),
+            Self::FetchBatch { sequence, digest } => Shared::FetchBatch { sequence: *sequence, digest: *digest },
+            Self::Body { sequence, batch } => Shared::Body { sequence: *sequence, batch: Arc::clone(batch) },
+            Self::FetchDecided { after } => Shared::FetchDecided { after: *after },
+            Self::Decided(decided) => Shared::Decided(Arc::clone(decided)),
+            Self::Stable(certificate) => Shared::Stable(Arc::clone(certificate)),
+            Self::EpochEnd(end) => Shared::EpochEnd(Arc::clone(end)),
+            Self::Rejoin(rejoin) => Shared::Rejoin(rejoin.clone()),
+            Self::OwnVotesQuery { token } => Shared::OwnVotesQuery { token: *token },
+            Self::Consents(consents) => Shared::Consents(consents.clone()),
+            Self::PrePrepare(_)
+            | Self::Prepare(_)
+            | Self::Commit(_)
+            | Self::ViewChange(_)
+            | Self::NewView(_)
+            | Self::Suspect { .. }
+            | Self::Forward(_)
+            | Self::FetchViewChange { .. }
+            | Self::OwnVotes(_)
+            | Self::Proposed(_) => return None,
+        })
+    }
+
+    /// Whether the message has an encoding that releases without cluster versions cannot read.
+    pub(super) fn needs_governance(&self) -> bool {
+        matches!(self, Message::PrePrepare(message) if needs_governance(&message.batch))
+            || self.shared().is_some_and(|shared| shared.needs_governance())
+    }
+
     /// Bytes of the batch in a PRE-PREPARE, the only buffered message that has one.
     pub(super) fn body_bytes(&self) -> usize {
         if let Message::PrePrepare(message) = self { message.batch.bytes().len() } else { 0 }
@@ -277,67 +311,16 @@ impl Message {
                     > INLINE_BYTES_MAX
             }
             // OWN-VOTES holds two votes for each slot of the window, and a VIEW-CHANGE.
-            Message::Body { .. } | Message::Decided(_) | Message::OwnVotes(_) => true,
+            Message::OwnVotes(_) => true,
             Message::Prepare(_)
             | Message::Commit(_)
-            | Message::Checkpoint(_)
             | Message::ViewChange(_)
             | Message::NewView(_)
             | Message::Suspect { .. }
-            | Message::Status(_)
-            | Message::FetchBatch { .. }
             | Message::FetchViewChange { .. }
-            | Message::FetchDecided { .. }
-            | Message::Stable(_)
-            | Message::EpochEnd(_)
-            | Message::Rejoin(_)
-            | Message::OwnVotesQuery { .. }
-            | Message::Proposed(_)
-            | Message::Consents(_) => false,
+            | Message::Proposed(_) => false,
+            shared_message!() => self.shared().is_some_and(|shared| shared.bulky()),
         }
-    }
-
-    /// Whether the message has an encoding that releases without cluster versions cannot read.
-    pub(super) fn needs_governance(&self) -> bool {
-        let batch = match self {
-            Message::Consents(_) => return true,
-            Message::PrePrepare(PrePrepare { batch, .. }) | Message::Body { batch, .. } => batch,
-            Message::Decided(decided) => &decided.batch,
-            Message::EpochEnd(end) => &end.batch,
-            Message::Prepare(_)
-            | Message::Commit(_)
-            | Message::Checkpoint(_)
-            | Message::ViewChange(_)
-            | Message::NewView(_)
-            | Message::Suspect { .. }
-            | Message::Status(_)
-            | Message::Forward(_)
-            | Message::FetchBatch { .. }
-            | Message::FetchViewChange { .. }
-            | Message::FetchDecided { .. }
-            | Message::Stable(_)
-            | Message::Rejoin(_)
-            | Message::OwnVotesQuery { .. }
-            | Message::OwnVotes(_)
-            | Message::Proposed(_) => return false,
-        };
-        matches!(batch.change, Some(Change::Version(_) | Change::Configure(_)))
-    }
-}
-
-/// The first bytes of a digest, for people.
-struct Short(Digest);
-
-impl fmt::Display for Short {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        HEXLOWER.encode_write(&self.0.as_bytes()[..4], f)
-    }
-}
-
-impl fmt::Display for Statement {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Statement { epoch, view, sequence, digest } = self;
-        write!(f, "e{epoch} v{view} n{sequence} {}", Short(*digest))
     }
 }
 
@@ -383,41 +366,14 @@ impl fmt::Display for Message {
             }
             Message::Prepare(vote) => write!(f, "PREPARE {}", vote.statement),
             Message::Commit(vote) => write!(f, "COMMIT {}", vote.statement),
-            Message::Checkpoint(vote) => {
-                let checkpoint = &vote.value.checkpoint;
-                let root = Short(checkpoint.state_root);
-                write!(f, "CHECKPOINT e{} n{} {root}", checkpoint.epoch, checkpoint.height)
-            }
             Message::ViewChange(message) => write!(f, "{}", message.value()),
             Message::NewView(message) => write!(f, "{}", message.value()),
             Message::Suspect { epoch, view } => write!(f, "SUSPECT e{epoch} v{view}"),
-            Message::Status(report) => {
-                let Report { epoch, view, active, stable, decided, executed, .. } = report;
-                let mode = if *active { "" } else { " changing" };
-                write!(f, "STATUS e{epoch} v{view}{mode} h={stable} decided={decided}")?;
-                write!(f, " executed={executed}")
-            }
             Message::Forward(requests) => write!(f, "FORWARD requests={}", requests.len()),
-            Message::FetchBatch { sequence, digest } => {
-                write!(f, "FETCH-BATCH n{sequence} {}", Short(*digest))
-            }
-            Message::Body { sequence, batch } => {
-                write!(f, "BODY n{sequence} {}", Short(batch.digest()))
-            }
             Message::FetchViewChange { name } => write!(f, "FETCH-VIEW-CHANGE {}", Short(*name)),
-            Message::FetchDecided { after } => write!(f, "FETCH-DECIDED after n{after}"),
-            Message::Decided(message) => write!(f, "DECIDED {}", message.certificate.statement),
-            Message::Stable(certificate) => write!(f, "STABLE n{}", certificate.checkpoint.height),
-            Message::EpochEnd(end) => {
-                write!(f, "EPOCH-END e{} n{}", end.header.epoch, end.header.height)
-            }
-            Message::Rejoin(rejoin) => {
-                write!(f, "REJOIN e{} r{}", rejoin.value.epoch, rejoin.value.replica)
-            }
-            Message::OwnVotesQuery { .. } => write!(f, "OWN-VOTES?"),
             Message::OwnVotes(own) => write!(f, "OWN-VOTES votes={}", own.votes.len()),
             Message::Proposed(vote) => write!(f, "PROPOSED {}", vote.statement),
-            Message::Consents(consents) => write!(f, "CONSENTS count={}", consents.len()),
+            shared_message!() => self.shared().map_or(Ok(()), |shared| write!(f, "{shared}")),
         }
     }
 }

@@ -4,11 +4,15 @@
 //! same. V is sent as digests: a backup that lacks one of its VIEW-CHANGEs asks the replica that sent the NEW-VIEW.
 
 use super::Pbft;
-use super::certificate::{PreparedCertificate, Statement, view_changes_needed};
-use super::evidence::{two_values, two_votes, unfounded_new_view};
-use super::message::{Message, NewView, Sealed, ViewChange, Vote};
+use super::certificate::{PreparedCertificate, view_changes_needed};
+use super::evidence::unfounded_new_view;
+use super::message::{Message, NewView, Sealed, ViewChange};
 use super::proposals::{Conflict, Proposals, proposals_of};
 use super::{RESERVE_AHEAD, null_batch, record, rules};
+use crate::agreement::byzantine::Core;
+use crate::agreement::byzantine::accusing::{two_values, two_votes};
+use crate::agreement::byzantine::certificate::Statement;
+use crate::agreement::byzantine::message::Vote;
 use crate::agreement::engine::{Reject, To};
 use crate::common::message::kind;
 use crate::common::types::{ReplicaId, Sequence, View};
@@ -45,11 +49,11 @@ impl Pbft {
     /// OSDI'99 §4.4: the primary of the view that this replica changes to builds NEW-VIEW. It chooses a V for which it
     /// holds every batch that O names.
     pub(super) fn try_new_view(&mut self) {
-        if self.active || !self.leads(self.view) || !self.can_sign() {
+        if self.active || !self.leads(self.view) || !self.core.can_sign() {
             return;
         }
         let Some(own) = self.own_view_change() else { return };
-        let quorum = view_changes_needed(&self.membership);
+        let quorum = view_changes_needed(&self.core.membership);
         // This replica's VIEW-CHANGE comes first, then the others by sender. Each round drops senders whose
         // certificates name a batch that is missing here, so there are at most n rounds.
         let others = self.changes.newest.values();
@@ -89,8 +93,8 @@ impl Pbft {
     /// Whether this replica can propose this batch again: it has the batch, or the slot is delivered or not above h.
     fn holds(&self, sequence: Sequence, digest: &Digest) -> bool {
         *digest == null_batch().digest()
-            || sequence <= self.low
-            || sequence <= self.delivered
+            || sequence <= self.core.low
+            || sequence <= self.core.delivered
             || self.log.get(&sequence).is_some_and(|instance| instance.holds(digest))
     }
 
@@ -111,7 +115,7 @@ impl Pbft {
             changes: changes.iter().map(|it| (it.value().replica, it.name())).collect(),
             proposals: votes,
         };
-        let sealed = Arc::new(Sealed::new(self.signer.sign(new_view)));
+        let sealed = Arc::new(Sealed::new(self.core.sign(new_view)));
         self.enter_view(sealed, changes, proposals);
     }
 
@@ -119,14 +123,14 @@ impl Pbft {
         let value = message.value();
         let view = value.view;
         if value.epoch != self.epoch() {
-            return self.reject(from, Reject::EpochPast(value.epoch));
+            return self.core.reject(from, Reject::EpochPast(value.epoch));
         }
-        let leader = super::certificate::primary(&self.membership, view);
+        let leader = super::certificate::primary(&self.core.membership, view);
         if leader == self.id()
             && let Some(reason) = self.rollback_in_new_view(&message)
         {
             reached!("an own NEW-VIEW proves a rollback");
-            return self.rolled_back(reason);
+            return self.core.roll_back(reason);
         }
         let pending = self.changes.pending.values().map(|it| &it.new_view);
         let known = self.changes.new_view.iter().chain(pending);
@@ -136,11 +140,11 @@ impl Pbft {
             .next();
         if let Some(evidence) = other {
             reached!("two NEW-VIEWs for one view");
-            self.accuse(evidence);
+            self.core.accuse(evidence);
         }
         let pending_view = self.changes.pending.get(&from).map_or(View(0), PendingNewView::view);
         if view < self.view || (view == self.view && self.active) || view < pending_view {
-            return self.reject(from, Reject::Known);
+            return self.core.reject(from, Reject::Known);
         }
         let known = |name: &Digest| self.changes.named(name).map(Arc::clone);
         let mut found: BTreeMap<_, _> =
@@ -152,7 +156,7 @@ impl Pbft {
         }
         // One peer at a time is asked for the V of one NEW-VIEW, and the next one when it does not answer.
         let asked = self.changes.pending.values().any(|it| it.new_view.name() == message.name());
-        let asked_ms = self.now_ms;
+        let asked_ms = self.core.now_ms;
         self.changes.pending.insert(from, PendingNewView { new_view: message, found, asked_ms });
         if !asked {
             self.fetch_view_changes(from);
@@ -164,13 +168,13 @@ impl Pbft {
         let Some(pending) = self.changes.pending.get(&from) else { return };
         for name in pending.missing() {
             reached!("a VIEW-CHANGE that NEW-VIEW names is fetched");
-            self.send_after(To::One(from), Message::FetchViewChange { name }, 0);
+            self.core.send_after(To::One(from), Message::FetchViewChange { name }, 0);
         }
     }
 
     /// Asks again for the VIEW-CHANGEs that pending NEW-VIEWs lack.
     pub(super) fn tick_new_view(&mut self) {
-        let (now, pause) = (self.now_ms, self.base_timeout_ms() / 4);
+        let (now, pause) = (self.core.now_ms, self.core.base_timeout_ms() / 4);
         let pending = self.changes.pending.iter_mut();
         let due = pending.filter(|(_, pending)| now >= pending.asked_ms + pause);
         let senders: Vec<ReplicaId> = due
@@ -186,10 +190,10 @@ impl Pbft {
 
     pub(super) fn on_fetch_view_change(&mut self, from: ReplicaId, name: Digest) {
         if let Some(change) = self.changes.named(&name).map(Arc::clone)
-            && self.catch_up.may_serve(from, VIEW_CHANGE_COST, self.now_ms)
+            && self.core.may_serve(from, VIEW_CHANGE_COST)
         {
             // This may be our own VIEW-CHANGE, which has to wait until its record is durable.
-            self.send(To::One(from), Message::ViewChange(change));
+            self.core.send(To::One(from), Message::ViewChange(change));
         }
     }
 
@@ -221,13 +225,13 @@ impl Pbft {
         if value.view < self.view || (value.view == self.view && self.active) {
             return;
         }
-        let leader = super::certificate::primary(&self.membership, value.view);
+        let leader = super::certificate::primary(&self.core.membership, value.view);
         let fits =
             found.iter().all(|(id, it)| it.value().replica == *id && it.value().view == value.view);
         if !fits {
             reached!("V of NEW-VIEW is of another view");
-            self.accuse(unfounded_new_view(leader, &new_view, found.values()));
-            return self.reject(from, Reject::Protocol("V of NEW-VIEW is not of its view"));
+            self.core.accuse(unfounded_new_view(leader, &new_view, found.values()));
+            return self.core.reject(from, Reject::Protocol("V of NEW-VIEW is not of its view"));
         }
         let proposals = match proposals_of(found.values().map(|it| it.value())) {
             Ok(proposals) => proposals,
@@ -237,12 +241,12 @@ impl Pbft {
             value.proposals.iter().map(|vote| (vote.statement.sequence, vote.statement.digest));
         if !rules::is_computed(claimed, &proposals.digests) {
             reached!("O of NEW-VIEW does not follow from V");
-            self.accuse(unfounded_new_view(leader, &new_view, found.values()));
-            return self.reject(from, Reject::Protocol("O of NEW-VIEW does not follow from V"));
+            self.core.accuse(unfounded_new_view(leader, &new_view, found.values()));
+            return self.core.reject(from, Reject::Protocol("O of NEW-VIEW does not follow from V"));
         }
         let changes: Vec<_> = found.into_values().collect();
         for certificate in changes.iter().filter_map(|it| it.value().certificate.clone()) {
-            self.adopt_stable(Arc::new(certificate));
+            Core::adopt_stable(self, Arc::new(certificate));
         }
         if value.epoch != self.epoch() {
             // One of these checkpoints was the last of its epoch, and the next epoch has begun.
@@ -269,16 +273,16 @@ impl Pbft {
         let stored =
             record::StoredNewView { new_view: Arc::clone(&new_view), changes: changes.clone() };
         self.journal_view_start(record::NEW_VIEW, wire::encode(&stored));
-        let through = last.max(self.low).plus(RESERVE_AHEAD);
+        let through = last.max(self.core.low).plus(RESERVE_AHEAD);
         let reserved = record::Reserved { epoch: self.epoch(), view: self.view, through };
         self.journal_view_start(record::RESERVED, wire::encode(&reserved));
-        self.reserved.push_back((through, self.persists));
+        self.reserved.push_back((through, self.core.persists));
         self.active = true;
         // A replica that enters this view late may know of more decisions, which were made in a later view.
         self.next = last.max(self.decided_through).next();
         self.changes.last_proposal = last;
         if self.leads(value.view) {
-            self.send(To::Others, Message::NewView(Arc::clone(&new_view)));
+            self.core.send(To::Others, Message::NewView(Arc::clone(&new_view)));
         }
         let open = self.redo_proposals(proposals.start, &value.proposals);
         self.changes.new_view = Some(new_view);
@@ -289,23 +293,23 @@ impl Pbft {
         self.suspicion.forget(view);
         if self.decided_through >= last {
             self.changes.deadline_ms = None;
-        } else if self.changes.deadline_ms.is_none_or(|deadline| deadline <= self.now_ms) {
+        } else if self.changes.deadline_ms.is_none_or(|deadline| deadline <= self.core.now_ms) {
             self.restart_timer();
         }
-        self.restart_requests();
+        self.restart_queue();
         for sequence in open {
             self.advance(sequence);
         }
         self.due.replay = true;
-        self.report();
-        self.due.propose = true;
+        Core::report(self);
+        self.core.due.propose = true;
     }
 
     /// OSDI'99 §4.4: redoes the protocol for O, which begins after `start`, but executes no batch a second time.
     /// Returns the sequences inside the window.
     fn redo_proposals(&mut self, start: Sequence, proposals: &[Vote]) -> Vec<Sequence> {
         if mistake!("executed-batch-executed-again") {
-            self.delivered = self.delivered.min(start);
+            self.core.delivered = self.core.delivered.min(start);
         }
         self.adopt_proposals(proposals)
     }
@@ -316,7 +320,7 @@ impl Pbft {
         let mut open = Vec::new();
         for vote in votes {
             let Statement { sequence, digest, .. } = vote.statement;
-            if !super::log::in_window(sequence, self.low, self.limits.window) {
+            if !self.core.in_window(sequence) {
                 continue;
             }
             let instance = self.log.entry(sequence).or_default();
@@ -330,12 +334,12 @@ impl Pbft {
         open
     }
 
-    /// Starts the request queue anew, since nothing but O is proposed in a new view yet. A backup forwards its requests
+    /// Starts the request queue again, since nothing but O is proposed in a new view yet. A backup forwards its requests
     /// to the new primary.
-    pub(super) fn restart_requests(&mut self) {
+    pub(super) fn restart_queue(&mut self) {
         reached!("requests are forwarded to a new primary");
         let leads = self.is_primary();
-        self.queue.restart(leads);
+        self.core.queue.restart(leads);
         let undecided: Vec<_> = self
             .log
             .values()
@@ -344,11 +348,11 @@ impl Pbft {
             .collect();
         for batch in undecided {
             for request in &batch.requests {
-                self.queue.mark_proposed(request);
+                self.core.queue.mark_proposed(request);
             }
         }
         if !leads {
-            let requests = self.queue.to_forward(self.now_ms);
+            let requests = self.core.queue.to_forward(self.core.now_ms);
             self.forward(requests);
         }
     }
@@ -360,7 +364,7 @@ impl Pbft {
         let Conflict(pair) = conflict;
         let (first, second) = *pair;
         let view = first.statement.view;
-        let primary = super::certificate::primary(&self.membership, view);
+        let primary = super::certificate::primary(&self.core.membership, view);
         let mut pairs: Vec<(ReplicaId, u8, Signature, Signature)> =
             vec![(primary, kind::PRE_PREPARE, first.pre_prepare, second.pre_prepare)];
         for (id, signature) in &first.prepares {
@@ -371,10 +375,10 @@ impl Pbft {
         for (culprit, kind, one, other) in pairs {
             let one = Vote { statement: first.statement, signature: one };
             let other = Vote { statement: second.statement, signature: other };
-            self.accuse(two_votes(culprit, kind, &one, &other));
+            self.core.accuse(two_votes(culprit, kind, &one, &other));
         }
         let Statement { sequence, .. } = first.statement;
-        self.halt(format!("two batches prepared at sequence {sequence} in view {view}"));
+        self.core.halt(&format!("two batches prepared at sequence {sequence} in view {view}"));
     }
 }
 

@@ -4,20 +4,22 @@
 //! batches grow with the load. A vote at n needs a durable reservation that reaches n; COMMIT also
 //! needs the batch and its prepared certificate durable, which is the one sync of a request.
 
-use super::certificate::{CommitCertificate, PreparedCertificate, Statement, prepares_needed};
-use super::evidence::two_votes;
-use super::log::Check;
-use super::message::{Message, PrePrepare, Vote};
-use super::{
-    BODIES_AHEAD, BODIES_BEHIND, Pbft, RESERVE_AHEAD, UNEXECUTED_MAX, log, null_batch, record,
-    rules,
-};
-use crate::agreement::engine::{After, Committed, Effect, Reject, To};
+use super::certificate::{PreparedCertificate, prepares_needed};
+use super::log::{Check, Instance};
+use super::message::{Message, PrePrepare};
+use super::{Pbft, RESERVE_AHEAD, log, null_batch, record, rules};
+use crate::agreement::byzantine::accusing::two_votes;
+use crate::agreement::byzantine::certificate::{CommitCertificate, Statement};
+use crate::agreement::byzantine::message::Vote;
+use crate::agreement::byzantine::{BODIES_AHEAD, Core, Hooks, UNEXECUTED_MAX};
+use crate::agreement::engine::{Effect, Reject, To};
 use crate::agreement::requests::{self, Offered, Origin};
 use crate::common::message::{Batch, SignedRequest, kind};
 use crate::common::types::{ReplicaId, Sequence};
+use crate::common::version::Consent;
 use crate::common::wire;
 use conclave_crypto::digest::Digest;
+use conclave_crypto::signature::Signed;
 use conclave_crypto::{mistake, reached};
 use std::sync::Arc;
 
@@ -28,20 +30,20 @@ impl Pbft {
         let clock = self.request_clock();
         let mut forwarded = Vec::new();
         for request in requests {
-            let offered = self.queue.offer(Arc::clone(&request), Origin::Direct, clock);
+            let offered = self.core.queue.offer(Arc::clone(&request), Origin::Direct, clock);
             forwarded.extend(self.forwards(request, offered));
         }
         self.forward(forwarded);
-        self.due.propose = true;
+        self.core.due.propose = true;
     }
 
     /// Takes a request that its client sent again, and to which the ledger has no answer.
     pub(super) fn on_unanswered(&mut self, request: Arc<SignedRequest>, executed: Sequence) {
         let clock = self.request_clock();
-        let offered = self.queue.offer_unanswered(Arc::clone(&request), executed, clock);
+        let offered = self.core.queue.offer_unanswered(Arc::clone(&request), executed, clock);
         let forwarded = self.forwards(request, offered).into_iter().collect();
         self.forward(forwarded);
-        self.due.propose = true;
+        self.core.due.propose = true;
     }
 
     /// Returns the request if it is to be sent to the primary now.
@@ -52,30 +54,30 @@ impl Pbft {
     ) -> Option<Arc<SignedRequest>> {
         let backup = self.active && !self.is_primary();
         let pause_ms = requests::FORWARD_AGAIN_MS;
-        (backup && self.queue.forwards(&request, offered, self.now_ms, pause_ms)).then_some(request)
+        (backup && self.core.queue.forwards(&request, offered, self.core.now_ms, pause_ms)).then_some(request)
     }
 
     /// Sends requests to the primary.
     pub(super) fn forward(&mut self, requests: Vec<Arc<SignedRequest>>) {
         let to = To::One(self.primary());
         for frame in requests::frames(requests) {
-            self.send_after(to, Message::Forward(frame), 0);
+            self.core.send_after(to, Message::Forward(frame), 0);
         }
     }
 
     pub(super) fn on_forward(&mut self, from: ReplicaId, requests: Vec<Arc<SignedRequest>>) {
         if !self.is_primary() {
-            return self.reject(from, Reject::View);
+            return self.core.reject(from, Reject::View);
         }
         // Each peer that forwards has a share of the queue's memory.
-        if !self.known_replicas().any(|replica| replica.id == from) {
-            return self.reject(from, Reject::Sender);
+        if !self.core.knows(from) {
+            return self.core.reject(from, Reject::Sender);
         }
         let clock = self.request_clock();
-        if !self.queue.offer_forwarded(from, requests, clock) {
-            self.reject(from, Reject::Cap("forwarded requests"));
+        if !self.core.queue.offer_forwarded(from, requests, clock) {
+            self.core.reject(from, Reject::Cap("forwarded requests"));
         }
-        self.due.propose = true;
+        self.core.due.propose = true;
     }
 
     /// The primary fills the free slots (OSDI'99 §4.2, with batching as in the thesis).
@@ -84,15 +86,15 @@ impl Pbft {
             let Some(batch) = self.next_batch() else { break };
             let sequence = self.next;
             self.next = self.next.next();
-            self.checkpoint_lag.on_proposed(sequence, self.now_ms);
+            self.checkpoint_lag.on_proposed(sequence, self.core.now_ms);
             let reserved = self.reserve(sequence);
             let statement = self.statement(sequence, batch.digest());
             let vote = self.signer.vote(kind::PRE_PREPARE, statement);
             let message = PrePrepare::new(vote, Arc::clone(&batch));
-            self.send_after(To::Others, Message::PrePrepare(message), reserved);
+            self.core.send_after(To::Others, Message::PrePrepare(message), reserved);
             let instance = self.log.entry(sequence).or_default();
             instance.proposal = Some(vote);
-            instance.proposed_ms = Some(self.now_ms);
+            instance.proposed_ms = Some(self.core.now_ms);
             instance.keep(batch);
             self.advance(sequence);
         }
@@ -104,70 +106,72 @@ impl Pbft {
             self.signer.found_through(self.view).is_some_and(|through| self.next <= through);
         self.is_primary()
             && self.active
-            && self.can_vote_at(self.next)
+            && self.core.can_vote_at(self.next)
             && !abstains
-            && self.awaiting_change.is_none()
+            && self.core.awaiting_change.is_none()
             && !self.change_in_flight()
-            && self.next <= self.high()
-            && self.checkpoint_lag.allows_batch(self.now_ms)
-            && last.0.saturating_sub(self.decided_through.0) < self.limits.in_flight_max
-            && self.decided_through.0.saturating_sub(self.executed.max(self.low).0) < UNEXECUTED_MAX
+            && self.next <= self.core.high()
+            && self.checkpoint_lag.allows_batch(self.core.now_ms)
+            && last.0.saturating_sub(self.decided_through.0) < self.core.limits.in_flight_max
+            && self.decided_through.0.saturating_sub(self.core.executed.max(self.core.low).0) < UNEXECUTED_MAX
     }
 
     /// Whether a batch with a change was proposed and not delivered yet. The change may end the epoch, so nothing is
     /// proposed above it until its outcome is known.
     fn change_in_flight(&self) -> bool {
         self.log
-            .range(self.delivered.next()..)
+            .range(self.core.delivered.next()..)
             .any(|(_, it)| it.proposed_body().is_some_and(|batch| batch.change.is_some()))
     }
 
     fn next_batch(&mut self) -> Option<Arc<Batch>> {
-        if let Some(change) = self.pending_change() {
-            return Some(Arc::new(Batch::new(self.wall, true, Some(change), Vec::new())));
+        if let Some(change) = self.core.pending_change() {
+            return Some(Arc::new(Batch::new(self.core.wall, true, Some(change), Vec::new())));
         }
-        let items = self.limits.batch_requests_max as usize;
+        let items = self.core.limits.batch_requests_max as usize;
         let on_their_way = self.bytes_on_their_way();
         let room = self.pace.room(on_their_way);
-        let bytes = room.min(self.limits.batch_bytes_max as usize);
-        self.queue.suspend_shares(
-            self.checkpoints.stands_still() || self.delivered < self.decided_through,
+        let bytes = room.min(self.core.limits.batch_bytes_max as usize);
+        self.core.queue.fit_shares(self.sizes());
+        self.core.queue.suspend_shares(
+            self.core.checkpoints.stands_still() || self.core.delivered < self.decided_through,
         );
         let may_leave = room > 0 || on_their_way == 0;
         if may_leave && self.worth_a_batch() {
-            let requests = self.queue.take(items, bytes);
+            let requests = self.core.queue.take(items, bytes);
             if !requests.is_empty() {
-                return Some(Arc::new(Batch::new(self.wall, false, None, requests)));
+                return Some(Arc::new(Batch::new(self.core.wall, false, None, requests)));
             }
         }
-        if !self.idle_mark_due() {
+        let is_idle = self.next == self.decided_through.next();
+        if !is_idle || !self.core.idle_mark_due(self.decided_through) {
             return None;
         }
-        self.marked();
-        Some(Arc::new(Batch::new(self.wall, true, None, Vec::new())))
+        self.core.marked(self.decided_through);
+        Some(Arc::new(Batch::new(self.core.wall, true, None, Vec::new())))
     }
 
     /// Whether the next batch is worth its cost, see `RequestQueue::worth_a_batch`. In a large cluster each batch in
     /// flight counts as a full one, so that the next one leaves only when it is full too.
     fn worth_a_batch(&self) -> bool {
-        let full = self.limits.batch_requests_max;
+        let full = self.core.limits.batch_requests_max;
         let requests = |batch: &Arc<Batch>| {
             if self.sizes().is_large() { full as usize } else { batch.requests.len() }
         };
         let in_flight = self.log.range(self.settled_through().next()..self.next);
         let in_flight = in_flight.filter_map(|(_, instance)| instance.proposed_body());
-        self.queue.worth_a_batch(in_flight.map(requests), full)
+        self.core.queue.worth_a_batch(in_flight.map(requests), full)
     }
 
     /// The last slot that is not in flight any more. A decided batch is in flight until it is executed, so that a ledger
     /// that falls behind gets fewer and larger blocks. But the primary waits for its ledger only for a quarter of the
     /// timeout: the other ledgers may be idle, and their replicas would replace it.
     fn settled_through(&self) -> Sequence {
-        let waited_ms = self.now_ms.saturating_sub(self.checkpoints.delivered_ms);
-        if self.checkpoints.stands_still() || waited_ms >= self.base_timeout_ms() / 4 {
+        let waited_ms = self.core.now_ms.saturating_sub(self.core.delivered_ms);
+        if self.core.checkpoints.stands_still() || waited_ms >= self.core.base_timeout_ms() / 4 {
             self.decided_through
         } else {
-            self.executed.min(self.decided_through)
+            self.core.executed.min(self.decided_through)
         }
     }
 
@@ -189,7 +193,7 @@ impl Pbft {
             return *persists;
         }
         self.renew_reservation(sequence);
-        if mistake!("vote-before-reservation") { 0 } else { self.persists }
+        if mistake!("vote-before-reservation") { 0 } else { self.core.persists }
     }
 
     /// Reserves up to 16 above this sequence; a reservation never shrinks within a view.
@@ -200,8 +204,8 @@ impl Pbft {
         }
         reached!("a reservation is renewed");
         let reserved = record::Reserved { epoch: self.epoch(), view: self.view, through };
-        self.persist(record::RESERVED, wire::encode(&reserved));
-        self.reserved.push_back((through, self.persists));
+        self.core.persist(record::RESERVED, wire::encode(&reserved));
+        self.reserved.push_back((through, self.core.persists));
         // A shorter reservation is of use only while votes at its sequences may still be cast.
         while self.reserved.len() > 1
             && self.reserved.front().is_some_and(|(reserved, _)| *reserved <= self.decided_through)
@@ -210,16 +214,17 @@ impl Pbft {
         }
     }
 
-    /// Whether this replica votes at this sequence at all: inside the window and the epoch.
-    pub(super) fn can_vote_at(&self, sequence: Sequence) -> bool {
-        self.can_sign()
-            && super::log::in_window(sequence, self.low, self.limits.window)
-            && self.vote_bound().is_none_or(|last| sequence <= last)
+    /// Whether this vote belongs to a view that this replica has not entered, or lies just above its window: its sender
+    /// may know of a stable checkpoint that this replica will hear of next.
+    fn comes_early(&self, statement: &Statement) -> bool {
+        let Statement { epoch, view, sequence, .. } = *statement;
+        let above = sequence > self.core.high() && sequence <= self.core.high().plus(BODIES_AHEAD);
+        epoch == self.epoch() && (view > self.view || view == self.view && (!self.active || above))
     }
 
-    /// The last sequence at which votes of this epoch count.
-    fn vote_bound(&self) -> Option<Sequence> {
-        if mistake!("epoch-end-ignored") { None } else { self.epoch_last() }
+    fn buffer(&mut self, from: ReplicaId, message: Message) {
+        let bytes = message.body_bytes();
+        self.core.buffer(from, message, bytes);
     }
 
     /// Whether a message of this view and slot counts now; refuses it otherwise.
@@ -232,8 +237,8 @@ impl Pbft {
             })
         } else if rules::is_of_another_view(statement.view, self.view) || !self.active {
             Some(Reject::View)
-        } else if !super::log::in_window(statement.sequence, self.low, self.limits.window)
-            || self.vote_bound().is_some_and(|last| statement.sequence > last)
+        } else if !self.core.in_window(statement.sequence)
+            || !self.core.in_epoch(statement.sequence)
         {
             Some(Reject::Window)
         } else {
@@ -242,11 +247,11 @@ impl Pbft {
         match refused {
             Some(reason) => {
                 reached!("a vote outside of epoch, view or window is refused");
-                self.reject(from, reason);
+                self.core.reject(from, reason);
                 false
             }
             None => {
-                self.forget_unable(from);
+                self.core.forget_unable(from);
                 true
             }
         }
@@ -263,11 +268,11 @@ impl Pbft {
             return;
         }
         if from != self.primary() {
-            return self.reject(from, Reject::Sender);
+            return self.core.reject(from, Reject::Sender);
         }
         let sequence = statement.sequence;
         if sequence > self.decided_through.plus(BODIES_AHEAD) {
-            return self.reject(from, Reject::Cap("bodies"));
+            return self.core.reject(from, Reject::Cap("bodies"));
         }
         let known = self.log.get(&sequence).and_then(|instance| instance.proposal);
         match known {
@@ -279,10 +284,8 @@ impl Pbft {
             // more.
             Some(_) => {}
             None => {
-                // Safety never depends on clocks. This check keeps a primary from running the ledger's time ahead.
-                let apart = self.wall.0.abs_diff(batch.timestamp.0);
-                if apart > self.limits.clock_window_ms {
-                    return self.reject(from, Reject::Protocol("a timestamp far from our clock"));
+                if !self.core.is_timely(&batch) {
+                    return self.core.reject(from, Reject::Protocol("a timestamp far from our clock"));
                 }
                 let check = self.check_of(unchecked);
                 let instance = self.log.entry(sequence).or_default();
@@ -307,7 +310,7 @@ impl Pbft {
             return;
         }
         if from == self.primary() {
-            return self.reject(from, Reject::Sender);
+            return self.core.reject(from, Reject::Sender);
         }
         let Statement { sequence, digest, .. } = vote.statement;
         let votes = &mut self.log.entry(sequence).or_default().prepares;
@@ -344,7 +347,7 @@ impl Pbft {
         vote: &Vote,
     ) {
         if known == vote.statement.digest {
-            return self.reject(from, Reject::Known);
+            return self.core.reject(from, Reject::Known);
         }
         let statement = Statement { digest: known, ..vote.statement };
         self.equivocated(from, kind, &Vote { statement, signature }, vote);
@@ -362,9 +365,21 @@ impl Pbft {
         if kind == kind::PRE_PREPARE {
             self.accuse_leader(culprit, first, second);
         } else {
-            self.accuse(two_votes(culprit, kind, first, second));
+            self.core.accuse(two_votes(culprit, kind, first, second));
         }
-        self.reject(culprit, Reject::Protocol("two votes for one slot"));
+        self.core.reject(culprit, Reject::Protocol("two votes for one slot"));
+    }
+
+    /// Takes the consent of this replica's operator, for which a proposed switch may wait.
+    pub(super) fn on_consent(&mut self, consent: Signed<Consent>) {
+        Core::on_consent(self, consent);
+        for sequence in self.log.keys().copied().collect::<Vec<_>>() {
+            self.advance(sequence);
+        }
+    }
+
+    fn lacks_consent_for(&self, instance: &Instance) -> bool {
+        instance.proposed_body().is_some_and(|batch| self.core.lacks_consent_for(batch))
     }
 
     /// Takes all steps of the protocol for which this slot is ready.
@@ -379,7 +394,7 @@ impl Pbft {
     /// OSDI'99 §4.2: a backup that accepted the PRE-PREPARE multicasts PREPARE.
     fn send_prepare(&mut self, sequence: Sequence) {
         let id = self.id();
-        if self.is_primary() || !self.active || !self.can_vote_at(sequence) {
+        if self.is_primary() || !self.active || !self.core.can_vote_at(sequence) {
             return;
         }
         let Some(instance) = self.log.get(&sequence) else { return };
@@ -395,7 +410,7 @@ impl Pbft {
         let reserved = self.reserve(sequence);
         let statement = self.statement(sequence, digest);
         let vote = self.signer.vote(kind::PREPARE, statement);
-        self.send_after(To::Others, Message::Prepare(vote), reserved);
+        self.core.send_after(To::Others, Message::Prepare(vote), reserved);
         if let Some(instance) = self.log.get_mut(&sequence) {
             instance.prepares.insert(id, (digest, vote.signature));
         }
@@ -405,10 +420,10 @@ impl Pbft {
     /// batch are durable before COMMIT, and the reservation is renewed in the same write.
     fn make_prepared(&mut self, sequence: Sequence) {
         let view = self.view;
-        if !self.active || !self.can_vote_at(sequence) {
+        if !self.active || !self.core.can_vote_at(sequence) {
             return;
         }
-        let needed = prepares_needed(&self.membership);
+        let needed = prepares_needed(&self.core.membership);
         let Some(instance) = self.log.get(&sequence) else { return };
         let Some(proposal) = instance.proposal else { return };
         let digest = proposal.statement.digest;
@@ -433,7 +448,7 @@ impl Pbft {
         let has_requests = instance.body(&digest).is_some_and(|batch| !batch.requests.is_empty());
         self.renew_reservation(sequence);
         if let Some(body) = body {
-            self.persist(record::body(sequence), body.bytes().to_vec());
+            self.core.persist(record::body(sequence), body.bytes().to_vec());
         }
         self.journal_certificate(sequence, &certificate);
         if let Some(instance) = self.log.get_mut(&sequence) {
@@ -448,7 +463,7 @@ impl Pbft {
 
     /// Sends COMMIT for the current view's certificate, which is durable or emitted before it.
     pub(super) fn send_commit(&mut self, sequence: Sequence) {
-        if !self.active || !self.can_vote_at(sequence) {
+        if !self.active || !self.core.can_vote_at(sequence) {
             return;
         }
         let view = self.view;
@@ -457,7 +472,7 @@ impl Pbft {
         let Some(certificate) = certificate.filter(|it| it.statement.view == view) else { return };
         let vote = self.signer.vote(kind::COMMIT, certificate.statement);
         let (to, message, after) = (To::Others, Message::Commit(vote), rules::commit_waits_for());
-        self.out.push(Effect::Send { to, message, after });
+        self.core.out.push(Effect::Send { to, message, after });
         let id = self.id();
         if let Some(instance) = self.log.get_mut(&sequence) {
             // This COMMIT counts at once: effects that follow from it cannot overtake the certificate's write.
@@ -486,8 +501,8 @@ impl Pbft {
         let digest = certificate.statement.digest;
         if let Some(proposed_ms) = self.log.get_mut(&sequence).and_then(|it| it.proposed_ms.take())
         {
-            let (now, bytes) = (self.now_ms, self.bytes_on_their_way());
-            self.pace.decided(proposed_ms, now, bytes, self.base_timeout_ms());
+            let (now, bytes) = (self.core.now_ms, self.bytes_on_their_way());
+            self.pace.decided(proposed_ms, now, bytes, self.core.base_timeout_ms());
         }
         let instance = self.log.entry(sequence).or_default();
         instance.decided = Some(Arc::new(certificate));
@@ -495,13 +510,13 @@ impl Pbft {
             instance.keep(null_batch());
         }
         self.raise_decided_through();
-        self.due.deliver = true;
-        self.due.propose = true;
+        self.core.due.deliver = true;
+        self.core.due.propose = true;
     }
 
     /// Moves `decided_through` over all decided slots that follow it without a gap.
     pub(super) fn raise_decided_through(&mut self) {
-        self.decided_through = self.decided_through.max(self.delivered);
+        self.decided_through = self.decided_through.max(self.core.delivered);
         while self.log.get(&self.decided_through.next()).is_some_and(|next| next.decided.is_some())
         {
             self.decided_through = self.decided_through.next();
@@ -509,65 +524,9 @@ impl Pbft {
         self.next = self.next.max(self.decided_through.next());
     }
 
-    /// Hands decided batches to the ledger, in order, each once, as far as the ledger keeps up. Batches that were
-    /// decided above the epoch's last block are void: their primary did not wait for execution.
+    /// Hands decided batches to the ledger, also those that a peer sent above the log.
     pub(super) fn deliver(&mut self) {
-        while self.awaiting_change.is_none()
-            && self.vote_bound().is_none_or(|last| self.delivered < last)
-            && !self.checkpoints.diverged()
-            && self.delivered.0.saturating_sub(self.executed.0) < UNEXECUTED_MAX
-        {
-            let sequence = self.delivered.next();
-            let Some(committed) = self.decided_with_body(sequence) else { break };
-            self.delivered = sequence;
-            self.epochs.ledger_time = self.epochs.ledger_time.max(committed.batch.timestamp);
-            let (clock, timeout) = (self.request_clock(), self.base_timeout_ms());
-            for request in &committed.batch.requests {
-                if let Some(waited) = self.queue.decided(request, sequence, clock, timeout) {
-                    self.on_request_decided(waited);
-                }
-            }
-            if !committed.batch.requests.is_empty() {
-                self.on_progress();
-            }
-            self.queue.sample_demand();
-            self.checkpoints.delivered_ms = self.now_ms;
-            self.change_delivered(&committed);
-            let mark = committed.proof.clone();
-            let journaled = self
-                .log
-                .get(&sequence)
-                .is_some_and(|it| it.journaled == Some(committed.batch.digest()));
-            self.out.push(Effect::Commit { committed, after: After::All });
-            if journaled {
-                self.persist_lazily(record::mark(sequence), mark);
-            }
-            if let Some(behind) = self.log.get_mut(&sequence.minus(BODIES_BEHIND)) {
-                behind.drop_bodies();
-            }
-        }
-        self.catch_up.forget_delivered(self.delivered);
+        Core::deliver(self);
         self.raise_decided_through();
-    }
-
-    fn decided_with_body(&mut self, sequence: Sequence) -> Option<Committed> {
-        if let Some(instance) = self.log.get(&sequence)
-            && let Some(certificate) = &instance.decided
-            && let Some(batch) = instance.body(&certificate.statement.digest)
-        {
-            return Some(Committed {
-                sequence,
-                epoch: certificate.statement.epoch,
-                batch: Arc::clone(batch),
-                proof: wire::encode(certificate.as_ref()),
-            });
-        }
-        self.take_backlog(sequence)
-    }
-
-    pub(super) fn on_executed(&mut self, sequence: Sequence) {
-        self.executed = self.executed.max(sequence);
-        self.due.deliver = true;
-        self.due.propose = true;
     }
 }

@@ -1,10 +1,9 @@
 //! How far a replica has come. Its decoders use this to refuse messages that are out of date before they check their
 //! signatures.
 
-use super::checked_votes::CheckedVotes;
 use super::message::{Sealed, ViewChange};
+use crate::agreement::byzantine::{CheckedVotes, PastEpoch};
 use crate::common::configuration::Configuration;
-use crate::common::membership::Membership;
 use crate::common::types::{Epoch, ReplicaId, Sequence, View};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::VerifyingKey;
@@ -62,15 +61,4 @@ pub struct Changes {
     pub pending: BTreeMap<ReplicaId, (View, Digest)>,
     /// The names of the VIEW-CHANGEs that these NEW-VIEWs lack.
     pub missing: Vec<Digest>,
-}
-
-/// An epoch that ended.
-#[derive(Debug, Clone)]
-pub struct PastEpoch {
-    /// Its members.
-    pub membership: Arc<Membership>,
-    /// Their keys, decompressed, by id.
-    pub keys: Arc<BTreeMap<ReplicaId, VerifyingKey>>,
-    /// Its last block. Batches that this epoch decided above it are void.
-    pub end: Sequence,
 }

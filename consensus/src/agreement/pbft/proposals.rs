@@ -1,8 +1,9 @@
 //! OSDI'99 §4.4: computes O, which a new primary proposes again. Each backup computes it too.
 
-use super::certificate::{PreparedCertificate, Statement};
+use super::certificate::PreparedCertificate;
 use super::message::ViewChange;
 use super::{null_batch, rules};
+use crate::agreement::byzantine::certificate::Statement;
 use crate::common::types::Sequence;
 use conclave_crypto::digest::Digest;
 use std::collections::BTreeMap;

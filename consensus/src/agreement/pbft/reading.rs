@@ -14,18 +14,12 @@ use conclave_crypto::mistake;
 
 impl Pbft {
     pub(super) fn on_read(&mut self, token: ReadToken) {
-        self.out.push(if self.serves_reads() {
+        let effect = if self.core.serves_reads() {
             Effect::ReadReady { token, sequence: self.read_height() }
         } else {
             Effect::ReadRefused(token)
-        });
-    }
-
-    /// A replica that cannot sign may have prepared more than its journal holds, or has no vote. A ledger that is
-    /// being replaced would keep the client waiting.
-    fn serves_reads(&self) -> bool {
-        (self.can_sign() || mistake!("read-served-without-journal"))
-            && !self.checkpoints.stands_still()
+        };
+        self.core.out.push(effect);
     }
 
     /// The highest slot that this replica may have helped to decide. Certificates of earlier views count, since their
@@ -39,7 +33,7 @@ impl Pbft {
             }
         });
         let stable =
-            if mistake!("read-ignores-stable-checkpoint") { Sequence(0) } else { self.low };
+            if mistake!("read-ignores-stable-checkpoint") { Sequence(0) } else { self.core.low };
         prepared.map_or(stable, |(sequence, _)| *sequence)
     }
 }

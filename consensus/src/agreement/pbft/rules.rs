@@ -2,15 +2,13 @@
 //! that the handlers read as the paper does.
 
 use super::certificate::PreparedCertificate;
-use super::message::{Message, Sealed, ViewChange};
+use super::message::{Message, Sealed, ViewChange, shared_message};
 use super::{Pbft, record};
-use crate::agreement::engine::{After, Effect, JournalKey};
-use crate::agreement::evidence::Evidence;
-use crate::common::message::Rejoin;
+use crate::agreement::engine::{After, JournalKey};
 use crate::common::types::{Sequence, View};
 use crate::common::wire;
 use conclave_crypto::digest::Digest;
-use conclave_crypto::{mistake, reached};
+use conclave_crypto::mistake;
 
 impl Pbft {
     /// §4.2, "committed-local": how many COMMITs of one view decide.
@@ -38,24 +36,14 @@ impl Pbft {
         self.sizes().f_plus_one() - usize::from(mistake!("f-view-changes-joined"))
     }
 
-    /// Whether a peer is sent what it lacks according to its STATUS.
-    pub(super) fn helps(&self, told_lately: bool) -> bool {
-        !told_lately && !mistake!("laggards-not-helped")
-    }
-
     /// Whether a VIEW-CHANGE that the journal holds is one of the epoch in force.
     pub(super) fn is_remembered(&self, change: &Sealed<ViewChange>) -> bool {
         change.value().epoch == self.epoch() && !mistake!("view-change-forgotten")
     }
 
-    /// Whether a Rejoin was signed for another epoch than the current one.
-    pub(super) fn is_of_another_epoch(&self, rejoin: &Rejoin) -> bool {
-        rejoin.epoch != self.epoch() && !mistake!("rejoin-of-another-epoch-accepted")
-    }
-
     /// Since when the oldest request waits that the primary should have ordered.
     pub(super) fn request_waits_since(&self) -> Option<u64> {
-        if mistake!("request-timer-never-runs") { None } else { self.queue.waits_since() }
+        if mistake!("request-timer-never-runs") { None } else { self.core.queue.waits_since() }
     }
 
     /// Journals a prepared certificate, so that a VIEW-CHANGE still reports it after a restart (§4.4).
@@ -65,47 +53,25 @@ impl Pbft {
         certificate: &PreparedCertificate,
     ) {
         if !mistake!("certificate-not-journaled") {
-            self.persist(record::prepared(sequence), wire::encode(certificate));
+            self.core.persist(record::prepared(sequence), wire::encode(certificate));
         }
     }
 
     /// Journals a VIEW-CHANGE before it leaves, so that no restart takes this replica back to the view that it left.
     pub(super) fn journal_view_change(&mut self, change: &Sealed<ViewChange>) {
         if mistake!("view-change-not-durable") {
-            self.persist_lazily(record::VIEW_CHANGE, wire::encode(change));
+            self.core.persist_lazily(record::VIEW_CHANGE, wire::encode(change));
         } else {
-            self.persist(record::VIEW_CHANGE, wire::encode(change));
+            self.core.persist(record::VIEW_CHANGE, wire::encode(change));
         }
     }
 
     /// Journals a record with which a view begins. Every vote in the view waits until the record is durable.
     pub(super) fn journal_view_start(&mut self, key: JournalKey, bytes: Vec<u8>) {
         if mistake!("new-view-not-durable") {
-            self.persist_lazily(key, bytes);
+            self.core.persist_lazily(key, bytes);
         } else {
-            self.persist(key, bytes);
-        }
-    }
-
-    /// Journals a record with which an epoch begins. Every vote in the epoch waits until the record is durable.
-    pub(super) fn journal_epoch_start(&mut self, key: JournalKey, bytes: Vec<u8>) {
-        if !mistake!("epoch-start-not-durable") {
-            self.persist(key, bytes);
-        }
-    }
-
-    /// Holds later batches back until the ledger has executed the change at this sequence, which may end the epoch.
-    pub(super) fn await_change(&mut self, sequence: Sequence) {
-        if !mistake!("commits-pass-a-change") {
-            reached!("execution's word on a change is waited for");
-            self.awaiting_change = Some(sequence);
-        }
-    }
-
-    /// Hands evidence to the node, which keeps it.
-    pub(super) fn report_evidence(&mut self, evidence: Evidence) {
-        if !mistake!("contradiction-unreported") {
-            self.out.push(Effect::Evidence(evidence));
+            self.core.persist(key, bytes);
         }
     }
 
@@ -128,41 +94,28 @@ impl Pbft {
     /// Whether every slot of the window is decided, so that no primary can propose. A decided last slot alone would not
     /// do: a liar could leave a gap below it and never be replaced.
     pub(super) fn awaits_stable_checkpoint(&self) -> bool {
-        self.decided_through >= self.high() && !mistake!("full-window-blamed-on-primary")
+        self.decided_through >= self.core.high() && !mistake!("full-window-blamed-on-primary")
     }
 
     /// Whether the request clock counts a tick. It does whenever the view can order requests, even while decided
     /// batches wait for the ledger.
     pub(super) fn request_clock_runs(&self, can_order: bool) -> bool {
-        can_order && (self.decided_through == self.delivered || !mistake!("request-clock-stands"))
+        can_order && (self.decided_through == self.core.delivered || !mistake!("request-clock-stands"))
     }
 }
 
-/// Whether only a voter may send this message. The others count for nothing, or prove themselves: a replica that was
-/// away may know none of the replicas that can tell it how its epoch ended.
+/// Whether only a voter may send this message. The shared layer judges its own messages.
 pub(super) fn needs_a_vote(message: &Message) -> bool {
     match message {
         Message::PrePrepare(_)
         | Message::Prepare(_)
         | Message::Commit(_)
-        | Message::Checkpoint(_)
         | Message::ViewChange(_)
         | Message::NewView(_)
-        | Message::Rejoin(_)
         | Message::OwnVotes(_)
-        | Message::Proposed(_)
-        | Message::Consents(_) => true,
+        | Message::Proposed(_) => true,
         Message::Suspect { .. } => !mistake!("suspects-of-learners-counted"),
-        Message::EpochEnd(_) => mistake!("epoch-end-only-from-voters"),
-        Message::Status(_)
-        | Message::Forward(_)
-        | Message::FetchBatch { .. }
-        | Message::Body { .. }
-        | Message::FetchViewChange { .. }
-        | Message::FetchDecided { .. }
-        | Message::Decided(_)
-        | Message::Stable(_)
-        | Message::OwnVotesQuery { .. } => false,
+        Message::Forward(_) | Message::FetchViewChange { .. } | shared_message!() => false,
     }
 }
 
@@ -198,12 +151,6 @@ pub(super) fn is_computed(
     computed: &[(Sequence, Digest)],
 ) -> bool {
     claimed.eq(computed.iter().copied()) || mistake!("o-not-recomputed")
-}
-
-/// Whether the Rejoin that began an epoch has this replica's nonce, and was not signed before its journal was last
-/// lost.
-pub(super) fn is_own_nonce(nonce: Digest, own: Digest) -> bool {
-    nonce == own || mistake!("rejoin-nonce-ignored")
 }
 
 /// Whether a replica that is behind is sent the messages that lead to the current view.

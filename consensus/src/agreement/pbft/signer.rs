@@ -1,23 +1,21 @@
-//! Signs the engine's messages, and makes sure that no two votes for one slot of a view name different digests.
+//! Signs the engine's votes, and makes sure that no two votes for one slot of a view name different digests.
 //!
 //! For each sequence and type, [`Signer`] remembers the highest view in which it signed, and the digest. Of votes
 //! before a restart it knows only the reservation that the start found: in that view, at or below the reserved
 //! sequence, it signs PRE-PREPAREs and PREPAREs only for the digests that the view's NEW-VIEW names. An attempt to sign
 //! another vote is a bug in this program, so it fails an assertion, also in release builds.
 
-use super::certificate::Statement;
-use super::message::Vote;
+use crate::agreement::byzantine::certificate::Statement;
+use crate::agreement::byzantine::message::Vote;
 use crate::common::message::kind;
-use crate::common::types::{ReplicaId, Sequence, View};
+use crate::common::types::{Sequence, View};
 use conclave_crypto::digest::Digest;
-use conclave_crypto::keys::{PublicKey, SecretKey};
-use conclave_crypto::signature::{Signable, Signed};
+use conclave_crypto::keys::SecretKey;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Signs as one replica, in one epoch at a time.
 pub(super) struct Signer {
-    pub(super) id: ReplicaId,
     key: Arc<SecretKey>,
     cluster: Digest,
     /// (sequence, type) → the highest view signed in, and the digest.
@@ -29,12 +27,8 @@ pub(super) struct Signer {
 }
 
 impl Signer {
-    pub(super) fn new(id: ReplicaId, key: Arc<SecretKey>, cluster: Digest) -> Self {
-        Self { id, key, cluster, signed: BTreeMap::new(), found: None, named: BTreeMap::new() }
-    }
-
-    pub(super) fn public_key(&self) -> PublicKey {
-        self.key.public()
+    pub(super) fn new(key: Arc<SecretKey>, cluster: Digest) -> Self {
+        Self { key, cluster, signed: BTreeMap::new(), found: None, named: BTreeMap::new() }
     }
 
     /// Notes the reservation that a start found.
@@ -77,13 +71,7 @@ impl Signer {
             );
         }
         self.signed.insert((sequence, kind), (view, digest));
-        let signature = self.key.sign(&statement.covered(&self.cluster, kind));
-        Vote { statement, signature }
-    }
-
-    /// Signs any other message. The caller makes sure that it signs no second one that contradicts it.
-    pub(super) fn sign<T: Signable>(&self, value: T) -> Signed<T> {
-        Signed::sign(value, &self.key, &self.cluster)
+        Vote::sign(statement, kind, &self.key, &self.cluster)
     }
 
     /// Forgets the votes at and below a stable checkpoint, where this replica does not vote any more.

@@ -67,15 +67,13 @@ pub(super) struct Suspecting {
     /// The newest SUSPECT of each peer, and until when it counts.
     heard: BTreeMap<ReplicaId, (View, u64)>,
     /// The request clock: this replica knows everything that was decided up to this time.
-    pub(super) clock_ms: u64,
+    clock_ms: u64,
     /// How far the request clock lags behind.
     lag_ms: u64,
     /// Once this sequence is delivered, the request clock advances by this much.
     clock_target: Option<(Sequence, u64)>,
     /// The earliest time from which request timers count, on the request clock.
-    pub(super) from_ms: u64,
-    /// The number of the oldest pending change, and the time on the request clock from which it has waited.
-    pub(super) pending_change: Option<(u64, u64)>,
+    from_ms: u64,
     /// The timeout in force.
     pub(super) timeout_ms: u64,
     /// For how long the log has not moved although the ledger waits for it.
@@ -105,6 +103,11 @@ pub(super) struct Suspecting {
 impl Suspecting {
     pub(super) fn new(timeout_ms: u64) -> Self {
         Self { timeout_ms, ..Self::default() }
+    }
+
+    /// The time on the request clock at which a request that arrives now begins to wait.
+    pub(super) fn arrival_ms(&self) -> u64 {
+        self.clock_ms + self.lag_ms
     }
 
     /// Starts anew because a view was left or entered: the reasons to suspect its primary are void.
@@ -159,15 +162,6 @@ fn median(samples: &VecDeque<(ClientId, u64)>) -> u64 {
 }
 
 impl Pbft {
-    pub(super) fn base_timeout_ms(&self) -> u64 {
-        self.limits.view_change_timeout_ms
-    }
-
-    /// The time on the request clock at which a request that arrives now begins to wait.
-    pub(super) fn request_clock(&self) -> u64 {
-        self.suspicion.clock_ms + self.suspicion.lag_ms
-    }
-
     /// An expiry doubles the timeout, up to a cap.
     pub(super) fn double_timeout(&mut self) {
         reached!("an expiry doubles the timeout");
@@ -183,23 +177,23 @@ impl Pbft {
     }
 
     fn longest_timeout_ms(&self) -> u64 {
-        self.base_timeout_ms() * TIMEOUT_FACTOR_MAX
+        self.core.base_timeout_ms() * TIMEOUT_FACTOR_MAX
     }
 
     /// Resets the timeout if a client's oldest request was decided within the base timeout.
-    pub(super) fn on_request_decided(&mut self, waited_ms: u64) {
-        if waited_ms <= self.base_timeout_ms() {
+    pub(super) fn reset_timeout(&mut self, waited_ms: u64) {
+        if waited_ms <= self.core.base_timeout_ms() {
             reached!("timeouts are normal again");
-            self.suspicion.timeout_ms = self.base_timeout_ms();
+            self.suspicion.timeout_ms = self.core.base_timeout_ms();
         }
     }
 
     /// Advances the request clock.
     fn tick_clock(&mut self, step_ms: u64) {
-        let (decided_through, delivered) = (self.decided_through, self.delivered);
+        let (decided_through, delivered) = (self.decided_through, self.core.delivered);
         let ledger_waits = decided_through == delivered
-            && self.executed >= delivered
-            && self.awaiting_change.is_none()
+            && self.core.executed >= delivered
+            && self.core.awaiting_change.is_none()
             && !self.awaits_stable_checkpoint();
         let suspicion = &mut self.suspicion;
         suspicion.lag_ms += step_ms;
@@ -223,14 +217,14 @@ impl Pbft {
 
     /// Advances the timers.
     pub(super) fn tick_suspicion(&mut self, step_ms: u64) {
-        let runs = self.active && self.changes.settled() && self.epoch_last().is_none();
+        let runs = self.active && self.changes.settled() && self.core.epoch_last().is_none();
         if self.request_clock_runs(runs) {
             self.tick_clock(step_ms);
         }
-        if !self.is_primary() && self.can_sign() {
+        if !self.is_primary() && self.core.can_sign() {
             self.suspicion.expired = self.overdue();
         }
-        if runs && !self.is_primary() && (self.can_sign() || !self.is_voter()) {
+        if runs && !self.is_primary() && (self.core.can_sign() || !self.core.is_voter()) {
             self.remind();
         }
         self.suspect();
@@ -245,26 +239,31 @@ impl Pbft {
         } else {
             timeout_ms
         };
-        let since = self.request_waits_since();
-        if since.is_some_and(|since| clock_ms.saturating_sub(since.max(from_ms)) >= patience) {
-            let silent = self.now_ms.saturating_sub(self.suspicion.heard_ms) >= timeout_ms;
+        let is_overdue = |since: u64| clock_ms.saturating_sub(since.max(from_ms)) >= patience;
+        if self.request_waits_since().is_some_and(is_overdue) {
+            let silent = self.core.now_ms.saturating_sub(self.suspicion.heard_ms) >= timeout_ms;
             return Some(match (moves, silent) {
                 (true, _) => Reason::RequestOverdue,
                 (false, true) => Reason::Silent,
                 (false, false) => Reason::Stalled,
             });
         }
-        if self.rejoin_overdue(clock_ms, from_ms, patience) {
+        if self.core.rejoins_wait_since().any(is_overdue) {
+            reached!("a Rejoin is overdue");
             return Some(Reason::RejoinOverdue);
         }
-        self.reconfiguration_overdue(patience).then_some(Reason::ChangeOverdue)
+        if self.core.reconfigurations_wait_since().any(is_overdue) {
+            reached!("a switch or a pending change is overdue");
+            return Some(Reason::ChangeOverdue);
+        }
+        None
     }
 
     /// Reminds the primary of requests that have waited for long: it may have lost them, or not know that this replica
     /// waits.
     fn remind(&mut self) {
-        let (clock, pause) = (self.suspicion.clock_ms, self.base_timeout_ms() / 2);
-        let requests = self.queue.to_remind(clock, self.now_ms, pause);
+        let (clock, pause) = (self.suspicion.clock_ms, self.core.base_timeout_ms() / 2);
+        let requests = self.core.queue.to_remind(clock, self.core.now_ms, pause);
         self.forward(requests);
     }
 
@@ -282,48 +281,48 @@ impl Pbft {
 
     /// Notes that the primary sent something.
     pub(super) fn heard_primary(&mut self) {
-        self.suspicion.heard_ms = self.now_ms;
+        self.suspicion.heard_ms = self.core.now_ms;
     }
 
     /// Judges the view that is left: if it decided no request, timeouts may become longer and batches smaller. That
     /// holds for all replicas. Those that joined the others saw no timer of their own expire, and would otherwise
     /// suspect the next primary first.
     pub(super) fn judge_view(&mut self) {
-        if std::mem::take(&mut self.suspicion.progressed) || self.queue.is_empty() {
+        if std::mem::take(&mut self.suspicion.progressed) || self.core.queue.is_empty() {
             return;
         }
         let stalled = (self.suspicion.stalled_views + 1).min(STALLED_VIEWS_MAX);
         self.suspicion.stalled_views = stalled;
         if stalled >= STALLED_VIEWS {
             reached!("timeouts and batches give way when changes of views bring nothing");
-            self.pace.give_way(self.now_ms);
-            self.raise_timeout(self.base_timeout_ms() << (stalled - 1));
+            self.pace.give_way(self.core.now_ms);
+            self.raise_timeout(self.core.base_timeout_ms() << (stalled - 1));
         }
     }
 
     pub(super) fn on_suspect(&mut self, from: ReplicaId, epoch: Epoch, view: View) {
         if epoch != self.epoch() || view < self.view {
-            return self.reject(from, Reject::View);
+            return self.core.reject(from, Reject::View);
         }
-        let until = self.now_ms + self.base_timeout_ms();
+        let until = self.core.now_ms + self.core.base_timeout_ms();
         self.suspicion.heard.insert(from, (view, until));
         self.suspect();
     }
 
     /// Sends SUSPECT while there is a reason, and leaves the view when a quorum suspects it.
     pub(super) fn suspect(&mut self) {
-        if !self.can_sign() {
+        if !self.core.can_sign() {
             return;
         }
         let mut suspecting = self.suspecting_peers();
         let Some(reason) = self.reason_to_leave(&suspecting) else { return };
         self.report_reason(reason);
-        let pause = self.base_timeout_ms() / 4;
-        let due = self.suspicion.suspected_ms.is_none_or(|last| self.now_ms >= last + pause);
+        let pause = self.core.base_timeout_ms() / 4;
+        let due = self.suspicion.suspected_ms.is_none_or(|last| self.core.now_ms >= last + pause);
         if due {
-            self.suspicion.suspected_ms = Some(self.now_ms);
+            self.suspicion.suspected_ms = Some(self.core.now_ms);
             let message = Message::Suspect { epoch: self.epoch(), view: self.view };
-            self.send_after(To::Others, message, 0);
+            self.core.send_after(To::Others, message, 0);
         }
         let expired = self.expired_timer();
         if expired.is_none() {
@@ -342,7 +341,7 @@ impl Pbft {
                 Some(_) => reached!("a quorum suspects because requests are overdue"),
                 None => {}
             }
-            if !self.active && self.cannot_lead(self.primary()) {
+            if !self.active && self.core.cannot_lead(self.primary()) {
                 reached!("a view whose leader cannot vote is passed over");
             }
             self.start_view_change(self.view.next());
@@ -351,7 +350,7 @@ impl Pbft {
 
     /// The peers that want to leave this view: they sent a SUSPECT of it, or a VIEW-CHANGE for a higher one.
     fn suspecting_peers(&mut self) -> BTreeSet<ReplicaId> {
-        let now = self.now_ms;
+        let now = self.core.now_ms;
         self.suspicion.heard.retain(|_, (_, until)| {
             let counts = *until > now;
             if !counts {
@@ -382,11 +381,11 @@ impl Pbft {
             Some(reason)
         } else if self.suspicion.faulty {
             Some(Reason::Contradiction)
-        } else if self.suspicion.slow_until_ms > self.now_ms {
+        } else if self.suspicion.slow_until_ms > self.core.now_ms {
             Some(Reason::SlowPrimary)
         } else if self.abstains() {
             Some(Reason::Abstaining)
-        } else if self.cannot_lead(self.primary()) {
+        } else if self.core.cannot_lead(self.primary()) {
             Some(Reason::PrimaryRejoining)
         } else if self.proposes_in_vain() {
             Some(Reason::ClockApart)
@@ -402,10 +401,10 @@ impl Pbft {
     /// Reports the reason to people, once for each view and reason.
     pub(super) fn report_reason(&mut self, reason: Reason) {
         if self.suspicion.reported.insert(reason) {
-            let (epoch, view, at) = (self.epoch(), self.view.0, self.wall);
+            let (epoch, view, at) = (self.epoch(), self.view.0, self.core.wall);
             let suspicion = Suspicion { reason, epoch, view, at };
             self.suspicion.last = Some(suspicion);
-            self.out.push(Effect::Suspected(suspicion));
+            self.core.out.push(Effect::Suspected(suspicion));
         }
     }
 
@@ -417,9 +416,7 @@ impl Pbft {
             && next > self.changes.last_proposal
             && self.log.get(&next).is_some_and(|it| {
                 it.prepared.is_none()
-                    && it.proposed_body().is_some_and(|batch| {
-                        self.wall.0.abs_diff(batch.timestamp.0) > self.limits.clock_window_ms
-                    })
+                    && it.proposed_body().is_some_and(|batch| !self.core.is_timely(batch))
             });
         if vain {
             reached!("a primary whose proposal nobody accepts gives up its view");
@@ -451,10 +448,10 @@ impl Pbft {
             return;
         }
         // Owners send too few requests to give samples.
-        let clients = self.roster.clients.len().saturating_sub(self.roster.owner_notices.len());
+        let clients = self.core.roster.clients.len().saturating_sub(self.core.roster.owner_notices.len());
         let of_each = SAMPLES.div_ceil(clients.clamp(1, SAMPLED_CLIENTS));
         for request in &batch.requests {
-            let Some(delay) = self.queue.seen_proposed(request, self.now_ms) else { continue };
+            let Some(delay) = self.core.queue.seen_proposed(request, self.core.now_ms) else { continue };
             if self.checkpoint_lag.lags_at(sequence) {
                 continue;
             }
@@ -473,13 +470,13 @@ impl Pbft {
     }
 
     fn judge_slowness(&mut self) {
-        let unknown = self.base_timeout_ms() / 4;
+        let unknown = self.core.base_timeout_ms() / 4;
         // In a large cluster a request waits for the whole batch in flight, however quick the primary is.
         let least = if self.sizes().is_large() { unknown.max(SLOW_MS) } else { SLOW_MS };
         let suspicion = &mut self.suspicion;
         let judged = suspicion.slow_judged_ms;
         if suspicion.samples.len() < SAMPLES
-            || judged.is_some_and(|last| self.now_ms < last + SLOW_PAUSE_MS)
+            || judged.is_some_and(|last| self.core.now_ms < last + SLOW_PAUSE_MS)
         {
             return;
         }
@@ -487,8 +484,8 @@ impl Pbft {
         let slow = best.map_or(unknown, |best| SLOW_FACTOR * best);
         if median(&suspicion.samples) > least.max(slow) {
             reached!("a primary is found slow");
-            suspicion.slow_judged_ms = Some(self.now_ms);
-            suspicion.slow_until_ms = self.now_ms + self.limits.view_change_timeout_ms;
+            suspicion.slow_judged_ms = Some(self.core.now_ms);
+            suspicion.slow_until_ms = self.core.now_ms + self.core.limits.view_change_timeout_ms;
         }
     }
 }

@@ -5,10 +5,11 @@
 
 use super::Pbft;
 use super::certificate::{PreparedCertificate, primary};
-use super::evidence::two_values;
 use super::message::{Message, NewView, Sealed, ViewChange};
 use super::new_view::PendingNewView;
 use super::progress::Changes;
+use crate::agreement::byzantine::Core;
+use crate::agreement::byzantine::accusing::two_values;
 use crate::agreement::engine::{Reject, To};
 use crate::common::types::{ReplicaId, Sequence, View};
 use conclave_crypto::digest::Digest;
@@ -72,22 +73,22 @@ impl Pbft {
     pub(super) fn on_view_change(&mut self, from: ReplicaId, message: Arc<Sealed<ViewChange>>) {
         let change = message.value();
         if change.epoch != self.epoch() {
-            return self.reject(from, Reject::EpochPast(change.epoch));
+            return self.core.reject(from, Reject::EpochPast(change.epoch));
         }
-        let at_base = change.stable == self.base;
-        if change.stable < self.base || at_base != change.certificate.is_none() {
-            return self.reject(from, Reject::Protocol("VIEW-CHANGE without proof of h"));
+        let at_base = change.stable == self.core.base;
+        if change.stable < self.core.base || at_base != change.certificate.is_none() {
+            return self.core.reject(from, Reject::Protocol("VIEW-CHANGE without proof of h"));
         }
         if let Some(reason) = self.rollback_in_certificates(&change.prepared) {
             reached!("a certificate proves a rollback");
-            return self.rolled_back(reason);
+            return self.core.roll_back(reason);
         }
         if let Some(reason) = self.rollback_in_change(&message) {
             reached!("an own VIEW-CHANGE proves a rollback");
-            return self.rolled_back(reason);
+            return self.core.roll_back(reason);
         }
         if let Some(certificate) = &change.certificate {
-            self.adopt_stable(Arc::new(certificate.clone()));
+            Core::adopt_stable(self, Arc::new(certificate.clone()));
         }
         if change.epoch != self.epoch() {
             // That checkpoint was the last of its epoch, and the next epoch has begun.
@@ -99,10 +100,10 @@ impl Pbft {
             if known.value().view == change.view && known.name() != message.name() {
                 reached!("two VIEW-CHANGEs for one view");
                 self.changed_twice(sender, &known, &message);
-                return self.reject(from, Reject::Protocol("two VIEW-CHANGEs for one view"));
+                return self.core.reject(from, Reject::Protocol("two VIEW-CHANGEs for one view"));
             }
             if known.value().view >= change.view {
-                return self.reject(from, Reject::Known);
+                return self.core.reject(from, Reject::Known);
             }
         }
         Arc::make_mut(&mut self.changes.newest).insert(sender, message);
@@ -118,7 +119,7 @@ impl Pbft {
         first: &Sealed<ViewChange>,
         second: &Sealed<ViewChange>,
     ) {
-        self.accuse(two_values(culprit, &first.signed, &second.signed));
+        self.core.accuse(two_values(culprit, &first.signed, &second.signed));
     }
 
     /// OSDI'99 §4.5.2: once f+1 others have sent VIEW-CHANGEs above this replica's view, joins the smallest of their
@@ -143,7 +144,7 @@ impl Pbft {
 
     /// OSDI'99 §4.4: leaves the view and sends a VIEW-CHANGE with everything that prepared so far.
     pub(super) fn start_view_change(&mut self, view: View) {
-        if !self.can_sign() || view <= self.view {
+        if !self.core.can_sign() || view <= self.view {
             return;
         }
         if !self.active {
@@ -154,13 +155,13 @@ impl Pbft {
             epoch: self.epoch(),
             view,
             replica: self.id(),
-            stable: self.low,
-            certificate: self.checkpoints.stable.as_deref().cloned(),
+            stable: self.core.low,
+            certificate: self.core.checkpoints.stable.as_deref().cloned(),
             prepared: self.prepared_certificates(),
         };
-        let sealed = Arc::new(Sealed::new(self.signer.sign(change)));
+        let sealed = Arc::new(Sealed::new(self.core.sign(change)));
         self.journal_view_change(&sealed);
-        self.send(To::Others, Message::ViewChange(Arc::clone(&sealed)));
+        self.core.send(To::Others, Message::ViewChange(Arc::clone(&sealed)));
         let id = self.id();
         Arc::make_mut(&mut self.changes.newest).insert(id, sealed);
         self.changes.count += 1;
@@ -171,7 +172,7 @@ impl Pbft {
     /// P of OSDI'99 §4.4. Every certificate in it is journaled with its batch before the VIEW-CHANGE leaves.
     fn prepared_certificates(&self) -> Vec<PreparedCertificate> {
         self.log
-            .range(self.low.next()..=self.high())
+            .range(self.core.low.next()..=self.core.high())
             .filter_map(|(_, instance)| instance.prepared.clone())
             .filter(|_| !mistake!("prepared-left-out-of-view-change"))
             .collect()
@@ -180,7 +181,7 @@ impl Pbft {
     /// Leaves the old view: none of its votes is sent or counted from here on, but certificates stay.
     pub(super) fn leave_view(&mut self, view: View) {
         assert!(view > self.view, "the view does not rise to {view}: {self}");
-        let n = self.membership.members.len();
+        let n = self.core.membership.members.len();
         if self.expired_timer().is_some() {
             self.double_timeout();
         }
@@ -209,7 +210,7 @@ impl Pbft {
     /// Gives the change to this view, or the decision of its O, one timeout from now on.
     pub(super) fn restart_timer(&mut self) {
         if !mistake!("view-timer-never-runs") {
-            self.changes.deadline_ms = Some(self.now_ms + self.suspicion.timeout_ms);
+            self.changes.deadline_ms = Some(self.core.now_ms + self.suspicion.timeout_ms);
         }
     }
 
@@ -227,7 +228,7 @@ impl Pbft {
 
     /// Whether the change to this view takes too long.
     pub(super) fn change_overdue(&self) -> bool {
-        let expired = self.changes.deadline_ms.is_some_and(|deadline| self.now_ms >= deadline);
+        let expired = self.changes.deadline_ms.is_some_and(|deadline| self.core.now_ms >= deadline);
         expired && !self.changed()
     }
 
@@ -239,6 +240,6 @@ impl Pbft {
 
     /// Whether this replica is the primary of this view.
     pub(super) fn leads(&self, view: View) -> bool {
-        primary(&self.membership, view) == self.id()
+        primary(&self.core.membership, view) == self.id()
     }
 }

@@ -18,11 +18,11 @@
 //! and a replica that is down costs it once.
 
 use super::Pbft;
-use super::certificate::Statement;
-use super::evidence::forged_proposal;
 use super::log::{self, Check};
 use super::message::PrePrepare;
 use super::progress::Progress;
+use crate::agreement::byzantine::accusing::forged_proposal;
+use crate::agreement::byzantine::certificate::Statement;
 use crate::agreement::engine::{DecodeContext, Effect};
 use crate::common::membership::Membership;
 use crate::common::types::{ReplicaId, Sequence, View};
@@ -66,7 +66,7 @@ fn checkers(
 impl Pbft {
     /// How far the signatures in a PRE-PREPARE are checked when it arrives.
     pub(super) fn check_of(&self, unchecked: bool) -> Check {
-        let until_ms = self.now_ms + self.base_timeout_ms() / VOUCH_TIMEOUT_DIVISOR;
+        let until_ms = self.core.now_ms + self.core.base_timeout_ms() / VOUCH_TIMEOUT_DIVISOR;
         if unchecked { Check::Left { until_ms } } else { Check::Done }
     }
 
@@ -85,7 +85,7 @@ impl Pbft {
     /// Lets this replica check the batches for which too few others vouched in time, and notes the backups that did not
     /// vouch although it was their turn.
     pub(super) fn tick_vouching(&mut self) {
-        let (now, id, decided_through) = (self.now_ms, self.id(), self.decided_through);
+        let (now, id, decided_through) = (self.core.now_ms, self.id(), self.decided_through);
         let mut late = Vec::new();
         for (sequence, instance) in &mut self.log {
             let Check::Left { until_ms } = instance.check else { continue };
@@ -96,21 +96,21 @@ impl Pbft {
                 && let Some(batch) = instance.proposed_body().map(Arc::clone)
             {
                 instance.check = Check::Asked;
-                self.out.push(Effect::Check(batch));
+                self.core.out.push(Effect::Check(batch));
                 let proposed = instance.proposed();
                 let silent = |checker: &ReplicaId| {
                     instance.prepares.get(checker).map(|(digest, _)| *digest) != proposed
                 };
-                late.extend(checkers(&self.membership, self.view, *sequence).filter(silent));
+                late.extend(checkers(&self.core.membership, self.view, *sequence).filter(silent));
             }
         }
         if late.is_empty() && self.absent.values().all(|until| *until > decided_through) {
             return;
         }
-        let catch_up = &self.catch_up;
+        let core = &self.core;
         let absent = Arc::make_mut(&mut self.absent);
         absent.retain(|id, until| {
-            if *until <= decided_through && !catch_up.hears(*id, now) {
+            if *until <= decided_through && !core.hears(*id) {
                 *until = decided_through.plus(ABSENCE);
             }
             *until > decided_through
@@ -134,7 +134,7 @@ impl Pbft {
             instance.check = Check::Failed;
             if let (Some(proposal), Some(body)) = (instance.proposal, instance.proposed_body()) {
                 let evidence = forged_proposal(leader, &proposal, body);
-                self.accuse(evidence);
+                self.core.accuse(evidence);
             }
             self.suspicion.faulty = true;
             self.suspect();

@@ -1,0 +1,219 @@
+//! The messages that every Byzantine engine sends beside its proposals and votes.
+//!
+//! Each engine has a message type of its own, which says how a [`Shared`] is numbered on the wire.
+
+use super::certificate::{CommitCertificate, Statement};
+use crate::agreement::engine::Committed;
+use crate::common::message::{
+    Batch, Change, CheckpointCertificate, CheckpointVote, EpochEnd, Rejoin,
+};
+use crate::common::types::{Epoch, ReplicaId, Sequence, View};
+use crate::common::version::Consent;
+use crate::common::wire;
+use conclave_crypto::digest::Digest;
+use conclave_crypto::keys::SecretKey;
+use conclave_crypto::mistake;
+use conclave_crypto::signature::{Signature, Signed};
+use data_encoding::HEXLOWER;
+use serde::{Deserialize, Serialize};
+use std::fmt;
+use std::sync::Arc;
+
+/// Batches above this go on the stream of lower priority, bytes.
+pub(crate) const INLINE_BYTES_MAX: usize = 256 << 10;
+
+/// A signed statement. Its context tells which replica signed it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Vote {
+    /// The batch, slot, view and epoch of the vote.
+    pub statement: Statement,
+    /// The signature over the statement, as a proposal or as a vote of the first or second phase.
+    pub signature: Signature,
+}
+
+impl Vote {
+    /// Signs a statement as a vote of this kind. The caller makes sure that it signs no second one for the same slot.
+    pub(crate) fn sign(statement: Statement, kind: u8, key: &SecretKey, cluster: &Digest) -> Self {
+        Self { statement, signature: key.sign(&statement.covered(cluster, kind)) }
+    }
+}
+
+/// How far a replica has come. Unsigned: nothing but its sender's word.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Report {
+    /// Its epoch.
+    pub epoch: Epoch,
+    /// The view it is in or changes to, or its round.
+    pub view: View,
+    /// Whether it votes in that view: false while it changes to it.
+    pub active: bool,
+    /// h: its stable checkpoint.
+    pub stable: Sequence,
+    /// The last sequence up to which it knows all decided batches.
+    pub decided: Sequence,
+    /// The last sequence it executed.
+    pub executed: Sequence,
+    /// During a view change: the replicas of which it has a VIEW-CHANGE for `view` or a higher one.
+    pub changes: Vec<ReplicaId>,
+}
+
+/// A decided batch of the ledger with its proof.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Decided {
+    /// The proof: which epoch, view and slot decided which digest.
+    pub certificate: CommitCertificate,
+    /// The batch.
+    pub batch: Arc<Batch>,
+}
+
+impl From<Committed> for Decided {
+    fn from(Committed { sequence, epoch, batch, proof }: Committed) -> Self {
+        // If the ledger lost the proof, the message has a certificate without votes, and the receiver refuses it.
+        let certificate =
+            wire::decode(&proof, wire::CONTROL_BYTES_MAX).unwrap_or_else(|_| CommitCertificate {
+                statement: Statement { epoch, view: View(0), sequence, digest: batch.digest() },
+                commits: Vec::new(),
+            });
+        Self { certificate, batch }
+    }
+}
+
+/// A message of the shared layer.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Shared {
+    /// OSDI'99 §4.3.
+    Checkpoint(Signed<CheckpointVote>),
+    /// How far the sender has come.
+    Status(Report),
+    /// Asks for a batch that votes name.
+    FetchBatch {
+        /// Its slot.
+        sequence: Sequence,
+        /// Its digest.
+        digest: Digest,
+    },
+    /// The reply to [`Shared::FetchBatch`].
+    Body {
+        /// Its slot.
+        sequence: Sequence,
+        /// The batch.
+        batch: Arc<Batch>,
+    },
+    /// Asks for decided batches above this sequence.
+    FetchDecided {
+        /// The last decided sequence known.
+        after: Sequence,
+    },
+    /// A decided batch.
+    Decided(Arc<Decided>),
+    /// A stable checkpoint.
+    Stable(Arc<CheckpointCertificate>),
+    /// How an epoch ended.
+    EpochEnd(Arc<EpochEnd>),
+    /// The sender lost its journal and asks to vote again.
+    Rejoin(Signed<Rejoin>),
+    /// Asks for the newest votes of the sender. The reply is a message of the engine.
+    OwnVotesQuery {
+        /// A number that the reply repeats.
+        token: u64,
+    },
+    /// The consents to a higher cluster version that the sender knows, in id order.
+    Consents(Vec<Signed<Consent>>),
+}
+
+impl Shared {
+    /// Whether the message may be so large that it would hold up votes.
+    pub(crate) fn bulky(&self) -> bool {
+        matches!(self, Self::Body { .. } | Self::Decided(_))
+    }
+
+    /// Whether only a voter may send this message. The others count for nothing, or prove themselves: a replica that was
+    /// away may know none of the replicas that can tell it how its epoch ended.
+    pub(crate) fn needs_a_vote(&self) -> bool {
+        match self {
+            Self::Checkpoint(_) | Self::Rejoin(_) | Self::Consents(_) => true,
+            Self::EpochEnd(_) => mistake!("epoch-end-only-from-voters"),
+            Self::Status(_)
+            | Self::FetchBatch { .. }
+            | Self::Body { .. }
+            | Self::FetchDecided { .. }
+            | Self::Decided(_)
+            | Self::Stable(_)
+            | Self::OwnVotesQuery { .. } => false,
+        }
+    }
+
+    /// Whether the message has an encoding that releases without cluster versions cannot read.
+    pub(crate) fn needs_governance(&self) -> bool {
+        match self {
+            Self::Consents(_) => true,
+            Self::Body { batch, .. } => needs_governance(batch),
+            Self::Decided(decided) => needs_governance(&decided.batch),
+            Self::EpochEnd(end) => needs_governance(&end.batch),
+            Self::Checkpoint(_)
+            | Self::Status(_)
+            | Self::FetchBatch { .. }
+            | Self::FetchDecided { .. }
+            | Self::Stable(_)
+            | Self::Rejoin(_)
+            | Self::OwnVotesQuery { .. } => false,
+        }
+    }
+}
+
+/// Whether the batch has a change that releases without cluster versions cannot read.
+pub(crate) fn needs_governance(batch: &Batch) -> bool {
+    matches!(batch.change, Some(Change::Version(_) | Change::Configure(_)))
+}
+
+/// The first bytes of a digest, for people.
+pub(crate) struct Short(pub(crate) Digest);
+
+impl fmt::Display for Short {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        HEXLOWER.encode_write(&self.0.as_bytes()[..4], f)
+    }
+}
+
+impl fmt::Display for Statement {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Statement { epoch, view, sequence, digest } = self;
+        write!(f, "e{epoch} v{view} n{sequence} ")?;
+        if self.is_nil() { f.write_str("nil") } else { write!(f, "{}", Short(*digest)) }
+    }
+}
+
+impl fmt::Display for Shared {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Checkpoint(vote) => {
+                let checkpoint = &vote.value.checkpoint;
+                let root = Short(checkpoint.state_root);
+                write!(f, "CHECKPOINT e{} n{} {root}", checkpoint.epoch, checkpoint.height)
+            }
+            Self::Status(report) => {
+                let Report { epoch, view, active, stable, decided, executed, .. } = report;
+                let mode = if *active { "" } else { " changing" };
+                write!(f, "STATUS e{epoch} v{view}{mode} h={stable} decided={decided}")?;
+                write!(f, " executed={executed}")
+            }
+            Self::FetchBatch { sequence, digest } => {
+                write!(f, "FETCH-BATCH n{sequence} {}", Short(*digest))
+            }
+            Self::Body { sequence, batch } => {
+                write!(f, "BODY n{sequence} {}", Short(batch.digest()))
+            }
+            Self::FetchDecided { after } => write!(f, "FETCH-DECIDED after n{after}"),
+            Self::Decided(message) => write!(f, "DECIDED {}", message.certificate.statement),
+            Self::Stable(certificate) => write!(f, "STABLE n{}", certificate.checkpoint.height),
+            Self::EpochEnd(end) => {
+                write!(f, "EPOCH-END e{} n{}", end.header.epoch, end.header.height)
+            }
+            Self::Rejoin(rejoin) => {
+                write!(f, "REJOIN e{} r{}", rejoin.value.epoch, rejoin.value.replica)
+            }
+            Self::OwnVotesQuery { .. } => write!(f, "OWN-VOTES?"),
+            Self::Consents(consents) => write!(f, "CONSENTS count={}", consents.len()),
+        }
+    }
+}
