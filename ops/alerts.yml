@@ -45,9 +45,11 @@ groups:
         expr: increase(conclave_view_changes_total[15m]) > 4
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} changed its view {{ $value | humanize }} times in 15 minutes"
+          summary: "{{ $labels.instance }} changed its view or lost a round {{ $value | humanize }} times in 15 minutes"
           runbook: docs/operations.md#the-primary-changed
-          action: conclave_suspicions_total has the reasons. An overloaded machine or network is the usual cause.
+          action: >-
+            conclave_suspicions_total has the reasons. An overloaded machine or network is the usual cause. With Tendermint,
+            a proposer that fails its turns has a lower rate of conclave_blocks_proposed_total than the others.
 
       - alert: ConclaveSlowSync
         expr: histogram_quantile(0.99, rate(conclave_journal_write_seconds_bucket[5m])) > 0.1

@@ -36,6 +36,7 @@ mod date;
 pub mod dial;
 mod document;
 mod error;
+mod evidence_text;
 mod exit_code;
 mod file_names;
 mod files;

@@ -12,7 +12,7 @@ use conclave_consensus::agreement::pbft::Pbft;
 use conclave_consensus::agreement::pbft::certificate::verify_prepared_certificate;
 use conclave_consensus::agreement::raft::{Raft, verify_proof};
 use conclave_consensus::agreement::tendermint::{Tendermint, verify_polka};
-use conclave_consensus::common::membership::Membership;
+use conclave_consensus::common::membership::{Genesis, Membership};
 use conclave_consensus::common::message::{BlockHeader, LedgerTip};
 use conclave_consensus::common::types::{ReplicaId, Term};
 use conclave_consensus::common::wire;
@@ -39,7 +39,13 @@ pub enum Protocol {
 
 impl Protocol {
     /// All of them.
-    pub const ALL: [Self; 3] = [Self::Pbft, Self::Raft, Self::Tendermint];
+    pub const ALL: [Self; 3] = [Self::Pbft, Self::Tendermint, Self::Raft];
+
+    /// The protocol of a genesis. One that was read from a file names a known protocol; any other counts as the default.
+    #[must_use]
+    pub fn of(genesis: &Genesis) -> Self {
+        genesis.protocol.parse().unwrap_or_default()
+    }
 
     /// Its name in files and on command lines.
     #[must_use]
@@ -96,6 +102,15 @@ impl Protocol {
         match self {
             Self::Pbft | Self::Tendermint => true,
             Self::Raft => false,
+        }
+    }
+
+    /// Whether the replicas propose in turn, so that none of them leads for longer than one block.
+    #[must_use]
+    pub const fn rotates(self) -> bool {
+        match self {
+            Self::Tendermint => true,
+            Self::Pbft | Self::Raft => false,
         }
     }
 

@@ -6,6 +6,7 @@ mod governance;
 mod labels;
 mod peers;
 mod pruning;
+mod steps;
 
 use crate::journal::JournalMetrics;
 use crate::log;
@@ -31,6 +32,7 @@ pub use endpoints::EndpointMetrics;
 use governance::GovernanceMetrics;
 pub use peers::PeerMetrics;
 use pruning::PruningMetrics;
+use steps::StepMetrics;
 
 /// Labels of the counters of refused messages.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -114,6 +116,8 @@ pub struct Metrics {
     pub(crate) governance: GovernanceMetrics,
     /// The ledger's floor and the replica's own snapshot.
     pub(crate) pruning: PruningMetrics,
+    /// This replica's messages and proposals.
+    pub(crate) steps: StepMetrics,
     /// The size of a quorum.
     pub quorum: Gauge,
     /// Whether the ledger differs from the certified state.
@@ -182,6 +186,7 @@ impl Default for Metrics {
             disk: DiskMetrics::default(),
             governance: GovernanceMetrics::default(),
             pruning: PruningMetrics::default(),
+            steps: StepMetrics::default(),
             quorum: Gauge::default(),
             differs: Gauge::default(),
             differences: Counter::default(),
@@ -221,6 +226,7 @@ impl Default for Metrics {
         metrics.disk.register(conclave);
         metrics.governance.register(conclave);
         metrics.pruning.register(conclave);
+        metrics.steps.register(conclave);
         metrics.register_process(&mut registry);
         metrics.start_at_zero();
         Self { registry, ..metrics }
@@ -238,7 +244,7 @@ impl Metrics {
         );
         conclave.register(
             "suspicions",
-            "Times that this replica wanted to leave a view, by reason",
+            "Times that this replica wanted to leave a view or round, by reason",
             m.suspicions.clone(),
         );
         conclave.register(
@@ -267,7 +273,7 @@ impl Metrics {
         conclave.register("evidence", "Proofs of misbehaviour held", m.evidence.clone());
         conclave.register("feeds", "Feeds that are open for watching clients", m.feeds.clone());
         conclave.register("height", "Executed height", m.height.clone());
-        conclave.register("view", "Current view", m.view.clone());
+        conclave.register("view", "Current view, term or round", m.view.clone());
         conclave.register("stable_checkpoint", "Height of the stable checkpoint", m.stable.clone());
         conclave.register("pending_requests", "Requests waiting to be ordered", m.pending.clone());
         conclave.register("peers_up", "Other voters with a live connection", m.peers_up.clone());
@@ -285,7 +291,8 @@ impl Metrics {
             m.outcomes.clone(),
         );
         register_identity(conclave, m.ready.clone());
-        conclave.register("view_changes", "View changes since start", m.view_changes.clone());
+        let help = "View changes or failed rounds since start";
+        conclave.register("view_changes", help, m.view_changes.clone());
         conclave.register("bytes_sent", "Bytes sent to peers and clients", m.bytes_sent.clone());
         conclave.register(
             "log_lines_lost",

@@ -6,8 +6,10 @@ use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use conclave_config::command_line::{CompletionsArgs, ManualArgs, without_empty_variables};
 use conclave_config::node_config::{LogFormat, NodeConfig, NodeHome};
 use conclave_config::{ExitCode, Protocol};
-use conclave_consensus::agreement::pbft::{Pbft, PbftConfig};
+use conclave_consensus::agreement::byzantine::{EngineConfig, RecoverError};
+use conclave_consensus::agreement::pbft::Pbft;
 use conclave_consensus::agreement::raft::{Raft, RaftConfig};
+use conclave_consensus::agreement::tendermint::Tendermint;
 use crate::commands::{
     CommandError, check_genesis, consent, init, join_file, keygen, ledger, recover, snapshot,
     testnet, transfer_leadership,
@@ -176,6 +178,12 @@ fn start(args: StartArgs) -> Result<(), CommandError> {
             let start = EngineStart { lost_journal, hands_over: false, recover: recover_pbft };
             server::run_in(args.home, home, &shutdown, start)
         }
+        Protocol::Tendermint => {
+            let lost_journal = LostJournal::Rejoin(Tendermint::rejoin_marker);
+            let start =
+                EngineStart { lost_journal, hands_over: false, recover: recover_tendermint };
+            server::run_in(args.home, home, &shutdown, start)
+        }
         Protocol::Raft => {
             let lost_journal = LostJournal::Refuse;
             let start = EngineStart { lost_journal, hands_over: true, recover: recover_raft };
@@ -187,15 +195,22 @@ fn start(args: StartArgs) -> Result<(), CommandError> {
 
 fn recover_pbft(from: Recovery) -> Recovered<Pbft> {
     let Recovery { id, key, genesis, seed, records, tip, now } = from;
-    let config = PbftConfig { id, key, genesis, seed };
-    Pbft::recover(config, records, tip, now).map_err(|error| {
-        let reason = error.to_string();
-        if error.is_of_the_journal() {
-            Unrecoverable::Journal(reason)
-        } else {
-            Unrecoverable::Ledger(reason)
-        }
-    })
+    Pbft::recover(EngineConfig { id, key, genesis, seed }, records, tip, now).map_err(unrecoverable)
+}
+
+fn recover_tendermint(from: Recovery) -> Recovered<Tendermint> {
+    let Recovery { id, key, genesis, seed, records, tip, now } = from;
+    let config = EngineConfig { id, key, genesis, seed };
+    Tendermint::recover(config, records, tip, now).map_err(unrecoverable)
+}
+
+fn unrecoverable(error: RecoverError) -> Unrecoverable {
+    let reason = error.to_string();
+    if error.is_of_the_journal() {
+        Unrecoverable::Journal(reason)
+    } else {
+        Unrecoverable::Ledger(reason)
+    }
 }
 
 fn recover_raft(from: Recovery) -> Recovered<Raft> {

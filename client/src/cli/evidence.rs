@@ -5,9 +5,9 @@
 
 use clap::{Args, Subcommand};
 use conclave_config::node_config::{FILE_NAME, NodeConfig};
-use conclave_config::{ExitCode, genesis};
+use conclave_config::{ExitCode, Protocol, genesis};
 use conclave_consensus::agreement::evidence::{
-    Accusation, EVIDENCE_BYTES_MAX, EvidenceFile, Proven, kind_name,
+    Accusation, EVIDENCE_BYTES_MAX, EvidenceFile, Proven,
 };
 use conclave_consensus::common::epoch_chain::EpochChain;
 use conclave_consensus::common::membership::Genesis;
@@ -86,11 +86,12 @@ impl Get {
     async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
         let client = common.connect()?;
         require_proofs(client.genesis(), "evidence")?;
+        let protocol = Protocol::of(client.genesis());
         let (file, proven) = closing(&client, self.fetch(&client, common)).await?;
         if write_out(&self.out, file.to_bytes()).await? {
             match common.format(Format::Simple) {
-                Format::Json => print_json(&as_json(&proven))?,
-                Format::Simple | Format::Table => table(&proven).print()?,
+                Format::Json => print_json(&as_json(protocol, &proven))?,
+                Format::Simple | Format::Table => table(protocol, &proven).print()?,
             }
         }
         Ok(ExitCode::Ok)
@@ -134,9 +135,10 @@ impl Verify {
     fn run(self, common: &Common) -> Result<ExitCode, Failure> {
         let genesis = genesis::load(&self.genesis)?;
         require_proofs(&genesis, "evidence")?;
+        let protocol = Protocol::of(&genesis);
         match (check(&self.file, &genesis), common.format(Format::Simple)) {
-            (Ok(proven), Format::Json) => print_json(&as_json(&proven))?,
-            (Ok(proven), Format::Simple | Format::Table) => table(&proven).print()?,
+            (Ok(proven), Format::Json) => print_json(&as_json(protocol, &proven))?,
+            (Ok(proven), Format::Simple | Format::Table) => table(protocol, &proven).print()?,
             (Err(failure), Format::Json) if failure.code == ExitCode::Error => {
                 print_json(&json!({"proven": false, "reason": failure.message}))?;
                 return Err(failure);
@@ -159,28 +161,28 @@ pub fn check(path: &Path, genesis: &Genesis) -> Result<Proven, Failure> {
     })
 }
 
-fn as_json(proven: &Proven) -> Value {
+fn as_json(protocol: Protocol, proven: &Proven) -> Value {
     let Proven { culprit, accusation } = proven;
     let Accusation { epoch, kind, subject, .. } = accusation;
     json!({
         "proven": true,
         "replica": culprit.id.0,
         "organization": culprit.organization,
-        "statement": accusation.to_string(),
-        "type": kind_name(*kind),
+        "statement": protocol.statement(accusation),
+        "type": protocol.message_name(*kind),
         "epoch": epoch.0,
         "view": subject.view.0,
         "sequence": subject.sequence.0,
     })
 }
 
-fn table(proven: &Proven) -> Table {
+fn table(protocol: Protocol, proven: &Proven) -> Table {
     let Proven { culprit, accusation } = proven;
     let mut table = Table::new(&["proven", "by this file"]);
     table.row(["organization".to_owned(), printable(&culprit.organization)]);
     table.row(["replica".to_owned(), culprit.id.to_string()]);
     table.row(["key".to_owned(), culprit.key.to_string()]);
-    table.row(["signed".to_owned(), accusation.to_string()]);
+    table.row(["signed".to_owned(), protocol.statement(accusation)]);
     table
 }
 
@@ -195,6 +197,7 @@ fn organization(epochs: &EpochChain, accusation: &Accusation) -> String {
 async fn ask(common: &Common) -> Result<ExitCode, Failure> {
     let client = common.connect()?;
     require_proofs(client.genesis(), "evidence")?;
+    let protocol = Protocol::of(client.genesis());
     let rows = client.status(common.timeout().unwrap_or(STATUS_TIMEOUT)).await;
     client.close().await;
     let rows = rows?;
@@ -218,7 +221,7 @@ async fn ask(common: &Common) -> Result<ExitCode, Failure> {
                 json!({
                     "replica": accusation.culprit.0,
                     "organization": organization(members, accusation),
-                    "statement": accusation.to_string(),
+                    "statement": protocol.statement(accusation),
                     "file": accusation.file_name(),
                     "held_by": by,
                 })
@@ -233,7 +236,7 @@ async fn ask(common: &Common) -> Result<ExitCode, Failure> {
                 table.row([
                     printable(&organization(members, accusation)),
                     accusation.culprit.to_string(),
-                    accusation.to_string(),
+                    protocol.statement(accusation),
                     by.join(","),
                     accusation.file_name(),
                 ]);
@@ -270,6 +273,7 @@ fn list_files(
     })?;
     let genesis = genesis::load(&genesis)?;
     require_proofs(&genesis, "evidence")?;
+    let protocol = Protocol::of(&genesis);
     let mut paths = Vec::new();
     match std::fs::read_dir(&files) {
         Ok(entries) => {
@@ -290,7 +294,7 @@ fn list_files(
         Format::Json => {
             let rows = checked.iter().map(|(path, proven)| {
                 let mut row = match proven {
-                    Ok(proven) => as_json(proven),
+                    Ok(proven) => as_json(protocol, proven),
                     Err(failure) => json!({"proven": false, "reason": failure.message}),
                 };
                 row["file"] = path.display().to_string().into();
@@ -306,7 +310,7 @@ fn list_files(
                     Ok(Proven { culprit, accusation }) => [
                         printable(&culprit.organization),
                         culprit.id.to_string(),
-                        accusation.to_string(),
+                        protocol.statement(accusation),
                         file,
                     ],
                     Err(_) => {

@@ -153,8 +153,7 @@ impl<'a> Cluster<'a> {
         Self {
             rows,
             sizes: genesis.faults().of(rows.len()),
-            // The genesis was checked when the client read it.
-            protocol: genesis.protocol.parse().unwrap_or_default(),
+            protocol: Protocol::of(genesis),
             window: genesis.faults().replicas_may_lie().then_some(genesis.limits.window),
             now_ms: u64::try_from(now.as_millis()).unwrap_or(u64::MAX),
         }
@@ -369,7 +368,7 @@ fn accused(cluster: &Cluster<'_>) -> Vec<Finding> {
         .collect()
 }
 
-/// Reports that f+1 replicas wanted to leave a view within the last minute.
+/// Reports that f+1 replicas wanted to leave a view, or gave up a round, within the last minute.
 fn unsettled(cluster: &Cluster<'_>) -> Option<Finding> {
     let wish = |(row, _)| {
         let row: &DetailedStatus = row;
@@ -379,17 +378,20 @@ fn unsettled(cluster: &Cluster<'_>) -> Option<Finding> {
     let wishes: Vec<_> = cluster.answers().filter_map(wish).collect();
     // Up to f replicas may be faulty; one of f+1 is correct.
     let (_, last) = wishes.first().filter(|_| wishes.len() >= cluster.sizes.f_plus_one())?;
+    let (did, advice) = if cluster.protocol.rotates() {
+        let advice = "A single failed round is harmless; if more fail, a proposer, or the network to it, is too slow. Its \
+                      conclave_blocks_proposed_total then grows more slowly than that of the others.";
+        ("gave up a round".to_owned(), advice)
+    } else {
+        let advice = "A single change is harmless; if it goes on, the replica that led, or the network to it, is too slow.";
+        (format!("wanted to leave {} {}", cluster.protocol.view_or_term(), last.view), advice)
+    };
+    let (count, reason) = (wishes.len(), words(&last.reason));
     Some(Finding {
         severity: Severity::Impaired,
         condition: "view-changes",
-        problem: format!(
-            "{} replicas wanted to leave {} {} within the last minute: {}.",
-            wishes.len(),
-            cluster.protocol.view_or_term(),
-            last.view,
-            words(&last.reason)
-        ),
-        advice: "A single change is harmless; if it goes on, the replica that led, or the network to it, is too slow.".into(),
+        problem: format!("{count} replicas {did} within the last minute: {reason}."),
+        advice: advice.into(),
     })
 }
 

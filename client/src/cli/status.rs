@@ -249,6 +249,8 @@ pub(super) fn json_rows(rows: &[DetailedStatus], sizes: Quorums) -> Vec<Value> {
                 "organization": row.replica.member.organization,
                 "role": status.engine.role,
                 "view": status.engine.view,
+                "round": status.engine.round(),
+                "proposer": status.engine.proposer().map(|proposer| proposer.0),
                 "epoch": status.engine.epoch.0,
                 "normal": status.engine.normal,
                 "view_changes": status.engine.view_changes,

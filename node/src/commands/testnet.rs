@@ -20,7 +20,7 @@ pub struct TestnetArgs {
     /// Organizations, to which replicas and clients are assigned in turn [default: one per replica].
     #[arg(long, value_delimiter = ',', value_name = "NAME,…")]
     organizations: Vec<String>,
-    /// How the replicas agree.
+    /// How the replicas agree: pbft, tendermint or raft.
     #[arg(long, default_value_t, value_name = "NAME")]
     protocol: Protocol,
     /// Port of replica 0; replica i has this + 10·i, clients the next one, HTTP the one after.
@@ -32,7 +32,7 @@ pub struct TestnetArgs {
     /// The cluster's name.
     #[arg(long, default_value = "testnet", value_name = "NAME")]
     name: String,
-    /// How long a request may wait before the primary is replaced [default: 1000; more for over 20 replicas on one host].
+    /// How long a request may wait before the primary is replaced or a round ends [default: 1000; more for over 20 replicas on one host].
     #[arg(long, value_name = "MS")]
     view_change_timeout_ms: Option<u64>,
     /// The minimum time between two rejoins of a replica that lost its journal [default: 600000].

@@ -30,7 +30,11 @@ pub(super) async fn transfer(
     let shared = current_run.get()?;
     let refuse = |code, reason: String| Err((code, format!("{reason}\n")));
     let Some(leadership) = &shared.leadership else {
-        let reason = "a primary of this cluster is replaced when it stops, and hands nothing over";
+        let reason = if shared.protocol.rotates() {
+            "the replicas of this cluster propose in turn, so there is nothing to hand over"
+        } else {
+            "a primary of this cluster is replaced when it stops, and hands nothing over"
+        };
         return refuse(StatusCode::CONFLICT, reason.to_owned());
     };
     order.check(&shared)?;

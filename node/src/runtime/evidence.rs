@@ -55,7 +55,7 @@ impl EvidenceFiles {
         tracing::warn!(
             culprit = %accusation.culprit,
             organization = self.shared.members.organization(accusation.culprit),
-            statement = %accusation,
+            statement = %self.shared.protocol.statement(&accusation),
             file = %path.display(),
             "a replica signed what no correct replica signs"
         );

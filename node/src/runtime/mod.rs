@@ -37,6 +37,7 @@ pub(crate) mod inbox;
 pub(crate) mod ingress;
 pub(crate) mod lease;
 pub(crate) mod members;
+pub(crate) mod own_proposals;
 pub(crate) mod peer_directory;
 pub(crate) mod replica_thread;
 pub(crate) mod scans;
@@ -59,6 +60,7 @@ use crate::metrics::{Metrics, Progress, Sent, set_total};
 use crate::process::ProcessUse;
 use crate::transport::{AbuseBudget, ClientCounters, MeshCounters, PeerCounters};
 use clocks::Clocks;
+use conclave_config::Protocol;
 use conclave_consensus::agreement::engine::EngineStatus;
 use conclave_consensus::agreement::evidence::Accusation;
 use conclave_consensus::clients::client_wire::{
@@ -214,6 +216,8 @@ pub struct Shared {
     pub(crate) key: VerifyingKey,
     /// The cluster id.
     pub(crate) cluster: Digest,
+    /// The protocol by which the cluster agrees.
+    pub(crate) protocol: Protocol,
     /// Counters and gauges.
     pub metrics: Arc<Metrics>,
     /// Executed height, without a lock.
@@ -456,7 +460,7 @@ impl Shared {
                 serde_json::json!({
                     "replica": accusation.culprit.0,
                     "organization": self.members.organization(accusation.culprit),
-                    "statement": accusation.to_string(),
+                    "statement": self.protocol.statement(accusation),
                     "file": accusation.file_name(),
                 })
             })
@@ -477,6 +481,8 @@ impl Shared {
             "cluster_version": self.members.roster().configuration.version.0,
             "view": status.engine.view,
             "primary": status.engine.primary.map(|p| p.0),
+            "round": status.engine.round(),
+            "proposer": status.engine.proposer().map(|p| p.0),
             "height": status.height.0,
             "first_block": self.progress.first_block.load(Ordering::Relaxed),
             "floor": self.metrics.pruning.floor().0,

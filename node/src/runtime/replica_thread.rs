@@ -9,6 +9,7 @@ use super::executor_thread::Task;
 use super::inbox::{Inbox, Source};
 use super::lease::Lease;
 use super::members::Members;
+use super::own_proposals::OwnProposals;
 use super::peer_directory::PeerDirectory;
 use super::slots::Slots;
 use super::verify_queue::VerifyQueue;
@@ -18,7 +19,9 @@ use crate::journal::JournalThread;
 use crate::metrics::{Metrics, gauge, set_total};
 use crate::transport::{Class, PeerMeshHandle};
 use bytes::Bytes;
-use conclave_consensus::agreement::engine::{Engine, EngineStatus, Input, ReplicaRole, To};
+use conclave_consensus::agreement::engine::{
+    Engine, EngineStatus, Input, ReplicaRole, Suspicion, To,
+};
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::host::{
     BackgroundTask, LedgerTask, ReplicaEvent, ReplicaHost, ReplicaOutput,
@@ -53,6 +56,7 @@ pub(crate) struct ReplicaThread<E: Engine> {
     pub view_changes: Arc<ViewChanges>,
     /// How long blocks take.
     pub(crate) times: BlockTimes,
+    pub(crate) own_proposals: OwnProposals,
     pub clocks: Arc<Clocks>,
     pub lost_entries: Arc<Mutex<BTreeSet<ReplicaId>>>,
     /// Whether the present step runs on a thread that delivered an event. That thread wakes the executor's and the
@@ -134,6 +138,7 @@ impl<E: Engine + 'static> ReplicaThread<E> {
     fn note_step(&mut self, from: Option<ReplicaId>, message: &E::Message) {
         let step = E::slot_step(message);
         self.times.step(step.as_ref());
+        self.own_proposals.step(step.as_ref(), from.is_none());
         self.slots.step(from, || step);
         if let Some(step) = E::view_step(message) {
             self.view_changes.step(from, step);
@@ -151,7 +156,12 @@ impl<E: Engine + 'static> ReplicaThread<E> {
         self.metrics.pending.set(gauge(status.pending as u64));
         set_total(&self.metrics.view_changes, status.view_changes);
         let mut shown = self.status.lock().unwrap_or_else(PoisonError::into_inner);
-        if shown.view != status.view || shown.epoch != status.epoch {
+        if status.takes_turns() {
+            // Rounds begin with every block, so the log has only those that a replica gives up.
+            if shown.epoch != status.epoch {
+                tracing::info!(epoch = status.epoch.0, "entered an epoch");
+            }
+        } else if shown.view != status.view || shown.epoch != status.epoch {
             tracing::info!(view = status.view, epoch = status.epoch.0, primary = ?status.primary, "entered a view");
         }
         *shown = status;
@@ -198,15 +208,20 @@ impl<E: Engine + 'static> ReplicaThread<E> {
                     self.metrics.peer_rejected(from, &reason);
                     tracing::debug!(%from, %reason, "refused a peer's message");
                 }
-                ReplicaOutput::Suspected(suspicion) => {
-                    self.metrics.suspected(suspicion.reason);
-                    let (view, epoch, reason) =
-                        (suspicion.view, suspicion.epoch.0, suspicion.reason);
-                    tracing::warn!(view, epoch, %reason, "this replica wants to leave its view");
-                }
+                ReplicaOutput::Suspected(suspicion) => self.report(suspicion),
                 ReplicaOutput::RolledBack { reason } => self.failure.rolled_back(reason),
                 ReplicaOutput::Halted { reason } => self.failure.halt(reason),
             }
+        }
+    }
+
+    fn report(&self, Suspicion { reason, epoch, view, .. }: Suspicion) {
+        self.metrics.suspected(reason);
+        if self.host.engine().status().takes_turns() {
+            let reason = reason.name();
+            tracing::warn!(round = view, epoch = epoch.0, reason, "this replica gave up a round");
+        } else {
+            tracing::warn!(view, epoch = epoch.0, %reason, "this replica wants to leave its view");
         }
     }
 
@@ -215,21 +230,21 @@ impl<E: Engine + 'static> ReplicaThread<E> {
         let (feature, frame) = (E::feature(message), Bytes::from(E::encode(message)));
         self.metrics.messages_sent.inc();
         self.note_step(None, message);
-        match to {
-            // A frame that is dropped is counted by the mesh; the engine sends again what matters.
-            To::One(replica) => {
-                self.mesh.send_if(replica, feature, class, frame);
-            }
-            To::Others => {
-                self.mesh.broadcast_if(feature, class, &frame);
-            }
-        }
+        // A frame that is dropped is counted by the mesh; the engine sends again what matters.
+        let receivers = match to {
+            To::One(replica) => usize::from(self.mesh.send_if(replica, feature, class, frame)),
+            To::Others => self.mesh.broadcast_if(feature, class, &frame),
+        };
+        self.metrics.steps.sent(E::slot_step(message).map(|step| step.kind), receivers);
     }
 
     fn execute(&mut self, task: LedgerTask) {
         if let LedgerTask::Commit(committed) = &task {
             self.slots.decided(committed.sequence, committed.batch.requests.len());
             self.times.decided(committed.sequence, &self.metrics);
+            if self.own_proposals.decided(committed.sequence) {
+                self.metrics.steps.blocks_proposed.inc();
+            }
         } else if let LedgerTask::EpochEnds(ends) = &task {
             ends.iter().for_each(|end| self.clocks.epoch_ended(end));
         } else if let LedgerTask::Diverged(certificate) = &task {

@@ -20,6 +20,7 @@ use crate::runtime::inbox::Source;
 use crate::runtime::ingress::Ingress;
 use crate::runtime::lease::Lease;
 use crate::runtime::members::Members;
+use crate::runtime::own_proposals::OwnProposals;
 use crate::runtime::peer_directory::PeerDirectory;
 use crate::runtime::replica_thread::ReplicaThread;
 use crate::runtime::slots::Slots;
@@ -233,6 +234,7 @@ pub(super) fn replica_thread<E: Engine + 'static>(
         slots: shared.slots.clone(),
         view_changes: shared.view_changes.clone(),
         times: BlockTimes::default(),
+        own_proposals: OwnProposals::default(),
         clocks: shared.clocks.clone(),
         lost_entries: shared.lost_entries.clone(),
         helped: false,
@@ -372,6 +374,7 @@ pub(super) fn share(
         organization: node.member.organization.clone(),
         key: node.key.verifying(),
         cluster: node.cluster,
+        protocol: node.protocol,
         metrics: node.metrics.clone(),
         progress: Progress::default(),
         status: status.clone(),

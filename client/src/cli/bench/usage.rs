@@ -1,5 +1,6 @@
 //! The resources that the replicas and this client have used, from the replicas' status and from `/proc`.
 
+use conclave_consensus::agreement::engine::EngineStatus;
 use conclave_consensus::common::types::ReplicaId;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -37,7 +38,7 @@ impl Usage {
     pub(super) async fn read(client: &Client) -> Self {
         let rows = client.status(PATIENCE).await.unwrap_or_default();
         let statuses = || rows.iter().filter_map(|row| row.status.as_ref().ok());
-        let views = statuses().map(|status| status.engine.view).collect();
+        let views = statuses().map(|status| changes_of_leader(&status.engine)).collect();
         let view = reached_by(views, client.epochs().members().sizes().f_plus_one());
         let rss_bytes_max = statuses().map(|status| status.rss_bytes).max();
         let replicas = rows.iter().filter_map(|row| {
@@ -81,6 +82,11 @@ impl Usage {
         }
         Some(sum)
     }
+}
+
+/// A number that grows with each change of view. Rounds begin again with each block, so the failed ones count instead.
+fn changes_of_leader(engine: &EngineStatus) -> u64 {
+    if engine.takes_turns() { engine.view_changes } else { engine.view }
 }
 
 /// The highest view that at least `replicas` of these views have reached.

@@ -192,10 +192,14 @@ impl Cluster {
         .await
     }
 
-    /// The primary or leader, as a majority of the replicas name it.
+    /// The primary or leader, as a majority of the replicas name it. Where they propose in turn, this is the proposer
+    /// that one of them names, since under load each is at another height.
     pub async fn primary(&mut self) -> Result<usize, Failure> {
         let majority = self.nodes.len() / 2 + 1;
         self.until("a primary", |rows| {
+            if let Some(proposer) = rows.iter().flatten().find_map(|it| it.engine.proposer()) {
+                return Some(usize::from(proposer.0));
+            }
             let named: Vec<u16> =
                 rows.iter().flatten().filter_map(|status| Some(status.engine.primary?.0)).collect();
             let agreed = named
