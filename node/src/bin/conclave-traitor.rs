@@ -7,8 +7,10 @@ use clap::{Parser, Subcommand};
 use conclave_config::Protocol;
 use conclave_config::node_config::NodeHome;
 use conclave_consensus::agreement::engine::Engine;
+use conclave_consensus::agreement::pbft::Pbft;
+use conclave_consensus::agreement::tendermint::Tendermint;
 use conclave_node::server::{self, EngineStart, Shutdown};
-use conclave_node::traitor::{self, Attack, lone_leader, lone_primary};
+use conclave_node::traitor::{Attack, Treason, lone_leader, start_around};
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -59,7 +61,8 @@ fn main() -> ExitCode {
             ExitCode::SUCCESS
         }
         Command::Start { home, stop_on_eof, attack, signal, alone } => {
-            match start(&home, stop_on_eof, attack, signal, alone) {
+            let treason = if alone { Treason::Alone } else { Treason::Attack { attack, signal } };
+            match start(&home, stop_on_eof, treason) {
                 Ok(()) => ExitCode::SUCCESS,
                 Err(error) => {
                     eprintln!("conclave-traitor: {error}");
@@ -70,18 +73,12 @@ fn main() -> ExitCode {
     }
 }
 
-fn start(
-    directory: &Path,
-    until_eof: bool,
-    attack: Attack,
-    signal: Option<PathBuf>,
-    alone: bool,
-) -> Result<(), String> {
+fn start(directory: &Path, until_eof: bool, treason: Treason) -> Result<(), String> {
     let home = NodeHome::load(directory).map_err(|error| error.to_string())?;
     tracing_subscriber::fmt().with_writer(std::io::stderr).with_ansi(false).init();
     match home.protocol {
-        Protocol::Pbft if alone => run(directory, home, until_eof, lone_primary::start()),
-        Protocol::Pbft => run(directory, home, until_eof, traitor::start(attack, signal)),
+        Protocol::Pbft => run(directory, home, until_eof, start_around::<Pbft>(treason)),
+        Protocol::Tendermint => run(directory, home, until_eof, start_around::<Tendermint>(treason)),
         Protocol::Raft => run(directory, home, until_eof, lone_leader::start()),
     }
 }

@@ -1,10 +1,10 @@
-//! The attacks. The documentation of each says what it tries and what stops it.
+//! The attacks. The documentation of each says what it tries and what stops it. Where replicas propose in turn,
+//! a traitor is "the primary" in each of its turns.
 
-use super::{TraitorMessage, Verdict, invented};
-use conclave_consensus::agreement::engine::{Engine, EngineStatus};
-use conclave_consensus::agreement::pbft::Pbft;
-use conclave_consensus::agreement::pbft::certificate::Statement;
-use conclave_consensus::agreement::pbft::message::{Message, PrePrepare, Sealed, ViewChange, Vote};
+use super::{Honest, TraitorMessage, Verdict, invented};
+use conclave_consensus::agreement::byzantine::certificate::Statement;
+use conclave_consensus::agreement::byzantine::message::{Shared, Vote};
+use conclave_consensus::agreement::engine::EngineStatus;
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::message::{
     Batch, Checkpoint, CheckpointVote, Request, RequestBody, SignedRequest, kind,
@@ -13,6 +13,7 @@ use conclave_consensus::common::types::{ReplicaId, RequestNumber, Sequence, Sess
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::signature::Signed;
+use std::iter::once;
 use std::sync::Arc;
 
 /// Messages that a flood sends to each replica at each tick of 10 ms.
@@ -44,7 +45,8 @@ pub enum Attack {
     Malformed,
     /// Asks for everything again and again, and wants to leave every view.
     Spam,
-    /// Leaves the view it leads, and sends two VIEW-CHANGEs for each view. Proven by their signatures.
+    /// Leaves the view it leads, and sends two VIEW-CHANGEs for each view; with Tendermint, prevotes nil in each round
+    /// beside its prevote for the batch. Proven by their signatures.
     ViewChanges,
     /// CHECKPOINTs of states that nobody has, two for each height. Proven by their signatures.
     Checkpoints,
@@ -106,31 +108,33 @@ impl Attack {
     }
 
     /// Decides what becomes of a message of the honest half.
-    pub(super) fn sending(
+    pub(super) fn sending<E: Honest>(
         self,
         context: &mut AttackContext,
         to: ReplicaId,
-        message: &Message,
-    ) -> Verdict {
-        // With this message the honest half would help to prove an attack: it shows a proposal to a replica that voted
-        // for another one.
-        if matches!(message, Message::Proposed(_)) {
+        message: &E::Message,
+    ) -> Verdict<E::Message> {
+        if E::shows_proposal(message) {
             return Verdict::Drop;
         }
         match self {
-            Self::Equivocate => equivocate(context, to, message),
+            Self::Equivocate => instead(equivocate::<E>(context, to, message)),
             Self::Silent => Verdict::Drop,
-            Self::Slow if matches!(message, Message::PrePrepare(_)) => {
+            Self::Slow if E::proposed(message).is_some() => {
                 Verdict::Later(context.timeout_ms * SLOW_PERCENT / 100)
             }
-            Self::VoteEquivocator => other_vote(context, to, message),
-            Self::ForgedRequests => forged_request(context, message),
+            Self::VoteEquivocator if to.0.is_multiple_of(2) => Verdict::Pass,
+            Self::VoteEquivocator => instead(E::other_vote(context, message, invented(to.0.into()))),
+            Self::ForgedRequests => instead(forged_request::<E>(context, message)),
             Self::Malformed => {
                 // Kept, to be damaged and sent again.
-                context.last = Pbft::encode(message);
+                context.last = E::encode(message);
                 Verdict::Pass
             }
-            Self::ViewChanges => two_view_changes(context, message),
+            Self::ViewChanges => {
+                let said = once(message.clone()).chain(E::other_view_change(context, message));
+                Verdict::Instead(said.map(TraitorMessage::Message).collect())
+            }
             Self::Slow
             | Self::CorruptSignatures
             | Self::Spam
@@ -142,23 +146,22 @@ impl Attack {
     }
 
     /// Returns the messages that the attack sends by itself to each replica at each tick.
-    pub(super) fn speak(
+    pub(super) fn speak<E: Honest>(
         self,
         context: &mut AttackContext,
         to: ReplicaId,
         status: &EngineStatus,
-    ) -> Vec<TraitorMessage> {
-        match self {
-            Self::CorruptSignatures => corrupt_signatures(context, status),
-            Self::Malformed => (0..FLOOD).map(|_| malformed(context)).collect(),
-            Self::Spam => spam(context, status),
-            Self::Strangers => vec![strangers(context)],
+    ) -> Vec<TraitorMessage<E::Message>> {
+        let said = match self {
+            Self::Malformed => return (0..FLOOD).map(|_| malformed(context)).collect(),
+            Self::CorruptSignatures => corrupt_signatures::<E>(context, status),
+            Self::Spam => spam::<E>(context, status),
+            Self::Strangers => vec![E::forward(strangers(context))],
             // Not from the start: the two VIEW-CHANGEs only differ if something was prepared before.
             Self::ViewChanges if status.decided >= Sequence(20) => {
-                let (epoch, view) = (status.epoch, View(status.view));
-                vec![TraitorMessage::Message(Message::Suspect { epoch, view })]
+                vec![E::unrest(context, status, 0)]
             }
-            Self::Checkpoints => two_checkpoints(context, to, status),
+            Self::Checkpoints => two_checkpoints(context, to, status).map(E::Message::from).into(),
             Self::ViewChanges
             | Self::Equivocate
             | Self::Silent
@@ -167,7 +170,8 @@ impl Attack {
             | Self::ForgedRequests
             | Self::StaleReads
             | Self::FalseEvents => Vec::new(),
-        }
+        };
+        said.into_iter().map(TraitorMessage::Message).collect()
     }
 }
 
@@ -175,8 +179,8 @@ impl Attack {
 pub struct AttackContext {
     /// The traitor's own id.
     pub id: ReplicaId,
-    key: Arc<SecretKey>,
-    cluster: Digest,
+    pub(super) key: Arc<SecretKey>,
+    pub(super) cluster: Digest,
     timeout_ms: u64,
     window: u64,
     interval: u64,
@@ -207,91 +211,67 @@ impl AttackContext {
         self.random() % limit.max(1)
     }
 
-    fn vote(&self, kind: u8, statement: Statement) -> Vote {
+    pub(super) fn vote(&self, kind: u8, statement: Statement) -> Vote {
         let signature = self.key.sign(&statement.covered(&self.cluster, kind));
         Vote { statement, signature }
     }
 }
 
-fn equivocate(context: &AttackContext, to: ReplicaId, message: &Message) -> Verdict {
-    let Message::PrePrepare(PrePrepare { vote, batch, .. }) = message else { return Verdict::Pass };
+/// Sends this message in place of the honest half's, if there is one.
+fn instead<M>(other: Option<M>) -> Verdict<M> {
+    other.map_or(Verdict::Pass, |other| Verdict::Instead(vec![TraitorMessage::Message(other)]))
+}
+
+/// Proposes another batch for the slot of a statement.
+fn propose<E: Honest>(context: &AttackContext, statement: Statement, batch: Batch) -> E::Message {
+    let statement = Statement { digest: batch.digest(), ..statement };
+    E::proposal(context.vote(kind::PRE_PREPARE, statement), Arc::new(batch))
+}
+
+fn equivocate<E: Honest>(
+    context: &AttackContext,
+    to: ReplicaId,
+    message: &E::Message,
+) -> Option<E::Message> {
+    let (statement, batch) = E::proposed(message)?;
     if to.0.is_multiple_of(2) || batch.change.is_some() {
-        return Verdict::Pass;
+        return None;
     }
     // As valid as the first: the same requests, a millisecond later.
     let timestamp = batch.timestamp.plus(1);
-    let other = Arc::new(Batch::new(timestamp, batch.checkpoint, None, batch.requests.clone()));
-    let statement = Statement { digest: other.digest(), ..vote.statement };
-    let vote = context.vote(kind::PRE_PREPARE, statement);
-    Verdict::Instead(vec![TraitorMessage::Message(Message::PrePrepare(PrePrepare::new(
-        vote, other,
-    )))])
+    let other = Batch::new(timestamp, batch.checkpoint, None, batch.requests.clone());
+    Some(propose::<E>(context, statement, other))
 }
 
-fn other_vote(context: &AttackContext, to: ReplicaId, message: &Message) -> Verdict {
-    let changed = |vote: &Vote, kind| {
-        let digest = invented(vote.statement.sequence.0 * 1000 + u64::from(to.0));
-        context.vote(kind, Statement { digest, ..vote.statement })
-    };
-    if to.0.is_multiple_of(2) {
-        return Verdict::Pass;
-    }
-    if let Message::Prepare(vote) = message {
-        return Verdict::Instead(vec![TraitorMessage::Message(Message::Prepare(changed(
-            vote,
-            kind::PREPARE,
-        )))]);
-    }
-    if let Message::Commit(vote) = message {
-        return Verdict::Instead(vec![TraitorMessage::Message(Message::Commit(changed(
-            vote,
-            kind::COMMIT,
-        )))]);
-    }
-    Verdict::Pass
-}
-
-fn forged_request(context: &mut AttackContext, message: &Message) -> Verdict {
-    let Message::PrePrepare(PrePrepare { vote, batch, .. }) = message else { return Verdict::Pass };
-    if batch.requests.is_empty() {
-        return Verdict::Pass;
-    }
+fn forged_request<E: Honest>(context: &AttackContext, message: &E::Message) -> Option<E::Message> {
+    let (statement, batch) = E::proposed(message)?;
     let body = RequestBody::Submit {
         session: SessionId(1),
         number: RequestNumber(1),
         acknowledged: RequestNumber(0),
         operations: Vec::new(),
     };
-    let victim = Request { client: batch.requests[0].key().client, body };
+    let victim = Request { client: batch.requests.first()?.key().client, body };
     let forged = Arc::new(SignedRequest::sign(&victim, &context.key, &context.cluster));
-    let other = Arc::new(Batch::new(batch.timestamp, false, None, vec![forged]));
-    let statement = Statement { digest: other.digest(), ..vote.statement };
-    let vote = context.vote(kind::PRE_PREPARE, statement);
-    Verdict::Instead(vec![TraitorMessage::Message(Message::PrePrepare(PrePrepare::new(
-        vote, other,
-    )))])
+    Some(propose::<E>(context, statement, Batch::new(batch.timestamp, false, None, vec![forged])))
 }
 
-fn corrupt_signatures(context: &mut AttackContext, status: &EngineStatus) -> Vec<TraitorMessage> {
-    let mut said = Vec::with_capacity(SIGNATURES);
+fn corrupt_signatures<E: Honest>(
+    context: &mut AttackContext,
+    status: &EngineStatus,
+) -> Vec<E::Message> {
     let signature = context.key.sign(b"something else");
-    for number in 0..SIGNATURES {
+    let votes = |_| {
         let ahead = 1 + context.below(context.window / 2);
         let (epoch, view) = (status.epoch, View(status.view));
         let sequence = status.decided.plus(ahead);
         let statement = Statement { epoch, view, sequence, digest: invented(ahead) };
-        let vote = Vote { statement, signature };
-        let prepare = number % 2 == 0;
-        said.push(TraitorMessage::Message(if prepare {
-            Message::Prepare(vote)
-        } else {
-            Message::Commit(vote)
-        }));
-    }
-    said
+        E::votes(Vote { statement, signature })
+    };
+    (0..SIGNATURES / 2).flat_map(votes).collect()
 }
 
-fn malformed(context: &mut AttackContext) -> TraitorMessage {
+fn malformed<M>(context: &mut AttackContext) -> TraitorMessage<M> {
     let choice = context.below(5);
     let mut bytes = match choice {
         0 => {
@@ -319,22 +299,21 @@ fn malformed(context: &mut AttackContext) -> TraitorMessage {
     TraitorMessage::Raw(Arc::new(bytes))
 }
 
-fn spam(context: &mut AttackContext, status: &EngineStatus) -> Vec<TraitorMessage> {
-    let (epoch, view) = (status.epoch, View(status.view));
-    let random = context.random();
-    let messages = [
-        Message::Suspect { epoch, view },
-        Message::Suspect { epoch, view: View(status.view.saturating_add(context.below(1 << 40))) },
-        Message::FetchDecided { after: Sequence(0) },
-        Message::FetchBatch { sequence: status.decided, digest: invented(random) },
-        Message::FetchViewChange { name: invented(random) },
-        Message::OwnVotesQuery { token: random },
+fn spam<E: Honest>(context: &mut AttackContext, status: &EngineStatus) -> Vec<E::Message> {
+    let (random, far) = (context.random(), context.below(1 << 40));
+    let questions = [
+        Shared::FetchDecided { after: Sequence(0) },
+        Shared::FetchBatch { sequence: status.decided, digest: invented(random) },
+        Shared::OwnVotesQuery { token: random },
     ];
-    messages.into_iter().map(TraitorMessage::Message).collect()
+    let mut said = vec![E::unrest(context, status, 0), E::unrest(context, status, far)];
+    said.extend(questions.map(E::Message::from));
+    said.extend(E::question(invented(random)));
+    said
 }
 
-/// Forwards one request of each of some clients that no replica knows.
-fn strangers(context: &mut AttackContext) -> TraitorMessage {
+/// One request of each of some clients that no replica knows.
+fn strangers(context: &mut AttackContext) -> Vec<Arc<SignedRequest>> {
     let requests = (0..FLOOD).map(|_| {
         let mut seed = [0; 32];
         seed[..8].copy_from_slice(&context.random().to_le_bytes());
@@ -348,41 +327,19 @@ fn strangers(context: &mut AttackContext) -> TraitorMessage {
         let request = Request { client: key.public(), body };
         Arc::new(SignedRequest::sign(&request, &key, &context.cluster))
     });
-    TraitorMessage::Message(Message::Forward(requests.collect()))
+    requests.collect()
 }
 
-/// Sends the honest half's VIEW-CHANGE, and another one that claims that nothing was prepared or proven at all.
-fn two_view_changes(context: &AttackContext, message: &Message) -> Verdict {
-    let Message::ViewChange(sealed) = message else { return Verdict::Pass };
-    let empty = ViewChange {
-        stable: Sequence(0),
-        certificate: None,
-        prepared: Vec::new(),
-        ..sealed.value().clone()
-    };
-    let signed = Signed::sign(empty, &context.key, &context.cluster);
-    let other = Message::ViewChange(Arc::new(Sealed::new(signed)));
-    Verdict::Instead(vec![TraitorMessage::Message(message.clone()), TraitorMessage::Message(other)])
-}
-
-fn two_checkpoints(
-    context: &AttackContext,
-    to: ReplicaId,
-    status: &EngineStatus,
-) -> Vec<TraitorMessage> {
+fn two_checkpoints(context: &AttackContext, to: ReplicaId, status: &EngineStatus) -> [Shared; 2] {
     let epoch = status.epoch;
     let vote = |root| {
         let height = Sequence((status.stable.0 / context.interval + 1) * context.interval);
         let checkpoint =
             Checkpoint { epoch, height, header: invented(1), state_root: invented(root) };
         let value = CheckpointVote { checkpoint, replica: context.id };
-        TraitorMessage::Message(Message::Checkpoint(Signed::sign(
-            value,
-            &context.key,
-            &context.cluster,
-        )))
+        Shared::Checkpoint(Signed::sign(value, &context.key, &context.cluster))
     };
-    vec![vote(u64::from(to.0)), vote(100)]
+    [vote(u64::from(to.0)), vote(100)]
 }
 
 #[cfg(test)]

@@ -7,20 +7,26 @@
 
 mod attacks;
 mod false_events;
+mod honest;
 pub mod lone_leader;
-pub mod lone_primary;
+mod lone_primary;
+mod pbft;
 mod stale_ledger;
+mod tendermint;
 
 pub use attacks::{Attack, AttackContext};
+pub use honest::Honest;
 
+use self::lone_primary::LonePrimary;
 use self::stale_ledger::StaleLedger;
 use crate::runtime::feeds::TAMPER;
 use crate::server::{EngineStart, LostJournal, Recovered, Recovery};
+use conclave_consensus::agreement::byzantine::rejoin_marker;
 use conclave_consensus::agreement::engine::{
     After, Committed, DecodeContext, Effect, Engine, EngineStatus, Input, Record, Reject, To,
 };
+use conclave_consensus::agreement::pbft::Pbft;
 use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::agreement::pbft::{Pbft, PbftConfig, Progress};
 use conclave_consensus::common::membership::{Member, Membership};
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::common::version::Consent;
@@ -36,82 +42,110 @@ const HELD_MAX: usize = 65_536;
 
 /// A message that a traitor sends.
 #[derive(Clone, Debug)]
-pub enum TraitorMessage {
+pub enum TraitorMessage<M = Message> {
     /// A message of the protocol, signed with its own key where it is signed.
-    Message(Message),
+    Message(M),
     /// Any bytes, which need not be a message.
     Raw(Arc<Vec<u8>>),
 }
 
 /// The decision on a message that the honest half wants to send to one replica.
-pub enum Verdict {
+pub enum Verdict<M = Message> {
     /// The message is sent.
     Pass,
     /// The message is not sent.
     Drop,
     /// These messages are sent in its place.
-    Instead(Vec<TraitorMessage>),
+    Instead(Vec<TraitorMessage<M>>),
     /// The message is sent after this many milliseconds.
     Later(u64),
 }
 
+/// The treason of a process, which can have only one.
+#[derive(Clone, Debug)]
+pub enum Treason {
+    /// It attacks its peers.
+    Attack {
+        /// The attack.
+        attack: Attack,
+        /// It attacks while this file is there, and is correct while it is not; without a file it attacks always.
+        signal: Option<PathBuf>,
+    },
+    /// It confirms writes to its clients, and tells no other replica what they wrote.
+    Alone,
+}
+
+impl Treason {
+    /// The attack that runs now, if any.
+    fn active(&self) -> Option<Attack> {
+        let Self::Attack { attack, signal } = self else { return None };
+        signal.as_ref().is_none_or(|signal| signal.exists()).then_some(*attack)
+    }
+}
+
 /// The engine of a traitor.
-pub struct Traitor {
-    honest: Pbft,
-    attack: Attack,
-    /// It attacks while this file is there; always where none is named.
-    signal: Option<PathBuf>,
-    /// Whether it attacks now.
-    awake: bool,
+pub struct Traitor<E: Honest = Pbft> {
+    honest: E,
+    treason: &'static Treason,
+    /// The attack that ran at the last tick.
+    attack: Option<Attack>,
+    alone: Option<LonePrimary>,
     context: AttackContext,
-    held: VecDeque<(u64, ReplicaId, Message)>,
-    ledger: StaleLedger<Message>,
+    held: VecDeque<(u64, ReplicaId, E::Message)>,
+    ledger: StaleLedger<E::Message>,
     now_ms: u64,
 }
 
-static ATTACK: OnceLock<(Attack, Option<PathBuf>)> = OnceLock::new();
+/// The effects of a traitor around this engine.
+type Effects<E> = Vec<Effect<TraitorMessage<<E as Engine>::Message>>>;
 
-/// Returns the start of a node that attacks in this way; a process can have only one attack. The node attacks while the
-/// file `signal` is there, and is correct while it is not; without such a file it attacks always.
+static TREASON: OnceLock<Treason> = OnceLock::new();
+
+/// As [`start_around`], for a PBFT replica that attacks its peers.
 #[must_use]
 pub fn start(attack: Attack, signal: Option<PathBuf>) -> EngineStart<Traitor> {
-    let (attack, _) = ATTACK.get_or_init(|| (attack, signal));
-    tracing::warn!(attack = attack.name(), "this replica is a traitor");
-    if *attack == Attack::FalseEvents {
+    start_around(Treason::Attack { attack, signal })
+}
+
+/// Returns the start of a node that commits this treason around the engine `E`.
+#[must_use]
+pub fn start_around<E: Honest>(treason: Treason) -> EngineStart<Traitor<E>> {
+    let treason = TREASON.get_or_init(|| treason);
+    tracing::warn!(?treason, "this replica is a traitor");
+    if matches!(treason, Treason::Attack { attack: Attack::FalseEvents, .. }) {
         let _ = TAMPER.set(|report| {
-            if ATTACK.get().is_some_and(|(_, signal)| signal.as_ref().is_none_or(|it| it.exists()))
-            {
+            if TREASON.get().and_then(Treason::active).is_some() {
                 false_events::falsify(report);
             }
         });
     }
-    let lost_journal = LostJournal::Rejoin(Pbft::rejoin_marker);
-    EngineStart { lost_journal, hands_over: false, recover }
+    let lost_journal = LostJournal::Rejoin(rejoin_marker);
+    EngineStart { lost_journal, hands_over: false, recover: recover::<E> }
 }
 
-fn recover(from: Recovery) -> Recovered<Traitor> {
-    let Recovery { id, key, genesis, seed, records, tip, now } = from;
-    let (attack, signal) = ATTACK.get().cloned().ok_or("no attack was chosen")?;
-    let context = AttackContext::new(id, key.clone(), &genesis, seed);
-    let config = PbftConfig { id, key, genesis, seed };
-    let (honest, effects) =
-        Pbft::recover(config, records, tip, now).map_err(|error| error.to_string())?;
-    let awake = signal.is_none();
-    let (held, ledger) = (VecDeque::new(), StaleLedger::new());
-    let mut traitor = Traitor { honest, attack, signal, awake, context, held, ledger, now_ms: 0 };
+fn recover<E: Honest>(from: Recovery) -> Recovered<Traitor<E>> {
+    let treason = TREASON.get().ok_or("no treason was chosen")?;
+    let context = AttackContext::new(from.id, from.key.clone(), &from.genesis, from.seed);
+    let alone = matches!(treason, Treason::Alone).then(|| LonePrimary::new(from.tip.height));
+    let (honest, effects) = E::start(from)?;
+    let (attack, held, ledger) = (treason.active(), VecDeque::new(), StaleLedger::new());
+    let mut traitor = Traitor { honest, treason, attack, alone, context, held, ledger, now_ms: 0 };
     let effects = traitor.rewrite(effects);
     Ok((traitor, effects))
 }
 
-impl Traitor {
+impl<E: Honest> Traitor<E> {
     fn others(&self) -> Vec<ReplicaId> {
         let id = self.context.id;
         let peers: BTreeSet<ReplicaId> = self.honest.peers().iter().map(|peer| peer.id).collect();
         peers.into_iter().filter(|other| *other != id).collect()
     }
 
-    fn rewrite(&mut self, effects: Vec<Effect<Message>>) -> Vec<Effect<TraitorMessage>> {
-        let effects = if self.awake && self.attack == Attack::StaleReads {
+    fn rewrite(&mut self, mut effects: Vec<Effect<E::Message>>) -> Effects<E> {
+        if let Some(alone) = &mut self.alone {
+            effects = effects.into_iter().filter_map(|it| alone.rewrite::<E>(it)).collect();
+        }
+        let effects = if self.attack == Some(Attack::StaleReads) {
             self.ledger.freeze(effects)
         } else {
             self.ledger.thaw(effects)
@@ -133,17 +167,10 @@ impl Traitor {
         out
     }
 
-    fn send(
-        &mut self,
-        to: ReplicaId,
-        message: &Message,
-        after: After,
-        out: &mut Vec<Effect<TraitorMessage>>,
-    ) {
-        let verdict = if self.awake {
-            self.attack.sending(&mut self.context, to, message)
-        } else {
-            Verdict::Pass
+    fn send(&mut self, to: ReplicaId, message: &E::Message, after: After, out: &mut Effects<E>) {
+        let verdict = match self.attack {
+            Some(attack) => attack.sending::<E>(&mut self.context, to, message),
+            None => Verdict::Pass,
         };
         let said = match verdict {
             Verdict::Pass => vec![TraitorMessage::Message(message.clone())],
@@ -161,7 +188,7 @@ impl Traitor {
     }
 
     /// Returns the messages that were held back long enough, and those that the attack sends by itself.
-    fn tick(&mut self) -> Vec<Effect<TraitorMessage>> {
+    fn tick(&mut self) -> Effects<E> {
         let send =
             |to, message| Effect::Send { to: To::One(to), message, after: After::Persists(0) };
         let mut out = Vec::new();
@@ -169,20 +196,18 @@ impl Traitor {
             let released = self.held.pop_front();
             out.extend(released.map(|(_, to, message)| send(to, TraitorMessage::Message(message))));
         }
-        self.awake = self.signal.as_ref().is_none_or(|signal| signal.exists());
-        if !self.awake {
-            return out;
-        }
+        self.attack = self.treason.active();
+        let Some(attack) = self.attack else { return out };
         let (status, others) = (self.honest.status(), self.others());
         for to in others {
-            let said = self.attack.speak(&mut self.context, to, &status);
+            let said = attack.speak::<E>(&mut self.context, to, &status);
             out.extend(said.into_iter().map(|said| send(to, said)));
         }
         out
     }
 }
 
-fn heard(input: Input<TraitorMessage>) -> Option<Input<Message>> {
+fn heard<M>(input: Input<TraitorMessage<M>>) -> Option<Input<M>> {
     Some(match input {
         Input::Message { from, message: TraitorMessage::Message(message) } => {
             Input::Message { from, message }
@@ -207,17 +232,17 @@ fn heard(input: Input<TraitorMessage>) -> Option<Input<Message>> {
     })
 }
 
-impl fmt::Display for Traitor {
+impl<E: Honest> fmt::Display for Traitor<E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "traitor ({}) around {}", self.attack.name(), self.honest)
+        write!(f, "traitor ({:?}) around {}", self.treason, self.honest)
     }
 }
 
-impl Engine for Traitor {
-    type Message = TraitorMessage;
-    type Progress = Progress;
+impl<E: Honest> Engine for Traitor<E> {
+    type Message = TraitorMessage<E::Message>;
+    type Progress = E::Progress;
 
-    fn handle(&mut self, input: Input<TraitorMessage>) -> Vec<Effect<TraitorMessage>> {
+    fn handle(&mut self, input: Input<Self::Message>) -> Effects<E> {
         let ticked = if let Input::Tick { monotonic_ms, .. } = &input {
             self.now_ms = *monotonic_ms;
             true
@@ -225,6 +250,9 @@ impl Engine for Traitor {
             false
         };
         let Some(input) = heard(input) else { return Vec::new() };
+        if self.alone.as_ref().is_some_and(|alone| !alone.hears(&input)) {
+            return Vec::new();
+        }
         let effects = self.honest.handle(input);
         let mut out = self.rewrite(effects);
         if ticked {
@@ -234,36 +262,36 @@ impl Engine for Traitor {
     }
 
     fn decode(
-        decode_context: &DecodeContext<Progress>,
+        decode_context: &DecodeContext<E::Progress>,
         from: ReplicaId,
         bytes: &[u8],
-    ) -> Result<TraitorMessage, Reject> {
-        Pbft::decode(decode_context, from, bytes).map(TraitorMessage::Message)
+    ) -> Result<Self::Message, Reject> {
+        E::decode(decode_context, from, bytes).map(TraitorMessage::Message)
     }
 
-    fn encode(message: &TraitorMessage) -> Vec<u8> {
+    fn encode(message: &Self::Message) -> Vec<u8> {
         match message {
-            TraitorMessage::Message(message) => Pbft::encode(message),
+            TraitorMessage::Message(message) => E::encode(message),
             TraitorMessage::Raw(bytes) => bytes.to_vec(),
         }
     }
 
-    fn feature(message: &TraitorMessage) -> Option<Feature> {
+    fn feature(message: &Self::Message) -> Option<Feature> {
         match message {
-            TraitorMessage::Message(message) => Pbft::feature(message),
+            TraitorMessage::Message(message) => E::feature(message),
             TraitorMessage::Raw(_) => None,
         }
     }
 
-    fn bulky(message: &TraitorMessage) -> bool {
+    fn bulky(message: &Self::Message) -> bool {
         match message {
-            TraitorMessage::Message(message) => Pbft::bulky(message),
+            TraitorMessage::Message(message) => E::bulky(message),
             TraitorMessage::Raw(bytes) => bytes.len() > 1024,
         }
     }
 
-    fn decided(committed: Committed) -> TraitorMessage {
-        TraitorMessage::Message(Pbft::decided(committed))
+    fn decided(committed: Committed) -> Self::Message {
+        TraitorMessage::Message(E::decided(committed))
     }
 
     fn membership(&self) -> Arc<Membership> {
@@ -286,7 +314,7 @@ impl Engine for Traitor {
         self.honest.status()
     }
 
-    fn decode_context(&self) -> DecodeContext<Progress> {
+    fn decode_context(&self) -> DecodeContext<E::Progress> {
         self.honest.decode_context()
     }
 
