@@ -2,7 +2,8 @@
 //! command lines of both, so that they take the same flags and end in the same way.
 
 use clap::{Args, Parser};
-use conclave_config::ExitCode;
+use conclave_config::{ExitCode, Protocol};
+use conclave_consensus::common::quorum::Faults;
 use std::net::SocketAddr;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
@@ -24,6 +25,9 @@ the loss of a disk, finds a flipped byte in a ledger, and proves who lied when a
 end it shows what that costs, and what a lie does where only crashes are tolerated. Takes about a
 minute, uses a directory of its own, and leaves nothing running.")]
 pub struct Demo {
+    /// How the replicas of the story agree: pbft or tendermint
+    #[arg(long, value_name = "NAME", default_value_t, value_parser = protocol_that_tolerates_lies)]
+    pub protocol: Protocol,
     /// Imports only part of the data
     #[arg(long)]
     pub fast: bool,
@@ -58,15 +62,25 @@ impl Demo {
     /// The call of `conclave-demo`. It names the node, because a package installs the two in different directories. It
     /// leaves out the flags of [`Common`], because the demonstration uses none of them.
     fn command(&self, program: &Path, node: &Path) -> Command {
-        let Self { fast, keep, view, listen } = self;
+        let Self { protocol, fast, keep, view, listen } = self;
         let mut command = Command::new(program);
-        command.arg("--node").arg(node);
+        command.arg("--node").arg(node).args(["--protocol", protocol.name()]);
         command.args(fast.then_some("--fast")).args(keep.then_some("--keep"));
         if *view {
             command.args(["--view", "--listen", &listen.to_string()]);
         }
         command
     }
+}
+
+fn protocol_that_tolerates_lies(name: &str) -> Result<Protocol, String> {
+    let protocol = name.parse::<Protocol>().map_err(|error| error.to_string())?;
+    if !Faults::tolerated_by(protocol.name()).replicas_may_lie() {
+        return Err(format!(
+            "a replica lies in the story, and {protocol} tolerates no lies; its last two steps run all protocols"
+        ));
+    }
+    Ok(protocol)
 }
 
 /// Runs the command line of `conclave-demo` and returns the exit code for the process. `tell` gets the arguments and
@@ -97,7 +111,8 @@ mod tests {
 
     #[test]
     fn the_program_gets_every_flag_that_the_user_gave() {
-        for flags in ["", "--fast", "--keep", "--view", "--fast --keep --view --listen [::1]:81"] {
+        let all = "--protocol tendermint --fast --keep --view --listen [::1]:81";
+        for flags in ["", "--fast", "--keep", "--view", all] {
             let typed = once(PROGRAM).chain(flags.split_whitespace());
             let given = ProgramArguments::try_parse_from(typed).unwrap().demo;
             let node = Path::new("/usr/bin/conclave-node");

@@ -179,7 +179,7 @@ impl Audience {
         let Some(program) = find_program(&self.cluster.binary, PROGRAM) else {
             return Err(Failure::new(ExitCode::Io, format!("{PROGRAM} is not installed")));
         };
-        let leads = self.cluster.primary().await? == id;
+        let leads = self.story.protocol.rotates() || self.cluster.primary().await? == id;
         // While nobody writes, the others do not miss a primary that restarts.
         let _paused = self.story.traffic.pause().await;
         let node = &mut self.cluster.nodes[id];

@@ -45,7 +45,7 @@ async fn tell(demo: Demo, node: PathBuf) -> Result<ExitCode, Failure> {
     } else {
         (PathBuf::from(directory.path()), Some(directory))
     };
-    let story = Story::new(&node, &path, demo.fast);
+    let story = Story::new(&node, &path, demo.protocol, demo.fast);
     let told = if demo.view {
         story.show(demo.listen, std::io::stdout().is_terminal()).await
     } else {

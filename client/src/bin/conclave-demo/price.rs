@@ -1,6 +1,6 @@
-//! The last two steps of the story. The first runs the same load on two clusters, of which one tolerates lies and the
-//! other only crashes, to show what tolerating lies costs. In the second, the leader of each confirms writes that it
-//! tells no other replica, and the clients of the second cluster lose them.
+//! The last two steps of the story. The first runs the same load on a cluster of each protocol, to show what tolerating
+//! lies costs. In the second, the leader of each confirms writes that it tells no other replica, and the clients of the
+//! cluster that tolerates only crashes lose them.
 
 use conclave_client::cli::for_demo::{Cluster, Contender, Deceit, Shape, Writers, find_program};
 use conclave_client::cli::output::Failure;
@@ -29,36 +29,37 @@ const ABOVE: &[u8] = b"trusted0";
 /// The most attempts to let a client write to the lying leader.
 const ATTEMPTS: usize = 3;
 
-/// The two clusters, still running, and their measurements.
-pub(super) struct Measured {
-    signed: (Cluster, Contender),
-    trusting: (Cluster, Contender),
-}
+/// The clusters, still running, and their measurements.
+pub(super) type Measured = Vec<(Cluster, Contender)>;
 
 impl Story {
-    /// Measures both clusters.
+    /// Measures a cluster of each protocol.
     pub(super) async fn price(&mut self) -> Result<Measured, Failure> {
         self.stage
             .step(slides::PRICE, "The same load where replicas may crash, but must not lie")
             .await?;
         let _paused = self.traffic.pause().await;
-        let signed = self.measure(Faults::Byzantine).await?;
-        let trusting = self.measure(Faults::Crash).await?;
-        let (slower, faster) = (signed.1.writes_per_second, trusting.1.writes_per_second);
+        let mut measured = Measured::new();
+        for protocol in Protocol::ALL {
+            measured.push(self.measure(protocol).await?);
+        }
+        let contenders: Vec<Contender> = measured.iter().map(|(_, it)| it.clone()).collect();
+        let [slower, faster] = [true, false].map(|lies| {
+            let chosen = contenders.iter().filter(|it| it.tolerates_lies == lies);
+            chosen.map(|it| it.writes_per_second).max().unwrap_or(0)
+        });
         let result = format!(
             "one replica may lie: {} writes/s; it may only crash: {} writes/s, {:.1} times as many",
             thousands(slower),
             thousands(faster),
             faster as f64 / slower.max(1) as f64
         );
-        self.stage.done(slides::priced(signed.1.clone(), trusting.1.clone()), &result)?;
-        Ok(Measured { signed, trusting })
+        self.stage.done(slides::priced(contenders), &result)?;
+        Ok(measured)
     }
 
-    /// Starts a cluster in which one replica may fail in this way, and measures it under load.
-    async fn measure(&mut self, faults: Faults) -> Result<(Cluster, Contender), Failure> {
-        let tolerates = |protocol: &Protocol| Faults::tolerated_by(protocol.name()) == faults;
-        let protocol = Protocol::ALL.into_iter().find(tolerates).unwrap_or_default();
+    /// Starts a cluster in which one replica may fail, and measures it under load.
+    async fn measure(&mut self, protocol: Protocol) -> Result<(Cluster, Contender), Failure> {
         let replicas = *protocol.replicas().start().max(&3);
         let directory = self.directory.join(protocol.name());
         std::fs::create_dir_all(&directory)
@@ -92,7 +93,8 @@ impl Story {
             .say(&format!("{replicas} replicas, {protocol}: {} writes/s", thousands(rate)))?;
         let contender = Contender {
             protocol: protocol.title(),
-            tolerates_lies: faults.replicas_may_lie(),
+            tolerates_lies: Faults::tolerated_by(protocol.name()).replicas_may_lie(),
+            rotates: protocol.rotates(),
             replicas,
             writes_per_second: rate,
             latency_us: u64::try_from(answered.latency.as_micros()).unwrap_or(u64::MAX),
@@ -105,24 +107,30 @@ impl Story {
     /// Lets the leader of each cluster tell the same lie to its clients, and shows how many writes are lost.
     pub(super) async fn deceive(&mut self, measured: Measured) -> Result<(), Failure> {
         self.stage
-            .step(slides::DECEIT, "In both, the replica that leads lies to its clients")
+            .step(slides::DECEIT, "In each, the replica that leads lies to its clients")
             .await?;
         let Some(program) = find_program(&self.binary, PROGRAM) else { return self.skip_lie() };
-        let Measured { signed: (signing, mut signed), trusting: (trusted, mut trusting) } =
-            measured;
         self.stage.say(
             "it tells writers that their writes are safe, and no other replica what they wrote",
         )?;
-        let resisted = self.lie_in_vain(signing, &program).await?;
-        let deceit = self.lie_unnoticed(trusted, &program).await?;
-        (signed.deceit, trusting.deceit) = (Some(resisted), Some(deceit));
+        let (mut contenders, mut kept, mut lost, mut deceived) = (Vec::new(), 0, 0, 0);
+        for (cluster, contender) in measured {
+            let deceit = if contender.tolerates_lies {
+                let deceit = self.lie_in_vain(cluster, &program).await?;
+                kept += deceit.confirmed;
+                deceit
+            } else {
+                let deceit = self.lie_unnoticed(cluster, &program).await?;
+                (lost, deceived) = (deceit.lost, deceit.confirmed);
+                deceit
+            };
+            contenders.push(Contender { deceit: Some(deceit), ..contender });
+        }
+        let [kept, lost, deceived] = [kept, lost, deceived].map(|count| thousands(count as u64));
         let result = format!(
-            "{} of {} acknowledged writes are gone, and nobody noticed; where lies are tolerated none of {} was lost",
-            thousands(deceit.lost as u64),
-            thousands(deceit.confirmed as u64),
-            thousands(resisted.confirmed as u64)
+            "{lost} of {deceived} acknowledged writes are gone, and nobody noticed; where lies are tolerated none of {kept} was lost"
         );
-        self.stage.done(slides::deceived(signed, trusting), &result)
+        self.stage.done(slides::deceived(contenders), &result)
     }
 
     /// Tells the lie where clients wait for a second reply, and stops the cluster.
@@ -137,12 +145,16 @@ impl Story {
         let (load, started) = (Writers::start(&cluster.clients[1], PREFIX), Instant::now());
         self.stage.waiting("32 writers wait for a second reply");
         let replaced = |rows: &[Option<NodeStatus>]| {
-            let mut named = rows
-                .iter()
-                .flatten()
-                .filter(|row| row.engine.normal)
-                .filter_map(|row| row.engine.primary);
-            (height(rows) > before && named.any(|id| usize::from(id.0) != liar)).then_some(())
+            let lied_at = height(rows).filter(|height| Some(*height) > before)?;
+            let has_moved_on = |row: &NodeStatus| {
+                if row.engine.takes_turns() {
+                    // The liar stays at its own block, and the others have had all their turns since.
+                    row.height > lied_at.plus(rows.len() as u64)
+                } else {
+                    row.engine.primary.is_some_and(|id| usize::from(id.0) != liar)
+                }
+            };
+            rows.iter().flatten().filter(|row| row.engine.normal).any(has_moved_on).then_some(())
         };
         cluster.until("the liar to confirm writes alone and to be replaced", replaced).await?;
         let replaced_ms = u64::try_from(started.elapsed().as_millis()).ok();

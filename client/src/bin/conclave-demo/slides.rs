@@ -29,6 +29,11 @@ pub(super) const KILL: Slide = slide(
     "The primary’s server dies",
     "32 writers are at work, and the process that leads is killed without warning.",
 );
+pub(super) const KILL_PROPOSER: Slide = slide(
+    Scene::Block,
+    "A proposer’s server dies",
+    "32 writers are at work, and one of the four that propose in turn is killed without warning.",
+);
 pub(super) const RESTART: Slide = slide(
     Scene::Charts,
     "It comes back",
@@ -46,6 +51,7 @@ pub(super) const LIE: Slide = slide(
     "The primary lies",
     "It runs another program, which tells its partners different things.",
 );
+pub(super) const LYING_PROPOSER: Slide = Slide { title: "A proposer lies", ..LIE };
 pub(super) const EXPEL: Slide = slide(
     Scene::Vote,
     "The others replace the liar",
@@ -67,12 +73,12 @@ pub(super) const FENCE: Slide = slide(
 );
 pub(super) const PRICE: Slide = slide(
     Scene::Comparison,
-    "The same load, two protocols",
-    "Two new clusters start on this machine, and 32 writers load each in turn.",
+    "The same load, three protocols",
+    "Three new clusters start on this machine, and 32 writers load each in turn.",
 );
 pub(super) const DECEIT: Slide = slide(
     Scene::Comparison,
-    "The same lie, two protocols",
+    "The same lie, three protocols",
     "Each leader will tell writers that their writes are safe, and tell no other replica.",
 );
 pub(super) const AUDIENCE: Slide =
@@ -151,10 +157,15 @@ pub(super) fn receipt(writer: &str, height: u64, attesters: &str) -> Outcome {
     }
 }
 
-pub(super) fn killed(dead: &str, next: &str, pause: Duration, written: usize) -> Outcome {
+/// `next` is the new primary, unless the replicas propose in turn.
+pub(super) fn killed(dead: &str, next: Option<&str>, pause: Duration, written: usize) -> Outcome {
+    let (victim, remedy) = match next {
+        Some(next) => ("The primary", format!("let {next} lead")),
+        None => ("A proposer", "skip its turns".to_owned()),
+    };
     outcome(
-        "The primary died under load, and *no write was lost*.",
-        format!("{dead} went silent, so the others let {next} lead. No person had to act."),
+        format!("{victim} died under load, and *no write was lost*."),
+        format!("{dead} went silent, so the others {remedy}. No person had to act."),
         [
             figure(seconds(pause), "writes were paused"),
             read_back(written),
@@ -211,14 +222,20 @@ pub(super) fn flipped(organization: &str, height: u64) -> Outcome {
     }
 }
 
-pub(super) fn lied(liar: &str, next: &str, holders: usize, written: usize) -> Outcome {
+/// `next` is the new primary, unless the replicas propose in turn.
+pub(super) fn lied(liar: &str, next: Option<&str>, holders: usize, written: usize) -> Outcome {
+    let text = match next {
+        Some(next) => format!(
+            "As primary it proposed different contents for one block. The others let {next} lead."
+        ),
+        None => "In its turn it proposed different contents for one block. At most one of them can become final."
+            .to_owned(),
+    };
     Outcome {
         is_alarming: true,
         ..outcome(
             format!("*{liar} lied*, and its own signatures prove it."),
-            format!(
-                "As primary it proposed different contents for one block. The others let {next} lead."
-            ),
+            text,
             [
                 proven(holders.to_string(), "organizations hold the proof"),
                 read_back(written),
@@ -315,22 +332,26 @@ pub(super) fn fenced(holders: [&str; 2], tokens: [u64; 2], took: Duration) -> Ou
     }
 }
 
-pub(super) fn priced(signed: Contender, trusting: Contender) -> Outcome {
+pub(super) fn priced(contenders: Vec<Contender>) -> Outcome {
     let text = format!(
-        "{}, which many databases use, survives crashes. {} also survives lies, so it signs and checks everything.",
-        trusting.protocol, signed.protocol
+        "{}, which many databases use, survives crashes. {} also survive lies, so they sign and check everything.",
+        names(&contenders, false),
+        names(&contenders, true)
     );
-    Outcome {
-        contenders: vec![signed, trusting],
-        ..outcome("Tolerating a liar *has a price*.", text, [])
-    }
+    Outcome { contenders, ..outcome("Tolerating a liar *has a price*.", text, []) }
 }
 
-pub(super) fn deceived(signed: Contender, trusting: Contender) -> Outcome {
+pub(super) fn deceived(contenders: Vec<Contender>) -> Outcome {
     let headline =
-        format!("The leader told the same lie twice. *Only {} lost writes.*", trusting.protocol);
-    let text = "It told writers that their writes were safe, and told no other replica. Then the confirmed writes were read back.";
-    Outcome { contenders: vec![signed, trusting], is_alarming: true, ..outcome(headline, text, []) }
+        format!("Three leaders told the same lie. *Only {} lost writes.*", names(&contenders, false));
+    let text = "Each told writers that their writes were safe, and told no other replica. Then the confirmed writes were read back.";
+    Outcome { contenders, is_alarming: true, ..outcome(headline, text, []) }
+}
+
+/// The protocols that tolerate lies, or those that do not.
+fn names(contenders: &[Contender], tolerate_lies: bool) -> String {
+    let chosen = contenders.iter().filter(|it| it.tolerates_lies == tolerate_lies);
+    chosen.map(|it| it.protocol).collect::<Vec<_>>().join(" and ")
 }
 
 pub(super) fn skipped(reason: &str) -> Outcome {

@@ -41,6 +41,7 @@ const MARK_BYTES: usize = 4096;
 pub(super) struct Story {
     pub(super) binary: PathBuf,
     pub(super) directory: PathBuf,
+    pub(super) protocol: Protocol,
     pub(super) fast: bool,
     pub(super) stage: Stage,
     /// It runs only while a page tells the story.
@@ -50,11 +51,12 @@ pub(super) struct Story {
 }
 
 impl Story {
-    pub(super) fn new(binary: &Path, directory: &Path, fast: bool) -> Self {
+    pub(super) fn new(binary: &Path, directory: &Path, protocol: Protocol, fast: bool) -> Self {
         let stage = Stage::new(15);
         Self {
             binary: binary.to_path_buf(),
             directory: directory.to_path_buf(),
+            protocol,
             fast,
             stage,
             traffic: Traffic::default(),
@@ -76,7 +78,7 @@ impl Story {
     pub(super) fn make(&self, rejoin_interval_ms: Option<u64>) -> Result<Cluster, Failure> {
         let shape = Shape {
             name: "trade-ledger",
-            protocol: Protocol::default(),
+            protocol: self.protocol,
             replicas: ORGANIZATIONS.len(),
             clients: ORGANIZATIONS.len(),
             organizations: &ORGANIZATIONS,
@@ -103,7 +105,7 @@ impl Story {
         self.fence(cluster).await
     }
 
-    /// Runs the steps with two more clusters, which show what it costs to tolerate lies, and how many writes a lying
+    /// Runs the steps with a new cluster of each protocol, which show what it costs to tolerate lies, and how many writes a lying
     /// leader loses where lies are not tolerated.
     pub(super) async fn compare(&mut self) -> Result<(), Failure> {
         let measured = self.price().await?;
@@ -219,7 +221,10 @@ impl Story {
 
     /// Kills the primary under load; returns its number.
     async fn kill_primary(&mut self, cluster: &mut Cluster) -> Result<usize, Failure> {
-        self.stage.step(slides::KILL, "The primary is killed with SIGKILL under load").await?;
+        let rotates = self.protocol.rotates();
+        let (slide, victim) =
+            if rotates { (slides::KILL_PROPOSER, "A proposer") } else { (slides::KILL, "The primary") };
+        self.stage.step(slide, &format!("{victim} is killed with SIGKILL under load")).await?;
         let primary = cluster.primary().await?;
         let load = Writers::start(&cluster.clients[2], "load/");
         self.stage.waiting("32 writers at work");
@@ -231,7 +236,7 @@ impl Story {
             ORGANIZATIONS[primary],
             thousands(load.count() as u64)
         ))?;
-        self.stage.waiting("the others choose the next primary");
+        self.stage.waiting("the others wait for its proposal in vain");
         let deadline = killed_at + Duration::from_secs(30);
         let before = load.count();
         while load.count() < before + 100 && Instant::now() < deadline {
@@ -246,11 +251,11 @@ impl Story {
         let timeout =
             Duration::from_millis(cluster.clients[0].genesis().limits.view_change_timeout_ms);
         let promised = 2 * timeout;
-        let next = cluster.primary().await?;
+        let next = self.next_primary(cluster).await?;
         let written = count_written(&cluster.clients[3], b"load/", b"load0").await?;
         self.stage.say(&format!(
-            "replica {next} ({}) leads now; all {} acknowledged writes were read back",
-            ORGANIZATIONS[next],
+            "{}; all {} acknowledged writes were read back",
+            next.map_or_else(|| "the others skip its turns".to_owned(), leads_now),
             thousands(answered.count() as u64)
         ))?;
         if written < answered.count() {
@@ -259,8 +264,8 @@ impl Story {
                 answered.count()
             )));
         }
-        let outcome =
-            slides::killed(ORGANIZATIONS[primary], ORGANIZATIONS[next], pause, answered.count());
+        let next = next.map(|id| ORGANIZATIONS[id]);
+        let outcome = slides::killed(ORGANIZATIONS[primary], next, pause, answered.count());
         let kept = if pause <= promised { "at most" } else { "more than the promised" };
         self.stage.done(
             outcome,
@@ -271,6 +276,14 @@ impl Story {
             ),
         )?;
         Ok(primary)
+    }
+
+    /// The replica that leads after a fault; none does where they propose in turn.
+    pub(super) async fn next_primary(
+        &self,
+        cluster: &mut Cluster,
+    ) -> Result<Option<usize>, Failure> {
+        if self.protocol.rotates() { Ok(None) } else { cluster.primary().await.map(Some) }
     }
 
     async fn restart(&mut self, cluster: &mut Cluster, killed: usize) -> Result<(), Failure> {
@@ -380,6 +393,10 @@ impl Story {
         self.stage.waiting("the byte is put back; the replica returns");
         Ok(height)
     }
+}
+
+pub(super) fn leads_now(id: usize) -> String {
+    format!("replica {id} ({}) leads now", ORGANIZATIONS[id])
 }
 
 /// Runs `ledger verify`; returns whether the ledger is sound, and the result in one line.

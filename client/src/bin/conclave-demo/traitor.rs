@@ -8,7 +8,7 @@ use conclave_consensus::agreement::evidence::Proven;
 use std::path::Path;
 
 use super::slides;
-use super::story::{LOAD_AFTER, ORGANIZATIONS, Story, count_written, wrong};
+use super::story::{LOAD_AFTER, ORGANIZATIONS, Story, count_written, leads_now, wrong};
 
 /// The program of a replica that lies; it is installed with `conclave-node`.
 pub(super) const PROGRAM: &str = "conclave-traitor";
@@ -26,9 +26,12 @@ impl Story {
         &mut self,
         cluster: &mut Cluster,
     ) -> Result<Option<usize>, Failure> {
-        self.stage
-            .step(slides::LIE, "The replica that leads tells each of the others another batch")
-            .await?;
+        let (slide, liar) = if self.protocol.rotates() {
+            (slides::LYING_PROPOSER, "A proposer")
+        } else {
+            (slides::LIE, "The replica that leads")
+        };
+        self.stage.step(slide, &format!("{liar} tells each of the others another batch")).await?;
         let Some(program) = find_program(&self.binary, PROGRAM) else {
             return self.skip_lie().map(|()| None);
         };
@@ -63,18 +66,19 @@ impl Story {
                 answered.count()
             )));
         }
-        let next = cluster.primary().await?;
+        let next = self.next_primary(cluster).await?;
         self.stage.say(&format!(
-            "replica {next} ({}) leads now; all {} acknowledged writes were read back",
-            ORGANIZATIONS[next],
+            "{}; all {} acknowledged writes were read back",
+            next.map_or_else(|| "no two replicas decided differently".to_owned(), leads_now),
             thousands(answered.count() as u64)
         ))?;
         let proven = check_files(cluster, traitor)?;
-        self.stage.say(&format!("it signed {}", proven.accusation))?;
+        self.stage.say(&format!("it signed {}", self.protocol.statement(&proven.accusation)))?;
         if proven.culprit.organization != organization {
             return Err(wrong(format!("{} is accused", proven.culprit.organization)));
         }
-        self.stage.done(slides::lied(organization, ORGANIZATIONS[next], found, answered.count()), &format!(
+        let next = next.map(|id| ORGANIZATIONS[id]);
+        self.stage.done(slides::lied(organization, next, found, answered.count()), &format!(
             "the ledger stays right; {found} files prove to anybody with the genesis that {organization} lied"
         ))?;
         Ok(Some(traitor))
@@ -87,7 +91,7 @@ impl Story {
     }
 
     /// Replaces the leading replica by a traitor. The replica is stopped in order and while nobody writes, so that the
-    /// traitor goes on leading. Returns its number.
+    /// traitor goes on leading; where replicas propose in turn, its turn comes anyway. Returns its number.
     pub(super) async fn traitor_leads(
         &mut self,
         cluster: &mut Cluster,
@@ -101,8 +105,8 @@ impl Story {
             cluster.nodes[id].arguments = arguments.to_vec();
             cluster.nodes[id].start()?;
             self.stage.waiting("until the traitor leads");
-            cluster.all_caught_up("the traitor to be let in").await?;
-            if cluster.primary().await? == id {
+            let all = cluster.all_caught_up("the traitor to be let in").await?;
+            if all.iter().any(|it| it.engine.takes_turns()) || cluster.primary().await? == id {
                 return Ok(id);
             }
             cluster.nodes[id].stop().await?;

@@ -117,6 +117,8 @@ pub struct Contender {
     pub protocol: &'static str,
     /// Whether it tolerates a replica that lies.
     pub tolerates_lies: bool,
+    /// Whether its replicas propose in turn.
+    pub rotates: bool,
     /// The replicas that it needs to tolerate one fault.
     pub replicas: usize,
     /// Confirmed writes per second.

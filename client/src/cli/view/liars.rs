@@ -1,9 +1,8 @@
 //! Turns the replicas' accusations into proofs. An accusation is only a replica's word, so the page calls nobody a liar
 //! before this client has fetched and verified an evidence file.
 
-use conclave_consensus::agreement::evidence::{
-    Accusation, EvidenceFile, Proven, SignedBody, kind_name,
-};
+use conclave_config::Protocol;
+use conclave_consensus::agreement::evidence::{Accusation, EvidenceFile, Proven, SignedBody};
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::message::{Attestation, kind};
 use conclave_consensus::common::types::ReplicaId;
@@ -80,12 +79,14 @@ impl Liars {
         let file = file.ok_or_else(|| format!("there is no proof against replica {replica}"))?;
         let Proven { culprit, accusation } =
             file.verify(genesis).map_err(|error| error.to_string())?;
+        let protocol = Protocol::of(genesis);
         let statement = |it: &SignedBody| json!({ "content": content(accusation.kind, &it.body), "signature": it.signature.to_string() });
         Ok(json!({
             "replica": replica.0,
             "organization": culprit.organization,
             "key": culprit.key.to_string(),
-            "type": kind_name(accusation.kind),
+            "type": protocol.message_name(accusation.kind),
+            "turn": protocol.view_or_term(),
             "epoch": accusation.epoch.0,
             "view": accusation.subject.view.0,
             "height": accusation.subject.sequence.0,

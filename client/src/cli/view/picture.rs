@@ -53,6 +53,7 @@ pub(super) fn picture(
         "name": name,
         "protocol": cluster.protocol.name(),
         "proves": faults.replicas_may_lie(),
+        "rotates": cluster.protocol.rotates(),
         "quorum": cluster.sizes.quorum(),
         "enough": cluster.sizes.f_plus_one(),
         "voting": connected.unwrap_or(voting.min(cluster.sizes.quorum() - 1)),
@@ -68,7 +69,8 @@ pub(super) fn picture(
     })
 }
 
-/// The primary and its view, if f+1 replicas that vote name the same.
+/// The primary and its view, if f+1 replicas that vote name the same. A proposer changes faster than the replicas
+/// report, so it is the one that most of them name.
 pub(super) fn leading(cluster: &Cluster<'_>) -> Option<(ReplicaId, u64)> {
     let mut named: BTreeMap<(u64, ReplicaId), usize> = BTreeMap::new();
     for status in cluster.rows.iter().filter_map(status).filter(|status| status.engine.normal) {
@@ -77,7 +79,7 @@ pub(super) fn leading(cluster: &Cluster<'_>) -> Option<(ReplicaId, u64)> {
         }
     }
     let ((view, primary), count) = named.into_iter().max_by_key(|(_, count)| *count)?;
-    (count >= cluster.sizes.f_plus_one()).then_some((primary, view))
+    (count >= cluster.sizes.f_plus_one() || cluster.protocol.rotates()).then_some((primary, view))
 }
 
 /// The middle one of these numbers.

@@ -108,9 +108,23 @@ fn lane<'a>(
     Lane { replica, steps, round_trip_us }
 }
 
-/// The messages of a block. A slot's history names no view, so there are none unless today's primary alone proposed it.
+/// The replica whose proposal for a block is shown: today's primary or, where replicas take turns, the proposer that
+/// most of them report.
+fn proposer(cluster: &Cluster<'_>, height: u64) -> Option<u16> {
+    if !cluster.protocol.rotates() {
+        return Some(leading(cluster)?.0.0);
+    }
+    let mut named: BTreeMap<u16, usize> = BTreeMap::new();
+    for id in histories(cluster.rows, height).flat_map(|(.., slot)| slot.proposed.keys()) {
+        *named.entry(*id).or_default() += 1;
+    }
+    named.into_iter().max_by_key(|(_, count)| *count).map(|(id, _)| id)
+}
+
+/// The messages of a block. A slot's history names no view or round, so there are none unless one replica alone
+/// proposed it.
 fn block(cluster: &Cluster<'_>, height: u64, write: Option<&Write>) -> Option<Value> {
-    let primary = leading(cluster)?.0.0;
+    let primary = proposer(cluster, height)?;
     let reports: Vec<_> = histories(cluster.rows, height)
         .filter(|(.., slot)| slot.proposed.keys().eq([&primary]))
         .collect();
@@ -130,7 +144,10 @@ fn block(cluster: &Cluster<'_>, height: u64, write: Option<&Write>) -> Option<Va
     let proposals = arrows.iter().filter(|arrow| arrow.message == "proposed");
     let flight_us = proposals.map(|arrow| arrow.arrived_us - arrow.sent_us).max()?;
     if let Some(write) = write {
-        arrows.extend(client_arrows(write, primary, &executed, flight_us));
+        let to_all = cluster.protocol.rotates() && cluster.rows.len() <= ALL_ARROWS_MAX;
+        let receivers =
+            if to_all { reports.iter().map(|(id, ..)| *id).collect() } else { vec![primary] };
+        arrows.extend(client_arrows(write, (primary, &receivers), &executed, flight_us));
     }
     Some(json!({
         "kind": "block",
@@ -145,7 +162,7 @@ fn block(cluster: &Cluster<'_>, height: u64, write: Option<&Write>) -> Option<Va
 /// the proposal did, so the request gets all waiting, such as that for the client's session.
 fn client_arrows(
     write: &Write,
-    primary: u16,
+    (primary, receivers): (u16, &[u16]),
     executed: &BTreeMap<u16, i64>,
     proposal_us: i64,
 ) -> Vec<Arrow<'static>> {
@@ -155,13 +172,13 @@ fn client_arrows(
     let took_us = bounded(u64::try_from(write.took.as_micros()).unwrap_or(u64::MAX));
     let both_us = (took_us - last_us).max(2);
     let flight_us = proposal_us.min(both_us / 2);
-    let request = Arrow {
+    let requests = receivers.iter().map(|id| Arrow {
         message: "request",
         from: None,
-        to: Some(primary),
+        to: Some(*id),
         sent_us: flight_us - both_us,
         arrived_us: 0,
-    };
+    });
     let replies = replies.map(|(id, sent_us)| Arrow {
         message: "reply",
         from: Some(id),
@@ -169,7 +186,7 @@ fn client_arrows(
         sent_us,
         arrived_us: sent_us + flight_us,
     });
-    replies.chain([request]).collect()
+    replies.chain(requests).collect()
 }
 
 /// The messages of the latest change of primary that f+1 replicas report.

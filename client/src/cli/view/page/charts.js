@@ -45,7 +45,7 @@ function event(before, picture, pairs) {
     if (["silent", "cut"].includes(old.state)) return `${name} came back`;
   }
   const isQuiet = !lastEvent || picture.time_ms - lastEvent.time > GAP_MS;
-  return isQuiet && picture.primary !== null && picture.primary !== before.primary && `New ${protocol(picture.protocol).leader}`;
+  return isQuiet && !picture.rotates && picture.primary !== null && picture.primary !== before.primary && `New ${protocol(picture.protocol).leader}`;
 }
 
 export const writesChart = () => chart("Writes a second", point => point.writes, number, 10);

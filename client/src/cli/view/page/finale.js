@@ -25,9 +25,9 @@ function column(contender, all) {
   const cost = ({ label, of, format }) => h(".cost", h("span.soft", label),
     h("i", { style: { width: `${(100 * of(contender)) / Math.max(1, ...all.map(of))}%` } }), h("b", format(of(contender))));
   return h("section.card.contender", { "aria-label": name },
-    h(".row", h("h2", name), h("span.soft", tolerates_lies ? "tolerates a liar" : "tolerates only crashes"),
+    h(".row", h("h2", name), h("span.soft", tolerates_lies ? "tolerates a liar" : "tolerates crashes"),
       deceit && (deceit.lost ? h("b.end.alarm", icon("warn"), " Deceived") : h("b.end.accent", icon("check"), " Safe"))),
-    deceit ? losses(deceit) : speed(contender),
+    deceit ? losses(deceit, contender) : speed(contender),
     h(".costs", h("b", "What it costs while nobody lies"),
       h(".cost", h("span.soft", "Replicas"), h("span.row.dots", Array.from({ length: replicas }, () => h("span"))), h("b", replicas)),
       COSTS.map(cost)));
@@ -35,21 +35,24 @@ function column(contender, all) {
 
 const large = (tone, value, what, more) => h(".row.large", h(`span.${tone}`, number(value)), h("div", h("b", what), h(".soft", more)));
 
-function speed({ writes_per_second, tolerates_lies }) {
-  const points = tolerates_lies
-    ? [[true, "Survives a crash"], [true, "Survives a member that lies"], [true, "Gives receipts that prove a write to others"]]
-    : [[true, "Survives a crash"], [false, "Trusts every member"], [false, "Gives no receipts"]];
+function speed({ writes_per_second, tolerates_lies, rotates }) {
+  const points = [
+    [true, "Survives a crash"],
+    [tolerates_lies, tolerates_lies ? "Survives a member that lies" : "Trusts every member"],
+    [tolerates_lies, tolerates_lies ? "Gives receipts that prove a write" : "Gives no receipts"],
+    [rotates, rotates ? "All members order writes in turn" : "One member orders all writes"],
+  ];
   return [
-    large("accent", writes_per_second, "writes a second", "with all replicas on this machine"),
+    large("accent", writes_per_second, "writes a second", "all on this machine"),
     h("ul.points", points.map(([has, text]) => h(has ? "li.row" : "li.row.soft", icon(has ? "check" : "cross"), text))),
   ];
 }
 
-function losses({ confirmed, lost, replaced_ms }) {
+function losses({ confirmed, lost, replaced_ms }, { rotates }) {
   const percent = Math.ceil((100 * lost) / confirmed);
   const why = lost
     ? "Writers trusted the leader’s word alone. Their writes are gone, and nobody noticed."
-    : `Writers waited for a second signature. The others replaced the leader after ${(replaced_ms / 1000).toFixed(1)} s.`;
+    : `Writers waited for a second signature. The others ${rotates ? "passed the turn on" : "replaced the leader"} after ${(replaced_ms / 1000).toFixed(1)} s.`;
   const marks = Array.from({ length: 100 }, (_, i) => (i < 100 - percent ? h("i") : icon("cross")));
   return [
     large(lost ? "alarm" : "accent", lost, "writes lost", `of ${number(confirmed)} confirmed`),
@@ -59,7 +62,8 @@ function losses({ confirmed, lost, replaced_ms }) {
 }
 
 function moral(all) {
-  const [signed, trusting] = [true, false].map(lies => all.find(it => it.tolerates_lies === lies));
+  const fastest = [...all].sort((one, other) => other.writes_per_second - one.writes_per_second);
+  const [signed, trusting] = [true, false].map(lies => fastest.find(it => it.tolerates_lies === lies));
   const share = Math.round(100 * (1 - signed.writes_per_second / trusting.writes_per_second));
   const speed = share > 0 ? ` and ${share}% of the throughput` : "";
   return `Here, surviving a liar costs ${spelled(signed.replicas - trusting.replicas)} more replica${speed}.`;

@@ -8,12 +8,16 @@ import { hash, number } from "./words.js";
 const PER_TURN = "A correct replica signs only one such message for each block and turn.";
 const PER_BLOCK = "A correct replica signs only one such message for each block.";
 const PER_VIEW = "A correct replica signs only one such message for each turn.";
+const UNSIGNED = "It proposes a request that its client never signed.";
 
 /** For each type of message: the rows that it has, the rule that two of them break, and the fault of a single one. */
 const TYPES = {
-  "PRE-PREPARE": { rows: ["Block", "Turn"], rule: PER_TURN, alone: "It proposes a request that its client never signed." },
+  "PRE-PREPARE": { rows: ["Block", "Turn"], rule: PER_TURN, alone: UNSIGNED },
   PREPARE: { rows: ["Block", "Turn"], rule: PER_TURN },
   COMMIT: { rows: ["Block", "Turn"], rule: PER_TURN },
+  PROPOSAL: { rows: ["Block", "Turn"], rule: PER_TURN, alone: UNSIGNED },
+  PREVOTE: { rows: ["Block", "Turn"], rule: PER_TURN },
+  PRECOMMIT: { rows: ["Block", "Turn"], rule: PER_TURN },
   CHECKPOINT: { rows: ["Block", "Epoch"], rule: PER_BLOCK },
   attestation: { rows: ["Block", "Epoch"], rule: PER_BLOCK },
   "VIEW-CHANGE": { rows: ["Turn"], rule: PER_VIEW },
@@ -59,8 +63,8 @@ export function proof() {
   return { element, show };
 }
 
-function message({ type, height, view, epoch, key, organization }, { content, signature }, title) {
-  const values = { Block: h("b", number(height)), Turn: `view ${view} of epoch ${epoch}`, Epoch: epoch };
+function message({ type, height, turn, view, epoch, key, organization }, { content, signature }, title) {
+  const values = { Block: h("b", number(height)), Turn: `${turn} ${view} of epoch ${epoch}`, Epoch: epoch };
   const row = (label, value) => h("div", h("span.soft", label), h("span", value));
   return h(".signed", { role: "group", "aria-label": title },
     h("div", h("b.title", title), h("code.soft", type)),

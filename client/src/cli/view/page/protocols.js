@@ -1,9 +1,11 @@
 // The words of each protocol. A phase has the name under which the server reports its messages, a plain name, the name
-// in the protocol's paper, and a caption.
+// in the protocol's paper, and a caption. A protocol whose replicas propose in turn has no change of leader to show.
 
 import { capital, spelled } from "./words.js";
 
 const phase = (message, plain, paper, caption) => ({ message, plain, paper, caption });
+
+const confirm = enough => phase("reply", "Confirm", "reply", `${capital(spelled(enough))} equal replies are enough, because at most ${spelled(enough - 1)} may lie.`);
 
 const PROTOCOLS = {
   pbft: {
@@ -15,12 +17,24 @@ const PROTOCOLS = {
       phase("proposed", "Propose", "pre-prepare", "The primary puts the write into a block and proposes it to the others."),
       phase("prepared", "Check", "prepare", "The others tell each other which proposal they received."),
       phase("committed", "Decide", "commit", `Each saves the block to its disk and signs it. ${capital(spelled(quorum))} signatures make it final.`),
-      phase("reply", "Confirm", "reply", `${capital(spelled(enough))} equal replies are enough, because at most ${spelled(enough - 1)} may lie.`),
+      confirm(enough),
     ],
     change: ({ quorum }) => [
       phase("suspect", "Complain", "suspect", "Each tells the others that the primary has failed it."),
       phase("view-change", "Vote", "view-change", `Each signs a list of the blocks that may be final. ${capital(spelled(quorum))} lists are needed.`),
       phase("new-view", "Take over", "new-view", "The next primary shows these lists and carries their blocks over, so none is lost."),
+    ],
+  },
+  tendermint: {
+    name: "Tendermint",
+    leader: "proposer",
+    view: "round",
+    block: ({ quorum, enough }) => [
+      phase("request", "Ask", "request", "You sign the write and send it to all, because they propose in turn."),
+      phase("proposed", "Propose", "proposal", "The replica whose turn it is puts the write into a block and proposes it."),
+      phase("prepared", "Check", "prevote", `Each tells the others which proposal it received. ${capital(spelled(quorum))} equal prevotes lock the block.`),
+      phase("committed", "Decide", "precommit", `Each saves the block to its disk and signs it. ${capital(spelled(quorum))} signatures make it final.`),
+      confirm(enough),
     ],
   },
   raft: {

@@ -29,7 +29,8 @@ export function replay(kinds) {
     h(".row.steps", stepper("Step back", "prev", -1), stepper("Step forward", "next", 1), speed));
   const empty = h("p.empty");
   const choices = kinds.map(it => h("button", { onclick: () => choose(it) }));
-  const { element, head } = card("replay", kinds.length > 1 && h(".switch", choices), player, empty);
+  const switcher = kinds.length > 1 && h(".switch", choices);
+  const { element, head } = card("replay", switcher, player, empty);
 
   let picture = null, kind = kinds[0], shown = null, write = null;
   let now = 1, frame = 0, length = 0, askedAt = -Infinity, questions = 0;
@@ -64,7 +65,7 @@ export function replay(kinds) {
   }
 
   function begin(found) {
-    const phases = found ? protocol(picture.protocol)[found.kind](picture) : [];
+    const phases = (found && protocol(picture.protocol)[found.kind]?.(picture)) || [];
     const arrows = found?.arrows.filter(arrow => phases.some(phase => phase.message === arrow.message)) ?? [];
     shown = arrows.length > 0 ? { ...found, arrows, scale: axis(phases, arrows), lanes: lanesOf(found, picture), signers: null, loadedAt: performance.now() } : null;
     if (shown?.kind === "block" && picture.proves) loadSigners(shown);
@@ -109,6 +110,7 @@ export function replay(kinds) {
     const words = protocol(picture.protocol);
     const [title, note] = heading(kind, shown, write, words);
     head(title, note, "reported", kinds.length > 1 ? "Reported" : "Arrows and times are reported");
+    if (switcher) switcher.hidden = Boolean(picture.rotates);
     choices.forEach((choice, i) => {
       redraw(choice, words.leader, () => (kinds[i] === "block" ? "Latest block" : `Change of ${words.leader}`));
       choice.ariaPressed = String(kinds[i] === kind && !write);

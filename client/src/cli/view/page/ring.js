@@ -23,10 +23,10 @@ export function ring(controls) {
 
   function show(next, note = "") {
     picture = next;
-    const { replicas, primary, proves } = picture;
+    const { replicas, primary, proves, rotates } = picture;
     const organizations = new Set(replicas.map(it => it.organization)).size;
     const noun = organizations === replicas.length ? "organization" : "replica";
-    head(`${capital(spelled(replicas.length))} ${noun}${replicas.length > 1 ? "s" : ""}`, note, proves && primary !== null ? "agreed" : "reported");
+    head(`${capital(spelled(replicas.length))} ${noun}${replicas.length > 1 ? "s" : ""}`, note, proves && primary !== null && !rotates ? "agreed" : "reported");
     body.classList.toggle("corners", replicas.length === 4);
     others.hidden = picture.followers.length === 0;
     redraw(others, picture.followers, () => [true, false].map(observes => followers(picture.followers, observes)));
@@ -67,11 +67,12 @@ function words(replica, picture) {
   if (picture.replicas.length > 4 && look(replica, picture) === "voting") return "";
   return {
     liar: replica.state === "cut" ? "Proven liar, cut off" : "Proven liar",
-    primary: `${capital(leader)}: it proposes`,
+    primary: picture.rotates ? "Its turn to propose" : `${capital(leader)}: it proposes`,
     voting: "Voting",
     cut: "Cut off",
     catching_up: "Catching up",
-    waiting: ["primary", "backup", "follower", "candidate"].includes(replica.role) ? `Waits for a ${leader}` : capital(replica.role ?? ""),
+    waiting: ["primary", "backup", "follower", "candidate"].includes(replica.role) ? `Waits for a ${leader}`
+      : ["proposer", "validator"].includes(replica.role) ? "Not voting yet" : capital(replica.role ?? ""),
   }[look(replica, picture)];
 }
 

@@ -47,7 +47,7 @@ function troubles(picture) {
     { has: it => it.state === "cut", one: () => "is cut off from the others", many: "are cut off" },
     { has: it => it.lied, one: () => "is proven to have lied", many: "are proven to have lied" },
     { has: it => it.state === "catching_up", one: () => "is catching up", many: "are catching up" },
-    { has: it => it.state === "waiting", one: () => "does not vote at the moment", many: `are choosing a new ${leader}` },
+    { has: it => it.state === "waiting", one: () => "does not vote at the moment", many: picture.rotates ? "do not vote at the moment" : `are choosing a new ${leader}` },
   ];
   return kinds.map(({ has, one, many }) => {
     const found = picture.replicas.filter(has);
