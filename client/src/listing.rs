@@ -6,8 +6,8 @@ use conclave_consensus::clients::read_wire::Consistency;
 use conclave_consensus::common::outcome::Refusal;
 use conclave_consensus::execution::kv::Answer;
 use conclave_consensus::execution::kv::call::{
-    Call, CallError, Compare, Op, OpResult, Range, RangeResult, Response, Revision, Target, Txn,
-    TxnResult,
+    Call, CallError, Compare, Entry, Op, OpResult, Range, RangeResult, Response, Revision, Target,
+    Txn, TxnResult,
 };
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
@@ -39,6 +39,15 @@ pub struct Pages<'a> {
     query: Option<PageQuery>,
     /// The state at which the read takes effect, once that is known.
     tip: Option<Tip>,
+}
+
+/// Takes the bytes of the entries that a read holds by now, and returns whether it may go on.
+type MayHold<'a> = &'a (dyn Fn(usize) -> bool + Sync);
+
+/// The memory of one attempt at a read.
+struct Held<'a> {
+    bytes: usize,
+    may_hold: MayHold<'a>,
 }
 
 impl Pages<'_> {
@@ -89,7 +98,7 @@ impl Client {
     /// # Errors
     /// As [`Self::barrier`], and when the revision is compacted or lies in the future.
     pub async fn list(&self, range: &Range) -> Result<Listed, CallFailure> {
-        let (result, tip) = self.list_from_start(range).await?;
+        let (result, tip) = self.list_from_start(range, &|_| true).await?;
         Ok(Listed { result, revision: tip.revision })
     }
 
@@ -105,13 +114,22 @@ impl Client {
     /// # Errors
     /// As [`Self::call`] and [`Self::list`].
     pub async fn query(&self, call: &Call) -> Result<Called, CallFailure> {
+        self.query_within(call, &|_| true).await
+    }
+
+    /// As [`Self::query`], but fails with [`CallError::TooMuchWork`] as soon as `may_hold` refuses the entries so far.
+    pub(crate) async fn query_within(
+        &self,
+        call: &Call,
+        may_hold: MayHold<'_>,
+    ) -> Result<Called, CallFailure> {
         let (result, tip) = match call {
             Call::Op(Op::Range(range)) => {
-                let (result, tip) = self.list_from_start(range).await?;
+                let (result, tip) = self.list_from_start(range, may_hold).await?;
                 (OpResult::Range(result), tip)
             }
             Call::Op(Op::Txn(txn)) if call.is_read() => {
-                let (result, tip) = restarting(|| self.read_txn(txn)).await?;
+                let (result, tip) = restarting(|| self.read_txn(txn, may_hold)).await?;
                 (OpResult::Txn(result), tip)
             }
             Call::Op(_) | Call::Barrier | Call::Compact(_) | Call::Lease(_) => {
@@ -122,18 +140,35 @@ impl Client {
         Ok(Called { response, revision: tip.revision, height: tip.height, proof: None })
     }
 
-    async fn list_from_start(&self, range: &Range) -> Result<(RangeResult, Tip), CallFailure> {
-        let list = || collect(range, self.pages(PageQuery::first(range)));
+    async fn list_from_start(
+        &self,
+        range: &Range,
+        may_hold: MayHold<'_>,
+    ) -> Result<(RangeResult, Tip), CallFailure> {
+        let list = || async move {
+            let mut held = Held { bytes: 0, may_hold };
+            collect(range, self.pages(PageQuery::first(range)), &mut held).await
+        };
         if range.revision.is_some() { list().await } else { restarting(list).await }
     }
 
-    async fn read_txn(&self, txn: &Txn) -> Result<(TxnResult, Tip), CallFailure> {
+    async fn read_txn(
+        &self,
+        txn: &Txn,
+        may_hold: MayHold<'_>,
+    ) -> Result<(TxnResult, Tip), CallFailure> {
         let tip = self.first_page(&PageQuery::barrier()).await?.tip;
-        Ok((self.txn_under(tip, txn).await?, tip))
+        let mut held = Held { bytes: 0, may_hold };
+        Ok((self.txn_under(tip, txn, &mut held).await?, tip))
     }
 
     /// Evaluates a transaction that only reads, at the revision of `tip`.
-    async fn txn_under(&self, tip: Tip, txn: &Txn) -> Result<TxnResult, CallFailure> {
+    async fn txn_under(
+        &self,
+        tip: Tip,
+        txn: &Txn,
+        held: &mut Held<'_>,
+    ) -> Result<TxnResult, CallFailure> {
         let mut succeeded = true;
         for compare in &txn.compares {
             succeeded = succeeded && self.holds_under(tip, compare).await?;
@@ -142,9 +177,11 @@ impl Client {
         for op in txn.branch(succeeded) {
             results.push(match op {
                 Op::Range(range) => {
-                    OpResult::Range(collect(range, self.pages_under(tip, range)).await?.0)
+                    OpResult::Range(collect(range, self.pages_under(tip, range), held).await?.0)
                 }
-                Op::Txn(nested) => OpResult::Txn(Box::pin(self.txn_under(tip, nested)).await?),
+                Op::Txn(nested) => {
+                    OpResult::Txn(Box::pin(self.txn_under(tip, nested, held)).await?)
+                }
                 Op::Put(_) | Op::Delete(_) => unreachable!("the transaction only reads"),
             });
         }
@@ -287,18 +324,32 @@ async fn restarting<T, F: Future<Output = Result<T, CallFailure>>>(
 }
 
 /// Reads all pages of a range, and keeps no more entries than its result needs.
-async fn collect(range: &Range, mut pages: Pages<'_>) -> Result<(RangeResult, Tip), CallFailure> {
+async fn collect(
+    range: &Range,
+    mut pages: Pages<'_>,
+    held: &mut Held<'_>,
+) -> Result<(RangeResult, Tip), CallFailure> {
     let (mut entries, mut count, mut tip) = (Vec::new(), 0, Tip::default());
+    let earlier_bytes = held.bytes;
     while let Some(paged) = pages.next().await? {
         (count, tip) = (count + paged.page.count, paged.tip);
+        held.bytes += paged.page.entries.iter().map(|found| memory(&found.entry)).sum::<usize>();
         entries.extend(paged.page.entries.into_iter().map(|found| found.entry));
         let needed = range.limit.saturating_add(1);
         if range.limit > 0 && entries.len() as u64 > needed.saturating_mul(2) {
             let best = Range { limit: needed, keys_only: false, ..range.clone() };
             entries = best.finish(entries, 0).entries;
+            held.bytes = earlier_bytes + entries.iter().map(memory).sum::<usize>();
+        }
+        if !(held.may_hold)(held.bytes) {
+            return Err(CallError::TooMuchWork.into());
         }
     }
     Ok((range.finish(entries, count), tip))
+}
+
+fn memory(entry: &Entry) -> usize {
+    size_of::<Entry>() + entry.key.len() + entry.value.len()
 }
 
 /// The reply of a trusted replica. One that does not know pages, or this client, refuses them as a transaction.

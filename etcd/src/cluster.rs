@@ -10,10 +10,16 @@ use std::time::{Duration, Instant};
 /// A result that the cluster has yet to give.
 pub type Pending<'a, T> = BoxFuture<'a, Result<T, ClusterError>>;
 
+/// Takes the bytes of the entries that a read holds by now, and returns whether it may go on.
+pub type MayHold<'a> = &'a (dyn Fn(usize) -> bool + Sync);
+
 /// A client of a cluster. Every result is linearizable, and confirmed by as many replicas as the protocol needs.
 pub trait Cluster: Send + Sync {
     /// Runs a call at most once.
     fn call(&self, call: Call) -> Pending<'_, Reply>;
+
+    /// Runs a call that changes nothing, and whose ranges may have any size. It fails as soon as `may_hold` says no.
+    fn read<'a>(&'a self, call: Call, may_hold: MayHold<'a>) -> Pending<'a, Reply>;
 
     /// Returns the current revision, however many calls are waiting.
     fn barrier(&self) -> Pending<'_, Revision>;

@@ -1,14 +1,14 @@
 //! A cluster for tests, which follows a script and records what it is asked.
 
 use conclave_consensus::clients::watch::{Update, WatchId, WatchOptions};
-use conclave_consensus::execution::kv::call::{Call, LeaseId, Reply, Revision};
+use conclave_consensus::execution::kv::call::{Call, CallError, LeaseId, Reply, Revision};
 use futures_util::future::FutureExt as _;
 use std::collections::VecDeque;
 use std::future::{poll_fn, ready};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll};
 
-use crate::cluster::{Cluster, ClusterError, Pending, RenewedLease, TimeToLive, Watches};
+use crate::cluster::{Cluster, ClusterError, MayHold, Pending, RenewedLease, TimeToLive, Watches};
 use crate::gateway::{Gateway, Identity};
 
 /// It wakes nobody: tests of watches poll by hand after each step.
@@ -19,6 +19,8 @@ pub(crate) struct Script(Arc<Mutex<Steps>>);
 pub(crate) struct Steps {
     pub calls: Vec<Call>,
     pub replies: VecDeque<Result<Reply, ClusterError>>,
+    /// The bytes that each read holds.
+    pub read_bytes: usize,
     pub renewals: VecDeque<Option<RenewedLease>>,
     pub added: Vec<WatchOptions>,
     /// The results of adding watches. While there is none, adding waits.
@@ -43,6 +45,13 @@ impl Cluster for Script {
     fn call(&self, call: Call) -> Pending<'_, Reply> {
         self.lock().calls.push(call);
         ready(self.lock().replies.pop_front().unwrap()).boxed()
+    }
+
+    fn read<'a>(&'a self, call: Call, may_hold: MayHold<'a>) -> Pending<'a, Reply> {
+        if !may_hold(self.lock().read_bytes) {
+            return ready(Err(ClusterError::Refused(CallError::TooMuchWork))).boxed();
+        }
+        self.call(call)
     }
 
     fn barrier(&self) -> Pending<'_, Revision> {

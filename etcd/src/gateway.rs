@@ -6,6 +6,7 @@ use tonic::Status;
 
 use crate::body::Budget;
 use crate::cluster::Cluster;
+use crate::memory::ResponseMemory;
 use crate::messages::ResponseHeader;
 use crate::metrics::Metrics;
 
@@ -25,6 +26,7 @@ pub(crate) struct Gateway {
     pub identity: Identity,
     pub metrics: Metrics,
     pub budget: Budget,
+    pub memory: ResponseMemory,
     /// The highest revision in any header so far.
     latest: AtomicU64,
 }
@@ -32,7 +34,8 @@ pub(crate) struct Gateway {
 impl Gateway {
     pub(crate) fn new(cluster: Box<dyn Cluster>, identity: Identity) -> Self {
         let (metrics, budget) = (Metrics::new(), Budget::default());
-        Self { cluster, identity, metrics, budget, latest: AtomicU64::new(0) }
+        let (memory, latest) = (ResponseMemory::default(), AtomicU64::new(0));
+        Self { cluster, identity, metrics, budget, memory, latest }
     }
 
     /// The header of a response at this revision.

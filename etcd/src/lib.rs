@@ -5,9 +5,10 @@
 //!
 //! | file                                  | job                                                      |
 //! |---------------------------------------|----------------------------------------------------------|
-//! | `server`, `tls`                       | accepts connections                                      |
+//! | `server`, `tls`, `authority`          | accepts connections                                      |
 //! | `routes`                              | keeps browsers out, and maps each path to its handler    |
 //! | `body`, `grpc`, `json`, `messages`    | reads requests and writes responses                      |
+//! | `memory`                              | bounds the size of responses                             |
 //! | `kv`, `watch`, `lease`, `maintenance` | etcd's services                                          |
 //! | `gateway`, `metrics`                  | the state that all requests share                        |
 //! | `status`                              | etcd's codes and texts for errors                        |
@@ -15,6 +16,7 @@
 
 #![warn(missing_docs)]
 
+mod authority;
 mod body;
 mod cluster;
 #[cfg(test)]
@@ -25,6 +27,7 @@ mod json;
 mod kv;
 mod lease;
 mod maintenance;
+mod memory;
 mod messages;
 mod metrics;
 mod routes;
@@ -33,7 +36,7 @@ mod status;
 mod tls;
 mod watch;
 
-pub use cluster::{Cluster, ClusterError, Pending, RenewedLease, TimeToLive, Watches};
+pub use cluster::{Cluster, ClusterError, MayHold, Pending, RenewedLease, TimeToLive, Watches};
 pub use gateway::Identity;
 pub use server::{ListenError, Server};
 pub use tls::{Tls, TlsError};

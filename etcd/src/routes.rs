@@ -18,6 +18,7 @@ use crate::gateway::Gateway;
 use crate::grpc::{self, Messages};
 use crate::json::{self, FromJson, ToJson};
 use crate::maintenance::ETCD_VERSION;
+use crate::memory::Reservation;
 use crate::status::own;
 
 /// A method's name in the metrics, and its response.
@@ -30,19 +31,19 @@ pub(crate) async fn respond(
     is_authenticated: bool,
 ) -> Response<Body> {
     let began = Instant::now();
-    let is_grpc = is_grpc(&request);
+    let (is_grpc, memory) = (is_grpc(&request), gateway.memory.reserve());
     let (method, response) = if may_be_from_a_page(&request, is_authenticated) {
         let sentence = "the gateway serves no web pages: send no Origin header, and without TLS \
                         call it by localhost or a loopback address";
         ("other", Err(own(Code::PermissionDenied, sentence)))
     } else if is_grpc {
-        serve_grpc(&gateway, request).await
+        serve_grpc(&gateway, request, &memory).await
     } else {
         // Boxed, so that gRPC's requests do not pay for the size of this future.
-        Box::pin(serve_http(&gateway, request)).await
+        Box::pin(serve_http(&gateway, request, &memory)).await
     };
     gateway.metrics.record(method, began, response.as_ref().err().map(Status::code));
-    response.unwrap_or_else(|status| {
+    response.map(|response| memory.hold_until_sent(response)).unwrap_or_else(|status| {
         if is_grpc {
             return status.into_http();
         }
@@ -76,15 +77,19 @@ fn is_loopback(host: &HeaderValue) -> bool {
     })
 }
 
-async fn serve_grpc(gateway: &Arc<Gateway>, request: Request<Body>) -> Served {
+async fn serve_grpc(
+    gateway: &Arc<Gateway>,
+    request: Request<Body>,
+    memory: &Reservation,
+) -> Served {
     let (head, body) = request.into_parts();
     let path = head.uri.path();
     let g = &**gateway;
     match path.strip_prefix("/etcdserverpb.").unwrap_or_default() {
-        "KV/Range" => ("Range", unary(g, body, |it| g.range(it)).await),
+        "KV/Range" => ("Range", unary(g, body, |it| g.range(it, memory)).await),
         "KV/Put" => ("Put", unary(g, body, |it| g.put(it)).await),
         "KV/DeleteRange" => ("DeleteRange", unary(g, body, |it| g.delete_range(it)).await),
-        "KV/Txn" => ("Txn", unary(g, body, |it| g.txn(it)).await),
+        "KV/Txn" => ("Txn", unary(g, body, |it| g.txn(it, memory)).await),
         "KV/Compact" => ("Compact", unary(g, body, |it| g.compact(it)).await),
         "Watch/Watch" => {
             let requires_leader = head.headers.get("hasleader").is_some_and(|it| it == "true");
@@ -104,7 +109,7 @@ async fn serve_grpc(gateway: &Arc<Gateway>, request: Request<Body>) -> Served {
     }
 }
 
-async fn serve_http(gateway: &Gateway, request: Request<Body>) -> Served {
+async fn serve_http(gateway: &Gateway, request: Request<Body>, memory: &Reservation) -> Served {
     let (head, body) = request.into_parts();
     let path = head.uri.path();
     // Releases of etcd before 3.4 had the routes under /v3beta, and libraries still use it.
@@ -112,12 +117,12 @@ async fn serve_http(gateway: &Gateway, request: Request<Body>) -> Served {
     let g = gateway;
     match (route, path) {
         (Some(_), _) if head.method != Method::POST => ("other", Ok(only_post())),
-        (Some("kv/range"), _) => ("Range", posted(g, body, |it| g.range(it)).await),
+        (Some("kv/range"), _) => ("Range", posted(g, body, |it| g.range(it, memory)).await),
         (Some("kv/put"), _) => ("Put", posted(g, body, |it| g.put(it)).await),
         (Some("kv/deleterange"), _) => {
             ("DeleteRange", posted(g, body, |it| g.delete_range(it)).await)
         }
-        (Some("kv/txn"), _) => ("Txn", posted(g, body, |it| g.txn(it)).await),
+        (Some("kv/txn"), _) => ("Txn", posted(g, body, |it| g.txn(it, memory)).await),
         (Some(_), _) => unimplemented(path),
         (None, "/health") => ("health", Ok(health(gateway).await)),
         (None, "/version") => {
@@ -264,6 +269,14 @@ mod tests {
         let (_, metrics) = text(&gateway, post("/metrics", &[])).await;
         let counted = r#"conclave_gateway_failures_total{method="Put",code="Unavailable"} 1"#;
         assert!(metrics.contains(counted), "{metrics}");
+    }
+
+    #[tokio::test]
+    async fn a_range_that_is_too_large_is_refused_with_advice() {
+        let script = Script::default();
+        script.lock().read_bytes = (256 << 20) + 1;
+        let (code, body) = text(&gateway(&script), post("/v3/kv/range", &[])).await;
+        assert!(code == 429 && body.contains("larger than 256 MiB; read it with"), "{code}: {body}");
     }
 
     #[tokio::test]

@@ -15,6 +15,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
 use tonic::body::Body;
 
+use crate::authority::Lenient;
 use crate::cluster::Cluster;
 use crate::gateway::{Gateway, Identity};
 use crate::routes::respond;
@@ -133,7 +134,8 @@ async fn serve_connection(
         .initial_connection_window_size(4 << 20)
         .keep_alive_interval(PING_INTERVAL)
         .keep_alive_timeout(PING_INTERVAL);
-    if let Err(error) = http.serve_connection(TokioIo::new(connection), service).await {
+    let connection = TokioIo::new(Lenient::new(connection));
+    if let Err(error) = http.serve_connection(connection, service).await {
         tracing::debug!(%error, "a connection failed");
     }
 }

@@ -22,8 +22,7 @@ func TestEtcdctl(t *testing.T) {
 		version := strings.Fields(succeeds(t, command(t, program, "version")))[2]
 		for _, c := range cases {
 			t.Run(c.name+"-"+version, func(t *testing.T) {
-				// With a scheme, `endpoint status` of 3.4 sends a request that the gateway's HTTP/2 server refuses.
-				t.Setenv("ETCDCTL_ENDPOINTS", strings.TrimPrefix(cluster.Start(t).URL(), "http://"))
+				t.Setenv("ETCDCTL_ENDPOINTS", cluster.Start(t).URL())
 				t.Setenv("ETCDCTL_DIAL_TIMEOUT", "1m")
 				t.Setenv("ETCDCTL_COMMAND_TIMEOUT", "1m")
 				c.run(etcdctl{t, program})

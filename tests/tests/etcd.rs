@@ -110,7 +110,7 @@ impl Etcdctl<'_> {
 
     fn arguments(&self, line: &str) -> Vec<String> {
         let options =
-            format!("--endpoints {} --dial-timeout 60s --command-timeout 60s", self.address);
+            format!("--endpoints http://{} --dial-timeout 60s --command-timeout 60s", self.address);
         options.split(' ').chain(line.split(' ')).map(str::to_owned).collect()
     }
 }

@@ -5,10 +5,11 @@ pub(crate) mod responses;
 #[cfg(test)]
 mod tests;
 
-use conclave_consensus::execution::kv::call::{Call, Op, OpResult, Response, Revision};
+use conclave_consensus::execution::kv::call::{Call, Op, OpResult, Reply, Response, Revision};
 use tonic::Status;
 
 use crate::gateway::Gateway;
+use crate::memory::Reservation;
 use crate::messages::kv::{
     CompactionRequest, DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse,
     RangeRequest, RangeResponse, TxnRequest, TxnResponse,
@@ -17,8 +18,12 @@ use crate::messages::{HeaderOnly, ResponseHeader};
 use crate::status::{COMPACTED, mismatched_reply};
 
 impl Gateway {
-    pub(crate) async fn range(&self, request: RangeRequest) -> Result<RangeResponse, Status> {
-        let ran = self.run(requests::range(request)?.into()).await?;
+    pub(crate) async fn range(
+        &self,
+        request: RangeRequest,
+        memory: &Reservation,
+    ) -> Result<RangeResponse, Status> {
+        let ran = self.read(requests::range(request)?.into(), memory).await?;
         let (header, OpResult::Range(result)) = ran else { return Err(mismatched_reply()) };
         Ok(responses::range(header, result))
     }
@@ -38,8 +43,13 @@ impl Gateway {
         Ok(responses::delete(header, result))
     }
 
-    pub(crate) async fn txn(&self, request: TxnRequest) -> Result<TxnResponse, Status> {
-        let ran = self.run(requests::txn(request)?.into()).await?;
+    pub(crate) async fn txn(
+        &self,
+        request: TxnRequest,
+        memory: &Reservation,
+    ) -> Result<TxnResponse, Status> {
+        let op = Op::from(requests::txn(request)?);
+        let ran = if op.is_read() { self.read(op, memory).await } else { self.run(op).await }?;
         let (header, OpResult::Txn(result)) = ran else { return Err(mismatched_reply()) };
         Ok(responses::txn(header, result))
     }
@@ -50,8 +60,22 @@ impl Gateway {
         Ok(HeaderOnly { header: Some(self.header(reply.revision)) })
     }
 
+    /// Orders an operation. The cluster limits the size of its result.
     async fn run(&self, op: Op) -> Result<(ResponseHeader, OpResult), Status> {
-        let reply = self.cluster.call(Call::Op(op)).await?;
+        self.result(self.cluster.call(Call::Op(op)).await?)
+    }
+
+    async fn read(
+        &self,
+        op: Op,
+        memory: &Reservation,
+    ) -> Result<(ResponseHeader, OpResult), Status> {
+        let may_hold = |bytes| memory.resize(bytes);
+        let reply = self.cluster.read(Call::Op(op), &may_hold).await;
+        self.result(reply.map_err(|error| memory.refusal().unwrap_or_else(|| error.into()))?)
+    }
+
+    fn result(&self, reply: Reply) -> Result<(ResponseHeader, OpResult), Status> {
         let Response::Op(result) = reply.response else { return Err(mismatched_reply()) };
         Ok((self.header(reply.revision), result))
     }

@@ -2,7 +2,7 @@
 
 use conclave_consensus::clients::watch::{Update, WatchId, WatchOptions};
 use conclave_consensus::execution::kv::call::{Call, CallError, LeaseId, Reply, Revision};
-use conclave_etcd::{Cluster, ClusterError, Pending, RenewedLease, TimeToLive, Watches};
+use conclave_etcd::{Cluster, ClusterError, MayHold, Pending, RenewedLease, TimeToLive, Watches};
 use std::task::{Context, Poll};
 
 use crate::calls::{CallFailure, Called};
@@ -24,7 +24,14 @@ struct Stream(WatchControl, WatchStream);
 impl Cluster for Backend {
     fn call(&self, call: Call) -> Pending<'_, Reply> {
         Box::pin(async move {
-            let Called { revision, response, .. } = self.calls.query(&call).await?;
+            let Called { revision, response, .. } = self.calls.call(&call).await?;
+            Ok(Reply { revision, response })
+        })
+    }
+
+    fn read<'a>(&'a self, call: Call, may_hold: MayHold<'a>) -> Pending<'a, Reply> {
+        Box::pin(async move {
+            let Called { revision, response, .. } = self.calls.query_within(&call, may_hold).await?;
             Ok(Reply { revision, response })
         })
     }
