@@ -6,8 +6,8 @@ use rustix::process::Signal;
 use std::cell::Cell;
 use std::process::Command;
 
-/// Starts a process that ignores SIGTERM, prints its id and the lock's lease, and waits for it. Reports one SIGINT.
-const STUBBORN: &str = r#"trap '' TERM; trap 'echo heard' INT; sleep 600 & echo "$! $CONCLAVE_LOCK_LEASE"; wait; wait"#;
+/// Starts a process that ignores SIGTERM, prints its id and the lock's lease, and waits for it.
+const STUBBORN: &str = r#"trap "" TERM; sleep 600 & echo "$! $CONCLAVE_LOCK_LEASE"; wait"#;
 
 #[test]
 fn a_command_runs_only_while_its_lock_is_held() {
@@ -71,18 +71,15 @@ impl Users<'_> {
 
     fn lose_the_lock(&self) {
         for (name, code) in [("revoked", Some(5)), ("deleted", Some(5)), ("killed", None)] {
-            let mut holder = self.lock(name, STUBBORN);
+            // `timeout` moves to a process group of its own.
+            let moving = format!("exec timeout 600 sh -c '{STUBBORN}'");
+            let mut holder = self.lock(name, if name == "deleted" { &moving } else { STUBBORN });
             let line = holder.prints("\n");
             let (process, lease) = line.trim().split_once(' ').expect("two words");
             match name {
                 "revoked" => drop(self.output(&["lease", "revoke", lease])),
                 "deleted" => drop(self.output(&["del", "--prefix", "deleted/"])),
-                _ => {
-                    // The holder forwards signals only once it has started the command's watchdog.
-                    holder.signal(Signal::INT);
-                    holder.prints("heard");
-                    holder.signal(Signal::KILL);
-                }
+                _ => holder.signal(Signal::KILL),
             }
             assert_eq!(holder.ends(), code, "{name}");
             wait::until(&format!("the process under the lock {name} to die"), || {

@@ -2,7 +2,7 @@
 
 use conclave_config::ExitCode;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
-use std::io::{self, IsTerminal as _};
+use std::io::{self, IsTerminal as _, Write as _};
 use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
 use std::process::{self, Command, Stdio};
 use std::time::Duration;
@@ -14,13 +14,15 @@ use crate::cli::output::{Failure, warn};
 /// up, so the command is dead before the lock passes on.
 const GRACE: Duration = Duration::from_millis(300);
 
-/// Kills its argument when its standard input ends, which happens even if this process dies by SIGKILL.
-const WATCHDOG: &str = r#"trap '' HUP INT TERM; read -r _; kill -s KILL -- "$1""#;
+/// Reads the command's process or group from its standard input. When that input ends, which happens even if this process
+/// dies by SIGKILL, it kills the command and then its own group. It closes its output once it ignores signals.
+const WATCHDOG: &str = r#"trap '' HUP INT QUIT TERM USR1 USR2; exec >&-; read -r target; read -r _
+kill -s KILL -- "$target"; kill -s KILL 0"#;
 
 /// A running command.
 pub(super) struct Child {
     process: process::Child,
-    /// Whether it leads a process group, so that signals reach the processes that it starts.
+    /// Whether it is in another process group than this process, so that signals reach the processes that it starts.
     has_group: bool,
     watchdog: Option<process::Child>,
     /// Tells when any child of this process ends.
@@ -32,18 +34,25 @@ impl Child {
         let exits = listen(SignalKind::child())?;
         // Only the foreground process group can read from a terminal.
         let has_group = !io::stdin().is_terminal();
-        if has_group {
-            command.process_group(0);
-        }
-        let process = command.spawn();
-        let process = process
-            .map_err(|error| Failure::file("run", command.get_program().as_ref(), &error))?;
-        let watchdog = start_watchdog(process.id(), has_group).inspect_err(|error| {
+        let watchdog = start_watchdog().inspect_err(|error| {
             warn(&format!(
                 "cannot run /bin/sh: {error}; if conclave is killed, the command goes on"
             ));
         });
-        Ok(Self { process, has_group, watchdog: watchdog.ok(), exits })
+        let mut watchdog = watchdog.ok();
+        if has_group {
+            // In the watchdog's group the command is guarded from its first instruction on.
+            command.process_group(watchdog.as_ref().map_or(0, |it| it.id().cast_signed()));
+        }
+        let process = command.spawn();
+        let process = process
+            .map_err(|error| Failure::file("run", command.get_program().as_ref(), &error))?;
+        if let Some(input) = watchdog.as_mut().and_then(|it| it.stdin.as_mut()) {
+            let target = format!("{}{}\n", if has_group { "-" } else { "" }, process.id());
+            // This fails only if somebody has killed the watchdog.
+            let _ = input.write_all(target.as_bytes());
+        }
+        Ok(Self { process, has_group, watchdog, exits })
     }
 
     /// Waits for its end, and returns its exit code as a shell reports it. Safe to cancel.
@@ -79,7 +88,10 @@ impl Child {
         let pid = Pid::from_child(&self.process);
         // An error means that no process is left.
         if self.has_group {
-            let _ = kill_process_group(pid, signal);
+            // Some commands, such as `timeout`, leave the watchdog's group for one of their own.
+            for group in self.watchdog.iter().map(Pid::from_child).chain([pid]) {
+                let _ = kill_process_group(group, signal);
+            }
         } else if self.is_running() {
             let _ = kill_process(pid, signal);
         }
@@ -109,13 +121,17 @@ pub(super) fn listen(kind: SignalKind) -> Result<unix::Signal, Failure> {
         .map_err(|error| Failure::new(ExitCode::Io, format!("cannot watch for signals: {error}")))
 }
 
-fn start_watchdog(process: u32, has_group: bool) -> io::Result<process::Child> {
-    let target = if has_group { format!("-{process}") } else { process.to_string() };
-    Command::new("/bin/sh")
-        .args(["-c", WATCHDOG, "conclave-watchdog", &target])
+/// Starts the watchdog in a process group of its own, and waits until a signal to that group cannot end it.
+fn start_watchdog() -> io::Result<process::Child> {
+    let mut watchdog = Command::new("/bin/sh")
+        .args(["-c", WATCHDOG, "conclave-watchdog"])
         .process_group(0)
         .stdin(Stdio::piped())
-        .stdout(Stdio::null())
+        .stdout(Stdio::piped())
         .stderr(Stdio::null())
-        .spawn()
+        .spawn()?;
+    if let Some(mut output) = watchdog.stdout.take() {
+        io::copy(&mut output, &mut io::sink())?;
+    }
+    Ok(watchdog)
 }
