@@ -377,7 +377,11 @@ mod tests {
             let abuse_budget = Arc::new(AbuseBudget::default());
             let decode_context = DecodeContext { full, ..decode_context() };
             let pool = pool(decode_context, abuse_budget.clone(), QUOTA);
-            (pool.request(0, request()), abuse_budget.spent(&key.public()))
+            // A debt shrinks as time passes. Behind half a minute of debt, a charge moves its end by exactly its cost.
+            abuse_budget.spend(&key.public(), Offence::Reread(30_000 << 16));
+            let end = || abuse_budget.throttled_until(&key.public()).unwrap();
+            let before = end();
+            (pool.request(0, request()), end() - before)
         };
         let millis = Duration::from_millis;
         assert_eq!(refused(&[forger.public()]), (true, Offence::Forged.cost()));

@@ -22,18 +22,11 @@ pub struct AbuseBudget {
     peers: Mutex<BTreeMap<ReplicaId, Vec<PublicKey>>>,
     held_back: Count,
     warnings: Throttle,
-    /// A debt shrinks with the time that passes, so tests look at these sums.
-    #[cfg(test)]
-    totals: Mutex<BTreeMap<PublicKey, std::time::Duration>>,
 }
 
 impl AbuseBudget {
     /// Charges the key's holder for an offence.
     pub fn spend(&self, key: &PublicKey, offence: Offence) {
-        #[cfg(test)]
-        {
-            *self.totals.lock().entry(*key).or_default() += offence.cost();
-        }
         self.lock().charge(key, offence, Instant::now());
     }
 
@@ -50,14 +43,8 @@ impl AbuseBudget {
         *self.peers.lock() = peers;
     }
 
-    /// Returns how much the key's holder has spent in all.
-    #[cfg(test)]
-    pub(crate) fn spent(&self, key: &PublicKey) -> std::time::Duration {
-        self.totals.lock().get(key).copied().unwrap_or_default()
-    }
-
     /// Until when the key's holder is throttled, if it is.
-    fn throttled_until(&self, key: &PublicKey) -> Option<Instant> {
+    pub(crate) fn throttled_until(&self, key: &PublicKey) -> Option<Instant> {
         self.lock().throttled_until(key, Instant::now())
     }
 
