@@ -93,6 +93,12 @@ fn count(counter: &AtomicU64) {
     counter.fetch_add(1, Ordering::Relaxed);
 }
 
+/// An address for a replica of a testnet whose proxy has taken the one in the genesis.
+#[must_use]
+pub fn behind(front: SocketAddr) -> SocketAddr {
+    SocketAddr::new(front.ip(), front.port() + 500)
+}
+
 /// Proxies in front of all replicas of a cluster, until this is dropped.
 pub struct Proxies {
     replicas: usize,

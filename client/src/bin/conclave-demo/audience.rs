@@ -2,7 +2,7 @@
 
 use conclave_client::cli::for_demo::{Act, Ask, Cluster, Harm, Page, find_program};
 use conclave_client::cli::output::{Failure, print};
-use conclave_client::cli::proxy::{Link, Proxies};
+use conclave_client::cli::proxy::{Link, Proxies, behind};
 use conclave_config::ExitCode;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -16,9 +16,6 @@ use super::traitor::PROGRAM;
 /// minutes.
 const REJOIN_INTERVAL_MS: u64 = 1_000;
 
-/// The difference between the port on which a replica behind a proxy listens and its port in the genesis.
-const PORTS_ABOVE: u16 = 500;
-
 /// Lines about the audience's actions that the page keeps.
 const NEWS_MAX: usize = 3;
 
@@ -29,11 +26,10 @@ impl Story {
         let page = Page::bind(listen).await?;
         let mut cluster = self.make(Some(REJOIN_INTERVAL_MS))?;
         let homes: Vec<&Path> = cluster.nodes.iter().map(|node| node.home.as_path()).collect();
-        let back = |front: SocketAddr| SocketAddr::new(front.ip(), front.port() + PORTS_ABOVE);
         let joiners = [newcomer_address(cluster.clients[0].genesis())?];
         let proxies =
-            Proxies::with_joiners(&cluster.genesis, &homes, &joiners, |_, front| back(front))?;
-        self.behind_proxy = Some(back);
+            Proxies::with_joiners(&cluster.genesis, &homes, &joiners, |_, front| behind(front))?;
+        self.behind_proxy = Some(behind);
         let demonstration = self.stage.show_on_page();
         self.start(&mut cluster).await?;
         self.traffic.start(&cluster.clients);

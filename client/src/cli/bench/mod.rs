@@ -25,7 +25,7 @@ use super::get::Level;
 use super::output::{Failure, Format};
 use crate::client::Client;
 use crate::text::parse_duration;
-use compare::plan::{Pair, parse_faults};
+use compare::plan::{Protocols, parse_faults};
 use identities::{IDENTITIES_MAX, Identities};
 use load::Load;
 use recorder::Window;
@@ -54,7 +54,7 @@ per put; and the resident memory of the largest replica. -w json lists them as \
 
 With --compare no home is needed: for each protocol in turn, it starts a new cluster on this machine,
 puts it under the load, kills its leader, and throws it away. The table has the medians of all
-rounds, and the ratio of both protocols with its spread.")]
+rounds, and each protocol's ratio to the first, with its spread.")]
 pub(super) struct Bench {
     /// Number of closed loops, or the most transactions in flight in an open loop
     #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u32).range(1..), value_name = "N")]
@@ -91,16 +91,16 @@ pub(super) struct Bench {
     /// With --history, how many keys the clients share
     #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u32).range(1..), requires = "history", value_name = "N")]
     keys: u32,
-    /// Compares two protocols under the same load, such as pbft,raft
-    #[arg(long, value_name = "A,B", conflicts_with_all = ["rate", "history"])]
-    compare: Option<Pair>,
+    /// Compares two or three protocols under the same load, such as pbft,tendermint,raft
+    #[arg(long, value_name = "A,B[,C]", conflicts_with_all = ["rate", "history"])]
+    compare: Option<Protocols>,
     /// With --compare, how many replicas may fail in each cluster
     #[arg(long, default_value = "1", value_parser = parse_faults, requires = "compare", value_name = "F")]
     faults: usize,
     /// With --compare, how often each protocol is measured
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u32).range(1..=100), requires = "compare", value_name = "N")]
     rounds: u32,
-    /// With --compare, also measures 1 to 256 clients, and writes the raw figures and a page with plots here
+    /// With --compare, also measures 1 to 256 clients and the cost of a decision, and writes the raw figures and a page with plots here
     #[arg(long, requires = "compare", value_name = "DIR")]
     out: Option<PathBuf>,
 }
@@ -108,8 +108,8 @@ pub(super) struct Bench {
 impl Bench {
     pub(super) async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
         self.check()?;
-        if let Some(pair) = self.compare {
-            return compare::run(&self, pair, common).await;
+        if let Some(protocols) = &self.compare {
+            return compare::run(&self, protocols, common).await;
         }
         let client =
             if self.receipts { common.connect_with_receipts()? } else { common.connect()? };

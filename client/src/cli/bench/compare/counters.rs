@@ -23,10 +23,15 @@ const REST: &str = "transport and the rest";
 /// The start of the lines that give the CPU time for each purpose.
 const PURPOSE: &str = "conclave_cpu_seconds_total{purpose=\"";
 
+/// The decided batches that a replica has proposed.
+const PROPOSED: &str = "conclave_blocks_proposed_total";
+
 /// Sums over all replicas, by the metric's name with its labels, and the counts of this process, which is their client.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Counters {
     replicas: BTreeMap<String, f64>,
+    /// The decided batches that each replica has proposed, by its number.
+    proposed: Vec<f64>,
     own: Own,
 }
 
@@ -41,21 +46,45 @@ impl Counters {
     /// Reads the metrics of every replica. It is an error if one does not answer, because the sums would be too small.
     pub(super) async fn read(replicas: &[SocketAddr]) -> io::Result<Self> {
         let mut answers = JoinSet::new();
-        for replica in replicas {
-            answers.spawn(metrics(*replica));
+        for (id, replica) in replicas.iter().copied().enumerate() {
+            answers.spawn(async move { (id, metrics(replica).await) });
         }
         let own = Own {
             cpu_ns: own_cpu_ns(),
             signatures_made: conclave_crypto::signature::made(),
             signatures_checked: conclave_crypto::signature::checked(),
         };
-        let mut sums = BTreeMap::new();
+        let (mut sums, mut proposed) = (BTreeMap::new(), vec![0.0; replicas.len()]);
         while let Some(answer) = answers.join_next().await {
-            for (name, value) in values(&answer.map_err(io::Error::other)??) {
+            let (id, text) = answer.map_err(io::Error::other)?;
+            for (name, value) in values(&text?) {
                 *sums.entry(name.to_owned()).or_default() += value;
+                if name == PROPOSED {
+                    proposed[id] = value;
+                }
             }
         }
-        Ok(Self { replicas: sums, own })
+        Ok(Self { replicas: sums, proposed, own })
+    }
+
+    /// The decided batches that each replica proposed between `self` and `after`.
+    pub(super) fn proposals(&self, after: &Self) -> Vec<f64> {
+        self.proposed.iter().zip(&after.proposed).map(|(before, after)| after - before).collect()
+    }
+
+    /// The proposals and votes that were sent for each block between `self` and `after`; `None` if there was no block.
+    pub(super) fn messages_per_block(&self, after: &Self) -> Option<f64> {
+        let sent = |step| {
+            self.grown(after, &format!("conclave_step_messages_sent_total{{step=\"{step}\"}}"))
+        };
+        let messages: f64 = ["proposed", "prepared", "committed"].map(sent).iter().sum();
+        let blocks = self.grown(after, PROPOSED);
+        (blocks > 0.0).then(|| messages / blocks)
+    }
+
+    fn grown(&self, after: &Self, name: &str) -> f64 {
+        let value = |counters: &Self| counters.replicas.get(name).copied().unwrap_or(0.0);
+        (value(after) - value(self)).max(0.0)
     }
 
     /// The resources used per operation between `self` and `after`; `None` if there were no operations.
@@ -64,10 +93,7 @@ impl Counters {
             return None;
         }
         let per = |sum: f64| sum / operations as f64;
-        let grown = |name: &str| {
-            let value = |counters: &Self| counters.replicas.get(name).copied().unwrap_or(0.0);
-            (value(after) - value(self)).max(0.0)
-        };
+        let grown = |name: &str| self.grown(after, name);
         let own =
             |count: fn(&Own) -> u64| count(&after.own).saturating_sub(count(&self.own)) as f64;
         let cpu_us = per(grown("process_cpu_seconds_total") * 1e6);
@@ -131,7 +157,22 @@ mod tests {
 
     fn counters(text: &str, own: Own) -> Counters {
         let replicas = values(text).map(|(name, value)| (name.to_owned(), value)).collect();
-        Counters { replicas, own }
+        Counters { replicas, proposed: Vec::new(), own }
+    }
+
+    #[test]
+    fn only_proposals_and_votes_count_as_the_messages_of_a_block() {
+        let before = counters("conclave_blocks_proposed_total 5\n", Own::default());
+        let after = counters(
+            "conclave_blocks_proposed_total 7\n\
+             conclave_step_messages_sent_total{step=\"proposed\"} 6\n\
+             conclave_step_messages_sent_total{step=\"prepared\"} 18\n\
+             conclave_step_messages_sent_total{step=\"committed\"} 24\n\
+             conclave_step_messages_sent_total{step=\"other\"} 100\n",
+            Own::default(),
+        );
+        assert_eq!(before.messages_per_block(&after), Some(24.0));
+        assert_eq!(after.messages_per_block(&after), None);
     }
 
     #[test]

@@ -1,9 +1,10 @@
-//! A comparison for tests: the second side has twice the throughput and half the latency.
+//! A comparison for tests: the second side has twice the throughput of the first and half its latency, and the third
+//! side the opposite.
 
 use std::collections::BTreeMap;
 
 use super::machine::Machine;
-use super::result::{Comparison, LoadShape, Outage, PerOperation, Side, Step, Turn};
+use super::result::{Comparison, Decision, LoadShape, Outage, PerOperation, Side, Step, Turn};
 
 pub(super) fn comparison() -> Comparison {
     let side = |protocol: &'static str, replicas| Side {
@@ -12,10 +13,10 @@ pub(super) fn comparison() -> Comparison {
         replicas,
         tolerates_lies: replicas == 4,
     };
-    let turns = (1..=2).flat_map(|round| [0, 1].map(|side| turn(round, side))).collect();
+    let turns = (1..=2).flat_map(|round| [0, 1, 2].map(|side| turn(round, side))).collect();
     Comparison {
         version: "0",
-        command: "conclave bench --compare pbft,raft".into(),
+        command: "conclave bench --compare pbft,raft,tendermint".into(),
         started: "2026-01-01T00:00:00Z".into(),
         machine: Machine { cores: 2, ..Machine::default() },
         faults: 1,
@@ -26,13 +27,15 @@ pub(super) fn comparison() -> Comparison {
             warm_up_s: 1.0,
             duration_s: 5.0,
         },
-        sides: [side("pbft", 4), side("raft", 3)],
+        sides: vec![side("pbft", 4), side("raft", 3), side("tendermint", 4)],
         turns,
+        decisions: vec![Decision { side: 0, replicas: 4, message_delays: 3.02, messages: Some(24.0) }],
     }
 }
 
 fn turn(round: u32, side: usize) -> Turn {
-    let faster = if side == 0 { 1.0 } else { 2.0 };
+    let faster = [1.0, 2.0, 0.5][side];
+    let proposals: [&[f64]; 3] = [&[8.0, 0.0, 0.0, 0.0], &[0.0, 8.0, 0.0], &[2.0; 4]];
     let steps = [1, 16, 64].map(|clients| {
         let ms = f64::from(clients) / faster;
         let purposes = [("signing".to_owned(), 60.0 / faster), ("storage".to_owned(), 40.0)];
@@ -52,9 +55,10 @@ fn turn(round: u32, side: usize) -> Turn {
                 cpu_us_by_purpose: BTreeMap::from(purposes),
                 ..PerOperation::default()
             }),
+            proposals: proposals[side].to_vec(),
         }
     });
     let writes = vec![50, 50, 0, 0, 40, 50];
     let outage = Outage { pause_ms: 100.0, failed: 0, interval_ms: 50.0, first_ms: -100.0, writes };
-    Turn { round, side, steps: steps.to_vec(), outage }
+    Turn { round, side, steps: steps.to_vec(), outage, degraded: None }
 }

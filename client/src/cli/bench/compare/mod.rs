@@ -1,9 +1,10 @@
-//! `bench --compare`: measures two protocols under the same load on this machine, in alternating turns.
+//! `bench --compare`: measures two or three protocols under the same load on this machine, in alternating turns.
 //!
-//! [`turn`] measures one cluster, [`result`] holds the raw figures, [`summary`] puts both sides next to each other, and
-//! [`page`] draws them.
+//! [`turn`] measures one cluster under load and [`decision`] the cost of a single write. [`result`] holds the raw
+//! figures, [`summary`] puts the sides next to each other, and [`page`] draws them.
 
 mod counters;
+mod decision;
 #[cfg(test)]
 mod fixture;
 pub(in crate::cli) mod machine;
@@ -13,27 +14,28 @@ mod result;
 pub(in crate::cli) mod summary;
 mod turn;
 
-use conclave_config::{ExitCode, shell_word};
+use conclave_config::{ExitCode, Protocol, shell_word};
 use conclave_consensus::common::quorum::Faults;
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::json;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
+use tempfile::TempDir;
 
 use super::Bench;
 use crate::cli::cluster::processes::node_binary;
 use crate::cli::common::Common;
 use crate::cli::output::{Failure, Format, print, print_json};
 use machine::Machine;
-use plan::{Pair, replicas};
-use result::{Comparison, LoadShape, Side, Turn};
+use plan::{Protocols, replicas};
+use result::{Comparison, Decision, LoadShape, Side, Turn};
 
 /// The names of two files in the directory of `--out`: the raw figures, and the page.
 const FIGURES: &str = "comparison.json";
 const PAGE: &str = "index.html";
 
-/// Measures both protocols, shows the results, and writes them to the directory of `--out`.
-pub(super) async fn run(bench: &Bench, pair: Pair, common: &Common) -> Result<ExitCode, Failure> {
+/// Measures the protocols, shows the results, and writes them to the directory of `--out`.
+pub(super) async fn run(bench: &Bench, Protocols(protocols): &Protocols, common: &Common) -> Result<ExitCode, Failure> {
     let binary = node_binary()?;
     // Create the directory first: if it cannot be written, that should not turn out after minutes of measuring.
     let place = match &bench.out {
@@ -45,7 +47,7 @@ pub(super) async fn run(bench: &Bench, pair: Pair, common: &Common) -> Result<Ex
     };
     let comparison = Comparison {
         version: env!("CARGO_PKG_VERSION"),
-        command: command(bench, pair),
+        command: command(bench, protocols),
         started: humantime::format_rfc3339_seconds(SystemTime::now()).to_string(),
         machine: Machine::of(&place),
         faults: bench.faults,
@@ -56,8 +58,12 @@ pub(super) async fn run(bench: &Bench, pair: Pair, common: &Common) -> Result<Ex
             warm_up_s: bench.warm_up.as_secs_f64(),
             duration_s: bench.duration.as_secs_f64(),
         },
-        sides: sides(pair, bench.faults),
-        turns: turns(bench, pair, &binary, &place).await?,
+        sides: sides(protocols, bench.faults),
+        turns: turns(bench, protocols, &binary, &place).await?,
+        decisions: match bench.out {
+            Some(_) => decisions(protocols, &binary, &place).await?,
+            None => Vec::new(),
+        },
     };
     if let Some(out) = &bench.out {
         write(out, &comparison)?;
@@ -75,28 +81,52 @@ pub(super) async fn run(bench: &Bench, pair: Pair, common: &Common) -> Result<Ex
     Ok(ExitCode::Ok)
 }
 
-/// Measures the two sides in alternating turns, so that changes on the machine affect both.
+/// Measures the sides in alternating turns, so that changes on the machine affect all.
 async fn turns(
     bench: &Bench,
-    pair: Pair,
+    protocols: &[Protocol],
     binary: &Path,
     place: &Path,
 ) -> Result<Vec<Turn>, Failure> {
-    let progress = progress(u64::from(bench.rounds) * 2);
+    let progress = progress(u64::from(bench.rounds) * protocols.len() as u64);
     let mut turns = Vec::new();
     for round in 1..=bench.rounds {
-        for (side, protocol) in pair.0.into_iter().enumerate() {
-            let directory = tempfile::Builder::new().prefix("cluster-").tempdir_in(place);
-            let directory =
-                directory.map_err(|error| Failure::file("make a directory in", place, &error))?;
+        for (side, protocol) in protocols.iter().enumerate() {
+            let directory = cluster_directory(place)?;
             let say = |what| progress.set_message(what);
-            let turn = turn::measure(bench, (binary, directory.path()), protocol, say).await?;
+            let turn = turn::measure(bench, (binary, directory.path()), *protocol, say).await?;
             turns.push(Turn { round, side, ..turn });
             progress.inc(1);
         }
     }
     progress.finish_and_clear();
     Ok(turns)
+}
+
+/// Measures a decision of each side at each size. Once is enough, since the counts do not depend on the machine's speed.
+async fn decisions(
+    protocols: &[Protocol],
+    binary: &Path,
+    place: &Path,
+) -> Result<Vec<Decision>, Failure> {
+    let progress = progress((decision::SIZES.len() * protocols.len()) as u64);
+    let mut decisions = Vec::new();
+    for replicas in decision::SIZES {
+        for (side, protocol) in protocols.iter().enumerate() {
+            progress.set_message(format!("{protocol}: one decision of {replicas} replicas"));
+            let directory = cluster_directory(place)?;
+            let decision = decision::measure((binary, directory.path()), *protocol, replicas);
+            decisions.push(Decision { side, ..decision.await? });
+            progress.inc(1);
+        }
+    }
+    progress.finish_and_clear();
+    Ok(decisions)
+}
+
+fn cluster_directory(place: &Path) -> Result<TempDir, Failure> {
+    TempDir::with_prefix_in("cluster-", place)
+        .map_err(|error| Failure::file("make a directory in", place, &error))
 }
 
 /// A progress bar, which appears only on a terminal.
@@ -108,23 +138,27 @@ fn progress(turns: u64) -> ProgressBar {
     progress
 }
 
-fn sides(Pair(pair): Pair, faults: usize) -> [Side; 2] {
-    let same = pair[0] == pair[1];
-    [(pair[0], "first"), (pair[1], "second")].map(|(protocol, which)| Side {
-        label: if same { format!("{protocol}, {which}") } else { protocol.to_string() },
-        protocol: protocol.name(),
-        replicas: replicas(protocol, faults),
-        tolerates_lies: Faults::tolerated_by(protocol.name()) == Faults::Byzantine,
-    })
+fn sides(protocols: &[Protocol], faults: usize) -> Vec<Side> {
+    let side = |(protocol, which): (&Protocol, &str)| {
+        let is_alone = protocols.iter().filter(|other| *other == protocol).count() == 1;
+        Side {
+            label: if is_alone { protocol.to_string() } else { format!("{protocol}, {which}") },
+            protocol: protocol.name(),
+            replicas: replicas(*protocol, faults),
+            tolerates_lies: Faults::tolerated_by(protocol.name()) == Faults::Byzantine,
+        }
+    };
+    protocols.iter().zip(["first", "second", "third"]).map(side).collect()
 }
 
 /// The command that repeats this comparison, with every option that affects it.
-fn command(bench: &Bench, Pair([first, second]): Pair) -> String {
+fn command(bench: &Bench, protocols: &[Protocol]) -> String {
+    let names = protocols.iter().map(|it| it.name()).collect::<Vec<_>>().join(",");
     let out =
         bench.out.as_ref().map_or_else(String::new, |out| format!(" --out {}", shell_word(out)));
     let keys = bench.written.options();
     format!(
-        "conclave bench --compare {first},{second} --faults {} --rounds {} --clients {} --size {} \
+        "conclave bench --compare {names} --faults {} --rounds {} --clients {} --size {} \
          --ops-per-transaction {}{keys} --warm-up {}s --duration {}s{out}",
         bench.faults,
         bench.rounds,
@@ -154,11 +188,12 @@ fn write(out: &Path, comparison: &Comparison) -> Result<(), Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_config::Protocol;
 
     #[test]
     fn two_clusters_of_one_protocol_are_told_apart() {
-        let labels = |pair| sides(Pair(pair), 2).map(|side| (side.label, side.replicas));
+        let labels = |protocols: [Protocol; 2]| {
+            sides(&protocols, 2).into_iter().map(|it| (it.label, it.replicas)).collect::<Vec<_>>()
+        };
         assert_eq!(
             labels([Protocol::Pbft, Protocol::Raft]),
             [("pbft".to_owned(), 7), ("raft".to_owned(), 5)]
@@ -176,7 +211,7 @@ mod tests {
         let text = std::fs::read_to_string(directory.path().join(FIGURES)).unwrap();
         let figures: serde_json::Value = serde_json::from_str(&text).unwrap();
         assert_eq!(figures["summary"][0]["ratio"]["median"], 2.0);
-        assert_eq!(figures["comparison"]["turns"].as_array().unwrap().len(), 4);
+        assert_eq!(figures["comparison"]["turns"].as_array().unwrap().len(), 6);
         assert!(directory.path().join(PAGE).exists());
     }
 }

@@ -1,32 +1,32 @@
-//! The plan of a comparison: the two protocols, the size of their clusters, and the numbers of clients.
+//! The plan of a comparison: the protocols, the size of their clusters, and the numbers of clients.
 
 use conclave_config::Protocol;
 use conclave_consensus::common::quorum::Faults;
 use std::str::FromStr;
 
-/// The most faults that are compared: the larger of the clusters then has 13 replicas on this machine.
+/// The most faults that are compared: the largest of the clusters then has 13 replicas on this machine.
 const FAULTS_MAX: usize = 4;
 
 /// The numbers of clients that are measured for the curve of throughput and latency.
 const CURVE: [u32; 5] = [1, 4, 16, 64, 256];
 
-/// Two protocols, as `pbft,raft` names them. They may be the same, which shows the noise of a comparison.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::cli::bench) struct Pair(pub(super) [Protocol; 2]);
+/// Two or three protocols, as `pbft,raft` names them. One may come twice, which shows the noise of a comparison.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::cli::bench) struct Protocols(pub(super) Vec<Protocol>);
 
-impl FromStr for Pair {
+impl FromStr for Protocols {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
         let names: Vec<&str> = text.split(',').map(str::trim).collect();
-        let [first, second] = names[..] else {
+        if !(2..=Protocol::ALL.len()).contains(&names.len()) {
             let example = Protocol::ALL.map(Protocol::name).join(",");
             return Err(format!(
-                "expected two protocols with a comma between them, as in {example}"
+                "expected two or three protocols with commas between them, as in {example}"
             ));
-        };
+        }
         let protocol = |name: &str| name.parse::<Protocol>().map_err(|error| error.to_string());
-        Ok(Self([protocol(first)?, protocol(second)?]))
+        names.into_iter().map(protocol).collect::<Result<_, _>>().map(Self)
     }
 }
 
@@ -58,17 +58,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn two_protocols_make_a_pair_and_anything_else_is_refused_in_one_sentence() {
-        assert_eq!("pbft,raft".parse(), Ok(Pair([Protocol::Pbft, Protocol::Raft])));
-        assert_eq!("pbft, pbft".parse(), Ok(Pair([Protocol::Pbft, Protocol::Pbft])));
+    fn two_or_three_protocols_are_taken_and_anything_else_is_refused_in_one_sentence() {
+        assert_eq!("pbft,tendermint,raft".parse(), Ok(Protocols(Protocol::ALL.to_vec())));
+        assert_eq!("pbft, pbft".parse(), Ok(Protocols(vec![Protocol::Pbft; 2])));
         for (text, expected) in [
-            ("pbft", "expected two protocols"),
-            ("", "expected two protocols"),
-            ("pbft,raft,pbft", "expected two protocols"),
+            ("pbft", "expected two or three protocols"),
+            ("", "expected two or three protocols"),
+            ("pbft,raft,pbft,raft", "expected two or three protocols"),
             ("pbft,", "unknown protocol"),
             ("pbft,paxos", "unknown protocol \"paxos\""),
         ] {
-            let error = text.parse::<Pair>().unwrap_err();
+            let error = text.parse::<Protocols>().unwrap_err();
             assert!(error.contains(expected) && !error.contains('\n'), "{text}: {error}");
         }
     }
@@ -76,7 +76,7 @@ mod tests {
     #[test]
     fn clusters_are_as_large_as_their_faults_ask_for() {
         let sizes = |faults| Protocol::ALL.map(|protocol| replicas(protocol, faults));
-        assert_eq!((sizes(1), sizes(2)), ([4, 3], [7, 5]));
+        assert_eq!((sizes(1), sizes(2)), ([4, 4, 3], [7, 7, 5]));
         for text in ["0", "5", "-1", "one", ""] {
             assert!(parse_faults(text).is_err(), "{text}");
         }

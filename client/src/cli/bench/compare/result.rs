@@ -18,9 +18,11 @@ pub(super) struct Comparison {
     /// The number of replicas that may fail in each cluster.
     pub(super) faults: usize,
     pub(super) load: LoadShape,
-    pub(super) sides: [Side; 2],
+    pub(super) sides: Vec<Side>,
     /// In the order in which they were measured.
     pub(super) turns: Vec<Turn>,
+    /// Empty without `--out`.
+    pub(super) decisions: Vec<Decision>,
 }
 
 /// The load in every turn.
@@ -33,10 +35,10 @@ pub(super) struct LoadShape {
     pub(super) duration_s: f64,
 }
 
-/// One of the two sides: a protocol, and the size of its clusters.
+/// One side: a protocol, and the size of its clusters.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Side {
-    /// The protocol's name, followed by `first` or `second` if both sides have the same protocol.
+    /// The protocol's name, followed by `first`, `second` or `third` if another side has the same protocol.
     pub(super) label: String,
     pub(super) protocol: &'static str,
     pub(super) replicas: usize,
@@ -54,6 +56,8 @@ pub(super) struct Turn {
     /// The measurements by number of clients, ascending.
     pub(super) steps: Vec<Step>,
     pub(super) outage: Outage,
+    /// The load again, after the outage and with the killed replica still dead; `None` if no write got a reply.
+    pub(super) degraded: Option<Step>,
 }
 
 /// The measurement with one number of clients.
@@ -72,6 +76,20 @@ pub(super) struct Step {
     pub(super) percentiles: Vec<[f64; 2]>,
     /// `None` if the counters of a replica could not be read.
     pub(super) per_operation: Option<PerOperation>,
+    /// The decided batches that each replica proposed, by its number; empty if the counters could not be read.
+    pub(super) proposals: Vec<f64>,
+}
+
+/// The cost of one decision in a cluster of one side's protocol.
+#[derive(Clone, Debug, Serialize)]
+pub(super) struct Decision {
+    /// Index into [`Comparison::sides`].
+    pub(super) side: usize,
+    pub(super) replicas: usize,
+    /// The messages between replicas that follow each other. The client's request and the replies add two.
+    pub(super) message_delays: f64,
+    /// Proposals and votes, one for each receiver.
+    pub(super) messages: Option<f64>,
 }
 
 /// The resources used per operation, by all replicas together unless a name says otherwise.

@@ -1,5 +1,5 @@
-//! One turn of a comparison: starts a new cluster, measures it with each number of clients, and finally kills its
-//! leader.
+//! One turn of a comparison: starts a new cluster, measures it with each number of clients, kills its leader, and
+//! measures it once more.
 //!
 //! Each turn starts with empty ledgers and is the only cluster that runs, so that no turn is slowed by the data of
 //! another.
@@ -40,15 +40,7 @@ pub(super) async fn measure(
     protocol: Protocol,
     say: impl Fn(String),
 ) -> Result<Turn, Failure> {
-    let shape = Shape {
-        name: "comparison",
-        protocol,
-        replicas: replicas(protocol, bench.faults),
-        clients: 1,
-        organizations: &[],
-        receipts: false,
-        rejoin_interval_ms: None,
-    };
+    let shape = shape(protocol, replicas(protocol, bench.faults));
     say(format!("{protocol}: {} replicas start", shape.replicas));
     let mut cluster = Cluster::start(binary, directory, &shape)?;
     cluster.all_caught_up("the replicas to see each other").await?;
@@ -62,12 +54,28 @@ pub(super) async fn measure(
     }
     say(format!("{protocol}: the leader is killed"));
     let outage = kill_leader(&mut cluster).await?;
+    say(format!("{protocol}: {} clients with one replica dead", bench.clients));
+    let degraded = step(bench, &client, &replicas, bench.clients).await.ok();
     client.close().await;
     // Dropping the cluster kills its replicas; nobody needs their files.
-    Ok(Turn { round: 0, side: 0, steps: measured, outage })
+    Ok(Turn { round: 0, side: 0, steps: measured, outage, degraded })
 }
 
-fn http_addresses(cluster: &Cluster) -> Result<Vec<SocketAddr>, Failure> {
+/// A cluster in which each replica has an organization of its own.
+pub(super) fn shape(protocol: Protocol, replicas: usize) -> Shape<'static> {
+    Shape {
+        name: "comparison",
+        protocol,
+        replicas,
+        clients: 1,
+        organizations: &[],
+        receipts: false,
+        rejoin_interval_ms: None,
+    }
+}
+
+/// The addresses of the replicas' metrics.
+pub(super) fn http_addresses(cluster: &Cluster) -> Result<Vec<SocketAddr>, Failure> {
     let address = |home: &Path| {
         NodeConfig::load(home)?.http_address.ok_or_else(|| {
             Failure::new(ExitCode::Error, format!("{} has no http_address", home.display()))
@@ -103,6 +111,7 @@ async fn step(
         let why = measured.first_failure.unwrap_or_else(|| "give it a longer --duration".into());
         return Err(Failure::new(ExitCode::Unreachable, format!("no write got a reply: {why}")));
     }
+    let counters = before.ok().zip(after.ok());
     Ok(Step {
         clients,
         operations: recorder.operations(),
@@ -114,10 +123,10 @@ async fn step(
         p99_ms: latencies.percentile_ms(99.0),
         max_ms: latencies.max_ms(),
         percentiles: PERCENTILES.map(|p| [p, latencies.percentile_ms(p)]).to_vec(),
-        per_operation: before
-            .ok()
-            .zip(after.ok())
-            .and_then(|(before, after)| before.per_operation(&after, recorder.operations())),
+        per_operation: counters
+            .as_ref()
+            .and_then(|(before, after)| before.per_operation(after, recorder.operations())),
+        proposals: counters.map_or(Vec::new(), |(before, after)| before.proposals(&after)),
     })
 }
 

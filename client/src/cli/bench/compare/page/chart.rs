@@ -206,15 +206,17 @@ impl Chart {
 }
 
 /// A bar chart with a group for each name, which has a bar for each side.
-pub(super) fn bars(about: &str, groups: &[(String, [f64; 2])]) -> String {
-    const GROUP: f64 = 46.0;
+pub(super) fn bars(about: &str, groups: &[(String, Vec<f64>)]) -> String {
     const BAR: f64 = 12.0;
     /// The room for the number behind the longest bar.
     const NUMBER: f64 = 56.0;
-    let most = groups.iter().flat_map(|(_, values)| *values).fold(f64::MIN_POSITIVE, f64::max);
+    let values = groups.iter().flat_map(|(_, values)| values);
+    let most = values.copied().fold(f64::MIN_POSITIVE, f64::max);
+    let sides = groups.first().map_or(0, |(_, values)| values.len());
+    let group = 20.0 + sides as f64 * (BAR + 1.0);
     let mut svg_text = String::new();
     for (index, (name, values)) in groups.iter().enumerate() {
-        let top = index as f64 * GROUP;
+        let top = index as f64 * group;
         let name = escape(name);
         let _ = writeln!(svg_text, "<text x=\"0\" y=\"{:.1}\">{name}</text>", top + 12.0);
         for (side, value) in values.iter().enumerate() {
@@ -231,11 +233,11 @@ pub(super) fn bars(about: &str, groups: &[(String, [f64; 2])]) -> String {
             );
         }
     }
-    svg(groups.len() as f64 * GROUP, about, &svg_text)
+    svg(groups.len() as f64 * group, about, &svg_text)
 }
 
-/// The CSS classes of the two sides.
-pub(super) const SIDES: [&str; 2] = ["a", "b"];
+/// The CSS classes of the sides.
+pub(super) const SIDES: [&str; 3] = ["a", "b", "c"];
 
 fn svg(height: f64, about: &str, content: &str) -> String {
     let about = escape(about);

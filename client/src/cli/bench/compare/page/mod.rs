@@ -17,21 +17,24 @@ const STYLE: &str = include_str!("style.css");
 
 /// The whole document.
 pub(super) fn html(comparison: &Comparison) -> String {
-    let [a, b] = comparison.sides.each_ref().map(|side| escape(&side.label));
+    let labels: Vec<String> = comparison.sides.iter().map(|side| escape(&side.label)).collect();
+    let colour = |(label, class)| format!("<span class=\"{class}\">{label}</span>");
+    let coloured: Vec<String> = labels.iter().zip(chart::SIDES).map(colour).collect();
+    let (title, heading, key) = (listed(&labels), listed(&coloured), coloured.join(" "));
     let mut page = format!(
         "<!doctype html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n\
          <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\n\
          <meta name=\"color-scheme\" content=\"light dark\">\n\
          <meta http-equiv=\"Content-Security-Policy\" content=\"default-src 'none'; style-src 'unsafe-inline'\">\n\
-         <title>{a} and {b} under the same load</title>\n<style>\n{STYLE}</style>\n</head>\n<body>\n<main>\n\
-         <h1><span class=\"a\">{a}</span> and <span class=\"b\">{b}</span> under the same load</h1>\n"
+         <title>{title} under the same load</title>\n<style>\n{STYLE}</style>\n</head>\n<body>\n<main>\n\
+         <h1>{heading} under the same load</h1>\n"
     );
     paragraph(&mut page, "", &result(comparison));
     page.push_str(&table(comparison));
     paragraph(
         &mut page,
         "soft",
-        "Medians of all rounds. The ratio is computed for each round and shown as median, minimum and maximum.",
+        "Medians of all rounds. A ratio is computed for each round and shown as median, minimum and maximum.",
     );
     page.push_str("<div class=\"plots\">\n");
     for plot in plots::all(comparison) {
@@ -39,7 +42,7 @@ pub(super) fn html(comparison: &Comparison) -> String {
         // Writing to a String cannot fail, here and below.
         let _ = write!(
             page,
-            "<figure>\n<h2>{title}</h2>\n<p class=\"key\"><span class=\"a\">{a}</span> <span class=\"b\">{b}</span></p>\n\
+            "<figure>\n<h2>{title}</h2>\n<p class=\"key\">{key}</p>\n\
              {}<figcaption>{caption}</figcaption>\n</figure>\n",
             plot.svg
         );
@@ -57,16 +60,26 @@ pub(super) fn html(comparison: &Comparison) -> String {
     page
 }
 
-/// The main result in one sentence.
+/// The main result, in one sentence for each side but the first.
 fn result(comparison: &Comparison) -> String {
-    let [a, b] = &comparison.sides;
-    let ratio = |index: usize| rows(comparison).get(index).and_then(|row| row.ratio);
-    let (Some(rate), Some(p50)) = (ratio(0), ratio(1)) else { return String::new() };
-    format!(
-        "With {} clients, {} completes {:.2} times as many writes per second as {}, and its median latency is {:.2} \
-         times as long.",
-        comparison.load.clients, b.label, rate.median, a.label, p50.median
-    )
+    let (rows, first) = (rows(comparison), &comparison.sides[0].label);
+    let ratios = rows[0].ratios.iter().zip(&rows[1].ratios);
+    let sentences = comparison.sides[1..].iter().zip(ratios).filter_map(|(side, (rate, p50))| {
+        Some(format!(
+            "With {} clients, {} completes {:.2} times as many writes per second as {first}, and its median latency \
+             is {:.2} times as long.",
+            comparison.load.clients, side.label, (*rate)?.median, (*p50)?.median
+        ))
+    });
+    sentences.collect::<Vec<_>>().join(" ")
+}
+
+/// Joins items as in "a, b and c".
+fn listed(items: &[String]) -> String {
+    match items {
+        [] | [_] => items.concat(),
+        [others @ .., last] => format!("{} and {last}", others.join(", ")),
+    }
 }
 
 fn paragraph(page: &mut String, class: &str, text: &str) {
@@ -80,7 +93,8 @@ fn table(comparison: &Comparison) -> String {
     }
     table.push_str("</tr></thead>\n<tbody>\n");
     for row in rows(comparison) {
-        let [figure, values @ ..] = cells(&row).map(|cell| escape(&cell));
+        let mut values = cells(&row).into_iter().map(|cell| escape(&cell));
+        let figure = values.next().unwrap_or_default();
         let _ = write!(table, "<tr><th scope=\"row\">{figure}</th>");
         for value in values {
             let _ = write!(table, "<td>{value}</td>");
@@ -109,13 +123,11 @@ pub(super) fn conditions(comparison: &Comparison) -> Vec<String> {
         load.clients, load.ops_per_transaction, thousands(load.size_bytes as u64), load.duration_s, load.warm_up_s
     ));
     lines.push(
-        "durability: a reply means that a quorum has synced the write to disk, in both protocols"
+        "durability: a reply means that a quorum has synced the write to disk, in every protocol"
             .to_owned(),
     );
     let rounds = comparison.turns_of(0).count();
-    lines.push(format!(
-        "rounds: {rounds}, each with a new cluster of one protocol and then of the other"
-    ));
+    lines.push(format!("rounds: {rounds}, each with a new cluster of one protocol after the other"));
     let steps = comparison.turns.iter().flat_map(|turn| &turn.steps);
     let failed = steps.map(|step| step.errors).sum::<u64>();
     if failed > 0 {
@@ -179,14 +191,14 @@ mod tests {
     }
 
     #[test]
-    fn every_plot_has_finite_numbers_and_both_sides() {
+    fn every_plot_has_finite_numbers_and_all_sides() {
         let page = html(&comparison());
         let drawings: Vec<&str> =
             page.split("<svg ").skip(1).filter_map(|rest| rest.split("</svg>").next()).collect();
         assert_eq!(drawings.len(), 4);
         for drawing in drawings {
             assert!(!drawing.contains("NaN") && !drawing.contains("inf"), "{drawing}");
-            for side in ["a", "b"] {
+            for side in chart::SIDES {
                 let marks = ["line", "bar"].map(|mark| format!("class=\"{mark} {side}"));
                 assert!(marks.iter().any(|mark| drawing.contains(mark)), "{side}: {drawing}");
             }

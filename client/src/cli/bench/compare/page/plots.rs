@@ -1,10 +1,11 @@
-//! The plots of a comparison. Each shows both sides in one drawing.
+//! The plots of a comparison. Each shows all sides in one drawing.
 
 use std::collections::BTreeMap;
 
 use super::super::result::{Comparison, Step, Turn};
 use super::super::summary::{median_of, number};
 use super::chart::{Axis, Chart, SIDES, bars};
+use super::listed;
 
 /// A drawing with its title and its caption.
 pub(super) struct Plot {
@@ -26,8 +27,9 @@ fn median_step(turns: &[&Turn], clients: u32, value: impl Fn(&Step) -> f64) -> O
     median_of(turns.iter().filter_map(|turn| turn.step(clients)).map(value))
 }
 
-fn sides(comparison: &Comparison) -> [Vec<&Turn>; 2] {
-    [0, 1].map(|side| comparison.turns_of(side).collect())
+/// Maps the turns of each side.
+fn by_side<'a, T>(comparison: &'a Comparison, map: impl Fn(Vec<&'a Turn>) -> T) -> Vec<T> {
+    (0..comparison.sides.len()).map(|side| map(comparison.turns_of(side).collect())).collect()
 }
 
 /// The least and the greatest of some values.
@@ -37,7 +39,7 @@ fn bounds(values: impl Iterator<Item = f64> + Clone) -> (f64, f64) {
 
 /// Throughput against latency.
 fn curve(comparison: &Comparison) -> Plot {
-    let curves = sides(comparison).map(|turns| {
+    let curves = by_side(comparison, |turns| {
         let clients = turns.first().map_or(&[][..], |turn| &turn.steps).iter().map(|s| s.clients);
         let points = clients.filter_map(|clients| {
             let rate = median_step(&turns, clients, |step| step.ops_per_second)?;
@@ -76,7 +78,7 @@ fn percentiles(comparison: &Comparison) -> Plot {
     let clients = comparison.load.clients;
     // A logarithmic scale, on which each further nine takes the same room: 90, 99, 99.9.
     let place = |percentile: f64| -(1.0 - percentile / 100.0).log10();
-    let sides = sides(comparison).map(|turns| {
+    let sides = by_side(comparison, |turns| {
         let mut rounds: BTreeMap<u64, Vec<f64>> = BTreeMap::new();
         for step in turns.iter().filter_map(|turn| turn.step(clients)) {
             for [percentile, ms] in &step.percentiles {
@@ -111,31 +113,33 @@ fn percentiles(comparison: &Comparison) -> Plot {
 /// CPU time by purpose; `None` if the replicas did not report it.
 fn purposes(comparison: &Comparison) -> Option<Plot> {
     let clients = comparison.load.clients;
-    let mut groups: BTreeMap<&str, [f64; 2]> = BTreeMap::new();
-    let mut sums = [0.0; 2];
-    for (side, turns) in sides(comparison).iter().enumerate() {
+    let sides = by_side(comparison, |turns| turns);
+    let mut groups: BTreeMap<&str, Vec<f64>> = BTreeMap::new();
+    let mut sums = Vec::new();
+    for (side, turns) in sides.iter().enumerate() {
         let used = || turns.iter().filter_map(|turn| turn.step(clients)?.per_operation.as_ref());
         for name in used().flat_map(|used| used.cpu_us_by_purpose.keys()) {
             let values = used().filter_map(|used| used.cpu_us_by_purpose.get(name)).copied();
-            groups.entry(name).or_default()[side] = median_of(values).unwrap_or(0.0);
+            let group = groups.entry(name).or_insert_with(|| vec![0.0; sides.len()]);
+            group[side] = median_of(values).unwrap_or(0.0);
         }
-        sums[side] = median_of(used().map(|used| used.cpu_us)).unwrap_or(0.0);
+        sums.push(number(median_of(used().map(|used| used.cpu_us)).unwrap_or(0.0)));
     }
-    let mut groups: Vec<(String, [f64; 2])> =
+    let mut groups: Vec<(String, Vec<f64>)> =
         groups.into_iter().map(|(name, values)| (name.to_owned(), values)).collect();
     if groups.is_empty() {
         return None;
     }
-    groups.sort_by(|(_, a), (_, b)| f64::total_cmp(&b[0].max(b[1]), &a[0].max(a[1])));
-    let sums = sums.map(number);
+    let most = |values: &[f64]| bounds(values.iter().copied()).1;
+    groups.sort_by(|(_, a), (_, b)| most(b).total_cmp(&most(a)));
     Some(Plot {
         title: "CPU time per write, by purpose",
         svg: bars("Microseconds of CPU time per write for each purpose", &groups),
         caption: format!(
-            "Microseconds of all replicas together, {} against {} in sum, with {clients} clients. Each replica times \
+            "Microseconds of all replicas together, {} in sum, with {clients} clients. Each replica times \
              a sample of what it does. Transport and the rest is the remaining CPU time: QUIC, TLS, the \
              system's network, queues.",
-            sums[0], sums[1]
+            listed(&sums)
         ),
     })
 }
@@ -144,7 +148,7 @@ fn purposes(comparison: &Comparison) -> Option<Plot> {
 fn outage(comparison: &Comparison) -> Plot {
     // For each side, show the round with the median pause. Of an even number of rounds, that is the
     // longer of the two in the middle.
-    let outages = sides(comparison).map(|turns| {
+    let outages = by_side(comparison, |turns| {
         let mut outages: Vec<_> = turns.iter().map(|turn| &turn.outage).collect();
         outages.sort_by(|a, b| f64::total_cmp(&a.pause_ms, &b.pause_ms));
         outages.get(outages.len() / 2).copied().cloned().unwrap_or_default()
@@ -167,15 +171,15 @@ fn outage(comparison: &Comparison) -> Plot {
         chart.line(&format!("{class} thin"), &steps.collect::<Vec<_>>());
     }
     chart.moment(0.0, "leader killed");
-    let [first, second] = outages.map(|outage| number(outage.pause_ms));
-    let [a, b] = &comparison.sides;
+    let pauses = outages.iter().zip(&comparison.sides);
+    let pauses: Vec<String> =
+        pauses.map(|(outage, side)| format!("{} ms ({})", number(outage.pause_ms), side.label)).collect();
     Plot {
         title: "Writes while the leader is killed",
         svg: chart.finish("Acknowledged writes per second before and after the leader is killed"),
         caption: format!(
-            "Acknowledged writes per second, for each side in its round with the median pause: {first} ms ({}) and {second} ms \
-             ({}) without a reply.",
-            a.label, b.label
+            "Acknowledged writes per second, for each side in its round with the median pause: {} without a reply.",
+            listed(&pauses)
         ),
     }
 }

@@ -1,0 +1,71 @@
+//! Measures the messages and the message delays that one decision takes.
+//!
+//! A single client writes over proxies that delay every packet between replicas. If a further millisecond on each link
+//! adds three to a write, then three messages follow each other. The time for signatures and syncs cancels out, since
+//! it is the same at both delays.
+
+use conclave_config::{ExitCode, Protocol};
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use super::counters::Counters;
+use super::result::Decision;
+use super::summary::median_of;
+use super::turn::{http_addresses, shape};
+use crate::cli::cluster::Cluster;
+use crate::cli::output::Failure;
+use crate::cli::proxy::{Link, Proxies, behind};
+use crate::client::Client;
+
+/// The numbers of replicas at which a decision is measured.
+pub(super) const SIZES: [usize; 3] = [4, 7, 16];
+
+/// The two delays of the links. Even the shorter one outlasts the work of a step, which could otherwise hide in it.
+const DELAYS: [Duration; 2] = [Duration::from_millis(50), Duration::from_millis(110)];
+
+/// The writes at each delay.
+const WRITES: usize = 9;
+
+/// Measures a new cluster of `protocol` in `directory`.
+pub(super) async fn measure(
+    (binary, directory): (&Path, &Path),
+    protocol: Protocol,
+    replicas: usize,
+) -> Result<Decision, Failure> {
+    let mut cluster = Cluster::make(binary, directory, &shape(protocol, replicas))?;
+    let homes: Vec<&Path> = cluster.nodes.iter().map(|node| node.home.as_path()).collect();
+    let proxies = Proxies::before(&cluster.genesis, &homes, |_, front| behind(front))?;
+    cluster.run()?;
+    cluster.all_caught_up("the replicas to see each other").await?;
+    let (client, addresses) = (cluster.clients[0].clone(), http_addresses(&cluster)?);
+    let counters = async || {
+        let read = Counters::read(&addresses).await;
+        read.map_err(|error| Failure::new(ExitCode::Unreachable, format!("no metrics: {error}")))
+    };
+    // These open the session, and let the switch of the cluster's version pass.
+    latency(&client).await?;
+    proxies.set_all(Link { delay: DELAYS[0], ..Link::GOOD });
+    let near = latency(&client).await?;
+    proxies.set_all(Link { delay: DELAYS[1], ..Link::GOOD });
+    let before = counters().await?;
+    let far = latency(&client).await?;
+    let after = counters().await?;
+    client.close().await;
+    Ok(Decision {
+        side: 0,
+        replicas,
+        message_delays: (far - near) / (DELAYS[1] - DELAYS[0]).as_secs_f64(),
+        messages: before.messages_per_block(&after),
+    })
+}
+
+/// The median seconds of some writes, one after the other.
+async fn latency(client: &Client) -> Result<f64, Failure> {
+    let mut seconds = Vec::new();
+    for _ in 0..WRITES {
+        let start = Instant::now();
+        client.put(b"decision", b"").await?;
+        seconds.push(start.elapsed().as_secs_f64());
+    }
+    Ok(median_of(seconds.into_iter()).unwrap_or_default())
+}
