@@ -10,9 +10,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Paths in which the engines may be called by name. All other code uses the trait `Engine`.
-const ENGINE_NAMES_ALLOWED: [&str; 13] = [
+const ENGINE_NAMES_ALLOWED: [&str; 14] = [
     "consensus/src/agreement/pbft",
     "consensus/src/agreement/raft",
+    "consensus/src/agreement/tendermint",
     // Judges the signed messages of all engines.
     "consensus/src/agreement/evidence/fault.rs",
     // States which faults each protocol tolerates.
@@ -77,7 +78,7 @@ const DEPENDENCIES_FORBIDDEN: [(&str, &[&str]); 6] = [
 ];
 
 /// Modules whose files import each other one way, and how code of the same crate names them beside `super`.
-const LAYERED: [(&str, &str); 14] = [
+const LAYERED: [(&str, &str); 15] = [
     ("client/src", "crate::"),
     ("client/src/cli/import", "crate::cli::import::"),
     ("client/src/driver", "crate::driver::"),
@@ -85,6 +86,7 @@ const LAYERED: [(&str, &str); 14] = [
     ("consensus/src/agreement/byzantine", "crate::agreement::byzantine::"),
     ("consensus/src/agreement/pbft", "crate::agreement::pbft::"),
     ("consensus/src/agreement/raft", "crate::agreement::raft::"),
+    ("consensus/src/agreement/tendermint", "crate::agreement::tendermint::"),
     ("consensus/src/execution/staging", "crate::execution::staging::"),
     ("consensus/src/host", "crate::host::"),
     ("consensus/src/state_sync", "crate::state_sync::"),

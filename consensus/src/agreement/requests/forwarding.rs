@@ -2,7 +2,7 @@
 
 use super::{Offered, Origin, Pending, RequestQueue};
 use crate::common::message::{RequestKey, SignedRequest};
-use crate::common::types::ReplicaId;
+use crate::common::types::{ReplicaId, Sequence};
 use conclave_crypto::reached;
 use std::sync::Arc;
 
@@ -134,16 +134,39 @@ impl RequestQueue {
         now_ms: u64,
         pause_ms: u64,
     ) -> Vec<Arc<SignedRequest>> {
+        let pause = |pending: &Pending| (pending.origin == Origin::Direct).then_some(pause_ms);
+        self.oldest_due(clock_ms, now_ms, pause)
+    }
+
+    /// As [`Self::to_remind`], where every replica proposes and so all of them are told. That includes forwarded
+    /// requests, which a liar may have sent to this replica alone. A large request is given time to cross a slow link
+    /// twice: from its client, and in a batch.
+    pub fn to_spread(&mut self, now_ms: u64, pause_ms: u64) -> Vec<Arc<SignedRequest>> {
+        let pause = |it: &Pending| Some(pause_ms + slow_link_ms(2 * it.request.wire_bytes()));
+        self.oldest_due(now_ms, now_ms, pause)
+    }
+
+    /// Whether this request was lately decided above a height. A peer at that height could not know it.
+    #[must_use]
+    pub fn was_decided_above(&self, request: &SignedRequest, height: Sequence) -> bool {
+        self.decided.get(&request.digest()).is_some_and(|decided| decided > height)
+    }
+
+    /// Each client's oldest request, if it is not proposed and has waited for its pause.
+    fn oldest_due(
+        &mut self,
+        clock_ms: u64,
+        now_ms: u64,
+        pause_ms: impl Fn(&Pending) -> Option<u64>,
+    ) -> Vec<Arc<SignedRequest>> {
         let mut all = Vec::new();
         for lane in self.lanes.values_mut() {
             let waited = clock_ms.saturating_sub(lane.since_ms);
-            if waited < pause_ms {
-                continue;
-            }
             let oldest = lane.arrivals.first_key_value().map(|(_, key)| *key);
             if let Some(pending) = oldest.and_then(|key| lane.pending.get_mut(&key))
                 && !pending.proposed
-                && pending.origin == Origin::Direct
+                && let Some(pause_ms) = pause_ms(pending)
+                && waited >= pause_ms
                 && now_ms.saturating_sub(pending.sent_ms) >= pause_ms.max(waited / 2)
             {
                 reached!("a primary is reminded of a request");

@@ -416,3 +416,25 @@ fn a_new_view_drops_own_and_forwarded_votes_on_leases() {
     assert_eq!((queue.len(), queue.unproposed()), (1, 1));
     assert_eq!(queue.take(9, usize::MAX), [request(3, 1, 0)]);
 }
+
+#[test]
+fn a_batch_that_is_put_back_is_proposed_again_first_without_its_decided_requests() {
+    let mut queue = RequestQueue::new();
+    ask(&mut queue, 1, 1..=4);
+    let batch = queue.take(3, 1 << 20);
+    decide(&mut queue, &batch[1..2]);
+    queue.put_back(&batch);
+    queue.put_back(&batch);
+    assert_eq!(queue.unproposed(), 3);
+    assert_eq!(numbers(&queue.take(8, 1 << 20)), [1, 3, 4]);
+}
+
+#[test]
+fn a_forwarded_request_is_spread_after_its_pause_but_no_primary_is_reminded_of_it() {
+    let mut queue = RequestQueue::new();
+    queue.offer(request(1, 1, 0), Origin::Forwarded(ReplicaId(2)), 0);
+    assert!(queue.to_spread(249, 250).is_empty());
+    assert!(queue.to_remind(250, 250, 250).is_empty());
+    assert_eq!(numbers(&queue.to_spread(250, 250)), [1]);
+    assert!(queue.to_spread(499, 250).is_empty());
+}

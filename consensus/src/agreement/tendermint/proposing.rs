@@ -1,0 +1,130 @@
+//! The requests that wait, and the batch that this replica proposes in its turn.
+//!
+//! Clients send each request to all replicas, so a proposer takes its batch from its own queue. Requests are forwarded
+//! only where that fails.
+
+use super::Tendermint;
+use super::message::{Message, PROPOSAL, Proposal};
+use crate::agreement::engine::{Reject, To};
+use crate::agreement::requests::{self, Offered, Origin};
+use crate::common::message::{Batch, SignedRequest};
+use crate::common::types::{ReplicaId, Sequence, View};
+use conclave_crypto::{mistake, reached};
+use std::sync::Arc;
+
+impl Tendermint {
+    /// Takes requests from clients of this replica, or from the replica itself.
+    pub(super) fn on_requests(&mut self, requests: Vec<Arc<SignedRequest>>) {
+        let (now_ms, own_key) = (self.core.now_ms, self.core.key.public());
+        let mut only_here = Vec::new();
+        for request in requests {
+            let offered = self.core.queue.offer(Arc::clone(&request), Origin::Direct, now_ms);
+            // No client sends this replica's own requests to the others, and a replica without a vote has no turn.
+            if offered == Offered::New && (request.key().client == own_key || !self.core.is_voter()) {
+                only_here.push(request);
+            }
+        }
+        self.forward(only_here);
+        self.core.due.propose = true;
+    }
+
+    /// Takes a request that its client sent again, and to which the ledger has no reply.
+    pub(super) fn on_unanswered(&mut self, request: Arc<SignedRequest>, executed: Sequence) {
+        self.core.queue.offer_unanswered(request, executed, self.core.now_ms);
+        self.core.due.propose = true;
+    }
+
+    /// Forwards each client's oldest request once it has waited for a quarter of the timeout. The other replicas may
+    /// not have it, and would stay idle.
+    pub(super) fn forward_overdue(&mut self) {
+        if !self.ledger_is_behind() && !mistake!("overdue-requests-not-forwarded") {
+            let pause_ms = self.core.base_timeout_ms() / 4;
+            let overdue = self.core.queue.to_spread(self.core.now_ms, pause_ms);
+            self.forward(overdue);
+        }
+    }
+
+    fn forward(&mut self, requests: Vec<Arc<SignedRequest>>) {
+        let delivered = self.core.delivered;
+        for requests in requests::frames(requests) {
+            self.core.send_after(To::Others, Message::Forward { delivered, requests }, 0);
+        }
+    }
+
+    pub(super) fn on_forward(
+        &mut self,
+        from: ReplicaId,
+        delivered: Sequence,
+        mut requests: Vec<Arc<SignedRequest>>,
+    ) {
+        // Each peer that forwards has a share of the queue's memory.
+        if !self.core.knows(from) {
+            return self.core.reject(from, Reject::Sender);
+        }
+        if !mistake!("forwarded-late-copy-ordered") {
+            requests.retain(|request| !self.core.queue.was_decided_above(request, delivered));
+        }
+        if !self.core.queue.offer_forwarded(from, requests, self.core.now_ms) {
+            self.core.reject(from, Reject::Cap("forwarded requests"));
+        }
+        self.core.due.propose = true;
+    }
+
+    /// Whether this replica has the turn, and a reason to use it. It waits for work only while nobody waits for it.
+    pub(super) fn may_propose(&self) -> bool {
+        let core = &self.core;
+        let has_batch = || {
+            core.queue.proposable() > 0
+                || core.pending_change().is_some()
+                || core.idle_mark_due(self.decided_through())
+        };
+        self.proposer() == core.id
+            && self.may_sign(PROPOSAL)
+            && (self.round() > View(0)
+                || self.correct_replica_voted()
+                || (self.checkpoint_lag.allows_batch(core.now_ms) && has_batch()))
+    }
+
+    /// Lines 15 to 19: proposes the valid value, or else a new batch.
+    pub(super) fn propose(&mut self) {
+        let valid = self.height.valid.clone().filter(|_| !mistake!("valid-value-not-proposed"));
+        let (polka, batch) = match valid {
+            Some(valid) => {
+                reached!("the valid value is proposed again");
+                (Some(valid.polka), valid.batch)
+            }
+            None => (None, Arc::new(self.next_batch())),
+        };
+        let vote = self.sign(PROPOSAL, batch.digest());
+        let previous = self.certificate(self.height.number.minus(1));
+        let proposal = Proposal { vote, polka, previous, batch };
+        self.core.send(To::Others, Message::Proposal(proposal.clone()));
+        self.height.round.proposed_ms = Some(self.core.now_ms);
+        self.keep_proposal(self.core.id, proposal);
+    }
+
+    /// The paper's `getValue()`. A batch without requests asks for a checkpoint, so that no further one has to.
+    fn next_batch(&mut self) -> Batch {
+        let is_behind = self.ledger_is_behind();
+        let core = &mut self.core;
+        if let Some(change) = core.pending_change() {
+            return Batch::new(core.wall, true, Some(change), Vec::new());
+        }
+        let sizes = core.sizes();
+        core.queue.fit_shares(sizes);
+        core.queue.suspend_shares(is_behind);
+        let bytes = self.pace.room(0).min(core.limits.batch_bytes_max as usize);
+        let requests = core.queue.take(core.limits.batch_requests_max as usize, bytes);
+        Batch::new(core.wall, requests.is_empty(), None, requests)
+    }
+
+    /// Makes the requests wait again that this replica proposed in the round that ends. Returns whether it had proposed.
+    pub(super) fn take_back_proposal(&mut self) -> bool {
+        let round = &mut self.height.round;
+        let own = round.proposed_ms.take().and(round.proposal.as_ref());
+        if let Some(proposal) = own {
+            self.core.queue.put_back(&proposal.batch.requests);
+        }
+        own.is_some()
+    }
+}
