@@ -73,11 +73,13 @@ impl Gateway {
             let header = Some(self.current_header().await?);
             return Ok(LeaseTimeToLiveResponse { header, id, ttl: -1, ..Default::default() });
         };
+        let granted_ttl = lease.granted.as_secs().cast_signed();
         Ok(LeaseTimeToLiveResponse {
             header: Some(self.header(lease.revision)),
             id,
-            ttl: lease.remaining.as_secs().cast_signed(),
-            granted_ttl: lease.granted.as_secs().cast_signed(),
+            // etcd rounds down, so it never reports the whole time. The replicas' timers may not have ticked yet.
+            ttl: lease.remaining.as_secs().cast_signed().min(granted_ttl - 1),
+            granted_ttl,
             keys: lease.keys,
         })
     }
