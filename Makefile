@@ -42,7 +42,7 @@ SUITES ?=
 PROTOCOLS ?= pbft raft
 PROGRAMS ?=
 
-.PHONY: help build test test-long conformance demo screenshots bench compare protocols fuzz sim siege dist tools
+.PHONY: help build test test-long conformance demo screenshots bench compare protocols fuzz sim models siege dist tools
 
 ## help: this list
 help:
@@ -102,9 +102,9 @@ else
 compare: protocols
 endif
 
-## protocols: what Byzantine fault tolerance costs: PBFT against Raft, in five minutes, with plots
+## protocols: PBFT, Tendermint and Raft under the same load, in ten minutes, with plots
 protocols: build
-	"$(BIN)/conclave" bench --compare pbft,raft --rounds 3 --clients 256 --duration 4s --out "$(TARGET)/compare" $(COMPARE)
+	"$(BIN)/conclave" bench --compare pbft,tendermint,raft --rounds 3 --clients 256 --duration 4s --out "$(TARGET)/compare" $(COMPARE)
 
 ## fuzz: broken inputs for every decoder, as long as FOR says (make fuzz FOR=10m)
 fuzz:
@@ -117,6 +117,10 @@ fuzz:
 sim:
 	$(CARGO) build --release --locked -p conclave-sim --features simulation
 	exec "$(BIN)/conclave-sim" $(SIM)
+
+## models: checks a model of Tendermint's rules exhaustively, with spin
+models:
+	exec consensus/models/check
 
 ## siege: attacks a real cluster of this machine: kills, partitions, full disks, floods, liars
 siege:
