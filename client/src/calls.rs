@@ -4,7 +4,7 @@ use conclave_consensus::clients::client_session::{Completion, Proof};
 use conclave_consensus::clients::page_wire::Tip;
 use conclave_consensus::clients::receipt::Receipt;
 use conclave_consensus::common::epoch_chain::EpochLink;
-use conclave_consensus::common::outcome::{Outcome, Refusal};
+use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::kv::call::{Call, CallError, Reply, Response, Revision};
@@ -66,14 +66,7 @@ impl Client {
     /// [`CallFailure::is_unknown`] says whether the call may have run all the same.
     pub async fn call(&self, call: &Call) -> Result<Called, CallFailure> {
         let mut operations = call.encode();
-        if operations.len() > self.transaction_bytes_max() {
-            // The limit may have been raised.
-            self.catch_up().await;
-        }
-        let (bytes, limit) = (operations.len() as u64, self.transaction_bytes_max() as u64);
-        if bytes > limit {
-            return Err(Refusal::TooLarge { what: "request".to_owned(), bytes, limit }.into());
-        }
+        self.check_size(&operations).await?;
         let called = Instant::now();
         for _ in 1..ATTEMPTS_MAX {
             match self.call_once(operations, call, called).await {

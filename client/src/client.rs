@@ -7,7 +7,7 @@ use conclave_consensus::clients::read_wire::Consistency;
 use conclave_consensus::clients::receipt::Receipt;
 use conclave_consensus::common::epoch_chain::{EpochChain, EpochLink};
 use conclave_consensus::common::membership::{ClientEntry, Genesis, Limits, Member};
-use conclave_consensus::common::outcome::{Outcome, State};
+use conclave_consensus::common::outcome::{Outcome, Refusal, State};
 use conclave_consensus::common::types::{ClientId, Sequence, Timestamp};
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::common::wire;
@@ -305,6 +305,11 @@ impl Client {
         self.about.known.borrow().signing
     }
 
+    #[cfg(feature = "cli")]
+    pub(crate) fn key(&self) -> ClientId {
+        self.about.key
+    }
+
     pub(crate) fn renewals(&self) -> &Gathering<WaitingRenewal> {
         &self.about.renewals
     }
@@ -389,12 +394,9 @@ impl Client {
             return Err(self.too_large(transaction, operations.len()));
         }
         let writes = writes(&transaction.then) || writes(&transaction.otherwise);
-        let ordered = self.about.genesis.faults().replicas_may_lie()
-            && self.consistency != Consistency::Stale
-            && (!self.quorum_reads || self.about.observes);
         let called = Instant::now();
         if !writes
-            && !ordered
+            && !self.orders_reads()
             && let Some(state) =
                 self.read_unordered(operations.clone(), self.consistency, called).await?
         {
@@ -408,6 +410,26 @@ impl Client {
             proven = self.order(wire::encode(transaction), writes, called).await?;
         }
         Committed::new(proven, self.about.receipts)
+    }
+
+    /// Whether reads go through the log without an attempt to serve them at once.
+    pub(crate) fn orders_reads(&self) -> bool {
+        self.about.genesis.faults().replicas_may_lie()
+            && self.consistency != Consistency::Stale
+            && (!self.quorum_reads || self.about.observes)
+    }
+
+    /// Refuses operations that are too large for one request.
+    pub(crate) async fn check_size(&self, operations: &[u8]) -> Result<(), Refusal> {
+        if operations.len() > self.transaction_bytes_max() {
+            // The limit may have been raised.
+            self.catch_up().await;
+        }
+        let (bytes, limit) = (operations.len() as u64, self.transaction_bytes_max() as u64);
+        if bytes > limit {
+            return Err(Refusal::TooLarge { what: "request".to_owned(), bytes, limit });
+        }
+        Ok(())
     }
 
     /// Has the replicas order and execute a transaction.

@@ -138,7 +138,7 @@ pub(crate) fn unreachable_advice(answered: usize, quorum: usize) -> String {
 /// Says where the rule is that a request broke, if the refusal does not.
 fn refusal_advice(refusal: &Refusal) -> &'static str {
     if matches!(refusal, Refusal::Prefix) {
-        "; a key has to begin with exactly the `prefix` of this client in the genesis"
+        "; a key must not belong to an application, and has to begin with exactly the `prefix` of this client in the genesis"
     } else if matches!(refusal, Refusal::Role { .. }) {
         "; use the home of a client with another `role` in the genesis"
     } else {

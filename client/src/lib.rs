@@ -19,7 +19,7 @@
 //! Reading order: [`client`] (what callers see), [`calls`] and [`listing`] (revisions, as in etcd), [`watch`], [`lease`]
 //! and [`lock`] (each with an example in `examples/coordination`), `driver` (the task that owns the session),
 //! `connection` (QUIC to one replica), [`home`] (sessions across processes), [`browse`] (blocks and histories),
-//! `cli` (the command).
+//! [`applications`] (calls of your own code), `cli` (the command).
 //!
 //! # Depending on the library
 //!
@@ -34,6 +34,7 @@
 
 #![warn(missing_docs)]
 
+pub mod applications;
 pub mod browse;
 mod call_failure;
 pub mod calls;
@@ -60,6 +61,7 @@ mod stored_members;
 pub mod text;
 pub mod watch;
 
+pub use applications::{ApplicationError, Replied};
 pub use calls::{CallFailure, Called};
 pub use client::{Client, Committed, DetailedStatus, ReplicaStatus, Swapped};
 pub use conclave_consensus::clients::lock::{Fence, FencingToken, TokenError};

@@ -10,6 +10,7 @@
 
 use conclave_consensus::clients::browse_wire::{Entry, PageEnd, Query, Reply, Unavailable};
 use conclave_consensus::clients::read_wire::Consistency;
+use conclave_consensus::clients::receipt::application_words;
 use conclave_consensus::common::membership::Member;
 use conclave_consensus::common::types::{ClientId, Sequence, Timestamp};
 use conclave_consensus::execution::kv::{KeyChange, KeyValue, changes_of};
@@ -92,6 +93,8 @@ pub struct Change {
     pub timestamp: Timestamp,
     /// The client that signed the request.
     pub author: Author,
+    /// The call of an application that made it, in words.
+    pub call: Option<String>,
     /// The mark of all of this but the organization.
     pub mark: Mark,
 }
@@ -102,6 +105,7 @@ struct Found {
     change: KeyChange,
     position: RequestPosition,
     client: ClientId,
+    call: Option<String>,
 }
 
 /// The walk through the present life of a key.
@@ -323,10 +327,10 @@ impl Browser {
 
     async fn described(&mut self, found: Vec<Found>) -> Vec<Change> {
         self.learn_clients(Vec::from_iter(found.iter().map(|found| found.client))).await;
-        let describe = |Found { change, position, client }| {
+        let describe = |Found { change, position, client, call }| {
             let attested = self.headers.get(&position.height)?;
             let (timestamp, mark) = (attested.header.timestamp, attested.mark);
-            Some(Change { change, position, timestamp, author: self.author(client), mark })
+            Some(Change { change, position, timestamp, author: self.author(client), call, mark })
         };
         found.into_iter().filter_map(describe).collect()
     }
@@ -357,7 +361,8 @@ impl Walk<'_> {
 fn found_in_entry(key: &[u8], entry: &Entry) -> Vec<Found> {
     let (position, client) = (entry.position(), entry.request.key().client);
     let changes = changes_of(key, &entry.request, &entry.result).into_iter();
-    changes.rev().map(|change| Found { change, position, client }).collect()
+    let call = || entry.request.operations().and_then(application_words::asked);
+    changes.rev().map(|change| Found { change, position, client, call: call() }).collect()
 }
 
 fn end_of(height: Sequence) -> RequestPosition {

@@ -1,8 +1,12 @@
 //! The operations of a call with their results, as `txn`, `block` and `receipt verify` print them.
 
 use conclave_consensus::clients::call_json::{self, bytes, merged};
+use conclave_consensus::common::outcome::Outcome;
+use conclave_consensus::execution::applications::{Answer, Write};
 use conclave_consensus::execution::kv::call::{KeyRange, Op, OpResult};
-use serde_json::Value;
+use serde_json::{Value, json};
+
+use crate::applications::reason;
 
 /// Each put, delete and range that ran, in words and with its result. A put's result has its value too.
 pub(super) fn results(op: &Op, result: &OpResult) -> Vec<(String, Value)> {
@@ -20,6 +24,37 @@ pub(super) fn results(op: &Op, result: &OpResult) -> Vec<(String, Value)> {
         Some((words, merged([key, value, call_json::op_result(result)])))
     };
     op.ran(result).into_iter().filter_map(pair).collect()
+}
+
+/// The call or query of an application, whose words are `asked`, with its result; then each of its writes.
+pub(super) fn application_results(asked: String, outcome: &Outcome) -> Vec<(String, Value)> {
+    let answer = match outcome {
+        Outcome::Executed(result) => {
+            Answer::decode(result).ok_or("the cluster had not switched to version 2".to_owned())
+        }
+        Outcome::Refused(refusal) => Err(refusal.to_string()),
+        Outcome::Duplicate { height, .. } => Err(format!("executed before, at height {height}")),
+        Outcome::Opened { .. } => Err("not a reply of an application".to_owned()),
+    };
+    let (result, writes) = match answer {
+        Ok(Answer { reply: Ok(reply), writes }) => (json!({"reply": exact(&reply)}), writes),
+        Ok(Answer { reply: Err(failure), writes }) => (json!({"refused": reason(&failure)}), writes),
+        Err(why) => (json!({"refused": why}), Vec::new()),
+    };
+    let write = |Write { key, put }| {
+        let verb = if put.is_some() { "put" } else { "del" };
+        let put = put.map(|(version, value)| merged([bytes("value", &value), json!({"version": version})]));
+        let words = format!("{verb} {}", String::from_utf8_lossy(&key));
+        (words, merged([bytes("key", &key), put.unwrap_or_default()]))
+    };
+    std::iter::once((asked, result)).chain(writes.into_iter().map(write)).collect()
+}
+
+/// A reply as a value, or as text if parsing would round one of its numbers.
+fn exact(json: &str) -> Value {
+    let digits = |text: &str| text.bytes().filter(u8::is_ascii_digit).count();
+    let parsed = serde_json::from_str::<Value>(json).ok();
+    parsed.filter(|value| digits(&value.to_string()) == digits(json)).unwrap_or_else(|| json.into())
 }
 
 fn describe(keys: &KeyRange) -> String {

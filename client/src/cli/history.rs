@@ -10,13 +10,16 @@ use super::browsing::{
     author_text, gap_text, insert_author, no_key, suspects_json, warn_of_suspects,
 };
 use super::common::{Common, closing, print_aside};
-use super::output::{Failure, Format, Table, json_line};
+use super::output::{Failure, Format, Table, json_line, printable_start};
 use super::typed::Typed;
 use crate::browse::{BrowseError, Browser, Change, History, HistoryOptions};
 use crate::text::insert_bytes;
 
 /// The characters of a value that a table shows.
 const VALUE_SHOWN_MAX: usize = 60;
+
+/// The characters of a call that a table shows.
+const CALL_SHOWN_MAX: usize = 100;
 
 /// Arguments of `history`.
 #[derive(Debug, Args)]
@@ -89,11 +92,14 @@ impl HistoryCommand {
     }
 
     fn text(&self, history: &History) -> String {
-        let header = ["version", "value", "written by", "ledger time", "block", "mark"];
-        let mut table = Table::new(&header);
         let earlier = history.earlier.iter().flatten().flat_map(|earlier| &earlier.changes);
-        for change in history.current.iter().chain(earlier.filter(|_| self.deleted)) {
-            table.row(row(change));
+        let changes = history.current.iter().chain(earlier.filter(|_| self.deleted));
+        let mut header = vec!["version", "value", "written by", "ledger time", "block", "mark"];
+        header.extend(changes.clone().any(|change| change.call.is_some()).then_some("request"));
+        let mut table = Table::new(&header);
+        for change in changes {
+            let call = change.call.as_ref().map(|call| printable_start(call, CALL_SHOWN_MAX));
+            table.row(row(change).into_iter().chain(call));
         }
         let mut text = table.render();
         if let (Some(newest), Some(oldest)) = (history.current.first(), history.current.last()) {
@@ -172,6 +178,9 @@ pub(super) fn change_json(change: &Change) -> Map<String, Value> {
     object.insert("deleted".into(), (change.change == KeyChange::Delete).into());
     if let KeyChange::Put { value, .. } = &change.change {
         insert_bytes(&mut object, "value", value);
+    }
+    if let Some(call) = &change.call {
+        object.insert("call".into(), call.as_str().into());
     }
     insert_author(&mut object, &change.author);
     object.insert("height".into(), change.position.height.0.into());

@@ -1,6 +1,7 @@
 //! The `conclave` command. This file parses the arguments, each command has a file of its own that carries it out, and
 //! [`run`] turns the result into the exit code.
 
+mod application;
 pub mod bench;
 mod block;
 mod browsing;
@@ -48,6 +49,7 @@ use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use conclave_config::ExitCode;
 use conclave_config::command_line::{CompletionsArgs, ManualArgs, without_empty_variables};
 use conclave_config::terminal::for_terminal;
+use conclave_consensus::execution::applications::Kind;
 use std::ffi::OsString;
 use std::io::Write as _;
 
@@ -80,6 +82,12 @@ enum Command {
     /// Gives up the revisions below a given one
     #[command(visible_alias = "compaction")]
     Compact(compact::Compact),
+    /// Calls an application, which may change its rows
+    Call(application::Invoke),
+    /// Asks an application, which only reads its rows
+    Query(application::Invoke),
+    /// Lists the applications with their versions and prefixes
+    Applications,
     /// Grants, renews, revokes and inspects leases, with which keys expire
     Lease(lease::LeaseCommand),
     /// Holds a lock while a command runs, and gives the command a fencing token
@@ -110,7 +118,7 @@ enum Command {
     Limits,
     /// Lists, adds and revokes clients
     Clients(governance::clients::Clients),
-    /// Proposes a change of the replicas, organizations, limits or owners
+    /// Proposes a change of the replicas, organizations, limits, owners or applications
     Propose(governance::propose::Propose),
     /// Says what the open proposals do, who has voted, and what passed changes wait for
     Proposals(governance::proposals::Proposals),
@@ -204,6 +212,9 @@ fn dispatch(arguments: Arguments) -> Result<ExitCode, Failure> {
         Command::Txn(command) => common.block_on(command.run(common)),
         Command::Cas(command) => common.block_on(command.run(common)),
         Command::Compact(command) => common.block_on(command.run(common)),
+        Command::Call(command) => common.block_on(command.run(Kind::Call, common)),
+        Command::Query(command) => common.block_on(command.run(Kind::Query, common)),
+        Command::Applications => common.block_on(application::list(common)),
         Command::Lease(command) => command.run(common),
         Command::Lock(command) => command.run(common),
         Command::Elect(command) => command.run(common),
@@ -272,6 +283,9 @@ mod tests {
             "conclave gateway --cert-file c --key-file k",
             "conclave gateway --trusted-ca-file a",
             "conclave receipt verify",
+            "conclave call bank",
+            "conclave propose deploy bank one",
+            "conclave bench --call bank",
             "conclave lock",
             "conclave lock a true",
             "conclave lock a --ttl soon",

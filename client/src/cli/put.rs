@@ -7,6 +7,7 @@ use serde_json::{Map, Value};
 use std::ffi::OsString;
 use std::io::IsTerminal as _;
 
+use super::application::explain_refusal;
 use super::common::{Common, closing, read_stdin};
 use super::lease::parse_id;
 use super::output::{Failure, Format, Table, print, print_json};
@@ -57,7 +58,12 @@ impl Put {
         let receipt = self.receipt.open(client.genesis()).await?;
         let printed = !receipt.takes_stdout();
         common.writes();
-        let written = self.write(&client, &key, value);
+        let written = async {
+            match self.write(&client, &key, value).await {
+                Err(failure) => Err(explain_refusal(&client, &key, failure).await),
+                written => written,
+            }
+        };
         let Written { version, height, proof } = closing(&client, written).await?;
         common.written(height);
         receipt.write_text(proof).await?;

@@ -4,7 +4,7 @@ use clap::{Args, Subcommand};
 use conclave_config::{ExitCode, date, genesis};
 use conclave_consensus::clients::call_json;
 use conclave_consensus::clients::receipt::{
-    RECEIPT_BYTES_MAX, Receipt, VerifiedReceipt, call_words,
+    RECEIPT_BYTES_MAX, Receipt, VerifiedReceipt, application_words, call_words,
 };
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::message::RequestBody;
@@ -130,6 +130,10 @@ impl Contents {
             RequestBody::Submit { operations, .. } => {
                 if let Some(operation) = governance::Operation::decode(operations) {
                     return only(&operation.to_string(), decision(outcome).into());
+                }
+                if let Some(asked) = application_words::asked(operations) {
+                    let results = call_text::application_results(asked, outcome);
+                    return Self { results, ..Self::default() };
                 }
                 if let Some(asked) = call_words::asked(operations) {
                     return Self::of_call(operations, &asked, outcome);

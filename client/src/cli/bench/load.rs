@@ -13,6 +13,7 @@ use super::progress::Progress;
 use super::recorder::{Ended, Recorder, Window};
 use super::schedule::{Schedule, pace_while};
 use super::workload::Workload;
+use crate::applications::ApplicationError;
 use crate::cli::output::Failure;
 use crate::client::Client;
 use crate::driver::Signing;
@@ -175,6 +176,36 @@ impl Load {
     }
 }
 
+/// The failure of one transaction or call.
+struct Failed {
+    failure: Failure,
+    /// Whether the following ones would fail alike, so that the load has to end.
+    would_recur: bool,
+}
+
+impl From<ClientError> for Failed {
+    fn from(error: ClientError) -> Self {
+        let would_recur = matches!(
+            error,
+            ClientError::Refused(_)
+                | ClientError::Rejected { .. }
+                | ClientError::Invalid(_)
+                | ClientError::Stopped
+                | ClientError::SessionClosed
+        );
+        Self { failure: error.into(), would_recur }
+    }
+}
+
+impl From<ApplicationError> for Failed {
+    fn from(error: ApplicationError) -> Self {
+        if let ApplicationError::Client(error) = error {
+            return error.into();
+        }
+        Self { would_recur: !error.is_busy(), failure: error.into() }
+    }
+}
+
 /// The keys' values as one client last saw them.
 type Seen = HashMap<String, String>;
 
@@ -193,31 +224,27 @@ impl Shared {
 
     /// Runs one transaction, which was meant to start at `intended`.
     async fn one(&self, client: u32, seen: &mut Seen, intended: Instant) {
-        let outcome = match &self.history {
-            None => match self.workload.key_to_read() {
-                Some(key) => self.identity(client).get(&key).await.map(drop),
-                None => self.identity(client).transact(&self.workload.puts()).await.map(drop),
-            },
-            Some(history) => self.step(client, seen, history).await,
+        let identity = self.identity(client);
+        let outcome = if let Some(history) = &self.history {
+            self.step(client, seen, history).await.map_err(Failed::from)
+        } else if let Some(key) = self.workload.key_to_read() {
+            identity.get(&key).await.map(drop).map_err(Failed::from)
+        } else if let Some((application, json)) = self.workload.call() {
+            identity.call_json(application, &json).await.map(drop).map_err(Failed::from)
+        } else {
+            identity.transact(&self.workload.puts()).await.map(drop).map_err(Failed::from)
         };
         let ended = if outcome.is_ok() { Ended::Committed } else { Ended::Failed };
         let operations = self.workload.operations();
         let now = Instant::now();
         self.recorder.lock().record(intended, now, operations, ended);
         self.progress.lock().record(now.saturating_duration_since(intended), operations, ended);
-        if let Err(error) = outcome {
+        if let Err(Failed { failure, would_recur }) = outcome {
             let mut failures = self.failures.lock();
-            failures.first.get_or_insert_with(|| error.to_string());
-            if matches!(
-                error,
-                ClientError::Refused(_)
-                    | ClientError::Rejected { .. }
-                    | ClientError::Invalid(_)
-                    | ClientError::Stopped
-                    | ClientError::SessionClosed
-            ) {
+            failures.first.get_or_insert_with(|| failure.message.clone());
+            if would_recur {
                 self.stop.store(true, Ordering::Relaxed);
-                failures.refused.get_or_insert_with(|| error.into());
+                failures.refused.get_or_insert(failure);
             }
         }
     }

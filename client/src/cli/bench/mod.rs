@@ -20,6 +20,7 @@ use conclave_consensus::common::message::REQUEST_WINDOW;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use super::application::check_json;
 use super::common::{Common, close, run_blocking};
 use super::get::Level;
 use super::output::{Failure, Format};
@@ -31,7 +32,7 @@ use load::Load;
 use recorder::Window;
 use report::Report;
 use usage::Usage;
-use workload::{Keys, Workload};
+use workload::{Keys, Workload, numbered};
 
 /// Arguments of `bench`.
 #[derive(Debug, Args)]
@@ -85,6 +86,9 @@ pub(super) struct Bench {
     /// Reads instead of writing, at this level: see `conclave get --help`
     #[arg(long, value_enum, value_name = "LEVEL", conflicts_with_all = ["history", "compare", "ops_per_transaction"])]
     reads: Option<Level>,
+    /// Calls an application instead of writing; {n} in the JSON becomes the number of the call, below --overwrite
+    #[arg(long, num_args = 2, value_names = ["NAME", "JSON"], action = clap::ArgAction::Set, conflicts_with_all = ["reads", "history", "compare", "ops_per_transaction", "size", "order"])]
+    call: Vec<String>,
     /// Mixed operations on shared keys, recorded as JSON lines
     #[arg(long, value_name = "FILE", conflicts_with = "ops_per_transaction")]
     history: Option<PathBuf>,
@@ -142,6 +146,9 @@ impl Bench {
                 self.identities
             )));
         }
+        if let [_, json] = self.call.as_slice() {
+            check_json("call", &numbered(json, 0))?;
+        }
         if self.duration.is_zero() {
             return Err(Failure::invalid("--duration must be greater than 0"));
         }
@@ -197,7 +204,8 @@ impl Bench {
         let workload = match self.reads {
             Some(_) => Workload::reads(client, self.size).await?,
             None => Workload::new(client.prefix(), self.size, self.ops_per_transaction)
-                .with_keys(self.written),
+                .with_keys(self.written)
+                .with_call(&self.call),
         };
         let now = Instant::now();
         let window = Window::new(now, self.warm_up, self.duration);
@@ -222,7 +230,8 @@ impl Bench {
             drop(running);
             Usage::under(&load, client).await
         };
-        let unit = if self.reads.is_none() && self.history.is_none() { "put" } else { "op" };
+        let puts = self.reads.is_none() && self.history.is_none() && self.call.is_empty();
+        let unit = if puts { "put" } else { "op" };
         let (after, intervals) =
             tokio::join!(run, intervals::watch(client, &load, window, unit, ended));
         let before = usage.await.unwrap_or_default();

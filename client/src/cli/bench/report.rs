@@ -32,6 +32,8 @@ pub(super) struct Report {
     receipts: bool,
     /// The consistency level of a load of reads.
     reads: Option<String>,
+    /// The application of a load of calls.
+    application: Option<String>,
     used: Option<Counters>,
     client_cpu_ns: Option<u64>,
     intervals: Vec<Interval>,
@@ -67,6 +69,7 @@ impl Report {
                 .reads
                 .as_ref()
                 .and_then(|level| Some(level.to_possible_value()?.get_name().to_owned())),
+            application: bench.call.first().cloned(),
             used: before.used(after),
             client_cpu_ns: own.and_then(|(after, before)| after.checked_sub(before)),
         }
@@ -90,9 +93,12 @@ impl Report {
                 self.clients
             ),
         };
-        let operations = match &self.reads {
-            Some(level) => format!("{level} reads of {} bytes", self.size),
-            None => format!("{} puts of {} bytes per transaction", self.per_transaction, self.size),
+        let operations = match (&self.reads, &self.application) {
+            (Some(level), _) => format!("{level} reads of {} bytes", self.size),
+            (None, Some(application)) => format!("calls of the application {application}"),
+            (None, None) => {
+                format!("{} puts of {} bytes per transaction", self.per_transaction, self.size)
+            }
         };
         let durability = "durability: a reply means that a quorum has synced it to disk (fsync before each vote or acknowledgement)";
         let mut lines = vec![format!(
@@ -147,6 +153,7 @@ impl Report {
             "overwrite": self.keys.overwrite,
             "rate": self.rate,
             "reads": self.reads,
+            "application": self.application,
             "duration_s": rounded(recorder.elapsed().as_secs_f64()),
             "operations": recorder.operations(),
             "ops_per_second": rounded(recorder.operations_per_second()),

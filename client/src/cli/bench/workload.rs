@@ -68,18 +68,34 @@ pub(super) struct Workload {
     next: AtomicU64,
     /// Whether the load reads keys that were written before, and writes none.
     reads: bool,
+    /// The application that the load calls instead, and the JSON of the calls.
+    call: Option<(String, String)>,
 }
 
 impl Workload {
     pub(super) fn new(prefix: &[u8], size: usize, per_transaction: u32) -> Self {
         let run = rand::rng().next_u64();
         let (prefix, next) = (prefix.to_vec(), AtomicU64::new(0));
-        Self { prefix, run, size, per_transaction, keys: Keys::default(), next, reads: false }
+        let keys = Keys::default();
+        Self { prefix, run, size, per_transaction, keys, next, reads: false, call: None }
     }
 
     /// The same load on these keys.
     pub(super) fn with_keys(self, keys: Keys) -> Self {
         Self { keys, ..self }
+    }
+
+    /// A load of calls, if `--call` has its two arguments.
+    pub(super) fn with_call(self, arguments: &[String]) -> Self {
+        let [application, json] = arguments else { return self };
+        Self { call: Some((application.clone(), json.clone())), ..self }
+    }
+
+    /// The application to call next and the JSON, if this load calls one.
+    pub(super) fn call(&self) -> Option<(&str, String)> {
+        let (application, json) = self.call.as_ref()?;
+        let number = self.next.fetch_add(1, Ordering::Relaxed);
+        Some((application, numbered(json, self.keys.overwrite.map_or(number, |keys| number % keys))))
     }
 
     /// A load of reads. This writes the keys, and each transaction then reads one of them.
@@ -151,6 +167,11 @@ impl Workload {
         };
         Entry { client, op, key, value, expected, ..Entry::default() }
     }
+}
+
+/// The JSON of the call with this number.
+pub(super) fn numbered(json: &str, number: u64) -> String {
+    json.replace("{n}", &number.to_string())
 }
 
 /// Permutes the numbers of 40 bits, which is ten hexadecimal digits. Each step can be undone, so no two puts get the

@@ -3,7 +3,7 @@
 use conclave_config::ExitCode;
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::governance::{
-    ClientRow, Denial, Operation, Overview, Proposal, Reply,
+    ClientRow, Denial, Deployments, Operation, Overview, Proposal, Reply,
 };
 
 use crate::cli::output::Failure;
@@ -46,6 +46,13 @@ pub(in crate::cli) async fn clients(client: &Client) -> Result<Vec<ClientRow>, F
             return Ok(all);
         }
     }
+}
+
+/// Reads the applications, with every decision that was final before the call.
+pub(in crate::cli) async fn applications(client: &Client) -> Result<Deployments, Failure> {
+    let reply = send(client, &Operation::ListApplications).await?.reply;
+    let Reply::Applications(deployments) = reply else { return Err(unexpected()) };
+    Ok(deployments)
 }
 
 /// Sends an operation. A denial is a failure with exit code 4.

@@ -5,7 +5,7 @@ use conclave_consensus::agreement::engine::ReplicaRole;
 use conclave_consensus::agreement::evidence::{EvidenceFile, Proven};
 use conclave_consensus::common::membership::{Genesis, Member};
 use conclave_consensus::common::types::ReplicaId;
-use conclave_consensus::execution::governance::{Motion, Overview, Seating};
+use conclave_consensus::execution::governance::{Deploy, Motion, Overview, Seating};
 use std::time::Duration;
 
 use crate::cli::output::Failure;
@@ -14,7 +14,7 @@ use crate::status::ReplicaStatus;
 use crate::text::shown;
 
 /// A voter that does not reply for so long is taken for down.
-const SILENCE: Duration = Duration::from_secs(5);
+pub(super) const SILENCE: Duration = Duration::from_secs(5);
 
 /// The voters once this motion has been carried out; `None` if it leaves them as they are.
 pub(super) fn next_voters(overview: &Overview, motion: &Motion) -> Option<Vec<Member>> {
@@ -37,7 +37,10 @@ pub(super) fn leaver(motion: &Motion) -> Option<ReplicaId> {
         | Motion::SetOrganization { .. }
         | Motion::RemoveOrganization { .. }
         | Motion::SetLimit { .. }
-        | Motion::SetOwner { .. } => None,
+        | Motion::SetOwner { .. }
+        | Motion::ReservePrefix { .. }
+        | Motion::Deploy(_)
+        | Motion::Suspend { .. } => None,
     }
 }
 
@@ -74,6 +77,9 @@ pub(super) fn verify_evidence(
 
 /// The consequences of a motion that its words do not show.
 pub(super) fn warnings(genesis: &Genesis, overview: &Overview, motion: &Motion) -> Vec<String> {
+    if let Motion::Deploy(deploy) = motion {
+        return warnings_of_deployment(genesis, deploy);
+    }
     let next = next_voters(overview, motion);
     let of_voters = next.map(|next| warnings_of_voters(genesis, overview, &next));
     of_voters.into_iter().flatten().chain(lost_prefixes(overview, motion)).collect()
@@ -106,6 +112,22 @@ pub(super) fn warnings_of_voters(
         ));
     }
     warnings
+}
+
+fn warnings_of_deployment(genesis: &Genesis, deploy: &Deploy) -> Vec<String> {
+    let evidence = if genesis.faults().replicas_may_lie() {
+        ", and can make an honest one sign evidence against itself"
+    } else {
+        ""
+    };
+    let trust = format!(
+        "your replica will trust this code: an endless loop stops the cluster, and code that is not deterministic makes \
+         replicas diverge{evidence}"
+    );
+    let left_behind = deploy.without.iter().map(|replica| {
+        format!("replica {replica} is not waited for, and stops unless its program has this version")
+    });
+    std::iter::once(trust).chain(left_behind).collect()
 }
 
 fn lost_prefixes(overview: &Overview, motion: &Motion) -> Vec<String> {

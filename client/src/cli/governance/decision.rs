@@ -1,11 +1,13 @@
 //! The steps that every deciding command shares: open the receipt's file, send, write the receipt, print the result.
 
 use conclave_config::ExitCode;
+use conclave_consensus::execution::applications::Answer;
 use conclave_consensus::execution::governance::{Operation, Overview, Reply};
 use serde_json::{Value, json};
 
 use super::vote::Vote;
 use super::{ask, report};
+use crate::applications::reason;
 use crate::cli::common::{Common, closing};
 use crate::cli::output::{Failure, Format, note, print, print_json, printable, warn};
 use crate::cli::receipt_file::ReceiptTo;
@@ -55,6 +57,10 @@ pub(super) async fn decide(
     let (decision, governed) = closing(&client, sent).await?;
     let printed = !receipt.takes_stdout();
     receipt.write_text(governed.receipt()).await?;
+    if let Reply::Deployed { answer: Answer { reply: Err(failure), .. }, .. } = &governed.reply {
+        let message = format!("the deployment failed, which closed the proposal: {}", reason(failure));
+        return Err(Failure::new(ExitCode::Refused, message));
+    }
     if printed {
         match common.format(Format::Simple) {
             Format::Json => print_json(&as_json(&decision, &governed.reply, governed.height.0))?,
@@ -72,6 +78,10 @@ fn as_json(decision: &Decision, reply: &Reply, height: u64) -> Value {
         object["quorum"] = json!(quorum);
         object["passed"] = json!(votes >= quorum);
     }
+    if let Reply::Deployed { proposal, .. } = reply {
+        object["id"] = json!(proposal);
+        object["passed"] = json!(true);
+    }
     if let Reply::Removed(keys) = reply {
         object["revoked"] = json!(keys);
     }
@@ -82,14 +92,18 @@ fn print_words(Decision { operation, subject }: &Decision, reply: &Reply) -> Res
     if let Reply::Removed(keys) = reply {
         return keys.iter().try_for_each(|key| print(format!("revoked {key}\n").as_bytes()));
     }
-    let Reply::Voted { proposal, votes, quorum } = reply else {
+    let (Reply::Voted { proposal, .. } | Reply::Deployed { proposal, .. }) = reply else {
         return print(format!("OK: {subject}\n").as_bytes());
     };
     let id = report::short(proposal);
-    let state = if votes >= quorum {
-        format!("passed with {votes} of {quorum} required votes")
+    let state = if let Reply::Voted { votes, quorum, .. } = reply {
+        if votes >= quorum {
+            format!("passed with {votes} of {quorum} required votes")
+        } else {
+            format!("{votes} of {quorum} required votes; other owners vote with: conclave approve {id}")
+        }
     } else {
-        format!("{votes} of {quorum} required votes; other owners vote with: conclave approve {id}")
+        "passed, and the version is in force".to_owned()
     };
     let words = format!("proposal {id}: {subject}\n{state}");
     if matches!(operation, Operation::Propose { .. }) {

@@ -9,12 +9,13 @@
 //! | [`checks`] | the precautions that execution cannot take: dead voters, evidence, warnings |
 //! | [`vote`]   | proposes and approves, with these precautions                             |
 //!
-//! Each of the others has a command or two.
+//! `deploying` has the precautions for applications, and each of the others a command or two.
 
 pub(super) mod ask;
 mod checks;
 pub(super) mod clients;
 mod decision;
+mod deploying;
 #[cfg(test)]
 mod fixture;
 pub(super) mod proposals;

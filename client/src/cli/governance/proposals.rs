@@ -9,6 +9,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::decision::{Decision, decide};
+use super::deploying::RowReader;
 use super::{ask, report, vote};
 use crate::cli::common::{Common, closing};
 use crate::cli::output::{Failure, Format, print, print_json};
@@ -41,6 +42,8 @@ pub(in crate::cli) struct Approve {
     /// Votes for a change of the voters even while another voter is down
     #[arg(long)]
     force: bool,
+    #[command(flatten)]
+    rows: RowReader,
     #[command(flatten)]
     receipt: ReceiptTo,
 }
@@ -127,6 +130,7 @@ impl Approve {
         decide(common, &self.receipt, async |client, overview| {
             let proposal = ask::open_proposal(overview, &self.id)?;
             let vote = vote::approval(client, overview, proposal, self.force).await?;
+            self.rows.show(vote.taken_over.as_deref(), common).await?;
             Ok(Decision::of_vote(vote, proposal.motion.to_string()))
         })
         .await

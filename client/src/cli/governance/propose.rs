@@ -3,12 +3,14 @@
 use clap::{Args, Subcommand};
 use conclave_config::{ExitCode, join_file};
 use conclave_consensus::common::types::ReplicaId;
-use conclave_consensus::execution::governance::{Motion, Seating};
+use conclave_consensus::execution::governance::{Deploy, Motion, Seating};
 use std::path::PathBuf;
 
 use super::decision::{Decision, decide};
+use super::deploying::RowReader;
 use super::settings::parse_limit;
-use super::vote;
+use super::{ask, vote};
+use crate::cli::application::read_json;
 use crate::cli::common::{Common, read_file};
 use crate::cli::output::Failure;
 use crate::cli::receipt_file::ReceiptTo;
@@ -17,7 +19,7 @@ use crate::cli::receipt_file::ReceiptTo;
 #[derive(Debug, Args)]
 #[command(after_help = "\
 --home is an owner's home. The proposal begins with this owner's vote, and passes with the votes of a quorum of the \
-replicas. Standard output gets its id.")]
+replicas; a deployment needs those of all. Standard output gets its id.")]
 pub(in crate::cli) struct Propose {
     #[command(subcommand)]
     subject: Subject,
@@ -37,6 +39,15 @@ enum Subject {
     Limit(Limit),
     /// Gives a replica another owner
     Owner(Owner),
+    /// Puts a version of an application into force: its first, or a higher one
+    #[command(visible_alias = "upgrade")]
+    Deploy(DeployVersion),
+    /// Closes a prefix that has keys to writers, so that an application can take them over
+    Reserve(Reserve),
+    /// Has all calls and queries of an application refused
+    Suspend(Suspension),
+    /// Ends the suspension of an application
+    Resume(Suspension),
 }
 
 #[derive(Debug, Args)]
@@ -128,9 +139,50 @@ struct Owner {
     receipt: ReceiptTo,
 }
 
+#[derive(Debug, Args)]
+struct DeployVersion {
+    /// The application's name
+    name: String,
+    /// The version, which the programs of the replicas have to contain
+    #[arg(value_name = "VERSION")]
+    number: u32,
+    /// The input of the application's `deploy`; - reads it from standard input
+    #[arg(long, default_value = "null", allow_negative_numbers = true, value_name = "JSON")]
+    setup: String,
+    /// The prefix of its keys, which ends in / [default: its present one, or NAME/]
+    #[arg(long)]
+    prefix: Option<String>,
+    /// Does not wait for the vote of this replica, which stops if it lacks the code; repeat it for several
+    #[arg(long, value_name = "ID")]
+    without: Vec<u16>,
+    #[command(flatten)]
+    rows: RowReader,
+    #[command(flatten)]
+    receipt: ReceiptTo,
+}
+
+#[derive(Debug, Args)]
+struct Reserve {
+    /// The application's name
+    name: String,
+    /// The prefix, which ends in / and never opens again
+    prefix: String,
+    #[command(flatten)]
+    receipt: ReceiptTo,
+}
+
+#[derive(Debug, Args)]
+struct Suspension {
+    /// The application's name
+    name: String,
+    #[command(flatten)]
+    receipt: ReceiptTo,
+}
+
 impl Propose {
     pub(in crate::cli) async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
-        let motion = self.subject.motion()?;
+        let mut motion = self.subject.motion().await?;
+        let (mut rows, mut keeps_prefix) = (RowReader::default(), false);
         let (receipt, evidence, force) = match self.subject {
             Subject::AddReplica(AddReplica { receipt, evidence, risks, .. })
             | Subject::RemoveReplica(RemoveReplica { receipt, evidence, risks, .. }) => {
@@ -139,15 +191,29 @@ impl Propose {
             Subject::Organization(Organization { receipt, .. })
             | Subject::RemoveOrganization(RemoveOrganization { receipt, .. })
             | Subject::Limit(Limit { receipt, .. })
-            | Subject::Owner(Owner { receipt, .. }) => (receipt, None, false),
+            | Subject::Owner(Owner { receipt, .. })
+            | Subject::Reserve(Reserve { receipt, .. })
+            | Subject::Suspend(Suspension { receipt, .. })
+            | Subject::Resume(Suspension { receipt, .. }) => (receipt, None, false),
+            Subject::Deploy(deploy) => {
+                (rows, keeps_prefix) = (deploy.rows, deploy.prefix.is_none());
+                (deploy.receipt, None, false)
+            }
         };
         let evidence = match evidence {
             Some(path) => Some(read_file("evidence", path).await?),
             None => None,
         };
         decide(common, &receipt, async |client, overview| {
+            if keeps_prefix
+                && let Motion::Deploy(deploy) = &mut motion
+                && let Some(known) = ask::applications(client).await?.0.remove(&deploy.application)
+            {
+                deploy.prefix = known.prefix;
+            }
             let subject = motion.to_string();
             let vote = vote::proposal(client, overview, (motion, evidence), force).await?;
+            rows.show(vote.taken_over.as_deref(), common).await?;
             Ok(Decision::of_vote(vote, subject))
         })
         .await
@@ -155,7 +221,7 @@ impl Propose {
 }
 
 impl Subject {
-    fn motion(&self) -> Result<Motion, Failure> {
+    async fn motion(&self) -> Result<Motion, Failure> {
         Ok(match self {
             Self::AddReplica(add) => Motion::AddReplica {
                 join: join_file::load(&add.file)?,
@@ -190,6 +256,22 @@ impl Subject {
             }
             Self::Owner(Owner { id, file, .. }) => {
                 Motion::SetOwner { replica: ReplicaId(*id), owner: join_file::load(file)? }
+            }
+            Self::Deploy(DeployVersion { name, number, setup, prefix, without, .. }) => {
+                Motion::Deploy(Deploy {
+                    application: name.clone(),
+                    version: *number,
+                    prefix: prefix.clone().unwrap_or_else(|| format!("{name}/")),
+                    setup: read_json("setup", setup.clone()).await?,
+                    without: without.iter().copied().map(ReplicaId).collect(),
+                })
+            }
+            Self::Reserve(Reserve { name, prefix, .. }) => {
+                Motion::ReservePrefix { application: name.clone(), prefix: prefix.clone() }
+            }
+            Self::Suspend(Suspension { name, .. }) | Self::Resume(Suspension { name, .. }) => {
+                let suspended = matches!(self, Self::Suspend(_));
+                Motion::Suspend { application: name.clone(), suspended }
             }
         })
     }

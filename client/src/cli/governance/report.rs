@@ -61,7 +61,7 @@ pub(in crate::cli) struct Waiting {
 pub(in crate::cli) struct ClosedProposal {
     pub(in crate::cli) id: Digest,
     pub(in crate::cli) motion: String,
-    /// `passed`, `withdrawn`, `expired` or `void`.
+    /// `passed`, `withdrawn`, `expired`, `void` or `failed`.
     pub(in crate::cli) outcome: &'static str,
     pub(in crate::cli) at: String,
 }
@@ -90,7 +90,7 @@ pub(in crate::cli) fn open(
         has_evidence: proposal.has_evidence,
         next_n: next.n(),
         next_f: next.f(),
-        quorum: sizes(genesis, overview).quorum(),
+        quorum: state.votes_needed(proposal, voters, sizes(genesis, overview).quorum()),
         voted: those(&|id| state.has_voted(proposal, id)),
         not_voted: those(&|id| !state.has_voted(proposal, id)),
         expires: date(proposal.expires),
@@ -105,6 +105,7 @@ pub(in crate::cli) fn closed(closed: &Closed) -> ClosedProposal {
         Closing::Withdrawn => "withdrawn",
         Closing::Expired => "expired",
         Closing::Void => "void",
+        Closing::Failed => "failed",
     };
     let Proposal { id, motion, .. } = &closed.proposal;
     ClosedProposal { id: *id, motion: motion.to_string(), outcome, at: date(closed.at) }

@@ -5,7 +5,7 @@ use conclave_consensus::execution::governance::{
     EVIDENCE_BYTES_MAX, Motion, Operation, Overview, Proposal, Reply,
 };
 
-use super::{ask, checks};
+use super::{ask, checks, deploying};
 use crate::cli::common::require_proofs;
 use crate::cli::output::Failure;
 use crate::client::Client;
@@ -17,6 +17,8 @@ pub(in crate::cli) struct Vote {
     pub(in crate::cli) proven: Option<Proven>,
     /// The consequences that the motion's words do not show.
     pub(in crate::cli) warnings: Vec<String>,
+    /// The reserved prefix whose rows an application takes over. The owner has to see them before the vote is sent.
+    pub(in crate::cli) taken_over: Option<String>,
 }
 
 /// Prepares a proposal. With `force` it may change the voters while one of them is down.
@@ -28,8 +30,9 @@ pub(in crate::cli) async fn proposal(
 ) -> Result<Vote, Failure> {
     let proven = evidence.as_ref().map(|bytes| verify(client, &motion, bytes)).transpose()?;
     let warnings = check(client, overview, &motion, force).await?;
+    let taken_over = deploying::taken_over(client, &motion).await?;
     let operation = Operation::Propose { motion, evidence: evidence.unwrap_or_default() };
-    Ok(Vote { operation, proven, warnings })
+    Ok(Vote { operation, proven, warnings, taken_over })
 }
 
 /// Prepares the approval of an open proposal. Execution only stores evidence, so this fetches and verifies it, and
@@ -47,7 +50,8 @@ pub(in crate::cli) async fn approval(
         proven = Some(verify(client, &proposal.motion, &bytes)?);
     }
     let warnings = check(client, overview, &proposal.motion, force).await?;
-    Ok(Vote { operation: Operation::Approve(proposal.id), proven, warnings })
+    let taken_over = deploying::taken_over(client, &proposal.motion).await?;
+    Ok(Vote { operation: Operation::Approve(proposal.id), proven, warnings, taken_over })
 }
 
 fn verify(client: &Client, motion: &Motion, evidence: &[u8]) -> Result<Proven, Failure> {
@@ -61,7 +65,7 @@ fn verify(client: &Client, motion: &Motion, evidence: &[u8]) -> Result<Proven, F
     checks::verify_evidence(client.genesis(), motion, evidence)
 }
 
-/// Returns the warnings for a motion, unless a dead voter forbids it.
+/// Returns the warnings for a motion, unless a dead voter or missing code forbids it.
 async fn check(
     client: &Client,
     overview: &Overview,
@@ -71,5 +75,9 @@ async fn check(
     if !force && checks::next_voters(overview, motion).is_some() {
         checks::require_live_voters(client, overview, checks::leaver(motion)).await?;
     }
-    Ok(checks::warnings(client.genesis(), overview, motion))
+    let mut warnings = checks::warnings(client.genesis(), overview, motion);
+    if let Motion::Deploy(deploy) = motion {
+        warnings.extend(deploying::require_code(client, overview, deploy).await?);
+    }
+    Ok(warnings)
 }

@@ -6,7 +6,10 @@
 use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
+use conclave_consensus::clients::receipt::application_words;
+use conclave_consensus::common::message::SignedRequest;
 use conclave_consensus::common::types::Sequence;
+use conclave_consensus::common::wire;
 use conclave_consensus::execution::kv::{KeyChange, changes};
 use data_encoding::HEXUPPER_PERMISSIVE;
 use serde::Deserialize;
@@ -16,6 +19,7 @@ use super::site::{Problem, Reply, Site};
 use crate::browse::{Author, BlockRequest, Browser, Change, Child, HistoryOptions, Signer};
 use crate::cli::block::contents;
 use crate::cli::browsing::{gap_text, no_key};
+use crate::cli::call_text::application_results;
 use crate::cli::history::history_json;
 use crate::text::printable;
 
@@ -162,7 +166,8 @@ fn transaction_json(request: &BlockRequest, first: &[u8]) -> Value {
         let verb = if *change == KeyChange::Delete { "delete" } else { "put" };
         json!({"verb": verb, "id": id(key), "text": text(key)})
     };
-    let (count, shown): (usize, Vec<Value>) = if changed.is_empty() {
+    let call = call_json(&request.request, &request.result);
+    let (count, shown): (usize, Vec<Value>) = if changed.is_empty() && call.is_none() {
         let others = contents(request).results;
         let other = |(operation, _): &(String, Value)| json!({"text": text(operation.as_bytes())});
         (others.len(), others.iter().take(OPERATIONS_SHOWN_MAX).map(other).collect())
@@ -170,7 +175,15 @@ fn transaction_json(request: &BlockRequest, first: &[u8]) -> Value {
         (changed.len(), changed.iter().take(OPERATIONS_SHOWN_MAX).map(change).collect())
     };
     let (more, author) = (count - shown.len(), author_json(&request.author));
-    json!({"index": request.index, "author": author, "operations": shown, "more": more})
+    json!({"index": request.index, "author": author, "call": call, "operations": shown, "more": more})
+}
+
+/// The call or query of an application in a request, and the reason if it was refused.
+pub(super) fn call_json(request: &SignedRequest, result: &[u8]) -> Option<Value> {
+    let asked = application_words::asked(request.operations()?)?;
+    let outcome = wire::decode(result, wire::FRAME_BYTES_MAX).ok()?;
+    let (asked, result) = application_results(asked, &outcome).into_iter().next()?;
+    Some(json!({"text": text(asked.as_bytes()), "refused": result["refused"]}))
 }
 
 fn author_json(author: &Author) -> Value {

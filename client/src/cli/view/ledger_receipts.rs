@@ -10,7 +10,7 @@ use conclave_consensus::execution::kv::{KeyChange, changes};
 use conclave_consensus::execution::sessions::RequestPosition;
 use serde_json::{Value, json};
 
-use super::ledger::text;
+use super::ledger::{call_json, text};
 use super::site::{Problem, Reply, Site};
 use crate::browse::Browser;
 use crate::cli::common::require_proofs;
@@ -65,6 +65,7 @@ fn verdict(bytes: &[u8], genesis: &Genesis) -> Result<Value, Problem> {
     Ok(json!({
         "genuine": true,
         "author": {"client": client.to_string(), "organization": entry.map(|it| &it.organization)},
+        "call": call_json(&receipt.request, &receipt.result),
         "first": first,
         "more": count.saturating_sub(1),
         "height": verified.height.0,

@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 
 use super::site::{Reply, Site};
 use crate::cli::governance::{ask, report, vote};
+use crate::cli::output::Failure;
 use crate::client::Client;
 
 /// The most closed proposals that the page lists.
@@ -75,8 +76,13 @@ async fn approve(State(site): State<Site>, Json(Approval { id }): Json<Approval>
     let voted = async {
         let overview = ask::overview(client).await?;
         let proposal = ask::open_proposal(&overview, &id.to_string())?;
-        ask::send(client, &vote::approval(client, &overview, proposal, false).await?.operation)
-            .await
+        let vote = vote::approval(client, &overview, proposal, false).await?;
+        if vote.taken_over.is_some() {
+            return Err(Failure::invalid(
+                "the application takes over rows; vote with `conclave approve`, which shows them",
+            ));
+        }
+        ask::send(client, &vote.operation).await
     };
     Ok(Json(json!({ "height": voted.await.map_err(|failure| failure.message)?.height.0 })))
 }

@@ -13,6 +13,7 @@
 //! ago could sign a second history. A verifier that trusts another receipt can pin it ([`Receipt::verify_against`]), and
 //! then refuses receipts that contradict it about blocks, epochs or members.
 
+pub mod application_words;
 pub mod call_words;
 mod json;
 mod reading;

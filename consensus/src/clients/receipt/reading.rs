@@ -6,9 +6,10 @@
 //! refuse every other text. So that they can verify new receipts, [`with_characters`] writes the text as they do. In a
 //! receipt that is read, each such character may be shown or written as a number.
 
-use super::{Receipt, call_words};
+use super::{Receipt, application_words, call_words};
 use crate::common::outcome::Outcome;
 use crate::common::{tagged, wire};
+use crate::execution::applications;
 use crate::execution::governance::{self, Reply};
 use crate::execution::kv::{Answer, Operation, OperationResult, Transaction, call};
 use serde::{Deserialize, Serialize};
@@ -50,6 +51,12 @@ impl Reading {
             let answered =
                 result.map_or_else(|| answered(&receipt.result), |it| call_words::answered(&it));
             return Self { asked: cut(asked), answered: cut(answered) };
+        }
+        if let Some(asked) = receipt.request.operations().and_then(application_words::asked) {
+            let answer = executed(&receipt.result).and_then(|it| applications::Answer::decode(&it));
+            let answered = answer
+                .map_or_else(|| answered(&receipt.result), |it| application_words::answered(&it));
+            return Self { asked: vec![asked], answered: cut(answered) };
         }
         if let Some(operations) = receipt.request.operations()
             && let Some((tag, body)) = tagged::split(operations)

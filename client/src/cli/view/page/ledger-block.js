@@ -67,10 +67,12 @@ function signers({ signers: all, members }) {
   return h(".part", h("b", `Signed by ${all.length} of ${members}`), h("ul.signers", names, enough));
 }
 
-function transaction({ operations, more, author: by }, isCurrent) {
+function transaction({ call: called, operations, more, author: by }, isCurrent) {
   const operation = ({ verb, id, text }) => h(".cut", { title: text }, verb ? [h("span.soft", `${verb} `), h("a", { href: keyAddress(id) }, foreign(text))] : foreign(text));
   return h("li.transaction", { "aria-current": isCurrent && "true" },
-    operations.length === 0 ? h(".soft", "no operations") : operations.map(operation),
+    called && operation(called),
+    called?.refused && h(".soft.cut", { title: called.refused }, foreign(`${capital(called.refused)}.`)),
+    operations.length === 0 && !called ? h(".soft", "no operations") : operations.map(operation),
     more > 0 && h(".soft", `and ${number(more)} more`),
     h(".soft.small.cut", author(by)));
 }

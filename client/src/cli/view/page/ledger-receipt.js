@@ -70,12 +70,13 @@ export function receiptCard() {
   return { element: frame.element, accept, get };
 }
 
-function contents({ author: by, first, more, time_ms, attested_by }) {
+function contents({ author: by, call: called, first, more, time_ms, attested_by }) {
   const key = first.key !== undefined && foreign(cut(first.key, 28));
-  const did = first.value !== undefined ? [" set ", key, " to ", h("b", "“", foreign(cut(first.value, 28)), "”")]
+  const did = called ? [" asked to ", foreign(cut(called.text, 56)), called.refused && [" in vain (", foreign(cut(called.refused, 56)), ")"]]
+    : first.value !== undefined ? [" set ", key, " to ", h("b", "“", foreign(cut(first.value, 28)), "”")]
     : key ? [" deleted ", key] : [" changed no key", first.other && [" (", foreign(cut(first.other, 28)), ")"]];
   const witnesses = attested_by.length > 2 ? `${attested_by.length} replicas` : foreign(attested_by.map(it => cut(it, 24)).join(" and "));
-  return [h("b", author(by)), did, more > 0 && ` and ran ${counted(more, "more operation")}`, ` on ${day(time_ms, "long")} at ${clock(time_ms)}. `, witnesses, " attest it."];
+  return [h("b", author(by)), did, more > 0 && !called && ` and ran ${counted(more, "more operation")}`, ` on ${day(time_ms, "long")} at ${clock(time_ms)}. `, witnesses, " attest it."];
 }
 
 /** A copy of a receipt in which the last letter or digit of the request's first line is another one. */

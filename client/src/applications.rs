@@ -1,0 +1,230 @@
+//! Calls and queries of the applications that a cluster runs.
+//!
+//! ```no_run
+//! # use conclave_application::Application;
+//! # use conclave_client::{ApplicationError, Client};
+//! # async fn pay<Bank: Application>(client: &Client, transfer: Bank::Call) -> Result<(), ApplicationError> {
+//! let receipt = match client.call_application::<Bank>(&transfer).await {
+//!     Ok(paid) => paid.receipt(),
+//!     // A refusal is as final and as provable as a reply.
+//!     Err(ApplicationError::Refused(refused)) => refused.receipt(),
+//!     Err(error) => return Err(error),
+//! };
+//! # Ok(())
+//! # }
+//! ```
+
+use conclave_application::{Application, Json};
+use conclave_config::ExitCode;
+use conclave_consensus::clients::client_session::Proof;
+use conclave_consensus::clients::receipt::Receipt;
+use conclave_consensus::common::epoch_chain::EpochLink;
+use conclave_consensus::common::outcome::Outcome;
+use conclave_consensus::common::types::Sequence;
+use conclave_consensus::execution::applications::{Answer, Failure, Kind, Request};
+use conclave_consensus::execution::governance::{Deployments, Operation, Reply};
+use std::time::{Duration, Instant};
+
+use crate::client::Client;
+use crate::driver::Proven;
+use crate::error::ClientError;
+use crate::governing::GovernError;
+use crate::text::printable;
+
+/// The pause after a block was too busy for a call. It doubles, so that the calls of an organization that asks for too
+/// much do not fill every block.
+const FIRST_PAUSE: Duration = Duration::from_millis(2);
+const PAUSE_MAX: Duration = Duration::from_millis(500);
+
+/// The final result of a call or a query.
+#[derive(Debug)]
+pub struct Replied<T> {
+    /// The application's reply; in an [`ApplicationError::Refused`], the reason.
+    pub reply: T,
+    /// The height of the block that executed it, or of the ledger that an unordered query saw.
+    pub height: Sequence,
+    proof: Option<Box<(Proof, Vec<EpochLink>)>>,
+}
+
+/// The reason why a call or a query has no reply.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ApplicationError {
+    /// The application or the cluster refused, and nothing has changed.
+    #[error("{}", reason(&.0.reply))]
+    Refused(Replied<Failure>),
+    /// The cluster is at version 1, and has changed nothing.
+    #[error("{}", GovernError::NotSwitched)]
+    NotSwitched,
+    /// As for a transaction.
+    #[error(transparent)]
+    Client(#[from] ClientError),
+}
+
+impl Client {
+    /// Calls an application, and returns when the result is final and proven. The call takes effect at most once, and
+    /// exactly once if this succeeds.
+    ///
+    /// If the organization has used up its fuel in a block, the application does not run there. The call is then
+    /// submitted again, until half of the timeout has passed.
+    ///
+    /// # Errors
+    /// [`ApplicationError::is_unknown`] says whether the call may have taken effect all the same.
+    pub async fn call_application<A: Application>(
+        &self,
+        call: &A::Call,
+    ) -> Result<Replied<A::Reply>, ApplicationError> {
+        self.call_json(A::NAME, &encode(call)?).await?.decode()
+    }
+
+    /// Queries an application. A query is ordered only if [`Self::transact`] would order a read.
+    ///
+    /// # Errors
+    /// As [`Self::call_application`].
+    pub async fn query_application<A: Application>(
+        &self,
+        query: &A::Query,
+    ) -> Result<Replied<A::Reply>, ApplicationError> {
+        self.query_json(A::NAME, &encode(query)?).await?.decode()
+    }
+
+    /// As [`Self::call_application`], for a program without the application's types. The reply is JSON too.
+    ///
+    /// # Errors
+    /// As [`Self::call_application`].
+    pub async fn call_json(
+        &self,
+        application: &str,
+        json: &str,
+    ) -> Result<Replied<String>, ApplicationError> {
+        self.invoke(Request { kind: Kind::Call, application, json }).await
+    }
+
+    /// As [`Self::query_application`], for a program without the application's types.
+    ///
+    /// # Errors
+    /// As [`Self::call_application`].
+    pub async fn query_json(
+        &self,
+        application: &str,
+        json: &str,
+    ) -> Result<Replied<String>, ApplicationError> {
+        self.invoke(Request { kind: Kind::Query, application, json }).await
+    }
+
+    /// Reads the cluster's applications, as [`Self::inquire`] does.
+    ///
+    /// # Errors
+    /// As [`Self::govern`].
+    pub async fn applications(&self) -> Result<Deployments, GovernError> {
+        let Reply::Applications(listed) = self.inquire(&Operation::ListApplications).await?.reply
+        else {
+            return Err(ClientError::unreadable("a result that does not match the request").into());
+        };
+        Ok(listed)
+    }
+
+    async fn invoke(&self, request: Request<'_>) -> Result<Replied<String>, ApplicationError> {
+        let (called, writes) = (Instant::now(), request.kind == Kind::Call);
+        let mut operations = request.encode();
+        self.check_size(&operations).await.map_err(ClientError::Refused)?;
+        if !writes
+            && !self.orders_reads()
+            && let Some(state) =
+                self.read_unordered(operations.clone(), self.consistency(), called).await?
+        {
+            return Replied::new(&state.answer, state.height, None);
+        }
+        // The last attempt keeps half of the time, so that a call that is always busy ends with a known outcome.
+        let (last_attempt, mut pause) = (called + self.timeout() / 2, FIRST_PAUSE);
+        loop {
+            match Replied::of(self.order(operations, writes, called).await?, self.has_receipts()) {
+                Err(error) if error.is_busy() && Instant::now() + pause < last_attempt => {}
+                result => return result,
+            }
+            tokio::time::sleep(pause).await;
+            (operations, pause) = (request.encode(), PAUSE_MAX.min(2 * pause));
+        }
+    }
+}
+
+impl<T> Replied<T> {
+    /// The text of a receipt file, as [`Committed::receipt`](crate::Committed::receipt) has it for a transaction.
+    #[must_use]
+    pub fn receipt(&self) -> Option<Vec<u8>> {
+        let (proof, links) = self.proof.as_deref()?;
+        Some(Receipt::new(proof, links).to_json().into_bytes())
+    }
+}
+
+impl Replied<String> {
+    fn of(Proven { completion, links }: Proven, provable: bool) -> Result<Self, ApplicationError> {
+        let error = match completion.outcome {
+            Outcome::Executed(result) => {
+                let height = completion.proof.block.header.height;
+                let proof = provable.then(|| Box::new((completion.proof, links)));
+                return Self::new(&result, height, proof);
+            }
+            Outcome::Refused(refusal) => ClientError::Refused(refusal),
+            Outcome::Duplicate { height, .. } => ClientError::answer_gone(height),
+            Outcome::Opened { .. } => ClientError::unreadable("a session instead of a result"),
+        };
+        Err(error.into())
+    }
+
+    fn new(
+        result: &[u8],
+        height: Sequence,
+        proof: Option<Box<(Proof, Vec<EpochLink>)>>,
+    ) -> Result<Self, ApplicationError> {
+        match Answer::decode(result).ok_or(ApplicationError::NotSwitched)?.reply {
+            Ok(reply) => Ok(Self { reply, height, proof }),
+            Err(reply) => Err(ApplicationError::Refused(Replied { reply, height, proof })),
+        }
+    }
+
+    fn decode<T: Json>(self) -> Result<Replied<T>, ApplicationError> {
+        let Self { reply, height, proof } = self;
+        let reply = serde_json::from_str(&reply).map_err(|error| {
+            ClientError::Answer(format!(
+                "the request was executed at height {height}, but its reply is not of this program's type: {error}"
+            ))
+        })?;
+        Ok(Replied { reply, height, proof })
+    }
+}
+
+impl ApplicationError {
+    /// The exit code of a process that ends with this error.
+    #[must_use]
+    pub fn exit_code(&self) -> ExitCode {
+        match self {
+            Self::Refused(_) | Self::NotSwitched => ExitCode::Refused,
+            Self::Client(error) => error.exit_code(),
+        }
+    }
+
+    /// Whether the call may have taken effect in spite of the error.
+    #[must_use]
+    pub fn is_unknown(&self) -> bool {
+        matches!(self, Self::Client(error) if error.is_unknown())
+    }
+
+    /// Whether the application did not run because its blocks were busy, so that a later attempt may succeed.
+    #[must_use]
+    pub fn is_busy(&self) -> bool {
+        matches!(self, Self::Refused(refused) if refused.reply == Failure::Busy)
+    }
+}
+
+/// A failure in words. Unlike a receipt, this shows the application's own text in any script.
+pub(crate) fn reason(failure: &Failure) -> String {
+    let Failure::Refused(text) = failure else { return failure.to_string() };
+    format!("the application refused: {}", printable(text))
+}
+
+fn encode(input: &impl Json) -> Result<String, ClientError> {
+    serde_json::to_string(input).map_err(|error| {
+        ClientError::Invalid(format!("the request cannot be written as JSON: {error}"))
+    })
+}

@@ -1,0 +1,164 @@
+//! `conclave call`, `query` and `applications`.
+
+use clap::Args;
+use conclave_config::ExitCode;
+use conclave_consensus::execution::applications::{Failure as Reason, Kind};
+use serde::de::IgnoredAny;
+use serde_json::json;
+
+use super::common::{Common, close, closing, read_stdin};
+use super::governance::ask;
+use super::output::{Failure, Format, Table, print, print_json};
+use super::receipt_file::ReceiptTo;
+use crate::applications::{ApplicationError, Replied};
+use crate::client::Client;
+use crate::text::{printable, shown};
+
+/// Arguments of `call` and `query`.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Prints the application's reply, which is JSON. A refusal exits with 4, and has a receipt too.")]
+pub(super) struct Invoke {
+    /// The application, as `conclave applications` lists it
+    name: String,
+    /// The input; - reads it from standard input
+    #[arg(allow_negative_numbers = true)]
+    json: String,
+    #[command(flatten)]
+    receipt: ReceiptTo,
+}
+
+impl Invoke {
+    pub(super) async fn run(self, kind: Kind, common: &Common) -> Result<ExitCode, Failure> {
+        let json = read_json("input", self.json).await?;
+        let client = common.connect_for(&self.receipt)?;
+        let receipt = self.receipt.open(client.genesis()).await?;
+        let result = match kind {
+            Kind::Call => {
+                common.writes();
+                client.call_json(&self.name, &json).await
+            }
+            Kind::Query => client.query_json(&self.name, &json).await,
+        };
+        close(&client).await;
+        let replied = match result {
+            Ok(replied) => replied,
+            Err(error) => {
+                if let ApplicationError::Refused(refused) = &error {
+                    common.wrote_nothing();
+                    receipt.write_text(refused.receipt()).await?;
+                }
+                return Err(error.into());
+            }
+        };
+        if kind == Kind::Call {
+            common.written(replied.height.0);
+        }
+        let printed = !receipt.takes_stdout();
+        receipt.write_text(replied.receipt()).await?;
+        // The reply is printed as it came, since parsing it would round numbers of more than 64 bits.
+        let Replied { reply, height, .. } = replied;
+        match common.format(Format::Simple) {
+            _ if !printed => {}
+            Format::Simple => print(format!("{reply}\n").as_bytes())?,
+            Format::Table => {
+                let mut table = Table::new(&["reply", "height"]);
+                table.row([reply, height.to_string()]);
+                table.print()?;
+            }
+            Format::Json => print(format!("{{\"height\":{height},\"reply\":{reply}}}\n").as_bytes())?,
+        }
+        Ok(ExitCode::Ok)
+    }
+}
+
+impl From<ApplicationError> for Failure {
+    fn from(error: ApplicationError) -> Self {
+        let is_unlisted =
+            matches!(&error, ApplicationError::Refused(it) if it.reply == Reason::Unknown);
+        let advice = if is_unlisted { "; `conclave applications` lists them" } else { "" };
+        Self::new(error.exit_code(), format!("{error}{advice}"))
+    }
+}
+
+/// Lists the applications.
+pub(super) async fn list(common: &Common) -> Result<ExitCode, Failure> {
+    let client = common.connect()?;
+    let deployments = closing(&client, ask::applications(&client)).await?;
+    let mut table = Table::new(&["application", "version", "prefix", "state"]);
+    let mut rows = Vec::new();
+    for (name, deployment) in deployments.0 {
+        let (version, prefix) = (deployment.version, deployment.prefix);
+        let state = match version {
+            None => "reserved",
+            Some(_) if deployment.suspended => "suspended",
+            Some(_) => "running",
+        };
+        rows.push(
+            json!({"application": name, "version": version, "prefix": prefix, "state": state}),
+        );
+        let version = version.map_or_else(|| "-".to_owned(), |version| version.to_string());
+        table.row([name, version, prefix, state.to_owned()]);
+    }
+    match common.format(Format::Table) {
+        Format::Json => print_json(&rows.into())?,
+        Format::Simple | Format::Table => table.print()?,
+    }
+    Ok(ExitCode::Ok)
+}
+
+/// The JSON of an argument, or of standard input if that is `-`.
+pub(super) async fn read_json(what: &'static str, argument: String) -> Result<String, Failure> {
+    let json = if argument == "-" {
+        String::from_utf8(read_stdin(what).await?)
+            .map_err(|_| Failure::invalid(format!("the {what} is not UTF-8")))?
+    } else {
+        argument
+    };
+    check_json(what, &json)?;
+    Ok(json.trim().to_owned())
+}
+
+/// Finds mistakes of syntax here, because the refusal of the replicas cannot say where they are.
+pub(super) fn check_json(what: &str, json: &str) -> Result<(), Failure> {
+    serde_json::from_str(json).map(|IgnoredAny| ()).map_err(|error| {
+        let is_word = json.starts_with(char::is_alphabetic);
+        let advice = if is_word { "; a text needs its quotation marks, as in '\"text\"'" } else { "" };
+        Failure::invalid(format!("the {what} is not JSON: {error}{advice}"))
+    })
+}
+
+/// Names the application that a refused write of this key ran into, if there is one. The cluster's own refusal speaks
+/// only of the client's prefix.
+pub(super) async fn explain_refusal(client: &Client, key: &[u8], failure: Failure) -> Failure {
+    if failure.code != ExitCode::Refused || !client.has_switched().await {
+        return failure;
+    }
+    let mut deployments = client.applications().await.unwrap_or_default().0.into_iter();
+    let Some((name, _)) = deployments.find(|(_, it)| key.starts_with(it.prefix.as_bytes())) else {
+        return failure;
+    };
+    let (key, name) = (shown(&String::from_utf8_lossy(key), 80), printable(&name));
+    let message = format!("the key {key} belongs to the application {name}, and only its calls change it");
+    Failure { message, ..failure }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn input_that_is_not_json_is_refused_with_the_place_of_the_mistake() {
+        assert!(check_json("input", r#"{"amount": 340282366920938463463374607431768211455}"#).is_ok());
+        for (json, words) in [
+            (r#"{"to" 1}"#, "line 1 column 7"),
+            ("supply", "quotation marks"),
+            ("", "EOF"),
+            ("1 2", "trailing"),
+        ] {
+            let failure = check_json("input", json).unwrap_err();
+            assert_eq!(failure.code, ExitCode::InvalidInput);
+            assert!(failure.message.contains(words), "{failure}");
+        }
+    }
+}
