@@ -478,7 +478,7 @@ impl Client {
             }
             return;
         }
-        while self.gather(fabric.now, history)
+        while self.gather(fabric, history)
             && self.session.makes_bundles()
             && self.may_ask()
             && self.gathering.chance(GATHERS_PERMILLE)
@@ -499,9 +499,14 @@ impl Client {
     }
 
     /// Gives the session a new request. Returns whether it took it.
-    fn gather(&mut self, now: u64, history: &mut History) -> bool {
-        let (transaction, operations) = self.invent(now);
-        let Ok(ticket) = self.session.gather(transaction.encode()) else {
+    fn gather(&mut self, fabric: &mut Fabric, history: &mut History) -> bool {
+        let now = fabric.now;
+        let call = fabric.application.as_mut().and_then(|run| run.request(self.index));
+        let (request, operations) = call.map(|call| (call, Vec::new())).unwrap_or_else(|| {
+            let (transaction, operations) = self.invent(now);
+            (transaction.encode(), operations)
+        });
+        let Ok(ticket) = self.session.gather(request) else {
             self.next_at = now + 5_000;
             return false;
         };

@@ -1,6 +1,7 @@
 //! Coverage marks in the product, and in the simulator's observers and clients: they show which rules and rare branches the runs of a
 //! hunt reached.
 
+use conclave_config::Protocol;
 use std::collections::BTreeMap;
 
 /// A named place in the code, which counts how often runs reach it.
@@ -12,6 +13,18 @@ pub struct Mark {
     pub rule: &'static str,
     /// Whether the suite fails if none of its seeds reaches this mark.
     pub required: bool,
+}
+
+impl Mark {
+    /// The protocol whose runs are expected to reach it. Many marks of PBFT are reached with the others too.
+    #[must_use]
+    pub fn protocol(&self) -> Protocol {
+        match self.rule {
+            RAFT => Protocol::Raft,
+            TENDERMINT => Protocol::Tendermint,
+            _ => Protocol::Pbft,
+        }
+    }
 }
 
 /// All marks, as a test compares them with the sources.
@@ -30,6 +43,12 @@ pub const MARKS: &[Mark] = &[
     required("a watch is compacted", "Coordination"),
     required("a liar's feed is found out", "Coordination"),
     required("votes end a lease", "Coordination"),
+    rare("an application is deployed", "Applications"),
+    rare("an application panics", "Applications"),
+    rare("an application runs out of fuel", "Applications"),
+    rare("a call of an application is told that the block is busy", "Applications"),
+    rare("a write under an application's prefix is refused", "Applications"),
+    rare("a block deploys a version that this replica lacks", "Applications"),
     required("a snapshot is saved", "Pruning"),
     required("blocks are pruned", "Pruning"),
     required("a ledger without its older blocks needs a snapshot", "Pruning"),
@@ -225,6 +244,29 @@ pub const MARKS: &[Mark] = &[
     raft("a follower forwards what clients asked it"),
     raft("a read is answered by a lease"),
     raft("a read is answered after a round of heartbeats"),
+    tendermint("a batch with a polka is valid despite its age"),
+    tendermint("a later polka overrules a lock"),
+    tendermint("a later round is joined"),
+    tendermint("a lock refuses another batch"),
+    tendermint("a locked batch is prevoted in a later round"),
+    tendermint("a nil round ends without its timeout"),
+    tendermint("a polka of an earlier round gives the valid value"),
+    tendermint("a proposal brings the certificate of the height before"),
+    tendermint("a proposal is sent again"),
+    tendermint("a proposer is not waited for"),
+    tendermint("a proposer lets the timeout end"),
+    tendermint("a reserved round gets only a nil precommit"),
+    tendermint("a stalled peer is sent a certificate"),
+    tendermint("a start finds a lock"),
+    tendermint("an absent proposer is back"),
+    tendermint("nil precommits of f+1 are joined"),
+    tendermint("the batch of a polka or certificate is fetched"),
+    tendermint("the precommit timeout ends"),
+    tendermint("the prevote timeout ends"),
+    tendermint("the valid value is proposed again"),
+    tendermint("the votes of the position are repeated after a start"),
+    tendermint("two proposals in one round"),
+    tendermint("two votes in one step of a round"),
 ];
 
 const fn required(name: &'static str, rule: &'static str) -> Mark {
@@ -232,11 +274,19 @@ const fn required(name: &'static str, rule: &'static str) -> Mark {
 }
 
 /// The group of marks that only Raft reaches.
-pub const RAFT: &str = "Raft";
+const RAFT: &str = "Raft";
 
 /// A mark that the suite for Raft has to reach, and that no other suite can.
 const fn raft(name: &'static str) -> Mark {
     Mark { name, rule: RAFT, required: false }
+}
+
+/// The group of marks that only Tendermint reaches.
+const TENDERMINT: &str = "Tendermint";
+
+/// A mark that the suite for Tendermint has to reach, and that no other suite can.
+const fn tendermint(name: &'static str) -> Mark {
+    Mark { name, rule: TENDERMINT, required: false }
 }
 
 /// A mark that few seeds reach, or only attacks that a suite may leave out.

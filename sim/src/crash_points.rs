@@ -5,11 +5,16 @@
 //! before it reaches the boundary, and every property of the simulator has to hold in each run.
 
 use super::client::Habit;
+use super::engine::Simulated;
 use super::fabric::Conditions;
 use super::node::{Fate, Speed};
 use super::plan::members::Changes;
 use super::plan::{Attackers, Fault, Options, Plan};
 use super::world::{Outcome, World};
+use conclave_config::Protocol;
+use conclave_consensus::agreement::pbft::Pbft;
+use conclave_consensus::agreement::raft::Raft;
+use conclave_consensus::agreement::tendermint::Tendermint;
 use conclave_crypto::simulation;
 
 /// The events during which the power fails.
@@ -17,7 +22,7 @@ use conclave_crypto::simulation;
 pub enum CrashScene {
     /// Requests are ordered and executed.
     Normal,
-    /// The first primary dies for a while.
+    /// The first primary or proposer dies for a while.
     ViewChange,
     /// A checkpoint every other block.
     Checkpoint,
@@ -37,8 +42,9 @@ pub enum Victim {
 /// The replica that loses its disks in [`CrashScene::StateTransfer`].
 const LOSER: u16 = 3;
 
-fn plan(scene: CrashScene) -> Plan {
+fn plan(protocol: Protocol, scene: CrashScene) -> Plan {
     let options = Options {
+        protocol,
         replicas: Some(4),
         attackers: Attackers::None,
         calm: true,
@@ -76,17 +82,21 @@ fn plan(scene: CrashScene) -> Plan {
 }
 
 /// Runs a scene in which the power fails at this boundary. Returns the outcome, and whether the boundary was reached.
-#[must_use]
-pub fn run(scene: CrashScene, victim: Victim, boundary: u64, fate: Fate) -> (Outcome, bool) {
+fn run<E: Simulated>(
+    scene: CrashScene,
+    victim: Victim,
+    boundary: u64,
+    fate: Fate,
+) -> (Outcome, bool) {
     simulation::simulate_cryptography(true);
     let _ = simulation::take_marks();
-    let mut plan = plan(scene);
+    let mut plan = plan(E::PROTOCOL, scene);
     if scene == CrashScene::StateTransfer {
         // Boundaries are counted from the loss on, since other scenes cover what comes before.
         let crash = Fault::Crash { id: LOSER, boundary: Some(boundary), down: 10_000 };
         plan.faults.push((90_001, crash));
     }
-    let mut world: World = World::new(plan);
+    let mut world = World::<E>::new(plan);
     for node in &mut world.nodes {
         node.fate = Some(fate);
     }
@@ -107,7 +117,17 @@ pub fn run(scene: CrashScene, victim: Victim, boundary: u64, fate: Fate) -> (Out
 ///
 /// # Errors
 /// The first run in which a property does not hold.
-pub fn every(scene: CrashScene, victim: Victim, stride: u64) -> Result<u64, String> {
+pub fn every(
+    protocol: Protocol,
+    scene: CrashScene,
+    victim: Victim,
+    stride: u64,
+) -> Result<u64, String> {
+    let run = match protocol {
+        Protocol::Pbft => run::<Pbft>,
+        Protocol::Tendermint => run::<Tendermint>,
+        Protocol::Raft => run::<Raft>,
+    };
     let mut runs = 0;
     let mut boundary = 0;
     loop {

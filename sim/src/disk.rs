@@ -5,6 +5,7 @@
 //! ([`MemoryStorage::crash`]). A journal counts as lost if it is garbled or missing, or ends before the number that the
 //! ledger recorded, as it does for the real node.
 
+use conclave_application::host;
 use conclave_config::Protocol;
 use conclave_consensus::agreement::engine::{JournalKey, Record};
 use conclave_consensus::agreement::replica::JournalWrite;
@@ -59,6 +60,12 @@ impl JournalDisk {
         self.records.extend(above);
     }
 
+    /// The record with this key.
+    #[must_use]
+    pub fn record(&self, key: JournalKey) -> Option<&[u8]> {
+        self.records.get(&key).map(Vec::as_slice)
+    }
+
     /// Marks the journal as garbled or missing.
     pub fn lose(&mut self) {
         self.lost = true;
@@ -111,6 +118,8 @@ pub struct LedgerDisk {
     journal: Arc<AtomicU64>,
     recorded: AtomicU64,
     full: AtomicBool,
+    /// Whether the next read of an application fails.
+    unreadable: AtomicBool,
 }
 
 impl LedgerDisk {
@@ -124,7 +133,8 @@ impl LedgerDisk {
         let recorded = memory.get(Table::Meta, RECORDED).ok().flatten();
         let recorded =
             recorded.and_then(|bytes| bytes.try_into().ok()).map_or(0, u64::from_be_bytes);
-        Self { memory, journal, recorded: AtomicU64::new(recorded), full: AtomicBool::new(false) }
+        let (full, unreadable) = (AtomicBool::new(false), AtomicBool::new(false));
+        Self { memory, journal, recorded: AtomicU64::new(recorded), full, unreadable }
     }
 
     /// A copy of this disk as it is.
@@ -164,8 +174,14 @@ impl LedgerDisk {
         self.memory.fail_at(self.memory.writes() + writes);
     }
 
-    /// Lets all further writes succeed.
+    /// Lets the next read of an application fail.
+    pub fn fail_application_read(&self) {
+        self.unreadable.store(true, Ordering::Relaxed);
+    }
+
+    /// Lets all further reads and writes succeed.
     pub fn fail_never(&self) {
+        self.unreadable.store(false, Ordering::Relaxed);
         self.memory.fail_at(u64::MAX);
     }
 
@@ -213,6 +229,10 @@ impl LedgerDisk {
 
 impl TableReader for LedgerDisk {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError> {
+        if host::is_running() && self.unreadable.swap(false, Ordering::Relaxed) {
+            let (location, reason) = ("the ledger".to_owned(), "a bad sector".to_owned());
+            return Err(StorageError { operation: "read", location, reason });
+        }
         self.memory.get(table, key)
     }
 

@@ -13,12 +13,16 @@ use conclave_consensus::agreement::engine::{Engine as _, Evidence, Input, Reject
 use conclave_consensus::agreement::pbft::message::Message;
 use conclave_consensus::agreement::raft;
 use conclave_consensus::agreement::replica::JournalWrite;
+use conclave_consensus::agreement::tendermint;
 use conclave_consensus::common::types::{ReplicaId, Sequence, Term};
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::host::{BackgroundTask, LedgerTask, Offence, ReplicaEvent, ReplicaOutput};
 use conclave_crypto::simulation;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+
+/// The number of its newest votes that a replica of Tendermint shows to stories.
+const VOTES_KEPT: usize = 32;
 
 impl<E: Simulated> Node<E> {
     /// Whether the process still has power. Each call is a boundary at which the power may fail.
@@ -80,8 +84,11 @@ impl<E: Simulated> Node<E> {
                 return;
             }
         };
-        if let AnyMessage::Pbft(Message::PrePrepare(proposal)) = E::said(&message) {
+        if let Some(Message::PrePrepare(proposal)) = E::said(&message).in_pbft_terms().as_deref() {
             fabric.saw(&Fact::Proposed { batch: &proposal.batch });
+        }
+        if let AnyMessage::Tendermint(message) = E::said(&message) {
+            fabric.saw(&Fact::Received { replica, message });
         }
         if let AnyMessage::Pbft(Message::ViewChange(change)) = E::said(&message) {
             for certificate in &change.value().prepared {
@@ -152,6 +159,13 @@ impl<E: Simulated> Node<E> {
         if status.view != process.status.view || status.epoch != process.status.epoch {
             let now = fabric.now;
             fabric.trace.line(now, format_args!("{}", process.replica.engine()));
+        }
+        if E::PROTOCOL.rotates()
+            && self.traitor.is_none()
+            && status.view_changes > process.status.view_changes
+        {
+            fabric.views_left += 1;
+            self.left = (status.epoch.0, self.left.1 + 1);
         }
         let good = status.normal && !status.is_rejoining();
         self.lost = self.lost.filter(|lost| match lost {
@@ -355,6 +369,7 @@ impl<E: Simulated> Node<E> {
         fabric.saw(&Fact::Sent { replica, message: said });
         match said {
             AnyMessage::Pbft(message) => self.commits_itself(fabric, message),
+            AnyMessage::Tendermint(message) => self.votes_in_round(fabric, message),
             AnyMessage::Raft(message) => self.leads_or_stands(fabric, message),
         }
         let bytes = Arc::new(E::encode(message));
@@ -386,6 +401,20 @@ impl<E: Simulated> Node<E> {
                 self.leaves(fabric, (change.epoch.0, change.view.0));
             }
             _ => {}
+        }
+    }
+
+    /// Reports a signed message of Tendermint to the checks, with the journal as it is durable now.
+    fn votes_in_round(&mut self, fabric: &mut Fabric, message: &tendermint::message::Message) {
+        if let Some(counterpart) = AnyMessage::Tendermint(message).in_pbft_terms() {
+            self.commits_itself(fabric, &counterpart);
+        }
+        let (Some((kind, vote)), Some(status)) = (message.vote(), self.status()) else { return };
+        let (replica, statement, stable) = (self.id, vote.statement, status.stable);
+        fabric.saw(&Fact::Voted { replica, kind, statement, stable, journal: &self.journal });
+        if !self.votes.contains(&(kind, statement)) {
+            self.votes.push_front((kind, statement));
+            self.votes.truncate(VOTES_KEPT);
         }
     }
 

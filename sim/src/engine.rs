@@ -1,16 +1,22 @@
 //! The simulator's interface to an engine, beside [`Engine`]: how it starts, and how checkers read its messages.
 
+use super::adversary::Knowledge;
 use super::random::Random;
 use super::story::{Story, Tell};
+use super::translation;
 use conclave_config::Protocol;
+use conclave_consensus::agreement::byzantine::{EngineConfig, RecoverError};
 use conclave_consensus::agreement::engine::{DecodeContext, Effect, Engine, JournalKey, Record};
-use conclave_consensus::agreement::pbft::{self, Pbft, PbftConfig, Progress};
+use conclave_consensus::agreement::pbft::certificate::primary;
+use conclave_consensus::agreement::pbft::{self, Pbft};
 use conclave_consensus::agreement::raft::{self, Raft, RaftConfig};
+use conclave_consensus::agreement::tendermint::{self, Tendermint, proposer};
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::message::LedgerTip;
-use conclave_consensus::common::types::{ReplicaId, Timestamp};
+use conclave_consensus::common::types::{ReplicaId, Sequence, Timestamp};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
+use std::borrow::Cow;
 use std::fmt;
 use std::sync::Arc;
 
@@ -44,13 +50,32 @@ pub struct StartError {
     pub of_the_journal: bool,
 }
 
-/// A message of either protocol, for checkers.
+impl From<RecoverError> for StartError {
+    fn from(error: RecoverError) -> Self {
+        Self { reason: error.to_string(), of_the_journal: error.is_of_the_journal() }
+    }
+}
+
+/// A message of any protocol, for checkers.
 #[derive(Clone, Copy, Debug)]
 pub enum AnyMessage<'a> {
     /// A message of PBFT.
     Pbft(&'a pbft::message::Message),
+    /// A message of Tendermint.
+    Tendermint(&'a tendermint::message::Message),
     /// A message of Raft.
     Raft(&'a raft::message::Message),
+}
+
+impl<'a> AnyMessage<'a> {
+    /// The message of PBFT, or its counterpart there if it is one of Tendermint.
+    pub(crate) fn in_pbft_terms(self) -> Option<Cow<'a, pbft::message::Message>> {
+        match self {
+            Self::Pbft(message) => Some(Cow::Borrowed(message)),
+            Self::Tendermint(message) => translation::to_pbft(message).map(Cow::Owned),
+            Self::Raft(_) => None,
+        }
+    }
 }
 
 /// An engine that the simulator can run.
@@ -70,8 +95,8 @@ pub trait Simulated: Engine<Message: fmt::Display> + Sized + 'static {
     /// The message, for checkers and liars.
     fn said(message: &Self::Message) -> AnyMessage<'_>;
 
-    /// The progress that a liar's honest half knows of; `None` for a protocol that tolerates no liars.
-    fn progress(_context: &DecodeContext<Self::Progress>) -> Option<&Progress> {
+    /// The knowledge of a liar's honest half; `None` for a protocol that tolerates no liars.
+    fn knowledge(_: &DecodeContext<Self::Progress>, _decided: Sequence) -> Option<Knowledge> {
         None
     }
 
@@ -84,11 +109,7 @@ impl Simulated for Pbft {
 
     fn recover(from: Recovery) -> Recovered<Self> {
         let Recovery { id, key, genesis, seed, records, tip, now } = from;
-        let config = PbftConfig { id, key, genesis, seed };
-        Self::recover(config, records, tip, now).map_err(|error| StartError {
-            reason: error.to_string(),
-            of_the_journal: error.is_of_the_journal(),
-        })
+        Ok(Self::recover(EngineConfig { id, key, genesis, seed }, records, tip, now)?)
     }
 
     fn rejoin_marker(nonce: Digest) -> Option<Record> {
@@ -99,14 +120,49 @@ impl Simulated for Pbft {
         AnyMessage::Pbft(message)
     }
 
-    fn progress(context: &DecodeContext<Progress>) -> Option<&Progress> {
-        Some(&context.progress)
+    fn knowledge(context: &DecodeContext<pbft::Progress>, decided: Sequence) -> Option<Knowledge> {
+        let pbft::Progress { epoch, view, low, high, .. } = context.progress;
+        let membership = Arc::clone(&context.membership);
+        let primary = primary(&membership, view);
+        Some(Knowledge { membership, epoch, view, primary, low, high, decided })
     }
 
     fn told(tell: Tell, random: Random) -> Option<Box<dyn Story>> {
         match tell {
-            Tell::Pbft(tell) => Some(tell(random)),
-            Tell::Raft(_) => None,
+            Tell::Pbft(tell) | Tell::Byzantine(tell, _) => Some(tell(random)),
+            Tell::Tendermint(_) | Tell::Raft(_) => None,
+        }
+    }
+}
+
+impl Simulated for Tendermint {
+    const PROTOCOL: Protocol = Protocol::Tendermint;
+
+    fn recover(from: Recovery) -> Recovered<Self> {
+        let Recovery { id, key, genesis, seed, records, tip, now } = from;
+        Ok(Self::recover(EngineConfig { id, key, genesis, seed }, records, tip, now)?)
+    }
+
+    fn rejoin_marker(nonce: Digest) -> Option<Record> {
+        Some(Self::rejoin_marker(nonce))
+    }
+
+    fn said(message: &Self::Message) -> AnyMessage<'_> {
+        AnyMessage::Tendermint(message)
+    }
+
+    fn knowledge(context: &DecodeContext<Self::Progress>, decided: Sequence) -> Option<Knowledge> {
+        let tendermint::Progress { shared, height, round, .. } = &context.progress;
+        let (epoch, view, low, high) = (shared.epoch, *round, shared.low, shared.high);
+        let membership = Arc::clone(&context.membership);
+        let primary = proposer(&membership, *height, view);
+        Some(Knowledge { membership, epoch, view, primary, low, high, decided })
+    }
+
+    fn told(tell: Tell, random: Random) -> Option<Box<dyn Story<Self>>> {
+        match tell {
+            Tell::Tendermint(tell) | Tell::Byzantine(_, tell) => Some(tell(random)),
+            Tell::Pbft(_) | Tell::Raft(_) => None,
         }
     }
 }
@@ -133,7 +189,7 @@ impl Simulated for Raft {
 
     fn told(tell: Tell, random: Random) -> Option<Box<dyn Story<Self>>> {
         match tell {
-            Tell::Pbft(_) => None,
+            Tell::Pbft(_) | Tell::Tendermint(_) | Tell::Byzantine(..) => None,
             Tell::Raft(tell) => Some(tell(random)),
         }
     }

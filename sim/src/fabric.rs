@@ -1,9 +1,11 @@
 //! The surroundings of the simulated processes: virtual time, the queue of events, the links, and the observers.
 
+use super::application::ApplicationRun;
 use super::backups::Backups;
 use super::check::store::Reference;
 use super::check::{Checks, Fact};
 use super::chronicle::Chronicle;
+use super::losses::Losses;
 use super::observed;
 use super::old_frames::OldFrames;
 use super::random::Random;
@@ -107,15 +109,15 @@ impl Ord for Scheduled {
 /// Votes that may reach one replica only.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Votes {
-    /// PREPAREs.
+    /// PREPAREs, or prevotes.
     Prepare,
-    /// COMMITs.
+    /// COMMITs, or precommits.
     Commit,
 }
 
 impl Votes {
     /// The first bytes of the frame of such a vote.
-    fn tag(self) -> [u8; 4] {
+    pub(crate) fn tag(self) -> [u8; 4] {
         match self {
             Self::Prepare => 1u32.to_le_bytes(),
             Self::Commit => 2u32.to_le_bytes(),
@@ -165,6 +167,8 @@ pub struct Links {
     pub votes_only_to: Option<(End, Votes)>,
     /// Two ends, the first of which receives messages of state transfer from the second only.
     pub transfer_only_from: Option<(End, End)>,
+    /// Messages of Tendermint that are lost.
+    pub losses: Vec<Losses>,
     /// The conditions on all links.
     pub conditions: Conditions,
 }
@@ -179,6 +183,7 @@ impl Links {
             far: BTreeMap::new(),
             votes_only_to: None,
             transfer_only_from: None,
+            losses: Vec::new(),
             conditions: Conditions::GOOD,
         }
     }
@@ -235,6 +240,7 @@ impl Links {
         self.slow.clear();
         self.votes_only_to = None;
         self.transfer_only_from = None;
+        self.losses.clear();
     }
 }
 
@@ -278,6 +284,8 @@ pub struct Fabric {
     pub checks: Checks,
     /// The model of the store, in a run whose clients use revisions.
     pub reference: Option<Reference>,
+    /// The application and its model, in a run that has one.
+    pub application: Option<ApplicationRun>,
     /// The newest state of governance.
     pub chronicle: Chronicle,
     /// The cluster's genesis.
@@ -292,7 +300,7 @@ pub struct Fabric {
     pub clients: u16,
     /// Frames sent.
     pub frames: u64,
-    /// Times that a correct replica left a view.
+    /// Times that a correct replica left a view, or a round that failed.
     pub views_left: u64,
     /// Boundaries between effects that were passed.
     pub boundaries: u64,
@@ -318,6 +326,7 @@ impl Fabric {
             trace: Trace::default(),
             checks,
             reference: None,
+            application: None,
             backups: Backups::default(),
             chronicle: Chronicle::new(&genesis),
             cluster: genesis.cluster(),
@@ -484,7 +493,8 @@ impl Fabric {
         self.frames += 1;
         self.trace.fold((from << 8 | to) as u64);
         self.trace.bytes(bytes);
-        let cut = self.links.is_cut(from, to);
+        let cut = self.links.is_cut(from, to)
+            || self.links.losses.iter().any(|losses| losses.cover(from, to, bytes));
         if let Some(listener) = &mut self.listener {
             listener(Passing { now: self.now, from, to, bytes, cut });
         }

@@ -99,6 +99,9 @@ impl<E: Simulated> Node<E> {
         match output {
             LedgerOutput::Executed(executed) => self.executed(fabric, &executed),
             LedgerOutput::Checkpoint(job) => self.job(fabric, BackgroundTask::Checkpoint(job)),
+            LedgerOutput::News(LedgerNews::Halted(reason)) if self.update_program(fabric) => {
+                self.end(Ended::Disk(reason));
+            }
             LedgerOutput::News(mut news) => {
                 if let (LedgerNews::Roster(roster), Some(traitor)) = (&mut news, &self.traitor) {
                     traitor.censor(roster);
@@ -140,6 +143,7 @@ impl<E: Simulated> Node<E> {
 
     fn executed(&mut self, fabric: &mut Fabric, executed: &Executed) {
         let (replica, now, height) = (self.id, fabric.now, executed.header.height);
+        fabric.model_executes(replica, (&executed.header, &executed.batch, &executed.results));
         fabric.saw(&Fact::Executed { replica, executed });
         if let Some(process) = &self.process
             && fabric.checks.roles().is_sound(replica)

@@ -11,13 +11,14 @@
 //! |---------------|-----------------------------------------------------------------------------------|
 //! | [`plan`]      | what a seed means                                                                  |
 //! | [`world`]     | the event loop, the faults, healing, and the end                                   |
-//! | [`fabric`]    | time, the queue of events, links                                                   |
+//! | [`fabric`]    | time, the queue of events, links; [`losses`] of chosen messages                    |
 //! | [`node`]      | one replica, with `effects` (its replica thread), `ledger` (executor, background), `ingress`, `feeds`, `transfer` |
 //! | [`story`]     | faults that wait for each other                                                    |
-//! | [`engine`]    | what differs between the protocols                                                 |
+//! | [`engine`]    | what differs between the protocols; `translation` gives Tendermint's messages in PBFT's terms |
 //! | [`disk`]      | what survives a process; `backups` are the snapshots that operators restore        |
 //! | [`client`]    | correct clients, with `reader`, `coordination` and `client_home`; [`history`] keeps what they saw |
 //! | [`operators`] | owners and admins, who read the [`chronicle`] and write into each replica's [`home`] |
+//! | [`application`] | a user's application, its calls and its model                                    |
 //! | [`adversary`] | traitors and hostile clients                                                       |
 //! | [`check`]     | the properties                                                                     |
 //! | [`coverage`]  | marks in the product, and in `observed`: which rules and rare branches runs reach    |
@@ -32,6 +33,7 @@
 )]
 
 pub mod adversary;
+pub mod application;
 mod backups;
 pub mod check;
 pub mod chronicle;
@@ -50,6 +52,7 @@ pub mod hunt;
 mod ingress;
 pub mod keys;
 mod ledger;
+pub mod losses;
 pub mod mistakes;
 pub mod mutants;
 pub mod node;
@@ -68,6 +71,7 @@ pub mod signatures;
 pub mod story;
 pub mod trace;
 mod transfer;
+mod translation;
 pub mod twins;
 pub mod world;
 

@@ -3,18 +3,21 @@
 //! A guard `mistake!("name")` stands at each of these places and is the constant `false` in every build but the
 //! simulator's. [`super::mutants`] hunts them all; a test compares this list with the sources.
 
+mod applications;
 mod bundles;
 mod coordination;
 mod members;
 mod pruning;
 mod reads;
+mod tendermint;
 mod voters;
 
+use super::application::Workload;
 use super::operators::Wish;
 use super::plan::coordination::Coordination;
 use super::plan::members::Changes;
 use super::plan::pruning::Pruning;
-use super::plan::{Attackers, Options, StoryChoice};
+use super::plan::{Attackers, Options, StoryChoice, protocol_arguments};
 use conclave_config::Protocol;
 
 /// The kind of run that may show a mistake. The seed decides everything that is not fixed here.
@@ -40,6 +43,8 @@ pub struct Shape {
     pub pruning: Pruning,
     /// Whether clients use revisions, watches and leases.
     pub coordination: Coordination,
+    /// The name of the application that is deployed and called.
+    pub application: Option<&'static str>,
 }
 
 /// The attackers in a [`Shape`].
@@ -76,6 +81,7 @@ impl Shape {
             changes,
             pruning,
             coordination: self.coordination,
+            application: self.application.and_then(|name| Workload::named(name).ok()),
         }
     }
 
@@ -91,15 +97,13 @@ impl Shape {
         };
         let story = self.story.arguments();
         let replicas = self.replicas.map_or(String::new(), |n| format!(" --replicas {n}"));
-        let protocol = match self.protocol {
-            Protocol::Pbft => "",
-            Protocol::Raft => " --protocol raft",
-        };
+        let protocol = protocol_arguments(self.protocol);
         let (changes, pruning) = (self.changes.arguments(), self.pruning.arguments());
         let wish = self.wish.map_or(String::new(), |name| format!(" --wish {name}"));
         let coordination = self.coordination.arguments();
+        let application = self.application.map_or(String::new(), |it| format!(" --application {it}"));
         format!(
-            "{protocol}{replicas}{attack}{calm}{hasty}{story}{changes}{wish}{pruning}{coordination}"
+            "{protocol}{replicas}{attack}{calm}{hasty}{story}{changes}{wish}{pruning}{coordination}{application}"
         )
     }
 }
@@ -130,6 +134,7 @@ const SEED: Shape = Shape {
     wish: None,
     pruning: Pruning::Never,
     coordination: Coordination::Never,
+    application: None,
 };
 
 /// Faults, and nobody lies.
@@ -212,6 +217,8 @@ pub fn all() -> impl Iterator<Item = &'static Mistake> {
         .chain(pruning::ALL)
         .chain(bundles::ALL)
         .chain(coordination::ALL)
+        .chain(applications::ALL)
+        .chain(tendermint::ALL)
 }
 
 /// The mistakes that need no change of members.

@@ -16,6 +16,7 @@ use super::feeds::Feeds;
 use super::home::{Home, Standing};
 use super::order::{Counted, Shared};
 use super::transfer::transfer_of;
+use conclave_consensus::agreement::byzantine::certificate::Statement;
 use conclave_consensus::agreement::engine::{
     DecodeContext, Effect, EngineStatus, Input, JournalKey,
 };
@@ -206,8 +207,11 @@ pub struct Node<E: Simulated = Pbft> {
     pub epoch: u64,
     /// The highest sequence at which it sent COMMIT.
     pub committed: Sequence,
-    /// The newest epoch and view for which it sent VIEW-CHANGE.
+    /// The newest epoch and view for which it sent VIEW-CHANGE. With Tendermint, the epoch of the last round that
+    /// failed, and the number of all that did.
     pub left: (u64, u64),
+    /// With Tendermint, the proposals and votes that it sent last, each with its kind.
+    pub votes: VecDeque<(u8, Statement)>,
     /// Whether a value in its ledger was changed unnoticed. The replica may find out that its ledger differs.
     pub flipped: bool,
     /// The traitor through which its messages pass, if it is one.
@@ -256,6 +260,7 @@ impl<E: Simulated> Node<E> {
             epoch: 0,
             committed: Sequence(0),
             left: (0, 0),
+            votes: VecDeque::new(),
             flipped: false,
             traitor: None,
             last_end: None,
@@ -472,6 +477,7 @@ impl<E: Simulated> Node<E> {
             }
         };
         self.show_unseen_blocks(fabric, &executor.reader());
+        self.show_unseen_calls(fabric, &executor.reader());
         self.begin(fabric, engine, effects, executor);
         fabric.saw(&Fact::Started { replica: self.id, boot: self.boot });
         self.carry_out(fabric);
@@ -517,7 +523,8 @@ impl<E: Simulated> Node<E> {
         fabric.saw(&Fact::Recovered { replica: self.id, records: &records });
         let genesis = &fabric.genesis;
         let mut executor = Executor::open(ledger, KeyValueStore, genesis, id, Arc::clone(&key))
-            .map_err(|_| Ended::Disk("the ledger does not open".to_owned()))?;
+            .map_err(|_| Ended::Disk("the ledger does not open".to_owned()))?
+            .with_applications(fabric.program(self.id));
         if let Some(consent) = &self.home.consent {
             executor
                 .store_consent(consent.clone())

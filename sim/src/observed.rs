@@ -14,8 +14,8 @@ use conclave_crypto::reached;
 /// Counts the marks that this fact shows; `interval` is the number of blocks between checkpoints.
 pub(super) fn see(fact: &Fact<'_>, interval: u64) {
     match fact {
-        Fact::Sent { message: AnyMessage::Pbft(message), .. } => sent(message),
         Fact::Sent { message: AnyMessage::Raft(message), .. } => sent_by_raft(message),
+        Fact::Sent { message, .. } => message.in_pbft_terms().iter().for_each(|it| sent(it)),
         Fact::Read { consistency: Consistency::Lease, .. } => {
             reached!("a read is answered by a lease");
         }

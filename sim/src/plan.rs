@@ -10,15 +10,18 @@ mod everyday;
 pub mod members;
 pub mod pruning;
 pub mod rare;
+mod rounds;
 
 use self::coordination::{Coordination, CoordinationPlan};
 use self::everyday::Everyday;
 use self::members::{Changes, MemberPlan};
 use self::pruning::Pruning;
 use super::adversary::{self, Make};
+use super::application::{self, ApplicationRun, Workload};
 use super::check::keeping;
 use super::client::Habit;
 use super::fabric::{Conditions, End, Votes};
+use super::losses::Losses;
 use super::node::Speed;
 use super::operators::Wish;
 use super::random::Random;
@@ -65,6 +68,8 @@ pub struct Options {
     pub pruning: Pruning,
     /// Whether clients use revisions, watches and leases.
     pub coordination: Coordination,
+    /// The application that is deployed and called.
+    pub application: Option<Workload>,
 }
 
 /// Faults that come together.
@@ -88,16 +93,7 @@ impl StoryChoice {
         if name.is_empty() {
             return Ok(Self::Rare);
         }
-        let names = || {
-            story::ALL
-                .iter()
-                .chain(story::UNDRAWN)
-                .chain(story::OF_RAFT)
-                .chain(story::OF_MEMBERS)
-                .map(|tale| tale.name)
-                .collect::<Vec<_>>()
-                .join(", ")
-        };
+        let names = || story::all().map(|tale| tale.name).collect::<Vec<_>>().join(", ");
         let tale = story::named(name);
         tale.map(|tale| Self::Story(tale.name)).ok_or_else(|| format!("there are {}", names()))
     }
@@ -113,6 +109,12 @@ impl StoryChoice {
     }
 }
 
+/// Returns the command-line arguments that ask for this protocol.
+#[must_use]
+pub fn protocol_arguments(protocol: Protocol) -> String {
+    if protocol == Protocol::default() { String::new() } else { format!(" --protocol {protocol}") }
+}
+
 impl Options {
     /// Returns the story of this seed. A run without other faults has only one that was asked for.
     fn story_of(&self, seed: u64) -> Option<(StoryEntry, Random)> {
@@ -122,6 +124,9 @@ impl Options {
                 crashes::story(seed).filter(|_| !self.calm)
             }
             StoryChoice::Nothing | StoryChoice::Rare if self.calm => None,
+            StoryChoice::Nothing | StoryChoice::Rare if self.protocol.rotates() => {
+                rounds::story(seed)
+            }
             StoryChoice::Nothing | StoryChoice::Rare => story::of(seed, None),
         }
     }
@@ -186,6 +191,8 @@ pub enum Fault {
     Tear { id: Option<u16>, syncs: u64 },
     /// These votes reach this replica only, until links are repaired.
     VotesOnlyTo { id: u16, votes: Votes },
+    /// These messages of Tendermint are lost, until links are repaired.
+    Lose(Losses),
     /// The disks are slow and stay so, microseconds.
     SlowForGood { sync: (u64, u64) },
     /// A client's process dies, and another one begins.
@@ -243,6 +250,8 @@ pub struct Plan {
     pub retentions: Vec<Option<Retention>>,
     /// The clients' use of revisions, watches and leases, if the run has any.
     pub coordination: Option<CoordinationPlan>,
+    /// The application, if the run has one.
+    pub application: Option<ApplicationRun>,
     /// The limits in the genesis.
     pub limits: Limits,
     /// Time between two ticks of a process, microseconds.
@@ -293,8 +302,10 @@ impl Plan {
     #[must_use]
     pub fn new(seed: u64, options: &Options) -> Self {
         let mut plan = Self::basic(seed, options);
+        rounds::adapt(&mut plan, options);
         pruning::add(&mut plan, options);
         coordination::add(&mut plan, options);
+        application::add(&mut plan, options);
         plan
     }
 
@@ -305,7 +316,7 @@ impl Plan {
         let keyed = !real_signatures || options.protocol == Protocol::Raft;
         let drawn = *random.pick(&[4, 4, 4, 5, 5, 6, 6, 7, 5, 6, 7, 7]);
         let drawn = if keyed { drawn } else { 4 };
-        let liars = options.protocol == Protocol::Pbft;
+        let liars = options.protocol != Protocol::Raft;
         let n = if liars { drawn } else { crashes::replicas(seed) };
         let n = options.replicas.unwrap_or(n).max(if liars { 4 } else { 1 });
         let mut limits = limits(&mut random);
@@ -379,6 +390,7 @@ impl Plan {
             members,
             retentions: Vec::new(),
             coordination: None,
+            application: None,
             limits,
             tick,
             speeds,
@@ -402,12 +414,22 @@ impl Plan {
     /// Whether nothing fails: there are no faults, no story, and no attackers but those that must not be noticed.
     #[must_use]
     pub fn is_quiet(&self) -> bool {
+        self.story.is_none() && self.is_quiet_but_for_its_story()
+    }
+
+    /// Whether nothing happens but the requests of correct clients, and what the story brings about.
+    #[must_use]
+    pub fn has_only_a_story(&self) -> bool {
+        let has_attackers = !self.traitors.is_empty() || !self.hostile.is_empty();
+        self.is_quiet_but_for_its_story() && !has_attackers && self.members.is_none()
+    }
+
+    fn is_quiet_but_for_its_story(&self) -> bool {
         let joiners = self.members.iter().flat_map(|members| &members.spares);
         let attacks = self.traitors.iter().map(|(_, attacks)| attacks).chain(joiners).flatten();
         attacks.chain(&self.hostile).all(|attack| keeping::MODEST.contains(attack))
             && self.faults.is_empty()
             && self.conditions.are_fair()
-            && self.story.is_none()
             && !self.hasty
             && self.members.as_ref().is_none_or(|members| {
                 members.disturbed == 0

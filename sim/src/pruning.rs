@@ -60,7 +60,8 @@ impl<E: Simulated> Node<E> {
         if verified.ok() && OwnSnapshot::of(disk)?.is_some_and(|own| own.height() >= verified.first)
         {
             let replay = Replay::new(MemoryStorage::new(), KeyValueStore, genesis);
-            execute_again(disk, &mut verified, replay.expect("memory can be written"))?;
+            let replay = replay.expect("memory can be written");
+            execute_again(disk, &mut verified, replay.with_applications(fabric.applications()))?;
         }
         if let Some((height, reason)) = verified.bad {
             let (what, now) = (format!("r{} at block {height}: {reason}", self.id), fabric.now);

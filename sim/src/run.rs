@@ -7,6 +7,7 @@ use super::world::{Outcome, World};
 use conclave_config::Protocol;
 use conclave_consensus::agreement::pbft::Pbft;
 use conclave_consensus::agreement::raft::Raft;
+use conclave_consensus::agreement::tendermint::Tendermint;
 use conclave_crypto::simulation;
 use std::cell::RefCell;
 use std::io::Write;
@@ -59,6 +60,7 @@ pub fn planned(
     QUIET.set(true);
     let outcome = catch_unwind(AssertUnwindSafe(|| match plan.protocol {
         Protocol::Pbft => play::<Pbft>(plan, trace),
+        Protocol::Tendermint => play::<Tendermint>(plan, trace),
         Protocol::Raft => play::<Raft>(plan, trace),
     }));
     QUIET.set(false);

@@ -9,6 +9,7 @@ mod diagram;
 mod pbft;
 mod raft;
 mod script;
+mod tendermint;
 
 pub use self::diagram::Election;
 
@@ -25,6 +26,7 @@ use super::world::World;
 use conclave_config::Protocol;
 use conclave_consensus::agreement::pbft::Pbft;
 use conclave_consensus::agreement::raft::Raft;
+use conclave_consensus::agreement::tendermint::Tendermint;
 use conclave_crypto::simulation;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -74,7 +76,7 @@ const HEALS: u64 = 800_000;
 
 /// Every scenario.
 pub fn all() -> impl Iterator<Item = &'static Scenario> {
-    pbft::ALL.iter().chain(raft::ALL)
+    pbft::ALL.iter().chain(tendermint::ALL).chain(raft::ALL)
 }
 
 /// The scenario of this name.
@@ -144,6 +146,7 @@ fn plan(scenario: &Scenario, seed: u64) -> Plan {
 pub fn play(scenario: &Scenario) -> Played {
     match scenario.protocol {
         Protocol::Pbft => play_with::<Pbft>(scenario, 1, |_| None).0,
+        Protocol::Tendermint => play_with::<Tendermint>(scenario, 1, |_| None).0,
         Protocol::Raft => {
             let script = |drawn| -> Option<Box<dyn Story<Raft>>> {
                 Some(Box::new(Script::new(scenario.steps, scenario.replicas, drawn)))
@@ -198,6 +201,9 @@ fn describe(scenario: &Scenario, drawn: &Diagram, violation: Option<&str>) -> St
         let _ = writeln!(text, "r{id} is no correct replica: {mind}");
     }
     text.push_str("● sends, ▸ is sent to, ◆ both, ✗ is cut off\n");
+    if scenario.protocol == Protocol::Tendermint {
+        text.push_str("v1 n2 A: batch A in round 1 of height 2\n");
+    }
     if scenario.protocol == Protocol::Raft {
         text.push_str(
             "t2: term 2, 5@t2: entry 5 of term 2; a log is shown as the terms of its entries\n",

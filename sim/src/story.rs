@@ -12,6 +12,7 @@ mod forgets_twice;
 mod liar_leads;
 mod newer_snapshot;
 mod old_replies;
+pub(super) mod rounds;
 mod two_certificates;
 mod voters;
 
@@ -21,6 +22,7 @@ use super::plan::Fault;
 use super::random::Random;
 use conclave_consensus::agreement::pbft::Pbft;
 use conclave_consensus::agreement::raft::Raft;
+use conclave_consensus::agreement::tendermint::Tendermint;
 
 /// The next move of a story.
 #[derive(Debug)]
@@ -33,6 +35,8 @@ pub enum Next {
     Over(Vec<Fault>),
     /// The story left a majority running and connected, which has committed nothing for long.
     Stalled,
+    /// The cluster has not done what the story expects, which breaks this property unless the run has other faults.
+    Broken(&'static str, String),
 }
 
 /// A story in the course of a run.
@@ -41,13 +45,25 @@ pub trait Story<E: Simulated = Pbft> {
     fn look(&mut self, nodes: &[Node<E>], now: u64) -> Next;
 }
 
-/// The function that makes a story, for either protocol.
+/// The function that makes a story, for the protocols that it is about.
 #[derive(Clone, Copy)]
 pub enum Tell {
     /// Makes a story of PBFT.
     Pbft(fn(Random) -> Box<dyn Story>),
     /// Makes a story of Raft.
     Raft(fn(Random) -> Box<dyn Story<Raft>>),
+    /// Makes a story of Tendermint.
+    Tendermint(fn(Random) -> Box<dyn Story<Tendermint>>),
+    /// Makes a story about what PBFT and Tendermint share, for the one and for the other.
+    Byzantine(fn(Random) -> Box<dyn Story>, fn(Random) -> Box<dyn Story<Tendermint>>),
+}
+
+impl Tell {
+    /// Whether it makes a story for Tendermint.
+    #[must_use]
+    pub fn is_of_tendermint(self) -> bool {
+        matches!(self, Self::Tendermint(_) | Self::Byzantine(..))
+    }
 }
 
 /// A story with its name.
@@ -90,15 +106,15 @@ pub const INTERVAL: u64 = 4;
 /// Runs of a thousand that have a story of PBFT.
 const PERMILLE: u64 = 50;
 
+/// Every story.
+pub fn all() -> impl Iterator<Item = &'static StoryEntry> {
+    ALL.iter().chain(UNDRAWN).chain(rounds::ALL).chain(OF_RAFT).chain(OF_MEMBERS)
+}
+
 /// The story of this name.
 #[must_use]
 pub fn named(name: &str) -> Option<StoryEntry> {
-    ALL.iter()
-        .chain(UNDRAWN)
-        .chain(OF_RAFT)
-        .chain(OF_MEMBERS)
-        .find(|tale| tale.name == name)
-        .copied()
+    all().find(|tale| tale.name == name).copied()
 }
 
 /// Whether the story of this name is about changes of members.
@@ -132,7 +148,7 @@ fn cut_off(id: u16) -> Fault {
 }
 
 /// Whether this replica votes, and nothing that its disks held is missing.
-fn is_sound(node: &Node) -> bool {
+fn is_sound<E: Simulated>(node: &Node<E>) -> bool {
     !node.is_faulty() && node.status().is_some_and(|status| status.normal)
 }
 

@@ -100,6 +100,8 @@ pub struct World<E: Simulated = Pbft> {
     told_by: u64,
     /// Whether the run goes on to the story's end even if a property breaks before.
     told_whole: bool,
+    /// Whether nothing goes wrong but what the story brings about.
+    has_only_a_story: bool,
     skews: Vec<i64>,
     /// By how much a clock was ahead at most, milliseconds. The ledger's time may be ahead by as much, and a Rejoin
     /// waits until the clocks have reached it.
@@ -128,7 +130,7 @@ impl<E: Simulated> World<E> {
         let f = plan.f();
         let overload_after = keeping::overload_after(&plan);
         let stability = Stability::of(&plan);
-        let is_quiet = plan.is_quiet();
+        let (is_quiet, has_only_a_story) = (plan.is_quiet(), plan.has_only_a_story());
         let Plan { n, limits, tick, speeds, skews, paces, conditions, faults, .. } = plan;
         let connections = plan.clients.len() + plan.hostile.len();
         let mut genesis = genesis::<E>(n, connections as u16, limits);
@@ -143,8 +145,10 @@ impl<E: Simulated> World<E> {
         let roles = Roles { replicas: n, ..roles };
         let mut fabric = Fabric::new(genesis, connections, random.fork(), Checks::all(roles));
         fabric.links.conditions = conditions;
+        fabric.application = plan.application;
         fabric.backups = Backups::of(plan.seed, plan.story.is_none());
-        if plan.members.is_none() {
+        // No earlier release has Tendermint.
+        if plan.members.is_none() && !E::PROTOCOL.rotates() {
             fabric.mix_versions(plan.seed);
         }
         for (client, replica, by) in &plan.far {
@@ -194,6 +198,7 @@ impl<E: Simulated> World<E> {
             story,
             told_by,
             told_whole: false,
+            has_only_a_story,
             skews,
             ahead_ms: 0,
             f,
@@ -273,6 +278,12 @@ impl<E: Simulated> World<E> {
             Next::Wait => (Vec::new(), true),
             Next::Strike(faults) => (faults, true),
             Next::Over(faults) => (faults, false),
+            Next::Broken(property, what) => {
+                if self.has_only_a_story {
+                    self.report(property, what);
+                }
+                (vec![Fault::Mend], false)
+            }
             Next::Stalled => {
                 // The story does not know which other faults the plan has.
                 if self.faults.is_empty() {
@@ -653,6 +664,7 @@ impl<E: Simulated> World<E> {
             self.fabric.saw(&Fact::Final { replica, height, header: &header });
             let digest = rows(&*node.ledger);
             self.fabric.saw(&Fact::Rows { replica, height, digest });
+            node.compare_application_rows(&mut self.fabric);
             node.verify_pruned(&mut self.fabric).expect("memory can be read");
         }
         let now = self.fabric.now;

@@ -1,5 +1,6 @@
 //! The simulator's tests, in one program, because each program has to be linked.
 
+mod applications;
 mod mutants;
 mod scenarios;
 mod simulation;

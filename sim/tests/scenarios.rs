@@ -86,6 +86,29 @@ fn says_in_order(played: &Played, all: &[&str]) {
 }
 
 #[test]
+fn a_good_height_of_tendermint_takes_one_round_of_three_steps() {
+    let played = play("tendermint-good-height");
+    says_in_order(played, &["PROPOSAL v0 n2 B", "PREVOTE v0 n2 B", "PRECOMMIT v0 n2 B", "executed 2"]);
+    assert!(!played.diagram.contains(" nil"), "{}", played.diagram);
+}
+
+#[test]
+fn a_dead_proposer_causes_a_nil_round_in_each_turn_and_a_timeout_in_the_first() {
+    let played = play("tendermint-nil-round");
+    let rounds = ["suspects", "PRECOMMIT v0 n2 nil", "PROPOSAL v1 n2", "PRECOMMIT v0 n6 nil"];
+    says_in_order(played, &rounds);
+    let (_, later) = played.diagram.split_once("PROPOSAL v1 n2").unwrap();
+    assert!(!later.contains("suspects"), "{}", played.diagram);
+}
+
+#[test]
+fn a_batch_that_one_replica_has_locked_is_decided_in_the_next_round() {
+    let again = "PROPOSAL v1 n2 B with its polka of v0";
+    let steps = ["PRECOMMIT v0 n2 B", "PRECOMMIT v0 n2 nil", again, "PRECOMMIT v1 n2 B"];
+    says_in_order(play("tendermint-carried-lock"), &steps);
+}
+
+#[test]
 fn the_replica_whose_timer_runs_out_first_is_elected_by_all() {
     let played = play("raft-election");
     assert_eq!(leaders(played), [(1, 0)]);

@@ -4,14 +4,14 @@
 use conclave_config::Protocol;
 use conclave_consensus::common::membership::Limits;
 use conclave_sim::client::Habit;
-use conclave_sim::coverage::RAFT;
+use conclave_sim::coverage::Coverage;
 use conclave_sim::crash_points::{CrashScene, Victim, every};
 use conclave_sim::hunt::{Hunt, Until, hunt};
 use conclave_sim::plan::coordination::Coordination;
 use conclave_sim::plan::members::Changes;
 use conclave_sim::plan::pruning::Pruning;
 use conclave_sim::plan::{Attackers, Fault, Options, Plan, StoryChoice};
-use conclave_sim::run;
+use conclave_sim::{run, story};
 
 /// The options of seeds that were recorded before members could change.
 fn fixed_members() -> Options {
@@ -55,7 +55,34 @@ fn raft_keeps_every_property_in_every_seed_of_its_suite() {
         .collect();
     assert!(lines.is_empty(), "{}", lines.join("\n"));
     let missing = found.coverage.missing();
-    let missing: Vec<_> = missing.iter().filter(|mark| mark.rule == RAFT).collect();
+    let missing: Vec<_> = missing.iter().filter(|mark| mark.protocol() == Protocol::Raft).collect();
+    assert!(missing.is_empty(), "no seed reaches {missing:?}");
+}
+
+/// Seeds of the suite for Tendermint.
+const TENDERMINT_SEEDS: u64 = 600;
+
+/// Seeds for each story of Tendermint, without other faults.
+const STORY_SEEDS: u64 = 8;
+
+#[test]
+fn tendermint_keeps_every_property_in_every_seed_of_its_suite_and_in_its_stories() {
+    let jobs = std::thread::available_parallelism().map_or(1, usize::from);
+    let suite = Options { protocol: Protocol::Tendermint, ..Options::default() };
+    let told = story::all().filter(|tale| tale.tell.is_of_tendermint()).map(|tale| {
+        let (story, attackers) = (StoryChoice::Story(tale.name), Attackers::None);
+        let options = Options { story, attackers, calm: true, replicas: Some(4), ..fixed_members() };
+        (Options { protocol: suite.protocol, ..options }, STORY_SEEDS)
+    });
+    let mut coverage = Coverage::default();
+    for (options, seeds) in told.chain([(suite.clone(), TENDERMINT_SEEDS)]) {
+        let (story, until) = (options.story, Until::Seeds(seeds));
+        let found = hunt(&Hunt { from: 0, until, jobs, options, stop_at_first: false }, &|_| ());
+        assert!(found.findings.is_empty(), "{story:?}: {:?}", found.findings);
+        coverage.add(found.coverage.reached());
+    }
+    let mut missing = coverage.missing();
+    missing.retain(|mark| mark.protocol() == Protocol::Tendermint);
     assert!(missing.is_empty(), "no seed reaches {missing:?}");
 }
 
@@ -307,7 +334,7 @@ fn one_seed_has_one_trace() {
 
 /// Runs a scene with a power failure at every `stride`-th boundary, and asserts that there were enough of them.
 fn every_boundary(scene: CrashScene, victim: Victim, stride: u64) {
-    let runs = every(scene, victim, stride).unwrap();
+    let runs = every(Protocol::Pbft, scene, victim, stride).unwrap();
     assert!(runs > 60, "only {runs} runs: the scene did not play");
 }
 
@@ -337,4 +364,19 @@ fn a_checkpoint_survives_power_failures_between_its_effects() {
 #[test]
 fn a_state_transfer_survives_power_failures_between_its_effects() {
     every_boundary(CrashScene::StateTransfer, Victim::One(3), 1);
+}
+
+#[test]
+fn tendermint_survives_power_failures_between_its_effects() {
+    for (scene, victim, stride) in [
+        (CrashScene::Normal, Victim::One(2), 2),
+        (CrashScene::Normal, Victim::All, 7),
+        (CrashScene::ViewChange, Victim::One(1), 3),
+        (CrashScene::ViewChange, Victim::All, 11),
+        (CrashScene::Checkpoint, Victim::All, 13),
+        (CrashScene::StateTransfer, Victim::One(3), 3),
+    ] {
+        let runs = every(Protocol::Tendermint, scene, victim, stride).unwrap();
+        assert!(runs > 30, "only {runs} runs: {scene:?} did not play");
+    }
 }

@@ -24,7 +24,7 @@ const fn elsewhere(number: u8, what: &'static str, place: &'static str) -> Entry
 /// All entries, by number.
 pub const CATALOGUE: &[Entry] = &[
     run(1, "equivocating primary", &["equivocating-primary"]),
-    run(2, "silent primary", &["silent-primary"]),
+    run(2, "silent primary, or a proposer that stays silent and votes", &["silent-primary"]),
     run(3, "slow primary", &["slow-primary"]),
     run(4, "censor", &["censor"]),
     run(5, "selective sender", &["selective-sender"]),
@@ -76,6 +76,10 @@ pub const CATALOGUE: &[Entry] = &[
     run(47, "false pages and barriers", &["page-forger", "future-barrier", "stale-barrier"]),
     run(48, "false feeds", &["event-hider", "event-forger", "feed-refuser"]),
     run(49, "early and withheld votes on leases", &["lease-thief", "lease-keeper"]),
+    run(50, "hidden polka", &["hidden-polka"]),
+    run(51, "a vote shown to one replica only", &["lone-vote"]),
+    run(52, "a lock forgotten", &["lock-forgetter"]),
+    run(53, "forged polkas and certificates", &["polka-forger"]),
 ];
 
 /// The number of an attack.
@@ -93,7 +97,7 @@ mod tests {
     #[test]
     fn each_catalogue_entry_names_known_attacks_or_an_existing_file() {
         let numbers: Vec<u8> = CATALOGUE.iter().map(|entry| entry.number).collect();
-        assert_eq!(numbers, (1..=49).collect::<Vec<u8>>());
+        assert_eq!(numbers, (1..=53).collect::<Vec<u8>>());
         let known: Vec<&str> = all().iter().map(|attack| attack.name).collect();
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
         for Entry { number, attacks, elsewhere, .. } in CATALOGUE {

@@ -5,9 +5,10 @@
 //! Stopped by: no rule depends on what a liar did before. With at most f of them every quorum has a correct majority of
 //! its own, whatever they do together.
 
-use super::{Adversary, Attack, Make, TraitorContext, Verdict, all};
+use super::{Adversary, Attack, Make, TraitorContext, Verdict, against};
 use crate::random::Random;
 use conclave_consensus::agreement::pbft::message::Message;
+use conclave_consensus::agreement::tendermint;
 use conclave_consensus::clients::client_wire::{ClientFrame, NodeFrame};
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::state_sync::TransferMessage;
@@ -45,7 +46,7 @@ impl Colluders {
             self.turn = Some(turn);
             let mut of_turn = Random::new(turn);
             let mut random = if self.together { of_turn.fork() } else { context.random.fork() };
-            let makes: Vec<_> = all()
+            let makes: Vec<_> = against(context.protocol)
                 .into_iter()
                 .filter(|attack| attack.name != NAME)
                 .filter_map(|attack| match attack.make {
@@ -67,6 +68,15 @@ impl Adversary for Colluders {
         message: &Message,
     ) -> Verdict<Message> {
         self.mind(context).sending(context, to, message)
+    }
+
+    fn sending_tendermint(
+        &mut self,
+        context: &mut TraitorContext<'_>,
+        to: ReplicaId,
+        message: &tendermint::message::Message,
+    ) -> Verdict<tendermint::message::Message> {
+        self.mind(context).sending_tendermint(context, to, message)
     }
 
     fn receiving(

@@ -31,6 +31,22 @@ pub fn vote(
     Vote { statement, signature: key.sign(&statement.covered(cluster, kind)) }
 }
 
+/// Signs a prevote or precommit for nil in the round of this vote.
+#[must_use]
+pub fn nil(context: &TraitorContext<'_>, kind: u8, vote: &Vote) -> Vote {
+    let Statement { epoch, view, sequence, .. } = vote.statement;
+    context.vote(kind, epoch, view, sequence, Statement::NIL)
+}
+
+/// The place of a replica in an order of the others that changes from round to round. A liar favours the first ones.
+#[must_use]
+pub fn place(context: &TraitorContext<'_>, of: ReplicaId, round: &Statement) -> usize {
+    let others = context.others();
+    let first = Random::new(round.sequence.0 ^ round.view.0.rotate_left(32)).index(others.len());
+    let index = others.iter().position(|other| *other == of).unwrap_or(first);
+    (index + others.len() - first) % others.len()
+}
+
 /// Signs a VIEW-CHANGE with any certificates.
 #[must_use]
 pub fn view_change(

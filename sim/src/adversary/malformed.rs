@@ -76,8 +76,9 @@ impl Adversary for Malformed {
         _: ReplicaId,
         message: &Message,
     ) -> Verdict<Message> {
-        let bytes = wire::encode(message);
-        self.keep(context, bytes);
+        if let Some(frame) = context.encode(message) {
+            self.keep(context, frame);
+        }
         Verdict::Pass
     }
 

@@ -8,6 +8,9 @@
 //! Adversaries combine: several may share a replica, and each sees the messages that the one before it leaves over. A
 //! [`Hostile`] is a client with a registered key that follows no rule.
 //!
+//! Attackers are written for PBFT's messages, and attack Tendermint through their counterparts there. Only those on
+//! polkas and locks know Tendermint's own.
+//!
 //! To add one: a file here that says in its first lines what it tries and what stops it, a line in `late`, and one in
 //! [`catalogue`].
 
@@ -36,18 +39,22 @@ pub mod forge;
 mod forged_batch;
 mod fork;
 pub mod former_members;
+mod hidden_polka;
 mod hostile;
 mod hostile_sessions;
 mod kept_view_change;
 mod key_grinder;
 mod lease_liar;
+mod lock_forgetter;
 mod lone_server;
 mod lone_suspect;
+mod lone_vote;
 mod malformed;
 mod mutator;
 mod new_view_liar;
 mod outsider;
 mod page_liar;
+mod polka_forger;
 mod raft_liars;
 mod read_liar;
 pub mod receipt_tamperer;
@@ -72,6 +79,7 @@ pub use hostile::{ClientContext, Hostile, HostileClient};
 pub use traitor::{Adversary, Knowledge, Traitor, TraitorContext, Verdict};
 
 use super::random::Random;
+use conclave_config::Protocol;
 
 /// How an attacker is made.
 #[derive(Clone, Copy)]
@@ -124,13 +132,38 @@ pub fn of_coordination() -> Vec<Attack> {
     [page_liar::attacks(), feed_liar::attacks(), lease_liar::attacks()].concat()
 }
 
+/// The names of the attacks on view changes, which Tendermint does not have.
+pub const ON_VIEWS: [&str; 4] =
+    ["view-change-liar", "new-view-liar", "kept-view-change", "lone-suspect"];
+
+/// Attacks on polkas and locks. Only seeds of Tendermint draw them.
+#[must_use]
+pub fn of_tendermint() -> Vec<Attack> {
+    vec![
+        hidden_polka::attack(),
+        lone_vote::attack(),
+        lock_forgetter::attack(),
+        polka_forger::attack(),
+    ]
+}
+
 /// Every attack.
 #[must_use]
 pub fn all() -> Vec<Attack> {
-    [early(), late(), of_members(), of_bundles(), of_coordination()].concat()
+    [against(Protocol::Pbft), of_tendermint()].concat()
 }
 
-/// All attacks but the late ones and those on members, bundles and coordination.
+/// The attacks that apply to a protocol which tolerates liars.
+fn against(protocol: Protocol) -> Vec<Attack> {
+    let mut attacks = [early(), late(), of_members(), of_bundles(), of_coordination()].concat();
+    if protocol == Protocol::Tendermint {
+        attacks.retain(|attack| !ON_VIEWS.contains(&attack.name));
+        attacks.extend(of_tendermint());
+    }
+    attacks
+}
+
+/// All attacks but the late ones and those on members, bundles, coordination and Tendermint.
 #[must_use]
 pub fn early() -> Vec<Attack> {
     let mut attacks = vec![

@@ -51,7 +51,11 @@ impl Adversary for Lie {
                 let height = Sequence(height.0.saturating_add(by));
                 reply.tip = Tip { height, revision, compacted: revision };
             }
-            Self::Stale => reply.tip = Tip { revision: Revision(1), ..Tip::default() },
+            Self::Stale => {
+                // Every second height is true, and does not belong to the revision.
+                let height = if height.0.is_multiple_of(2) { height } else { Sequence(0) };
+                reply.tip = Tip { height, revision: Revision(1), ..Tip::default() };
+            }
         }
     }
 }

@@ -13,7 +13,6 @@ use conclave_consensus::agreement::pbft::message::Message;
 use conclave_consensus::clients::client_wire::ClientFrame;
 use conclave_consensus::common::message::{Request, RequestBody, SignedRequest, kind};
 use conclave_consensus::common::types::{ReplicaId, RequestNumber, Sequence};
-use conclave_consensus::common::wire;
 use conclave_consensus::execution::kv::Transaction;
 use conclave_crypto::digest::digest;
 use std::sync::Arc;
@@ -79,7 +78,9 @@ impl Adversary for Replayer {
         _: ReplicaId,
         message: &Message,
     ) -> Verdict<Message> {
-        self.keep(context, &wire::encode(message));
+        if let Some(frame) = context.encode(message) {
+            self.keep(context, &frame);
+        }
         Verdict::Pass
     }
 

@@ -4,6 +4,9 @@
 //! cluster stands still behind a leader that seems alive.
 //! Stopped by: request timers at every backup that knows of a request (OSDI'99 §4.5.2), and a view change once a quorum
 //! sends SUSPECT; each further silent primary costs one timeout.
+//!
+//! With Tendermint it is a proposer that stays silent and votes. Its votes keep it from counting as absent, so it costs
+//! a timeout in each of its turns, and the next round's proposer decides the height.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
 use conclave_consensus::agreement::pbft::message::Message;

@@ -5,11 +5,14 @@ use crate::engine::{AnyMessage, Simulated};
 use crate::fabric::{Event, Fabric};
 use crate::node::Node;
 use crate::random::Random;
+use crate::translation;
+use conclave_config::Protocol;
 use conclave_consensus::agreement::engine::Engine;
 use conclave_consensus::agreement::pbft::Pbft;
 use conclave_consensus::agreement::pbft::certificate::primary;
 use conclave_consensus::agreement::pbft::message::{Message, Vote};
 use conclave_consensus::agreement::raft::{self, Raft};
+use conclave_consensus::agreement::tendermint::{self, Tendermint};
 use conclave_consensus::clients::client_wire::{ClientFrame, NodeFrame};
 use conclave_consensus::clients::feed_wire::Report;
 use conclave_consensus::clients::page_wire::PageReply;
@@ -49,6 +52,31 @@ pub trait Adversary {
         Verdict::Pass
     }
 
+    /// Called for each message of Tendermint that the honest half wants to send to a replica. By default
+    /// [`Self::sending`] judges its counterpart in PBFT.
+    fn sending_tendermint(
+        &mut self,
+        context: &mut TraitorContext<'_>,
+        to: ReplicaId,
+        message: &tendermint::message::Message,
+    ) -> Verdict<tendermint::message::Message> {
+        let Some(honest) = translation::to_pbft(message) else { return Verdict::Pass };
+        let lies = match self.sending(context, to, &honest) {
+            Verdict::Pass => return Verdict::Pass,
+            Verdict::Drop => return Verdict::Drop,
+            Verdict::Instead(lies) => lies,
+        };
+        // The message itself keeps its polka and certificate.
+        let back = |lie: &Message| {
+            if *lie == honest {
+                Some(message.clone())
+            } else {
+                translation::to_tendermint(lie, context.knows.decided)
+            }
+        };
+        Verdict::Instead(lies.iter().filter_map(back).collect())
+    }
+
     /// Called for each message of Raft that the honest half wants to send to a replica.
     fn sending_raft(
         &mut self,
@@ -60,7 +88,7 @@ pub trait Adversary {
     }
 
     /// Called for each frame that arrives. Returns whether the honest half sees it. `message` is the decoded frame, if
-    /// it can be decoded; nothing in it was verified.
+    /// it has a counterpart in PBFT; nothing in it was verified.
     fn receiving(
         &mut self,
         context: &mut TraitorContext<'_>,
@@ -144,9 +172,9 @@ pub struct Knowledge {
     pub membership: Arc<Membership>,
     /// The epoch in force.
     pub epoch: Epoch,
-    /// The view.
+    /// The view, or the round of the current height.
     pub view: View,
-    /// Its primary.
+    /// Its primary or proposer.
     pub primary: ReplicaId,
     /// The low water mark, h.
     pub low: Sequence,
@@ -172,6 +200,8 @@ pub struct TraitorContext<'a> {
     pub now_ms: u64,
     /// Its wall clock.
     pub wall: Timestamp,
+    /// The cluster's protocol.
+    pub protocol: Protocol,
     /// The cluster's genesis.
     pub genesis: &'a Genesis,
     /// The cluster id.
@@ -203,10 +233,27 @@ impl TraitorContext<'_> {
         self.send_later(to, message, 0);
     }
 
-    /// Sends a message after `after_ms` milliseconds.
+    /// Sends a message after `after_ms` milliseconds, unless it has no counterpart in the cluster's protocol.
     pub fn send_later(&mut self, to: ReplicaId, message: &Message, after_ms: u64) {
-        let bytes = Arc::new(Pbft::encode(message));
+        if let Some(frame) = self.encode(message) {
+            self.send_frame_later(to, frame, after_ms);
+        }
+    }
+
+    /// Sends a frame of the cluster's protocol after `after_ms` milliseconds.
+    pub fn send_frame_later(&mut self, to: ReplicaId, frame: Vec<u8>, after_ms: u64) {
+        let bytes = Arc::new(frame);
         self.deeds.push(Deed::Peer { to: to.0, bulk: false, bytes, after: after_ms * 1000 });
+    }
+
+    /// The frame of this message, or of its counterpart in the cluster's protocol if it has one.
+    #[must_use]
+    pub fn encode(&self, message: &Message) -> Option<Vec<u8>> {
+        if self.protocol == Protocol::Tendermint {
+            translation::to_tendermint(message, self.knows.decided).as_ref().map(Tendermint::encode)
+        } else {
+            Some(Pbft::encode(message))
+        }
     }
 
     /// Sends a message to every other replica.
@@ -348,6 +395,7 @@ impl<E: Simulated> Node<E> {
             id: ReplicaId(self.id),
             now_ms: fabric.now_ms(),
             wall: fabric.wall(self.skew_ms),
+            protocol: E::PROTOCOL,
             genesis: &genesis,
             cluster: fabric.cluster,
             knows: self.knowledge(&genesis),
@@ -389,33 +437,17 @@ impl<E: Simulated> Node<E> {
     }
 
     fn knowledge(&self, genesis: &Genesis) -> Knowledge {
-        let known = self
-            .process
-            .as_ref()
-            .and_then(|process| Some((process, E::progress(&process.decode_context)?)));
-        match known {
-            Some((process, progress)) => {
-                let membership = Arc::clone(&process.decode_context.membership);
-                Knowledge {
-                    epoch: progress.epoch,
-                    view: progress.view,
-                    primary: primary(&membership, progress.view),
-                    low: progress.low,
-                    high: progress.high,
-                    decided: process.status.decided,
-                    membership,
-                }
-            }
-            None => Knowledge {
-                membership: Arc::new(genesis.membership.clone()),
-                epoch: Epoch(0),
-                view: View(0),
-                primary: primary(&genesis.membership, View(0)),
-                low: Sequence(0),
-                high: Sequence(genesis.limits.window),
-                decided: Sequence(0),
-            },
-        }
+        let process = self.process.as_ref();
+        let known = process.and_then(|it| E::knowledge(&it.decode_context, it.status.decided));
+        known.unwrap_or_else(|| Knowledge {
+            membership: Arc::new(genesis.membership.clone()),
+            epoch: Epoch(0),
+            view: View(0),
+            primary: primary(&genesis.membership, View(0)),
+            low: Sequence(0),
+            high: Sequence(genesis.limits.window),
+            decided: Sequence(0),
+        })
     }
 
     /// Lets the traitor act. Called every ten milliseconds.
@@ -436,7 +468,7 @@ impl<E: Simulated> Node<E> {
 
     /// Shows the traitor a peer's frame, and returns whether the honest half sees it.
     pub fn traitor_receives(&mut self, fabric: &mut Fabric, from: u16, bytes: &[u8]) -> bool {
-        let message = wire::decode::<Message>(bytes, wire::FRAME_BYTES_MAX).ok();
+        let message = translation::decode(E::PROTOCOL, bytes);
         let from = ReplicaId(from);
         let sees = self.as_traitor(fabric, |adversaries, context| {
             adversaries
@@ -463,6 +495,12 @@ impl<E: Simulated> Node<E> {
                     let left =
                         pass(adversaries, message, |mind, it| mind.sending(context, target, it));
                     left.iter().map(Pbft::encode).collect()
+                }
+                AnyMessage::Tendermint(message) => {
+                    let left = pass(adversaries, message, |mind, it| {
+                        mind.sending_tendermint(context, target, it)
+                    });
+                    left.iter().map(Tendermint::encode).collect()
                 }
                 AnyMessage::Raft(message) => {
                     let left = pass(adversaries, message, |mind, it| mind.sending_raft(target, it));

@@ -17,8 +17,9 @@ pub(super) struct Accountability {
     refused: BTreeSet<u16>,
 }
 
-/// The reason for which a second vote for one slot is refused. A replica that gives it holds both votes.
-const TWO_VOTES: Reject = Reject::Protocol("two votes for one slot");
+/// The reasons for which PBFT and Tendermint refuse a second vote. A replica that gives one holds both votes.
+const TWO_VOTES: [Reject; 2] =
+    [Reject::Protocol("two votes for one slot"), Reject::Protocol("two votes in one step")];
 
 fn holds(evidence: &Evidence, roles: &Roles) -> Result<(), String> {
     let members = roles.epochs.voters(evidence.epoch);
@@ -63,7 +64,7 @@ impl Check for Accountability {
                 return Err(format!("r{replica} blames the correct r{peer} for false state"));
             }
             Fact::Rejected { replica, from, reason }
-                if **reason == TWO_VOTES
+                if TWO_VOTES.contains(reason)
                     && roles.is_correct(*replica)
                     && roles.traitors.contains(from) =>
             {
@@ -122,7 +123,7 @@ mod tests {
         let mut check = Accountability::default();
         check.see(&Fact::Rejected { replica: 0, from: 3, reason: &Reject::Known }, &roles).unwrap();
         assert!(check.end(&roles).is_ok());
-        check.see(&Fact::Rejected { replica: 0, from: 3, reason: &TWO_VOTES }, &roles).unwrap();
+        check.see(&Fact::Rejected { replica: 0, from: 3, reason: &TWO_VOTES[0] }, &roles).unwrap();
         assert!(check.end(&roles).is_err());
         check.see(&Fact::Evidence { replica: 0, evidence: &evidence(3, 3) }, &roles).unwrap();
         assert!(check.end(&roles).is_ok());

@@ -1,8 +1,7 @@
-//! Bundles, with PBFT: no correct replica proposes or executes a bundled request before the switch, or one that fails a
+//! Bundles, where replicas may lie: no correct replica proposes or executes a bundled request before the switch, or one that fails a
 //! check which remembers nothing. A correct primary's batch of bundled requests is no evidence against it.
 
 use super::{Check, Fact, Roles};
-use crate::engine::AnyMessage;
 use conclave_consensus::agreement::engine::Evidence;
 use conclave_consensus::agreement::pbft::message::{Message, PrePrepare};
 use conclave_consensus::common::message::{Batch, kind};
@@ -25,9 +24,12 @@ impl Check for Bundles {
 
     fn see(&mut self, fact: &Fact<'_>, roles: &Roles) -> Result<(), String> {
         match *fact {
-            Fact::Sent { replica, message: AnyMessage::Pbft(Message::PrePrepare(proposal)) }
-                if self.is_new(proposal.vote.statement.epoch, &proposal.batch) =>
-            {
+            Fact::Sent { replica, message } => {
+                let message = message.in_pbft_terms();
+                let Some(Message::PrePrepare(proposal)) = message.as_deref() else { return Ok(()) };
+                if !self.is_new(proposal.vote.statement.epoch, &proposal.batch) {
+                    return Ok(());
+                }
                 self.judge(proposal.vote.statement.epoch, &proposal.batch, roles)
                     .and_then(|()| is_innocent(replica, proposal, roles))
                     .map_err(|what| format!("r{replica} proposes {what}"))

@@ -8,7 +8,9 @@
 use super::{Check, Fact, Roles};
 use crate::engine::AnyMessage;
 use conclave_consensus::agreement::engine::Committed;
-use conclave_consensus::agreement::pbft::certificate::{CommitCertificate, PreparedCertificate};
+use conclave_consensus::agreement::pbft::certificate::{
+    CommitCertificate, PreparedCertificate, Statement,
+};
 use conclave_consensus::agreement::pbft::message::{Message, NewView};
 use conclave_consensus::common::message::{CheckpointCertificate, CheckpointVote, kind};
 use conclave_consensus::common::types::ReplicaId;
@@ -33,17 +35,26 @@ fn commits(committed: &Committed, roles: &Roles) -> Result<(), String> {
     {
         return Err(format!("the certificate of block {sequence} is about another one"));
     }
-    let covered = statement.covered(&roles.genesis.cluster(), kind::COMMIT);
-    let members = roles.epochs.voters(*epoch);
+    let signers = signers(&statement, kind::COMMIT, &certificate.commits, roles);
+    if signers < roles.epochs.quorum(*epoch) {
+        return Err(format!("block {sequence} is executed on {signers} COMMITs"));
+    }
+    Ok(())
+}
+
+/// Counts the voters that have signed this statement as a vote of this kind.
+pub(super) fn signers(
+    statement: &Statement,
+    kind: u8,
+    votes: &[(ReplicaId, Signature)],
+    roles: &Roles,
+) -> usize {
+    let covered = statement.covered(&roles.genesis.cluster(), kind);
+    let members = roles.epochs.voters(statement.epoch);
     let signed = |(id, signature): &&(ReplicaId, Signature)| {
         members.key(*id).is_some_and(|key| key.verify(&covered, signature).is_ok())
     };
-    let signers: BTreeSet<ReplicaId> =
-        certificate.commits.iter().filter(signed).map(|(id, _)| *id).collect();
-    if signers.len() < roles.epochs.quorum(*epoch) {
-        return Err(format!("block {sequence} is executed on {} COMMITs", signers.len()));
-    }
-    Ok(())
+    votes.iter().filter(signed).map(|(id, _)| *id).collect::<BTreeSet<ReplicaId>>().len()
 }
 
 fn prepares(certificate: &PreparedCertificate, roles: &Roles) -> Result<(), String> {
@@ -118,7 +129,6 @@ mod tests {
     use super::super::testing::roles;
     use super::*;
     use crate::keys;
-    use conclave_consensus::agreement::pbft::certificate::Statement;
     use conclave_consensus::agreement::pbft::message::Sealed;
     use conclave_consensus::common::message::{Batch, Checkpoint};
     use conclave_consensus::common::types::{Epoch, Sequence, View};

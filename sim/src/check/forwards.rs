@@ -1,10 +1,10 @@
-//! Forwards, with PBFT: once clients and limits can change, no replica refuses a whole FORWARD of a correct peer. The
+//! Forwards, where replicas may lie: once clients and limits can change, no replica refuses a whole FORWARD of a correct peer. The
 //! peer may not know of a revocation yet, and would depose the primary for the other requests in it.
 
 use super::{Check, Fact, Roles};
+use crate::translation;
 use conclave_consensus::agreement::engine::Reject;
 use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::common::wire;
 
 /// Judges each refused frame by itself.
 #[derive(Default)]
@@ -21,7 +21,7 @@ impl Check for Forwards {
             && roles.epochs.is_governed(epoch)
             && roles.is_correct(replica)
             && roles.is_correct(from)
-            && let Ok(Message::Forward(_)) = wire::decode(frame, wire::FRAME_BYTES_MAX)
+            && let Some(Message::Forward(_)) = translation::decode(roles.protocol, frame)
         {
             return Err(format!("r{replica} refuses a FORWARD of r{from}: {reason}"));
         }

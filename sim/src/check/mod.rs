@@ -32,6 +32,7 @@ mod signatures;
 mod state;
 pub mod store;
 mod switches;
+mod tendermint;
 #[cfg(test)]
 pub(crate) mod testing;
 mod validity;
@@ -39,14 +40,18 @@ mod validity;
 pub use conclave_linearizability::linearizable;
 pub use epochs::Epochs;
 
+use super::disk::JournalDisk;
 use super::engine::AnyMessage;
 use super::keys;
 use super::signatures::SignedSlot;
+use conclave_config::Protocol;
+use conclave_consensus::agreement::byzantine::certificate::Statement;
 use conclave_consensus::agreement::engine::{
     Checkpointed, Committed, EngineStatus, Evidence, JournalKey, Reject,
 };
 use conclave_consensus::agreement::pbft::certificate::PreparedCertificate;
 use conclave_consensus::agreement::replica::JournalWrite;
+use conclave_consensus::agreement::tendermint::message::Message as TendermintMessage;
 use conclave_consensus::clients::client_session::{Completion, Misbehaviour};
 use conclave_consensus::clients::read_wire::Consistency;
 use conclave_consensus::common::epoch_chain::EpochLink;
@@ -86,6 +91,10 @@ pub enum Fact<'a> {
     Signed { replica: u16, key: PublicKey, signed: SignedSlot },
     /// A replica that is no traitor sends this.
     Sent { replica: u16, message: AnyMessage<'a> },
+    /// A replica of Tendermint that is no traitor sends a proposal or vote, while its disk holds this journal.
+    Voted { replica: u16, kind: u8, statement: Statement, stable: Sequence, journal: &'a JournalDisk },
+    /// A replica of Tendermint decoded this message, and so trusts the polkas and certificates in it.
+    Received { replica: u16, message: &'a TendermintMessage },
     /// An effect left before `records` of the records that it has to wait for were on the disk.
     Overtook { replica: u16, records: u64 },
     /// A replica's engine passed a decided batch to the ledger.
@@ -141,7 +150,7 @@ pub enum Fact<'a> {
     Halted { replica: u16, reason: &'a str },
     /// A replica's ledger, which has this format, holds its operator's consent.
     Consented { replica: u16, format: u32, signature: Signature },
-    /// A replica decoded a PRE-PREPARE with this batch.
+    /// A replica decoded a proposal with this batch.
     Proposed { batch: &'a Batch },
     /// A replica decoded a VIEW-CHANGE with this certificate.
     Carried { replica: u16, certificate: &'a PreparedCertificate },
@@ -172,6 +181,8 @@ pub enum Fact<'a> {
 pub struct Roles {
     /// The cluster's genesis.
     pub genesis: Arc<Genesis>,
+    /// Its protocol.
+    pub protocol: Protocol,
     /// The voters of each epoch.
     pub epochs: Epochs,
     /// The number of replicas, spare ones included.
@@ -193,6 +204,7 @@ impl Roles {
     #[must_use]
     pub fn new(genesis: Arc<Genesis>, traitors: BTreeSet<u16>, clients: u16) -> Self {
         Self {
+            protocol: Protocol::of(&genesis),
             epochs: Epochs::new(&genesis),
             replicas: genesis.membership.members.len() as u16,
             genesis,
@@ -311,8 +323,8 @@ group! {
 }
 
 group! {
-    /// The further properties of PBFT.
-    PbftChecks {
+    /// The further properties of the protocols that tolerate liars.
+    ByzantineChecks {
         certificates: certificates::Certificates,
         leaving: leaving::Leaving,
         seats: seats::Seats,
@@ -324,6 +336,15 @@ group! {
         receipts: receipts::Receipts,
         quorum_reads: quorum_reads::QuorumReads,
         accountability: accountability::Accountability,
+    }
+}
+
+group! {
+    /// The properties of Tendermint's rounds.
+    TendermintChecks {
+        locks: tendermint::locks::Locks,
+        rounds: tendermint::rounds::Rounds,
+        journal: tendermint::journal::Journaled,
     }
 }
 
@@ -352,12 +373,16 @@ impl Checks {
     /// The checks for every property of the cluster's protocol.
     #[must_use]
     pub fn all(roles: Roles) -> Self {
-        let further: Box<dyn Group> = if roles.genesis.faults().replicas_may_lie() {
-            Box::new(PbftChecks::default())
+        let mut groups: Vec<Box<dyn Group>> = vec![Box::new(CommonChecks::default())];
+        if roles.genesis.faults().replicas_may_lie() {
+            groups.push(Box::new(ByzantineChecks::default()));
         } else {
-            Box::new(RaftChecks::default())
-        };
-        Self { roles, groups: vec![Box::new(CommonChecks::default()), further], violation: None }
+            groups.push(Box::new(RaftChecks::default()));
+        }
+        if roles.protocol == Protocol::Tendermint {
+            groups.push(Box::new(TendermintChecks::default()));
+        }
+        Self { roles, groups, violation: None }
     }
 
     /// No checks at all.

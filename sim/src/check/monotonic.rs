@@ -23,7 +23,9 @@ impl Check for Monotonic {
     fn see(&mut self, fact: &Fact<'_>, roles: &Roles) -> Result<(), String> {
         match fact {
             Fact::Stepped { replica, boot, status, height, .. } if roles.is_correct(*replica) => {
-                let now = (*boot, status.epoch, status.view, *height);
+                // Rounds begin again at each height, and have a check of their own.
+                let view = if roles.protocol.rotates() { 0 } else { status.view };
+                let now = (*boot, status.epoch, view, *height);
                 let before = self.last.insert(*replica, now);
                 let Some((boot, epoch, view, height)) = before.filter(|(boot, ..)| *boot == now.0)
                 else {

@@ -1,12 +1,11 @@
 //! Quorum reads: the two halves of the argument that they are linearizable, each of which breaks long before a client
 //! sees an old value.
 //!
-//! A correct replica replies from a state that has its stable checkpoint and every slot for which it had sent COMMIT
-//! when it was asked. A client accepts a result only from a quorum of the present voters, and its heights bracket the
+//! A correct replica replies from a state that has its stable checkpoint and every slot for which it had sent COMMIT,
+//! or a precommit for a batch, when it was asked. A client accepts a result only from a quorum of the present voters, and its heights bracket the
 //! ledger's.
 
 use super::{Check, Fact, Roles};
-use crate::engine::AnyMessage;
 use conclave_consensus::agreement::pbft::message::Message;
 use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence};
 use std::collections::{BTreeMap, BTreeSet};
@@ -41,9 +40,13 @@ impl Check for QuorumReads {
                 let place = (executed.header.next_epoch, executed.header.height);
                 self.executed = self.executed.max(place);
             }
-            Fact::Sent { replica, message: AnyMessage::Pbft(Message::Commit(vote)) } => {
-                let highest = self.committed.entry(replica).or_default();
-                *highest = (vote.statement.epoch, vote.statement.sequence).max(*highest);
+            Fact::Sent { replica, message } => {
+                if let Some(Message::Commit(vote)) = message.in_pbft_terms().as_deref()
+                    && !vote.statement.is_nil()
+                {
+                    let highest = self.committed.entry(replica).or_default();
+                    *highest = (vote.statement.epoch, vote.statement.sequence).max(*highest);
+                }
             }
             Fact::Stepped { replica, status, .. } => {
                 self.stable.insert(replica, status.stable);

@@ -1,4 +1,4 @@
-//! Seats, with PBFT: a learner is ready only when it has its journal and has heard a quorum, and a leaver goes only
+//! Seats, where replicas may lie: a learner is ready only when it has its journal and has heard a quorum, and a leaver goes only
 //! when a quorum of the next voters has executed the end of its last epoch. Otherwise a change could leave too few
 //! replicas that are able to vote.
 

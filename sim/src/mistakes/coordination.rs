@@ -38,6 +38,24 @@ pub(super) const ALL: &[Mistake] = &[
         &[CALM_RAFT],
     ),
     mistake(
+        "repeated-writes-not-merged",
+        "a transaction that writes a key twice leaves two changes",
+        &[RESULTS, PAGES, EVENTS],
+        &[CALM_RAFT],
+    ),
+    mistake(
+        "revisions-start-low",
+        "the counter of revisions starts below the heights of existing rows",
+        &[RESULTS, PAGES, EVENTS],
+        &[CALM_RAFT],
+    ),
+    mistake(
+        "compaction-beyond-prefix",
+        "a client with a prefix may compact",
+        &[RESULTS],
+        &[CALM_RAFT],
+    ),
+    mistake(
         "range-delete-beyond-prefix",
         "only the first key of a deleted range has to lie within the client's prefix",
         &[RESULTS],
@@ -72,6 +90,18 @@ pub(super) const ALL: &[Mistake] = &[
         "a barrier counts before f+1 replicas have reached it",
         &[PAGES],
         &[liar("future-barrier")],
+    ),
+    mistake(
+        "tips-ranked-by-height",
+        "the barrier takes its revision from the tip whose height it takes",
+        &[PAGES],
+        &[liar("stale-barrier")],
+    ),
+    mistake(
+        "one-voter-compacts-a-read",
+        "a read fails as compacted on the word of one replica",
+        &[COMPACTED],
+        &[Shape { calm: false, ..liar("page-forger") }],
     ),
     mistake(
         "barrier-of-other-voters",
@@ -110,6 +140,18 @@ pub(super) const ALL: &[Mistake] = &[
         &[CALM_RAFT],
     ),
     mistake(
+        "progress-before-a-start",
+        "a stream reports progress below the start of one of its watches",
+        &[EVENTS],
+        &[CALM_RAFT],
+    ),
+    mistake(
+        "lost-report-unnoticed",
+        "a report counts although it does not begin where the last one ended",
+        &[EVENTS],
+        &[RAFT],
+    ),
+    mistake(
         "feed-skips-missing-history",
         "a feed passes over the changes that its replica lacks",
         &[EVENTS, GOES_ON],
@@ -140,6 +182,12 @@ pub(super) const ALL: &[Mistake] = &[
         &[CALM_RAFT],
     ),
     mistake(
+        "leased-key-beyond-prefix",
+        "a lease takes a key outside the prefix of its granter",
+        &[RESULTS],
+        &[CALM_RAFT],
+    ),
+    mistake(
         "lease-timer-starts-at-zero",
         "a lease is timed from the start of the replica's clock, and not from its renewal",
         &[LEASES_LAST],
@@ -158,6 +206,18 @@ pub(super) const ALL: &[Mistake] = &[
         &[liar("lease-thief")],
     ),
     mistake(
+        "renewal-keeps-votes",
+        "the votes on a lease still count after it was renewed",
+        &[RESULTS],
+        &[liar("lease-thief")],
+    ),
+    mistake(
+        "lease-vote-cast-once",
+        "a replica never repeats a vote that was not ordered",
+        &[GOES_ON],
+        &[liar("lease-keeper")],
+    ),
+    mistake(
         "lease-votes-outlast-their-voters",
         "votes on a lease still count after the voters have changed",
         &[RESULTS],
@@ -174,6 +234,18 @@ pub(super) const ALL: &[Mistake] = &[
         "a vote that waits for the old primary is ordered by the new one",
         &[LEASES_LAST],
         &[liar("lease-keeper")],
+    ),
+    mistake(
+        "lease-votes-wait-in-every-epoch",
+        "a replica holds its votes back in each new epoch, however short the last ones were",
+        &[GOES_ON],
+        &[liar("serial-rejoiner")],
+    ),
+    mistake(
+        "token-is-a-height",
+        "a fencing token is the height of its receipt",
+        &[TOKENS],
+        &[CALM],
     ),
     mistake(
         "token-of-a-waiter",

@@ -72,6 +72,8 @@ pub(super) struct Errand {
     pub leaver: Option<u16>,
     /// The voter by which the cluster may shrink, if only for one epoch.
     pub shrinks_by: Option<u16>,
+    /// Whether it concerns an application.
+    pub is_on_agenda: bool,
     /// The requests that the step waits for.
     tickets: Vec<Ticket>,
     proposal: Digest,
@@ -80,7 +82,7 @@ pub(super) struct Errand {
 impl Errand {
     pub(super) fn new(steps: Vec<Step>, now: u64) -> Self {
         let (steps, tickets, proposal) = (steps.into(), Vec::new(), Digest::ZERO);
-        Self { steps, since: now, leaver: None, shrinks_by: None, tickets, proposal }
+        Self { steps, since: now, leaver: None, shrinks_by: None, is_on_agenda: false, tickets, proposal }
     }
 
     /// Takes all steps that do not have to wait.
@@ -155,9 +157,14 @@ impl Errand {
                 };
                 // A proposal that has come to have enough votes by a change passes with its next approval.
                 let quorum = scene.faults().of(chronicle.voters().len()).quorum();
-                let has_enough = governance.votes(open, chronicle.voters()) >= quorum;
+                let votes = governance.votes(open, chronicle.voters());
+                let has_enough = votes >= governance.votes_needed(open, chronicle.voters(), quorum);
                 let mut owners = owners(scene);
                 owners.retain(|owner| has_enough || !open.approvals.contains(owner));
+                // A deployment may wait for a faulty voter that never gets an owner.
+                if owners.is_empty() && votes >= quorum && waited >= FAULTY_WAIT {
+                    return Progress::Over;
+                }
                 (owners, approval())
             }
             (Step::SendAside(key, operations), _) => {

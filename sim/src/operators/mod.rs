@@ -5,6 +5,7 @@
 //! [`crate::check`] judges what was not denied.
 
 mod abuse;
+mod applications;
 mod errand;
 mod senders;
 mod wishes;
@@ -14,6 +15,7 @@ pub use wishes::{Whom, Wish};
 
 use self::errand::{Errand, Progress};
 use self::senders::Senders;
+use crate::application::Agenda;
 use crate::chronicle::Chronicle;
 use crate::engine::Simulated;
 use crate::fabric::Fabric;
@@ -54,6 +56,7 @@ impl<E: Simulated> Scene<'_, E> {
 /// The owners and admins of all organizations.
 pub(crate) struct Operators {
     wishes: VecDeque<(u64, Wish)>,
+    agenda: Agenda,
     together: usize,
     errands: Vec<Errand>,
     /// The replicas that were not offered to the cluster yet, each with the attacks that it would play.
@@ -73,6 +76,7 @@ impl Operators {
         (0..n + plan.spares.len() as u16).for_each(|id| senders.enroll(keys::owner(id)));
         Self {
             wishes: plan.wishes.iter().copied().collect(),
+            agenda: plan.agenda.clone(),
             together: plan.together,
             errands: Vec::new(),
             spares: (n..).zip(plan.spares.clone()).collect(),
@@ -100,6 +104,7 @@ impl Operators {
             scene.fabric.trace.line(now, format_args!("the operators {does} {wish:?}"));
             self.errands.extend(errand);
         }
+        self.follow_agenda(scene);
         let (senders, random) = (&mut self.senders, &mut self.random);
         self.errands.retain_mut(|errand| errand.advance(senders, random, scene) != Progress::Over);
         self.senders.send(scene.fabric, &mut self.random);
@@ -107,7 +112,7 @@ impl Operators {
 
     /// Whether nothing is left to try or to wait for.
     pub(crate) fn are_content(&self) -> bool {
-        self.wishes.is_empty() && self.errands.is_empty()
+        self.wishes.is_empty() && self.agenda.0.is_empty() && self.errands.is_empty()
     }
 
     /// The step that has waited longest, and since when, in microseconds.

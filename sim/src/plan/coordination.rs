@@ -12,10 +12,6 @@ const PERMILLE: u64 = 300;
 /// Faults that are to meet the votes on leases last this long, microseconds. The first votes come after three seconds.
 const VOTES_UNTIL: u64 = 4_500_000;
 
-/// The interval between two Rejoins of one replica where replicas lie, milliseconds. A new epoch holds the votes on leases
-/// back for two timeouts, so a liar that could rejoin all the time would keep a lease for ever.
-const REJOIN_INTERVAL_MS: u64 = 5_000;
-
 /// Whether clients use revisions, watches and leases.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum Coordination {
@@ -91,9 +87,6 @@ pub(super) fn add(plan: &mut Plan, options: &Options) {
     }
     if !plan.faults.is_empty() && random.chance(400) {
         hold_back(&mut random, plan);
-    }
-    if leases && attacks(plan).next().is_some() {
-        plan.limits.rejoin_interval_ms = plan.limits.rejoin_interval_ms.max(REJOIN_INTERVAL_MS);
     }
     // A process that ends with its last request could hold no lease and no watch.
     plan.clients.iter_mut().for_each(|habit| habit.life = u64::MAX);

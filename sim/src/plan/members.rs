@@ -4,6 +4,7 @@
 
 use super::{Attackers, Options, StoryChoice, coordination};
 use crate::adversary::{self, Make};
+use crate::application::Agenda;
 use crate::client::Habit;
 use crate::operators::{Abuse, Whom, Wish};
 use crate::random::Random;
@@ -69,6 +70,8 @@ pub struct MemberPlan {
     pub upgrades: Vec<Upgrade>,
     /// The changes that the operators try, in this order, each not before its time in microseconds.
     pub wishes: Vec<(u64, Wish)>,
+    /// Their proposals about an application.
+    pub agenda: Agenda,
     /// How many wishes are pursued at once.
     pub together: usize,
     /// The attacks of each spare replica, which it plays if the cluster tolerates another liar. Most have none.
@@ -96,12 +99,14 @@ impl MemberPlan {
             Changes::Always => true,
             Changes::Never => false,
         };
-        // Coordination needs the switch of versions, and no change of members.
-        if is_told || (!changes && coordination::is_asked(options)) {
+        // Coordination and applications need the switch of versions, and no change of members.
+        let switches = coordination::is_asked(options) || options.application.is_some();
+        if is_told || (!changes && switches) {
             let spares = if is_told { STORY_SPARES } else { 1 };
             return Some(Self {
                 upgrades: new_cluster(n),
                 wishes: Vec::new(),
+                agenda: Agenda::default(),
                 together: usize::MAX,
                 spares: vec![Vec::new(); spares.into()],
                 stale_files: false,
@@ -119,6 +124,7 @@ impl MemberPlan {
         Self {
             upgrades: upgrades(&mut random, n, options.protocol),
             wishes,
+            agenda: Agenda::default(),
             together: *random.pick(&[1, 1, 2, 3]),
             spares: (0..spares).map(|_| attacks_of_joiner(&mut random, options)).collect(),
             stale_files: random.chance(400),
@@ -223,7 +229,7 @@ fn wish(random: &mut Random) -> Wish {
 }
 
 fn attacks_of_joiner(random: &mut Random, options: &Options) -> Vec<&'static str> {
-    if options.protocol != Protocol::Pbft || !random.chance(400) {
+    if options.protocol == Protocol::Raft || !random.chance(400) {
         return Vec::new();
     }
     let attacks = match &options.attackers {

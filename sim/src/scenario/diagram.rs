@@ -5,9 +5,11 @@
 
 use crate::check::raft::Log;
 use crate::fabric::{End, Passing};
+use crate::translation;
 use conclave_config::Protocol;
+use conclave_consensus::agreement::byzantine::certificate::Statement;
 use conclave_consensus::agreement::pbft::message::{Message, Vote};
-use conclave_consensus::agreement::raft;
+use conclave_consensus::agreement::{raft, tendermint};
 use conclave_consensus::clients::client_wire::{ClientFrame, NodeFrame};
 use conclave_consensus::common::message::{Batch, RequestBody};
 use conclave_consensus::common::types::{Sequence, Term};
@@ -238,6 +240,7 @@ impl Diagram {
                 let message = wire::decode::<Message>(bytes, wire::FRAME_BYTES_MAX).ok()?;
                 self.describe_pbft(&message)
             }
+            Protocol::Tendermint => self.describe_tendermint(&translation::decode_tendermint(bytes)?),
             Protocol::Raft => {
                 let message = wire::decode(bytes, wire::FRAME_BYTES_MAX).ok()?;
                 self.count(from, to, &message, cut);
@@ -307,14 +310,36 @@ impl Diagram {
         })
     }
 
+    fn describe_tendermint(&mut self, message: &tendermint::message::Message) -> Option<String> {
+        use tendermint::message::Message;
+        Some(match message {
+            Message::Proposal(it) => {
+                let polka = it.polka.as_ref().map(|it| format!(" with its polka of v{}", it.round()));
+                self.vote("PROPOSAL", &it.vote) + &polka.unwrap_or_default()
+            }
+            Message::Prevote(vote) => self.vote("PREVOTE", vote),
+            Message::Precommit(it) => self.vote("PRECOMMIT", &it.vote),
+            Message::Proposed(vote) => self.vote("PROPOSED", vote),
+            Message::Polka(it) => self.statement("POLKA", it.statement),
+            Message::Certificate(it) => self.statement("CERTIFICATE", it.statement),
+            shared => return self.describe_pbft(&translation::to_pbft(shared)?),
+        })
+    }
+
     fn vote(&mut self, name: &str, vote: &Vote) -> String {
-        let statement = vote.statement;
+        self.statement(name, vote.statement)
+    }
+
+    fn statement(&mut self, name: &str, statement: Statement) -> String {
         let slot = self.slot(statement.sequence.0, statement.digest);
         format!("{name} v{} {slot}", statement.view.0)
     }
 
     /// A batch has a letter, in the order in which batches are first named.
     fn slot(&mut self, sequence: u64, digest: Digest) -> String {
+        if digest == Statement::NIL {
+            return format!("n{sequence} nil");
+        }
         if digest == Batch::null().digest() {
             return format!("n{sequence} null");
         }

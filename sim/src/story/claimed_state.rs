@@ -3,6 +3,7 @@
 //! true.
 
 use super::{INTERVAL, Next, Story, StoryEntry, Tell, ask};
+use crate::engine::Simulated;
 use crate::node::Node;
 use crate::plan::Fault;
 use crate::random::Random;
@@ -10,8 +11,12 @@ use crate::random::Random;
 pub(super) const TALE: StoryEntry = StoryEntry {
     name: "claimed-state",
     transfers: true,
-    tell: Tell::Pbft(|random| Box::new(ClaimedState { random, at: Stage::Begins })),
+    tell: Tell::Byzantine(tell, tell),
 };
+
+fn tell<E: Simulated>(random: Random) -> Box<dyn Story<E>> {
+    Box::new(ClaimedState { random, at: Stage::Begins })
+}
 
 /// Longest time in which it hears of state from the liar only, microseconds.
 const LONGEST: u64 = 3_000_000;
@@ -31,8 +36,8 @@ enum Stage {
     Fetches(u16, u64),
 }
 
-impl Story for ClaimedState {
-    fn look(&mut self, nodes: &[Node], now: u64) -> Next {
+impl<E: Simulated> Story<E> for ClaimedState {
+    fn look(&mut self, nodes: &[Node<E>], now: u64) -> Next {
         match self.at {
             Stage::Begins => {
                 self.at = Stage::Runs;
@@ -43,7 +48,7 @@ impl Story for ClaimedState {
                     return Next::Over(Vec::new());
                 };
                 // All replicas have state that is worth fetching.
-                let worth = |node: &&Node| node.status().is_some_and(|it| it.stable.0 > INTERVAL);
+                let worth = |node: &&Node<E>| node.status().is_some_and(|it| it.stable.0 > INTERVAL);
                 if !nodes.iter().all(|node| worth(&node)) {
                     return Next::Wait;
                 }

@@ -6,6 +6,7 @@
 //! sign another VIEW-CHANGE for that view.
 
 use super::{Next, Story, StoryEntry, Tell, ask, cut_off, is_sound};
+use crate::engine::Simulated;
 use crate::node::Node;
 use crate::plan::Fault;
 use crate::random::Random;
@@ -13,8 +14,12 @@ use crate::random::Random;
 pub(super) const TALE: StoryEntry = StoryEntry {
     name: "forgets-twice",
     transfers: false,
-    tell: Tell::Pbft(|random| Box::new(ForgetsTwice { random, at: Stage::Runs })),
+    tell: Tell::Byzantine(tell, tell),
 };
+
+fn tell<E: Simulated>(random: Random) -> Box<dyn Story<E>> {
+    Box::new(ForgetsTwice { random, at: Stage::Runs })
+}
 
 /// Time after the second loss in which no other fault happens, microseconds.
 const LINGERS: u64 = 1_000_000;
@@ -35,8 +40,8 @@ enum Stage {
     ForgotAgain(u64),
 }
 
-impl Story for ForgetsTwice {
-    fn look(&mut self, nodes: &[Node], now: u64) -> Next {
+impl<E: Simulated> Story<E> for ForgetsTwice {
+    fn look(&mut self, nodes: &[Node<E>], now: u64) -> Next {
         match self.at {
             Stage::Runs => {
                 if nodes.iter().any(|node| node.height().is_none_or(|height| height.0 < 2)) {

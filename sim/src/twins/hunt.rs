@@ -4,6 +4,7 @@ use super::choice::{Scenario, Space};
 use super::play;
 use crate::check::Violation;
 use crate::random::Random;
+use conclave_config::Protocol;
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -52,15 +53,15 @@ impl Found {
         self.findings.extend(other.findings);
     }
 
-    fn play(&mut self, scenario: Scenario) {
-        let outcome = play(&scenario, None);
+    fn play(&mut self, protocol: Protocol, scenario: Scenario) {
+        let outcome = play(protocol, &scenario, None);
         self.blocks += outcome.height;
         self.view = self.view.max(outcome.view);
         self.traces = self.traces.wrapping_add(outcome.hash);
         let mut violation = outcome.violation;
         if self.run.is_multiple_of(SAMPLED) {
             self.repeated += 1;
-            if play(&scenario, None).hash != outcome.hash {
+            if play(protocol, &scenario, None).hash != outcome.hash {
                 let what = "the same scenario did something else".to_owned();
                 violation.get_or_insert(Violation { property: "determinism", what, at: 0 });
             }
@@ -75,6 +76,7 @@ impl Found {
 /// Runs scenarios until none is left or enough have failed. `progress` is called after each hundred, with the number of
 /// the last of them and the number of all.
 pub fn hunt(
+    protocol: Protocol,
     space: &Space,
     which: Which,
     jobs: usize,
@@ -97,7 +99,7 @@ pub fn hunt(
                     let mut part = Found::default();
                     for number in mine..count.min(mine + 100) {
                         match scenario(space, which, number) {
-                            Some(scenario) => part.play(scenario),
+                            Some(scenario) => part.play(protocol, scenario),
                             None => part.renamed += 1,
                         }
                     }

@@ -16,6 +16,9 @@
 //!   (`first` of genesis), and each later round whether it begins with a view change: then everybody hears a SUSPECT of its
 //!   own view from all on its side, as if all their timers had expired. A side without a quorum stays where it is, so that
 //!   sides come to be in different views. Timers play no part: the timeout is longer than a run.
+//! - **With Tendermint** precommits take the place of COMMITs, and the proposer rotates by itself. No message makes a
+//!   replica leave its round, so in place of a view change the sides stay as they are for one and a half timeouts, and
+//!   precommits pass meanwhile.
 //! - **The end.** After the last round everything is connected, and the COMMITs under way and what replicas ask of each
 //!   other arrive.
 //! - **Judgement.** The checkers of [`super::check`] watch the correct replicas. A pair of twins counts as one faulty
@@ -28,15 +31,18 @@ pub mod choice;
 pub mod hunt;
 
 use super::check::{Checks, Fact, Roles, Violation};
-use super::fabric::{Conditions, Event, Fabric, Frame};
+use super::engine::Simulated;
+use super::fabric::{Conditions, Event, Fabric, Frame, Votes};
 use super::keys;
 use super::node::{Node, Speed};
 use super::random::Random;
 use super::run;
 use choice::{Round, Scenario};
+use conclave_config::Protocol;
 use conclave_consensus::agreement::engine::Engine;
 use conclave_consensus::agreement::pbft::Pbft;
 use conclave_consensus::agreement::pbft::message::Message;
+use conclave_consensus::agreement::tendermint::Tendermint;
 use conclave_consensus::clients::client_wire::ClientFrame;
 use conclave_consensus::common::membership::{Genesis, Limits};
 use conclave_consensus::common::message::{Request, RequestBody, SignedRequest};
@@ -64,6 +70,9 @@ const ROUND: u64 = 13_000;
 /// The time after the last round, microseconds.
 const CLOSING: u64 = 15_000;
 
+/// The timeout of Tendermint, milliseconds: longer than a few rounds, and soon over in a round that waits for it.
+const TENDERMINT_TIMEOUT_MS: u64 = 60;
+
 /// The result of a scenario.
 #[derive(Clone, Debug)]
 pub struct Outcome {
@@ -78,12 +87,23 @@ pub struct Outcome {
 }
 
 /// Runs a scenario and writes what happens, a line each.
+///
+/// # Panics
+/// If the protocol tolerates no liars.
 #[must_use]
-pub fn play(scenario: &Scenario, trace: Option<Box<dyn Write>>) -> Outcome {
+pub fn play(protocol: Protocol, scenario: &Scenario, trace: Option<Box<dyn Write>>) -> Outcome {
+    match protocol {
+        Protocol::Pbft => play_with::<Pbft>(scenario, trace),
+        Protocol::Tendermint => play_with::<Tendermint>(scenario, trace),
+        Protocol::Raft => panic!("twins lie, and Raft tolerates no liars"),
+    }
+}
+
+fn play_with<E: Simulated>(scenario: &Scenario, trace: Option<Box<dyn Write>>) -> Outcome {
     simulation::simulate_cryptography(true);
     let _ = simulation::take_marks();
     let played = run::quietly(|| {
-        let mut stage = Stage::new(scenario);
+        let mut stage = Stage::<E>::new(scenario);
         if let Some(trace) = trace {
             stage.trace_to(trace);
         }
@@ -100,8 +120,8 @@ pub fn play(scenario: &Scenario, trace: Option<Box<dyn Write>>) -> Outcome {
 }
 
 /// A process, with a fabric of its own that holds the queue of its events and numbers replicas by identity.
-struct Process {
-    node: Node,
+struct Process<E: Simulated> {
+    node: Node<E>,
     fabric: Fabric,
     side: bool,
 }
@@ -113,34 +133,37 @@ struct Held {
     bytes: Frame,
 }
 
-struct Stage {
+struct Stage<E: Simulated> {
     twins: u16,
-    processes: Vec<Process>,
+    processes: Vec<Process<E>>,
     /// The checks. They are lent to the fabric of the process that acts.
     checks: Checks,
     held: Vec<Held>,
+    /// Whether COMMITs wait for the next round.
+    holds: bool,
     genesis: Arc<Genesis>,
     trace: Option<Shared>,
 }
 
-fn genesis(scenario: &Scenario) -> Genesis {
+fn genesis(protocol: Protocol, scenario: &Scenario) -> Genesis {
     let limits = Limits {
         checkpoint_interval: 16,
         window: 32,
         in_flight_max: 2,
         batch_requests_max: 4,
-        view_change_timeout_ms: 400,
+        view_change_timeout_ms: if protocol.rotates() { TENDERMINT_TIMEOUT_MS } else { 400 },
         ..Limits::default()
     };
     let mut genesis = keys::genesis(scenario.n, 2 * scenario.rounds.len() as u16, limits);
+    protocol.name().clone_into(&mut genesis.protocol);
     genesis.membership.first = scenario.first.into();
     genesis
 }
 
-impl Stage {
+impl<E: Simulated> Stage<E> {
     fn new(scenario: &Scenario) -> Self {
         let Scenario { n, twins, .. } = *scenario;
-        let genesis = Arc::new(genesis(scenario));
+        let genesis = Arc::new(genesis(E::PROTOCOL, scenario));
         let clients = 2 * scenario.rounds.len() as u16;
         let roles = Roles::new(Arc::clone(&genesis), (0..twins).collect(), clients);
         let process = |index: u16| {
@@ -156,7 +179,7 @@ impl Stage {
         };
         let processes = (0..n + twins).map(process).collect();
         let checks = Checks::all(roles.clone());
-        Self { twins, processes, checks, held: Vec::new(), genesis, trace: None }
+        Self { twins, processes, checks, held: Vec::new(), holds: true, genesis, trace: None }
     }
 
     fn is_twin(&self, process: usize) -> bool {
@@ -175,17 +198,22 @@ impl Stage {
             if self.checks.violation().is_some() {
                 return;
             }
-            self.round(index, *round, begins);
-            begins += ROUND;
+            begins = self.round(index, *round, begins);
         }
         self.divide(Round { sides: 0, suspected: false }, begins);
         self.until(begins + CLOSING);
     }
 
-    fn round(&mut self, index: u16, round: Round, begins: u64) {
+    /// Plays a round, and returns the time at which it ends.
+    fn round(&mut self, index: u16, round: Round, mut begins: u64) -> u64 {
         self.divide(round, begins);
         self.until(begins + SUSPECTED_AFTER);
-        if round.suspected {
+        if round.suspected && E::PROTOCOL.rotates() {
+            begins += TENDERMINT_TIMEOUT_MS * 1_500;
+            self.holds = false;
+            self.until(begins);
+            self.holds = true;
+        } else if round.suspected {
             self.suspect(begins + SUSPECTED_AFTER);
         }
         self.until(begins + ASKED_AFTER);
@@ -193,6 +221,7 @@ impl Stage {
             self.ask(2 * index + u16::from(side), side, begins + ASKED_AFTER);
         }
         self.until(begins + ROUND);
+        begins + ROUND
     }
 
     /// Changes the sides, starts twins that stopped, and lets the COMMITs under way arrive.
@@ -286,8 +315,7 @@ impl Stage {
     fn dispatch(&mut self, at: usize, now: u64, event: Event) {
         match event {
             Event::Peer { to, bulk, bytes, .. } => {
-                let message = wire::decode::<Message>(&bytes, wire::FRAME_BYTES_MAX);
-                if !bulk && matches!(message, Ok(Message::Commit(_))) {
+                if self.holds && !bulk && bytes.starts_with(&Votes::Commit.tag()) {
                     return self.held.push(Held { from: at, to, bytes });
                 }
                 self.pass(at, to, bulk, &bytes, now);
@@ -329,7 +357,7 @@ impl Stage {
     }
 
     /// Lets a process act while the checks watch. A twin that panics or stops by itself is taken down.
-    fn act(&mut self, at: usize, now: u64, act: impl FnOnce(&mut Node, &mut Fabric)) {
+    fn act(&mut self, at: usize, now: u64, act: impl FnOnce(&mut Node<E>, &mut Fabric)) {
         let twin = self.is_twin(at);
         let Process { node, fabric, .. } = &mut self.processes[at];
         fabric.now = now;

@@ -2,6 +2,7 @@
 //! the members files that operators load for replicas and clients that are locked out.
 
 use super::World;
+use crate::application;
 use crate::client::Client;
 use crate::engine::Simulated;
 use crate::fabric::Event;
@@ -96,6 +97,7 @@ impl<E: Simulated> World<E> {
         self.help();
         self.reconnect();
         self.disturb();
+        self.use_application();
         if self.changing.as_ref().is_some_and(|it| it.informed_at.is_some()) {
             self.watch_pauses();
             self.watch_clients();
@@ -104,6 +106,18 @@ impl<E: Simulated> World<E> {
         if let Some(changing) = &mut self.changing {
             let (nodes, fabric) = (&mut self.nodes[..], &mut self.fabric);
             changing.operators.act(&mut Scene { nodes, fabric, leader });
+        }
+    }
+
+    /// Has the clients call the application after each decision about it, and lets disks fail until the faults end.
+    fn use_application(&mut self) {
+        let Some(run) = &mut self.fabric.application else { return };
+        if self.healed_at.is_none() {
+            run.damage(&self.nodes);
+        }
+        if run.model.take_news() {
+            self.ask_for(application::REQUESTS);
+            self.content_at = None;
         }
     }
 

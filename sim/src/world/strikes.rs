@@ -66,6 +66,7 @@ impl<E: Simulated> World<E> {
             | Fault::SlowLink { .. }
             | Fault::Weather(_)
             | Fault::VotesOnlyTo { .. }
+            | Fault::Lose(_)
             | Fault::Mend => self.strike_links(fault),
             Fault::SlowDisk { .. }
             | Fault::SlowForGood { .. }
@@ -127,6 +128,7 @@ impl<E: Simulated> World<E> {
                 links.transfer_only_from = Some((to.into(), but.into()))
             }
             Fault::VotesOnlyTo { id, votes } => links.votes_only_to = Some((id.into(), votes)),
+            Fault::Lose(losses) => links.losses.push(losses),
             Fault::Weather(conditions) => links.conditions = conditions,
             _ => links.mend(),
         }

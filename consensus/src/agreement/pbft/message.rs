@@ -264,7 +264,8 @@ impl From<Shared> for Message {
 
 impl Message {
     /// This message as the shared layer knows it, if it belongs there.
-    pub(super) fn shared(&self) -> Option<Shared> {
+    #[must_use]
+    pub fn shared(&self) -> Option<Shared> {
         Some(match self {
             Self::Checkpoint(vote) => Shared::Checkpoint(vote.clone()),
             Self::Status(report) => Shared::Status(report.clone()),

@@ -4,8 +4,8 @@ use clap::{Parser, Subcommand};
 use conclave_config::Protocol;
 use conclave_config::{output, print_line};
 use conclave_sim::adversary::{self, catalogue};
+use conclave_sim::application::Workload;
 use conclave_sim::check::Violation;
-use conclave_sim::coverage;
 use conclave_sim::hunt::{self, Found, Hunt, Until};
 use conclave_sim::mistakes::{self, Mistake};
 use conclave_sim::mutants::{self, Searched};
@@ -13,7 +13,7 @@ use conclave_sim::operators::Wish;
 use conclave_sim::plan::coordination::Coordination;
 use conclave_sim::plan::members::Changes;
 use conclave_sim::plan::pruning::Pruning;
-use conclave_sim::plan::{Attackers, Options, Plan, StoryChoice};
+use conclave_sim::plan::{Attackers, Options, Plan, StoryChoice, protocol_arguments};
 use conclave_sim::run;
 use conclave_sim::scenario;
 use conclave_sim::twins::choice::{Scenario, Space};
@@ -74,6 +74,9 @@ enum Command {
         /// This mistake only
         #[arg(long, value_name = "NAME", value_parser = mistake)]
         only: Option<&'static Mistake>,
+        /// Only the mistakes that are searched for with this protocol
+        #[arg(long, conflicts_with = "only")]
+        protocol: Option<Protocol>,
         /// The maximum number of seeds for each mistake
         #[arg(long, value_name = "MAX", default_value_t = 2000)]
         seeds: u64,
@@ -94,6 +97,9 @@ enum Command {
 
 #[derive(clap::Args)]
 struct Twins {
+    /// The protocol of the replicas: pbft or tendermint
+    #[arg(long, default_value_t, value_parser = byzantine)]
+    protocol: Protocol,
     /// How many replicas
     #[arg(long, default_value_t = 4)]
     replicas: u16,
@@ -160,6 +166,9 @@ struct Setting {
     /// Whether clients use calls, reads at a revision, watches, leases and locks
     #[arg(long, value_enum, default_value_t)]
     coordination: Coordination,
+    /// Deploy and call this application: `bank`, or `probe`, which tries every rule of execution
+    #[arg(long, value_name = "NAME", value_parser = Workload::named, conflicts_with = "coordination")]
+    application: Option<Workload>,
     /// A mistake to make in the product; `conclave-sim mutants` tries all
     #[arg(long, value_name = "NAME", value_parser = mistake)]
     mistake: Option<&'static Mistake>,
@@ -184,6 +193,7 @@ impl Setting {
             wish,
             pruning,
             coordination,
+            application: self.application.clone(),
         }
     }
 
@@ -199,16 +209,15 @@ impl Setting {
         let hasty = if self.hasty { " --hasty" } else { "" };
         let story = self.story.unwrap_or_default().arguments();
         let mistake = self.mistake.map_or(String::new(), |it| format!(" --mistake {}", it.name));
-        let protocol = match self.protocol {
-            Protocol::Pbft => "",
-            Protocol::Raft => " --protocol raft",
-        };
+        let protocol = protocol_arguments(self.protocol);
         let (changes, pruning) = (self.changes.arguments(), self.pruning.arguments());
         let wish =
             self.wish.and_then(Wish::name).map_or(String::new(), |it| format!(" --wish {it}"));
         let coordination = self.coordination.arguments();
+        let application =
+            self.application.as_ref().map_or(String::new(), |it| format!(" --application {it:?}"));
         format!(
-            "{protocol}{replicas}{attack}{calm}{hasty}{story}{changes}{wish}{pruning}{coordination}{mistake}"
+            "{protocol}{replicas}{attack}{calm}{hasty}{story}{changes}{wish}{pruning}{coordination}{application}{mistake}"
         )
     }
 }
@@ -220,6 +229,11 @@ fn attackers(text: &str) -> Result<Attackers, String> {
         name if adversary::named(name).is_some() => Ok(Attackers::Named(name.to_owned())),
         _ => Err("not an attack; `conclave-sim attacks` lists them".to_owned()),
     }
+}
+
+fn byzantine(text: &str) -> Result<Protocol, String> {
+    let protocol = text.parse().ok().filter(|protocol| *protocol != Protocol::Raft);
+    protocol.ok_or_else(|| "twins lie, which only pbft and tendermint tolerate".to_owned())
 }
 
 fn mistake(text: &str) -> Result<&'static Mistake, String> {
@@ -260,10 +274,11 @@ fn main() -> ExitCode {
             list_attacks();
             ExitCode::SUCCESS
         }
-        Command::Mutants { only, seeds, jobs } => {
+        Command::Mutants { only, protocol, seeds, jobs } => {
+            let is_asked = |it: &&Mistake| protocol.is_none_or(|of| it.shapes[0].protocol == of);
             let all: Vec<&'static Mistake> = match only {
                 Some(mistake) => vec![mistake],
-                None => mistakes::all().collect(),
+                None => mistakes::all().filter(is_asked).collect(),
             };
             let found = mutants::search_all(&all, seeds, jobs.unwrap_or_else(cores), &show);
             judge(&found)
@@ -379,7 +394,7 @@ fn run_twins(asked: &Twins) -> ExitCode {
             Ok(writer) => writer,
             Err(code) => return code,
         };
-        let outcome = twins::play(scenario, writer);
+        let outcome = twins::play(asked.protocol, scenario, writer);
         print_line!(
             "trace {:032x}: {} blocks, view {}",
             outcome.hash,
@@ -398,7 +413,8 @@ fn run_twins(asked: &Twins) -> ExitCode {
     let which = asked.sample.map_or(Which::All, |count| Which::Sample { count, seed: asked.seed });
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let (begun, bar) = (std::time::Instant::now(), ProgressBar::new(0));
-    let found = twins::hunt::hunt(&space, which, asked.jobs.unwrap_or(cores), &|done, all| {
+    let jobs = asked.jobs.unwrap_or(cores);
+    let found = twins::hunt::hunt(asked.protocol, &space, which, jobs, &|done, all| {
         bar.set_length(all);
         bar.set_position(done);
     });
@@ -422,8 +438,9 @@ fn run_twins(asked: &Twins) -> ExitCode {
             found.renamed
         );
     }
+    let protocol = protocol_arguments(asked.protocol);
     for (scenario, violation) in &found.findings {
-        print_line!("{violation}\n  conclave-sim twins --scenario {scenario}");
+        print_line!("{violation}\n  conclave-sim twins{protocol} --scenario {scenario}");
     }
     verdict(found.findings.first().map(|(_, violation)| violation))
 }
@@ -479,9 +496,8 @@ fn report(found: &Found, order: &Hunt, setting: &Setting) -> ExitCode {
         found.repeated
     );
     print_line!("traces {:032x}", found.traces);
-    let of_raft = setting.protocol == Protocol::Raft;
     let mut missing = found.coverage.missing();
-    missing.retain(|mark| (mark.rule == coverage::RAFT) == of_raft);
+    missing.retain(|mark| mark.protocol() == setting.protocol);
     print_line!("{} marks reached, {} never", found.coverage.reached().len(), missing.len());
     for mark in missing {
         print_line!(

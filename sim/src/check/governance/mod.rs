@@ -109,8 +109,13 @@ impl Governance {
             None | Some((_, Reply::Denied(_))) => Ok(()),
             Some((operation, reply)) => {
                 self.operation(sender, request.digest(), operation)?;
-                let Reply::Voted { proposal, votes, quorum } = reply else { return Ok(()) };
-                self.count(proposal, (votes as usize, quorum as usize), epoch, roles)
+                match reply {
+                    Reply::Voted { proposal, votes, quorum } => {
+                        self.count(proposal, Some((votes as usize, quorum as usize)), epoch, roles)
+                    }
+                    Reply::Deployed { proposal, .. } => self.count(proposal, None, epoch, roles),
+                    _ => Ok(()),
+                }
             }
         }
     }
@@ -151,7 +156,7 @@ impl Governance {
                 return self.clients.add((sender, owns), &join.value, role, prefix);
             }
             Operation::RemoveClient { key, .. } => self.clients.remove(&key),
-            Operation::Show | Operation::ShowEvidence(_) | Operation::ListClients { .. } => {}
+            Operation::Show | Operation::ShowEvidence(_) | Operation::ListClients { .. } | Operation::ListApplications => {}
         }
         Ok(())
     }
@@ -172,19 +177,25 @@ impl Governance {
     }
 
     /// Compares the votes and the quorum that execution reports with those of the model, and passes the proposal if
-    /// execution did.
+    /// execution did. The last vote of a deployment reports neither.
     fn count(
         &mut self,
         id: Digest,
-        (votes, quorum): (usize, usize),
+        reported: Option<(usize, usize)>,
         epoch: Epoch,
         roles: &Roles,
     ) -> Result<(), String> {
         let approvals = self.approvals(&id)?.clone();
         let voters = roles.epochs.voters(epoch).members().iter();
-        let owners = voters.filter_map(|voter| self.owners.get(&voter.id));
+        let owners = voters.clone().filter_map(|voter| self.owners.get(&voter.id));
         let counted = owners.filter(|owner| approvals.contains(owner)).count();
-        let needed = roles.epochs.quorum(epoch);
+        let mut needed = roles.epochs.quorum(epoch);
+        if let Some((Motion::Deploy(deploy), _)) = self.proposals.get(&id) {
+            let has_voted = |id| self.owners.get(id).is_some_and(|it| approvals.contains(it));
+            let awaited = voters.filter(|it| !deploy.without.contains(&it.id) && !has_voted(&it.id));
+            needed = needed.max(counted + awaited.count());
+        }
+        let (votes, quorum) = reported.unwrap_or((needed, needed));
         if votes > counted || quorum != needed {
             return Err(format!(
                 "a proposal has {votes} of {quorum} votes, where present owners gave {counted} of {needed}"
@@ -215,6 +226,8 @@ impl Governance {
             Motion::RemoveOrganization { name } => self.clients.remove_organization(name),
             Motion::SetLimit { name, value } => self.replicas.set_limit(name, value),
             Motion::SetOwner { replica, owner } => _ = self.owners.insert(replica, owner.value.key),
+            // The application's model judges these.
+            Motion::ReservePrefix { .. } | Motion::Deploy(_) | Motion::Suspend { .. } => {}
         }
         Ok(())
     }

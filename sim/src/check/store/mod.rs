@@ -203,11 +203,8 @@ impl Reference {
         Err((RESULTS, format!("block {height} gives {call:?} {reply:?} for {expected:?}")))
     }
 
-    /// Whether a client may fail to get a proof of changes above the compaction: a correct replica lacks them, or a
-    /// liar says that it does while the others are out of reach.
-    fn excuses_compaction(&self, roles: &Roles) -> bool {
-        self.has_gaps
-            || !roles.forgetful.is_empty()
-            || (!self.is_calm && !roles.traitors.is_empty())
+    /// Whether a correct replica may lack changes above the compaction.
+    fn may_lack_changes(&self, roles: &Roles) -> bool {
+        self.has_gaps || !roles.forgetful.is_empty()
     }
 }

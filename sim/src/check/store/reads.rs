@@ -60,7 +60,7 @@ impl Reference {
                 Ok(())
             }
             (Err(CallError::Compacted { oldest }), Some(asked)) => {
-                self.judge_compaction(asked, *oldest, roles)
+                self.judge_compaction(asked, *oldest, self.may_lack_changes(roles))
             }
             (Err(error), asked) => {
                 Err((PAGES, format!("a read of {asked:?} from {began:?} to {now:?}: {error}")))
@@ -68,15 +68,16 @@ impl Reference {
         }
     }
 
-    /// Judges the claim that a revision is gone, and that a client may go on at `oldest`.
+    /// Judges the claim that a revision is gone, and that a client may go on at `oldest`. `is_excused` says whether
+    /// that may be so above the compaction.
     pub(super) fn judge_compaction(
         &self,
         asked: Revision,
         oldest: Revision,
-        roles: &Roles,
+        is_excused: bool,
     ) -> Result<(), Broken> {
         let Decided { revision, compacted } = self.decided();
-        if asked >= compacted && !self.excuses_compaction(roles) {
+        if asked >= compacted && !is_excused {
             return Err((
                 COMPACTED,
                 format!("{asked} is refused after a compaction at {compacted}"),

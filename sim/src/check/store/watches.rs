@@ -44,7 +44,10 @@ impl Reference {
                 (*revision, is_complete && exists && revision.next() >= *next)
             }
             Update::Compacted { compact_revision, .. } => {
-                return self.judge_compaction(*next, *compact_revision, roles);
+                // A watch also ends if a liar claims to lack the changes while the others are out of reach.
+                let is_excused =
+                    self.may_lack_changes(roles) || (!self.is_calm && !roles.traitors.is_empty());
+                return self.judge_compaction(*next, *compact_revision, is_excused);
             }
         };
         if !is_right {

@@ -1,0 +1,42 @@
+//! The lone vote: each vote is shown to one replica only.
+//!
+//! Tries: completes a polka or a commit certificate at one replica, which locks or leaves the height alone. It passes on
+//! no polka, certificate or decided batch, so that the others wait for a vote that never comes.
+//! Stopped by: a replica that has decided sends the certificate to stalled peers and with its next proposal, and
+//! journals it before it votes at the next height.
+
+use super::{Adversary, Attack, Make, TraitorContext, Verdict, forge};
+use conclave_consensus::agreement::byzantine::message::Shared;
+use conclave_consensus::agreement::tendermint::message::{Message, Precommit};
+use conclave_consensus::common::types::ReplicaId;
+
+pub(super) fn attack() -> Attack {
+    Attack {
+        name: "lone-vote",
+        tries: "shows its precommits, or all its votes, to one replica only",
+        make: Make::Replica(|random| Box::new(LoneVote { hides_prevotes: random.chance(500) })),
+    }
+}
+
+struct LoneVote {
+    hides_prevotes: bool,
+}
+
+impl Adversary for LoneVote {
+    fn sending_tendermint(
+        &mut self,
+        context: &mut TraitorContext<'_>,
+        to: ReplicaId,
+        message: &Message,
+    ) -> Verdict<Message> {
+        let vote = match message {
+            Message::Prevote(vote) if self.hides_prevotes => vote,
+            Message::Precommit(Precommit { vote, .. }) => vote,
+            Message::Polka(_) | Message::Certificate(_) | Message::Shared(Shared::Decided(_)) => {
+                return Verdict::Drop;
+            }
+            _ => return Verdict::Pass,
+        };
+        if forge::place(context, to, &vote.statement) == 0 { Verdict::Pass } else { Verdict::Drop }
+    }
+}

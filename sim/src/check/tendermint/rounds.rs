@@ -1,0 +1,80 @@
+//! Rounds and heights begin in order. The first correct replica in a round has seen a quorum precommit in the round
+//! before (Algorithm 1, lines 47 and 55); otherwise f liars could drive all timeouts up. And no correct replica votes
+//! above the last block of its epoch, where a lock would outlive the voters of its polka.
+//!
+//! The check does not see the messages of liars, and counts them as if they had precommitted in every round.
+
+use super::is_reliable;
+use crate::check::{Check, Fact, Roles};
+use conclave_consensus::agreement::byzantine::certificate::Statement;
+use conclave_consensus::agreement::tendermint::message::PRECOMMIT;
+use conclave_consensus::common::types::{Epoch, Sequence, View};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The highest round of each height, and the highest height of each epoch.
+#[derive(Default)]
+pub(in crate::check) struct Rounds {
+    /// The highest round in which a reliable replica voted, and the replicas that precommitted in it.
+    rounds: BTreeMap<(Epoch, Sequence), (View, BTreeSet<u16>)>,
+    /// The last block of each epoch that has ended.
+    ends: BTreeMap<Epoch, Sequence>,
+}
+
+impl Check for Rounds {
+    fn name(&self) -> &'static str {
+        "rounds and heights begin in order"
+    }
+
+    fn see(&mut self, fact: &Fact<'_>, roles: &Roles) -> Result<(), String> {
+        match *fact {
+            Fact::Voted { replica, kind, statement, .. } if is_reliable(replica, roles) => {
+                self.count(replica, kind, &statement, roles)?;
+                self.judge_end(statement.epoch)
+            }
+            Fact::Executed { replica, executed }
+                if roles.is_sound(replica) && executed.header.next_epoch != executed.header.epoch =>
+            {
+                self.ends.insert(executed.header.epoch, executed.header.height);
+                self.judge_end(executed.header.epoch)
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+impl Rounds {
+    fn count(
+        &mut self,
+        replica: u16,
+        kind: u8,
+        statement: &Statement,
+        roles: &Roles,
+    ) -> Result<(), String> {
+        let Statement { epoch, view: round, sequence: height, .. } = *statement;
+        let (highest, precommitted) = self.rounds.entry((epoch, height)).or_default();
+        if round > *highest {
+            let mut left = std::mem::take(precommitted);
+            left.retain(|_| round == highest.next());
+            // A power failure may have kept the replica's own precommit from leaving.
+            left.extend(roles.unreliable().chain([replica]));
+            if left.len() < roles.epochs.quorum(epoch) {
+                return Err(format!("r{replica} votes {statement}, and only {left:?} are there"));
+            }
+            *highest = round;
+        }
+        if kind == PRECOMMIT && round == *highest {
+            precommitted.insert(replica);
+        }
+        Ok(())
+    }
+
+    fn judge_end(&self, epoch: Epoch) -> Result<(), String> {
+        let Some(end) = self.ends.get(&epoch) else { return Ok(()) };
+        match self.rounds.range((epoch, end.next())..(epoch.next(), Sequence(0))).next() {
+            Some(((_, height), _)) => {
+                Err(format!("a correct replica votes at {height}, and epoch {epoch} ends at {end}"))
+            }
+            None => Ok(()),
+        }
+    }
+}
