@@ -1,0 +1,52 @@
+//! The proposals of a run with an application. The operators make them one after the other, and accept any denial.
+
+use super::{PREFIX, Workload};
+use crate::random::Random;
+use conclave_consensus::execution::applications::{Kind, Request};
+use conclave_consensus::execution::governance::{Deploy, Motion};
+use std::collections::VecDeque;
+
+/// The operators' plans for an application, each after a pause in microseconds.
+#[derive(Clone, Debug, Default)]
+pub struct Agenda(pub(crate) VecDeque<(u64, Item)>);
+
+#[derive(Clone, Debug)]
+pub(crate) enum Item {
+    Decide(Box<Motion>),
+    /// An owner adds a reader, which sends these operations.
+    Reader(Vec<u8>),
+}
+
+impl Agenda {
+    pub(super) fn of(workload: &Workload, organizations: &[String], random: &mut Random) -> Self {
+        let name = workload.name();
+        let deploy = |version| {
+            let (application, prefix) = (name.to_owned(), PREFIX.to_owned());
+            let setup = (workload.setup)(organizations);
+            Motion::Deploy(Deploy { application, version, prefix, setup, without: Vec::new() })
+        };
+        let reserve = |name: &str, prefix| Motion::ReservePrefix { application: name.to_owned(), prefix };
+        let suspend = |suspended| Motion::Suspend { application: name.to_owned(), suspended };
+        let decide = |pause, motion| (pause, Item::Decide(Box::new(motion)));
+        let first = deploy(workload.codes()[0].version);
+        let mut items = VecDeque::new();
+        if workload.takes_any_rows {
+            items.push_back(decide(random.below(300_000), first.clone()));
+            items.push_back(decide(0, reserve(name, PREFIX.to_owned())));
+            items.push_back(decide(0, reserve("inner", format!("{PREFIX}inner/"))));
+        }
+        // A change of the voters may have ended the first attempt.
+        items.extend([decide(0, first.clone()), decide(0, first)]);
+        if random.chance(300) {
+            let json = (workload.call)(random, &organizations[0], organizations);
+            let call = Request { kind: Kind::Call, application: name, json: &json };
+            items.push_back((0, Item::Reader(call.encode())));
+        }
+        if random.chance(300) {
+            items.extend([true, false].map(|it| decide(random.below(200_000), suspend(it))));
+        }
+        let upgrades = workload.codes()[1..].iter().map(|code| deploy(code.version));
+        items.extend(upgrades.map(|upgrade| decide(random.below(200_000), upgrade)));
+        Self(items)
+    }
+}

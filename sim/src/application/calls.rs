@@ -1,0 +1,56 @@
+//! The requests with which clients use an application, or try to get around it.
+
+use super::{ApplicationRun, PREFIX};
+use conclave_consensus::execution::applications::{Kind, Request};
+use conclave_consensus::execution::kv::Transaction;
+use conclave_consensus::execution::kv::call::{
+    Call, Delete, KeyRange, LeaseCall, LeaseId, Put, PutLease,
+};
+
+/// The lease of the keys that clients write before the prefix is closed. It outlasts every run.
+const LEASE: LeaseId = LeaseId(1);
+const LEASE_TTL_S: u64 = 3_600;
+
+impl ApplicationRun {
+    /// The operations of this client's next request; `None` if that is an ordinary transaction.
+    pub(crate) fn request(&mut self, client: u16) -> Option<Vec<u8>> {
+        let is_closed = self.model.is_closed();
+        let writes_rows = match (is_closed, self.workload.takes_any_rows) {
+            (true, _) => 150,
+            (false, true) => 600,
+            (false, false) => 0,
+        };
+        if self.random.chance(writes_rows) {
+            return Some(self.direct_write(is_closed));
+        }
+        self.random.chance(if is_closed { 850 } else { 300 }).then(|| self.call(client))
+    }
+
+    fn call(&mut self, client: u16) -> Vec<u8> {
+        let caller = &self.organizations[usize::from(client) % self.organizations.len()];
+        let json = (self.workload.call)(&mut self.random, caller, &self.organizations);
+        let call = Request { kind: Kind::Call, application: self.workload.name(), json: &json };
+        let request = match self.random.below(30) {
+            0 => Request { application: "unknown", ..call },
+            1 => Request { json: "{", ..call },
+            2 => Request { kind: Kind::Query, ..call },
+            _ => call,
+        };
+        request.encode()
+    }
+
+    /// A request that changes keys under the prefix, unless that is closed.
+    fn direct_write(&mut self, is_closed: bool) -> Vec<u8> {
+        let key = format!("{PREFIX}stray{}", self.random.below(3));
+        let leased = Put { lease: PutLease::Attach(LEASE), ..Put::new(key.clone(), "0") };
+        let call = match (self.random.below(4), is_closed) {
+            (0, _) => return Transaction::put(key, "0").encode(),
+            (1, false) => Call::Lease(LeaseCall::Grant { lease: Some(LEASE), ttl_s: LEASE_TTL_S }),
+            (_, false) => Call::Op(leased.into()),
+            (1, true) => Call::Lease(LeaseCall::Revoke(LEASE)),
+            (2, true) => Call::Op(Put::new(key, "0").into()),
+            (_, true) => Call::Op(Delete::new(KeyRange::prefix(&PREFIX[..1])).into()),
+        };
+        call.encode()
+    }
+}

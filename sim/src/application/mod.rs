@@ -1,0 +1,191 @@
+//! Runs with an application: owners deploy it by proposal, and clients call it while replicas lie and lose their power.
+//!
+//! A [`Workload`] is an application with a generator of calls. `calls` mixes those with requests that have to be refused,
+//! and `agenda` has the owners' proposals. The [`Model`] executes every block once more, compares the results, and checks
+//! the application's invariant after each change. `probe` is an application that tries every rule of execution.
+//!
+//! All of this draws from a generator of its own, and no seed has it unless the [`Options`] ask for it.
+
+mod agenda;
+mod bank;
+mod calls;
+mod model;
+mod probe;
+mod replicas;
+
+pub use agenda::Agenda;
+pub(crate) use agenda::Item;
+pub use model::{INVARIANT, Model, RESULTS, ROWS};
+
+use crate::check::Violation;
+use crate::hunt::{Finding, Hunt, Until, hunt};
+use crate::operators::Wish;
+use crate::plan::{Options, Plan};
+use crate::random::Random;
+use crate::run;
+use conclave_application::host::Code;
+use conclave_application::{Application, Applications, Json, applications};
+pub use conclave_config::Protocol;
+use std::fmt;
+use std::io::Write;
+use std::ops::Range;
+use std::sync::Arc;
+
+/// The application's prefix. It sorts before the keys of the ordinary requests, which a range without an end would find.
+const PREFIX: &str = "app/";
+
+/// The further requests of each client, at the start and after each decision about the application.
+pub(crate) const REQUESTS: u64 = 10;
+
+/// Seeds of a thousand in which a client sends its calls all at once.
+const BURSTS_PERMILLE: u64 = 300;
+
+type MakeSetup = dyn Fn(&[String]) -> String + Send + Sync;
+type MakeCall = dyn Fn(&mut Random, &str, &[String]) -> String + Send + Sync;
+
+/// An application, with the setup that deploys it and a generator of its calls.
+#[derive(Clone)]
+pub struct Workload {
+    /// Its versions, the oldest first.
+    versions: Applications,
+    setup: Arc<MakeSetup>,
+    call: Arc<MakeCall>,
+    /// Whether the application copes with any rows, so that clients may write some before its prefix is closed.
+    takes_any_rows: bool,
+}
+
+/// A seed in which a property did not hold.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Counterexample {
+    /// The protocol of the run.
+    pub protocol: Protocol,
+    /// Its seed.
+    pub seed: u64,
+    /// The property, and how it broke.
+    pub violation: Violation,
+}
+
+/// The state of a run with an application.
+pub struct ApplicationRun {
+    /// The expected state.
+    pub model: Model,
+    workload: Workload,
+    organizations: Vec<String>,
+    /// A replica whose operator installs the newest version only when the replica has stopped without it.
+    outdated: Option<u16>,
+    /// Whether disks fail while the application reads.
+    has_faults: bool,
+    random: Random,
+}
+
+impl Workload {
+    /// A workload of the application `A`. `setup` gets the names of the cluster's organizations. `call` gets the run's
+    /// random numbers, which must be its only source of chance, the caller's organization, and those names. It should
+    /// also make calls that `A` refuses.
+    #[must_use]
+    pub fn of<A: Application + 'static>(
+        setup: fn(&[String]) -> A::Setup,
+        call: fn(&mut Random, &str, &[String]) -> A::Call,
+    ) -> Self {
+        Self {
+            versions: applications![A],
+            setup: Arc::new(move |organizations| json(&setup(organizations))),
+            call: Arc::new(move |random, caller, all| json(&call(random, caller, all))),
+            takes_any_rows: false,
+        }
+    }
+
+    /// A workload that the simulator has itself.
+    ///
+    /// # Errors
+    /// If there is none of this name; lists the names.
+    pub fn named(name: &str) -> Result<Self, String> {
+        match name {
+            "bank" => Ok(bank::workload()),
+            "probe" => Ok(probe::workload()),
+            _ => Err("there are bank and probe".to_owned()),
+        }
+    }
+
+    /// The application's name.
+    #[must_use]
+    pub fn name(&self) -> &'static str {
+        self.codes()[0].name
+    }
+
+    /// Runs these seeds with every protocol, on all cores.
+    ///
+    /// # Errors
+    /// The first seed in which the application's invariant or any other property did not hold.
+    pub fn hunt(&self, seeds: Range<u64>) -> Result<(), Counterexample> {
+        let jobs = std::thread::available_parallelism().map_or(1, usize::from);
+        let (from, until) = (seeds.start, Until::Seeds(seeds.end.saturating_sub(seeds.start)));
+        Protocol::ALL.into_iter().try_for_each(|protocol| {
+            let options = self.options(protocol);
+            let found = hunt(&Hunt { from, until, jobs, options, stop_at_first: true }, &|_| ());
+            found.findings.into_iter().next().map_or(Ok(()), |Finding { seed, violation }| {
+                Err(Counterexample { protocol, seed, violation })
+            })
+        })
+    }
+
+    /// Repeats a run, and writes what happens, a line each. Returns the property that did not hold.
+    pub fn trace(
+        &self,
+        protocol: Protocol,
+        seed: u64,
+        out: impl Write + 'static,
+    ) -> Option<Violation> {
+        run::traced(seed, &self.options(protocol), Some(Box::new(out))).violation
+    }
+
+    /// The options of runs with this workload, in which the seed decides everything else.
+    #[must_use]
+    pub fn options(&self, protocol: Protocol) -> Options {
+        Options { protocol, application: Some(self.clone()), ..Options::default() }
+    }
+
+    fn codes(&self) -> &[Code] {
+        self.versions.codes()
+    }
+}
+
+impl fmt::Debug for Workload {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str(self.name())
+    }
+}
+
+/// Gives a plan the application of the options, if they have one.
+pub(crate) fn add(plan: &mut Plan, options: &Options) {
+    let (Some(workload), Some(members)) = (&options.application, &mut plan.members) else { return };
+    // The model of the store knows no applications, and no replica would accept a call above a lowered limit.
+    plan.coordination = None;
+    members.wishes.retain(|(_, wish)| *wish != Wish::SmallRequests);
+    for habit in &mut plan.clients {
+        habit.requests += REQUESTS;
+        habit.pause.1 = habit.pause.1.min(60_000);
+    }
+    let mut random = Random::new(plan.seed ^ u64::from_le_bytes(*b"applied."));
+    if random.chance(BURSTS_PERMILLE) {
+        // One organization has many calls in a block.
+        (plan.limits.batch_requests_max, plan.limits.in_flight_max) = (64, 1);
+        (plan.clients[0].outstanding, plan.clients[0].pause) = (12, (100, 300));
+    }
+    let organizations: Vec<String> = (0..plan.n).map(crate::keys::organization).collect();
+    members.agenda = Agenda::of(workload, &organizations, &mut random);
+    let has_faults = !plan.faults.is_empty();
+    let is_late = has_faults && workload.codes().len() > 1 && random.chance(500);
+    plan.application = Some(ApplicationRun {
+        model: Model::new(workload.versions.clone(), &organizations),
+        workload: workload.clone(),
+        organizations,
+        outdated: is_late.then(|| random.below(plan.n.into()) as u16),
+        has_faults,
+        random,
+    });
+}
+
+fn json(value: &impl Json) -> String {
+    serde_json::to_string(value).expect("JSON can express the application's types")
+}

@@ -1,0 +1,86 @@
+//! The replicas of a run with an application: their programs, their disks, and their rows at the end.
+
+use super::model::{Block, ROWS};
+use super::{ApplicationRun, PREFIX};
+use crate::disk::LedgerDisk;
+use crate::engine::Simulated;
+use crate::fabric::Fabric;
+use crate::node::Node;
+use conclave_application::Applications;
+use conclave_consensus::execution::executor::LedgerHandle;
+use conclave_consensus::execution::kv::{Row, prefix_end};
+use conclave_consensus::execution::storage::{Table, TableReader as _};
+
+/// Turns of a thousand in which a disk is made to fail at the application's next read.
+const READ_FAULTS_PERMILLE: u64 = 4;
+
+impl Fabric {
+    /// All versions of the run's application.
+    pub(crate) fn applications(&self) -> Applications {
+        self.application.as_ref().map(|run| run.workload.versions.clone()).unwrap_or_default()
+    }
+
+    /// The versions in the program of a replica.
+    pub(crate) fn program(&self, replica: u16) -> Applications {
+        let all = self.applications();
+        let is_outdated = self.application.iter().any(|run| run.outdated == Some(replica));
+        let codes = &all.codes()[..all.codes().len() - usize::from(is_outdated)];
+        Applications::new(codes.to_vec(), |number| number + 1)
+    }
+
+    /// Shows a block of this replica to the application's model.
+    pub(crate) fn model_executes(&mut self, replica: u16, block: Block<'_>) {
+        if let Some(run) = &mut self.application
+            && self.checks.roles().is_sound(replica)
+            && let Err((property, what)) = run.model.execute(block, &self.genesis)
+        {
+            self.checks.report(property, format!("block {}: {what}", block.0.height), self.now);
+        }
+    }
+}
+
+impl ApplicationRun {
+    /// Now and then makes a disk fail at the next read of the application.
+    pub(crate) fn damage<E: Simulated>(&mut self, nodes: &[Node<E>]) {
+        if self.has_faults && self.random.chance(READ_FAULTS_PERMILLE) {
+            self.random.pick(nodes).ledger.fail_application_read();
+        }
+    }
+}
+
+impl<E: Simulated> Node<E> {
+    /// Has the operator install the newest program if this replica has stopped without it, and returns whether it has.
+    pub(crate) fn update_program(&self, fabric: &mut Fabric) -> bool {
+        let lacks_one = self.process.iter().any(|it| it.ledger.executor().lacking().is_some());
+        let outdated = fabric.application.as_mut().map(|run| &mut run.outdated);
+        lacks_one && outdated.is_some_and(|it| it.take() == Some(self.id))
+    }
+
+    /// Shows the model the blocks that the last process wrote just before it died.
+    pub(crate) fn show_unseen_calls(&self, fabric: &mut Fabric, ledger: &LedgerHandle<LedgerDisk>) {
+        while let Some(run) = &fabric.application
+            && fabric.checks.roles().is_sound(self.id)
+            && let Ok(Some(block)) = ledger.block(run.model.height().next())
+        {
+            fabric.model_executes(self.id, (&block.header, &block.batch, &block.results));
+        }
+    }
+
+    /// Compares the rows under the prefix with the model's, at the end of a run.
+    pub(crate) fn compare_application_rows(&self, fabric: &mut Fabric) {
+        let Some(run) = &fabric.application else { return };
+        if !fabric.checks.roles().is_sound(self.id) || self.height() != Some(run.model.height()) {
+            return;
+        }
+        let (from, to) = (PREFIX.as_bytes(), prefix_end(PREFIX.as_bytes()));
+        let stored = self.ledger.scan(Table::Store, from, to.as_deref(), usize::MAX);
+        let stored = stored.expect("memory can be read");
+        let rows = stored.iter().map(|(key, row)| {
+            (&key[from.len()..], Row::parse(row).expect("a sound row").value)
+        });
+        if !rows.eq(run.model.rows()) {
+            let what = format!("r{} has other rows than the calls wrote", self.id);
+            fabric.checks.report(ROWS, what, fabric.now);
+        }
+    }
+}
