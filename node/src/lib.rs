@@ -1,11 +1,13 @@
 //! The node: storage, journal, transport and, around them, the process.
 //!
-//! [`server::run`] puts the parts together; [`runtime`] names the threads.
+//! [`server::run`] puts the parts together; [`runtime`] names the threads. A program with applications of its own
+//! passes them to [`main`].
 
 pub mod commands;
 pub mod http;
 pub mod journal;
 pub mod log;
+mod machine;
 pub mod metrics;
 mod new_file;
 pub mod process;
@@ -18,3 +20,9 @@ pub mod transfer;
 pub mod transport;
 
 pub use program::main;
+
+/// The allocator for a program that calls [`main`], to be declared as its `#[global_allocator]`.
+///
+/// Memory is often freed by another thread than the one that allocated it: one thread decodes a request, another
+/// executes it, a third drops it. With glibc's allocator that takes a twelfth of a loaded node's time.
+pub use tikv_jemallocator::Jemalloc as Allocator;

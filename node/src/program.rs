@@ -3,6 +3,7 @@
 //! Clap parses the arguments, each command interprets them and runs, and `main` turns the result into the exit code.
 
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use conclave_application::Applications;
 use conclave_config::command_line::{CompletionsArgs, ManualArgs, without_empty_variables};
 use conclave_config::node_config::{LogFormat, NodeConfig, NodeHome};
 use conclave_config::{ExitCode, Protocol};
@@ -15,7 +16,7 @@ use crate::commands::{
     testnet, transfer_leadership,
 };
 use crate::log::{self, LineFormat};
-use crate::process;
+use crate::{machine, process};
 use crate::server::{
     self, EngineStart, LostJournal, NodeError, Recovered, Recovery, Shutdown, Unrecoverable,
 };
@@ -95,9 +96,14 @@ enum Format {
     Json,
 }
 
-/// Runs the command that the process was started with.
+/// Is the whole program `conclave-node` with these applications: runs the command that the process was started with.
+///
+/// This function is not generic, so a program that calls it compiles nothing of the node again.
 #[must_use]
-pub fn main() -> std::process::ExitCode {
+pub fn main(applications: Applications) -> std::process::ExitCode {
+    if let Err(reason) = machine::install(applications) {
+        process::abort(&reason, ExitCode::Error);
+    }
     let command = without_empty_variables(Arguments::command());
     let parsed = command.try_get_matches().and_then(|found| Arguments::from_arg_matches(&found));
     let arguments = match parsed {
@@ -155,6 +161,7 @@ fn start(args: StartArgs) -> Result<(), CommandError> {
     }
     let home = NodeHome::load(&args.home)?;
     let _log = log_to_stderr(args.log_format, &home)?;
+    machine::log_panics_of_applications();
     let files = process::raise_open_files_max();
     if files < OPEN_FILES_LEAST {
         tracing::warn!(

@@ -33,7 +33,8 @@ const ENGINE_NAMES_ALLOWED: [&str; 14] = [
 ];
 
 /// Crates that do IO, know the time or are another layer, by the crate that must not depend on them.
-const DEPENDENCIES_FORBIDDEN: [(&str, &[&str]); 6] = [
+const DEPENDENCIES_FORBIDDEN: [(&str, &[&str]); 7] = [
+    ("application", &["conclave-crypto", "conclave-consensus", "tokio"]),
     (
         "crypto",
         &[
@@ -164,7 +165,7 @@ fn sources() -> Vec<Source> {
     let root = root();
     let mut sources = Vec::new();
     for package in
-        ["crypto", "consensus", "config", "etcd", "node", "client", "sim", "tests", "benches"]
+        ["application", "crypto", "consensus", "config", "etcd", "node", "client", "sim", "tests", "benches"]
     {
         collect(&root, &root.join(package), &mut sources);
     }
@@ -406,7 +407,7 @@ fn is_word(character: char) -> bool {
 #[test]
 fn every_package_takes_part_in_the_workspaces_lints() {
     let mut found = String::new();
-    for package in ["crypto", "consensus", "config", "etcd", "node", "client", "tests", "benches"] {
+    for package in ["application", "crypto", "consensus", "config", "etcd", "node", "client", "tests", "benches"] {
         let manifest = fs::read_to_string(root().join(package).join("Cargo.toml")).unwrap();
         if !manifest.contains("[lints]\nworkspace = true") {
             writeln!(found, "{package}/Cargo.toml: [lints] workspace = true is missing").unwrap();

@@ -156,6 +156,8 @@ pub struct StatusDetails {
     pub view_change: Option<ViewChangeHistory>,
     /// The lowest height that it has not pruned.
     pub floor: Option<Sequence>,
+    /// The versions of applications that its program can run.
+    pub applications: Vec<crate::execution::applications::Version>,
 }
 
 /// A change of primary or leader, as one replica saw it. Times are microseconds since it first heard of the change.

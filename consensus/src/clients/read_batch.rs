@@ -28,6 +28,9 @@ const READS_MAX: usize = 256;
 /// A part ends once its results have this many bytes, so that it fits into a frame and blocks do not wait long for it.
 const PART_BYTES: usize = 256 << 10;
 
+/// A part also ends once its queries of applications have used this much fuel, about a millisecond.
+const PART_FUEL: u64 = 1_000_000;
+
 /// The reads of one question.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReadBatch<'a> {
@@ -67,6 +70,8 @@ pub struct Part {
     pub reads: usize,
     /// The bytes of the results that were read, even if the reply has only their digests.
     pub bytes: usize,
+    /// The fuel that queries of applications used.
+    pub fuel: u64,
     /// If reads are left: the question that this part answers, and the question for the rest.
     pub split: Option<(Question, Question)>,
 }
@@ -114,22 +119,23 @@ impl Part {
         client: &ClientId,
         question: &Question,
     ) -> Result<Self, StorageError> {
-        let refusal = |found, bytes| Ok(Self { found, reads: 0, bytes, split: None });
+        let refusal = |found, bytes, fuel| Ok(Self { found, reads: 0, bytes, fuel, split: None });
         let Some(mut batch) = ReadBatch::decode(&question.operations) else {
-            return refusal(Found::NotReadOnly, 0);
+            return refusal(Found::NotReadOnly, 0, 0);
         };
         let (mut results, mut bytes) = (Vec::with_capacity(batch.transactions.len()), 0);
+        let mut fuel = 0;
         for transaction in &batch.transactions {
-            let result = match executor.read(client, transaction)? {
+            let result = match executor.read_metered(client, transaction, &mut fuel)? {
                 Found::State(state) => state.answer,
                 found @ (Found::Elsewhere { .. } | Found::NotReadOnly) => {
-                    return refusal(found, bytes);
+                    return refusal(found, bytes, fuel);
                 }
             };
             bytes += result.len();
             let whole = ReadResult::Whole(result);
             results.push(if batch.digests { ReadResult::Digest(whole.digest()) } else { whole });
-            if bytes >= PART_BYTES {
+            if bytes >= PART_BYTES || fuel >= PART_FUEL {
                 break;
             }
         }
@@ -143,6 +149,6 @@ impl Part {
         let members = executor.configuration().members_digest;
         let answer = wire::encode(&Results { epoch, members, results });
         let state = State { height: executor.height(), timestamp: executor.timestamp(), answer };
-        Ok(Self { found: Found::State(state), reads, bytes, split })
+        Ok(Self { found: Found::State(state), reads, bytes, fuel, split })
     }
 }

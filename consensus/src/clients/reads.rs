@@ -99,6 +99,20 @@ impl<C> Reads<C> {
         self.lock().due.first_key_value().is_some_and(|((from, _), _)| *from <= height)
     }
 
+    /// Puts the reads of a client that may run at this height behind those of all other clients.
+    pub fn end_turn(&self, client: &ClientId, height: Sequence) {
+        let Waiting { due, next, .. } = &mut *self.lock();
+        let runnable = due.iter().take_while(|((from, _), _)| *from <= height);
+        let own = runnable.filter(|(_, read)| read.client == *client).map(|(place, _)| *place);
+        for place in Vec::from_iter(own) {
+            let token = *next;
+            *next = ReadToken(token.0.wrapping_add(1));
+            if let Some(read) = due.remove(&place) {
+                due.insert((height, token), read);
+            }
+        }
+    }
+
     /// The next read that may run at this height.
     pub fn next_at(&self, height: Sequence) -> Option<Read<C>> {
         let waiting = &mut *self.lock();
@@ -151,6 +165,17 @@ mod tests {
         assert!(reads.next_at(Sequence(9)).is_none() && reads.refused(first).is_none());
         let waiting = reads.lock();
         assert!(waiting.held.is_empty() && waiting.bytes == 0);
+    }
+
+    #[test]
+    fn a_client_whose_turn_has_ended_waits_for_the_reads_of_others() {
+        let reads = Reads::new(0);
+        for (client, token, height) in [(1, 10, 3), (1, 11, 4), (2, 20, 5), (1, 12, 6)] {
+            reads.ready(reads.ask(read(client, token, 1)).unwrap(), Sequence(height));
+        }
+        reads.end_turn(&read(1, 0, 1).client, Sequence(5));
+        let order = std::iter::from_fn(|| reads.next_at(Sequence(5))).map(|it| it.question.token);
+        assert_eq!(Vec::from_iter(order), [20, 10, 11], "and the last one is not due yet");
     }
 
     #[test]

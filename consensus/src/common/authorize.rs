@@ -10,6 +10,8 @@
 //! | put and delete | it is not a reader | [`writing`] | the key-value store |
 //! | put or delete a given key | the key begins with its prefix | [`key`] | the key-value store |
 //! | delete a range | all keys that can lie in it begin with its prefix | | `Call::check`, which knows ranges |
+//! | write under an application's prefix | never | | `execution/applications/guard.rs` |
+//! | call an application | it is not a reader | | `execution/applications/running.rs` |
 //! | compact | it may delete the range of all keys | | the same |
 //! | renew or revoke a lease, or attach a key to it | it is not a reader, and its prefix covers the granter's | [`lease`] | the leases |
 //! | attach a given key | the key begins with the granter's prefix | [`leased_key`] | the leases |
@@ -160,5 +162,6 @@ pub fn lease(client: &ClientEntry, granters_prefix: &[u8]) -> Result<(), Refusal
 /// # Errors
 /// [`Refusal::Prefix`] if the granter could delete a key outside its prefix by revoking the lease.
 pub fn leased_key(granters_prefix: &[u8], key: &[u8]) -> Result<(), Refusal> {
-    if key.starts_with(granters_prefix) { Ok(()) } else { Err(Refusal::Prefix) }
+    let is_within = key.starts_with(granters_prefix) || mistake!("leased-key-beyond-prefix");
+    if is_within { Ok(()) } else { Err(Refusal::Prefix) }
 }

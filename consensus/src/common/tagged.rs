@@ -24,6 +24,9 @@ pub const PAGES: u8 = 4;
 /// The tag of a replica's vote to end leases, and of a client's question about a lease's timer.
 pub const LEASES: u8 = 5;
 
+/// The tag of a call or a query of an application.
+pub const APPLICATION: u8 = 6;
+
 const MARK: [u8; 8] = [0xFF; 8];
 
 /// Puts the tag in front of an encoded operation or result.

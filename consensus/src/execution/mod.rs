@@ -8,7 +8,9 @@
 //! The [`changelog`] has the recent changes of all keys by revision, and [`leases`] end keys whose holder is gone.
 //! A ledger that prunes its blocks keeps its [`own_snapshot`] in their place.
 //! [`snapshot_file`] saves a certified state, checks it, and makes a ledger of it.
+//! Users' own [`applications`] run beside the store, each under a prefix of its keys.
 
+pub mod applications;
 pub mod changelog;
 pub mod executor;
 pub mod governance;

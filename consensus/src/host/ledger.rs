@@ -10,7 +10,7 @@ use crate::clients::reads::{Read, Reads};
 use crate::common::message::{CheckpointCertificate, EpochEnd, SignedRequest};
 use crate::common::outcome::Found;
 use crate::common::roster::Roster;
-use crate::common::types::{ReadToken, Sequence};
+use crate::common::types::{ClientId, ReadToken, Sequence};
 use crate::common::version::{ClusterVersion, Consent};
 use crate::execution::executor::{Executed, Executor};
 use crate::execution::ledger::{CheckpointJob, FillError, Lookup, StateAt, StoredBlock};
@@ -22,6 +22,9 @@ use conclave_crypto::signature::Signed;
 use conclave_crypto::{mistake, reached};
 use std::collections::VecDeque;
 use std::sync::Arc;
+
+/// A client's turn ends after a question whose queries of applications used this much fuel.
+const TURN_FUEL: u64 = 100_000;
 
 /// A task for the ledger's owner, which handles its tasks in the order in which they were given.
 #[derive(Debug)]
@@ -272,6 +275,10 @@ impl<S: Storage, M: StateMachine, C> LedgerHost<S, M, C> {
                 self.outputs.push_back(LedgerOutput::Executed(Box::new(executed)));
                 self.tell_of_leases(news);
                 self.outputs.extend(job.map(LedgerOutput::Checkpoint));
+            } else if let Some(version) = self.executor.lacking() {
+                let reason = version.is_needed_by(self.executor.height().next());
+                self.halted = true;
+                self.tell(LedgerNews::Halted(reason));
             }
         }
     }
@@ -487,7 +494,10 @@ impl<S: Storage, M: StateMachine, C> LedgerHost<S, M, C> {
         } else if let Some(batch) = pages::batch_in(&self.executor, &read) {
             ReadOutput::Pages(pages::serve(&self.executor, read, batch)?)
         } else {
-            let found = self.executor.read(&read.client, &read.question.operations)?;
+            let mut fuel = 0;
+            let operations = &read.question.operations;
+            let found = self.executor.read_metered(&read.client, operations, &mut fuel)?;
+            self.take_turns(&read.client, fuel);
             ReadOutput::Found(read, found)
         }))
     }
@@ -497,7 +507,7 @@ impl<S: Storage, M: StateMachine, C> LedgerHost<S, M, C> {
     where
         C: Clone,
     {
-        let Part { found, reads, bytes, split } =
+        let Part { found, reads, bytes, fuel, split } =
             Part::run(&self.executor, &read.client, &read.question)?;
         let charge = Offence::Read { operations: read.question.operations.len(), result: bytes };
         if let Some((answered, question)) = split {
@@ -508,6 +518,14 @@ impl<S: Storage, M: StateMachine, C> LedgerHost<S, M, C> {
                 self.reads.ready(token, self.executor.height());
             }
         }
+        self.take_turns(&read.client, fuel);
         Ok(ReadOutput::Batch { read, found, reads, charge })
+    }
+
+    /// Lets all other clients read after a long query, so that one client's queries do not hold them up for seconds.
+    fn take_turns(&self, client: &ClientId, fuel: u64) {
+        if fuel >= TURN_FUEL {
+            self.reads.end_turn(client, self.executor.height());
+        }
     }
 }

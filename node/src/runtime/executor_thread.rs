@@ -7,6 +7,7 @@ use super::inbox::{Inbox, Portion, Source};
 use super::scans::ScanQueue;
 use super::waiting_reads::WaitingReads;
 use super::{Failure, Shared};
+use crate::machine::Machine;
 use crate::metrics::gauge;
 use crate::storage::RocksStorage;
 use crate::transfer::TransferHandle;
@@ -20,9 +21,8 @@ use conclave_consensus::common::message::{BlockReplies, SignedRequest};
 use conclave_consensus::common::outcome::{Found, Outcome};
 use conclave_consensus::common::roster::Roster;
 use conclave_consensus::common::types::Sequence;
-use conclave_consensus::common::wire;
+use conclave_consensus::common::{tagged, wire};
 use conclave_consensus::execution::executor::Executed;
-use conclave_consensus::execution::kv::KeyValueStore;
 use conclave_consensus::execution::storage::StorageError;
 use conclave_consensus::host::{
     BackgroundTask, IngressHost, LedgerHost, LedgerNews, LedgerOutput, LedgerTask, Offence,
@@ -54,7 +54,7 @@ impl From<LedgerTask> for Task {
 }
 
 pub(crate) struct ExecutorThread<M> {
-    pub ledger: LedgerHost<RocksStorage, KeyValueStore, ConnectionId>,
+    pub ledger: LedgerHost<RocksStorage, Machine, ConnectionId>,
     pub inbox: Arc<Inbox<Task>>,
     pub replica: Arc<Inbox<ReplicaEvent<M>>>,
     pub background: Arc<Inbox<BackgroundTask>>,
@@ -72,6 +72,8 @@ pub(crate) struct ExecutorThread<M> {
     pub transfer: TransferHandle,
     /// When the replica was last told how far the ledger is, or this thread last had nothing to do.
     pub reported: Instant,
+    /// After a read that took long, further reads wait until then as long as there are other tasks.
+    pub reads_yield_until: Option<Instant>,
 }
 
 /// The replica hears at least this often how far the ledger is while blocks are executed. Otherwise it would take a
@@ -85,6 +87,9 @@ const PORTION: Portion = Portion { internal: 64, others: 1, bytes: usize::MAX };
 /// Time for which reads are answered before blocks that wait are executed.
 const READING: Duration = Duration::from_millis(2);
 
+/// Reads that take this long, as an application's query may, get at most a quarter of the time while blocks wait.
+const LONG_READING: Duration = Duration::from_millis(4);
+
 /// The requests and bytes of the largest block that another thread may execute while the executor's own thread sleeps.
 const SMALL: (usize, usize) = (8, 16 << 10);
 
@@ -95,7 +100,14 @@ impl Task {
     /// Whether the task takes less time than waking a thread for it.
     fn is_small(&self) -> bool {
         let Self::Ledger(LedgerTask::Commit(committed)) = self else { return false };
-        committed.batch.requests.len() <= SMALL.0 && committed.batch.bytes().len() <= SMALL.1
+        // A vote may deploy an application, whose code takes as long as it likes.
+        let may_run_application = |request: &Arc<SignedRequest>| {
+            request.has_tag(tagged::APPLICATION) || request.has_tag(tagged::GOVERNANCE)
+        };
+        let batch = &committed.batch;
+        batch.requests.len() <= SMALL.0
+            && batch.bytes().len() <= SMALL.1
+            && !batch.requests.iter().any(may_run_application)
     }
 }
 
@@ -342,8 +354,13 @@ impl<M: Send + 'static> ExecutorThread<M> {
 
     /// Answers reads for [`READING`] at most, so that blocks do not wait for all of them.
     fn read_what_is_due(&mut self) -> Result<(), StorageError> {
+        self.reads_yield_until.take_if(|until| Instant::now() >= *until || self.inbox.is_empty());
+        if self.reads_yield_until.is_some() {
+            let _ = self.inbox.push_silently(Source::Internal, 0, Task::ReadMore);
+            return Ok(());
+        }
         let mut more = self.waiting_reads.resume(|connection| self.clients.has_room(connection));
-        let mut began = None;
+        let began = self.ledger.has_reads().then(Instant::now);
         while let Some(output) = self.ledger.read(|| self.read_permission())? {
             match output {
                 ReadOutput::Found(read, found) => {
@@ -364,7 +381,9 @@ impl<M: Send + 'static> ExecutorThread<M> {
                 ReadOutput::Ask(token) => self.tell(ReplicaEvent::Input(Input::Read(token))),
                 ReadOutput::Elsewhere(read) => self.send_elsewhere(&read),
             }
-            if began.get_or_insert_with(Instant::now).elapsed() >= READING {
+            let taken = began.map_or(READING, |began| began.elapsed());
+            if taken >= READING {
+                self.reads_yield_until = (taken >= LONG_READING).then(|| Instant::now() + 3 * taken);
                 more = true;
                 break;
             }

@@ -49,6 +49,7 @@ pub(crate) mod verify_queue;
 pub(crate) mod view_changes;
 pub(crate) mod waiting_reads;
 pub(crate) mod waking;
+pub(crate) mod watchdog;
 
 /// The locks of [`waking`], which a test replaces.
 mod sync {
@@ -81,6 +82,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use view_changes::ViewChanges;
+use watchdog::Watchdog;
 
 /// Why a run of the node ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -254,6 +256,8 @@ pub struct Shared {
     pub(crate) slots: Arc<Slots>,
     /// The history of the last change of view.
     pub(crate) view_changes: Arc<ViewChanges>,
+    /// Names an application that does not return.
+    pub(crate) watchdog: Arc<Watchdog>,
     /// The comparison of clocks.
     pub(crate) clocks: Arc<Clocks>,
     /// The peers that had less than they acknowledged, as of the last tick.
@@ -304,7 +308,7 @@ impl Shared {
             return Some(format!("this replica is stopping: {ended}"));
         }
         let disks = [self.metrics.journal.disk.trouble(), self.metrics.ledger_disk.trouble()];
-        if let Some(trouble) = disks.into_iter().flatten().next() {
+        if let Some(trouble) = disks.into_iter().flatten().next().or_else(|| self.watchdog.trouble()) {
             return Some(trouble);
         }
         let engine = self.engine();
@@ -430,6 +434,7 @@ impl Shared {
         details.newest_cluster_version = Some(ClusterVersion::NEWEST);
         details.consents = self.members.consents.lock().clone();
         details.learners.clone_from(&roster.learners);
+        details.applications = crate::machine::versions();
         details.disk_low = self.metrics.disk.is_low();
         details.floor = Some(self.metrics.pruning.floor());
         details.small_socket_buffers = self.small_socket_buffers;

@@ -12,6 +12,7 @@ use super::members::Members;
 use super::own_proposals::OwnProposals;
 use super::peer_directory::PeerDirectory;
 use super::slots::Slots;
+use super::watchdog::Watchdog;
 use super::verify_queue::VerifyQueue;
 use super::view_changes::ViewChanges;
 use super::{Ended, Failure};
@@ -29,7 +30,7 @@ use conclave_consensus::host::{
 use conclave_crypto::cpu_time::Purpose;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Events taken in one step at most, so that one write does not grow without bound.
 const DRAIN_MAX: usize = 512;
@@ -53,6 +54,7 @@ pub(crate) struct ReplicaThread<E: Engine> {
     pub failure: Arc<Failure>,
     pub lease: Arc<Lease>,
     pub slots: Arc<Slots>,
+    pub watchdog: Arc<Watchdog>,
     pub view_changes: Arc<ViewChanges>,
     /// How long blocks take.
     pub(crate) times: BlockTimes,
@@ -148,6 +150,7 @@ impl<E: Engine + 'static> ReplicaThread<E> {
     /// Publishes metrics and the engine's status.
     fn show(&self) {
         self.slots.tick();
+        self.watchdog.tick(Instant::now());
         self.show_lost_entries();
         let status = self.host.engine().status();
         self.view_changes.tick(status.epoch, status.view, status.normal);

@@ -2,6 +2,7 @@
 
 use super::opening::Ports;
 use super::{Node, NodeError};
+use crate::machine::Machine;
 use crate::runtime::home::{Identity, KnownMembers};
 use crate::runtime::peer_directory::PeerSources;
 use crate::storage::RocksStorage;
@@ -11,7 +12,6 @@ use conclave_config::node_config::listening;
 use conclave_config::replica_keys;
 use conclave_consensus::common::membership::Member;
 use conclave_consensus::execution::executor::Executor;
-use conclave_consensus::execution::kv::KeyValueStore;
 use conclave_crypto::signature::Signed;
 use std::sync::Arc;
 
@@ -84,7 +84,7 @@ impl Node {
     /// formats of these instances rise first.
     pub(super) fn store_consent(
         &self,
-        executor: &mut Executor<RocksStorage, KeyValueStore>,
+        executor: &mut Executor<RocksStorage, Machine>,
         instances: &[Arc<RocksStorage>],
     ) -> Result<(), NodeError> {
         let given = ConsentFile::of_home(&self.home)?;

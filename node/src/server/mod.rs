@@ -19,6 +19,7 @@ mod wiring;
 pub use error::NodeError;
 
 use crate::http;
+use crate::machine;
 use crate::metrics::Metrics;
 use crate::runtime::clocks::wall;
 use crate::runtime::{Ended, Failure};
@@ -30,8 +31,6 @@ use conclave_consensus::agreement::engine::{Effect, Engine, JournalKey, Record};
 use conclave_consensus::common::membership::{Genesis, Member};
 use conclave_consensus::common::message::LedgerTip;
 use conclave_consensus::common::types::{ReplicaId, Timestamp};
-use conclave_consensus::execution::executor::Executor;
-use conclave_consensus::execution::kv::KeyValueStore;
 use conclave_consensus::host::Retention;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::{PublicKey, SecretKey};
@@ -260,13 +259,7 @@ impl Node {
         ledger.record_journal_number(journal.durable_number());
         ledger.watch(self.metrics.ledger_disk.clone());
         let ledger = Arc::new(ledger);
-        let mut executor = Executor::open(
-            ledger.clone(),
-            KeyValueStore,
-            &self.genesis,
-            self.id,
-            self.key.clone(),
-        )?;
+        let mut executor = machine::executor(ledger.clone(), &self.genesis, self.id, self.key.clone())?;
         let instances: Vec<_> = journal.instance().into_iter().chain([ledger.clone()]).collect();
         self.store_consent(&mut executor, &instances)?;
         known.follow_ledger(&executor.reader(), &executor.roster())?;

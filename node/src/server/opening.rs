@@ -3,13 +3,13 @@
 use super::{LostJournal, Node, NodeError};
 use crate::http;
 use crate::journal::{self, Journal, Layout, Records};
+use crate::machine::Machine;
 use crate::storage::place::is_vacant;
 use crate::storage::{Kind, OpenError, RocksStorage};
 use crate::transport::Port;
 use conclave_consensus::common::message::LedgerTip;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::executor::Executor;
-use conclave_consensus::execution::kv::KeyValueStore;
 use conclave_consensus::execution::ledger;
 use conclave_crypto::digest::Digest;
 use std::net::TcpListener;
@@ -125,7 +125,7 @@ fn why_damaged(number: u64) -> String {
 /// Returns the end of the ledger, after a check that no block is missing below it.
 pub(super) fn checked_tip(
     ledger: &RocksStorage,
-    executor: &Executor<RocksStorage, KeyValueStore>,
+    executor: &Executor<RocksStorage, Machine>,
 ) -> Result<LedgerTip, NodeError> {
     let tip = executor.tip()?;
     // A ledger that differs from a certified state is not checked, because that state replaces it.

@@ -9,6 +9,7 @@ use super::wiring::{
 };
 use super::{Node, NodeError};
 use crate::journal::{Journal, JournalThread};
+use crate::machine::Machine;
 use crate::runtime::browse::BrowseQueue;
 use crate::runtime::cells::{ExecutorCell, ReplicaCell};
 use crate::runtime::executor_thread::Task;
@@ -31,7 +32,6 @@ use conclave_consensus::agreement::engine::{DecodeContext, Effect, Engine};
 use conclave_consensus::clients::reads::Reads;
 use conclave_consensus::common::message::REQUEST_WINDOW;
 use conclave_consensus::execution::executor::Executor;
-use conclave_consensus::execution::kv::KeyValueStore;
 use conclave_consensus::execution::ledger::LedgerHandle;
 use conclave_consensus::host::{BackgroundTask, ReplicaEvent};
 use std::sync::{Arc, Mutex};
@@ -150,7 +150,7 @@ pub(super) struct Start<E: Engine> {
     pub(super) ports: Ports,
     pub(super) engine: E,
     pub(super) recovered: Vec<Effect<E::Message>>,
-    pub(super) executor: Executor<RocksStorage, KeyValueStore>,
+    pub(super) executor: Executor<RocksStorage, Machine>,
     pub(super) ledger: Arc<RocksStorage>,
     pub(super) journal: Journal,
     /// The RocksDB instances of the journal and the ledger.

@@ -5,6 +5,7 @@ use super::threads::Queues;
 use super::{Node, NodeError};
 use crate::http::leadership::Leadership;
 use crate::journal::{Journal, JournalThread};
+use crate::machine::Machine;
 use crate::metrics::{Progress, Sent};
 use crate::process;
 use crate::runtime::background::Background;
@@ -29,6 +30,7 @@ use crate::runtime::status_queue::{StatusQueue, StatusThread};
 use crate::runtime::verify::Verify;
 use crate::runtime::view_changes::ViewChanges;
 use crate::runtime::waiting_reads::WaitingReads;
+use crate::runtime::watchdog::Watchdog;
 use crate::runtime::{Failure, Shared};
 use crate::storage::{Kind, RocksStorage};
 use crate::transfer::{Transfer, TransferConfig};
@@ -43,7 +45,6 @@ use conclave_consensus::common::epoch_chain::{EpochChain, MemberKeys};
 use conclave_consensus::common::epoch_ends::EpochEnds;
 use conclave_consensus::common::types::{ReplicaId, Timestamp};
 use conclave_consensus::execution::executor::Executor;
-use conclave_consensus::execution::kv::KeyValueStore;
 use conclave_consensus::execution::own_snapshot::OwnSnapshot;
 use conclave_consensus::execution::storage::StorageError;
 use conclave_consensus::host::{
@@ -84,7 +85,7 @@ pub(super) fn ingress<E: Engine + 'static>(
 
 pub(super) fn status_thread(
     status_queue: &Arc<StatusQueue>,
-    executor: &Executor<RocksStorage, KeyValueStore>,
+    executor: &Executor<RocksStorage, Machine>,
     clients: &ClientEndpointHandle,
     shared: &Arc<Shared>,
 ) -> StatusThread {
@@ -99,7 +100,7 @@ pub(super) fn status_thread(
 pub(super) fn browse_thread<M>(
     node: &Node,
     queues: &Queues<M>,
-    executor: &Executor<RocksStorage, KeyValueStore>,
+    executor: &Executor<RocksStorage, Machine>,
     clients: &ClientEndpointHandle,
     shared: &Arc<Shared>,
 ) -> Result<BrowseThread, NodeError> {
@@ -116,7 +117,7 @@ pub(super) fn background<E: Engine>(
     node: &Node,
     queues: &Queues<E::Message>,
     ledger: Arc<RocksStorage>,
-    executor: &Executor<RocksStorage, KeyValueStore>,
+    executor: &Executor<RocksStorage, Machine>,
     mesh: &PeerMeshHandle,
     shared: &Arc<Shared>,
 ) -> Result<Background<E>, NodeError> {
@@ -140,7 +141,7 @@ pub(super) fn background<E: Engine>(
 }
 
 pub(super) fn executor_thread<E: Engine + 'static>(
-    executor: Executor<RocksStorage, KeyValueStore>,
+    executor: Executor<RocksStorage, Machine>,
     verify: &Verify<E>,
     queues: &Queues<E::Message>,
     ingress: Arc<IngressHost<ConnectionId>>,
@@ -167,6 +168,7 @@ pub(super) fn executor_thread<E: Engine + 'static>(
         failure: shared.failure.clone(),
         transfer: transfer.handle(),
         reported: Instant::now(),
+        reads_yield_until: None,
     }
 }
 
@@ -232,6 +234,7 @@ pub(super) fn replica_thread<E: Engine + 'static>(
         failure: shared.failure.clone(),
         lease: shared.lease.clone(),
         slots: shared.slots.clone(),
+        watchdog: shared.watchdog.clone(),
         view_changes: shared.view_changes.clone(),
         times: BlockTimes::default(),
         own_proposals: OwnProposals::default(),
@@ -245,7 +248,7 @@ pub(super) fn replica_thread<E: Engine + 'static>(
 pub(super) fn start_transfer<M>(
     node: &Node,
     ledger: &Arc<RocksStorage>,
-    executor: &Executor<RocksStorage, KeyValueStore>,
+    executor: &Executor<RocksStorage, Machine>,
     queues: &Queues<M>,
     (failure, abuse_budget): (&Arc<Failure>, &Arc<AbuseBudget>),
 ) -> Result<Transfer, NodeError> {
@@ -276,7 +279,7 @@ pub(super) fn start_transfer<M>(
 fn report_pruning(
     node: &Node,
     ledger: &RocksStorage,
-    executor: &Executor<RocksStorage, KeyValueStore>,
+    executor: &Executor<RocksStorage, Machine>,
 ) -> Result<(), StorageError> {
     node.metrics.pruning.show_floor(executor.reader().floor()?);
     node.metrics
@@ -338,12 +341,13 @@ pub(super) struct LedgerFacts {
     ends: EpochEnds,
     members: Arc<Members>,
     snapshots: SnapshotSource,
+    watchdog: Arc<Watchdog>,
 }
 
 impl LedgerFacts {
     pub(super) fn read(
         node: &Node,
-        executor: &Executor<RocksStorage, KeyValueStore>,
+        executor: &Executor<RocksStorage, Machine>,
         known: &KnownMembers,
     ) -> Result<Self, NodeError> {
         let mut accusations = executor.reader().accusations()?;
@@ -353,14 +357,15 @@ impl LedgerFacts {
         let roster = Arc::new(executor.roster());
         let members = Arc::new(Members::new(node.id, node.genesis.faults(), roster, organizations));
         let snapshots = SnapshotSource::new(executor.reader());
-        Ok(Self { accusations, ends: executor.tip()?.epoch_ends, members, snapshots })
+        let watchdog = Arc::new(Watchdog::new(executor.activity()));
+        Ok(Self { accusations, ends: executor.tip()?.epoch_ends, members, snapshots, watchdog })
     }
 }
 
 pub(super) fn share(
     node: &Node,
     leadership: Option<Leadership>,
-    LedgerFacts { accusations, ends, members, snapshots }: LedgerFacts,
+    LedgerFacts { accusations, ends, members, snapshots, watchdog }: LedgerFacts,
     status: &Arc<Mutex<EngineStatus>>,
     traffic: &HandleCell<(PeerMeshHandle, ClientEndpointHandle)>,
     failure: &Arc<Failure>,
@@ -392,6 +397,7 @@ pub(super) fn share(
         failure: failure.clone(),
         leadership,
         snapshots,
+        watchdog,
         lease: Arc::new(Lease::none()),
         slots: Arc::new(Slots::new(node.id)),
         view_changes: Arc::new(ViewChanges::new(node.id)),
@@ -447,7 +453,7 @@ fn clocks(
 /// Queues what the last run left undone: checkpoints, and the fetch of a certified state from which this ledger
 /// differs.
 pub(super) fn resume<M>(
-    executor: &Executor<RocksStorage, KeyValueStore>,
+    executor: &Executor<RocksStorage, Machine>,
     queues: &Queues<M>,
     failure: &Arc<Failure>,
 ) -> Result<(), NodeError> {

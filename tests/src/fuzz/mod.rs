@@ -9,11 +9,13 @@
 //! Each execution is checked for three things: the decoder does not panic; it encodes an accepted input as the same
 //! bytes again; and it allocates little more than the frame cap, whatever lengths the input claims.
 
+mod applications;
 mod calls;
 mod corpus;
 mod mutate;
 mod snapshots;
 mod targets;
+mod tendermint;
 
 pub use targets::{Target, targets};
 

@@ -1,5 +1,6 @@
 //! The fuzzing targets, one for each decoder of bytes that others wrote.
 
+use super::applications;
 use super::corpus::{Maker, NOW, genesis, key};
 use super::{Verdict, snapshots};
 use conclave_config::client_config::ClientConfig;
@@ -61,7 +62,7 @@ pub struct Target {
 }
 
 impl Target {
-    fn new(
+    pub(super) fn new(
         name: &'static str,
         corpus: Vec<Vec<u8>>,
         run: impl FnMut(&[u8]) -> Verdict + 'static,
@@ -85,6 +86,7 @@ pub fn targets() -> Vec<Target> {
         encoded("peer-frame", &maker.messages()),
         signed_messages(&maker),
         engine(&maker),
+        super::tendermint::target(&maker),
         encoded::<ClientFrame>("client-frame", &maker.client_frames()),
         encoded::<NodeFrame>("node-frame", &maker.node_frames()),
         encoded("browse-query", &maker.queries()),
@@ -94,6 +96,8 @@ pub fn targets() -> Vec<Target> {
         outcomes(),
         calls(),
         call_results(),
+        Target::new("application-request", applications::requests(), applications::request_verdict),
+        Target::new("application-answer", applications::answers(), applications::answer_verdict),
         read_batches(),
         read_results(),
         feed_requests(),
@@ -167,6 +171,12 @@ fn replica() -> (Pbft, Vec<Effect<Message>>) {
 
 /// Recovers replica 1 of the cluster from these journal records.
 fn recovered(records: Vec<(JournalKey, Vec<u8>)>) -> Option<(Pbft, Vec<Effect<Message>>)> {
+    let (config, tip) = first_start();
+    Pbft::recover(config, records, tip, NOW).ok()
+}
+
+/// The configuration of replica 1, and its empty ledger.
+pub(super) fn first_start() -> (PbftConfig, LedgerTip) {
     thread_local! {
         static GENESIS: Arc<Genesis> = Arc::new(genesis());
     }
@@ -182,8 +192,7 @@ fn recovered(records: Vec<(JournalKey, Vec<u8>)>) -> Option<(Pbft, Vec<Effect<Me
         pending_epoch: None,
         epoch_ends: EpochEnds::default(),
     };
-    let config = PbftConfig { id: ReplicaId(1), key: Arc::new(key(1)), genesis, seed: 7 };
-    Pbft::recover(config, records, tip, NOW).ok()
+    (PbftConfig { id: ReplicaId(1), key: Arc::new(key(1)), genesis, seed: 7 }, tip)
 }
 
 /// Returns the replica that a message is said to come from: its signer where it names one, otherwise any but replica 1,

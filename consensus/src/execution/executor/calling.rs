@@ -4,6 +4,7 @@
 use super::Executor;
 use crate::common::message::{Batch, Change};
 use crate::common::types::Sequence;
+use crate::execution::applications::refusal_of_trespass;
 use crate::execution::changelog::BlockChanges;
 use crate::execution::kv::call::Call;
 use crate::execution::kv::{BlockBudget, CallContext, Revisions, execute_call};
@@ -35,6 +36,10 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         work: &mut BlockBudget,
         operations: &[u8],
     ) -> Result<Vec<u8>, StorageError> {
+        let deployments = self.registry.deployments();
+        if let Some(refusal) = refusal_of_trespass(deployments, request.client, operations) {
+            return Ok(refusal);
+        }
         if !(Call::is_in(operations) && self.configuration().is_governed()) {
             return self.machine.execute(view, request, operations);
         }

@@ -138,12 +138,13 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         let Some(operation) = operations.and_then(Operation::decode) else {
             return Ok(Reply::Denied(Denial::Malformed).encode());
         };
-        // A full block refuses reads before they cost anything.
-        if operation.is_read() && bytes_max < ANSWER_BYTES_MAX {
+        // A full block refuses reads and deployments before they cost anything.
+        if (operation.is_read() || self.may_deploy(&operation)) && bytes_max < ANSWER_BYTES_MAX {
             return Ok(Reply::Denied(Denial::BlockFull).encode());
         }
         let sender = (request.key().client, sender);
         let reply = self.registry.govern(view, sender, (request.digest(), operation), timestamp)?;
+        let reply = self.deploy_if_approved(view, (sender.0, reply), timestamp)?;
         self.close_revoked_sessions(view)?;
         Ok(bounded(&reply))
     }

@@ -13,6 +13,7 @@
 //! An installed state counts as a checkpoint. Where replicas do not lie it may be that of any block, and its receiver
 //! may then honour other marks than its peers, until the next multiple of K. Headers and states do not depend on that.
 
+mod applications;
 mod calling;
 #[cfg(test)]
 mod crash_tests;
@@ -50,6 +51,7 @@ use crate::common::tagged;
 use crate::common::types::{ReplicaId, Sequence, Timestamp};
 use crate::common::version::Consent;
 use crate::common::wire;
+use crate::execution::applications::{Activity, BlockFuel, Version};
 use crate::execution::changelog::{BlockChanges, Log};
 use crate::execution::kv::BlockBudget;
 use crate::execution::leases::Record;
@@ -63,6 +65,7 @@ use crate::execution::sessions::{Admission, RequestPosition, SessionTable};
 use crate::execution::state_machine::{Context, Finished, StateMachine};
 use crate::execution::state_trie::DirtyLeaf;
 use crate::execution::storage::{Durability, Snapshot, Storage, StorageError, Table, WriteBatch};
+use conclave_application::Applications;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::merkle::MerkleTree;
 use conclave_crypto::signature::{Signature, Signed};
@@ -115,12 +118,17 @@ struct Block {
     /// The bytes that its answers may still take.
     answer_bytes_max: usize,
     work: BlockBudget,
+    fuel: BlockFuel,
 }
 
 /// The owner of a ledger. One per storage.
 pub struct Executor<S, M> {
     storage: Arc<S>,
     machine: M,
+    applications: Applications,
+    activity: Arc<Activity>,
+    /// The version of an application without which the next block cannot be executed.
+    lacking: Option<Version>,
     /// The configuration until the cluster switches.
     first_configuration: Arc<Configuration>,
     consent: Option<Signed<Consent>>,
@@ -251,8 +259,8 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         }
     }
 
-    /// Executes the next block. Returns `None` if it was executed before, if the ledger has diverged, or if a state is
-    /// being fetched; in the last case the block is kept until the fetch ends.
+    /// Executes the next block. Returns `None` if it was executed before, if the ledger has diverged, if an application
+    /// is [lacking](Self::lacking), or if a state is being fetched; in the last case the block is kept until the fetch ends.
     ///
     /// # Errors
     /// When the storage fails. Every later call fails as well, because memory may be ahead of the disk.
@@ -265,6 +273,10 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         if self.has_executed(committed.sequence) || self.diverged.is_some() {
             return Ok(None);
         }
+        self.note_lacking(self.absent_version());
+        if self.lacking.is_some() {
+            return Ok(None);
+        }
         assert_eq!(committed.sequence, self.tip.height.next(), "blocks are executed in order");
         assert_eq!(
             committed.epoch,
@@ -274,7 +286,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         self.broken = true;
         let executed = self.execute_block(committed)?;
         self.broken = false;
-        Ok(Some(executed))
+        Ok(executed)
     }
 
     /// Whether this batch would be executed now, although it was decided in another epoch than the ledger is in.
@@ -296,7 +308,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         Ok(())
     }
 
-    fn execute_block(&mut self, committed: Committed) -> Result<Executed, StorageError> {
+    fn execute_block(&mut self, committed: Committed) -> Result<Option<Executed>, StorageError> {
         let Committed { sequence: height, epoch, batch, proof } = committed;
         let storage = self.storage.clone();
         let mut view = BlockView::new(&*storage);
@@ -306,6 +318,9 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         self.close_revoked_sessions(&mut view)?;
         let keys = batch.requests.iter().map(|request| request.key()).collect();
         let results = self.requests(&mut view, &batch, height, timestamp)?;
+        if self.lacking.is_some() {
+            return self.abandon_block().map(|()| None);
+        }
         let changed = self.change(&mut view, &batch, height, timestamp);
         self.close_revoked_sessions(&mut view)?;
         self.sessions.flush(&mut view);
@@ -346,7 +361,9 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
             None => None,
         };
         let attestation = OnceCell::new();
-        Ok(Executed { header, hash, batch, keys, results, tree, changes, checkpoint, attestation })
+        let executed =
+            Executed { header, hash, batch, keys, results, tree, changes, checkpoint, attestation };
+        Ok(Some(executed))
     }
 
     /// Whether the ledger has executed this sequence already. An engine may hand a batch over twice.
@@ -401,8 +418,8 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         timestamp: Timestamp,
     ) -> Result<Vec<BlockResult>, StorageError> {
         self.sessions.follow(self.configuration().version);
-        let (requests, work) = (&batch.requests, BlockBudget::default());
-        let mut block = Block { timestamp, answer_bytes_max: BLOCK_ANSWER_BYTES_MAX, work };
+        let (requests, work, fuel) = (&batch.requests, BlockBudget::default(), BlockFuel::default());
+        let mut block = Block { timestamp, answer_bytes_max: BLOCK_ANSWER_BYTES_MAX, work, fuel };
         let mut outcomes = Vec::with_capacity(requests.len());
         for ((index, request), offset) in (0u32..).zip(requests).zip(batch.operations_offsets()) {
             view.begin_request(offset);
@@ -414,8 +431,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         if self.configuration().is_governed() && !mistake!("ambiguous-revision-reported") {
             let executed = requests.iter().zip(&mut outcomes).filter_map(|(request, outcome)| {
                 let Outcome::Executed(result) = outcome else { return None };
-                let operations = request.operations().filter(|it| !self.is_governance(it))?;
-                Some(Finished { operations, result })
+                Some(Finished { operations: request.operations()?, result })
             });
             self.machine.finish_block(height, &mut executed.collect::<Vec<_>>());
         }
@@ -485,6 +501,10 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
             return Ok(Outcome::Refused(Refusal::TooLarge { what, bytes, limit }));
         }
         let context = Context { height: place.height, timestamp, client, limits, answer_bytes_max };
+        if self.is_for_application(operations) {
+            let result = self.call_application(view, &context, &mut block.fuel, operations);
+            return result.map(Outcome::Executed);
+        }
         self.run(view, &context, place, &mut block.work, operations).map(Outcome::Executed)
     }
 

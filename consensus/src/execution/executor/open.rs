@@ -17,6 +17,7 @@ use crate::execution::sessions::SessionTable;
 use crate::execution::staging::Swap;
 use crate::execution::state_machine::StateMachine;
 use crate::execution::storage::{Durability, Storage, StorageError, Table, WriteBatch};
+use conclave_application::Applications;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::reached;
@@ -83,6 +84,9 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         };
         let mut executor = Self {
             machine,
+            applications: Applications::default(),
+            activity: Arc::default(),
+            lacking: None,
             first_configuration: Arc::new(Configuration::of_genesis(genesis)),
             consent: read(&*storage, Table::Meta, META_CONSENT)?,
             cluster,

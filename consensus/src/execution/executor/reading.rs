@@ -6,6 +6,7 @@ use crate::common::authorize;
 use crate::common::outcome::{Found, State};
 use crate::common::types::ClientId;
 use crate::common::wire;
+use crate::execution::applications::{Kind, Request};
 use crate::execution::governance::Operation;
 use crate::execution::kv::call::{Call, CallError, Reply};
 use crate::execution::kv::{Answer, BlockBudget};
@@ -15,7 +16,7 @@ use crate::execution::state_machine::{Context, StateMachine};
 use crate::execution::storage::{Storage, StorageError};
 
 impl<S: Storage, M: StateMachine> Executor<S, M> {
-    /// Runs a read-only transaction or call, or a read of governance, at the tip.
+    /// Runs a read-only transaction or call, a query of an application, or a read of governance, at the tip.
     ///
     /// The answer is [`Found::NotReadOnly`] if the transaction would change something, or if the call needs the
     /// budget of a block, and [`Found::Elsewhere`] if this ledger has diverged or does not know the client.
@@ -23,6 +24,16 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
     /// # Errors
     /// When the storage fails.
     pub fn read(&self, client: &ClientId, operations: &[u8]) -> Result<Found, StorageError> {
+        self.read_metered(client, operations, &mut 0)
+    }
+
+    /// As [`Self::read`], and adds the fuel that an application used to `fuel`.
+    pub(crate) fn read_metered(
+        &self,
+        client: &ClientId,
+        operations: &[u8],
+        fuel: &mut u64,
+    ) -> Result<Found, StorageError> {
         let Some(sender) = self.registry.sender(client).filter(|_| self.diverged.is_none()) else {
             return Ok(Found::Elsewhere { leader: None });
         };
@@ -48,6 +59,17 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
             answer_bytes_max: BLOCK_ANSWER_BYTES_MAX,
         };
         let mut view = BlockView::new(&*self.storage);
+        if self.is_for_application(operations) {
+            if Request::decode(operations).is_some_and(|request| request.kind == Kind::Call) {
+                return Ok(Found::NotReadOnly);
+            }
+            if self.absent_version().is_some() {
+                return Ok(Found::Elsewhere { leader: None });
+            }
+            let (answer, used) = self.invoke(&mut view, &context, operations)?;
+            *fuel += used;
+            return Ok(found(answer.encode()));
+        }
         let (position, mut work) = (RequestPosition { height, index: 0 }, BlockBudget::of_a_read());
         let answer = self.run(&mut view, &context, position, &mut work, operations)?;
         let is_too_long =

@@ -4,6 +4,7 @@ use super::{Executor, OpenError};
 use crate::common::membership::Genesis;
 use crate::common::message::CheckpointCertificate;
 use crate::common::types::{ReplicaId, Sequence};
+use crate::execution::applications::Version;
 use crate::execution::ledger::StoredBlock;
 use crate::execution::registry::Registry;
 use crate::execution::staging::TransferTarget;
@@ -13,6 +14,7 @@ use crate::execution::storage::{
     Durability, Entry, Snapshot, Storage, StorageError, Table, TableReader, Visitor, Write,
     WriteBatch, first_difference,
 };
+use conclave_application::Applications;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
 use std::ops::ControlFlow;
@@ -39,6 +41,18 @@ impl<S: Storage, M: StateMachine> Replay<S, M> {
         let key = Arc::new(SecretKey::from_seed([0; 32]));
         let executor = Executor::open(state.clone(), machine, genesis, ReplicaId(0), key)?;
         Ok(Self { executor, state, root: Digest::ZERO })
+    }
+
+    /// The same replay with the code of these applications.
+    #[must_use]
+    pub fn with_applications(self, applications: Applications) -> Self {
+        Self { executor: self.executor.with_applications(applications), ..self }
+    }
+
+    /// The version of an application without which the last block could not be executed. That is no fault of the block.
+    #[must_use]
+    pub fn lacking(&self) -> Option<&Version> {
+        self.executor.lacking()
     }
 
     /// Moves a replay that has executed nothing to a certified state, whose rows `tables` shows. The caller must have
@@ -127,7 +141,8 @@ impl<S: Storage, M: StateMachine> Replay<S, M> {
             return Ok(Some(format!("block {next} of epoch {epoch} has to come here")));
         }
         let Some(executed) = self.executor.execute(block.committed())? else {
-            return Ok(Some("the block was executed before".to_owned()));
+            let lacking = self.lacking().map(|version| version.is_needed_by(next));
+            return Ok(lacking.or_else(|| Some("the block was executed before".to_owned())));
         };
         if executed.header != block.header {
             return Ok(Some("executing the batch leads to another header".to_owned()));

@@ -1,6 +1,7 @@
 //! The reasons for which governance refuses an operation.
 
 use super::state::Closing;
+use super::{APPLICATIONS_MAX, SETUP_BYTES_MAX};
 use crate::common::types::ReplicaId;
 use serde::{Deserialize, Serialize};
 
@@ -121,4 +122,28 @@ pub enum Denial {
     /// The results of the block have become too large.
     #[error("the results of this block are too large; try again")]
     BlockFull,
+    /// No application may have this name.
+    #[error("an application's name has 1 to 64 of the characters a-z, 0-9, - and _")]
+    ApplicationName,
+    /// No application may have this prefix.
+    #[error("an application's prefix has to end in / and must not overlap that of another one")]
+    ApplicationPrefix,
+    /// The application has this prefix, and the motion names another.
+    #[error("the application has the prefix {0:?}, which cannot change")]
+    OtherPrefix(String),
+    /// Clients have written under the prefix.
+    #[error("the prefix has keys; choose another one, or first reserve it for the application")]
+    PrefixHasKeys,
+    /// The version is not higher than this one.
+    #[error("version {0} of the application is in force, and an upgrade needs a higher one")]
+    VersionInForce(u32),
+    /// No version of such an application is in force.
+    #[error("no application of this name is deployed")]
+    UnknownApplication,
+    /// There are as many applications as there may be.
+    #[error("a cluster may have at most {} applications", APPLICATIONS_MAX)]
+    TooManyApplications,
+    /// The setup is too large.
+    #[error("a setup may have at most {} bytes; load more data by calls", SETUP_BYTES_MAX)]
+    SetupTooLarge,
 }

@@ -15,12 +15,14 @@
 //! This module has the types, whose `Display` says them in words. The [`registry`](super::registry) holds the state and executes the operations.
 
 mod denial;
+mod deployments;
 mod operation;
 mod reply;
 mod state;
 mod words;
 
 pub use denial::Denial;
+pub use deployments::{Deploy, Deployment, Deployments};
 pub use operation::{Motion, Notice, Operation, Seating};
 pub use reply::{ClientRow, Overview, Reply};
 pub use state::{
@@ -50,5 +52,9 @@ pub const PREFIXES_MAX: usize = 16;
 pub const TEXT_BYTES_MAX: usize = 512;
 /// The most bytes of a proposal's evidence.
 pub const EVIDENCE_BYTES_MAX: usize = 2 << 20;
+/// The most applications of a cluster.
+pub const APPLICATIONS_MAX: usize = 64;
+/// The most bytes of an application's setup. Every [`Overview`] has the setups of all open proposals.
+pub const SETUP_BYTES_MAX: usize = 8 << 10;
 /// The most clients in one [`Reply::Clients`].
 pub const CLIENTS_PER_PAGE: usize = 256;

@@ -1,5 +1,6 @@
 //! The operations of governance. A variant is only ever added at the end, with a new version of the cluster.
 
+use super::deployments::Deploy;
 use crate::common::join::Join;
 use crate::common::membership::Role;
 use crate::common::types::{ClientId, ReplicaId};
@@ -72,6 +73,8 @@ pub enum Operation {
         /// The last key of the page before.
         after: Option<ClientId>,
     },
+    /// Reads the applications.
+    ListApplications,
 }
 
 impl Operation {
@@ -90,7 +93,10 @@ impl Operation {
     /// Whether it changes nothing, and so need not be ordered.
     #[must_use]
     pub fn is_read(&self) -> bool {
-        matches!(self, Self::Show | Self::ShowEvidence(_) | Self::ListClients { .. })
+        matches!(
+            self,
+            Self::Show | Self::ShowEvidence(_) | Self::ListClients { .. } | Self::ListApplications
+        )
     }
 }
 
@@ -158,6 +164,22 @@ pub enum Motion {
         /// The owner's key.
         owner: Signed<Join>,
     },
+    /// Closes a prefix to writers for good, so that an application can be deployed on the keys that it has.
+    ReservePrefix {
+        /// The application's name.
+        application: String,
+        /// Its prefix.
+        prefix: String,
+    },
+    /// Deploys or upgrades an application.
+    Deploy(Deploy),
+    /// Suspends an application, or resumes it. Its rows stay readable and closed to writers.
+    Suspend {
+        /// The application's name.
+        application: String,
+        /// Whether its calls and queries are refused from now on.
+        suspended: bool,
+    },
 }
 
 impl Motion {
@@ -169,7 +191,10 @@ impl Motion {
             Self::SetOrganization { owner, .. } => owner.as_ref(),
             Self::RemoveReplica { .. }
             | Self::RemoveOrganization { .. }
-            | Self::SetLimit { .. } => None,
+            | Self::SetLimit { .. }
+            | Self::ReservePrefix { .. }
+            | Self::Deploy(_)
+            | Self::Suspend { .. } => None,
         }
     }
 }

@@ -1,11 +1,13 @@
 //! The results of governance operations.
 
 use super::denial::Denial;
+use super::deployments::Deployments;
 use super::state::Governance;
 use crate::common::configuration::Configuration;
 use crate::common::membership::ClientEntry;
 use crate::common::types::{ClientId, Epoch};
 use crate::common::{tagged, wire};
+use crate::execution::applications::Answer;
 use conclave_crypto::digest::Digest;
 use serde::{Deserialize, Serialize};
 
@@ -37,6 +39,15 @@ pub enum Reply {
         clients: Vec<ClientRow>,
         /// Whether further clients follow.
         more: bool,
+    },
+    /// The applications.
+    Applications(Deployments),
+    /// This vote was the last one that a proposal to deploy needed, and the proposal is closed.
+    Deployed {
+        /// The proposal.
+        proposal: Digest,
+        /// The result of the application's `deploy`. The version is in force unless that failed.
+        answer: Answer,
     },
 }
 

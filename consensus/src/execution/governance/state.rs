@@ -60,6 +60,20 @@ impl Governance {
         voters.iter().filter(|voter| self.has_voted(proposal, voter.id)).count()
     }
 
+    /// The number of votes with which a proposal passes, given the `quorum` of these voters. A deployment also waits for
+    /// every voter that it does not name: a quorum alone could put code into force that stops the other replicas.
+    #[must_use]
+    pub fn votes_needed(&self, proposal: &Proposal, voters: &[Member], quorum: usize) -> usize {
+        let Motion::Deploy(deploy) = &proposal.motion else { return quorum };
+        if mistake!("deployment-by-quorum-alone") {
+            return quorum;
+        }
+        let is_awaited =
+            |id: &ReplicaId| !deploy.without.contains(id) && !self.has_voted(proposal, *id);
+        let awaited = voters.iter().map(|voter| voter.id).filter(is_awaited).count();
+        quorum.max(self.votes(proposal, voters) + awaited)
+    }
+
     /// Whether the present owner of this replica has approved the proposal.
     #[must_use]
     pub fn has_voted(&self, proposal: &Proposal, replica: ReplicaId) -> bool {
@@ -177,6 +191,8 @@ pub enum Closing {
     Expired,
     /// Another change made it impossible, or its proposer no longer owns a voter.
     Void,
+    /// It had its votes, but the application could not be deployed.
+    Failed,
 }
 
 impl fmt::Display for Closing {
@@ -186,6 +202,7 @@ impl fmt::Display for Closing {
             Self::Withdrawn => "it was withdrawn",
             Self::Expired => "it has expired",
             Self::Void => "another change made it void",
+            Self::Failed => "the deployment failed",
         })
     }
 }

@@ -3,8 +3,12 @@
 //! Receipts of format version 2 quote these lines, and are refused if a word differs. So the wording of an existing
 //! variant never changes. A [`Denial`](super::Denial) may be worded otherwise later, and is therefore not quoted.
 
-use super::{Motion, Notice, Operation, PREFIXES_MAX, Reply, Seating, Step, TEXT_BYTES_MAX};
+use super::{
+    Deploy, Motion, Notice, Operation, PREFIXES_MAX, Reply, SETUP_BYTES_MAX, Seating, Step,
+    TEXT_BYTES_MAX,
+};
 use crate::common::join::Join;
+use crate::common::limits::REPLICAS_MAX;
 use crate::common::membership::Role;
 use std::fmt::{self, Display, Formatter};
 
@@ -52,6 +56,7 @@ impl Display for Operation {
             Self::ShowEvidence(proposal) => write!(f, "show the evidence of proposal {proposal}"),
             Self::ListClients { after: None } => f.write_str("list the clients"),
             Self::ListClients { after: Some(key) } => write!(f, "list the clients after {key}"),
+            Self::ListApplications => f.write_str("list the applications"),
         }
     }
 }
@@ -96,7 +101,35 @@ impl Display for Motion {
             Self::SetOwner { replica, owner } => {
                 write!(f, "make {} the owner of replica {replica}", Key(&owner.value))
             }
+            Self::ReservePrefix { application, prefix } => write!(
+                f,
+                "reserve the prefix {} for the application {}, and close it to writers for good",
+                Quoted(prefix.as_bytes()),
+                Quoted(application.as_bytes()),
+            ),
+            Self::Deploy(deploy) => deploy.fmt(f),
+            Self::Suspend { application, suspended } => {
+                let verb = if *suspended { "suspend" } else { "resume" };
+                write!(f, "{verb} the application {}", Quoted(application.as_bytes()))
+            }
         }
+    }
+}
+
+impl Display for Deploy {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let Self { application, version, prefix, setup, without } = self;
+        let (application, prefix) = (Quoted(application.as_bytes()), Quoted(prefix.as_bytes()));
+        write!(f, "deploy version {version} of the application {application} under the prefix {prefix}")?;
+        for (index, replica) in without.iter().take(REPLICAS_MAX).enumerate() {
+            write!(f, "{} replica {replica}", if index == 0 { ", without" } else { " and" })?;
+        }
+        // Voters must see the whole setup. It comes last, so that it needs no quotation marks around its own.
+        f.write_str(", with the setup ")?;
+        setup.bytes().take(SETUP_BYTES_MAX).try_for_each(|byte| match byte {
+            b' '..=b'~' => write!(f, "{}", char::from(byte)),
+            _ => write!(f, "{}", byte.escape_ascii()),
+        })
     }
 }
 
@@ -150,6 +183,11 @@ impl Display for Reply {
             ),
             Self::Evidence(bytes) => write!(f, "{} bytes of evidence", bytes.len()),
             Self::Clients { clients, .. } => write!(f, "clients listed: {}", clients.len()),
+            Self::Applications(listed) => write!(f, "applications listed: {}", listed.0.len()),
+            Self::Deployed { proposal, answer } => match &answer.reply {
+                Ok(_) => write!(f, "proposal {proposal} has passed, and the version is in force"),
+                Err(failure) => write!(f, "proposal {proposal} has failed: {failure}"),
+            },
         }
     }
 }

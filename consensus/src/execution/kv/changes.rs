@@ -5,6 +5,7 @@ use super::{Answer, Implied, Operation, OperationResult, Transaction};
 use crate::common::message::SignedRequest;
 use crate::common::outcome::Outcome;
 use crate::common::wire;
+use crate::execution::{applications, governance};
 use serde_bytes::ByteBuf;
 
 /// A change of one key by one operation.
@@ -76,9 +77,27 @@ fn of_transaction(operations: &[u8], answer: &[u8]) -> Vec<(Vec<u8>, KeyChange)>
     branch.into_iter().zip(results).filter_map(change).collect()
 }
 
-/// The changes of a request whose result begins with [`Implied`] changes; `None` for any other. Such a request changes a
-/// key at most once, so its puts come first here and its deletes after them.
+/// The changes of a request that is not a transaction; `None` if its result tells of none.
 pub(super) fn of_tagged(operations: &[u8], answer: &[u8]) -> Option<Vec<(Vec<u8>, KeyChange)>> {
+    of_call(operations, answer).or_else(|| of_application(answer))
+}
+
+/// The changes that a call or a deployment of an application lists in its result.
+fn of_application(answer: &[u8]) -> Option<Vec<(Vec<u8>, KeyChange)>> {
+    let answer = match governance::Reply::decode(answer) {
+        Some(governance::Reply::Deployed { answer, .. }) => answer,
+        _ => applications::Answer::decode(answer)?,
+    };
+    let change = |applications::Write { key, put }| match put {
+        Some((version, value)) => (key, KeyChange::Put { version, value: value.into_vec() }),
+        None => (key, KeyChange::Delete),
+    };
+    Some(answer.writes.into_iter().map(change).collect())
+}
+
+/// The changes of a request whose result begins with [`Implied`] changes. Such a request changes a key at most once, so
+/// its puts come first here and its deletes after them.
+fn of_call(operations: &[u8], answer: &[u8]) -> Option<Vec<(Vec<u8>, KeyChange)>> {
     let Implied { removed, kept } = Implied::of(answer)?;
     let mut changes = Vec::new();
     if let (Ok(Call::Op(op)), Ok(Ok(Reply { response: Response::Op(result), .. }))) =

@@ -25,9 +25,11 @@ use crate::execution::kv::Writer;
 use crate::execution::kv::call::LeaseId;
 use crate::execution::ledger::{damaged, parse};
 use crate::execution::overlay::Overlay;
+use crate::execution::registry::stored_deployments;
 use crate::execution::sessions::RequestPosition;
 use crate::execution::state_machine::StateView;
 use crate::execution::storage::{StorageError, Table, TableReader};
+use conclave_crypto::mistake;
 use serde::{Deserialize, Serialize};
 use std::ops::ControlFlow;
 
@@ -123,13 +125,18 @@ pub(crate) fn attach(
     count_keys(view, lease, weight(key).cast_signed())
 }
 
-/// Takes a key from the lease that has it, which may be ending.
+/// Takes a key from the lease that has it, which may be ending. An application's key may name a lease that has ended,
+/// and whose id is another lease's by now.
 pub(crate) fn detach(
     view: &mut dyn StateView,
     lease: LeaseId,
     key: &[u8],
 ) -> Result<(), StorageError> {
-    view.set(Table::Coordination, row_key(KEY, lease, key), None);
+    let row = row_key(KEY, lease, key);
+    if view.get(Table::Coordination, &row)?.is_none() {
+        return Ok(());
+    }
+    view.set(Table::Coordination, row, None);
     count_keys(view, lease, -weight(key).cast_signed())
 }
 
@@ -146,14 +153,19 @@ fn count_keys(view: &mut dyn StateView, lease: LeaseId, more: i32) -> Result<(),
     Ok(())
 }
 
-/// Removes a lease, and all its keys in the writer's revision.
+/// Removes a lease, and its keys in the writer's revision. Keys that an application has taken over since stay.
 fn end(writer: &mut Writer<'_>, lease: LeaseId, record: &Record) -> Result<(), StorageError> {
     let view = writer.view();
     view.set(Table::Coordination, row_key(RECORD, lease, &[]), None);
     let granted = granted_by(&*view, &record.granter)?;
     set_granted(view, &record.granter, granted.saturating_sub(1));
-    for key in keys_of(&*view, lease, record)? {
-        writer.delete(&key)?;
+    let (keys, deployments) = (keys_of(&*view, lease, record)?, stored_deployments(&*view)?);
+    for key in keys {
+        if deployments.guards(&key) && !mistake!("lease-deletes-application-rows") {
+            detach(writer.view(), lease, &key)?;
+        } else {
+            writer.delete(&key)?;
+        }
     }
     Ok(())
 }

@@ -49,7 +49,7 @@ pub use floor::{floor, lowest};
 pub use lookup::Lookup;
 pub use reader::LedgerHandle;
 pub use supplies::BatchSupplier;
-pub use verify::{Verified, certificate, execute_again, verify};
+pub use verify::{Verified, certificate, execute_again, execute_again_on, verify};
 
 use crate::common::message::{
     BlockHeader, BlockReplies, CheckpointCertificate, EpochEnd, ResultEntry, result_leaf,

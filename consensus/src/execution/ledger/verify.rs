@@ -119,6 +119,19 @@ pub fn execute_again<S: Storage, R: Storage, M: StateMachine>(
     verified: &mut Verified,
     mut replay: Replay<R, M>,
 ) -> Result<(), StorageError> {
+    execute_again_on(storage, verified, &mut replay)
+}
+
+/// As [`execute_again`]. The caller keeps the replay, which says if it ended early because it is
+/// [lacking](Replay::lacking) an application.
+///
+/// # Errors
+/// When one of the storages fails.
+pub fn execute_again_on<S: Storage, R: Storage, M: StateMachine>(
+    storage: &S,
+    verified: &mut Verified,
+    replay: &mut Replay<R, M>,
+) -> Result<(), StorageError> {
     let stable = stable_certificate(storage, verified.height)?;
     if replay.height().next() < verified.first
         && let Some((target, state)) = OwnSnapshot::open(storage)?
@@ -132,7 +145,7 @@ pub fn execute_again<S: Storage, R: Storage, M: StateMachine>(
         let block = stored_block(storage, height)?;
         let certified = certificate(storage, &block.header, stable.as_ref())?;
         if let Some(reason) = replay.execute(&block, certified.as_ref())? {
-            verified.bad = Some((height, reason));
+            verified.bad = replay.lacking().is_none().then_some((height, reason));
             return Ok(());
         }
         height = height.next();

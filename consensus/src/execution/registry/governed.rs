@@ -10,8 +10,8 @@ use crate::common::roster::Roster;
 use crate::common::types::{ClientId, ReplicaId, Sequence, Timestamp};
 use crate::common::wire;
 use crate::execution::governance::{
-    Admitted, CLIENTS_PER_PAGE, ClientRow, Denial, Governance, Operation, Organization, Overview,
-    QUOTA_HEADROOM, Reply, Step, TEXT_BYTES_MAX,
+    Admitted, CLIENTS_PER_PAGE, ClientRow, Denial, Deployments, Governance, Motion, Operation,
+    Organization, Overview, QUOTA_HEADROOM, Reply, Step, TEXT_BYTES_MAX,
 };
 use crate::execution::state_machine::StateView;
 use crate::execution::storage::{StorageError, Table, TableReader};
@@ -45,6 +45,7 @@ pub(super) struct Update<'a> {
     pub(super) added_by: &'a mut BTreeMap<ClientId, ClientId>,
     former_keys: &'a mut BTreeSet<PublicKey>,
     pub(super) revoked: &'a mut Vec<ClientId>,
+    pub(super) deployments: &'a mut Deployments,
 }
 
 impl Governed {
@@ -152,6 +153,14 @@ impl Registry {
         {
             return Ok(Reply::Denied(Denial::KeyTaken));
         }
+        if let (Sender::Owner, Operation::Propose { motion: Motion::Deploy(deploy), .. }) =
+            (sender, &operation)
+            && deploy.prefix.ends_with('/')
+            && !self.deployments.overlaps(deploy.prefix.as_bytes())
+            && self.finds_foreign_keys(&*view, deploy)?
+        {
+            return Ok(Reply::Denied(Denial::PrefixHasKeys));
+        }
         let reply = self.update(view, now, |update| update.run(key, sender, request, operation));
         Ok(reply.unwrap_or(Err(Denial::NotAuthorized)).unwrap_or_else(Reply::Denied))
     }
@@ -174,6 +183,9 @@ impl Registry {
             }
             let evidence = view.get(Table::Registry, &row_key(EVIDENCE, id.as_bytes()))?;
             return Ok(Reply::Evidence(evidence.unwrap_or_default()));
+        }
+        if *operation == Operation::ListApplications {
+            return Ok(Reply::Applications(self.deployments.clone()));
         }
         if let Operation::ListClients { after } = operation {
             let from = after.map_or(Bound::Unbounded, Bound::Excluded);
@@ -236,6 +248,7 @@ impl Registry {
             added_by: &mut self.added_by,
             former_keys: &mut self.former_keys,
             revoked: &mut self.revoked,
+            deployments: &mut self.deployments,
         };
         let result = change(&mut update);
         if *update.state != before {

@@ -7,6 +7,7 @@
 //! | key                                | value                                            |
 //! |------------------------------------|--------------------------------------------------|
 //! | `added-by/`, client's key (32)     | the key of the admin or owner that added it (32) |
+//! | `applications`                     | [`Deployments`], wire encoding; absent until there is one |
 //! | `base`                             | the block after which the epoch in force began (8, little endian) |
 //! | `client/`, key (32)                | [`ClientEntry`], wire encoding                   |
 //! | `evidence/`, proposal (32)         | the evidence file of an open proposal            |
@@ -17,9 +18,10 @@
 //! | `organization/`, index (4, BE)     | the name of an organization of the genesis       |
 //! | `rejoin/`, replica (2, BE)         | ledger time of its last Rejoin (8, little endian)|
 //!
-//! `governed` dispatches operations to `clients`, `owners`, `proposals` and `replicas`; `steps` computes the voters and
+//! `governed` dispatches operations to `applications`, `clients`, `owners`, `proposals` and `replicas`; `steps` computes the voters and
 //! limits that follow from a pending change.
 
+mod applications;
 mod clients;
 mod governed;
 mod owners;
@@ -35,6 +37,7 @@ use crate::common::message::{Change, Rejoin};
 use crate::common::quorum::Faults;
 use crate::common::types::{ClientId, Epoch, ReplicaId, Sequence, Timestamp};
 use crate::common::wire;
+use crate::execution::governance::Deployments;
 use crate::execution::state_machine::StateView;
 use crate::execution::storage::{Entry, Storage, StorageError, Table, TableReader};
 use conclave_crypto::digest::Digest;
@@ -45,7 +48,10 @@ use governed::Governed;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+pub(crate) use applications::stored_deployments;
+
 const ADDED_BY: &[u8] = b"added-by/";
+const APPLICATIONS: &[u8] = b"applications";
 const BASE: &[u8] = b"base";
 const CLIENT: &[u8] = b"client/";
 const EVIDENCE: &[u8] = b"evidence/";
@@ -71,6 +77,7 @@ pub struct Registry {
     governed: Option<Governed>,
     added_by: BTreeMap<ClientId, ClientId>,
     former_keys: BTreeSet<PublicKey>,
+    deployments: Deployments,
     /// Keys that were revoked, and whose sessions the executor has yet to close.
     revoked: Vec<ClientId>,
     /// Whether the roster may differ from the one that was published last.
@@ -269,6 +276,7 @@ struct Rows {
     governed: Option<Governed>,
     added_by: BTreeMap<ClientId, ClientId>,
     former_keys: BTreeSet<PublicKey>,
+    deployments: Deployments,
 }
 
 impl Rows {
@@ -287,6 +295,8 @@ impl Rows {
             self.rejoins.insert(replica, Timestamp(number("a rejoin", value)?));
         } else if key == BASE {
             self.base = Sequence(number("the base", value)?);
+        } else if key == APPLICATIONS {
+            self.deployments = parse("the applications", &value)?;
         } else if key == GOVERNANCE {
             self.governed = Some(parse("the state of governance", &value)?);
         } else if let Some(client) = key.strip_prefix(ADDED_BY) {
@@ -310,6 +320,7 @@ impl Rows {
             governed,
             added_by,
             former_keys,
+            deployments,
         } = self;
         let membership = Arc::new(membership.ok_or_else(|| corrupt("the missing membership"))?);
         let membership_digest = governed
@@ -325,6 +336,7 @@ impl Rows {
             governed,
             added_by,
             former_keys,
+            deployments,
             revoked: Vec::new(),
             changed: false,
         })

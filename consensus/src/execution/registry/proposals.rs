@@ -56,7 +56,7 @@ impl Update<'_> {
         // A proposal may have come to have enough votes because the voters or their owners changed. Approving it again
         // passes it then, so that each decision has a request and a receipt.
         let is_new = self.state.proposals[at].approvals.insert(owner);
-        if !is_new && self.votes(at) < self.quorum() {
+        if !is_new && self.votes(at) < self.votes_needed(at) {
             return Err(Denial::VotedTwice);
         }
         Ok(self.count_votes(at))
@@ -119,20 +119,31 @@ impl Update<'_> {
                 self.check_step(&Step::Limit { name: name.clone(), value: *value })
             }
             Motion::SetOwner { replica, owner } => self.check_owner(*replica, &owner.value),
+            Motion::ReservePrefix { application, prefix } => {
+                self.check_reservation(application, prefix)
+            }
+            Motion::Deploy(deploy) => self.check_deployment(deploy),
+            Motion::Suspend { application, suspended } => {
+                self.check_suspension(application, *suspended)
+            }
         }
     }
 
-    /// Passes a proposal if it has a quorum.
+    /// Passes a proposal if it has its votes. One that deploys stays open until the executor has run the application.
     fn count_votes(&mut self, at: usize) -> Reply {
-        let (votes, quorum) = (self.votes(at), self.quorum());
+        let (votes, quorum) = (self.votes(at), self.votes_needed(at));
         let proposal = self.state.proposals[at].id;
-        if votes >= quorum {
-            reached!("a proposal passes");
-            let motion = self.state.proposals[at].motion.clone();
-            self.close(at, Closing::Passed);
-            self.carry_out(motion);
+        if votes >= quorum && !matches!(self.state.proposals[at].motion, Motion::Deploy(_)) {
+            self.pass(at);
         }
         Reply::Voted { proposal, votes: count(votes), quorum: count(quorum) }
+    }
+
+    pub(super) fn pass(&mut self, at: usize) {
+        reached!("a proposal passes");
+        let motion = self.state.proposals[at].motion.clone();
+        self.close(at, Closing::Passed);
+        self.carry_out(motion);
     }
 
     fn carry_out(&mut self, motion: Motion) {
@@ -147,10 +158,17 @@ impl Update<'_> {
             Motion::RemoveOrganization { name } => self.remove_organization(name),
             Motion::SetLimit { name, value } => self.enqueue(Step::Limit { name, value }),
             Motion::SetOwner { replica, owner } => self.set_owner(replica, owner.value.key),
+            Motion::ReservePrefix { application, prefix } => {
+                self.set_application(application, prefix, None);
+            }
+            Motion::Deploy(deploy) => {
+                self.set_application(deploy.application, deploy.prefix, Some(deploy.version));
+            }
+            Motion::Suspend { application, suspended } => self.suspend(&application, suspended),
         }
     }
 
-    fn close(&mut self, at: usize, closing: Closing) {
+    pub(super) fn close(&mut self, at: usize, closing: Closing) {
         let proposal = self.state.proposals.remove(at);
         if proposal.has_evidence {
             self.view.set(Table::Registry, row_key(EVIDENCE, proposal.id.as_bytes()), None);
@@ -161,7 +179,7 @@ impl Update<'_> {
         self.state.closed.push(Closed { proposal, closing, at: self.now });
     }
 
-    fn find(&self, id: Digest) -> Result<usize, Denial> {
+    pub(super) fn find(&self, id: Digest) -> Result<usize, Denial> {
         self.state.proposals.iter().position(|proposal| proposal.id == id).ok_or_else(|| {
             let closed = self.state.closed.iter().find(|closed| closed.proposal.id == id);
             closed.map_or(Denial::UnknownProposal, |closed| Denial::Closed(closed.closing))
@@ -178,8 +196,10 @@ impl Update<'_> {
         self.state.votes(&self.state.proposals[at], &self.configuration.members)
     }
 
-    fn quorum(&self) -> usize {
-        self.faults.of(self.configuration.members.len()).quorum()
+    fn votes_needed(&self, at: usize) -> usize {
+        let voters = &self.configuration.members;
+        let quorum = self.faults.of(voters.len()).quorum();
+        self.state.votes_needed(&self.state.proposals[at], voters, quorum)
     }
 }
 

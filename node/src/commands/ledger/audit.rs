@@ -11,6 +11,7 @@ use super::decisions::Decisions;
 use super::start::Start;
 use super::{Home, Output, print, scratch};
 use crate::commands::CommandError;
+use crate::machine::Machine;
 use crate::storage::{RocksStorage, SharedResources};
 use conclave_config::{CommitCertificateText, ExitCode, Protocol, genesis};
 use conclave_consensus::common::bundle::BundlePath;
@@ -21,7 +22,6 @@ use conclave_consensus::common::message::{
 use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, Timestamp};
 use conclave_consensus::common::version::Switch;
 use conclave_consensus::execution::executor::Replay;
-use conclave_consensus::execution::kv::KeyValueStore;
 use conclave_consensus::execution::ledger::{BlockResult, Chain, StoredBlock};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::KeyCache;
@@ -124,7 +124,7 @@ struct Audit<'a> {
     genesis: &'a Genesis,
     protocol: Protocol,
     chain: Chain<'a>,
-    replay: Replay<RocksStorage, KeyValueStore>,
+    replay: Replay<RocksStorage, Machine>,
     keys: KeyCache,
     /// The height of the last block that was found right.
     height: Sequence,
@@ -163,6 +163,10 @@ impl Audit<'_> {
         self.decisions.before(&block, self.replay.registry());
         let differs =
             self.replay.execute(&block, certificate.as_ref()).map_err(scratch::refused)?;
+        if let Some(version) = self.replay.lacking() {
+            let reason = version.is_needed_by(block.header.height);
+            return Err(CommandError::new(ExitCode::InvalidInput, reason));
+        }
         if differs.is_none() {
             self.height = block.header.height;
             self.decisions.after(&block, self.replay.registry());

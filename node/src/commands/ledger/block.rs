@@ -1,7 +1,7 @@
 //! `ledger show` and `ledger export`: blocks in a form to be read and processed.
 
 use super::extended::Ledger;
-use super::{Home, Output, calls, governance, height, print, unreadable};
+use super::{Home, Output, applications, calls, governance, height, print, unreadable};
 use crate::commands::CommandError;
 use conclave_config::{CommitCertificateText, ExitCode, Protocol, date};
 use conclave_consensus::clients::call_json::{bytes, merged};
@@ -297,7 +297,7 @@ fn request((signed, result): (&Arc<SignedRequest>, &BlockResult)) -> Value {
     if let Some((operation, reply)) = governance::executed(signed, result) {
         (value["transaction"], value["outcome"]) = governance::json(&operation, &reply);
     }
-    if let Some(call) = calls::json(signed, result) {
+    if let Some(call) = calls::json(signed, result).or_else(|| applications::json(signed, result)) {
         (value["transaction"], value["outcome"]) = call;
     }
     value["signed_base64"] = json!(BASE64.encode(signed.bytes()));

@@ -158,6 +158,7 @@ fn needs_no_vote(operation: &Operation) -> bool {
         | Operation::Withdraw(_)
         | Operation::Show
         | Operation::ShowEvidence(_)
-        | Operation::ListClients { .. } => false,
+        | Operation::ListClients { .. }
+        | Operation::ListApplications => false,
     }
 }

@@ -3,6 +3,7 @@
 use super::{Home, unreadable};
 use crate::commands::{CommandError, tell};
 use crate::journal::{self, Inspected, JournalError};
+use crate::machine::{self, Machine};
 use crate::storage::{Kind, Layered, RocksStorage};
 use conclave_config::ExitCode;
 use conclave_consensus::agreement::journaled::{Journaled, JournaledBatch, Standing, candidates};
@@ -10,7 +11,6 @@ use conclave_consensus::common::message::LedgerTip;
 use conclave_consensus::common::roster::Roster;
 use conclave_consensus::common::types::{ReplicaId, Sequence};
 use conclave_consensus::execution::executor::Executor;
-use conclave_consensus::execution::kv::KeyValueStore;
 use conclave_consensus::execution::ledger::awaits_certified_state;
 use conclave_consensus::execution::own_snapshot::OwnSnapshot;
 use conclave_consensus::execution::snapshot_file::SnapshotWriter;
@@ -25,7 +25,7 @@ pub(in crate::commands) type Ledger = Layered<RocksStorage>;
 /// Executes the batches of journals on a ledger.
 pub(in crate::commands) struct Extension<'a> {
     home: &'a Home,
-    executor: Executor<Ledger, KeyValueStore>,
+    executor: Executor<Ledger, Machine>,
     /// The batches that have not been executed, by slot, the best first.
     slots: BTreeMap<Sequence, Vec<JournaledBatch>>,
 }
@@ -38,7 +38,7 @@ impl<'a> Extension<'a> {
     ) -> Result<Self, CommandError> {
         // This executor signs nothing, so any key will do.
         let key = Arc::new(SecretKey::from_seed([0; 32]));
-        let executor = Executor::open(ledger, KeyValueStore, &home.genesis, ReplicaId(0), key)
+        let executor = machine::executor(ledger, &home.genesis, ReplicaId(0), key)
             .map_err(|error| CommandError::new(ExitCode::Error, error.to_string()))?;
         Ok(Self { home, executor, slots: BTreeMap::new() })
     }
@@ -85,6 +85,10 @@ impl<'a> Extension<'a> {
             let sequence = committed.sequence;
             requests += committed.batch.requests.len();
             self.executor.execute(committed).map_err(unreadable)?;
+            if let Some(version) = self.executor.lacking() {
+                let reason = version.is_needed_by(sequence);
+                return Err(CommandError::new(ExitCode::InvalidInput, reason));
+            }
             self.slots.remove(&sequence);
         }
         Ok(requests)

@@ -1,5 +1,6 @@
 //! Requests of governance in `ledger show` and `ledger export`.
 
+use super::applications;
 use conclave_consensus::common::message::SignedRequest;
 use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::wire;
@@ -30,6 +31,8 @@ pub(super) fn json(operation: &Operation, reply: &Reply) -> (Value, Value) {
     };
     let reply = if let Reply::Evidence(evidence) = reply {
         json!({ "Evidence": { "evidence_bytes": evidence.len() } })
+    } else if let Reply::Deployed { proposal, answer } = reply {
+        json!({ "Deployed": { "proposal": proposal, "answer": applications::answer(answer) } })
     } else {
         value(reply)
     };

@@ -1,6 +1,7 @@
 //! `conclave-node ledger`: looks at the ledger of a stopped node, and changes nothing in it. After a crash the last
 //! decided blocks are only in the journal, and the commands take them from there (`extended`).
 
+mod applications;
 mod audit;
 mod block;
 mod calls;

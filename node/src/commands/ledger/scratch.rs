@@ -1,11 +1,11 @@
 //! A state to execute blocks on again, in a temporary directory.
 
 use crate::commands::CommandError;
+use crate::machine::{self, Machine};
 use crate::storage::{Kind, RocksStorage, SharedResources};
 use conclave_config::ExitCode;
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::execution::executor::Replay;
-use conclave_consensus::execution::kv::KeyValueStore;
 use std::fmt::Display;
 use tempfile::TempDir;
 
@@ -14,12 +14,12 @@ use tempfile::TempDir;
 pub(super) fn create(
     genesis: &Genesis,
     resources: &SharedResources,
-) -> Result<(TempDir, Replay<RocksStorage, KeyValueStore>), CommandError> {
+) -> Result<(TempDir, Replay<RocksStorage, Machine>), CommandError> {
     let directory = directory()?;
     let path = directory.path().join("state");
     let storage = RocksStorage::create(Kind::Ledger, &path, &genesis.cluster(), resources)
         .map_err(refused)?;
-    let replay = Replay::new(storage, KeyValueStore, genesis).map_err(refused)?;
+    let replay = machine::replay(storage, genesis).map_err(refused)?;
     Ok((directory, replay))
 }
 

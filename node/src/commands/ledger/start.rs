@@ -3,13 +3,13 @@
 use super::{Home, scratch, unreadable};
 use crate::commands::CommandError;
 use crate::commands::snapshot::SnapshotFile;
+use crate::machine::Machine;
 use crate::storage::{Kind, RocksStorage, SharedResources};
 use conclave_config::ExitCode;
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::message::BlockHeader;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::executor::Replay;
-use conclave_consensus::execution::kv::KeyValueStore;
 use conclave_consensus::execution::ledger::{CertificateCheck, Chain};
 use conclave_consensus::execution::own_snapshot::OwnSnapshot;
 use conclave_consensus::execution::staging::TransferTarget;
@@ -29,7 +29,7 @@ impl Start {
     pub(super) fn of_home(
         home: &Home,
         (genesis, commits): (&Genesis, CertificateCheck<'_>),
-        replay: &mut Replay<RocksStorage, KeyValueStore>,
+        replay: &mut Replay<RocksStorage, Machine>,
     ) -> Result<Self, CommandError> {
         let (ledger, replica) = (home.ledger()?, home.replica);
         let Some((target, state)) = OwnSnapshot::open(&ledger).map_err(unreadable)? else {
@@ -51,7 +51,7 @@ impl Start {
     pub(super) fn of_file(
         file: &Path,
         genesis: &Genesis,
-        replay: &mut Replay<RocksStorage, KeyValueStore>,
+        replay: &mut Replay<RocksStorage, Machine>,
     ) -> Result<Self, CommandError> {
         let (snapshot, directory) = (SnapshotFile::open(file)?, scratch::directory()?);
         let (path, cluster) = (directory.path().join("snapshot"), genesis.cluster());

@@ -4,13 +4,13 @@ use super::block::AWAITS_CERTIFIED_STATE;
 use super::extended::Reach;
 use super::start::Start;
 use super::{Home, Output, height, in_use, print, scratch};
-use crate::commands::CommandError;
+use crate::commands::{CommandError, tell};
 use crate::journal;
 use crate::storage::{Kind, Layered, OpenError, RocksStorage};
 use conclave_config::ExitCode;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::ledger::{
-    Verified, awaits_certified_state, execute_again, verify,
+    Verified, awaits_certified_state, execute_again_on, verify,
 };
 use conclave_consensus::execution::own_snapshot::OwnSnapshot;
 use conclave_consensus::execution::storage::{Storage as _, StorageError, Table, TableReader};
@@ -155,8 +155,12 @@ fn check_ledger(
             refuse_gap(height, found)?;
             began = Some((found.first, height));
         }
-        if let Err(error) = execute_again(storage, found, replay) {
+        if let Err(error) = execute_again_on(storage, found, &mut replay) {
             verified = Err(error);
+        }
+        if let Some(version) = replay.lacking() {
+            let reason = version.is_needed_by(replay.height().next());
+            tell(&format!("warning: the blocks were not executed again: {reason}"));
         }
     }
     let mut found = match verified {

@@ -1,5 +1,6 @@
 //! Governance, executed block by block on the fixture's ledger.
 
+mod applications;
 mod clients;
 mod leases;
 mod proposals;

@@ -1,0 +1,24 @@
+//! Fuel, the measure of an application's work.
+//!
+//! No clock may end a call, since a slow replica would refuse what a fast one executes. So work is counted, in units of
+//! roughly a nanosecond. These numbers decide which calls are refused, and can change only with the cluster's version.
+
+/// The fuel of one call, query or deployment.
+pub const CALL_MAX: u64 = 10_000_000;
+
+/// The cost of beginning one.
+pub const START: u64 = 1_000;
+
+/// The cost of each row that is read, or looked for in vain.
+pub const READ: u64 = 2_000;
+
+/// The cost of each put and delete.
+pub const WRITE: u64 = 5_000;
+
+/// The cost of each byte of the request, of the reply, and of the keys and values that are read or written.
+pub const BYTE: u64 = 8;
+
+/// The cost of a step with this fixed cost that handles so many bytes.
+pub(crate) fn cost(fixed: u64, bytes: usize) -> u64 {
+    fixed.saturating_add(BYTE.saturating_mul(bytes as u64))
+}

@@ -1,0 +1,213 @@
+//! An application's view of its rows.
+//!
+//! The refusals of this file become part of the ledger, so their words never change. For the same reason none of them
+//! quotes an error of `serde_json`, whose releases word errors differently.
+
+use crate::host::{Environment, Rows, Writes};
+use crate::{Refused, fuel};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::cell::Cell;
+use std::ops::{Bound, ControlFlow};
+
+/// A key and its value.
+type Row = (Vec<u8>, Vec<u8>);
+
+/// The rows of one application, and the facts about the block that it may use.
+///
+/// Keys are relative to the application's prefix: with the prefix `bank/`, the key `acme` is `bank/acme` for clients.
+/// Reads see the earlier writes of the same call. The writes take effect together, and only if the call succeeds.
+///
+/// Each operation costs [`fuel`] and fails when none is left. The call is refused then, whatever it returns.
+pub struct State<'a> {
+    rows: &'a dyn Rows,
+    environment: Environment,
+    writes: Writes,
+    burnt: Cell<u64>,
+}
+
+impl<'a> State<'a> {
+    /// The value of a key, decoded from JSON.
+    ///
+    /// # Errors
+    /// When the value is not a `T`, or no fuel is left.
+    pub fn get<T: DeserializeOwned>(&self, key: &str) -> Result<Option<T>, Refused> {
+        self.get_bytes(key.as_bytes())?.map(|value| decode(key, &value)).transpose()
+    }
+
+    /// The value of a key.
+    ///
+    /// # Errors
+    /// When no fuel is left.
+    pub fn get_bytes(&self, key: &[u8]) -> Result<Option<Vec<u8>>, Refused> {
+        self.burn(fuel::cost(fuel::READ, key.len()))?;
+        let value = match self.writes.get(key) {
+            Some(written) => written.clone(),
+            None => self.rows.get(key)?,
+        };
+        self.burn(fuel::cost(0, value.as_ref().map_or(0, Vec::len)))?;
+        Ok(value)
+    }
+
+    /// Sets a key to a value, encoded as JSON.
+    ///
+    /// # Errors
+    /// When JSON cannot express the value, and as [`Self::put_bytes`].
+    pub fn put<T: Serialize + ?Sized>(&mut self, key: &str, value: &T) -> Result<(), Refused> {
+        let value = serde_json::to_vec(value)
+            .map_err(|_| format!("the value for the key {key} cannot be written as JSON"))?;
+        self.put_bytes(key.as_bytes(), value)
+    }
+
+    /// Sets a key.
+    ///
+    /// # Errors
+    /// When the key or the value is larger than the cluster allows, or no fuel is left.
+    pub fn put_bytes(&mut self, key: &[u8], value: impl Into<Vec<u8>>) -> Result<(), Refused> {
+        let value = value.into();
+        if key.len() > self.environment.key_bytes_max {
+            return Err("a key is longer than the cluster allows".into());
+        }
+        if value.len() > self.environment.value_bytes_max {
+            return Err("a value is larger than the cluster allows".into());
+        }
+        self.write(key, Some(value))
+    }
+
+    /// Removes a key, if it exists.
+    ///
+    /// # Errors
+    /// When no fuel is left.
+    pub fn delete(&mut self, key: impl AsRef<[u8]>) -> Result<(), Refused> {
+        self.write(key.as_ref(), None)
+    }
+
+    /// All rows whose keys begin with `prefix`, in the order of their keys, decoded from JSON.
+    ///
+    /// # Errors
+    /// As [`Self::range`]. The fuel of a call lasts for a few thousand rows.
+    pub fn list<T: DeserializeOwned>(&self, prefix: &str) -> Result<Vec<(String, T)>, Refused> {
+        // UTF-8 has no byte 0xFF, so this lies above all text that begins with the prefix.
+        let end = [prefix.as_bytes(), &[0xFF]].concat();
+        decode_all(self.range_bytes(prefix.as_bytes(), Some(&end), usize::MAX)?)
+    }
+
+    /// As [`Self::range_bytes`], with keys that are text and values that are decoded from JSON.
+    ///
+    /// # Errors
+    /// When a key is not UTF-8, a value is not a `T`, or no fuel is left.
+    pub fn range<T: DeserializeOwned>(
+        &self,
+        from: &str,
+        to: Option<&str>,
+        limit: usize,
+    ) -> Result<Vec<(String, T)>, Refused> {
+        decode_all(self.range_bytes(from.as_bytes(), to.map(str::as_bytes), limit)?)
+    }
+
+    /// The first `limit` rows from the key `from` on and below `to`, in the order of their keys. Without `to` the range
+    /// ends with the application's last row.
+    ///
+    /// # Errors
+    /// When no fuel is left.
+    pub fn range_bytes(
+        &self,
+        from: &[u8],
+        to: Option<&[u8]>,
+        limit: usize,
+    ) -> Result<Vec<Row>, Refused> {
+        self.burn(fuel::cost(fuel::READ, from.len() + to.map_or(0, <[u8]>::len)))?;
+        let mut found = Vec::new();
+        if limit == 0 || to.is_some_and(|to| to <= from) {
+            return Ok(found);
+        }
+        let mut take = |key: &[u8], value: Option<&[u8]>| {
+            let paid = self.burn(fuel::cost(fuel::READ, key.len() + value.map_or(0, <[u8]>::len)));
+            found.extend(value.map(|value| (key.to_vec(), value.to_vec())));
+            if paid.is_ok() && found.len() < limit {
+                ControlFlow::Continue(())
+            } else {
+                ControlFlow::Break(())
+            }
+        };
+        let bounds = (Bound::Included(from), to.map_or(Bound::Unbounded, Bound::Excluded));
+        let mut writes = self.writes.range::<[u8], _>(bounds).peekable();
+        let mut merge = |key: &[u8], stored: &[u8]| {
+            while let Some((key, value)) = writes.next_if(|(it, _)| it.as_slice() < key) {
+                take(key, value.as_deref())?;
+            }
+            let written = writes.next_if(|(it, _)| it.as_slice() == key);
+            take(key, written.map_or(Some(stored), |(_, value)| value.as_deref()))
+        };
+        let mut flow = ControlFlow::Continue(());
+        self.rows.visit(from, to, &mut |key, stored| {
+            flow = merge(key, stored);
+            flow
+        })?;
+        if flow.is_continue() {
+            let _ = writes.try_for_each(|(key, value)| take(key, value.as_deref()));
+        }
+        self.burn(0).map(|()| found)
+    }
+
+    /// The height of the block that executes the call; for a query, that of the last block.
+    #[must_use]
+    pub fn height(&self) -> u64 {
+        self.environment.height
+    }
+
+    /// The time of that block, milliseconds since 1970. It never goes back. The block's proposer chose it, so it is only
+    /// as exact as the cluster's limit `clock_window_ms` demands.
+    #[must_use]
+    pub fn time_ms(&self) -> u64 {
+        self.environment.time_ms
+    }
+
+    /// Whether the cluster has an organization of this name.
+    #[must_use]
+    pub fn is_organization(&self, name: &str) -> bool {
+        self.rows.is_organization(name)
+    }
+
+    /// Pays for work that touches no row. Nothing else ends a long computation, so a loop whose length a caller
+    /// chooses should call this in each round.
+    ///
+    /// # Errors
+    /// When no fuel is left.
+    pub fn burn(&self, fuel: u64) -> Result<(), Refused> {
+        self.burnt.set(self.burnt.get().saturating_add(fuel));
+        if self.is_out_of_fuel() { Err("no fuel is left".into()) } else { Ok(()) }
+    }
+
+    pub(crate) fn new(rows: &'a dyn Rows, environment: Environment) -> Self {
+        Self { rows, environment, writes: Writes::new(), burnt: Cell::new(0) }
+    }
+
+    pub(crate) fn is_out_of_fuel(&self) -> bool {
+        self.burnt.get() > self.environment.fuel
+    }
+
+    /// The writes, and the fuel that was used.
+    pub(crate) fn finish(self) -> (Writes, u64) {
+        (self.writes, self.burnt.get().min(self.environment.fuel))
+    }
+
+    fn write(&mut self, key: &[u8], value: Option<Vec<u8>>) -> Result<(), Refused> {
+        self.burn(fuel::cost(fuel::WRITE, key.len() + value.as_ref().map_or(0, Vec::len)))?;
+        self.writes.insert(key.to_vec(), value);
+        Ok(())
+    }
+}
+
+fn decode<T: DeserializeOwned>(key: &str, value: &[u8]) -> Result<T, Refused> {
+    serde_json::from_slice(value)
+        .map_err(|_| format!("the value of the key {key} is not of the expected type").into())
+}
+
+fn decode_all<T: DeserializeOwned>(rows: Vec<Row>) -> Result<Vec<(String, T)>, Refused> {
+    let decoded = rows.into_iter().map(|(key, value)| {
+        let key = String::from_utf8(key).map_err(|_| "a key in the range is not UTF-8")?;
+        decode(&key, &value).map(|value| (key, value))
+    });
+    decoded.collect()
+}

@@ -1,0 +1,58 @@
+//! Keeps transactions and calls of the store from writing under the prefixes of applications.
+//!
+//! The check comes before the store sees the request, and covers every branch, whichever would run.
+
+use crate::common::authorize;
+use crate::common::membership::ClientEntry;
+use crate::common::outcome::Refusal;
+use crate::common::wire;
+use crate::execution::governance::Deployments;
+use crate::execution::kv::call::{Call, Op, Reply};
+use crate::execution::kv::{Answer, Operation, Transaction};
+use conclave_crypto::{mistake, reached};
+
+/// The result that refuses these operations, if they could write under the prefix of an application.
+pub(crate) fn refusal_of_trespass(
+    deployments: &Deployments,
+    client: &ClientEntry,
+    operations: &[u8],
+) -> Option<Vec<u8>> {
+    // The store refuses a reader's writes, and those outside a client's own prefix.
+    if !deployments.overlaps(&client.prefix) || authorize::writing(client).is_err() {
+        return None;
+    }
+    let refusal = if Call::is_in(operations) {
+        let Ok(Call::Op(op)) = Call::decode(operations) else { return None };
+        call_trespasses(deployments, &op).then(|| Reply::encode(&Err(Refusal::Prefix.into())))
+    } else {
+        let transaction = wire::decode(operations, wire::FRAME_BYTES_MAX).ok()?;
+        transaction_trespasses(deployments, &transaction)
+            .then(|| wire::encode(&Answer::Refused(Refusal::Prefix)))
+    };
+    refusal.inspect(|_| reached!("a write under an application's prefix is refused"))
+}
+
+fn transaction_trespasses(deployments: &Deployments, transaction: &Transaction) -> bool {
+    let trespasses = |operation: &Operation| match operation {
+        Operation::Put { key, .. } | Operation::Delete { key } => deployments.guards(key),
+        Operation::Get { .. } | Operation::Range { .. } => false,
+    };
+    transaction.then.iter().chain(&transaction.otherwise).any(trespasses)
+        && !mistake!("transaction-writes-application-rows")
+}
+
+fn call_trespasses(deployments: &Deployments, op: &Op) -> bool {
+    match op {
+        Op::Range(_) => false,
+        Op::Put(put) => deployments.guards(&put.key) && !mistake!("put-writes-application-rows"),
+        Op::Delete(delete) => {
+            let keys = &delete.keys;
+            let spans_one = deployments.prefixes().any(|prefix| keys.contains(prefix));
+            deployments.guards(&keys.from)
+                || (spans_one && !mistake!("range-delete-spans-application"))
+        }
+        Op::Txn(txn) => {
+            txn.then.iter().chain(&txn.otherwise).any(|op| call_trespasses(deployments, op))
+        }
+    }
+}

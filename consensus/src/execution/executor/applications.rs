@@ -1,0 +1,197 @@
+//! The executor's part in applications: calls, queries, deployments, and versions that this program lacks.
+
+use super::Executor;
+use super::leases::LeaseChanges;
+use crate::common::types::{ClientId, Sequence, Timestamp};
+use crate::execution::applications::{
+    Activity, Answer, BlockFuel, Failure, Kind, Request, Site, Version, caller,
+};
+use crate::execution::governance::{Deploy, Operation, Motion, Reply};
+use crate::execution::kv::ANSWER_BYTES_MAX;
+use crate::execution::overlay::BlockView;
+use crate::execution::registry::Registry;
+use crate::execution::sessions::SessionTable;
+use crate::execution::state_machine::{Context, StateMachine};
+use crate::execution::storage::{Storage, StorageError};
+use conclave_application::Applications;
+use conclave_application::host::Invocation;
+use conclave_crypto::digest::Digest;
+use conclave_crypto::{mistake, reached};
+use std::sync::Arc;
+
+impl<S: Storage, M: StateMachine> Executor<S, M> {
+    /// The same executor with the code of these applications. Without this it has none.
+    #[must_use]
+    pub fn with_applications(self, applications: Applications) -> Self {
+        Self { applications, ..self }
+    }
+
+    /// Shows other threads which application runs.
+    #[must_use]
+    pub fn activity(&self) -> Arc<Activity> {
+        Arc::clone(&self.activity)
+    }
+
+    /// The version that the next block needs and this program lacks. Nothing is executed from then on.
+    #[must_use]
+    pub fn lacking(&self) -> Option<&Version> {
+        self.lacking.as_ref()
+    }
+
+    /// Checks the invariant of each application at the tip, and says how the first one is broken. Replicas never do
+    /// this, since it has no bound.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn broken_invariant(&self) -> Result<Option<String>, StorageError> {
+        let (block, nobody) = ((self.tip.height, self.tip.timestamp), ClientId::from_bytes([0; 32]));
+        for (name, deployment) in &self.registry.deployments().0 {
+            let code = deployment.version.and_then(|it| self.applications.find(name, it));
+            let Some(code) = code else { continue };
+            let site = self.site(&deployment.prefix, block, nobody);
+            let (answer, _) = site.run(&mut BlockView::new(&*self.storage), code, Invocation::Check)?;
+            if let Err(failure) = answer.reply {
+                return Ok(Some(format!("{name}: {failure}")));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Whether these operations are for an application, in a cluster that knows applications. Before the switch they
+    /// are a malformed transaction, as for the replicas of earlier releases.
+    pub(super) fn is_for_application(&self, operations: &[u8]) -> bool {
+        Request::is_in(operations)
+            && (self.configuration().is_governed() || mistake!("application-before-switch"))
+    }
+
+    /// Executes an ordered call or query, and returns its result.
+    pub(super) fn call_application(
+        &self,
+        view: &mut BlockView<'_, S>,
+        context: &Context<'_>,
+        fuel: &mut BlockFuel,
+        operations: &[u8],
+    ) -> Result<Vec<u8>, StorageError> {
+        let organization = &context.client.organization;
+        // The fuel of a call keeps its answer below `ANSWER_BYTES_MAX`.
+        if !fuel.suffices(organization) || context.answer_bytes_max < ANSWER_BYTES_MAX {
+            reached!("a call of an application is told that the block is busy");
+            return Ok(Answer::from(Failure::Busy).encode());
+        }
+        let (answer, used) = self.invoke(view, context, operations)?;
+        fuel.charge(organization, used);
+        Ok(answer.encode())
+    }
+
+    /// Runs a call or a query. Returns its answer and the fuel that it used.
+    pub(super) fn invoke(
+        &self,
+        view: &mut BlockView<'_, S>,
+        context: &Context<'_>,
+        operations: &[u8],
+    ) -> Result<(Answer, u64), StorageError> {
+        let fail = |failure| Ok((Answer::from(failure), 0));
+        let Some(Request { kind, application, json }) = Request::decode(operations) else {
+            return fail(Failure::Malformed);
+        };
+        let Some(deployment) = self.registry.deployments().0.get(application) else {
+            return fail(Failure::Unknown);
+        };
+        // The version in force is in the table: `absent_version` was asked before the block or the read.
+        let Some(code) = deployment.version.and_then(|it| self.applications.find(application, it))
+        else {
+            return fail(Failure::Unknown);
+        };
+        if deployment.suspended && !mistake!("suspended-application-runs") {
+            return fail(Failure::Suspended);
+        }
+        let block = (context.height, context.timestamp);
+        let site = self.site(&deployment.prefix, block, context.client.key);
+        match kind {
+            Kind::Query => site.run(view, code, Invocation::Query(json)),
+            Kind::Call => match caller(context.client) {
+                Some(caller) => site.run(view, code, Invocation::Call(&caller, json)),
+                None => fail(Failure::Reader),
+            },
+        }
+    }
+
+    /// Whether this operation could run an application's `deploy`, whose answer may be large.
+    pub(super) fn may_deploy(&self, operation: &Operation) -> bool {
+        matches!(operation, Operation::Propose { motion: Motion::Deploy(_), .. })
+            || matches!(operation, Operation::Approve(id) if self.registry.proposed_deployment(id).is_some())
+    }
+
+    /// Deploys an application if the vote with this reply was the last one that it needed. Returns the final reply.
+    pub(super) fn deploy_if_approved(
+        &mut self,
+        view: &mut BlockView<'_, S>,
+        (owner, reply): (ClientId, Reply),
+        timestamp: Timestamp,
+    ) -> Result<Reply, StorageError> {
+        let Some((proposal, deploy)) = self.approved_deployment(&reply) else { return Ok(reply) };
+        let Deploy { application, version, prefix, setup, .. } = &deploy;
+        let answer = if self.registry.finds_foreign_keys(&*view, &deploy)? {
+            Failure::PrefixHasKeys.into()
+        } else if let Some(code) = self.applications.find(application, *version) {
+            reached!("an application is deployed");
+            let previous = self.registry.deployments().0.get(application).and_then(|it| it.version);
+            let site = self.site(prefix, (self.tip.height.next(), timestamp), owner);
+            site.run(view, code, Invocation::Deploy(previous, setup))?.0
+        } else {
+            // The block is abandoned, so nobody sees this answer.
+            self.note_lacking(Some(Version { application: application.clone(), number: *version }));
+            Answer::from(Failure::Unknown)
+        };
+        self.registry.conclude_deployment(view, timestamp, proposal, answer.reply.is_ok());
+        Ok(Reply::Deployed { proposal, answer })
+    }
+
+    /// A version that is in force and not in this program, as after a state transfer or a restart with another program.
+    pub(super) fn absent_version(&self) -> Option<Version> {
+        self.registry.deployments().0.iter().find_map(|(name, deployment)| {
+            let number = deployment.version?;
+            let is_absent = self.applications.find(name, number).is_none();
+            is_absent.then(|| Version { application: name.clone(), number })
+        })
+    }
+
+    /// Stops execution at a version that this program lacks. A refusal in its place would be this replica's alone.
+    pub(super) fn note_lacking(&mut self, version: Option<Version>) {
+        if self.lacking.is_none() && !mistake!("missing-version-refuses-calls") {
+            self.lacking = version;
+        }
+    }
+
+    /// Forgets what the requests of a block that is not written have changed in memory.
+    pub(super) fn abandon_block(&mut self) -> Result<(), StorageError> {
+        reached!("a block deploys a version that this replica lacks");
+        self.registry = Registry::load(&*self.storage)?;
+        self.sessions = SessionTable::default();
+        self.lease_changes = LeaseChanges::default();
+        Ok(())
+    }
+
+    fn approved_deployment(&self, reply: &Reply) -> Option<(Digest, Deploy)> {
+        let Reply::Voted { proposal, votes, quorum } = reply else { return None };
+        let deploy = self.registry.proposed_deployment(proposal).filter(|_| votes >= quorum)?;
+        Some((*proposal, deploy.clone()))
+    }
+
+    fn site<'a>(
+        &'a self,
+        prefix: &'a str,
+        (height, timestamp): (Sequence, Timestamp),
+        client: ClientId,
+    ) -> Site<'a> {
+        Site {
+            prefix: prefix.as_bytes(),
+            height,
+            timestamp,
+            client,
+            limits: &self.configuration().limits,
+            governance: self.registry.governance(),
+            activity: &self.activity,
+        }
+    }
+}

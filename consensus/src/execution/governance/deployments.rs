@@ -1,0 +1,54 @@
+//! The applications of a cluster, as proposals have decided them.
+
+use crate::common::types::ReplicaId;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// The applications, by name. None is ever removed, and none changes its prefix.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Deployments(pub BTreeMap<String, Deployment>);
+
+/// One application of the cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Deployment {
+    /// The prefix of its keys, under which nothing else writes. It ends in `/` and overlaps no other.
+    pub prefix: String,
+    /// The version in force; `None` while the prefix is only reserved.
+    pub version: Option<u32>,
+    /// Whether its calls and queries are refused.
+    pub suspended: bool,
+}
+
+/// A motion to put a version of an application into force.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Deploy {
+    /// The application's name.
+    pub application: String,
+    /// The version, which is higher than the one in force.
+    pub version: u32,
+    /// The application's prefix. It has no keys, unless it is this application's already.
+    pub prefix: String,
+    /// The input of the application's `deploy`, as JSON.
+    pub setup: String,
+    /// The voters whose votes are not waited for. A replica stops if it lacks the code, so all others have to approve.
+    pub without: Vec<ReplicaId>,
+}
+
+impl Deployments {
+    /// The prefixes of all applications.
+    pub fn prefixes(&self) -> impl Iterator<Item = &[u8]> {
+        self.0.values().map(|deployment| deployment.prefix.as_bytes())
+    }
+
+    /// Whether this key belongs to an application.
+    #[must_use]
+    pub fn guards(&self, key: &[u8]) -> bool {
+        self.prefixes().any(|prefix| key.starts_with(prefix))
+    }
+
+    /// Whether a key with this prefix could belong to an application.
+    #[must_use]
+    pub fn overlaps(&self, prefix: &[u8]) -> bool {
+        self.prefixes().any(|own| prefix.starts_with(own) || own.starts_with(prefix))
+    }
+}
