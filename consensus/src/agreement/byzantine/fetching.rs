@@ -105,6 +105,15 @@ impl<E: Hooks> Core<E> {
         }
     }
 
+    /// Notes that a peer has come further than its last STATUS says. The end of a run that is in flight stays as it was
+    /// when the run was asked for.
+    pub(crate) fn note_decided_at(&mut self, peer: ReplicaId, sequence: Sequence) {
+        let report = self.catch_up.peers.get_mut(&peer).and_then(|peer| peer.report.as_mut());
+        if let Some(report) = report.filter(|_| self.catch_up.decided.is_none()) {
+            report.executed = report.executed.max(sequence);
+        }
+    }
+
     /// Asks one peer for decided batches while a peer says that it has more.
     pub(super) fn fetch_decided(engine: &mut E) {
         let core = engine.core_mut();

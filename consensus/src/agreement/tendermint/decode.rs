@@ -131,6 +131,8 @@ impl Checker<'_> {
         match self.height(&vote.statement) {
             Ok(()) if counts => {}
             Ok(()) | Err(Reject::Known) if ends_absence => {}
+            // It tells a replica that is far behind how far to catch up.
+            Err(Reject::Window) if kind == PREVOTE => {}
             Ok(()) => return Err(Reject::Known),
             Err(reason) => return Err(reason),
         }

@@ -41,7 +41,7 @@ use self::message::{Message, PREVOTE, PROPOSAL};
 use self::own_votes::NewestVotes;
 use self::record::Position;
 use crate::agreement::byzantine::message::Shared;
-use crate::agreement::byzantine::{BODIES_AHEAD, Core, DUE_ROUNDS_MAX, Due};
+use crate::agreement::byzantine::{Core, DUE_ROUNDS_MAX, Due};
 use crate::agreement::checkpoint_lag::CheckpointLag;
 use crate::agreement::engine::{
     Committed, DecodeContext, Effect, Engine, EngineStatus, Input, Record, Reject, ReplicaRole,
@@ -62,8 +62,9 @@ use std::sync::Arc;
 pub use self::decode::Progress;
 pub use self::message::verify_polka;
 
-/// Messages are kept for this many heights above the current one.
-const HEIGHTS_AHEAD: u64 = BODIES_AHEAD;
+/// Messages are kept for this many heights above the current one. A busy cluster decides fewer in the time that a run of
+/// decided batches takes, so a replica that catches up finds the messages for the heights after its last run.
+const HEIGHTS_AHEAD: u64 = 64;
 
 /// The proposer of a round: `(first + height + round) mod n`. It cannot depend on the round in which the last height was
 /// decided, since a height may have certificates of several rounds.

@@ -2,10 +2,10 @@
 
 use super::message::{Message, PRECOMMIT, PREVOTE, PROPOSAL, Polka, Precommit, Proposal};
 use super::{HEIGHTS_AHEAD, Tendermint, proposer};
-use crate::agreement::byzantine::Core;
 use crate::agreement::byzantine::accusing::two_votes;
 use crate::agreement::byzantine::certificate::{CommitCertificate, Statement};
 use crate::agreement::byzantine::message::Vote;
+use crate::agreement::byzantine::{BODIES_AHEAD, Core};
 use crate::agreement::engine::{Reject, To};
 use crate::common::types::ReplicaId;
 use conclave_crypto::signature::Signature;
@@ -57,7 +57,13 @@ impl Tendermint {
         }
         if height < current {
             self.core.reject(from, Reject::Known);
-        } else if height > current.plus(HEIGHTS_AHEAD) {
+            return None;
+        }
+        // A STATUS is up to a second old. A replica that caught up only that far would never reach a busy cluster.
+        if height > current.plus(BODIES_AHEAD) {
+            self.core.note_decided_at(from, height.minus(1));
+        }
+        if height > current.plus(HEIGHTS_AHEAD) {
             self.core.reject(from, Reject::Window);
         } else {
             if let Message::Proposal(Proposal { previous: Some(certificate), .. }) = &message
