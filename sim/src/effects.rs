@@ -297,6 +297,10 @@ impl<E: Simulated> Node<E> {
             ReplicaOutput::Rejected { from, reason } => {
                 fabric.saw(&Fact::Rejected { replica, from: from.0, reason: &reason });
             }
+            ReplicaOutput::Suspected(suspicion) if E::PROTOCOL.rotates() => {
+                let (now, round) = (fabric.now, suspicion.view);
+                fabric.trace.line(now, format_args!("r{replica} times out in round {round}"));
+            }
             ReplicaOutput::Suspected(suspicion) => {
                 let (now, view) = (fabric.now, suspicion.view);
                 fabric.trace.line(

@@ -95,10 +95,10 @@ fn a_good_height_of_tendermint_takes_one_round_of_three_steps() {
 #[test]
 fn a_dead_proposer_causes_a_nil_round_in_each_turn_and_a_timeout_in_the_first() {
     let played = play("tendermint-nil-round");
-    let rounds = ["suspects", "PRECOMMIT v0 n2 nil", "PROPOSAL v1 n2", "PRECOMMIT v0 n6 nil"];
+    let rounds = ["times out", "PRECOMMIT v0 n3 nil", "PROPOSAL v1 n3", "PRECOMMIT v0 n7 nil"];
     says_in_order(played, &rounds);
-    let (_, later) = played.diagram.split_once("PROPOSAL v1 n2").unwrap();
-    assert!(!later.contains("suspects"), "{}", played.diagram);
+    let (_, later) = played.diagram.split_once("PROPOSAL v1 n3").unwrap();
+    assert!(!later.contains("times out"), "{}", played.diagram);
 }
 
 #[test]

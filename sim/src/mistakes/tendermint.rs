@@ -1,7 +1,6 @@
 //! The mistakes in Tendermint. Most have a story that leads to the state in which their rule matters.
 
 use super::{FAULTS, Mistake, Shape, mistake, told, with};
-use crate::plan::members::Changes;
 use crate::story::rounds::{PROMPT, THRIFTY};
 use conclave_config::Protocol;
 
@@ -11,9 +10,6 @@ const ORDER: &str = "rounds and heights begin in order";
 
 /// Nobody lies and nothing fails.
 const CALM: Shape = Shape { protocol: Protocol::Tendermint, calm: true, ..FAULTS };
-
-/// The members change, and a proposer orders no change.
-const IGNORED: Shape = Shape { changes: Changes::Always, ..against("change-ignorer") };
 
 const fn steered(story: &'static str) -> Shape {
     Shape { protocol: Protocol::Tendermint, ..told(story) }
@@ -164,6 +160,12 @@ pub(super) const ALL: &[Mistake] = &[
         &[steered("aged-lock")],
     ),
     mistake(
+        "reservation-unused",
+        "each prevote waits for a sync of its own",
+        &[THRIFTY],
+        &[steered("good-heights")],
+    ),
+    mistake(
         "timers-run-when-idle",
         "rounds go on without work",
         &[THRIFTY],
@@ -172,8 +174,8 @@ pub(super) const ALL: &[Mistake] = &[
     mistake(
         "change-starts-no-timer",
         "a pending change does not start the propose timer",
-        &["liveness", "catching up", "changes take effect"],
-        &[IGNORED],
+        &["liveness"],
+        &[steered("idle-rejoin")],
     ),
     mistake(
         "overdue-requests-not-forwarded",

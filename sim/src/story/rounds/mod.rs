@@ -44,6 +44,7 @@ pub(super) const ALL: &[StoryEntry] = &[
     story!("late-entrant", LATE_ENTRANT),
     story!("lone-request", LONE_REQUEST),
     story!("late-copies", LATE_COPIES),
+    story!("idle-rejoin", IDLE_REJOIN),
     story!("old-disks", OLD_DISKS),
 ];
 
@@ -185,7 +186,10 @@ const LOST_PRECOMMITS: &[Step] = &[
     Aim,
     Lose(&[Precommit], 0, EVERYONE, EVERYONE),
     Await(|it| it.voted(EVERYONE, PRECOMMIT, 0)),
-    Strike(|_| vec![Fault::Mend, ask(2)]),
+    // Clients read meanwhile.
+    Strike(|_| vec![ask(4)]),
+    Await(|it| it.waiting_ms > RESTS_MS),
+    MEND,
     ALL_DECIDE,
 ];
 
@@ -259,6 +263,16 @@ const LATE_COPIES: &[Step] = &[
     Await(|it| it.executed(&[A], 0)),
     Await(|it| it.waiting_ms > 2 * it.timeout_ms()),
     Require(THRIFTY, "a late copy is ordered again", |it| !it.has_duplicates(A)),
+];
+
+/// The cluster is idle, and the replica whose turn it is loses its journal. Only its Rejoin gives the others work.
+const IDLE_REJOIN: &[Step] = &[
+    Busy(false),
+    // By then the block that asks for a checkpoint is decided.
+    Await(|it| it.idle_ms() > 1_500),
+    Aim,
+    Strike(|it| vec![Fault::GarbleJournal { id: it.id(D) }]),
+    Demand(LIVENESS, "a Rejoin is not ordered", |it| it.node(A).epoch > it.course.epoch),
 ];
 
 /// D's disks are put back to a time before a precommit that the others hold. It has to notice, and rejoin.
