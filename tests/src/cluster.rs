@@ -79,6 +79,12 @@ impl Setup {
         Self { protocol: Protocol::Raft, replicas: 3, ..Self::default() }
     }
 
+    /// Four replicas that propose in turn.
+    #[must_use]
+    pub fn tendermint() -> Self {
+        Self { protocol: Protocol::Tendermint, ..Self::default() }
+    }
+
     /// The same cluster without consents, which stays at version 1.
     #[must_use]
     pub fn unswitched(self) -> Self {
@@ -285,13 +291,17 @@ impl Cluster {
         }
     }
 
-    /// The primary that a quorum of the replicas reports.
+    /// The primary that a quorum of the replicas reports. Where they propose in turn, this is the proposer that one of
+    /// them reports, since under load each is at another height.
     #[must_use]
     pub fn primary(&self) -> usize {
         wait::until("a primary that a quorum agrees on", || {
             let mut votes = vec![0; self.nodes.len()];
             let mut seen = String::new();
             for node in self.nodes.iter().filter(|node| node.is_running()) {
+                if let Ok(proposer) = node.status_number("proposer") {
+                    return Ok(proposer as usize);
+                }
                 match node.status_number("primary") {
                     Ok(primary) => {
                         if let Some(count) = votes.get_mut(primary as usize) {

@@ -41,6 +41,7 @@ mod short_commands;
 mod snapshots;
 mod steady_views;
 mod switch;
+mod tendermint;
 mod traitors;
 mod view;
 mod watch;

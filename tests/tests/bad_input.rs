@@ -163,6 +163,11 @@ fn an_invalid_genesis_is_refused_with_the_reason() {
         ("no protocol of ours", good.replace("\"pbft\"", "\"paxos\""), vec!["paxos", "pbft"]),
         ("another protocol", good.replace("\"pbft\"", "\"raft\""), vec!["genesis", "cluster"]),
         (
+            "another protocol with the same journal",
+            good.replace("\"pbft\"", "\"tendermint\""),
+            vec!["genesis", "cluster"],
+        ),
+        (
             "an organization that is not listed",
             good.replacen("organization = \"acme\"", "organization = \"acne\"", 1),
             vec!["acne", "acme"],
@@ -189,6 +194,9 @@ fn fewer_than_four_replicas_are_not_generated() {
     let outcome = node(&["testnet", "--replicas", "3", "--out", &out.to_string_lossy()]);
     one_error(outcome, 3, &["--replicas", "4"]);
     assert!(!out.exists(), "a refused testnet left files behind");
+    let three = ["testnet", "--protocol", "tendermint", "--replicas", "3", "--out"];
+    let outcome = node(&[&three[..], &[&out.to_string_lossy()]].concat());
+    one_error(outcome, 3, &["--replicas", "tendermint with at least 4"]);
     let none = ["testnet", "--protocol", "raft", "--replicas", "0", "--out"];
     one_error(node(&[&none[..], &[&out.to_string_lossy()]].concat()), 3, &["--replicas", "1"]);
     assert!(!out.exists(), "a refused testnet left files behind");

@@ -129,6 +129,29 @@ fn the_verdict_follows_a_cluster_until_it_is_down() {
 }
 
 #[test]
+fn tendermint_draws_prevotes_and_precommits() {
+    let Some(browser) = Browser::start(1280, 720) else { return };
+    let cluster = Cluster::start_with(&Setup::tendermint());
+    let page = open(&cluster);
+    browser.prefer(&[STILL]);
+    browser.open(&page.url());
+    browser.until_text("h1", "4 of 4 vote");
+    browser.until_text("#state", "Tendermint · round");
+    browser.until_text(".labels", "Its turn to propose");
+    // A block whose first round fails on a busy machine has no replay.
+    wait::until("a write that is replayed", || {
+        write(&browser, "shipment/7", "delivered");
+        browser.until_text(".replay", "Your write");
+        browser.until_text(".chain", "with your write");
+        match browser.text(".replay .drawing") {
+            drawn if drawn.contains("prevote") && drawn.contains("precommit") => Ok(()),
+            drawn => Err(drawn),
+        }
+    });
+    browser.inspect("tendermint");
+}
+
+#[test]
 fn raft_draws_its_own_messages_and_proves_nothing() {
     let Some(browser) = Browser::start(1280, 720) else { return };
     let setup = Setup { protocol: Protocol::Raft, replicas: 7, ..Setup::default() };
@@ -202,7 +225,7 @@ fn a_presenter_tells_the_whole_story_with_a_clicker() {
         ("receipts", "every receipt still holds", "From after the change"),
         ("fence", "its late order fails", "The late order is refused"),
         ("price", "has a price", "CPU for one write"),
-        ("finale", "Only Raft lost writes.", "Writers waited for a second signature."),
+        ("finale", "Only Raft lost writes.", "The others passed the turn on"),
     ];
     let place = || browser.value("JSON.stringify(next.getBoundingClientRect())");
     let mut places = Vec::new();

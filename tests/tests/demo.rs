@@ -21,13 +21,25 @@ fn installed() -> TempDir {
 
 #[test]
 fn the_installed_programs_alone_run_the_whole_demonstration() {
+    demonstrate(&["demo", "--fast"]);
+}
+
+#[test]
+fn the_demonstration_runs_on_tendermint() {
+    let told = demonstrate(&["demo", "--fast", "--protocol", "tendermint"]);
+    assert!(told.contains("the others skip its turns"), "{told}");
+}
+
+/// Runs the story to its end, and returns what it printed.
+fn demonstrate(arguments: &[&str]) -> String {
     let (directory, limit) = (installed(), Duration::from_secs(300));
     let conclave = directory.path().join("conclave");
-    let told = command::run_with_input(&conclave, ["demo", "--fast"], "", limit);
+    let told = command::run_with_input(&conclave, arguments, "", limit);
     let told = told.succeeds().stdout;
     assert!(!told.contains("skipped"), "{told}");
     assert!(told.contains("all 15 steps in"), "{told}");
     assert!(told.contains("is stale: the lock has passed to the holder of token"), "{told}");
     assert!(told.contains("replica 4 votes in place of replica"), "{told}");
     assert!(told.contains("acknowledged writes are gone, and nobody noticed"), "{told}");
+    told
 }

@@ -101,3 +101,22 @@ fn a_primary_that_turns_traitor_is_replaced() {
     shown(&report);
     assert!(report.notes.iter().all(|note| !note.contains("never")), "{report}");
 }
+
+fn tendermint() -> Order {
+    Order { protocol: Protocol::Tendermint, ..Order::default() }
+}
+
+#[test]
+fn tendermint_loses_no_write_when_all_replicas_are_killed_at_once() {
+    shown(&siege::blackouts(&Order { calm: SECOND, ..tendermint() }, 2, SECOND));
+}
+
+#[test]
+fn tendermint_loses_no_write_while_one_replica_after_the_other_is_killed() {
+    shown(&siege::kill(&tendermint(), 2 * SECOND));
+}
+
+#[test]
+fn a_tendermint_proposer_that_turns_traitor_stops_nobody() {
+    shown(&siege::liar(&tendermint(), Attack::Equivocate, Station::Primary));
+}

@@ -30,7 +30,7 @@ struct Arguments {
 
 #[derive(clap::Args)]
 struct Setting {
-    /// pbft with four replicas or raft with three; raft only for kill, blackouts, pause, network and members
+    /// pbft or tendermint with four replicas, or raft with three; raft only for kill, blackouts, pause, network and members
     #[arg(long, value_name = "NAME", default_value_t, global = true)]
     protocol: Protocol,
     /// How long to attack
@@ -171,8 +171,8 @@ fn run(command: &Command, order: &Order) -> Result<Report, String> {
             | Command::Network { .. }
             | Command::Members
     );
-    if order.protocol != Protocol::default() && !any_protocol {
-        return Err(format!("this attack needs four replicas of {}", Protocol::default()));
+    if order.protocol == Protocol::Raft && !any_protocol {
+        return Err("this attack needs four replicas of pbft or tendermint".to_owned());
     }
     Ok(match command {
         Command::Kill { every } => siege::kill(order, *every),

@@ -27,7 +27,8 @@ pub enum Station {
 /// Replaces one replica by a traitor, which behaves correctly until a signal file exists.
 ///
 /// As a backup it attacks and rests in turn, in windows as long as the first measurement. As the primary it begins its
-/// attack once it leads a healthy cluster, and goes on to the end; the report shows how throughput develops.
+/// attack once it leads a healthy cluster, and goes on to the end; the report shows how throughput develops. Where
+/// replicas propose in turn it has both roles, and attacks as a backup does.
 ///
 /// # Panics
 /// If a check of the siege fails.
@@ -35,7 +36,8 @@ pub enum Station {
 pub fn liar(order: &Order, attack: Attack, station: Station) -> Report {
     let cluster = Cluster::start_with(&order.setup(0));
     let mut siege = Siege::begin("traitor", order, cluster);
-    siege.note(format!("attack        {}, as {station:?}", attack.name()));
+    let role = if order.protocol.rotates() { "Validator".into() } else { format!("{station:?}") };
+    siege.note(format!("attack        {}, as {role}", attack.name()));
     let signal = siege.cluster.scratch("signal");
     let primary = siege.cluster.primary();
     let traitor = match station {
@@ -48,8 +50,8 @@ pub fn liar(order: &Order, attack: Attack, station: Station) -> Report {
     siege.cluster.nodes[traitor].start_as_sleeping_traitor(attack, &signal);
     siege.cluster.wait_ready();
     match station {
-        Station::Backup => as_backup(&mut siege, &signal),
-        Station::Primary => as_primary(&mut siege, &signal, traitor),
+        Station::Primary if !order.protocol.rotates() => as_primary(&mut siege, &signal, traitor),
+        Station::Primary | Station::Backup => as_backup(&mut siege, &signal),
     }
     only_accused(&siege, traitor);
     siege.all_run();

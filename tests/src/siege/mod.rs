@@ -98,6 +98,7 @@ impl Order {
         let setup = match self.protocol {
             Protocol::Pbft => Setup::default(),
             Protocol::Raft => Setup::raft(),
+            Protocol::Tendermint => Setup::tendermint(),
         };
         Setup { clients: self.clients + more_clients, ..setup }
     }
@@ -351,6 +352,7 @@ impl Siege {
         let Err(reason) = wait::within(READY, || nodes().try_for_each(Node::ready)) else {
             return;
         };
+        assert!(!self.order.protocol.rotates(), "no round leaves a replica behind: {reason}");
         let behind = nodes().filter(|node| node.ready().is_err()).count();
         assert!(behind <= self.cluster.quorums.f(), "{behind} replicas cast no votes: {reason}");
         self.ledgers_keep_up();
