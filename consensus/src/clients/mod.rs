@@ -24,6 +24,7 @@ pub mod page_server;
 pub mod page_wire;
 pub mod quorum_reader;
 pub mod read_batch;
+mod read_voters;
 pub mod read_wire;
 pub mod reads;
 pub mod receipt;

@@ -21,14 +21,15 @@ mod tests;
 
 use self::tally::Tally;
 use crate::clients::page_wire::{Page, PageBatch, PageQuery, PageReply, QUERIES_MAX, Tip};
-use crate::clients::quorum_reader::{BATCH_BYTES_MAX, Reach};
+use crate::clients::quorum_reader::BATCH_BYTES_MAX;
+use crate::clients::read_voters::{Reach, ReadVoters};
 use crate::clients::read_wire::{Answer, Consistency, Question};
 use crate::common::epoch_chain::MemberKeys;
 use crate::common::outcome::Found;
 use crate::common::types::ReplicaId;
 use crate::execution::kv::call::{CallError, Revision};
 use conclave_crypto::mistake;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -91,25 +92,15 @@ pub fn trust(
 ///
 /// Memory: for each read, its query and at most one page of each voter. The caller limits the reads.
 pub struct PageReader<T> {
-    members: Arc<MemberKeys>,
-    view_change_timeout_ms: u64,
     /// The first one that is connected and not slow sends whole pages.
-    voters: Vec<Voter>,
+    voters: ReadVoters,
+    /// The voters for which a round has waited in vain, and which have not been in time since.
+    slow: BTreeSet<ReplicaId>,
     reads: BTreeMap<u64, Read<T>>,
     /// The numbers of the reads that leave with the next flush.
     gathered: Vec<u64>,
     next_number: u64,
-    next_token: u64,
-    /// When a long transfer last made progress.
-    transfer_ms: u64,
     events: VecDeque<PageEvent<T>>,
-}
-
-struct Voter {
-    id: ReplicaId,
-    reach: Reach,
-    /// Whether a round has waited for it in vain, and it has not been in time since.
-    is_slow: bool,
 }
 
 struct Read<T> {
@@ -143,17 +134,12 @@ impl<T> PageReader<T> {
     /// from different voters.
     #[must_use]
     pub fn new(members: Arc<MemberKeys>, view_change_timeout_ms: u64, spread: usize) -> Self {
-        let mut voters = connecting(&members);
-        voters.rotate_left(spread % members.members().len());
         Self {
-            members,
-            view_change_timeout_ms,
-            voters,
+            voters: ReadVoters::new(members, view_change_timeout_ms, spread, TOKENS.start),
+            slow: BTreeSet::new(),
             reads: BTreeMap::new(),
             gathered: Vec::new(),
             next_number: 0,
-            next_token: TOKENS.start,
-            transfer_ms: 0,
             events: VecDeque::new(),
         }
     }
@@ -172,16 +158,17 @@ impl<T> PageReader<T> {
 
     /// Takes a new view-change timeout, from which all waits follow.
     pub fn set_timeout(&mut self, view_change_timeout_ms: u64) {
-        self.view_change_timeout_ms = view_change_timeout_ms;
+        self.voters.view_change_timeout_ms = view_change_timeout_ms;
     }
 
     /// Takes the newest voters. If they are others, all reads start again: a liar that has left and one that has
     /// joined would be f+1.
     pub fn set_members(&mut self, members: &Arc<MemberKeys>) {
-        if members.digest() == self.members.digest() {
+        if members.digest() == self.voters.members().digest() {
             return;
         }
-        (self.voters, self.members) = (connecting(members), Arc::clone(members));
+        self.voters.set_members(Arc::clone(members));
+        self.slow.clear();
         let sizes = self.sizes();
         for read in self.reads.values_mut() {
             read.tally = Tally::new(read.tally.query.clone(), read.tally.freshness, sizes);
@@ -192,8 +179,7 @@ impl<T> PageReader<T> {
 
     /// Notes the state of the connection to a voter.
     pub fn set_reach(&mut self, id: ReplicaId, reach: Reach, now_ms: u64) {
-        let Some(voter) = self.voters.iter_mut().find(|voter| voter.id == id) else { return };
-        if std::mem::replace(&mut voter.reach, reach) == Reach::Ready && reach != Reach::Ready {
+        if self.voters.set_reach(id, reach) == Some(Reach::Ready) && reach != Reach::Ready {
             self.stop_awaiting(id, |_| true, now_ms);
         }
     }
@@ -213,15 +199,14 @@ impl<T> PageReader<T> {
         if self.gathered.is_empty() {
             return;
         }
-        let count = |reach| self.voters.iter().filter(|voter| voter.reach == reach).count();
-        let (ready, connecting) = (count(Reach::Ready), count(Reach::Connecting));
+        let (ready, available) = (self.voters.ready().count(), self.voters.available().count());
         let (f_plus_one, quorum) = self.sizes();
         // By whether they are linearizable, and whether all voters send whole pages.
         let mut batches: BTreeMap<(bool, bool), Vec<(u64, PageQuery)>> = BTreeMap::new();
         for number in std::mem::take(&mut self.gathered) {
             let Some(read) = self.reads.get(&number) else { continue };
             let is_linearizable = read.tally.freshness == Freshness::Linearizable;
-            if is_linearizable && ready + connecting < quorum {
+            if is_linearizable && available < quorum {
                 self.give_up(number);
             } else if ready < if is_linearizable { quorum } else { f_plus_one } {
                 self.gathered.push(number);
@@ -245,7 +230,7 @@ impl<T> PageReader<T> {
 
     /// Handles a reply of this authenticated replica. One that comes late for its round still counts.
     pub fn on_answer(&mut self, from: ReplicaId, answer: Answer, now_ms: u64) {
-        if self.members.key(from).is_none() {
+        if self.voters.members().key(from).is_none() {
             return;
         }
         let reply = match answer.found {
@@ -263,7 +248,7 @@ impl<T> PageReader<T> {
                 && round.stop_awaiting(from)
             {
                 round.replies += 1;
-                self.voters.iter_mut().for_each(|voter| voter.is_slow &= voter.id != from);
+                self.slow.remove(&from);
             }
             self.review(number, now_ms);
         }
@@ -271,7 +256,7 @@ impl<T> PageReader<T> {
 
     /// Notes that a connection carried a long transfer at this time. Pages may be part of it or wait behind it.
     pub fn on_long_transfer(&mut self, at_ms: u64) {
-        self.transfer_ms = self.transfer_ms.max(at_ms);
+        self.voters.on_long_transfer(at_ms);
     }
 
     /// When [`Self::on_tick`] has something to do.
@@ -288,9 +273,7 @@ impl<T> PageReader<T> {
             match &read.stage {
                 _ if read.latest_ms <= now_ms => self.give_up(number),
                 Stage::Asked(round) => {
-                    for voter in &mut self.voters {
-                        voter.is_slow |= round.awaited.contains(&voter.id);
-                    }
+                    self.slow.extend(&round.awaited);
                     self.end_round(number, now_ms);
                 }
                 Stage::Paused { .. } => {
@@ -316,18 +299,13 @@ impl<T> PageReader<T> {
 
     /// f+1, and the quorum.
     fn sizes(&self) -> (usize, usize) {
-        let sizes = self.members.sizes();
+        let sizes = self.voters.members().sizes();
         (sizes.f_plus_one(), sizes.quorum())
     }
 
     /// A quorum of former voters need not share a replica with the quorums that decide now.
     fn is_of_our_voters(&self, reply: &PageReply) -> bool {
-        reply.members == self.members.digest() || mistake!("barrier-of-other-voters")
-    }
-
-    /// The wait for voters beyond a quorum, and between rounds that brought no proof.
-    fn pause_ms(&self) -> u64 {
-        self.view_change_timeout_ms.div_ceil(50)
+        reply.members == self.voters.members().digest() || mistake!("barrier-of-other-voters")
     }
 
     fn due_ms(&self, read: &Read<T>) -> u64 {
@@ -337,9 +315,9 @@ impl<T> PageReader<T> {
             Stage::Asked(round) => {
                 // A long scan must not cost a block, nor be asked for again and again while it runs.
                 let quarters = if read.tally.query.may_take_long() { 8 } else { 1 };
-                let first_ms = self.view_change_timeout_ms.div_ceil(4) * quarters;
+                let first_ms = self.voters.view_change_timeout_ms.div_ceil(4) * quarters;
                 let patience_ms = first_ms << read.rounds.min(4);
-                let overdue_ms = round.asked_ms.max(self.transfer_ms) + patience_ms;
+                let overdue_ms = self.voters.awaited_since_ms(round.asked_ms) + patience_ms;
                 overdue_ms.min(round.grace_until_ms.unwrap_or(u64::MAX))
             }
         })
@@ -351,13 +329,11 @@ impl<T> PageReader<T> {
         (is_linearizable, all_whole): (bool, bool),
         now_ms: u64,
     ) {
-        let ready = self.voters.iter().filter(|voter| voter.reach == Reach::Ready);
-        let Some(source) = ready.clone().min_by_key(|voter| voter.is_slow).map(|it| it.id) else {
+        let asked: Vec<ReplicaId> = self.voters.ready().collect();
+        let Some(source) = asked.iter().copied().min_by_key(|id| self.slow.contains(id)) else {
             return;
         };
-        let asked: Vec<ReplicaId> = ready.map(|voter| voter.id).collect();
-        let token = self.next_token;
-        self.next_token += QUERIES_MAX as u64;
+        let token = self.voters.take_tokens(QUERIES_MAX);
         for (number, _) in &queries {
             let Some(read) = self.reads.get_mut(number) else { continue };
             read.stage = Stage::Asked(Round {
@@ -394,13 +370,13 @@ impl<T> PageReader<T> {
 
     /// Ends a read if its outcome is proven, or its round if further replies are not worth waiting for.
     fn review(&mut self, number: u64, now_ms: u64) {
-        let ((_, quorum), pause_ms) = (self.sizes(), self.pause_ms());
+        let ((_, quorum), pause_ms) = (self.sizes(), self.voters.hedge_ms());
         let Some(read) = self.reads.get_mut(&number) else { return };
         if let Some(outcome) = read.tally.outcome() {
             return self.finish(number, outcome);
         }
         let Stage::Asked(round) = &mut read.stage else { return };
-        let is_slow = |id: &ReplicaId| self.voters.iter().any(|it| it.id == *id && it.is_slow);
+        let is_slow = |id: &ReplicaId| self.slow.contains(id);
         if round.awaited.contains(&round.source) && read.tally.lacks_only_content() {
             round.grace_until_ms = None;
         } else if round.awaited.is_empty()
@@ -415,13 +391,13 @@ impl<T> PageReader<T> {
     }
 
     fn end_round(&mut self, number: u64, now_ms: u64) {
-        let until_ms = now_ms + self.pause_ms();
+        let until_ms = now_ms + self.voters.hedge_ms();
         let Some(read) = self.reads.get_mut(&number) else { return };
         let Stage::Asked(round) = std::mem::replace(&mut read.stage, Stage::Gathered) else {
             return;
         };
         if read.tally.lacks_only_content() {
-            self.voters.sort_by_key(|voter| voter.id == round.source);
+            self.voters.prefer(|voter| voter != round.source);
         }
         read.rounds = read.rounds.saturating_add(1);
         let (is_last, has_quorum) = (read.rounds >= ROUNDS_MAX, read.tally.has_quorum());
@@ -461,9 +437,4 @@ impl Round {
         let place = self.awaited.iter().position(|awaited| *awaited == voter);
         place.map(|place| self.awaited.swap_remove(place)).is_some()
     }
-}
-
-fn connecting(members: &MemberKeys) -> Vec<Voter> {
-    let voter = |id| Voter { id, reach: Reach::Connecting, is_slow: false };
-    members.members().iter().map(|member| voter(member.id)).collect()
 }

@@ -14,8 +14,11 @@ mod tally;
 #[cfg(test)]
 mod tests;
 
+pub use super::read_voters::Reach;
+
 use self::tally::Tally;
 use crate::clients::read_batch::{ReadBatch, Results};
+use crate::clients::read_voters::ReadVoters;
 use crate::clients::read_wire::{Answer, Question};
 use crate::common::epoch_chain::MemberKeys;
 use crate::common::outcome::{Found, State};
@@ -34,17 +37,6 @@ pub(super) const BATCH_BYTES_MAX: usize = 2_900;
 
 /// The token of the first read. Lower tokens are left to the caller's other questions.
 const FIRST_TOKEN: u64 = 1 << 63;
-
-/// The state of the connection to a voter.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reach {
-    /// The first attempt to connect has not ended.
-    Connecting,
-    /// It is connected, and knows quorum reads.
-    Ready,
-    /// It is down, or of a release without quorum reads.
-    Unavailable,
-}
 
 /// An action that the caller of a [`QuorumReader`] carries out. `T` identifies a read.
 #[derive(Debug, PartialEq, Eq)]
@@ -72,17 +64,11 @@ pub struct Agreed {
 ///
 /// Memory: for each read, its transaction and at most one result of each voter. The caller limits the reads.
 pub struct QuorumReader<T> {
-    members: Arc<MemberKeys>,
-    view_change_timeout_ms: u64,
-    /// The voters, in the order in which they are asked.
-    voters: Vec<(ReplicaId, Reach)>,
+    voters: ReadVoters,
     /// Reads that are not sent yet.
     gathered: VecDeque<Read<T>>,
     /// The batches in flight, by the token of their first read.
     rounds: BTreeMap<u64, Round<T>>,
-    next_token: u64,
-    /// When a long transfer last made progress.
-    transfer_ms: u64,
     events: VecDeque<ReadEvent<T>>,
 }
 
@@ -116,16 +102,10 @@ impl<T> QuorumReader<T> {
     /// quorums.
     #[must_use]
     pub fn new(members: Arc<MemberKeys>, view_change_timeout_ms: u64, spread: usize) -> Self {
-        let mut voters = connecting(&members);
-        voters.rotate_left(spread % members.members().len());
         Self {
-            members,
-            view_change_timeout_ms,
-            voters,
+            voters: ReadVoters::new(members, view_change_timeout_ms, spread, FIRST_TOKEN),
             gathered: VecDeque::new(),
             rounds: BTreeMap::new(),
-            next_token: FIRST_TOKEN,
-            transfer_ms: 0,
             events: VecDeque::new(),
         }
     }
@@ -133,7 +113,7 @@ impl<T> QuorumReader<T> {
     /// The voters whose replies count.
     #[must_use]
     pub fn members(&self) -> &MemberKeys {
-        &self.members
+        self.voters.members()
     }
 
     /// The reads that are held: those that have not ended, and the others of their batches.
@@ -144,13 +124,12 @@ impl<T> QuorumReader<T> {
 
     /// Takes a new view-change timeout, from which all waits follow.
     pub fn set_timeout(&mut self, view_change_timeout_ms: u64) {
-        self.view_change_timeout_ms = view_change_timeout_ms;
+        self.voters.view_change_timeout_ms = view_change_timeout_ms;
     }
 
     /// Starts all reads again with other voters, to none of which it is connected yet.
     pub fn set_members(&mut self, members: Arc<MemberKeys>) {
-        self.voters = connecting(&members);
-        self.members = members;
+        self.voters.set_members(members);
         let reads = std::mem::take(&mut self.rounds).into_values().flat_map(|round| round.reads);
         let open = reads.filter(|read| read.caller.is_some());
         self.gathered.extend(open.map(|read| Read { tally: Tally::default(), ..read }));
@@ -158,8 +137,7 @@ impl<T> QuorumReader<T> {
 
     /// Notes the state of the connection to a voter.
     pub fn set_reach(&mut self, voter: ReplicaId, reach: Reach) {
-        let Some((_, known)) = self.voters.iter_mut().find(|(id, _)| *id == voter) else { return };
-        if std::mem::replace(known, reach) == reach {
+        if self.voters.set_reach(voter, reach).is_none_or(|before| before == reach) {
             return;
         }
         for (token, mut round) in std::mem::take(&mut self.rounds) {
@@ -182,9 +160,8 @@ impl<T> QuorumReader<T> {
 
     /// Sends the reads that have gathered, as soon as a quorum is connected.
     pub fn flush(&mut self, now_ms: u64) {
-        let count = |reach| self.voters.iter().filter(|(_, known)| *known == reach).count();
-        let (ready, connecting) = (count(Reach::Ready), count(Reach::Connecting));
-        if ready + connecting < self.quorum() {
+        let ready = self.voters.ready().count();
+        if self.voters.available().count() < self.quorum() {
             let callers = self.gathered.drain(..).filter_map(|read| read.caller);
             self.events.extend(callers.map(ReadEvent::Order));
         }
@@ -221,15 +198,15 @@ impl<T> QuorumReader<T> {
     /// Notes that a connection carried a long transfer at this time. Results may be part of it or wait behind it, and
     /// those of an ordered read would come no sooner.
     pub fn on_long_transfer(&mut self, at_ms: u64) {
-        self.transfer_ms = self.transfer_ms.max(at_ms);
+        self.voters.on_long_transfer(at_ms);
     }
 
     /// When [`Self::on_tick`] has something to do.
     #[must_use]
     pub fn next_tick_ms(&self) -> Option<u64> {
         let rounds = self.rounds.values().map(|round| {
-            let hedge_ms = if round.asks_all { u64::MAX } else { round.since_ms + self.hedge_ms() };
-            self.order_at_ms(round).min(hedge_ms)
+            let hedge_ms = round.since_ms + self.voters.hedge_ms();
+            self.order_at_ms(round).min(if round.asks_all { u64::MAX } else { hedge_ms })
         });
         rounds.chain(self.gathered.iter().map(|read| read.latest_ms)).min()
     }
@@ -244,7 +221,7 @@ impl<T> QuorumReader<T> {
             }
         }
         for (token, mut round) in std::mem::take(&mut self.rounds) {
-            round.asks_all |= round.since_ms + self.hedge_ms() <= now_ms;
+            round.asks_all |= round.since_ms + self.voters.hedge_ms() <= now_ms;
             if self.order_at_ms(&round) <= now_ms {
                 reached!("a quorum read is overdue");
                 round.reads.iter_mut().for_each(|read| self.give_up(read));
@@ -266,18 +243,13 @@ impl<T> QuorumReader<T> {
     }
 
     fn quorum(&self) -> usize {
-        let sizes = self.members.sizes();
+        let sizes = self.members().sizes();
         if mistake!("read-quorum-too-small") { sizes.f_plus_one() } else { sizes.quorum() }
     }
 
     /// A quorum of former voters need not share a replica with the quorums that decide now.
     fn is_of_our_voters(&self, results: &Results) -> bool {
-        results.members == self.members.digest() || mistake!("read-of-other-voters-counted")
-    }
-
-    /// The wait for the first quorum, before the other voters are asked.
-    fn hedge_ms(&self) -> u64 {
-        self.view_change_timeout_ms.div_ceil(50)
+        results.members == self.members().digest() || mistake!("read-of-other-voters-counted")
     }
 
     /// Replicas may wait for a slot that a new view has dropped, and that only an ordered request fills.
@@ -285,7 +257,8 @@ impl<T> QuorumReader<T> {
         if mistake!("read-waits-for-ever") {
             return u64::from(u32::MAX);
         }
-        let overdue_ms = round.since_ms.max(self.transfer_ms) + self.view_change_timeout_ms / 4;
+        let overdue_ms =
+            self.voters.awaited_since_ms(round.since_ms) + self.voters.view_change_timeout_ms / 4;
         overdue_ms.min(round.latest_ms).min(round.split_until_ms.unwrap_or(u64::MAX))
     }
 
@@ -306,8 +279,7 @@ impl<T> QuorumReader<T> {
             since_ms: now_ms,
             split_until_ms: None,
         };
-        let token = self.next_token;
-        self.next_token += count as u64;
+        let token = self.voters.take_tokens(count);
         self.ask(token, &mut round);
         self.rounds.insert(token, round);
     }
@@ -316,14 +288,14 @@ impl<T> QuorumReader<T> {
     /// has a whole result.
     fn ask(&mut self, token: u64, round: &mut Round<T>) {
         let quorum = self.quorum();
-        for (voter, reach) in &self.voters {
+        for voter in self.voters.ready() {
             let is_needed = round.asks_all || round.asked.len() < quorum;
-            if is_needed && *reach == Reach::Ready && !round.asked.contains(voter) {
+            if is_needed && !round.asked.contains(&voter) {
                 let digests = (1..quorum).contains(&round.asked.len());
                 let transactions = round.reads.iter().map(|it| Bytes::new(&it.transaction));
                 let batch = ReadBatch { digests, transactions: transactions.collect() };
-                self.events.push_back(ReadEvent::Ask(*voter, batch.question(token)));
-                round.asked.push(*voter);
+                self.events.push_back(ReadEvent::Ask(voter, batch.question(token)));
+                round.asked.push(voter);
             }
         }
     }
@@ -337,7 +309,7 @@ impl<T> QuorumReader<T> {
         results: Results,
         now_ms: u64,
     ) -> bool {
-        let (quorum, sizes, mut succeeded) = (self.quorum(), self.members.sizes(), false);
+        let (quorum, sizes, mut succeeded) = (self.quorum(), self.members().sizes(), false);
         for (read, result) in round.reads[first..].iter_mut().zip(results.results) {
             if read.caller.is_none() {
                 continue;
@@ -354,7 +326,7 @@ impl<T> QuorumReader<T> {
                 succeeded = true;
             } else if read.tally.replies() >= quorum {
                 // The others get as long as these took. A silent one must not delay every read of a busy key much.
-                let wait_ms = now_ms.saturating_sub(round.since_ms) + self.hedge_ms();
+                let wait_ms = now_ms.saturating_sub(round.since_ms) + self.voters.hedge_ms();
                 round.split_until_ms.get_or_insert(now_ms + wait_ms);
                 round.asks_all = true;
             }
@@ -365,12 +337,9 @@ impl<T> QuorumReader<T> {
     /// Gives up the reads that can no longer get a quorum, and keeps the round if any are left.
     fn review(&mut self, token: u64, mut round: Round<T>) {
         for read in round.reads.iter_mut().filter(|read| round.asks_all && read.caller.is_some()) {
-            let may_reply = |(voter, reach): &&(ReplicaId, Reach)| {
-                *reach != Reach::Unavailable
-                    && !round.failed.contains(voter)
-                    && !read.tally.has(*voter)
-            };
-            let awaited = self.voters.iter().filter(may_reply).count();
+            let may_reply =
+                |voter: &ReplicaId| !round.failed.contains(voter) && !read.tally.has(*voter);
+            let awaited = self.voters.available().filter(may_reply).count();
             if read.tally.majority().count() + awaited < self.quorum() {
                 reached!("no quorum can agree on a read");
                 self.give_up(read);
@@ -392,7 +361,7 @@ impl<T> QuorumReader<T> {
     /// Asks the voters first from now on that agreed with the most others.
     fn prefer(&mut self, tally: &Tally) {
         let majority: Vec<ReplicaId> = tally.majority().collect();
-        self.voters.sort_by_key(|(voter, _)| !majority.contains(voter));
+        self.voters.prefer(|voter| majority.contains(&voter));
     }
 }
 
@@ -405,10 +374,6 @@ impl<T> Round<T> {
         self.failed.push(voter);
         self.asks_all = true;
     }
-}
-
-fn connecting(members: &MemberKeys) -> Vec<(ReplicaId, Reach)> {
-    members.members().iter().map(|member| (member.id, Reach::Connecting)).collect()
 }
 
 /// The results in a reply; `None` if it is a refusal or malformed.
