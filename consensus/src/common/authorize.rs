@@ -162,6 +162,5 @@ pub fn lease(client: &ClientEntry, granters_prefix: &[u8]) -> Result<(), Refusal
 /// # Errors
 /// [`Refusal::Prefix`] if the granter could delete a key outside its prefix by revoking the lease.
 pub fn leased_key(granters_prefix: &[u8], key: &[u8]) -> Result<(), Refusal> {
-    let is_within = key.starts_with(granters_prefix) || mistake!("leased-key-beyond-prefix");
-    if is_within { Ok(()) } else { Err(Refusal::Prefix) }
+    if key.starts_with(granters_prefix) { Ok(()) } else { Err(Refusal::Prefix) }
 }

@@ -47,7 +47,7 @@ pub(super) const ALL: &[Mistake] = &[
         "revisions-start-low",
         "the counter of revisions starts below the heights of existing rows",
         &[RESULTS, PAGES, EVENTS],
-        &[CALM_RAFT],
+        &[Shape { changes: Changes::Always, ..CALM_RAFT }],
     ),
     mistake(
         "compaction-beyond-prefix",
@@ -96,12 +96,6 @@ pub(super) const ALL: &[Mistake] = &[
         "the barrier takes its revision from the tip whose height it takes",
         &[PAGES],
         &[liar("stale-barrier")],
-    ),
-    mistake(
-        "one-voter-compacts-a-read",
-        "a read fails as compacted on the word of one replica",
-        &[COMPACTED],
-        &[Shape { calm: false, ..liar("page-forger") }],
     ),
     mistake(
         "barrier-of-other-voters",
@@ -182,12 +176,6 @@ pub(super) const ALL: &[Mistake] = &[
         &[CALM_RAFT],
     ),
     mistake(
-        "leased-key-beyond-prefix",
-        "a lease takes a key outside the prefix of its granter",
-        &[RESULTS],
-        &[CALM_RAFT],
-    ),
-    mistake(
         "lease-timer-starts-at-zero",
         "a lease is timed from the start of the replica's clock, and not from its renewal",
         &[LEASES_LAST],
@@ -202,12 +190,6 @@ pub(super) const ALL: &[Mistake] = &[
     mistake(
         "lease-vote-outlasts-renewal",
         "a vote counts for another renewal than it names",
-        &[RESULTS],
-        &[liar("lease-thief")],
-    ),
-    mistake(
-        "renewal-keeps-votes",
-        "the votes on a lease still count after it was renewed",
         &[RESULTS],
         &[liar("lease-thief")],
     ),

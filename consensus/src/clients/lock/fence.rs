@@ -92,8 +92,9 @@ impl FencingToken {
         let (oldest, own) = read_evidence(receipt, name).ok_or(TokenError::NotAClaim)?;
         let own = first_entry(&own).filter(|own| is_oldest(own, first_entry(&oldest)));
         let own = own.ok_or(TokenError::NotTheHolder)?;
+        let height = Revision(receipt.height.0);
         Ok(Self {
-            revision: own.create_revision,
+            revision: if mistake!("token-is-a-height") { height } else { own.create_revision },
             key: own.key.clone(),
             client: receipt.request.client,
             height: receipt.height,

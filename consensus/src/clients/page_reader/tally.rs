@@ -83,8 +83,10 @@ impl Tally {
         if revision > current && self.freshness == Freshness::Stale {
             return Some(CallError::FutureRevision { current });
         }
-        let is_dropped = self.votes.values().any(|vote| vote.result == PageResult::Dropped);
-        is_dropped.then(|| CallError::Compacted { oldest: current.max(revision.next()) })
+        // Once all correct voters have replied, either f+1 lack the changes or f+1 prove the page.
+        let lacking = self.votes.values().filter(|vote| vote.result == PageResult::Dropped);
+        let is_lost = lacking.count() >= self.f_plus_one && !self.lacks_only_content();
+        is_lost.then(|| CallError::Compacted { oldest: current.max(revision.next()) })
     }
 
     /// Whether enough voters agree on a page, so that only its content is missing.
@@ -129,6 +131,11 @@ impl Tally {
     fn barrier(&self) -> Option<Tip> {
         let place = if mistake!("barrier-too-low") { self.f_plus_one } else { self.quorum };
         let tips = self.votes.values().map(|vote| vote.first);
+        if mistake!("tips-ranked-by-height") {
+            let mut tips: Vec<Tip> = tips.collect();
+            tips.sort_by_key(|tip| tip.height);
+            return tips.get(place - 1).copied();
+        }
         Tip::nth_lowest(tips, place - 1).filter(|_| self.has_quorum())
     }
 

@@ -243,6 +243,23 @@ fn replicas_that_lack_the_changes_make_a_revision_compacted_only_if_no_others_ca
 }
 
 #[test]
+fn a_liar_cannot_make_a_revision_compacted_while_a_correct_voter_lags() {
+    let mut client = Client::reading(Freshness::Decided, Some(3));
+    client.disconnect(3);
+    for _ in 0..2 * ROUNDS_BEHIND_MAX {
+        client.reply(2, 5, PageResult::Dropped);
+        client.reply_truly(0, 5);
+        client.reply_truly(1, 2);
+        assert_eq!(client.ended, None);
+        if !client.questions.contains_key(&0) {
+            client.tick();
+        }
+    }
+    client.reply_truly(1, 3);
+    assert_eq!(client.found(), Some((5, 3, 3)));
+}
+
+#[test]
 fn without_a_quorum_only_a_stale_read_succeeds() {
     let mut client = Client::current();
     (2..4).for_each(|voter| client.disconnect(voter));

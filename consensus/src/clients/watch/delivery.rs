@@ -123,7 +123,8 @@ impl Watches {
         } else {
             delivered.min()
         };
-        next.filter(|next| *next >= needed).map(Revision::previous)
+        let covers = |next: &Revision| *next >= needed || mistake!("progress-before-a-start");
+        next.filter(covers).map(Revision::previous)
     }
 
     fn share_out(&mut self, channel: u8, change: Change, shares: &mut BTreeMap<Key, Share>) {

@@ -257,7 +257,8 @@ impl Source {
         if matches!(self.state, State::Lacks | State::Broken) {
             return;
         }
-        if report.from != self.until || report.until < report.from {
+        let follows = report.from == self.until || mistake!("lost-report-unnoticed");
+        if !follows || report.until < report.from {
             return self.abandon();
         }
         for change in report.changes {

@@ -7,6 +7,7 @@ use crate::common::wire;
 use crate::execution::ledger;
 use crate::execution::state_machine::StateView;
 use crate::execution::storage::{StorageError, Table, TableReader};
+use conclave_crypto::mistake;
 use serde::{Deserialize, Serialize};
 use std::ops::ControlFlow;
 
@@ -53,7 +54,7 @@ impl Revisions {
     pub(crate) fn start(view: &mut dyn StateView, height: Sequence) -> Result<Self, StorageError> {
         let mut first = Self { current: Revision(1), compacted: Revision(0) };
         view.visit(Table::Store, b"", None, &mut |_, _| {
-            let revision = Revision(height.0).next();
+            let revision = Revision(if mistake!("revisions-start-low") { 0 } else { height.0 }).next();
             first = Self { current: revision, compacted: revision };
             ControlFlow::Break(())
         })?;

@@ -8,6 +8,7 @@ use crate::execution::changelog::{Previous, Recording, Value, Written};
 use crate::execution::leases;
 use crate::execution::state_machine::StateView;
 use crate::execution::storage::{StorageError, Table};
+use conclave_crypto::mistake;
 
 /// The writes of one revision. It checks no permissions.
 ///
@@ -130,7 +131,9 @@ impl<'a> Writer<'a> {
 
     /// Takes the next revision if the writes have changed a key, and returns it.
     pub fn finish(mut self) -> Option<Revision> {
-        self.recording.merge_repeated_keys();
+        if !mistake!("repeated-writes-not-merged") {
+            self.recording.merge_repeated_keys();
+        }
         let Counter::At(before) = self.counter else { return None };
         if !self.has_written() {
             return None;

@@ -122,18 +122,19 @@ struct Voting {
     voter: LeaseVoter,
     roster: Roster,
     quiet_ms: u64,
+    epoch: Epoch,
 }
 
 impl Voting {
     fn new() -> Self {
         let roster = Roster::of_genesis(&genesis());
         let quiet_ms = 2 * roster.configuration.limits.view_change_timeout_ms;
-        Self { voter: LeaseVoter::default(), roster, quiet_ms }
+        Self { voter: LeaseVoter::default(), roster, quiet_ms, epoch: Epoch(0) }
     }
 
     fn due(&mut self, role: ReplicaRole, view: u64, now_ms: u64) -> Option<Arc<SignedRequest>> {
         let status = EngineStatus {
-            epoch: Epoch(0),
+            epoch: self.epoch,
             view,
             role: role.name().to_owned(),
             primary: None,
@@ -166,6 +167,18 @@ fn a_replica_has_one_vote_in_flight_and_casts_none_early_in_a_view() {
     assert_eq!([voting.due(role, 1, 90_000), voting.due(role, 1, 90_001)], [None, None]);
     let third = voting.due(role, 1, 90_000 + quiet_ms).unwrap();
     assert!(first.key() < second.key() && second.key() < third.key());
+}
+
+#[test]
+fn a_series_of_short_epochs_ends_the_wait_until_an_epoch_lasts() {
+    let mut voting = Voting::new();
+    let (role, quiet_ms) = (ReplicaRole::Backup, voting.quiet_ms);
+    let votes = |epoch| {
+        voting.epoch = Epoch(epoch);
+        voting.due(role, 0, epoch * quiet_ms).is_some()
+    };
+    assert!((0..6).map(votes).eq([false, false, false, false, true, true]));
+    assert_eq!(voting.due(role, 1, 9 * quiet_ms), None);
 }
 
 #[test]

@@ -24,6 +24,14 @@ const RESEND_MS: u64 = 500;
 /// primary, and their renewals have to be ordered first.
 const QUIET_TIMEOUTS: u64 = 2;
 
+/// An epoch that lasts for fewer view-change timeouts may end before a vote is ordered: that may take the wait, the
+/// removal of a primary that withholds the vote, and the wait again.
+const SHORT_EPOCH_TIMEOUTS: u64 = 8;
+
+/// After so many short epochs in a row a replica votes without the wait. A liar that rejoins again and again would
+/// otherwise keep every lease alive.
+const SHORT_EPOCHS_MAX: u32 = 4;
+
 /// The source of one replica's votes.
 #[derive(Default)]
 pub(in crate::host) struct LeaseVoter {
@@ -31,6 +39,10 @@ pub(in crate::host) struct LeaseVoter {
     next_tick_ms: u64,
     /// The view or term in which this replica can vote, and since when.
     view: Option<((Epoch, u64), u64)>,
+    /// The epoch, and since when this replica is in it.
+    epoch: Option<(Epoch, u64)>,
+    /// The short epochs in a row that led to this one, while this one is short too.
+    short_epochs: u32,
     overdue: Option<Vote>,
     /// The vote that the ledger has not executed yet, and when it was last offered. There is at most one: a further vote
     /// would acknowledge it, and a primary that orders only the newest would never be late.
@@ -72,9 +84,15 @@ impl LeaseVoter {
         (monotonic_ms, wall): (u64, Timestamp),
     ) -> Option<Arc<SignedRequest>> {
         let overdue = self.overdue.take();
+        if self.in_flight.is_some() && mistake!("lease-vote-cast-once") {
+            return None;
+        }
+        let timeout_ms = roster.configuration.limits.view_change_timeout_ms;
+        self.follow_epoch(status.epoch, timeout_ms, monotonic_ms);
         let since_ms = self.follow_view(status, monotonic_ms)?;
-        let quiet_ms = QUIET_TIMEOUTS * roster.configuration.limits.view_change_timeout_ms;
-        if monotonic_ms < since_ms + quiet_ms && !mistake!("lease-votes-overtake-renewals") {
+        let waits = monotonic_ms < since_ms + QUIET_TIMEOUTS * timeout_ms
+            && (self.short_epochs < SHORT_EPOCHS_MAX || mistake!("lease-votes-wait-in-every-epoch"));
+        if waits && !mistake!("lease-votes-overtake-renewals") {
             return None;
         }
         if let Some((request, offered_ms)) = &mut self.in_flight {
@@ -92,6 +110,18 @@ impl LeaseVoter {
         let request = Arc::new(signer.sign(*session, *number, vote.encode()));
         self.in_flight = Some((Arc::clone(&request), monotonic_ms));
         Some(request)
+    }
+
+    fn follow_epoch(&mut self, epoch: Epoch, timeout_ms: u64, monotonic_ms: u64) {
+        let (known, since_ms) = *self.epoch.get_or_insert((epoch, monotonic_ms));
+        if monotonic_ms >= since_ms + SHORT_EPOCH_TIMEOUTS * timeout_ms {
+            self.short_epochs = 0;
+        } else if epoch != known {
+            self.short_epochs = self.short_epochs.saturating_add(1);
+        }
+        if epoch != known {
+            self.epoch = Some((epoch, monotonic_ms));
+        }
     }
 
     /// Returns since when this replica can vote in its view, if it can. The engine drops all waiting votes when it

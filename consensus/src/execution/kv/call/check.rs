@@ -17,6 +17,7 @@ impl Call {
     pub fn check(&self, client: &ClientEntry, limits: &Limits) -> Result<(), CallError> {
         match self {
             Self::Barrier | Self::Lease(_) => Ok(()),
+            Self::Compact(_) if mistake!("compaction-beyond-prefix") => Ok(()),
             Self::Compact(_) => Ok(permit_range(client, &KeyRange::ALL)?),
             Self::Op(op) => {
                 permit(op, client, limits)?;
