@@ -19,10 +19,11 @@ use conclave_config::ExitCode;
 use conclave_consensus::clients::client_session::Proof;
 use conclave_consensus::clients::receipt::Receipt;
 use conclave_consensus::common::epoch_chain::EpochLink;
-use conclave_consensus::common::outcome::Outcome;
+use conclave_consensus::common::outcome::{Outcome, Refusal};
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::applications::{Answer, Failure, Kind, Request};
 use conclave_consensus::execution::governance::{Deployments, Operation, Reply};
+use conclave_consensus::execution::kv;
 use std::time::{Duration, Instant};
 
 use crate::client::Client;
@@ -177,7 +178,7 @@ impl Replied<String> {
         height: Sequence,
         proof: Option<Box<(Proof, Vec<EpochLink>)>>,
     ) -> Result<Self, ApplicationError> {
-        match Answer::decode(result).ok_or(ApplicationError::NotSwitched)?.reply {
+        match Answer::decode(result).ok_or_else(|| ApplicationError::of_store(result))?.reply {
             Ok(reply) => Ok(Self { reply, height, proof }),
             Err(reply) => Err(ApplicationError::Refused(Replied { reply, height, proof })),
         }
@@ -195,6 +196,17 @@ impl Replied<String> {
 }
 
 impl ApplicationError {
+    /// The error for a result in the store's encoding. Before the switch a call is a malformed transaction.
+    fn of_store(result: &[u8]) -> Self {
+        match kv::Answer::decode(result) {
+            Ok(kv::Answer::Refused(Refusal::Malformed(_))) => Self::NotSwitched,
+            Ok(kv::Answer::Refused(refusal)) => ClientError::Refused(refusal).into(),
+            Ok(kv::Answer::Done { .. }) | Err(_) => {
+                ClientError::unreadable("a result that does not match the request").into()
+            }
+        }
+    }
+
     /// The exit code of a process that ends with this error.
     #[must_use]
     pub fn exit_code(&self) -> ExitCode {

@@ -1,6 +1,7 @@
 //! The tests of the library and of the command, in one program: link-time optimization costs some seconds for each
 //! program.
 
+mod applications;
 mod arguments;
 mod browsing;
 mod client;

@@ -5,6 +5,10 @@
 #![allow(clippy::unwrap_used, reason = "a test's fixture fails by panicking")]
 #![allow(dead_code, reason = "each test file uses a part of it")]
 
+mod echo;
+
+pub(crate) use echo::FIRST_FREE;
+
 use conclave_config::ConfigError;
 use conclave_config::client_config::ClientHome;
 use conclave_config::testnet::{Testnet, TestnetOptions, testnet};
@@ -19,7 +23,6 @@ use conclave_consensus::common::outcome::Found;
 use conclave_consensus::common::types::{ClientId, Epoch, ReplicaId, Sequence, Timestamp};
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::executor::Executor;
-use conclave_consensus::execution::kv::KeyValueStore;
 use conclave_consensus::execution::memory_storage::MemoryStorage;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::framing::{
@@ -29,6 +32,7 @@ use conclave_crypto::keys::SecretKey;
 use conclave_crypto::tls::{Alpn, peer_key, server_config};
 use conclave_crypto::transport_limits::TransportLimits;
 use conclave_crypto::versions::{Feature, WireProtocol};
+use echo::StoreWithEcho;
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, TcpListener};
 use std::sync::{Arc, Mutex};
@@ -60,7 +64,7 @@ impl Mode {
 
 struct Replica {
     mode: Mode,
-    executor: Executor<MemoryStorage, KeyValueStore>,
+    executor: Executor<MemoryStorage, StoreWithEcho>,
     connections: Vec<(ClientId, mpsc::UnboundedSender<Vec<u8>>)>,
     /// The requests that arrived without being marked as resent.
     received: BTreeSet<Digest>,
@@ -111,7 +115,7 @@ impl Sequencer {
             let storage = Arc::new(MemoryStorage::new());
             let key = Arc::new(key);
             let executor =
-                Executor::open(storage, KeyValueStore, &testnet.genesis, id, key.clone()).unwrap();
+                Executor::open(storage, StoreWithEcho, &testnet.genesis, id, key.clone()).unwrap();
             replicas.push(Replica {
                 mode,
                 executor,

@@ -12,7 +12,7 @@ use conclave_consensus::execution::kv::{Row, prefix_end};
 use conclave_consensus::execution::storage::{Table, TableReader as _};
 
 /// Turns of a thousand in which a disk is made to fail at the application's next read.
-const READ_FAULTS_PERMILLE: u64 = 4;
+const READ_FAULTS_PERMILLE: u64 = 15;
 
 impl Fabric {
     /// All versions of the run's application.

@@ -7,10 +7,13 @@ use crate::execution::applications::{Answer, Kind, Request, Write};
 /// Characters shown of a request's or a reply's JSON.
 const JSON_SHOWN_MAX: usize = 1024;
 
-/// The call or the query in these operations; `None` if they are neither.
+/// The call or the query in these operations; `None` if they do not have the tag of applications.
 #[must_use]
 pub fn asked(operations: &[u8]) -> Option<String> {
-    let Request { kind, application, json } = Request::decode(operations)?;
+    let Some(Request { kind, application, json }) = Request::decode(operations) else {
+        let malformed = || format!("{} bytes that are not a call of an application", operations.len());
+        return Request::is_in(operations).then(malformed);
+    };
     let verb = match kind {
         Kind::Call => "call",
         Kind::Query => "query",
@@ -62,6 +65,8 @@ mod tests {
         );
         let long = format!("query \"bank\" with {}… (2000 bytes)", "1".repeat(1024));
         assert_eq!(request(Kind::Query, &"1".repeat(2000)), long);
+        let cut_off = &Request { kind: Kind::Call, application: "bank", json: "1" }.encode()[..12];
+        assert_eq!(asked(cut_off).unwrap(), "12 bytes that are not a call of an application");
         let writes = vec![
             Write { key: b"bank/a".to_vec(), put: Some((2, b"70".to_vec().into())) },
             Write { key: b"bank/b".to_vec(), put: None },
