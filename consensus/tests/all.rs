@@ -22,3 +22,4 @@ mod pbft_thresholds;
 mod pbft_vouching;
 mod raft;
 mod replica_order;
+mod tendermint;

@@ -13,55 +13,8 @@
 use crate::common;
 
 use common::cluster::PbftCluster;
+use common::faults::at_every_boundary;
 use conclave_consensus::agreement::engine::Engine;
-
-/// Runs a scenario once for each boundary, `stride` apart, until it ends before the boundary is reached.
-fn at_every_boundary(stride: u64, all: bool, scenario: impl Fn(&mut PbftCluster)) {
-    let mut point = 1;
-    loop {
-        let mut network = PbftCluster::new(4, point);
-        network.all_lose_power = all;
-        network.wires.sync_ms = (2, 5);
-        network.run_ms(300);
-        network.boundaries = 0;
-        network.power_goes_at = Some(point);
-        scenario(&mut network);
-        let reached = network.boundaries >= point;
-        network.power_goes_at = None;
-        settle(&mut network, point);
-        if !reached {
-            break;
-        }
-        point += stride;
-    }
-    assert!(point > 30, "only {point} boundaries: the scenario did not run");
-}
-
-/// Everything runs again; every request is executed everywhere.
-fn settle(network: &mut PbftCluster, point: u64) {
-    network.run_ms(2);
-    for id in network.down.keys().copied().collect::<Vec<_>>() {
-        network.start(id);
-    }
-    network.run_ms(300);
-    for number in 1..=6 {
-        network.ask_all(1, number);
-    }
-    network.run_until(&format!("all is executed after boundary {point}"), |network| {
-        (0..4).all(|id| network.node(id).requests_executed() == 6)
-    });
-    network.run_until("all blocks are executed everywhere", |network| {
-        let last = *network.history.keys().next_back().unwrap();
-        (0..4).all(|id| network.node(id).ledger.height >= last)
-    });
-    network.check_nothing_is_lost();
-    for id in 0..4 {
-        let node = network.node(id);
-        assert_eq!(node.rolled_back, None, "boundary {point}");
-        assert_eq!(node.halted, None, "boundary {point}");
-        assert!(node.evidence.is_empty(), "boundary {point}");
-    }
-}
 
 fn normal_case(network: &mut PbftCluster) {
     network.ask(0, 1, 1);

@@ -7,6 +7,8 @@
 //! | command                        | what it does                                               |
 //! |--------------------------------|------------------------------------------------------------|
 //! | `ask R client#number`          | hands a client's request to replica R                      |
+//! | `ask all client#number`        | hands it to every replica                                  |
+//! | `read R`                       | asks replica R from which height on a read may run         |
 //! | `deliver`                      | delivers everything, and what follows from it              |
 //! | `deliver NAME..`               | delivers waiting messages of these names only              |
 //! | `drop NAME.. [from R] [to R]`  | drops waiting messages; NAME `*` stands for all            |
@@ -14,17 +16,17 @@
 //! | `run MS`                       | lets this much time pass and delivers everything meanwhile  |
 //! | `kill R`, `start R`            | stops a replica; starts it from its journal                |
 //! | `state`                        | one line per replica                                       |
-//! | `show NAME..`                  | shows these messages from now on                           |
+//! | `show NAME..`                  | shows these messages from now on; JOURNAL shows writes     |
 
 use super::Ledger;
 use super::driver::{Driver, Journal, journal_of};
 use super::fixture::{EPOCH_MS, genesis, limits, request};
 use super::start::{Start, Startable};
-use conclave_consensus::agreement::engine::{Engine, Input, To};
+use conclave_consensus::agreement::engine::{Engine, Input, Record, Reject, To};
 use conclave_consensus::agreement::pbft::Pbft;
 use conclave_consensus::agreement::raft::Raft;
 use conclave_consensus::common::membership::Genesis;
-use conclave_consensus::common::types::{ReplicaId, Timestamp};
+use conclave_consensus::common::types::{ReadToken, ReplicaId, Timestamp};
 use conclave_consensus::host::{BackgroundTask, LedgerTask, ReplicaEvent, ReplicaOutput};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{Display, Write as _};
@@ -35,6 +37,11 @@ use std::sync::Arc;
 pub trait Scripted: Startable<Message: Display> {
     /// Messages that are not shown, unless a script asks for them.
     const QUIET: &'static [&'static str];
+
+    /// A journal record in words, if scripts show it.
+    fn describe(_record: &Record) -> Option<String> {
+        None
+    }
 }
 
 impl Scripted for Pbft {
@@ -53,12 +60,12 @@ struct Waiting<M> {
 }
 
 pub struct Script<E: Engine> {
-    genesis: Arc<Genesis>,
+    pub genesis: Arc<Genesis>,
     n: u16,
-    now: u64,
-    replicas: BTreeMap<u16, Driver<E>>,
-    journals: BTreeMap<u16, Journal>,
-    ledgers: BTreeMap<u16, Ledger>,
+    pub now: u64,
+    pub replicas: BTreeMap<u16, Driver<E>>,
+    pub journals: BTreeMap<u16, Journal>,
+    pub ledgers: BTreeMap<u16, Ledger>,
     waiting: Vec<Waiting<E::Message>>,
     shown: BTreeSet<String>,
     out: String,
@@ -66,6 +73,15 @@ pub struct Script<E: Engine> {
 
 /// Runs the script of this name and compares, or rewrites it when `UPDATE_GOLDEN` is set.
 pub fn check<E: Scripted>(name: &str, n: u16) {
+    check_with(name, n, Script::<E>::command);
+}
+
+/// As [`check`], with an interpreter that knows further commands.
+pub fn check_with<E: Scripted>(
+    name: &str,
+    n: u16,
+    mut interpret: impl FnMut(&mut Script<E>, &str) -> String,
+) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden").join(name);
     let text = std::fs::read_to_string(&path).expect("a golden script");
     let mut script = Script::<E>::new(n);
@@ -78,7 +94,7 @@ pub fn check<E: Scripted>(name: &str, n: u16) {
         commented = line.starts_with('#');
         writeln!(fresh, "{line}").expect("a string");
         if let Some(command) = line.strip_prefix("> ") {
-            fresh.push_str(&script.command(command));
+            fresh.push_str(&interpret(&mut script, command));
         }
     }
     if std::env::var_os("UPDATE_GOLDEN").is_some() {
@@ -111,7 +127,8 @@ impl<E: Scripted> Script<E> {
         script
     }
 
-    fn command(&mut self, command: &str) -> String {
+    /// Carries out a command, and returns what happened.
+    pub fn command(&mut self, command: &str) -> String {
         let words: Vec<&str> = command.split_whitespace().collect();
         match words[..] {
             ["ask", replica, what] => {
@@ -119,8 +136,11 @@ impl<E: Scripted> Script<E> {
                 let client = client.parse().expect("a client");
                 let number = number.parse().expect("a number");
                 let request = request(&self.genesis.cluster(), client, number);
-                self.input(parse(replica), Input::Requests(vec![request]));
+                for id in (0..self.n).filter(|id| replica == "all" || *id == parse(replica)) {
+                    self.input(id, Input::Requests(vec![Arc::clone(&request)]));
+                }
             }
+            ["read", replica] => self.input(parse(replica), Input::Read(ReadToken(self.now))),
             ["deliver", ..] => self.deliver(&words[1..]),
             ["drop", ..] => self.drop(&words[1..]),
             ["tick", ms] => self.tick(ms.parse().expect("milliseconds")),
@@ -145,6 +165,27 @@ impl<E: Scripted> Script<E> {
             _ => panic!("no such command: {command}"),
         }
         std::mem::take(&mut self.out)
+    }
+
+    /// Hands a replica a message as a frame. Returns what happened, or why the decoder refused it.
+    pub fn receive(&mut self, from: u16, to: u16, message: &E::Message) -> String {
+        if let Err(reason) = self.decode_and_handle(from, to, message) {
+            self.say(&format!("r{to} refuses: {reason}"));
+        }
+        std::mem::take(&mut self.out)
+    }
+
+    /// The messages that were sent and not delivered, the oldest first.
+    pub fn waiting(&self) -> impl DoubleEndedIterator<Item = &E::Message> {
+        self.waiting.iter().map(|it| &it.message)
+    }
+
+    fn decode_and_handle(&mut self, from: u16, to: u16, sent: &E::Message) -> Result<(), Reject> {
+        let Some(engine) = self.replicas.get(&to).map(Driver::engine) else { return Ok(()) };
+        let from = ReplicaId(from);
+        let message = E::decode(&engine.decode_context(), from, &E::encode(sent))?;
+        self.input(to, Input::Message { from, message });
+        Ok(())
     }
 
     fn start(&mut self, id: u16) {
@@ -174,8 +215,12 @@ impl<E: Scripted> Script<E> {
         {
             match output {
                 ReplicaOutput::Write(write) => {
-                    self.journals.get_mut(&id).expect("known").extend(journal_of(write.records));
                     replica.host.handle(ReplicaEvent::Written(write.number));
+                    let records: Vec<_> = write.records.iter().filter_map(E::describe).collect();
+                    if self.shown.contains("JOURNAL") && !records.is_empty() {
+                        self.say(&format!("r{id} syncs {}", records.join("; ")));
+                    }
+                    self.journals.get_mut(&id).expect("known").extend(journal_of(write.records));
                 }
                 ReplicaOutput::Send { to, message } => self.post(id, to, &message),
                 ReplicaOutput::Ledger(LedgerTask::Commit(committed)) => {
@@ -192,6 +237,12 @@ impl<E: Scripted> Script<E> {
                     let height = certificate.checkpoint.height;
                     self.say(&format!("r{id} stable n{height}"));
                     self.ledgers.get_mut(&id).expect("known").on_stable(&certificate);
+                }
+                ReplicaOutput::Ledger(LedgerTask::ReadFrom(_, Some(height))) => {
+                    self.say(&format!("r{id} reads from n{height} on"));
+                }
+                ReplicaOutput::Ledger(LedgerTask::ReadFrom(_, None)) => {
+                    self.say(&format!("r{id} refuses the read"));
                 }
                 ReplicaOutput::Background(BackgroundTask::Supply { to, after }) => {
                     let blocks = self.ledgers[&id].blocks.range(after.next()..).take(64);
@@ -260,12 +311,8 @@ impl<E: Scripted> Script<E> {
             round += 1;
             assert!(round < 1_000, "messages without end");
             for Waiting { from, to, message, .. } in due {
-                let Some(engine) = self.replicas.get(&to).map(Driver::engine) else { continue };
-                let bytes = E::encode(&message);
-                let from = ReplicaId(from);
-                if let Ok(message) = E::decode(&engine.decode_context(), from, &bytes) {
-                    self.input(to, Input::Message { from, message });
-                }
+                // Late votes are refused in every run.
+                let _ = self.decode_and_handle(from, to, &message);
             }
             if !names.is_empty() {
                 return;
@@ -304,6 +351,7 @@ impl<E: Scripted> Script<E> {
     }
 }
 
-fn parse(replica: &str) -> u16 {
+/// The id in a word such as `r2`.
+pub fn parse(replica: &str) -> u16 {
     replica.trim_start_matches('r').parse().expect("a replica")
 }

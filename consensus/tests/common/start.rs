@@ -1,9 +1,11 @@
 //! How a harness starts each engine.
 
 use crate::common::fixture::replica_key;
+use conclave_consensus::agreement::byzantine::EngineConfig;
 use conclave_consensus::agreement::engine::{Effect, Engine, JournalKey, Record};
-use conclave_consensus::agreement::pbft::{Pbft, PbftConfig};
+use conclave_consensus::agreement::pbft::Pbft;
 use conclave_consensus::agreement::raft::{Raft, RaftConfig};
+use conclave_consensus::agreement::tendermint::Tendermint;
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::message::LedgerTip;
 use conclave_consensus::common::types::{ReplicaId, Timestamp};
@@ -17,6 +19,13 @@ pub struct Start {
     pub tip: LedgerTip,
     pub seed: u64,
     pub wall: Timestamp,
+}
+
+impl Start {
+    fn config(&self) -> EngineConfig {
+        let (key, genesis) = (Arc::new(replica_key(self.id.0)), Arc::clone(&self.genesis));
+        EngineConfig { id: self.id, key, genesis, seed: self.seed }
+    }
 }
 
 type Started<E> = (E, Vec<Effect<<E as Engine>::Message>>);
@@ -35,9 +44,19 @@ impl Startable for Pbft {
     }
 
     fn start(start: Start) -> Started<Self> {
-        let Start { id, genesis, journal, tip, seed, wall } = start;
-        let config = PbftConfig { id, key: Arc::new(replica_key(id.0)), genesis, seed };
-        Self::recover(config, journal, tip, wall).expect("the engine's own journal")
+        Self::recover(start.config(), start.journal, start.tip, start.wall)
+            .expect("the engine's own journal")
+    }
+}
+
+impl Startable for Tendermint {
+    fn initial() -> Vec<Record> {
+        Self::initial_records()
+    }
+
+    fn start(start: Start) -> Started<Self> {
+        Self::recover(start.config(), start.journal, start.tip, start.wall)
+            .expect("the engine's own journal")
     }
 }
 

@@ -4,11 +4,13 @@
 //! Every step is checked: no two replicas execute different batches at a height, and no read misses what was executed
 //! anywhere before it was asked. An engine adds its own checks and helpers in a file beside this one, by [`Clustered`].
 
+mod byzantine;
 mod outputs;
 mod pbft;
 mod raft;
 mod wires;
 
+pub use byzantine::Byzantine;
 pub use pbft::PbftCluster;
 pub use raft::RaftCluster;
 pub use wires::{Link, Wires};

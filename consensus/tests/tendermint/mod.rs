@@ -1,0 +1,11 @@
+//! Tests of the Tendermint engine.
+
+#![allow(
+    clippy::unwrap_used,
+    clippy::wildcard_enum_match_arm,
+    reason = "a test stops at surprises"
+)]
+
+mod faults;
+mod golden;
+mod peers;
