@@ -111,7 +111,7 @@ impl Tendermint {
             }
             // Line 21.
             (Propose, Seen { propose_timer: ToSchedule, .. }) => {
-                self.height.round.propose_ms = Some(self.core.now_ms + self.timeout_ms());
+                self.height.round.propose_ms = Some(self.timeout_ends_ms(1));
             }
             // Lines 57 to 60: OnTimeoutPropose.
             (Propose, Seen { propose_timer: Ended, .. }) => {
@@ -127,7 +127,7 @@ impl Tendermint {
             }
             // Lines 34 and 35: a quorum of prevotes that differ.
             (Prevote, Seen { prevote_timer: ToSchedule, .. }) => {
-                self.height.round.prevote_ms = Some(self.core.now_ms + self.timeout_ms() / 4);
+                self.height.round.prevote_ms = Some(self.timeout_ends_ms(4));
             }
             // Lines 61 to 64: OnTimeoutPrevote.
             (Prevote, Seen { prevote_timer: Ended, .. }) => {
@@ -144,7 +144,7 @@ impl Tendermint {
             }
             // Lines 47 and 48: a quorum of precommits that decide nothing.
             (_, Seen { precommit_timer: ToSchedule, .. }) => {
-                self.height.round.precommit_ms = Some(self.core.now_ms + self.timeout_ms() / 4);
+                self.height.round.precommit_ms = Some(self.timeout_ends_ms(4));
             }
             // Lines 65 to 67: OnTimeoutPrecommit.
             (_, Seen { precommit_timer: Ended, .. }) => {
@@ -196,9 +196,11 @@ impl Tendermint {
         self.show_proposal_to_all();
     }
 
-    /// `timeoutPropose`; the other two are a quarter of it. It has no cap, since a locked batch cannot be made smaller.
-    fn timeout_ms(&self) -> u64 {
-        self.core.base_timeout_ms().saturating_mul(self.round().next().0)
+    /// When a timeout ends that starts now, and takes `timeoutPropose` divided by this. Timeouts have no cap, since a
+    /// locked batch cannot be made smaller.
+    fn timeout_ends_ms(&self, divisor: u64) -> u64 {
+        let propose_ms = self.core.base_timeout_ms().saturating_mul(self.round().next().0);
+        self.core.now_ms.saturating_add(propose_ms / divisor)
     }
 
     /// Whether not every member has had its turn at this height. Later rounds take no shortcuts: otherwise rounds that
