@@ -33,6 +33,7 @@ pub(crate) fn install(applications: Applications) -> Result<(), String> {
     let checked = applications.check();
     panic::set_hook(hook);
     checked?;
+    log_panics_of_applications();
     APPLICATIONS.set(applications).map_err(|_| "the node's main function runs only once".into())
 }
 
@@ -42,7 +43,7 @@ pub(crate) fn versions() -> Vec<Version> {
 }
 
 /// Sends the panics of applications to the log. Any client may cause them, and the usual hook would make the executor
-/// wait for standard error.
+/// wait for standard error. A command without a log, such as an audit, meets them again and stays silent.
 pub(crate) fn log_panics_of_applications() {
     let usual = panic::take_hook();
     panic::set_hook(Box::new(move |panic| {

@@ -158,10 +158,11 @@ fn run(command: Command) -> Result<ExitCode, CommandError> {
 fn start(args: StartArgs) -> Result<(), CommandError> {
     if asks_for_json(&args) {
         log::report_failures_as_json();
+        // That has replaced the panic hook.
+        machine::log_panics_of_applications();
     }
     let home = NodeHome::load(&args.home)?;
     let _log = log_to_stderr(args.log_format, &home)?;
-    machine::log_panics_of_applications();
     let files = process::raise_open_files_max();
     if files < OPEN_FILES_LEAST {
         tracing::warn!(
