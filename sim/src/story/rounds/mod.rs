@@ -34,6 +34,7 @@ pub(super) const ALL: &[StoryEntry] = &[
     story!("aged-lock", AGED_LOCK),
     story!("hidden-lock", HIDDEN_LOCK),
     story!("two-locks", TWO_LOCKS),
+    story!("overruled-lock", OVERRULED_LOCK),
     story!("polka-in-precommit", POLKA_IN_PRECOMMIT),
     story!("missing-batch", MISSING_BATCH),
     story!("lone-decision", LONE_DECISION),
@@ -148,6 +149,18 @@ const TWO_LOCKS: &[Step] = &[
     Lose(&[Proposal], 0, &[A], &[D]),
     Lose(VOTES, 0, &[C], EVERYONE),
     Lose(VOTES, 1, &[D], EVERYONE),
+    ALL_DECIDE,
+];
+
+/// D alone locks in round 0, and C alone another batch in round 1. In round 2 D has to yield to C's later polka.
+const OVERRULED_LOCK: &[Step] = &[
+    Aim,
+    Lose(&[Proposal], 0, &[A], &[C]),
+    Lose(VOTES, 0, &[D], EVERYONE),
+    Lose(VOTES, 1, &[C], EVERYONE),
+    Lose(VOTES, 2, &[A], EVERYONE),
+    Await(|it| it.voted_for_batch(C, PRECOMMIT, 1)),
+    Demand(LIVENESS, "a lock outlasts a later polka", |it| it.voted_for_batch(D, PREVOTE, 2)),
     ALL_DECIDE,
 ];
 
