@@ -38,12 +38,16 @@ fn assert_kept(before: &Value, now: &Value) {
 }
 
 /// Asserts that each ledger verifies, and that the last block that the release saw is still the same.
-fn assert_ledgers_kept(cluster: &Cluster) {
+fn assert_ledgers_kept(cluster: &Cluster, has_run: bool) {
     for (id, node) in cluster.nodes.iter().enumerate() {
-        let block = said(cluster, &format!("block{id}.json"));
+        let mut block = said(cluster, &format!("block{id}.json"));
         let height = block["height"].as_u64().expect("a height");
         audit::verified(node, height);
         let shown = node.ledger("show", &[&height.to_string(), "-w", "json"]).succeeds().json();
+        if has_run {
+            // Only the stable checkpoint has a certificate, and a later one has taken its place.
+            block.as_object_mut().expect("a block").remove("checkpoint_certificate");
+        }
         assert_kept(&block, &shown);
     }
 }
@@ -75,7 +79,7 @@ fn every_key_receipt_and_block_of_earlier_releases_is_still_valid() {
         if signs {
             assert_receipts_verify(&cluster, &["receipt1.json", "receipt2.json"]);
         }
-        assert_ledgers_kept(&cluster);
+        assert_ledgers_kept(&cluster, false);
         cluster.start_all();
         cluster.wait_ready();
         let before = said(&cluster, "entries.json");
@@ -100,7 +104,7 @@ fn every_key_receipt_and_block_of_earlier_releases_is_still_valid() {
             cluster.conclave(client, &["put", "today", "written"]).succeeds();
         }
         cluster.stop_all();
-        assert_ledgers_kept(&cluster);
+        assert_ledgers_kept(&cluster, true);
     }
 }
 
