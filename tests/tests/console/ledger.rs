@@ -55,7 +55,9 @@ fn write_shipments(cluster: &Cluster) {
 #[test]
 fn a_key_is_found_in_the_tree_and_each_version_has_its_block_and_receipt() {
     let Some(browser) = Browser::start(1280, 720) else { return };
-    let cluster = Cluster::start();
+    // A client orders a read after a quarter of this timeout and sends a request again after half of it, and either
+    // would add a request.
+    let cluster = Cluster::start_with(&Setup::default().limit("view_change_timeout_ms", 40_000));
     write_shipments(&cluster);
     cluster.wait_settled(1);
     // An idle primary adds empty blocks for checkpoints, so the height cannot tell what browsing adds.
@@ -89,9 +91,7 @@ fn a_key_is_found_in_the_tree_and_each_version_has_its_block_and_receipt() {
     browser.until_text(".versions", "cancelled");
     browser.inspect("ledger-altered-dark");
     browser.prefer(&[]);
-    // On a slow machine either may be ordered a second time.
-    let added = requests() - before;
-    assert!((2..=4).contains(&added), "a history adds a session and a read, not {added} requests");
+    assert_eq!(requests(), before + 2, "a history adds a session and a read");
 
     let receipt = cluster.conclave(0, &["receipt", "get", "shipment/7", "--out", "-"]).succeeds();
     drop_file(&browser, "mine.json", &json!(receipt.stdout).to_string());
