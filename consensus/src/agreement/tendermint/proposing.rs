@@ -107,7 +107,11 @@ impl Tendermint {
     fn next_batch(&mut self) -> Batch {
         let is_behind = self.ledger_is_behind();
         let core = &mut self.core;
-        if let Some(change) = core.pending_change() {
+        // Changes must not starve requests. So after a change, requests go first until a correct replica has had a turn.
+        let follows_change = core.base > Sequence(0)
+            && self.height.number <= core.base.plus(core.sizes().f_plus_one() as u64);
+        let requests_first = follows_change && core.queue.proposable() > 0;
+        if let Some(change) = core.pending_change().filter(|_| !requests_first) {
             return Batch::new(core.wall, true, Some(change), Vec::new());
         }
         let sizes = core.sizes();
