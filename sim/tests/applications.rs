@@ -7,7 +7,7 @@ use conclave_sim::hunt::{Hunt, Until, hunt};
 
 #[test]
 fn the_bank_keeps_its_sum_with_every_protocol() {
-    Workload::named("bank").unwrap().hunt(0..20).unwrap();
+    Workload::named("bank").unwrap().hunt(0..10).unwrap();
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use clap::Args;
 use conclave_config::ExitCode;
+use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::applications::{Failure as Reason, Kind};
 use serde::de::IgnoredAny;
 use serde_json::json;
@@ -131,7 +132,7 @@ pub(super) fn check_json(what: &str, json: &str) -> Result<(), Failure> {
 /// Names the application that a refused write of this key ran into, if there is one. The cluster's own refusal speaks
 /// only of the client's prefix.
 pub(super) async fn explain_refusal(client: &Client, key: &[u8], failure: Failure) -> Failure {
-    if failure.code != ExitCode::Refused || !client.has_switched().await {
+    if failure.code != ExitCode::Refused || client.cluster_version() < ClusterVersion::GOVERNED {
         return failure;
     }
     let mut deployments = client.applications().await.unwrap_or_default().0.into_iter();
