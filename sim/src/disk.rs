@@ -9,7 +9,9 @@ use conclave_application::host;
 use conclave_config::Protocol;
 use conclave_consensus::agreement::engine::{JournalKey, Record};
 use conclave_consensus::agreement::replica::JournalWrite;
+use conclave_consensus::agreement::tendermint::record::{POSITION, Position};
 use conclave_consensus::common::types::Sequence;
+use conclave_consensus::common::wire;
 use conclave_consensus::execution::memory_storage::MemoryStorage;
 use conclave_consensus::execution::state_trie;
 use conclave_consensus::execution::storage::{
@@ -64,6 +66,12 @@ impl JournalDisk {
     #[must_use]
     pub fn record(&self, key: JournalKey) -> Option<&[u8]> {
         self.records.get(&key).map(Vec::as_slice)
+    }
+
+    /// The position in a journal of Tendermint.
+    #[must_use]
+    pub fn position(&self) -> Option<Position> {
+        wire::decode_stored(self.record(POSITION)?).ok()
     }
 
     /// Marks the journal as garbled or missing.

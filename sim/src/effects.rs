@@ -164,7 +164,8 @@ impl<E: Simulated> Node<E> {
             && self.traitor.is_none()
             && status.view_changes > process.status.view_changes
         {
-            fabric.views_left += 1;
+            // A restarted replica may not prevote in a reserved round, so that round can fail however late it begins.
+            fabric.views_left += u64::from(status.proven.0 >= fabric.reserved);
             self.left = (status.epoch.0, self.left.1 + 1);
         }
         let good = status.normal && !status.is_rejoining();

@@ -302,6 +302,8 @@ pub struct Fabric {
     pub frames: u64,
     /// Times that a correct replica left a view, or a round that failed.
     pub views_left: u64,
+    /// With Tendermint, the highest height whose round 0 a start found reserved.
+    pub reserved: u64,
     /// Boundaries between effects that were passed.
     pub boundaries: u64,
     /// The number of boundaries after which the power of all replicas fails.
@@ -336,6 +338,7 @@ impl Fabric {
             clients: clients as u16,
             frames: 0,
             views_left: 0,
+            reserved: 0,
             boundaries: 0,
             blackout_at: None,
             power_went: false,

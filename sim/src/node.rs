@@ -521,6 +521,9 @@ impl<E: Simulated> Node<E> {
         let id = ReplicaId(self.id);
         let ledger = Arc::clone(&self.ledger);
         fabric.saw(&Fact::Recovered { replica: self.id, records: &records });
+        if E::PROTOCOL.rotates() {
+            fabric.reserved = fabric.reserved.max(self.journal.position().map_or(0, |it| it.reserved.0));
+        }
         let genesis = &fabric.genesis;
         let mut executor = Executor::open(ledger, KeyValueStore, genesis, id, Arc::clone(&key))
             .map_err(|_| Ended::Disk("the ledger does not open".to_owned()))?

@@ -8,7 +8,7 @@ use crate::check::{Check, Fact, Roles};
 use crate::disk::JournalDisk;
 use conclave_consensus::agreement::byzantine::certificate::Statement;
 use conclave_consensus::agreement::tendermint::message::{PRECOMMIT, PREVOTE};
-use conclave_consensus::agreement::tendermint::record::{self, Lock, Position};
+use conclave_consensus::agreement::tendermint::record::{self, Lock};
 use conclave_consensus::common::types::{Sequence, View};
 use conclave_consensus::common::wire;
 
@@ -53,8 +53,7 @@ fn lacks(
 
 fn has_position(journal: &JournalDisk, kind: u8, statement: &Statement) -> bool {
     let Statement { epoch, view: round, sequence: height, digest } = *statement;
-    let decode = |bytes| wire::decode::<Position>(bytes, wire::FRAME_BYTES_MAX).ok();
-    let Some(position) = journal.record(record::POSITION).and_then(decode) else { return false };
+    let Some(position) = journal.position() else { return false };
     let signed = match kind {
         PRECOMMIT => position.precommit,
         PREVOTE => position.prevote,
