@@ -71,7 +71,7 @@ impl JournalDisk {
     /// The position in a journal of Tendermint.
     #[must_use]
     pub fn position(&self) -> Option<Position> {
-        wire::decode_stored(self.record(POSITION)?).ok()
+        wire::decode(self.record(POSITION)?, wire::FRAME_BYTES_MAX).ok()
     }
 
     /// Marks the journal as garbled or missing.
