@@ -276,7 +276,10 @@ mod tests {
         let script = Script::default();
         script.lock().read_bytes = (256 << 20) + 1;
         let (code, body) = text(&gateway(&script), post("/v3/kv/range", &[])).await;
-        assert!(code == 429 && body.contains("larger than 256 MiB; read it with"), "{code}: {body}");
+        assert!(
+            code == 429 && body.contains("larger than 256 MiB; read it with"),
+            "{code}: {body}"
+        );
     }
 
     #[tokio::test]

@@ -2,6 +2,15 @@
 //!
 //! Clap parses the arguments, each command interprets them and runs, and `main` turns the result into the exit code.
 
+use crate::commands::{
+    CommandError, check_genesis, consent, init, join_file, keygen, ledger, recover, snapshot,
+    testnet, transfer_leadership,
+};
+use crate::log::{self, LineFormat};
+use crate::server::{
+    self, EngineStart, LostJournal, NodeError, Recovered, Recovery, Shutdown, Unrecoverable,
+};
+use crate::{machine, process};
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use conclave_application::Applications;
 use conclave_config::command_line::{CompletionsArgs, ManualArgs, without_empty_variables};
@@ -11,15 +20,6 @@ use conclave_consensus::agreement::byzantine::{EngineConfig, RecoverError};
 use conclave_consensus::agreement::pbft::Pbft;
 use conclave_consensus::agreement::raft::{Raft, RaftConfig};
 use conclave_consensus::agreement::tendermint::Tendermint;
-use crate::commands::{
-    CommandError, check_genesis, consent, init, join_file, keygen, ledger, recover, snapshot,
-    testnet, transfer_leadership,
-};
-use crate::log::{self, LineFormat};
-use crate::{machine, process};
-use crate::server::{
-    self, EngineStart, LostJournal, NodeError, Recovered, Recovery, Shutdown, Unrecoverable,
-};
 use std::io::{ErrorKind, IsTerminal, Read, Write as _};
 use std::path::PathBuf;
 use std::task::Poll;

@@ -101,7 +101,8 @@ impl Shape {
         let (changes, pruning) = (self.changes.arguments(), self.pruning.arguments());
         let wish = self.wish.map_or(String::new(), |name| format!(" --wish {name}"));
         let coordination = self.coordination.arguments();
-        let application = self.application.map_or(String::new(), |it| format!(" --application {it}"));
+        let application =
+            self.application.map_or(String::new(), |it| format!(" --application {it}"));
         format!(
             "{protocol}{replicas}{attack}{calm}{hasty}{story}{changes}{wish}{pruning}{coordination}{application}"
         )

@@ -522,7 +522,8 @@ impl<E: Simulated> Node<E> {
         let ledger = Arc::clone(&self.ledger);
         fabric.saw(&Fact::Recovered { replica: self.id, records: &records });
         if E::PROTOCOL.rotates() {
-            fabric.reserved = fabric.reserved.max(self.journal.position().map_or(0, |it| it.reserved.0));
+            fabric.reserved =
+                fabric.reserved.max(self.journal.position().map_or(0, |it| it.reserved.0));
         }
         let genesis = &fabric.genesis;
         let mut executor = Executor::open(ledger, KeyValueStore, genesis, id, Arc::clone(&key))

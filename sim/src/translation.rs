@@ -39,7 +39,8 @@ pub(crate) fn to_pbft(message: &Message) -> Option<pbft::Message> {
         Message::Forward { requests, .. } => pbft::Message::Forward(requests.clone()),
         Message::OwnVotes(own) => {
             let OwnVotes { token, votes, checkpoint } = OwnVotes::clone(own);
-            let own = pbft::OwnVotes { token, votes, view_change: None, new_view: None, checkpoint };
+            let own =
+                pbft::OwnVotes { token, votes, view_change: None, new_view: None, checkpoint };
             pbft::Message::OwnVotes(Arc::new(own))
         }
         Message::Shared(shared) => shared.clone().into(),

@@ -38,7 +38,8 @@ impl Application for Purses {
     }
 
     fn call(state: &mut State<'_>, _: &Caller, (from, to): Self::Call) -> Result<(), Refused> {
-        let (source, target) = (state.get(&from)?.unwrap_or(0_i64), state.get(&to)?.unwrap_or(0_i64));
+        let (source, target) =
+            (state.get(&from)?.unwrap_or(0_i64), state.get(&to)?.unwrap_or(0_i64));
         state.put(&from, &(source - 1))?;
         state.put(&to, &(target + 1))
     }

@@ -88,7 +88,10 @@ fn says_in_order(played: &Played, all: &[&str]) {
 #[test]
 fn a_good_height_of_tendermint_takes_one_round_of_three_steps() {
     let played = play("tendermint-good-height");
-    says_in_order(played, &["PROPOSAL v0 n2 B", "PREVOTE v0 n2 B", "PRECOMMIT v0 n2 B", "executed 2"]);
+    says_in_order(
+        played,
+        &["PROPOSAL v0 n2 B", "PREVOTE v0 n2 B", "PRECOMMIT v0 n2 B", "executed 2"],
+    );
     assert!(!played.diagram.contains(" nil"), "{}", played.diagram);
 }
 

@@ -71,7 +71,8 @@ fn tendermint_keeps_every_property_in_every_seed_of_its_suite_and_in_its_stories
     let suite = Options { protocol: Protocol::Tendermint, ..Options::default() };
     let told = story::all().filter(|tale| tale.tell.is_of_tendermint()).map(|tale| {
         let (story, attackers) = (StoryChoice::Story(tale.name), Attackers::None);
-        let options = Options { story, attackers, calm: true, replicas: Some(4), ..fixed_members() };
+        let options =
+            Options { story, attackers, calm: true, replicas: Some(4), ..fixed_members() };
         (Options { protocol: suite.protocol, ..options }, STORY_SEEDS)
     });
     let mut coverage = Coverage::default();

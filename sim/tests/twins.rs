@@ -63,5 +63,8 @@ fn tendermint_tolerates_one_pair_of_twins_among_four_and_not_two() {
     assert!(found.blocks > found.run && found.view > 0, "{found:?}");
     // The twins of r0 propose the first height, each with a twin of r1 and a correct replica on its side.
     let scenario = "4+2:3:56,56".parse::<Scenario>().unwrap();
-    assert_eq!(play(Protocol::Tendermint, &scenario, None).violation.unwrap().property, "agreement");
+    assert_eq!(
+        play(Protocol::Tendermint, &scenario, None).violation.unwrap().property,
+        "agreement"
+    );
 }

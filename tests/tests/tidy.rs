@@ -164,9 +164,18 @@ fn root() -> PathBuf {
 fn sources() -> Vec<Source> {
     let root = root();
     let mut sources = Vec::new();
-    for package in
-        ["application", "crypto", "consensus", "config", "etcd", "node", "client", "sim", "tests", "benches"]
-    {
+    for package in [
+        "application",
+        "crypto",
+        "consensus",
+        "config",
+        "etcd",
+        "node",
+        "client",
+        "sim",
+        "tests",
+        "benches",
+    ] {
         collect(&root, &root.join(package), &mut sources);
     }
     assert!(sources.len() > 20, "the tree was not found at {}", root.display());
@@ -407,7 +416,17 @@ fn is_word(character: char) -> bool {
 #[test]
 fn every_package_takes_part_in_the_workspaces_lints() {
     let mut found = String::new();
-    for package in ["application", "crypto", "consensus", "config", "etcd", "node", "client", "tests", "benches"] {
+    for package in [
+        "application",
+        "crypto",
+        "consensus",
+        "config",
+        "etcd",
+        "node",
+        "client",
+        "tests",
+        "benches",
+    ] {
         let manifest = fs::read_to_string(root().join(package).join("Cargo.toml")).unwrap();
         if !manifest.contains("[lints]\nworkspace = true") {
             writeln!(found, "{package}/Cargo.toml: [lints] workspace = true is missing").unwrap();

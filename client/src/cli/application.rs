@@ -67,7 +67,9 @@ impl Invoke {
                 table.row([reply, height.to_string()]);
                 table.print()?;
             }
-            Format::Json => print(format!("{{\"height\":{height},\"reply\":{reply}}}\n").as_bytes())?,
+            Format::Json => {
+                print(format!("{{\"height\":{height},\"reply\":{reply}}}\n").as_bytes())?
+            }
         }
         Ok(ExitCode::Ok)
     }
@@ -124,7 +126,8 @@ pub(super) async fn read_json(what: &'static str, argument: String) -> Result<St
 pub(super) fn check_json(what: &str, json: &str) -> Result<(), Failure> {
     serde_json::from_str(json).map(|IgnoredAny| ()).map_err(|error| {
         let is_word = json.starts_with(char::is_alphabetic);
-        let advice = if is_word { "; a text needs its quotation marks, as in '\"text\"'" } else { "" };
+        let advice =
+            if is_word { "; a text needs its quotation marks, as in '\"text\"'" } else { "" };
         Failure::invalid(format!("the {what} is not JSON: {error}{advice}"))
     })
 }
@@ -140,7 +143,8 @@ pub(super) async fn explain_refusal(client: &Client, key: &[u8], failure: Failur
         return failure;
     };
     let (key, name) = (shown(&String::from_utf8_lossy(key), 80), printable(&name));
-    let message = format!("the key {key} belongs to the application {name}, and only its calls change it");
+    let message =
+        format!("the key {key} belongs to the application {name}, and only its calls change it");
     Failure { message, ..failure }
 }
 
@@ -150,7 +154,9 @@ mod tests {
 
     #[test]
     fn input_that_is_not_json_is_refused_with_the_place_of_the_mistake() {
-        assert!(check_json("input", r#"{"amount": 340282366920938463463374607431768211455}"#).is_ok());
+        assert!(
+            check_json("input", r#"{"amount": 340282366920938463463374607431768211455}"#).is_ok()
+        );
         for (json, words) in [
             (r#"{"to" 1}"#, "line 1 column 7"),
             ("supply", "quotation marks"),

@@ -38,12 +38,15 @@ pub(super) fn application_results(asked: String, outcome: &Outcome) -> Vec<(Stri
     };
     let (result, writes) = match answer {
         Ok(Answer { reply: Ok(reply), writes }) => (json!({"reply": exact(&reply)}), writes),
-        Ok(Answer { reply: Err(failure), writes }) => (json!({"refused": reason(&failure)}), writes),
+        Ok(Answer { reply: Err(failure), writes }) => {
+            (json!({"refused": reason(&failure)}), writes)
+        }
         Err(why) => (json!({"refused": why}), Vec::new()),
     };
     let write = |Write { key, put }| {
         let verb = if put.is_some() { "put" } else { "del" };
-        let put = put.map(|(version, value)| merged([bytes("value", &value), json!({"version": version})]));
+        let put = put
+            .map(|(version, value)| merged([bytes("value", &value), json!({"version": version})]));
         let words = format!("{verb} {}", String::from_utf8_lossy(&key));
         (words, merged([bytes("key", &key), put.unwrap_or_default()]))
     };

@@ -181,7 +181,11 @@ impl RequestQueue {
     }
 
     fn share(&self, account: &Account) -> usize {
-        if self.shares_suspended { usize::MAX } else { self.shares.of(account).max(self.share_floor) }
+        if self.shares_suspended {
+            usize::MAX
+        } else {
+            self.shares.of(account).max(self.share_floor)
+        }
     }
 
     /// How many requests may be proposed: those within their clients' shares.

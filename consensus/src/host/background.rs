@@ -79,7 +79,9 @@ impl<S: Storage> BackgroundHost<S> {
     ) -> Result<impl Iterator<Item = E::Message> + use<E, S>, StorageError> {
         let decided = self.supplies.supply(to, after, now_ms)?;
         let no_blocks = match E::no_blocks(after) {
-            Some(message) if decided.is_empty() && self.supplies.lacks_next(after)? => Some(message),
+            Some(message) if decided.is_empty() && self.supplies.lacks_next(after)? => {
+                Some(message)
+            }
             Some(_) | None => None,
         };
         Ok(decided.into_iter().map(E::decided).chain(no_blocks))

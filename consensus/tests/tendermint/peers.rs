@@ -46,11 +46,15 @@ impl Scripted for Tendermint {
             record::POSITION => {
                 let Position { epoch, height, round, proposal, prevote, precommit, reserved } =
                     wire::decode(bytes, wire::CONTROL_BYTES_MAX).unwrap();
-                let steps = [("proposal", proposal), ("prevote", prevote), ("precommit", precommit)];
+                let steps =
+                    [("proposal", proposal), ("prevote", prevote), ("precommit", precommit)];
                 let signed = steps.map(|(step, digest)| {
                     digest.map(|it| format!(" {step}={}", short(it))).unwrap_or_default()
                 });
-                Some(format!("position e{epoch} v{round} n{height}{} reserved=n{reserved}", signed.concat()))
+                Some(format!(
+                    "position e{epoch} v{round} n{height}{} reserved=n{reserved}",
+                    signed.concat()
+                ))
             }
             JournalKey::Sequenced(height, _) if *key == record::lock(height) => {
                 let lock: Lock = wire::decode(bytes, wire::FRAME_BYTES_MAX).unwrap();
@@ -86,7 +90,9 @@ impl Peers {
                 self.batches.insert(format!("p{}", self.proposed), Arc::clone(batch));
             }
         }
-        self.batches.iter().fold(out, |out, (name, batch)| out.replace(&short(batch.digest()), name))
+        self.batches
+            .iter()
+            .fold(out, |out, (name, batch)| out.replace(&short(batch.digest()), name))
     }
 
     fn carry_out(&mut self, script: &mut Script<Tendermint>, command: &str) -> String {
@@ -103,7 +109,9 @@ impl Peers {
                 self.replica = parse(replica);
                 script.replicas.retain(|id, _| *id == self.replica);
             }
-            ["restart"] => return script.command(&format!("start r{id}")) + &script.command("tick 10"),
+            ["restart"] => {
+                return script.command(&format!("start r{id}")) + &script.command("tick 10");
+            }
             ["restart", "without", "ledger"] => {
                 script.ledgers.insert(id, Ledger::new(&script.genesis));
                 return self.carry_out(script, "restart");
@@ -133,9 +141,15 @@ impl Peers {
                     Message::Shared(Shared::OwnVotesQuery { token }) => Some(*token),
                     _ => None,
                 });
-                let own = (!vote.is_empty()).then(|| self.message(script, self.replica, &vote.join(" ")));
-                let votes = own.iter().filter_map(Message::vote).map(|(kind, it)| (kind, *it)).collect();
-                Message::OwnVotes(Arc::new(OwnVotes { token: token.unwrap(), votes, checkpoint: None }))
+                let own =
+                    (!vote.is_empty()).then(|| self.message(script, self.replica, &vote.join(" ")));
+                let votes =
+                    own.iter().filter_map(Message::vote).map(|(kind, it)| (kind, *it)).collect();
+                Message::OwnVotes(Arc::new(OwnVotes {
+                    token: token.unwrap(),
+                    votes,
+                    checkpoint: None,
+                }))
             }
             ["CHECKPOINT"] => {
                 let checkpoint = script.ledgers[&self.replica].checkpoint.clone().unwrap();
@@ -146,7 +160,8 @@ impl Peers {
             ["STATUS", height] => {
                 let (view, stable, decided) = (View(0), Sequence(0), Sequence(number(height)));
                 let (executed, changes) = (decided, Vec::new());
-                let report = Report { epoch, view, active: true, stable, decided, executed, changes };
+                let report =
+                    Report { epoch, view, active: true, stable, decided, executed, changes };
                 Shared::Status(report).into()
             }
             ["BODY", height, name] => {
@@ -170,8 +185,9 @@ impl Peers {
                 match kind {
                     "PROPOSAL" => Message::Proposal(Proposal {
                         vote: keys.vote(from, PROPOSAL, statement),
-                        polka: option("polka")
-                            .map(|it| keys.polka(Statement { view: View(number(it)), ..statement })),
+                        polka: option("polka").map(|it| {
+                            keys.polka(Statement { view: View(number(it)), ..statement })
+                        }),
                         previous: previous.map(|it| Arc::new(keys.certificate(it))),
                         batch: batch.unwrap(),
                     }),
@@ -186,7 +202,9 @@ impl Peers {
                         let (certificate, batch) = (keys.certificate(statement), batch.unwrap());
                         Shared::Decided(Arc::new(Decided { certificate, batch })).into()
                     }
-                    "PROPOSED" => Message::Proposed(keys.vote(keys.signers[0], PROPOSAL, statement)),
+                    "PROPOSED" => {
+                        Message::Proposed(keys.vote(keys.signers[0], PROPOSAL, statement))
+                    }
                     _ => panic!("no such message: {text}"),
                 }
             }
@@ -250,5 +268,9 @@ fn number(word: &str) -> u64 {
 
 /// A digest as messages show it.
 fn short(digest: Digest) -> String {
-    if digest == Statement::NIL { "nil".to_owned() } else { HEXLOWER.encode(&digest.as_bytes()[..4]) }
+    if digest == Statement::NIL {
+        "nil".to_owned()
+    } else {
+        HEXLOWER.encode(&digest.as_bytes()[..4])
+    }
 }

@@ -78,7 +78,9 @@ fn start(directory: &Path, until_eof: bool, treason: Treason) -> Result<(), Stri
     tracing_subscriber::fmt().with_writer(std::io::stderr).with_ansi(false).init();
     match home.protocol {
         Protocol::Pbft => run(directory, home, until_eof, start_around::<Pbft>(treason)),
-        Protocol::Tendermint => run(directory, home, until_eof, start_around::<Tendermint>(treason)),
+        Protocol::Tendermint => {
+            run(directory, home, until_eof, start_around::<Tendermint>(treason))
+        }
         Protocol::Raft => run(directory, home, until_eof, lone_leader::start()),
     }
 }

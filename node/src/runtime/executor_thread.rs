@@ -383,7 +383,8 @@ impl<M: Send + 'static> ExecutorThread<M> {
             }
             let taken = began.map_or(READING, |began| began.elapsed());
             if taken >= READING {
-                self.reads_yield_until = (taken >= LONG_READING).then(|| Instant::now() + 3 * taken);
+                self.reads_yield_until =
+                    (taken >= LONG_READING).then(|| Instant::now() + 3 * taken);
                 more = true;
                 break;
             }

@@ -308,7 +308,9 @@ impl Shared {
             return Some(format!("this replica is stopping: {ended}"));
         }
         let disks = [self.metrics.journal.disk.trouble(), self.metrics.ledger_disk.trouble()];
-        if let Some(trouble) = disks.into_iter().flatten().next().or_else(|| self.watchdog.trouble()) {
+        if let Some(trouble) =
+            disks.into_iter().flatten().next().or_else(|| self.watchdog.trouble())
+        {
             return Some(trouble);
         }
         let engine = self.engine();

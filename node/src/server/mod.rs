@@ -259,7 +259,8 @@ impl Node {
         ledger.record_journal_number(journal.durable_number());
         ledger.watch(self.metrics.ledger_disk.clone());
         let ledger = Arc::new(ledger);
-        let mut executor = machine::executor(ledger.clone(), &self.genesis, self.id, self.key.clone())?;
+        let mut executor =
+            machine::executor(ledger.clone(), &self.genesis, self.id, self.key.clone())?;
         let instances: Vec<_> = journal.instance().into_iter().chain([ledger.clone()]).collect();
         self.store_consent(&mut executor, &instances)?;
         known.follow_ledger(&executor.reader(), &executor.roster())?;

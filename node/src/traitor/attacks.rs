@@ -124,7 +124,9 @@ impl Attack {
                 Verdict::Later(context.timeout_ms * SLOW_PERCENT / 100)
             }
             Self::VoteEquivocator if to.0.is_multiple_of(2) => Verdict::Pass,
-            Self::VoteEquivocator => instead(E::other_vote(context, message, invented(to.0.into()))),
+            Self::VoteEquivocator => {
+                instead(E::other_vote(context, message, invented(to.0.into())))
+            }
             Self::ForgedRequests => instead(forged_request::<E>(context, message)),
             Self::Malformed => {
                 // Kept, to be damaged and sent again.

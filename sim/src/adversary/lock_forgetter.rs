@@ -34,7 +34,8 @@ impl Adversary for LockForgetter {
         match message {
             Message::Proposal(honest) if honest.vote.statement.view > View(0) => {
                 let Statement { epoch, view, sequence, .. } = honest.vote.statement;
-                let (time, requests) = (honest.batch.timestamp.plus(1), honest.batch.requests.clone());
+                let (time, requests) =
+                    (honest.batch.timestamp.plus(1), honest.batch.requests.clone());
                 let batch = Arc::new(Batch::new(time, requests.is_empty(), None, requests));
                 let sign = |kind| context.vote(kind, epoch, view, sequence, batch.digest());
                 let (vote, prevote) = (sign(PROPOSAL), sign(PREVOTE));

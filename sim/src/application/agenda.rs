@@ -25,7 +25,8 @@ impl Agenda {
             let setup = (workload.setup)(organizations);
             Motion::Deploy(Deploy { application, version, prefix, setup, without: Vec::new() })
         };
-        let reserve = |name: &str, prefix| Motion::ReservePrefix { application: name.to_owned(), prefix };
+        let reserve =
+            |name: &str, prefix| Motion::ReservePrefix { application: name.to_owned(), prefix };
         let suspend = |suspended| Motion::Suspend { application: name.to_owned(), suspended };
         let decide = |pause, motion| (pause, Item::Decide(Box::new(motion)));
         let first = deploy(workload.codes()[0].version);

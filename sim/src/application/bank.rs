@@ -10,9 +10,8 @@ pub(super) fn workload() -> Workload {
 
 /// A payment that may exceed the funds, come from another's account, go to nobody, or overflow.
 fn payment(random: &mut Random, caller: &str, organizations: &[String]) -> Call {
-    let account = |random: &mut Random, owner: &str| {
-        format!("{owner}{}", random.pick(&["", "", "/a", "/b"]))
-    };
+    let account =
+        |random: &mut Random, owner: &str| format!("{owner}{}", random.pick(&["", "", "/a", "/b"]));
     let anybody = |random: &mut Random| {
         let owner = if random.chance(100) { "nobody" } else { random.pick(organizations).as_str() };
         account(random, owner)

@@ -129,7 +129,8 @@ impl Model {
             let expected = self.has_switched.then(|| self.call(call, request.key().client, usage));
             return self.compare(&call, found, expected, usage);
         }
-        if let Some((operation, reply)) = Operation::decode(operations).zip(Reply::decode(&result)) {
+        if let Some((operation, reply)) = Operation::decode(operations).zip(Reply::decode(&result))
+        {
             return self.govern(request.digest(), operation, reply, usage);
         }
         for (key, change) in changes(request, outcome) {
@@ -147,7 +148,8 @@ impl Model {
 
     fn call(&mut self, call: Request<'_>, key: ClientId, usage: &mut Usage<'_>) -> Answer {
         let founding = usage.genesis.clients.iter().find(|client| client.key == key);
-        let client = self.added_clients.get(&key).or(founding).expect("the client of a call").clone();
+        let client =
+            self.added_clients.get(&key).or(founding).expect("the client of a call").clone();
         let used = usage.fuel.get(&client.organization).copied().unwrap_or(0);
         if ORGANIZATION_FUEL_MAX - used < fuel::CALL_MAX {
             return Failure::Busy.into();
@@ -302,8 +304,11 @@ impl Rows for Model {
 }
 
 fn describe(answer: Option<Answer>) -> String {
-    let Some(Answer { writes, reply }) = answer else { return "no application's answer".to_owned() };
+    let Some(Answer { writes, reply }) = answer else {
+        return "no application's answer".to_owned();
+    };
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    let write = |Write { key, put }: &Write| (text(key), put.as_ref().map(|(_, value)| text(value)));
+    let write =
+        |Write { key, put }: &Write| (text(key), put.as_ref().map(|(_, value)| text(value)));
     format!("{reply:?} with the writes {:?}", writes.iter().map(write).collect::<BTreeMap<_, _>>())
 }

@@ -75,9 +75,9 @@ impl<E: Simulated> Node<E> {
         let (from, to) = (PREFIX.as_bytes(), prefix_end(PREFIX.as_bytes()));
         let stored = self.ledger.scan(Table::Store, from, to.as_deref(), usize::MAX);
         let stored = stored.expect("memory can be read");
-        let rows = stored.iter().map(|(key, row)| {
-            (&key[from.len()..], Row::parse(row).expect("a sound row").value)
-        });
+        let rows = stored
+            .iter()
+            .map(|(key, row)| (&key[from.len()..], Row::parse(row).expect("a sound row").value));
         if !rows.eq(run.model.rows()) {
             let what = format!("r{} has other rows than the calls wrote", self.id);
             fabric.checks.report(ROWS, what, fabric.now);

@@ -92,7 +92,13 @@ pub enum Fact<'a> {
     /// A replica that is no traitor sends this.
     Sent { replica: u16, message: AnyMessage<'a> },
     /// A replica of Tendermint that is no traitor sends a proposal or vote, while its disk holds this journal.
-    Voted { replica: u16, kind: u8, statement: Statement, stable: Sequence, journal: &'a JournalDisk },
+    Voted {
+        replica: u16,
+        kind: u8,
+        statement: Statement,
+        stable: Sequence,
+        journal: &'a JournalDisk,
+    },
     /// A replica of Tendermint decoded this message, and so trusts the polkas and certificates in it.
     Received { replica: u16, message: &'a TendermintMessage },
     /// An effect left before `records` of the records that it has to wait for were on the disk.

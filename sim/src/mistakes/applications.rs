@@ -23,7 +23,12 @@ pub(super) const ALL: &[Mistake] = &[
         &[ROWS],
         CALM,
     ),
-    mistake("put-writes-application-rows", "a put may write under an application's prefix", &[ROWS], CALM),
+    mistake(
+        "put-writes-application-rows",
+        "a put may write under an application's prefix",
+        &[ROWS],
+        CALM,
+    ),
     mistake(
         "range-delete-spans-application",
         "a delete may begin before an application's prefix and span it",
@@ -36,7 +41,12 @@ pub(super) const ALL: &[Mistake] = &[
         &[ROWS],
         CALM,
     ),
-    mistake("application-prefixes-overlap", "one application's prefix may lie in another's", &[ROWS], CALM),
+    mistake(
+        "application-prefixes-overlap",
+        "one application's prefix may lie in another's",
+        &[ROWS],
+        CALM,
+    ),
     mistake(
         "deployment-over-foreign-keys",
         "an application is deployed on keys that nobody has reserved",
@@ -87,6 +97,11 @@ pub(super) const ALL: &[Mistake] = &[
         &[RESULTS, "agreement"],
         &[PROBED],
     ),
-    mistake("suspended-application-runs", "a suspended application executes calls", &[RESULTS], CALM),
+    mistake(
+        "suspended-application-runs",
+        "a suspended application executes calls",
+        &[RESULTS],
+        CALM,
+    ),
     mistake("reader-calls-application", "a reader may call an application", &[RESULTS], CALM),
 ];

@@ -21,12 +21,7 @@ const fn against(attack: &'static str) -> Shape {
 }
 
 pub(super) const ALL: &[Mistake] = &[
-    mistake(
-        "lock-not-journaled",
-        "a lock is kept in memory only",
-        &[JOURNALED],
-        &[CALM],
-    ),
+    mistake("lock-not-journaled", "a lock is kept in memory only", &[JOURNALED], &[CALM]),
     mistake(
         "precommit-before-lock-durable",
         "a precommit leaves before its lock is on the disk",

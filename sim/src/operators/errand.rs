@@ -82,7 +82,15 @@ pub(super) struct Errand {
 impl Errand {
     pub(super) fn new(steps: Vec<Step>, now: u64) -> Self {
         let (steps, tickets, proposal) = (steps.into(), Vec::new(), Digest::ZERO);
-        Self { steps, since: now, leaver: None, shrinks_by: None, is_on_agenda: false, tickets, proposal }
+        Self {
+            steps,
+            since: now,
+            leaver: None,
+            shrinks_by: None,
+            is_on_agenda: false,
+            tickets,
+            proposal,
+        }
     }
 
     /// Takes all steps that do not have to wait.

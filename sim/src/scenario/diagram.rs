@@ -240,7 +240,9 @@ impl Diagram {
                 let message = wire::decode::<Message>(bytes, wire::FRAME_BYTES_MAX).ok()?;
                 self.describe_pbft(&message)
             }
-            Protocol::Tendermint => self.describe_tendermint(&translation::decode_tendermint(bytes)?),
+            Protocol::Tendermint => {
+                self.describe_tendermint(&translation::decode_tendermint(bytes)?)
+            }
             Protocol::Raft => {
                 let message = wire::decode(bytes, wire::FRAME_BYTES_MAX).ok()?;
                 self.count(from, to, &message, cut);
@@ -314,7 +316,8 @@ impl Diagram {
         use tendermint::message::Message;
         Some(match message {
             Message::Proposal(it) => {
-                let polka = it.polka.as_ref().map(|it| format!(" with its polka of v{}", it.round()));
+                let polka =
+                    it.polka.as_ref().map(|it| format!(" with its polka of v{}", it.round()));
                 self.vote("PROPOSAL", &it.vote) + &polka.unwrap_or_default()
             }
             Message::Prevote(vote) => self.vote("PREVOTE", vote),

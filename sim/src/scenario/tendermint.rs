@@ -20,7 +20,11 @@ pub(super) const ALL: &[Scenario] = &[
         about: "A proposer is down: the others vote nil, and the next round decides. Its next turn costs no timeout.",
         faults: || {
             vec![
-                (40_000, "r3 loses its power", Fault::Crash { id: 3, boundary: None, down: 900_000 }),
+                (
+                    40_000,
+                    "r3 loses its power",
+                    Fault::Crash { id: 3, boundary: None, down: 900_000 },
+                ),
                 (41_000, "", Fault::Ask { more: 4 }),
             ]
         },
@@ -32,10 +36,7 @@ pub(super) const ALL: &[Scenario] = &[
         faults: || {
             let votes = &[Lost::Prevote, Lost::Precommit, Lost::Polka];
             let text = "in round 0 of height 2, r1 misses the proposal, and nobody hears r3";
-            vec![
-                (0, text, lose(&[Lost::Proposal], 2, &[1])),
-                (0, "", lose(votes, 3, &[0, 1, 2])),
-            ]
+            vec![(0, text, lose(&[Lost::Proposal], 2, &[1])), (0, "", lose(votes, 3, &[0, 1, 2]))]
         },
         ..TENDERMINT
     },

@@ -8,11 +8,8 @@ use crate::node::Node;
 use crate::plan::Fault;
 use crate::random::Random;
 
-pub(super) const TALE: StoryEntry = StoryEntry {
-    name: "claimed-state",
-    transfers: true,
-    tell: Tell::Byzantine(tell, tell),
-};
+pub(super) const TALE: StoryEntry =
+    StoryEntry { name: "claimed-state", transfers: true, tell: Tell::Byzantine(tell, tell) };
 
 fn tell<E: Simulated>(random: Random) -> Box<dyn Story<E>> {
     Box::new(ClaimedState { random, at: Stage::Begins })
@@ -48,7 +45,8 @@ impl<E: Simulated> Story<E> for ClaimedState {
                     return Next::Over(Vec::new());
                 };
                 // All replicas have state that is worth fetching.
-                let worth = |node: &&Node<E>| node.status().is_some_and(|it| it.stable.0 > INTERVAL);
+                let worth =
+                    |node: &&Node<E>| node.status().is_some_and(|it| it.stable.0 > INTERVAL);
                 if !nodes.iter().all(|node| worth(&node)) {
                     return Next::Wait;
                 }

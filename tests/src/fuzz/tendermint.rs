@@ -6,10 +6,10 @@ use super::targets::{Target, first_start};
 use conclave_consensus::agreement::byzantine::certificate::{CommitCertificate, Statement};
 use conclave_consensus::agreement::byzantine::message::{Decided, Shared};
 use conclave_consensus::agreement::engine::{Effect, Engine, Input, To};
+use conclave_consensus::agreement::tendermint::Tendermint;
 use conclave_consensus::agreement::tendermint::message::{
     Message, OwnVotes, PRECOMMIT, PREVOTE, PROPOSAL, Polka, Precommit, Proposal,
 };
-use conclave_consensus::agreement::tendermint::Tendermint;
 use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, View};
 use conclave_consensus::common::wire;
 use conclave_crypto::signature::Signature;
@@ -79,7 +79,12 @@ fn seeds(maker: &Maker) -> Vec<Message> {
         let certificate = CommitCertificate { statement, commits };
         let own = OwnVotes { token: 0, votes: vec![(PREVOTE, vote)], checkpoint: None };
         seeds.extend([
-            Message::Proposal(Proposal { vote, polka: earlier, previous: None, batch: batch.clone() }),
+            Message::Proposal(Proposal {
+                vote,
+                polka: earlier,
+                previous: None,
+                batch: batch.clone(),
+            }),
             Message::Prevote(vote),
             Message::Prevote(nil),
             Message::Precommit(Precommit { vote, polka: Some(polka(statement)) }),
@@ -104,18 +109,23 @@ fn signed(maker: &Maker, mut message: Message) -> Vec<u8> {
     };
     match &mut message {
         Message::Proposal(proposal) => {
-            let statement = Statement { digest: proposal.batch.digest(), ..proposal.vote.statement };
+            let statement =
+                Statement { digest: proposal.batch.digest(), ..proposal.vote.statement };
             proposal.vote = maker.vote(proposer(&statement), PROPOSAL, statement);
             proposal.polka.iter_mut().for_each(polka);
         }
-        Message::Prevote(vote) => *vote = maker.vote(voter(&vote.statement), PREVOTE, vote.statement),
+        Message::Prevote(vote) => {
+            *vote = maker.vote(voter(&vote.statement), PREVOTE, vote.statement)
+        }
         Message::Precommit(precommit) => {
             let statement = precommit.vote.statement;
             precommit.vote = maker.vote(voter(&statement), PRECOMMIT, statement);
             precommit.polka.iter_mut().for_each(polka);
         }
         Message::Polka(it) => polka(it),
-        Message::Certificate(it) => Arc::make_mut(it).commits = quorum(maker, PRECOMMIT, it.statement),
+        Message::Certificate(it) => {
+            Arc::make_mut(it).commits = quorum(maker, PRECOMMIT, it.statement)
+        }
         Message::Proposed(vote) => {
             *vote = maker.vote(proposer(&vote.statement), PROPOSAL, vote.statement);
         }

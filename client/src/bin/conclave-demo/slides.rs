@@ -342,8 +342,10 @@ pub(super) fn priced(contenders: Vec<Contender>) -> Outcome {
 }
 
 pub(super) fn deceived(contenders: Vec<Contender>) -> Outcome {
-    let headline =
-        format!("Three leaders told the same lie. *Only {} lost writes.*", names(&contenders, false));
+    let headline = format!(
+        "Three leaders told the same lie. *Only {} lost writes.*",
+        names(&contenders, false)
+    );
     let text = "Each told writers that their writes were safe, and told no other replica. Then the confirmed writes were read back.";
     Outcome { contenders, is_alarming: true, ..outcome(headline, text, []) }
 }

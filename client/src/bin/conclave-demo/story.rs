@@ -222,8 +222,11 @@ impl Story {
     /// Kills the primary under load; returns its number.
     async fn kill_primary(&mut self, cluster: &mut Cluster) -> Result<usize, Failure> {
         let rotates = self.protocol.rotates();
-        let (slide, victim) =
-            if rotates { (slides::KILL_PROPOSER, "A proposer") } else { (slides::KILL, "The primary") };
+        let (slide, victim) = if rotates {
+            (slides::KILL_PROPOSER, "A proposer")
+        } else {
+            (slides::KILL, "The primary")
+        };
         self.stage.step(slide, &format!("{victim} is killed with SIGKILL under load")).await?;
         let primary = cluster.primary().await?;
         let load = Writers::start(&cluster.clients[2], "load/");

@@ -95,7 +95,10 @@ impl Workload {
     pub(super) fn call(&self) -> Option<(&str, String)> {
         let (application, json) = self.call.as_ref()?;
         let number = self.next.fetch_add(1, Ordering::Relaxed);
-        Some((application, numbered(json, self.keys.overwrite.map_or(number, |keys| number % keys))))
+        Some((
+            application,
+            numbered(json, self.keys.overwrite.map_or(number, |keys| number % keys)),
+        ))
     }
 
     /// A load of reads. This writes the keys, and each transaction then reads one of them.

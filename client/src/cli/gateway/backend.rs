@@ -31,7 +31,8 @@ impl Cluster for Backend {
 
     fn read<'a>(&'a self, call: Call, may_hold: MayHold<'a>) -> Pending<'a, Reply> {
         Box::pin(async move {
-            let Called { revision, response, .. } = self.calls.query_within(&call, may_hold).await?;
+            let Called { revision, response, .. } =
+                self.calls.query_within(&call, may_hold).await?;
             Ok(Reply { revision, response })
         })
     }

@@ -125,7 +125,9 @@ fn warnings_of_deployment(genesis: &Genesis, deploy: &Deploy) -> Vec<String> {
          replicas diverge{evidence}"
     );
     let left_behind = deploy.without.iter().map(|replica| {
-        format!("replica {replica} is not waited for, and stops unless its program has this version")
+        format!(
+            "replica {replica} is not waited for, and stops unless its program has this version"
+        )
     });
     std::iter::once(trust).chain(left_behind).collect()
 }

@@ -58,7 +58,8 @@ pub(super) async fn decide(
     let printed = !receipt.takes_stdout();
     receipt.write_text(governed.receipt()).await?;
     if let Reply::Deployed { answer: Answer { reply: Err(failure), .. }, .. } = &governed.reply {
-        let message = format!("the deployment failed, which closed the proposal: {}", reason(failure));
+        let message =
+            format!("the deployment failed, which closed the proposal: {}", reason(failure));
         return Err(Failure::new(ExitCode::Refused, message));
     }
     if printed {
@@ -100,7 +101,9 @@ fn print_words(Decision { operation, subject }: &Decision, reply: &Reply) -> Res
         if votes >= quorum {
             format!("passed with {votes} of {quorum} required votes")
         } else {
-            format!("{votes} of {quorum} required votes; other owners vote with: conclave approve {id}")
+            format!(
+                "{votes} of {quorum} required votes; other owners vote with: conclave approve {id}"
+            )
         }
     } else {
         "passed, and the version is in force".to_owned()

@@ -41,7 +41,10 @@ pub(super) async fn require_code(
 }
 
 /// The reserved prefix whose rows this motion gives to an application, if it does.
-pub(super) async fn taken_over(client: &Client, motion: &Motion) -> Result<Option<String>, Failure> {
+pub(super) async fn taken_over(
+    client: &Client,
+    motion: &Motion,
+) -> Result<Option<String>, Failure> {
     let Motion::Deploy(deploy) = motion else { return Ok(None) };
     let known = ask::applications(client).await?.0.remove(&deploy.application);
     Ok(known.filter(|known| known.version.is_none()).map(|known| known.prefix))
@@ -79,7 +82,10 @@ impl RowReader {
             table.row([key.into_owned(), printable_start(&value, VALUE_SHOWN_MAX)]);
         }
         let rest = if more { "… and more, which `conclave get --prefix` lists" } else { "" };
-        let listing = format!("the application takes over the rows under {quoted}:\n{}{rest}", table.render());
+        let listing = format!(
+            "the application takes over the rows under {quoted}:\n{}{rest}",
+            table.render()
+        );
         note(listing.trim_end());
         Ok(())
     }
@@ -102,7 +108,9 @@ fn judge(
             }
             Some(_) => warnings.push(format!("replica {id} does not have {wanted} yet")),
             None if is_own(*id) => {
-                let message = format!("your replica {id} does not reply, so it may lack {wanted}; start it first");
+                let message = format!(
+                    "your replica {id} does not reply, so it may lack {wanted}; start it first"
+                );
                 return Err(Failure::new(ExitCode::Interrupted, message));
             }
             None => {}

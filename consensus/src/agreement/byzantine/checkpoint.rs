@@ -329,12 +329,7 @@ impl<E: Hooks> Core<E> {
     pub(super) fn own_checkpoints(&self) -> Vec<Shared> {
         let id = self.id;
         let newest = self.checkpoints.votes.values().rev();
-        newest
-            .filter_map(|votes| votes.get(&id))
-            .take(4)
-            .cloned()
-            .map(Shared::Checkpoint)
-            .collect()
+        newest.filter_map(|votes| votes.get(&id)).take(4).cloned().map(Shared::Checkpoint).collect()
     }
 
     /// The newest CHECKPOINT of this member.

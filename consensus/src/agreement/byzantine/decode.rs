@@ -59,7 +59,18 @@ impl<'a, P> Decoder<'a, P> {
     ) -> Self {
         let Progress { epoch, low, high, delivered, .. } = *progress;
         let Progress { keys, configuration, earlier, checked_votes, .. } = progress;
-        Self { context, from, keys, configuration, epoch, low, high, delivered, earlier, checked_votes }
+        Self {
+            context,
+            from,
+            keys,
+            configuration,
+            epoch,
+            low,
+            high,
+            delivered,
+            earlier,
+            checked_votes,
+        }
     }
 
     /// Checks a message of the shared layer.
@@ -106,7 +117,12 @@ impl<'a, P> Decoder<'a, P> {
     }
 
     /// Checks that the sender signed a vote of this kind.
-    pub(crate) fn signature(&self, vote: &Vote, kind: u8, name: &'static str) -> Result<(), Reject> {
+    pub(crate) fn signature(
+        &self,
+        vote: &Vote,
+        kind: u8,
+        name: &'static str,
+    ) -> Result<(), Reject> {
         self.signed_by_sender(vote, kind, name, None)
     }
 
@@ -146,7 +162,9 @@ impl<'a, P> Decoder<'a, P> {
     ) -> Result<(), Reject> {
         let covered = statement.covered(&self.context.cluster, kind);
         check_quorum(statement, signatures, &self.context.membership, self.keys)
-            .and_then(|()| check_signatures(signatures, &covered, self.keys, Some(self.checked_votes)))
+            .and_then(|()| {
+                check_signatures(signatures, &covered, self.keys, Some(self.checked_votes))
+            })
             .map_err(|error| rejected(error, name))
     }
 
@@ -300,7 +318,10 @@ impl<'a, P> Decoder<'a, P> {
     }
 
     /// Checks that a quorum signed the checkpoint.
-    pub(crate) fn checkpoint_certificate(&self, certificate: &CheckpointCertificate) -> Result<(), Reject> {
+    pub(crate) fn checkpoint_certificate(
+        &self,
+        certificate: &CheckpointCertificate,
+    ) -> Result<(), Reject> {
         if mistake!("stable-checkpoint-unchecked") {
             return Ok(());
         }
@@ -322,9 +343,7 @@ impl<'a, P> Decoder<'a, P> {
             Some(past) if statement.sequence <= past.end => Ok((&past.membership, &past.keys)),
             // Batches that an epoch decided above its end are void.
             Some(_) => Err(Reject::Protocol("decided above its epoch's end")),
-            None if statement.epoch > self.epoch => {
-                Err(Reject::EpochFuture(statement.epoch))
-            }
+            None if statement.epoch > self.epoch => Err(Reject::EpochFuture(statement.epoch)),
             None => Err(Reject::EpochPast(statement.epoch)),
         }
     }

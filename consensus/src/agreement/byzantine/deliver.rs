@@ -168,7 +168,11 @@ impl<E: Hooks> Core<E> {
             batches.first_key_value().is_none_or(|(kept, _)| kept > delivered),
             "delivered batches are kept: r{id} delivered={delivered}"
         );
-        assert_eq!(batches.is_empty(), *bytes == 0, "the bytes of the backlog are miscounted: r{id}");
+        assert_eq!(
+            batches.is_empty(),
+            *bytes == 0,
+            "the bytes of the backlog are miscounted: r{id}"
+        );
     }
 }
 

@@ -101,7 +101,10 @@ impl Journal {
     }
 
     /// Describes the journal of a stopped replica, in which its engine has found these batches.
-    pub(crate) fn inspected(&self, batches: Vec<JournaledBatch>) -> Result<Journaled, RecoverError> {
+    pub(crate) fn inspected(
+        &self,
+        batches: Vec<JournaledBatch>,
+    ) -> Result<Journaled, RecoverError> {
         let has_all_votes = match self.read::<Marker>(record::REJOIN)? {
             Some(marker) => marker.since.is_some(),
             None => self.0.contains_key(&record::INITIAL),

@@ -51,9 +51,8 @@ impl<E: Hooks> Core<E> {
 
     /// Finds this replica's seat in the epoch in force.
     pub(super) fn take_seat(&mut self) {
-        let is_own = |member: &Member| {
-            member.key == self.key.public() || mistake!("rotated-key-signs-on")
-        };
+        let is_own =
+            |member: &Member| member.key == self.key.public() || mistake!("rotated-key-signs-on");
         self.seats.own = match (self.membership.member(self.id), self.seats.own) {
             (Some(member), _) if is_own(member) => Seat::Voting,
             (Some(_), _) => Seat::OtherKey,
@@ -64,8 +63,7 @@ impl<E: Hooks> Core<E> {
 
     /// This replica's role. `voting` is the one that the engine gives it while it has a vote and its journal.
     pub(crate) fn role(&self, voting: ReplicaRole) -> ReplicaRole {
-        let observes =
-            self.roster.learner(self.id).is_some_and(|it| it.stage == Stage::Observing);
+        let observes = self.roster.learner(self.id).is_some_and(|it| it.stage == Stage::Observing);
         match self.seats.own {
             Seat::Removed => ReplicaRole::Removed,
             Seat::Leaving => ReplicaRole::Observer,

@@ -190,7 +190,10 @@ fn nil_contradicts_a_batch_in_its_own_round_and_step_only() {
     // A replica that prevotes for a batch precommits nil if it sees no polka.
     for kind in [kind::PREPARE, kind::COMMIT] {
         let votes = (sign(kind::PREPARE, 2, name(1)), sign(kind::COMMIT, 2, Statement::NIL));
-        assert_eq!(verify(pair(kind, votes.0, votes.1)), Err(EvidenceError::Signature(ReplicaId(1))));
+        assert_eq!(
+            verify(pair(kind, votes.0, votes.1)),
+            Err(EvidenceError::Signature(ReplicaId(1)))
+        );
     }
 }
 

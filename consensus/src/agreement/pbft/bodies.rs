@@ -14,7 +14,8 @@ impl Pbft {
         let f_plus_one = self.sizes().f_plus_one();
         let Some(instance) = self.log.get(&sequence) else { return };
         let named = if let Some(decision) = instance.decision() {
-            (sequence > self.core.delivered && instance.body(&decision).is_none()).then_some(decision)
+            (sequence > self.core.delivered && instance.body(&decision).is_none())
+                .then_some(decision)
         } else if let Some(digest) = instance.proposed() {
             (!instance.holds(&digest)).then_some(digest)
         } else {

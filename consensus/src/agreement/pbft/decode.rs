@@ -92,7 +92,18 @@ impl<'a> Decoder<'a, Progress> {
     fn of(context: &'a DecodeContext<Progress>, from: ReplicaId) -> Self {
         let Progress { epoch, low, high, delivered, .. } = context.progress;
         let Progress { keys, configuration, earlier, checked_votes, .. } = &context.progress;
-        Self { context, from, keys, configuration, epoch, low, high, delivered, earlier, checked_votes }
+        Self {
+            context,
+            from,
+            keys,
+            configuration,
+            epoch,
+            low,
+            high,
+            delivered,
+            earlier,
+            checked_votes,
+        }
     }
 
     fn check(&self, message: &mut Message) -> Result<(), Reject> {

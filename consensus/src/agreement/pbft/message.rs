@@ -269,8 +269,12 @@ impl Message {
         Some(match self {
             Self::Checkpoint(vote) => Shared::Checkpoint(vote.clone()),
             Self::Status(report) => Shared::Status(report.clone()),
-            Self::FetchBatch { sequence, digest } => Shared::FetchBatch { sequence: *sequence, digest: *digest },
-            Self::Body { sequence, batch } => Shared::Body { sequence: *sequence, batch: Arc::clone(batch) },
+            Self::FetchBatch { sequence, digest } => {
+                Shared::FetchBatch { sequence: *sequence, digest: *digest }
+            }
+            Self::Body { sequence, batch } => {
+                Shared::Body { sequence: *sequence, batch: Arc::clone(batch) }
+            }
             Self::FetchDecided { after } => Shared::FetchDecided { after: *after },
             Self::Decided(decided) => Shared::Decided(Arc::clone(decided)),
             Self::Stable(certificate) => Shared::Stable(Arc::clone(certificate)),

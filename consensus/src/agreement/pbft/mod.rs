@@ -260,7 +260,9 @@ impl Engine for Pbft {
             Input::TransferLeadership => {}
             Input::Executed(sequence) => self.core.on_executed(sequence),
             Input::Checkpointed(checkpointed) => Core::on_checkpointed(self, checkpointed),
-            Input::Installed { certificate, next, .. } => Core::on_installed(self, certificate, next),
+            Input::Installed { certificate, next, .. } => {
+                Core::on_installed(self, certificate, next)
+            }
             Input::Unserved => self.core.on_unserved(),
             Input::Connected(peer) => self.on_connected(peer),
             Input::Checked { batch, valid } => self.on_checked(&batch, valid),

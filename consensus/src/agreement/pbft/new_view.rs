@@ -242,7 +242,9 @@ impl Pbft {
         if !rules::is_computed(claimed, &proposals.digests) {
             reached!("O of NEW-VIEW does not follow from V");
             self.core.accuse(unfounded_new_view(leader, &new_view, found.values()));
-            return self.core.reject(from, Reject::Protocol("O of NEW-VIEW does not follow from V"));
+            return self
+                .core
+                .reject(from, Reject::Protocol("O of NEW-VIEW does not follow from V"));
         }
         let changes: Vec<_> = found.into_values().collect();
         for certificate in changes.iter().filter_map(|it| it.value().certificate.clone()) {

@@ -54,7 +54,8 @@ impl Pbft {
     ) -> Option<Arc<SignedRequest>> {
         let backup = self.active && !self.is_primary();
         let pause_ms = requests::FORWARD_AGAIN_MS;
-        (backup && self.core.queue.forwards(&request, offered, self.core.now_ms, pause_ms)).then_some(request)
+        (backup && self.core.queue.forwards(&request, offered, self.core.now_ms, pause_ms))
+            .then_some(request)
     }
 
     /// Sends requests to the primary.
@@ -113,7 +114,8 @@ impl Pbft {
             && self.next <= self.core.high()
             && self.checkpoint_lag.allows_batch(self.core.now_ms)
             && last.0.saturating_sub(self.decided_through.0) < self.core.limits.in_flight_max
-            && self.decided_through.0.saturating_sub(self.core.executed.max(self.core.low).0) < UNEXECUTED_MAX
+            && self.decided_through.0.saturating_sub(self.core.executed.max(self.core.low).0)
+                < UNEXECUTED_MAX
     }
 
     /// Whether a batch with a change was proposed and not delivered yet. The change may end the epoch, so nothing is
@@ -285,7 +287,9 @@ impl Pbft {
             Some(_) => {}
             None => {
                 if !self.core.is_timely(&batch) {
-                    return self.core.reject(from, Reject::Protocol("a timestamp far from our clock"));
+                    return self
+                        .core
+                        .reject(from, Reject::Protocol("a timestamp far from our clock"));
                 }
                 let check = self.check_of(unchecked);
                 let instance = self.log.entry(sequence).or_default();

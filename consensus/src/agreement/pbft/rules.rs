@@ -100,7 +100,8 @@ impl Pbft {
     /// Whether the request clock counts a tick. It does whenever the view can order requests, even while decided
     /// batches wait for the ledger.
     pub(super) fn request_clock_runs(&self, can_order: bool) -> bool {
-        can_order && (self.decided_through == self.core.delivered || !mistake!("request-clock-stands"))
+        can_order
+            && (self.decided_through == self.core.delivered || !mistake!("request-clock-stands"))
     }
 }
 

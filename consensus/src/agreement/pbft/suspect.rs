@@ -448,10 +448,13 @@ impl Pbft {
             return;
         }
         // Owners send too few requests to give samples.
-        let clients = self.core.roster.clients.len().saturating_sub(self.core.roster.owner_notices.len());
+        let clients =
+            self.core.roster.clients.len().saturating_sub(self.core.roster.owner_notices.len());
         let of_each = SAMPLES.div_ceil(clients.clamp(1, SAMPLED_CLIENTS));
         for request in &batch.requests {
-            let Some(delay) = self.core.queue.seen_proposed(request, self.core.now_ms) else { continue };
+            let Some(delay) = self.core.queue.seen_proposed(request, self.core.now_ms) else {
+                continue;
+            };
             if self.checkpoint_lag.lags_at(sequence) {
                 continue;
             }

@@ -101,7 +101,8 @@ impl Tendermint {
             }
             // Lines 28 to 33: a batch with a polka of an earlier round.
             (Propose, Seen { proposal: Some(Proposal { polka: Some(polka), batch, .. }), .. }) => {
-                let accepts = self.is_valid(&batch) && self.lock_allows(&batch, Some(polka.round()));
+                let accepts =
+                    self.is_valid(&batch) && self.lock_allows(&batch, Some(polka.round()));
                 self.prevote(if accepts { batch.digest() } else { NIL });
             }
             // No proposal will come, so the timeout is not waited for.
@@ -211,7 +212,8 @@ impl Tendermint {
 
     /// The highest round above the current one that f+1 senders have reached, or that has a polka.
     fn later_round(&self) -> Option<View> {
-        let senders = self.core.sizes().f_plus_one() - usize::from(mistake!("f-senders-start-a-round"));
+        let senders =
+            self.core.sizes().f_plus_one() - usize::from(mistake!("f-senders-start-a-round"));
         let reached = self.height.tally.round_reached_by(senders, self.round());
         let polka = self.height.polkas.values().map(|polka| polka.round()).max();
         reached.max(polka).filter(|round| *round > self.round())

@@ -33,7 +33,9 @@ impl Tendermint {
         for ((height, digest), holders) in missing {
             let first = Fetch { due_ms: now_ms + timeout_ms / FIRST_FETCH_DIVISOR, asked: 0 };
             let fetch = self.fetches.entry((height, digest)).or_insert(first);
-            if now_ms >= fetch.due_ms && self.core.fetch_batch(height, digest, &holders, fetch.asked) {
+            if now_ms >= fetch.due_ms
+                && self.core.fetch_batch(height, digest, &holders, fetch.asked)
+            {
                 fetch.due_ms = now_ms + timeout_ms / NEXT_FETCH_DIVISOR;
                 fetch.asked += 1;
             }
@@ -47,7 +49,8 @@ impl Tendermint {
             votes.iter().map(|(signer, _)| *signer).collect()
         };
         let undelivered = self.decisions.range(self.core.delivered.next()..);
-        let mut lacking = undelivered.filter(|(_, it)| it.batch.is_none()).map(|(_, it)| &it.certificate);
+        let mut lacking =
+            undelivered.filter(|(_, it)| it.batch.is_none()).map(|(_, it)| &it.certificate);
         let current = self.height.certificate.as_ref();
         let current = current.filter(|it| self.height.batch(&it.statement.digest).is_none());
         let mut missing: BTreeMap<_, BTreeSet<ReplicaId>> = BTreeMap::new();
@@ -59,7 +62,10 @@ impl Tendermint {
             for (sender, polka) in self.height.polkas_without_batch() {
                 let holders =
                     if sender == self.core.id { signers(&polka.prevotes) } else { [sender].into() };
-                missing.entry((self.height.number, polka.statement.digest)).or_default().extend(holders);
+                missing
+                    .entry((self.height.number, polka.statement.digest))
+                    .or_default()
+                    .extend(holders);
             }
         }
         missing

@@ -30,7 +30,8 @@ impl Tendermint {
     /// Lines 51 to 54. The batch is delivered before the next proposal is made, so that its requests have left the queue.
     pub(super) fn decide(&mut self, certificate: Arc<CommitCertificate>, batch: Arc<Batch>) {
         let (height, round) = (self.height.number, &mut self.height.round);
-        let is_proposed = round.proposal.as_ref().is_some_and(|it| it.batch.digest() == batch.digest());
+        let is_proposed =
+            round.proposal.as_ref().is_some_and(|it| it.batch.digest() == batch.digest());
         if let Some(proposed_ms) = round.proposed_ms.take_if(|_| is_proposed) {
             let (now_ms, timeout_ms) = (self.core.now_ms, self.core.base_timeout_ms());
             self.pace.decided(proposed_ms, now_ms, batch.bytes().len(), timeout_ms);
@@ -51,7 +52,8 @@ impl Tendermint {
     fn keep_decision(&mut self, certificate: Arc<CommitCertificate>, batch: Arc<Batch>) {
         let height = certificate.statement.sequence;
         if !mistake!("decision-not-journaled") {
-            self.core.persist_lazily(record::certificate(height), wire::encode(certificate.as_ref()));
+            self.core
+                .persist_lazily(record::certificate(height), wire::encode(certificate.as_ref()));
         }
         let proposal = self.height.round.proposal.as_ref().map(|proposal| proposal.vote);
         let proposal = proposal.filter(|vote| vote.statement.sequence == height);
@@ -92,7 +94,9 @@ impl Tendermint {
             decision.batch.is_none() && decision.certificate.statement.digest == batch.digest()
         };
         let decision = self.decisions.get_mut(&height).filter(lacks);
-        let Some(decision) = decision.filter(|_| height > self.core.delivered) else { return false };
+        let Some(decision) = decision.filter(|_| height > self.core.delivered) else {
+            return false;
+        };
         decision.batch = Some(Arc::clone(batch));
         self.core.due.deliver = true;
         self.core.due.propose = true;

@@ -60,7 +60,9 @@ impl Checker<'_> {
         let short = || Reject::Malformed("frame");
         match frame {
             // PROPOSAL
-            [0, 0, 0, 0, rest @ ..] => self.proposal_head(&parse(rest.get(..VOTE_BYTES).ok_or_else(short)?)?),
+            [0, 0, 0, 0, rest @ ..] => {
+                self.proposal_head(&parse(rest.get(..VOTE_BYTES).ok_or_else(short)?)?)
+            }
             // FORWARD. Sending it to a replica that never proposes is no fault.
             [5, 0, 0, 0, ..] if self.0.context.membership.contains(self.0.context.me) => Ok(()),
             [5, 0, 0, 0, ..] => Err(Reject::Known),
@@ -82,7 +84,11 @@ impl Checker<'_> {
             Message::Precommit(precommit) => self.precommit(precommit),
             Message::Polka(polka) => {
                 self.height(&polka.statement)?;
-                if self.needs_polka(&polka.statement) { self.polka(polka) } else { Err(Reject::Known) }
+                if self.needs_polka(&polka.statement) {
+                    self.polka(polka)
+                } else {
+                    Err(Reject::Known)
+                }
             }
             Message::Certificate(certificate) => {
                 self.height(&certificate.statement)?;
@@ -144,7 +150,8 @@ impl Checker<'_> {
     }
 
     fn prevote(&self, vote: &Vote) -> Result<(), Reject> {
-        let counts = self.needs_polka(&vote.statement) && !self.is_of_earlier_round(&vote.statement);
+        let counts =
+            self.needs_polka(&vote.statement) && !self.is_of_earlier_round(&vote.statement);
         self.vote(vote, PREVOTE, counts, "PREVOTE")
     }
 
@@ -169,7 +176,10 @@ impl Checker<'_> {
         self.0.signature(vote, PROPOSAL, "PROPOSAL")
     }
 
-    fn proposal(&self, Proposal { vote, polka, previous, batch }: &mut Proposal) -> Result<(), Reject> {
+    fn proposal(
+        &self,
+        Proposal { vote, polka, previous, batch }: &mut Proposal,
+    ) -> Result<(), Reject> {
         let statement = vote.statement;
         self.0.proposed_batch(vote, batch)?;
         if let Some(certificate) = previous.take() {
@@ -228,7 +238,8 @@ mod tests {
     #[test]
     fn large_frames_begin_with_the_numbers_and_parts_that_are_checked_first() {
         let (batch, sequence) = (Arc::new(Batch::null()), Sequence(1));
-        let statement = Statement { epoch: Epoch(2), view: View(3), sequence, digest: batch.digest() };
+        let statement =
+            Statement { epoch: Epoch(2), view: View(3), sequence, digest: batch.digest() };
         let vote = Vote { statement, signature: Signature::from_bytes([4; 64]) };
         let proposal = Proposal { vote, polka: None, previous: None, batch: Arc::clone(&batch) };
         let certificate = CommitCertificate { statement, commits: Vec::new() };

@@ -59,7 +59,8 @@ impl Height {
 
     /// The batch with this digest, if it is here.
     pub(super) fn batch(&self, digest: &Digest) -> Option<&Arc<Batch>> {
-        let proposed = self.round.proposal.iter().chain(self.proposals.values()).map(|it| &it.batch);
+        let proposed =
+            self.round.proposal.iter().chain(self.proposals.values()).map(|it| &it.batch);
         let locked = self.valid.iter().chain(&self.locked).map(|it| &it.batch);
         proposed.chain(locked).find(|batch| batch.digest() == *digest)
     }

@@ -187,7 +187,9 @@ impl Engine for Tendermint {
             Input::TransferLeadership | Input::Checked { .. } => {}
             Input::Executed(height) => self.core.on_executed(height),
             Input::Checkpointed(checkpointed) => Core::on_checkpointed(self, checkpointed),
-            Input::Installed { certificate, next, .. } => Core::on_installed(self, certificate, next),
+            Input::Installed { certificate, next, .. } => {
+                Core::on_installed(self, certificate, next)
+            }
             Input::Unserved => self.core.on_unserved(),
             Input::Connected(peer) => Core::on_connected(self, peer),
             Input::Proven(culprit) => self.on_proven(culprit),
@@ -260,7 +262,8 @@ impl Engine for Tendermint {
 
     fn status(&self) -> EngineStatus {
         let (core, proposer) = (&self.core, self.proposer());
-        let voting = if proposer == core.id { ReplicaRole::Proposer } else { ReplicaRole::Validator };
+        let voting =
+            if proposer == core.id { ReplicaRole::Proposer } else { ReplicaRole::Validator };
         EngineStatus {
             epoch: core.epoch(),
             view: self.round().0,

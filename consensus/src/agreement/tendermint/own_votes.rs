@@ -56,7 +56,8 @@ impl Tendermint {
     }
 
     fn rollback_in_own(&self, votes: &[(u8, Vote)]) -> Result<Option<String>, Reject> {
-        let forgotten = votes.iter().find(|(kind, vote)| self.has_forgotten(*kind, &vote.statement));
+        let forgotten =
+            votes.iter().find(|(kind, vote)| self.has_forgotten(*kind, &vote.statement));
         let Some((kind, vote)) = forgotten else { return Ok(None) };
         self.core.verify_own(*kind, vote)?;
         Ok(Some(format!("a peer holds our vote of {}, our journal not", vote.statement)))

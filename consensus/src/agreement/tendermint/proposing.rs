@@ -20,7 +20,8 @@ impl Tendermint {
         for request in requests {
             let offered = self.core.queue.offer(Arc::clone(&request), Origin::Direct, now_ms);
             // No client sends this replica's own requests to the others, and a replica without a vote has no turn.
-            if offered == Offered::New && (request.key().client == own_key || !self.core.is_voter()) {
+            if offered == Offered::New && (request.key().client == own_key || !self.core.is_voter())
+            {
                 only_here.push(request);
             }
         }

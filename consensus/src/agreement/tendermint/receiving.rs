@@ -144,7 +144,8 @@ impl Tendermint {
         if kind == PREVOTE {
             height.keep_polka(self.core.id, Arc::new(Polka { statement, prevotes: signatures }));
         } else if height.certificate.is_none() {
-            height.certificate = Some(Arc::new(CommitCertificate { statement, commits: signatures }));
+            height.certificate =
+                Some(Arc::new(CommitCertificate { statement, commits: signatures }));
         }
     }
 

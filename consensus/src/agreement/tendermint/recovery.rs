@@ -82,16 +82,24 @@ impl Tendermint {
         let journal = Journal::new(journal);
         let mut batches = Vec::new();
         for sequence in journal.sequences().into_iter().filter(|sequence| *sequence > height) {
-            let Some(Lock { polka, batch }) = journal.read(record::lock(sequence))? else { continue };
+            let Some(Lock { polka, batch }) = journal.read(record::lock(sequence))? else {
+                continue;
+            };
             let mut add = |epoch, proof, standing| {
                 let committed = Committed { sequence, epoch, batch: Arc::clone(&batch), proof };
                 batches.push(JournaledBatch { committed, standing });
             };
             let certificate = journal.read::<CommitCertificate>(record::certificate(sequence))?;
-            if let Some(certificate) = certificate.filter(|it| it.statement.digest == batch.digest()) {
+            if let Some(certificate) =
+                certificate.filter(|it| it.statement.digest == batch.digest())
+            {
                 add(certificate.statement.epoch, wire::encode(&certificate), Standing::Decided);
             }
-            add(polka.statement.epoch, wire::encode(polka.as_ref()), Standing::Accepted(polka.round()));
+            add(
+                polka.statement.epoch,
+                wire::encode(polka.as_ref()),
+                Standing::Accepted(polka.round()),
+            );
         }
         journal.inspected(batches)
     }
@@ -132,7 +140,8 @@ impl Tendermint {
         if statement.epoch != self.core.epoch_of(height) {
             return;
         }
-        let batch = locked.filter(|it| it.digest() == statement.digest && height > self.core.delivered);
+        let batch =
+            locked.filter(|it| it.digest() == statement.digest && height > self.core.delivered);
         if height > self.core.low {
             self.newest.note_all(PRECOMMIT, &statement, &certificate.commits);
             let (certificate, batch) = (Arc::new(certificate), batch.cloned());

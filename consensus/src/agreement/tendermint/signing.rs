@@ -73,8 +73,11 @@ impl Tendermint {
         let statement = self.statement(digest);
         assert!(self.position.is_before(kind, &statement), "a vote below the position: {self}");
         self.position.advance(kind, &statement);
-        let is_covered = (self.position.reserves(kind, &statement) && !mistake!("reservation-unused"))
-            || (kind != PRECOMMIT && self.round() > View(0) && mistake!("later-prevote-not-journaled"));
+        let is_covered = (self.position.reserves(kind, &statement)
+            && !mistake!("reservation-unused"))
+            || (kind != PRECOMMIT
+                && self.round() > View(0)
+                && mistake!("later-prevote-not-journaled"));
         if !is_covered {
             let reserved = self.height.number.plus(RESERVE_AHEAD);
             self.position.reserved = self.position.reserved.max(reserved);

@@ -69,8 +69,10 @@ impl Tally {
         statement: &Statement,
         quorum: usize,
     ) -> Option<Vec<(ReplicaId, Signature)>> {
-        let equal = self.of_round(statement.view, kind).filter(|(_, it)| it.statement == *statement);
-        let signatures: Vec<_> = equal.map(|(id, vote)| (id, vote.signature)).take(quorum).collect();
+        let equal =
+            self.of_round(statement.view, kind).filter(|(_, it)| it.statement == *statement);
+        let signatures: Vec<_> =
+            equal.map(|(id, vote)| (id, vote.signature)).take(quorum).collect();
         (signatures.len() == quorum).then_some(signatures)
     }
 
@@ -97,7 +99,8 @@ impl Tally {
 
     /// The highest round above `current` that so many senders have reached.
     pub(super) fn round_reached_by(&self, senders: usize, current: View) -> Option<View> {
-        let mut rounds: Vec<View> = self.0.values().map(highest).filter(|it| *it > current).collect();
+        let mut rounds: Vec<View> =
+            self.0.values().map(highest).filter(|it| *it > current).collect();
         rounds.sort_unstable();
         rounds.into_iter().nth_back(senders.checked_sub(1)?)
     }

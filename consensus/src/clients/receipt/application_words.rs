@@ -11,7 +11,8 @@ const JSON_SHOWN_MAX: usize = 1024;
 #[must_use]
 pub fn asked(operations: &[u8]) -> Option<String> {
     let Some(Request { kind, application, json }) = Request::decode(operations) else {
-        let malformed = || format!("{} bytes that are not a call of an application", operations.len());
+        let malformed =
+            || format!("{} bytes that are not a call of an application", operations.len());
         return Request::is_in(operations).then(malformed);
     };
     let verb = match kind {

@@ -113,15 +113,18 @@ impl Rows for Prefixed<'_> {
         };
         self.read(|| {
             let mut parsed = Ok(());
-            self.view.visit(Table::Store, &self.site.key(from), to.as_deref(), &mut |key, row| {
-                match Row::parse(row) {
+            self.view.visit(
+                Table::Store,
+                &self.site.key(from),
+                to.as_deref(),
+                &mut |key, row| match Row::parse(row) {
                     Ok(row) => visitor(key.strip_prefix(prefix).unwrap_or(key), row.value),
                     Err(error) => {
                         parsed = Err(error);
                         ControlFlow::Break(())
                     }
-                }
-            })?;
+                },
+            )?;
             parsed
         })
     }

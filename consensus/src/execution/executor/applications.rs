@@ -6,7 +6,7 @@ use crate::common::types::{ClientId, Sequence, Timestamp};
 use crate::execution::applications::{
     Activity, Answer, BlockFuel, Failure, Kind, Request, Site, Version, caller,
 };
-use crate::execution::governance::{Deploy, Operation, Motion, Reply};
+use crate::execution::governance::{Deploy, Motion, Operation, Reply};
 use crate::execution::kv::ANSWER_BYTES_MAX;
 use crate::execution::overlay::BlockView;
 use crate::execution::registry::Registry;
@@ -44,12 +44,14 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
     /// # Errors
     /// When the storage fails.
     pub fn broken_invariant(&self) -> Result<Option<String>, StorageError> {
-        let (block, nobody) = ((self.tip.height, self.tip.timestamp), ClientId::from_bytes([0; 32]));
+        let (block, nobody) =
+            ((self.tip.height, self.tip.timestamp), ClientId::from_bytes([0; 32]));
         for (name, deployment) in &self.registry.deployments().0 {
             let code = deployment.version.and_then(|it| self.applications.find(name, it));
             let Some(code) = code else { continue };
             let site = self.site(&deployment.prefix, block, nobody);
-            let (answer, _) = site.run(&mut BlockView::new(&*self.storage), code, Invocation::Check)?;
+            let (answer, _) =
+                site.run(&mut BlockView::new(&*self.storage), code, Invocation::Check)?;
             if let Err(failure) = answer.reply {
                 return Ok(Some(format!("{name}: {failure}")));
             }

@@ -418,7 +418,8 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         timestamp: Timestamp,
     ) -> Result<Vec<BlockResult>, StorageError> {
         self.sessions.follow(self.configuration().version);
-        let (requests, work, fuel) = (&batch.requests, BlockBudget::default(), BlockFuel::default());
+        let (requests, work, fuel) =
+            (&batch.requests, BlockBudget::default(), BlockFuel::default());
         let mut block = Block { timestamp, answer_bytes_max: BLOCK_ANSWER_BYTES_MAX, work, fuel };
         let mut outcomes = Vec::with_capacity(requests.len());
         for ((index, request), offset) in (0u32..).zip(requests).zip(batch.operations_offsets()) {

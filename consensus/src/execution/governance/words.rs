@@ -120,7 +120,10 @@ impl Display for Deploy {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let Self { application, version, prefix, setup, without } = self;
         let (application, prefix) = (Quoted(application.as_bytes()), Quoted(prefix.as_bytes()));
-        write!(f, "deploy version {version} of the application {application} under the prefix {prefix}")?;
+        write!(
+            f,
+            "deploy version {version} of the application {application} under the prefix {prefix}"
+        )?;
         for (index, replica) in without.iter().take(REPLICAS_MAX).enumerate() {
             write!(f, "{} replica {replica}", if index == 0 { ", without" } else { " and" })?;
         }

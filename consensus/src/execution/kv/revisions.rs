@@ -54,7 +54,8 @@ impl Revisions {
     pub(crate) fn start(view: &mut dyn StateView, height: Sequence) -> Result<Self, StorageError> {
         let mut first = Self { current: Revision(1), compacted: Revision(0) };
         view.visit(Table::Store, b"", None, &mut |_, _| {
-            let revision = Revision(if mistake!("revisions-start-low") { 0 } else { height.0 }).next();
+            let revision =
+                Revision(if mistake!("revisions-start-low") { 0 } else { height.0 }).next();
             first = Self { current: revision, compacted: revision };
             ControlFlow::Break(())
         })?;

@@ -91,7 +91,8 @@ impl LeaseVoter {
         self.follow_epoch(status.epoch, timeout_ms, monotonic_ms);
         let since_ms = self.follow_view(status, monotonic_ms)?;
         let waits = monotonic_ms < since_ms + QUIET_TIMEOUTS * timeout_ms
-            && (self.short_epochs < SHORT_EPOCHS_MAX || mistake!("lease-votes-wait-in-every-epoch"));
+            && (self.short_epochs < SHORT_EPOCHS_MAX
+                || mistake!("lease-votes-wait-in-every-epoch"));
         if waits && !mistake!("lease-votes-overtake-renewals") {
             return None;
         }

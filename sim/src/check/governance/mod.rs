@@ -156,7 +156,10 @@ impl Governance {
                 return self.clients.add((sender, owns), &join.value, role, prefix);
             }
             Operation::RemoveClient { key, .. } => self.clients.remove(&key),
-            Operation::Show | Operation::ShowEvidence(_) | Operation::ListClients { .. } | Operation::ListApplications => {}
+            Operation::Show
+            | Operation::ShowEvidence(_)
+            | Operation::ListClients { .. }
+            | Operation::ListApplications => {}
         }
         Ok(())
     }
@@ -192,7 +195,8 @@ impl Governance {
         let mut needed = roles.epochs.quorum(epoch);
         if let Some((Motion::Deploy(deploy), _)) = self.proposals.get(&id) {
             let has_voted = |id| self.owners.get(id).is_some_and(|it| approvals.contains(it));
-            let awaited = voters.filter(|it| !deploy.without.contains(&it.id) && !has_voted(&it.id));
+            let awaited =
+                voters.filter(|it| !deploy.without.contains(&it.id) && !has_voted(&it.id));
             needed = needed.max(counted + awaited.count());
         }
         let (votes, quorum) = reported.unwrap_or((needed, needed));

@@ -22,9 +22,13 @@ impl Check for Journaled {
     }
 
     fn see(&mut self, fact: &Fact<'_>, roles: &Roles) -> Result<(), String> {
-        let Fact::Voted { replica, kind, statement, stable, journal } = *fact else { return Ok(()) };
+        let Fact::Voted { replica, kind, statement, stable, journal } = *fact else {
+            return Ok(());
+        };
         match lacks(journal, kind, &statement, stable).filter(|_| is_reliable(replica, roles)) {
-            Some(record) => Err(format!("r{replica} sends kind {kind} of {statement} without {record}")),
+            Some(record) => {
+                Err(format!("r{replica} sends kind {kind} of {statement} without {record}"))
+            }
             None => Ok(()),
         }
     }

@@ -32,7 +32,8 @@ impl Check for Rounds {
                 self.judge_end(statement.epoch)
             }
             Fact::Executed { replica, executed }
-                if roles.is_sound(replica) && executed.header.next_epoch != executed.header.epoch =>
+                if roles.is_sound(replica)
+                    && executed.header.next_epoch != executed.header.epoch =>
             {
                 self.ends.insert(executed.header.epoch, executed.header.height);
                 self.judge_end(executed.header.epoch)

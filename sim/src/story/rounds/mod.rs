@@ -71,7 +71,8 @@ const TICK_MS: u64 = 20;
 /// Longer than the pauses of clients, milliseconds.
 const RESTS_MS: u64 = 400;
 
-const ALL_DECIDE: Step = Demand(LIVENESS, "the height is not decided", |it| it.executed(EVERYONE, 0));
+const ALL_DECIDE: Step =
+    Demand(LIVENESS, "the height is not decided", |it| it.executed(EVERYONE, 0));
 
 const MEND: Step = Strike(|_| vec![Fault::Mend]);
 
@@ -171,7 +172,9 @@ const POLKA_IN_PRECOMMIT: &[Step] = &[
     Lose(&[Prevote, Polka], 0, &[C], EVERYONE),
     Await(|it| it.voted_for_batch(C, PRECOMMIT, 0)),
     Demand(LIVENESS, "A does not precommit", |it| it.voted(&[A], PRECOMMIT, 0)),
-    Require(PROMPT, "a polka in a precommit does not lock", |it| it.voted_for_batch(A, PRECOMMIT, 0)),
+    Require(PROMPT, "a polka in a precommit does not lock", |it| {
+        it.voted_for_batch(A, PRECOMMIT, 0)
+    }),
     ALL_DECIDE,
 ];
 
@@ -182,7 +185,9 @@ const MISSING_BATCH: &[Step] = &[
     Lose(&[Precommit, Certificate, Decided], 0, &[C], EVERYONE),
     Await(|it| it.voted_for_batch(A, PRECOMMIT, 0)),
     Demand(LIVENESS, "D does not precommit", |it| it.voted(&[D], PRECOMMIT, 0)),
-    Require(PROMPT, "the batch of a polka is not fetched", |it| it.voted_for_batch(D, PRECOMMIT, 0)),
+    Require(PROMPT, "the batch of a polka is not fetched", |it| {
+        it.voted_for_batch(D, PRECOMMIT, 0)
+    }),
     ALL_DECIDE,
 ];
 

@@ -127,7 +127,10 @@ impl Story<Tendermint> for Script {
                 Some(Next::Strike(more)) => faults.extend(more),
                 Some(end) => return end,
                 None => {
-                    if self.is_busy && self.course.idle.is_some() && now_ms >= self.asked_ms + ASK_MS {
+                    if self.is_busy
+                        && self.course.idle.is_some()
+                        && now_ms >= self.asked_ms + ASK_MS
+                    {
                         self.asked_ms = now_ms;
                         faults.push(ask(1));
                     }

@@ -29,7 +29,12 @@ pub(super) fn comparison() -> Comparison {
         },
         sides: vec![side("pbft", 4), side("raft", 3), side("tendermint", 4)],
         turns,
-        decisions: vec![Decision { side: 0, replicas: 4, message_delays: 3.02, messages: Some(24.0) }],
+        decisions: vec![Decision {
+            side: 0,
+            replicas: 4,
+            message_delays: 3.02,
+            messages: Some(24.0),
+        }],
     }
 }
 

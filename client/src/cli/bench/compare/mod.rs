@@ -35,7 +35,11 @@ const FIGURES: &str = "comparison.json";
 const PAGE: &str = "index.html";
 
 /// Measures the protocols, shows the results, and writes them to the directory of `--out`.
-pub(super) async fn run(bench: &Bench, Protocols(protocols): &Protocols, common: &Common) -> Result<ExitCode, Failure> {
+pub(super) async fn run(
+    bench: &Bench,
+    Protocols(protocols): &Protocols,
+    common: &Common,
+) -> Result<ExitCode, Failure> {
     let binary = node_binary()?;
     // Create the directory first: if it cannot be written, that should not turn out after minutes of measuring.
     let place = match &bench.out {

@@ -137,7 +137,8 @@ fn decisions(comparison: &Comparison) -> Vec<Row> {
         let values = (0..comparison.sides.len()).map(of).collect();
         Row::plain(format!("{figure} per decision, {replicas} replicas"), values)
     };
-    let delays = SIZES.map(|replicas| row("message delays", replicas, |it| Some(it.message_delays)));
+    let delays =
+        SIZES.map(|replicas| row("message delays", replicas, |it| Some(it.message_delays)));
     let messages = SIZES.map(|replicas| row("messages", replicas, |it| it.messages));
     let rows = delays.into_iter().chain(messages);
     rows.filter(|row| row.medians.iter().any(Option::is_some)).collect()
@@ -192,7 +193,10 @@ mod tests {
     fn ratios_are_taken_in_each_round_and_their_spread_is_shown() {
         let row = Row::new(
             "x",
-            &[vec![Some(100.0), Some(50.0), Some(80.0)], vec![Some(200.0), Some(150.0), Some(80.0)]],
+            &[
+                vec![Some(100.0), Some(50.0), Some(80.0)],
+                vec![Some(200.0), Some(150.0), Some(80.0)],
+            ],
         );
         // The ratio of the medians would be 150 / 80.
         assert_eq!(row.medians, [Some(80.0), Some(150.0)]);
@@ -223,7 +227,10 @@ mod tests {
         assert_eq!(header(&comparison), names);
         let rows: Vec<String> = rows(&comparison).iter().map(|row| cells(row).join("|")).collect();
         assert_eq!(table(&comparison).render().lines().count(), 2 + rows.len());
-        assert_eq!(rows[0], "writes per second|1,000|2,000|500|2.00 (2.00 to 2.00)|0.50 (0.50 to 0.50)");
+        assert_eq!(
+            rows[0],
+            "writes per second|1,000|2,000|500|2.00 (2.00 to 2.00)|0.50 (0.50 to 0.50)"
+        );
         let last = [
             "replicas needed|4|3|4|-|-",
             "% of the proposals, organization 1|100|100|25|-|-",

@@ -125,7 +125,11 @@ fn where_replicas_propose_in_turn_all_get_each_request_and_2f_plus_1_reply() {
     for _ in 1..16 {
         assert_eq!(round(&mut cluster, &mut session, [1, 3]), []);
     }
-    assert_eq!(round(&mut cluster, &mut session, [1, 3]), [(0, false)], "none is kept as the primary");
+    assert_eq!(
+        round(&mut cluster, &mut session, [1, 3]),
+        [(0, false)],
+        "none is kept as the primary"
+    );
     let (_, events) = session.submit(b"put".to_vec(), 2).unwrap();
     assert_eq!((destinations(&events), told(&events)), (vec![(Destination::All, false)], vec![]));
 }

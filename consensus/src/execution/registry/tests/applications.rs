@@ -43,7 +43,11 @@ impl<const VERSION: u32> Application for Script<VERSION> {
     type Query = u64;
     type Reply = Vec<String>;
 
-    fn deploy(state: &mut State<'_>, previous: Option<u32>, steps: Vec<Step>) -> Result<(), Refused> {
+    fn deploy(
+        state: &mut State<'_>,
+        previous: Option<u32>,
+        steps: Vec<Step>,
+    ) -> Result<(), Refused> {
         previous.map_or(Ok(()), |previous| state.put("previous", &previous))?;
         Self::call(state, &Caller::of(""), steps).map(drop)
     }
@@ -159,7 +163,8 @@ fn a_result_lists_the_writes_which_take_one_revision() {
     let deployed = cluster.deploy(deployment(1, r#"[{"Put":["a",1]},{"Put":["b",1]}]"#));
     assert_eq!(deployed.writes.len(), 2);
     let before = cluster.ledger.revisions().unwrap().current;
-    let steps = r#"[{"Put":["a",2]},{"Put":["a",3]},{"Delete":"b"},{"Put":["c",1]},{"Delete":"c"}]"#;
+    let steps =
+        r#"[{"Put":["a",2]},{"Put":["a",3]},{"Delete":"b"},{"Put":["c",1]},{"Delete":"c"}]"#;
     let call = cluster.request(WRITER, request(Kind::Call, steps));
     let executed = cluster.block(None, vec![call.clone()]);
     let put = KeyChange::Put { version: 2, value: b"3".to_vec() };
@@ -204,7 +209,8 @@ fn a_range_without_an_end_stops_at_the_end_of_the_prefix() {
 fn no_request_of_the_store_writes_under_the_prefix() {
     let mut cluster = Consortium::deployed();
     cluster.call(ADMIN, r#"[{"Put":["a",1]}]"#).unwrap();
-    let unreached = Transaction { otherwise: Transaction::delete("w/app/a").then, ..Transaction::default() };
+    let unreached =
+        Transaction { otherwise: Transaction::delete("w/app/a").then, ..Transaction::default() };
     for (seed, transaction) in [(WRITER, Transaction::put("w/app/b", "9")), (ADMIN, unreached)] {
         let result = cluster.result(seed, transaction.encode());
         assert_eq!(result, wire::encode(&kv::Answer::Refused(Refusal::Prefix)));
@@ -230,7 +236,9 @@ fn a_lease_that_ends_leaves_the_keys_of_an_application() {
     let lease_keys = |cluster: &mut Consortium, keys: &[&str]| {
         cluster.call_store(Call::Lease(LeaseCall::Grant { lease: Some(lease), ttl_s: 9 })).unwrap();
         for key in keys {
-            cluster.call_store(Put { lease: PutLease::Attach(lease), ..Put::new(*key, "1") }).unwrap();
+            cluster
+                .call_store(Put { lease: PutLease::Attach(lease), ..Put::new(*key, "1") })
+                .unwrap();
         }
     };
     lease_keys(&mut cluster, &["w/app/a", "x"]);
@@ -279,7 +287,10 @@ fn a_motion_that_does_not_fit_the_applications_is_denied() {
             Motion::Deploy(Deploy { without: vec![ReplicaId(9)], ..upgrade() }),
             Denial::NotVoter(ReplicaId(9)),
         ),
-        (Motion::Suspend { application: "other".into(), suspended: true }, Denial::UnknownApplication),
+        (
+            Motion::Suspend { application: "other".into(), suspended: true },
+            Denial::UnknownApplication,
+        ),
     ] {
         assert_eq!(cluster.denial(OWNER, &proposal(motion)), denial);
     }
@@ -398,11 +409,13 @@ fn a_batch_of_long_queries_is_answered_in_parts_between_which_others_read() {
     use crate::host::{ReadOutput, ReadPermission};
     let cluster = Consortium::deployed();
     let long = request(Kind::Query, "5000000");
-    let question = ReadBatch { digests: false, transactions: vec![Bytes::new(&long); 3] }.question(0);
+    let question =
+        ReadBatch { digests: false, transactions: vec![Bytes::new(&long); 3] }.question(0);
     assert_eq!(Part::run(&cluster.ledger, &key(READER).public(), &question).unwrap().reads, 1);
     let reads = Arc::new(Reads::new(0));
     for seed in [READER, READER, READER, WRITER] {
-        let read = Read { connection: seed, client: key(seed).public(), question: question.clone() };
+        let read =
+            Read { connection: seed, client: key(seed).public(), question: question.clone() };
         reads.ready(reads.ask(read).unwrap(), Sequence(0));
     }
     let host = LedgerHost::new(cluster.ledger, reads);
@@ -418,7 +431,8 @@ fn a_batch_of_long_queries_is_answered_in_parts_between_which_others_read() {
 fn the_name_of_a_removed_organization_never_becomes_valid_again() {
     let mut cluster = Consortium::deployed();
     let name = || "acme".to_owned();
-    let admit = || Motion::SetOrganization { name: name(), prefixes: None, quota: None, owner: None };
+    let admit =
+        || Motion::SetOrganization { name: name(), prefixes: None, quota: None, owner: None };
     let need = r#"[{"NeedOrganization":"acme"}]"#;
     cluster.pass(admit());
     assert!(cluster.call(ADMIN, need).is_ok());

@@ -172,8 +172,9 @@ fn outage(comparison: &Comparison) -> Plot {
     }
     chart.moment(0.0, "leader killed");
     let pauses = outages.iter().zip(&comparison.sides);
-    let pauses: Vec<String> =
-        pauses.map(|(outage, side)| format!("{} ms ({})", number(outage.pause_ms), side.label)).collect();
+    let pauses: Vec<String> = pauses
+        .map(|(outage, side)| format!("{} ms ({})", number(outage.pause_ms), side.label))
+        .collect();
     Plot {
         title: "Writes while the leader is killed",
         svg: chart.finish("Acknowledged writes per second before and after the leader is killed"),
