@@ -44,7 +44,7 @@ func TestApiserver(t *testing.T) {
 		require.Contains(t, whole, "cluster-admin")
 		require.Equal(t, whole, kubectl(t, "get", "clusterroles", "-o", "name", "--chunk-size", "7"))
 	})
-	if cluster.Protocol() == "pbft" {
+	if cluster.ToleratesLies() {
 		t.Run("TheLiarIsNamed", func(t *testing.T) {
 			file := filepath.Join(t.TempDir(), "evidence")
 			store.Conclave("evidence", "get", "0", "--out", file)

@@ -42,7 +42,7 @@ func TestRobustness(t *testing.T) {
 				}
 			})
 		})
-		if cluster.Protocol() != "pbft" {
+		if !cluster.ToleratesLies() {
 			continue
 		}
 		for _, attack := range []string{"equivocate", "stale-reads", "false-events"} {

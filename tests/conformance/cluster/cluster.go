@@ -1,6 +1,6 @@
 // Package cluster starts the servers that the suites run against: a testnet with gateways, or a real etcd.
 //
-// The script `run` sets its environment: CONFORMANCE_PROTOCOL is pbft, raft or etcd, CONFORMANCE_PROGRAMS holds
+// The script `run` sets its environment: CONFORMANCE_PROTOCOL is one of the protocols or etcd, CONFORMANCE_PROGRAMS holds
 // Conclave's programs, and CONFORMANCE_CACHE everything that the script has installed.
 package cluster
 
@@ -33,7 +33,12 @@ type Cluster struct {
 	etcd      string
 }
 
-// Protocol returns the protocol of this run: pbft, raft or etcd.
+// ToleratesLies reports whether a replica of this run may lie.
+func ToleratesLies() bool {
+	return Protocol() == "pbft" || Protocol() == "tendermint"
+}
+
+// Protocol returns the protocol of this run: pbft, tendermint, raft or etcd.
 func Protocol() string { return os.Getenv("CONFORMANCE_PROTOCOL") }
 
 // Installed returns the path of something that the script `run` has installed.
@@ -54,12 +59,12 @@ func StartWithLiar(t T, attack string) *Cluster {
 		return &Cluster{t: t, etcd: StartEtcd(t)}
 	}
 	c := &Cluster{t: t, directory: filepath.Join(t.TempDir(), "net"), host: Host()}
-	c.Replicas = make([]*Process, map[string]int{"pbft": 4, "raft": 3}[Protocol()])
+	c.Replicas = make([]*Process, map[string]int{"pbft": 4, "tendermint": 4, "raft": 3}[Protocol()])
 	c.run("conclave-node", "testnet", "--protocol", Protocol(), "--replicas", fmt.Sprint(len(c.Replicas)),
 		"--clients", "1", "--hosts", c.host, "--base-port", fmt.Sprint(basePort), "--out", c.directory)
 	signal := filepath.Join(c.directory, "attack")
 	for id := range c.Replicas {
-		if id == 0 && attack != "" && Protocol() == "pbft" {
+		if id == 0 && attack != "" && ToleratesLies() {
 			c.Replicas[id] = Spawn(t, program("conclave-traitor"), "start", "--home", c.home(id),
 				"--attack", attack, "--signal", signal)
 		} else {

@@ -6,7 +6,7 @@
 //!
 //! A client's [`Request`] is a call or a query. `running` executes it on the rows under the prefix, and writes the
 //! changes through a [`Writer`](super::kv::Writer), like those of any other request. The [`Answer`] lists them.
-//! [`BlockFuel`] bounds the work of each organization in a block, and [`Activity`] shows other threads which code runs.
+//! `BlockFuel` bounds the work of each organization in a block, and [`Activity`] shows other threads which code runs.
 //!
 //! `docs/application-rules.md` has the rules and their reasons, and `registry/tests/applications.rs` their tests.
 
