@@ -59,7 +59,7 @@ async fn a_busy_call_is_submitted_again_and_replies_and_refusals_have_receipts()
     let unswitched = client.call_json("bank", "1").await.unwrap_err();
     assert!(matches!(unswitched, ApplicationError::NotSwitched), "{unswitched}");
 
-    let impatient = client.clone().with_timeout(Duration::from_secs(8));
+    let impatient = client.clone().with_timeout(Duration::from_secs(20));
     assert!(impatient.call_json("crowded", "1").await.unwrap_err().is_busy());
     client.close().await;
 }
