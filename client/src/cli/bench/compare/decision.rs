@@ -17,9 +17,6 @@ use crate::cli::output::Failure;
 use crate::cli::proxy::{Link, Proxies, behind};
 use crate::client::Client;
 
-/// The numbers of replicas at which a decision is measured.
-pub(super) const SIZES: [usize; 3] = [4, 7, 16];
-
 /// The two delays of the links. Even the shorter one outlasts the work of a step, which could otherwise hide in it.
 const DELAYS: [Duration; 2] = [Duration::from_millis(50), Duration::from_millis(110)];
 

@@ -25,7 +25,7 @@ use tempfile::TempDir;
 use super::Bench;
 use crate::cli::cluster::processes::node_binary;
 use crate::cli::common::Common;
-use crate::cli::output::{Failure, Format, print, print_json};
+use crate::cli::output::{Failure, Format, print, print_json, warn};
 use machine::Machine;
 use plan::{Protocols, replicas};
 use result::{Comparison, Decision, LoadShape, Side, Turn};
@@ -113,16 +113,20 @@ async fn decisions(
     binary: &Path,
     place: &Path,
 ) -> Result<Vec<Decision>, Failure> {
-    let progress = progress((decision::SIZES.len() * protocols.len()) as u64);
+    let sizes = plan::sizes(protocols);
+    let progress = progress(sizes.len() as u64);
     let mut decisions = Vec::new();
-    for replicas in decision::SIZES {
-        for (side, protocol) in protocols.iter().enumerate() {
-            progress.set_message(format!("{protocol}: one decision of {replicas} replicas"));
-            let directory = cluster_directory(place)?;
-            let decision = decision::measure((binary, directory.path()), *protocol, replicas);
-            decisions.push(Decision { side, ..decision.await? });
-            progress.inc(1);
+    for (side, replicas) in sizes {
+        let protocol = protocols[side];
+        let what = format!("{protocol}: one decision of {replicas} replicas");
+        progress.set_message(what.clone());
+        let directory = cluster_directory(place)?;
+        // A machine that cannot carry the largest cluster still gives all other figures.
+        match decision::measure((binary, directory.path()), protocol, replicas).await {
+            Ok(decision) => decisions.push(Decision { side, ..decision }),
+            Err(failure) => progress.suspend(|| warn(&format!("{what}: {}", failure.message))),
         }
+        progress.inc(1);
     }
     progress.finish_and_clear();
     Ok(decisions)

@@ -10,6 +10,9 @@ const FAULTS_MAX: usize = 4;
 /// The numbers of clients that are measured for the curve of throughput and latency.
 const CURVE: [u32; 5] = [1, 4, 16, 64, 256];
 
+/// The numbers of replicas at which a decision is measured.
+pub(super) const SIZES: [usize; 3] = [4, 7, 16];
+
 /// Two or three protocols, as `pbft,raft` names them. One may come twice, which shows the noise of a comparison.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::cli::bench) struct Protocols(pub(super) Vec<Protocol>);
@@ -41,6 +44,12 @@ pub(in crate::cli::bench) fn parse_faults(text: &str) -> Result<usize, String> {
 pub(super) fn replicas(protocol: Protocol, faults: usize) -> usize {
     let kind = Faults::tolerated_by(protocol.name());
     (1..).find(|replicas| kind.of(*replicas).f() >= faults).expect("more replicas tolerate more")
+}
+
+/// The clusters in which a decision is measured, each as its side and size. A size that a protocol does not allow is left out.
+pub(super) fn sizes(protocols: &[Protocol]) -> Vec<(usize, usize)> {
+    let all = SIZES.into_iter().flat_map(|size| (0..protocols.len()).map(move |side| (side, size)));
+    all.filter(|(side, size)| protocols[*side].replicas().contains(size)).collect()
 }
 
 /// The numbers of clients that are measured one after the other: always 1 and `clients`, and for a page with plots also
@@ -81,6 +90,12 @@ mod tests {
             assert!(parse_faults(text).is_err(), "{text}");
         }
         assert_eq!(parse_faults("2"), Ok(2));
+    }
+
+    #[test]
+    fn a_decision_is_measured_only_at_sizes_that_its_protocol_allows() {
+        let measured = sizes(&[Protocol::Pbft, Protocol::Raft]);
+        assert_eq!(measured, [(0, 4), (1, 4), (0, 7), (1, 7), (0, 16)]);
     }
 
     #[test]

@@ -6,7 +6,7 @@
 
 use serde::Serialize;
 
-use super::decision::SIZES;
+use super::plan::SIZES;
 use super::result::{Comparison, Decision, PerOperation, Step, Turn};
 use crate::cli::output::Table;
 use crate::text::thousands;
