@@ -29,7 +29,7 @@ pub struct Rejoin {
     pub epoch: Epoch,
     /// The replica that lost its journal.
     pub replica: ReplicaId,
-    /// Drawn anew for each lost journal.
+    /// Each lost journal gets a new one.
     pub nonce: Digest,
 }
 

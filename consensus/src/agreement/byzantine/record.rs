@@ -47,7 +47,7 @@ pub(super) const VERSION: u32 = 1;
 /// The journal was lost: this replica signs nothing but Rejoins until one with this nonce begins an epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Marker {
-    /// Drawn anew for each lost journal.
+    /// Each lost journal gets a new one.
     pub(super) nonce: Digest,
     /// The epoch that a Rejoin with this nonce began. This replica votes from then on.
     pub(super) since: Option<Epoch>,
