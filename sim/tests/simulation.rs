@@ -275,6 +275,15 @@ fn a_replica_catches_up_with_peers_that_have_pruned() {
     }
 }
 
+/// A liar that asked to rejoin in every epoch filled every block.
+#[test]
+fn changes_of_epoch_do_not_starve_the_requests_of_tendermint() {
+    let options = Options { protocol: Protocol::Tendermint, hasty: true, ..Options::default() };
+    for seed in [5_013, 5_050, 5_162] {
+        assert_eq!(run::seed(seed, &options).violation, None, "seed {seed}");
+    }
+}
+
 /// The outsider became the primary with a new key, and deposed itself.
 #[test]
 fn an_outsider_whose_key_was_replaced_changes_no_view() {
