@@ -49,7 +49,7 @@ impl<S: Storage, M: StateMachine> Replay<S, M> {
         Self { executor: self.executor.with_applications(applications), ..self }
     }
 
-    /// The version of an application without which the last block could not be executed. That is no fault of the block.
+    /// The version of an application that the last block needs and this program lacks. The block itself may be valid.
     #[must_use]
     pub fn lacking(&self) -> Option<&Version> {
         self.executor.lacking()
