@@ -27,7 +27,7 @@ pub fn check_journal(
     let Some(records) = records else {
         return protocol.rejoins().then_some(()).ok_or(
             "this replica's journal is lost, and a Raft replica does not start without it; replace the replica, as \
-             docs/members.md describes",
+             docs/operate/members.md describes",
         );
     };
     let initial = protocol.initial_records();

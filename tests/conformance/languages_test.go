@@ -34,7 +34,7 @@ func TestJava(t *testing.T) {
 // runExample runs a program that begins with the manual's lines for its language, and goes on with checks of its own.
 // The program's last argument is the gateway's URL.
 func runExample(t *testing.T, language, source, program string, args ...string) {
-	lines := regexp.MustCompile("(?s)```" + language + "\n(.*?)```").FindStringSubmatch(read(t, "../../docs/etcd.md"))
+	lines := regexp.MustCompile("(?s)```" + language + "\n(.*?)```").FindStringSubmatch(read(t, "../../docs/use/etcd.md"))
 	require.NotNil(t, lines, "the manual has no example in %s", language)
 	require.Contains(t, words(read(t, source)), words(lines[1]), "the manual's lines are not those of %s", source)
 	output := succeeds(t, command(t, program, append(args, cluster.Start(t).URL())...))

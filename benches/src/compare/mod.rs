@@ -1,5 +1,5 @@
 //! `conclave-compare`: measures PBFT, Raft and etcd on this machine, for the table and the plots of
-//! `docs/performance.md`.
+//! `docs/reference/performance.md`.
 //!
 //! `plan` says which cases each row and plot needs. Every round measures each case once, on a new cluster that is the
 //! only one running, so that a machine whose speed drifts treats all alike. `conclave` and `etcd` start these clusters

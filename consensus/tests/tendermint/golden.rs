@@ -35,7 +35,7 @@ scripts! {
     line_57_a_silent_proposer_gets_a_nil_prevote_after_a_timeout_that_grows,
 }
 
-// The rules of docs/tendermint.md, each in the sequence that would go wrong without it.
+// The rules of docs/internals/tendermint.md, each in the sequence that would go wrong without it.
 scripts! {
     a_good_height_costs_each_replica_one_sync,
     a_lock_outlives_nil_precommits_and_a_restart,

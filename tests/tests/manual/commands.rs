@@ -1,4 +1,4 @@
-//! `docs/commands.md` against the `--help` of both programs.
+//! `docs/reference/commands.md` against the `--help` of both programs.
 
 use super::{code_spans, page, rows, sections};
 use conclave_tests::{binaries, command};
@@ -28,19 +28,19 @@ fn the_page_has_every_command_and_option_with_its_default_and_no_others() {
     assert_eq!(
         documented.keys().collect::<Vec<_>>(),
         actual.keys().collect::<Vec<_>>(),
-        "the commands in docs/commands.md (left) and in --help (right)"
+        "the commands in docs/reference/commands.md (left) and in --help (right)"
     );
     for (name, options) in &actual {
         assert_eq!(
             &documented[name], options,
-            "the options of `{name}` in docs/commands.md (left) and in --help (right)"
+            "the options of `{name}` in docs/reference/commands.md (left) and in --help (right)"
         );
     }
 }
 
 /// The commands that have a heading on the page.
 fn documented() -> BTreeMap<String, Options> {
-    let page = page("commands.md");
+    let page = page("reference/commands.md");
     let (mut commands, mut global) = (BTreeMap::new(), Options::new());
     for (heading, text) in sections(&page) {
         if heading == "Options of every `conclave` command" {

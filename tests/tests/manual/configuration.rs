@@ -1,4 +1,4 @@
-//! `docs/configuration.md` against the parsers of the three files.
+//! `docs/reference/configuration.md` against the parsers of the three files.
 
 use super::{page, rows, sections};
 use conclave_config::client_config::ClientConfig;
@@ -58,7 +58,7 @@ fn check<T: PartialEq + std::fmt::Debug>(
         parse(&values)
     };
     let defaults = parse(&least).expect("the required keys are enough");
-    let page = page("configuration.md");
+    let page = page("reference/configuration.md");
     let (_, text) = sections(&page).find(|(heading, _)| *heading == file).expect("a section");
 
     let mut documented = BTreeSet::new();

@@ -1,4 +1,4 @@
-//! Runs the commands of `docs/coordination.md`, and the examples of the library.
+//! Runs the commands of `docs/use/coordination.md`, and the examples of the library.
 
 #[path = "../../../client/examples/coordination/election.rs"]
 mod election;
@@ -36,7 +36,7 @@ fn the_commands_of_the_manual_and_the_examples_of_the_library_work() {
 
 /// Runs each `sh` block, and compares its output with the `text` block after it.
 fn commands(cluster: &Cluster) {
-    let page = page("coordination.md");
+    let page = page("use/coordination.md");
     let shell = Shell::new(cluster.scratch(""), "CONCLAVE_HOME=net/client0; export CONCLAVE_HOME");
     let blocks: Vec<_> = blocks(&page).filter(|(language, _)| *language != "console").collect();
     let mut running = Vec::new();

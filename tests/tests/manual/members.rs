@@ -1,4 +1,4 @@
-//! Runs the procedures of `docs/members.md`, each on a cluster of its own.
+//! Runs the procedures of `docs/operate/members.md`, each on a cluster of its own.
 //!
 //! A `text` block is the output of the block before it. A line that ends with `&` starts a node.
 
@@ -29,7 +29,7 @@ impl Reader {
     }
 
     fn follow(&mut self, heading: &str) {
-        let page = page("members.md");
+        let page = page("operate/members.md");
         let (_, section) = sections(&page).find(|(it, _)| *it == heading).expect("a section");
         let mut output = String::new();
         for (language, text) in blocks(section) {
@@ -65,7 +65,7 @@ impl Reader {
 
 #[test]
 fn every_procedure_of_the_page_has_a_test() {
-    let page = page("members.md");
+    let page = page("operate/members.md");
     for (heading, _) in sections(&page).filter(|(_, text)| text.contains("```sh")) {
         let call = format!("follow(\"{heading}\")");
         assert!(include_str!("members.rs").contains(&call), "no test follows {heading}");

@@ -1,4 +1,4 @@
-//! Runs the commands of `docs/tutorial.md`, with a directory for each machine and a loopback address for each server.
+//! Runs the commands of `docs/start/tutorial.md`, with a directory for each machine and a loopback address for each server.
 //!
 //! The first line of an `sh` block says where it runs. A `text` block is the output of the block before it.
 
@@ -17,7 +17,7 @@ struct Machine {
 
 #[test]
 fn the_tutorial_leads_from_empty_machines_to_a_verified_receipt() {
-    let page = page("tutorial.md");
+    let page = page("start/tutorial.md");
     let (root, network) = (tempfile::tempdir().expect("a directory"), Network::take());
     let machines = machines(&page, root.path(), &network);
     let (mut nodes, mut outputs, mut not_run) = (Vec::new(), Vec::<String>::new(), Vec::new());

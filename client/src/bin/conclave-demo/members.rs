@@ -1,4 +1,4 @@
-//! The steps in which the members change. They run the commands of docs/members.md, as the organizations would.
+//! The steps in which the members change. They run the commands of docs/operate/members.md, as the organizations would.
 
 use conclave_client::cli::for_demo::{Ask, Cluster, Writers, check_receipt, listen_on, run_node};
 use conclave_client::cli::output::Failure;

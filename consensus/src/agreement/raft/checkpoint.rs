@@ -128,7 +128,7 @@ impl Raft {
                 "at height {height} this ledger differs from that of a majority: either this machine damaged it, or \
                  a replica's data was restored from a copy. In the second case this replica may hold the only copy of \
                  acknowledged writes, so keep its data directory. `conclave-node ledger verify` and `ledger diff` tell \
-                 the cases apart; see \"Two histories\" in docs/raft.md"
+                 the cases apart; see \"Two histories\" in docs/operate/raft.md"
             ));
         }
     }

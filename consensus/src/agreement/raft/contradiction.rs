@@ -78,7 +78,7 @@ impl Raft {
             "replica {other} has another block {index} than this replica: the cluster has two histories, as happens \
              when a replica's data is restored from a copy. This replica may hold the only copy of acknowledged writes, \
              so keep its data directory. `conclave-node ledger diff` shows where the ledgers of two stopped replicas \
-             differ; see \"Two histories\" in docs/raft.md"
+             differ; see \"Two histories\" in docs/operate/raft.md"
         ));
     }
 

@@ -1,7 +1,7 @@
 //! Algorithm 1 of Buchman, Kwon and Milosevic, "The latest gossip on BFT consensus" (2018).
 //!
 //! Handlers only keep what arrives. [`Tendermint::upon`] has the paper's rules, one arm each with its line numbers, and
-//! runs until none applies. The arms without numbers are additions, for which `docs/tendermint.md` gives the reasons.
+//! runs until none applies. The arms without numbers are additions, for which `docs/internals/tendermint.md` gives the reasons.
 
 use super::Tendermint;
 use super::height::Round;

@@ -1,7 +1,7 @@
 //! The messages between Tendermint replicas: the three of Algorithm 1, and those that take the place of its gossip.
 //!
 //! A frame is the canonical encoding of [`Message`]: a u32 that names the variant, then its fields.
-//! `docs/tendermint.md` has the table of bytes. In a [`Statement`] the view is the round and the sequence is the height.
+//! `docs/internals/tendermint.md` has the table of bytes. In a [`Statement`] the view is the round and the sequence is the height.
 
 use crate::agreement::byzantine::certificate::{
     CertificateError, CommitCertificate, Statement, keys_of, verify_quorum,

@@ -3,7 +3,7 @@
 //! [`Tendermint`] is one replica's protocol state: no clock, no socket, no disk. It decides one height at a time, in
 //! rounds whose proposer rotates. A *polka* is a quorum of prevotes for one batch in one round. A replica that sees one
 //! *locks* the batch and precommits it, and a quorum of precommits decides. Checkpoints, epochs, Rejoin and state
-//! transfer are those of [`crate::agreement::byzantine`]. `docs/tendermint.md` has the rules with their reasons.
+//! transfer are those of [`crate::agreement::byzantine`]. `docs/internals/tendermint.md` has the rules with their reasons.
 //!
 //! | file                   | what                                                                  |
 //! |------------------------|-----------------------------------------------------------------------|

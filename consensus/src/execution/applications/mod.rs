@@ -8,7 +8,7 @@
 //! changes through a [`Writer`](super::kv::Writer), like those of any other request. The [`Answer`] lists them.
 //! `BlockFuel` bounds the work of each organization in a block, and [`Activity`] shows other threads which code runs.
 //!
-//! `docs/application-rules.md` has the rules and their reasons, and `registry/tests/applications.rs` their tests.
+//! `docs/internals/application-rules.md` has the rules and their reasons, and `registry/tests/applications.rs` their tests.
 
 mod activity;
 mod fuel;
