@@ -9,7 +9,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} does not respond"
-          runbook: docs/operate/operations.md#a-replica-died
+          runbook: docs/operate/incidents.md#a-replica-died
           action: >-
             If the process has ended, the last line of its log says why; start it again, and it catches up by itself. If it
             runs, check that Prometheus can reach its `http_address`.
@@ -20,7 +20,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} reaches fewer replicas than a quorum and cannot decide blocks"
-          runbook: docs/operate/operations.md#when-something-breaks
+          runbook: docs/operate/incidents.md#when-something-breaks
           action: Run `conclave doctor`, which names the replicas that are missing.
 
       - alert: ConclaveNoProgress
@@ -29,7 +29,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} has pending requests but executes none"
-          runbook: docs/operate/operations.md#when-something-breaks
+          runbook: docs/operate/incidents.md#when-something-breaks
           action: Run `conclave doctor`; look at clocks and at the last suspicion in `/status`.
 
       - alert: ConclaveNotReady
@@ -38,7 +38,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} is not ready"
-          runbook: docs/operate/operations.md#health-checks
+          runbook: docs/operate/routine.md#health-checks
           action: "`/readyz` of the replica says why."
 
       - alert: ConclaveFrequentViewChanges
@@ -46,7 +46,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} changed its view or lost a round {{ $value | humanize }} times in 15 minutes"
-          runbook: docs/operate/operations.md#the-primary-changed
+          runbook: docs/operate/incidents.md#the-primary-changed
           action: >-
             conclave_suspicions_total has the reasons. An overloaded machine or network is the usual cause. With Tendermint,
             a proposer that fails its turns has a lower rate of conclave_blocks_proposed_total than the others.
@@ -57,10 +57,10 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Synced writes take {{ $value | humanizeDuration }} on the disk of {{ $labels.instance }}"
-          runbook: docs/operate/operations.md#move-the-journal
+          runbook: docs/operate/routine.md#move-the-journal
           action: >-
             Every write of the cluster waits for a quorum of disks. Move the journal to a faster disk of its own, with its
-            content: "Move the journal" in docs/operate/operations.md has the commands. With an empty disk the replica loses its votes.
+            content: "Move the journal" in docs/operate/routine.md has the commands. With an empty disk the replica loses its votes.
 
       - alert: ConclaveDiskLow
         expr: conclave_disk_free_bytes < 2e9 or conclave_journal_disk_free_bytes < 5e8
@@ -68,7 +68,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $value | humanize1024 }}B are free on the disk of {{ $labels.instance }}"
-          runbook: docs/operate/operations.md#a-disk-is-full
+          runbook: docs/operate/incidents.md#a-disk-is-full
           action: Free disk space. A replica stops when its disk is full, and continues when it is started again.
 
       - alert: ConclaveDiskFilling
@@ -79,9 +79,9 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The disk of {{ $labels.instance }} will be full within a day"
-          runbook: docs/operate/operations.md#a-disk-is-full
+          runbook: docs/operate/incidents.md#a-disk-is-full
           action: >-
-            Free disk space, or move the data to a larger disk, as "Move the journal" in docs/operate/operations.md says. With an empty disk
+            Free disk space, or move the data to a larger disk, as "Move the journal" in docs/operate/routine.md says. With an empty disk
             the replica loses its votes.
 
       - alert: ConclaveSnapshotLacksSpace
@@ -89,7 +89,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The disk of {{ $labels.instance }} is too full for a snapshot, so its blocks are no longer pruned"
-          runbook: docs/operate/operations.md#prune-old-blocks
+          runbook: docs/operate/routine.md#prune-old-blocks
           action: Free disk space before the ledger fills the rest. The replica's log says how much the snapshot needs.
 
       - alert: ConclaveClockApart
@@ -98,7 +98,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The clocks of {{ $labels.instance }} and of replica {{ $labels.peer }} are {{ $value }} s apart"
-          runbook: docs/operate/operations.md#clocks-differ
+          runbook: docs/operate/incidents.md#clocks-differ
           action: Synchronize them. Beyond the limit `clock_window_ms` the two refuse each other's blocks.
 
       - alert: ConclaveEvidence
@@ -106,7 +106,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} holds proof that a replica signed what no correct one signs"
-          runbook: docs/operate/operations.md#a-replica-lies
+          runbook: docs/operate/incidents.md#a-replica-lies
           action: "`conclave evidence list` names the organization. Count that replica as failed until it is explained."
 
       - alert: ConclaveLedgerDiffers
@@ -115,7 +115,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The ledger of {{ $labels.instance }} differed from the certified state"
-          runbook: docs/operate/operations.md#a-ledger-differs-from-the-certified-state
+          runbook: docs/operate/incidents.md#a-ledger-differs-from-the-certified-state
           action: The replica replaced it by itself. Test the machine's memory and disk, then start the replica again.
 
       - alert: ConclaveSwitchWaits
@@ -133,7 +133,7 @@ groups:
         labels: { severity: info }
         annotations:
           summary: "Proposals wait for the owners' votes in the cluster of {{ $labels.instance }}"
-          runbook: docs/operate/operations.md#a-decision-waits
+          runbook: docs/operate/incidents.md#a-decision-waits
           action: "`conclave proposals` says what they do and who has not voted. A proposal expires after 7 days."
 
       - alert: ConclaveOwnerNotice
@@ -141,7 +141,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "A replica in the cluster of {{ $labels.instance }} has named another owner"
-          runbook: docs/operate/operations.md#a-decision-waits
+          runbook: docs/operate/incidents.md#a-decision-waits
           action: >-
             `conclave doctor` names the replica. Unless its present owner refuses, the notice takes effect after 14 days. If its
             operator did not send it, the replica's key is stolen.
@@ -152,5 +152,5 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "An admitted replica in the cluster of {{ $labels.instance }} does not vote yet"
-          runbook: docs/operate/operations.md#a-decision-waits
+          runbook: docs/operate/incidents.md#a-decision-waits
           action: "`/readyz` of the learner says why. It is removed unless it has caught up 7 days after its admission."

@@ -99,7 +99,7 @@ pub(super) fn verdict(rows: &[DetailedStatus], faults: Faults) -> Result<(), Fai
         format!(
             "{forgot} of {all} replicas lost their journals, and {quorum} that did not are needed to let them vote again: \
              waiting does not help; the operators have to start a new cluster from the highest ledger, see \"More \
-             journals are lost than replicas may fail\" in docs/operate/operations.md"
+             journals are lost than replicas may fail\" in docs/operate/incidents.md"
         )
     } else if cut_off(|_, _| true) {
         format!(

@@ -1,4 +1,4 @@
-//! Runs the commands of "Back up and restore" in `docs/operate/operations.md`.
+//! Runs the commands of "Back up and restore" in `docs/operate/routine.md`.
 
 use super::shell::{Shell, blocks, matches};
 use super::{page, sections};
@@ -6,7 +6,7 @@ use conclave_tests::{Cluster, Setup, wait};
 
 /// Runs the blocks of a section beside the cluster's directory `net`, and compares their output with the page.
 fn follow(cluster: &Cluster, heading: &str) {
-    let page = page("operate/operations.md");
+    let page = page("operate/routine.md");
     let (_, section) = sections(&page).find(|(it, _)| *it == heading).expect("a section");
     let (shell, mut output) = (Shell::new(cluster.scratch(""), ""), String::new());
     for (language, text) in blocks(section) {
