@@ -16,7 +16,7 @@
 
 use conclave_application::{Application, Json};
 use conclave_config::ExitCode;
-use conclave_consensus::clients::client_session::Proof;
+use conclave_consensus::clients::client::client_session::Proof;
 use conclave_consensus::clients::receipt::Receipt;
 use conclave_consensus::common::epoch_chain::EpochLink;
 use conclave_consensus::common::outcome::{Outcome, Refusal};

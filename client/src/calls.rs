@@ -1,7 +1,7 @@
 //! Ordered calls: the requests that follow etcd's data model, with revisions and leases.
 
-use conclave_consensus::clients::client_session::{Completion, Proof};
-use conclave_consensus::clients::page_wire::Tip;
+use conclave_consensus::clients::client::client_session::{Completion, Proof};
+use conclave_consensus::clients::frames::page_wire::Tip;
 use conclave_consensus::clients::receipt::Receipt;
 use conclave_consensus::common::epoch_chain::EpochLink;
 use conclave_consensus::common::outcome::Outcome;

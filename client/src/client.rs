@@ -1,9 +1,9 @@
 //! The public interface of the client.
 
-use conclave_config::client_config::ClientHome;
-use conclave_consensus::clients::client_session::Completion;
-use conclave_consensus::clients::client_session::Proof;
-use conclave_consensus::clients::read_wire::Consistency;
+use conclave_config::home::client_config::ClientHome;
+use conclave_consensus::clients::client::client_session::Completion;
+use conclave_consensus::clients::client::client_session::Proof;
+use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::clients::receipt::Receipt;
 use conclave_consensus::common::epoch_chain::{EpochChain, EpochLink};
 use conclave_consensus::common::membership::{ClientEntry, Genesis, Limits, Member};

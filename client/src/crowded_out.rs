@@ -3,7 +3,7 @@
 //! The results of a block share [`BLOCK_ANSWER_BYTES_MAX`]. Once large reads have used that up, every further read in
 //! the block is refused as too large. A refused transaction has no effect, so it is safe to submit it again.
 
-use conclave_consensus::clients::client_session::Completion;
+use conclave_consensus::clients::client::client_session::Completion;
 use conclave_consensus::common::outcome::{Outcome, Refusal};
 use conclave_consensus::execution::executor::BLOCK_ANSWER_BYTES_MAX;
 use conclave_consensus::execution::kv::{ANSWER_BYTES_MAX, Answer};

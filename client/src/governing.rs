@@ -1,7 +1,7 @@
 //! Operations of governance: proposals, votes, and changes of replicas and clients.
 
 use conclave_config::ExitCode;
-use conclave_consensus::clients::read_wire::Consistency;
+use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::clients::receipt::Receipt;
 use conclave_consensus::common::configuration::GOVERNANCE_BYTES_MAX;
 use conclave_consensus::common::membership::ClientEntry;

@@ -24,7 +24,7 @@
 //! the cluster closes it. A home that cannot be written, such as a mounted secret, is therefore used without session
 //! files.
 
-use conclave_consensus::clients::client_session::Handover;
+use conclave_consensus::clients::client::client_session::Handover;
 use conclave_consensus::common::types::{ClientId, SessionId};
 use conclave_crypto::digest::Digest;
 use serde::de::DeserializeOwned;

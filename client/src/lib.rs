@@ -6,7 +6,7 @@
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), conclave_client::ClientError> {
-//! let home = conclave_config::client_config::ClientHome::load("testnet/client0")?;
+//! let home = conclave_config::home::client_config::ClientHome::load("testnet/client0")?;
 //! let client = conclave_client::Client::connect(home)?;
 //! client.put(b"ship/42", b"at sea").await?;
 //! let (found, _) = client.get(b"ship/42").await?;
@@ -64,8 +64,8 @@ pub mod watch;
 pub use applications::{ApplicationError, Replied};
 pub use calls::{CallFailure, Called};
 pub use client::{Client, Committed, DetailedStatus, ReplicaStatus, Swapped};
+pub use conclave_consensus::clients::client::watch::{Update, WatchId, WatchOptions};
 pub use conclave_consensus::clients::lock::{Fence, FencingToken, TokenError};
-pub use conclave_consensus::clients::watch::{Update, WatchId, WatchOptions};
 pub use error::ClientError;
 pub use governing::{GovernError, Governed};
 pub use lease::{KeepAlive, Lease, LeaseLost, TimeToLive};

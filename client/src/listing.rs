@@ -1,8 +1,8 @@
 //! Reads at a revision, which add no block: the barrier, listings of any size, and transactions that only read.
 
-use conclave_consensus::clients::page_reader::{self, Freshness, Paged};
-use conclave_consensus::clients::page_wire::{PageBatch, PageQuery, PageReply, Tip};
-use conclave_consensus::clients::read_wire::Consistency;
+use conclave_consensus::clients::client::page_reader::{self, Freshness, Paged};
+use conclave_consensus::clients::frames::page_wire::{PageBatch, PageQuery, PageReply, Tip};
+use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::common::outcome::Refusal;
 use conclave_consensus::execution::kv::Answer;
 use conclave_consensus::execution::kv::call::{

@@ -1,6 +1,6 @@
 //! The status of a replica, as the driver collects it and a caller sees it.
 
-use conclave_consensus::clients::client_wire::{NodeStatus, StatusDetails};
+use conclave_consensus::clients::frames::client_wire::{NodeStatus, StatusDetails};
 use conclave_consensus::common::membership::Member;
 
 /// One replica's row in the result of [`Client::status`](crate::Client::status).

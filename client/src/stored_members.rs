@@ -4,8 +4,8 @@
 //! deceive it after they have left. So every proven change is stored. A home that cannot be written works without.
 
 use conclave_config::ConfigError;
-use conclave_config::client_config::ClientHome;
-use conclave_config::members_file::MembersFile;
+use conclave_config::home::client_config::ClientHome;
+use conclave_config::home::members_file::MembersFile;
 use conclave_consensus::common::epoch_chain::{ChainError, EpochChain};
 use conclave_consensus::common::membership::Genesis;
 use std::path::{Path, PathBuf};

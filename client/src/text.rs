@@ -3,7 +3,7 @@
 //! Keys and values are bytes; most are text. JSON carries text as a string and anything else under
 //! a second name, `…_base64`, so that a script never mistakes one for the other (RFC 4648 §4).
 
-use conclave_config::terminal::rearranges;
+use conclave_config::program::terminal::rearranges;
 use data_encoding::BASE64;
 use serde_json::{Map, Value};
 use std::borrow::Cow;
@@ -204,7 +204,7 @@ pub fn thousands(number: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_config::terminal::for_terminal;
+    use conclave_config::program::terminal::for_terminal;
 
     #[test]
     fn base64_matches_the_vectors_of_rfc_4648() {

@@ -3,11 +3,11 @@
 //! A watch goes on by itself across restarts of replicas, view changes and changes of members. While too few replicas
 //! can be reached it waits.
 
-use conclave_consensus::clients::page_wire::PageQuery;
-use conclave_consensus::clients::read_wire::Consistency;
-use conclave_consensus::clients::watch::{
+use conclave_consensus::clients::client::watch::{
     Barrier, StreamId, UNREAD_BYTES_MAX, Update, WatchId, WatchOptions,
 };
+use conclave_consensus::clients::frames::page_wire::PageQuery;
+use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::execution::kv::call::{Event, Revision};
 use std::future::poll_fn;
 use std::sync::Arc;

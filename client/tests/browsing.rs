@@ -7,7 +7,7 @@ use crate::sequencer::{Mode, Sequencer};
 
 use conclave_client::Client;
 use conclave_client::browse::{Browser, HistoryOptions};
-use conclave_consensus::clients::browse_wire::{Entry, PageEnd, Query, Reply, Unavailable};
+use conclave_consensus::clients::frames::browse_wire::{Entry, PageEnd, Query, Reply, Unavailable};
 use conclave_consensus::common::message::{SignedRequest, result_leaf};
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::execution::kv::{Operation, Transaction};

@@ -4,7 +4,7 @@ use crate::sequencer;
 
 use conclave_client::{Client, ClientError, Swapped};
 use conclave_config::ExitCode;
-use conclave_consensus::clients::read_wire::Consistency;
+use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::clients::receipt::Receipt;
 use conclave_consensus::common::message::RequestBody;
 use conclave_consensus::common::types::SessionId;

@@ -3,7 +3,7 @@
 use crate::command::{json, run, stderr};
 use crate::sequencer::{Mode, Sequencer};
 
-use conclave_config::client_config::ClientHome;
+use conclave_config::home::client_config::ClientHome;
 use std::process::Output;
 
 /// Runs a command, and returns the path of its receipt.

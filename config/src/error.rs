@@ -1,6 +1,6 @@
 //! The errors of files, options and places on the disk.
 
-use crate::exit_code::ExitCode;
+use crate::program::exit_code::ExitCode;
 use conclave_crypto::KeyError;
 use std::io;
 use std::path::{Path, PathBuf};

@@ -16,52 +16,48 @@
 //! [`members_file`]. A node's home also has a [`consent_file`], an [`owner_file`] and the [`replica_keys`]. They are files
 //! of their own, because earlier releases refuse a `node.toml` or `client.toml` with keys that they do not know.
 //!
+//! | module       | what it has                                                                  |
+//! |--------------|------------------------------------------------------------------------------|
+//! | [`genesis`]  | the genesis file, and the join files from which it is assembled              |
+//! | [`home`]     | the directory of a replica or a client, with a module for each of its files  |
+//! | [`protocol`] | the protocols by name, and what each requires of a cluster                   |
+//! | [`testnet`]  | a whole cluster in one directory                                             |
+//! | [`program`]  | exit codes, completions and output, which all programs share                 |
+//!
 //! [`dial`] looks up and connects to a `host:port`, for the node and the client alike.
 //!
 //! # Errors
 //!
 //! Parsing is strict, since a misspelt limit that silently keeps its default would split a cluster. Each
 //! [`ConfigError`] names the file, the line where there is one, what was expected and what to do, and knows its
-//! [`ExitCode`]. An unknown key or name comes with the [`nearest`] valid one.
+//! [`ExitCode`]. An unknown key or name comes with the [`nearest()`] valid one.
 #![warn(missing_docs)]
 
-mod address;
-pub mod assemble;
-pub mod client_config;
-pub mod client_home;
-#[cfg(feature = "cli")]
-pub mod command_line;
-pub mod consent_file;
-mod date;
 pub mod dial;
-mod document;
 mod error;
-mod evidence_text;
-mod exit_code;
-mod file_names;
 mod files;
 pub mod genesis;
-pub mod genesis_text;
-pub mod genesis_warnings;
 pub mod home;
-pub mod join_file;
-pub mod members_file;
-mod name;
-mod nearest;
-pub mod node_config;
-pub mod output;
-pub mod owner_file;
+mod parse;
+pub mod program;
 pub mod protocol;
-pub mod replica_keys;
-pub mod restoring;
-mod shell;
-pub mod terminal;
 pub mod testnet;
 
-pub use address::{Address, AddressError, Addresses};
-pub use date::date;
 pub use error::{ConfigError, key_exit_code};
-pub use exit_code::ExitCode;
-pub use nearest::nearest;
+pub use home::addresses::Addresses;
+pub use parse::address::{Address, AddressError};
+pub use parse::nearest::nearest;
+pub use program::date::date;
+pub use program::exit_code::ExitCode;
+pub use program::shell::shell_word;
 pub use protocol::{CommitCertificateText, Protocol};
-pub use shell::shell_word;
+
+// These flat names were released, and stay for programs outside the workspace.
+pub use genesis::{assemble, join_file, text as genesis_text, warnings as genesis_warnings};
+pub use home::{
+    client_config, client_home, consent_file, members_file, node_config, owner_file, replica_keys,
+    restoring,
+};
+#[cfg(feature = "cli")]
+pub use program::command_line;
+pub use program::{output, terminal};

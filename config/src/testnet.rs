@@ -10,23 +10,24 @@
 //! Every key of the cluster is made here, on one machine, which is the opposite of what real organizations do: there,
 //! each makes its own key, all assemble one genesis from their join files, and each runs [`init`](crate::home::init).
 
-use crate::address::{Address, AddressError};
-use crate::client_home::{write_client, write_with_new_key};
-use crate::consent_file::ConsentFile;
-use crate::document::shown;
+pub use crate::genesis::warnings::overweight;
+
 use crate::error::ConfigError;
 use crate::files::{self, HomePaths};
+use crate::genesis::text::render;
 use crate::genesis::{CLIENTS_MAX, ORGANIZATIONS_MAX};
-use crate::genesis_text;
+use crate::home::client_home::{write_client, write_with_new_key};
+use crate::home::consent_file::ConsentFile;
+use crate::home::owner_file::{self, OwnerFile};
 use crate::home::{self, NewReplica};
-use crate::name;
-use crate::owner_file::{self, OwnerFile};
+use crate::parse::address::{Address, AddressError};
+use crate::parse::document::shown;
+use crate::parse::name;
 use crate::protocol::Protocol;
 use conclave_consensus::common::limits;
 use conclave_consensus::common::membership::{
     ClientEntry, Genesis, Limits, Member, Membership, Role,
 };
-use conclave_consensus::common::quorum::Faults;
 use conclave_consensus::common::types::{Epoch, ReplicaId};
 use conclave_consensus::common::version::{ClusterVersion, LeftBehind};
 use conclave_crypto::{Digest, SecretKey};
@@ -151,24 +152,6 @@ pub fn testnet_at<E: From<ConfigError>>(
         nodes,
         clients,
     })
-}
-
-/// The organizations that run more than f replicas. Empty where the protocol tolerates no lies, because each
-/// organization has to trust all others there anyway.
-#[must_use]
-pub fn overweight(genesis: &Genesis) -> Vec<String> {
-    if genesis.faults() == Faults::Crash {
-        return Vec::new();
-    }
-    let members = genesis.membership.members.iter();
-    let mut names: Vec<&String> = members.map(|member| &member.organization).collect();
-    names.sort();
-    let f = genesis.sizes().f();
-    names
-        .chunk_by(|a, b| a == b)
-        .filter(|same| same.len() > f)
-        .map(|same| same[0].clone())
-        .collect()
 }
 
 /// Checks what can be checked before anything is made, and gives the organizations.
@@ -304,7 +287,7 @@ fn write<E: From<ConfigError>>(
     prepare: &mut impl FnMut(&NewReplica<'_>) -> Result<(), E>,
 ) -> Result<Homes, E> {
     files::create_directory(out)?;
-    files::write_file(&out.join("genesis.toml"), &genesis_text::render(genesis))?;
+    files::write_file(&out.join("genesis.toml"), &render(genesis))?;
     let place = HomePaths { genesis: "../genesis.toml".to_owned(), key: "key".to_owned() };
     let new_home = |name: String, key: &SecretKey| -> Result<PathBuf, ConfigError> {
         let path = out.join(name);

@@ -1,8 +1,9 @@
 //! Tests of valid genesis files, and a table of invalid ones.
 #![allow(clippy::unwrap_used, reason = "a test that cannot set its stage fails")]
 
-use conclave_config::genesis_warnings::warnings;
-use conclave_config::{ConfigError, ExitCode, genesis, genesis_text};
+use conclave_config::genesis::text::render;
+use conclave_config::genesis::warnings::warnings;
+use conclave_config::{ConfigError, ExitCode, genesis};
 use conclave_consensus::common::membership::{Genesis, Limits, Role};
 use conclave_consensus::common::types::ReplicaId;
 use conclave_crypto::SecretKey;
@@ -70,7 +71,7 @@ fn a_rendered_genesis_parses_to_itself() {
     let mut genesis = parse(&good()).unwrap();
     genesis.limits.view_change_timeout_ms = 250;
     genesis.clients[0].prefix = "a\"\\\n\u{1}é/".as_bytes().to_vec();
-    let again = parse(&genesis_text::render(&genesis)).unwrap();
+    let again = parse(&render(&genesis)).unwrap();
     assert_eq!(again, genesis);
     assert_eq!(again.cluster(), genesis.cluster());
 }
@@ -89,7 +90,7 @@ fn organizations_may_have_the_names_that_companies_have() {
     ] {
         let genesis = parse(&good().replace("acme", name)).unwrap();
         assert_eq!(genesis.membership.members[0].organization, name);
-        assert_eq!(parse(&genesis_text::render(&genesis)).unwrap(), genesis);
+        assert_eq!(parse(&render(&genesis)).unwrap(), genesis);
     }
     for name in ["a\u{202e}b", "a\u{200b}b", "a\u{fe0f}", "a\u{a0}b", "<b>", " a", "a\\tb"] {
         let error = parse(&good().replace("acme", name)).unwrap_err().to_string();

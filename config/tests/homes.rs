@@ -1,10 +1,11 @@
 //! Files of nodes and clients, and homes whose parts do not belong together.
 #![allow(clippy::unwrap_used, reason = "a test that cannot set its stage fails")]
 
-use conclave_config::client_config::{ClientConfig, ClientHome};
+use conclave_config::genesis::text::render;
+use conclave_config::home::client_config::{ClientConfig, ClientHome};
+use conclave_config::home::node_config::{LogFormat, NodeConfig, NodeHome};
 use conclave_config::home::{InitOptions, Owner, init};
-use conclave_config::node_config::{LogFormat, NodeConfig, NodeHome};
-use conclave_config::{Addresses, ConfigError, ExitCode, genesis_text};
+use conclave_config::{Addresses, ConfigError, ExitCode};
 use conclave_consensus::common::membership::{
     ClientEntry, Genesis, Limits, Member, Membership, Role,
 };
@@ -46,8 +47,7 @@ fn genesis() -> Genesis {
 /// A directory with a genesis and one home, whose file has this text and whose key has this seed.
 fn home(file: &str, text: &str, seed: u8) -> (tempfile::TempDir, PathBuf) {
     let directory = tempfile::tempdir().unwrap();
-    std::fs::write(directory.path().join("genesis.toml"), genesis_text::render(&genesis()))
-        .unwrap();
+    std::fs::write(directory.path().join("genesis.toml"), render(&genesis())).unwrap();
     let home = directory.path().join("home");
     std::fs::create_dir(&home).unwrap();
     std::fs::write(home.join(file), text).unwrap();
@@ -272,7 +272,7 @@ fn assert_refused(error: ConfigError, message: &str) {
 fn a_home_is_made_on_a_new_file_system_and_keeps_the_link_to_its_key() {
     let directory = tempfile::tempdir().unwrap();
     let path = |name: &str| directory.path().join(name);
-    std::fs::write(path("genesis.toml"), genesis_text::render(&genesis())).unwrap();
+    std::fs::write(path("genesis.toml"), render(&genesis())).unwrap();
     std::fs::create_dir_all(path("home/lost+found")).unwrap();
     std::fs::create_dir(path("secrets-1")).unwrap();
     secret(9).write_pem(path("secrets-1/key")).unwrap();
@@ -311,7 +311,7 @@ fn init_node(directory: &Path, journal: Option<&str>) -> Result<Owner, ConfigErr
 fn a_home_that_a_crash_left_half_made_is_made_again_and_one_that_was_whole_never_is() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path();
-    std::fs::write(path.join("genesis.toml"), genesis_text::render(&genesis())).unwrap();
+    std::fs::write(path.join("genesis.toml"), render(&genesis())).unwrap();
     secret(1).write_pem(path.join("key")).unwrap();
     assert!(std::panic::catch_unwind(|| init_node(path, None)).is_err());
     assert!(path.join("home/data/journal").exists() && NodeHome::load(path.join("home")).is_err());

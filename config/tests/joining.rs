@@ -1,17 +1,17 @@
 //! The files with which keys join a cluster, and by which a home follows its changes.
 #![allow(clippy::unwrap_used, reason = "a test stops at surprises")]
 
-use conclave_config::assemble::{AssembleOptions, assemble, fingerprint};
-use conclave_config::client_config::ClientHome;
-use conclave_config::consent_file::ConsentFile;
+use conclave_config::genesis::assemble::{AssembleOptions, assemble, fingerprint};
+use conclave_config::genesis::{join_file, text::render};
+use conclave_config::home::client_config::ClientHome;
+use conclave_config::home::consent_file::ConsentFile;
+use conclave_config::home::members_file::MembersFile;
+use conclave_config::home::node_config::NodeHome;
+use conclave_config::home::owner_file::OwnerFile;
+use conclave_config::home::replica_keys;
 use conclave_config::home::{self, InitOptions, JoinOptions, NewReplica};
-use conclave_config::members_file::MembersFile;
-use conclave_config::node_config::NodeHome;
-use conclave_config::owner_file::OwnerFile;
 use conclave_config::testnet::{Testnet, TestnetOptions, testnet, testnet_at};
-use conclave_config::{
-    ConfigError, ExitCode, Protocol, genesis, genesis_text, join_file, replica_keys,
-};
+use conclave_config::{ConfigError, ExitCode, Protocol, genesis};
 use conclave_consensus::common::epoch_chain::EpochLink;
 use conclave_consensus::common::join::Seat;
 use conclave_consensus::common::membership::{Limits, Member, membership_change_digest};
@@ -245,7 +245,7 @@ fn founders_assemble_the_same_genesis_from_their_files_in_any_order() {
     );
 
     let path = |name| directory.path().join(name);
-    fs::write(path("genesis.toml"), genesis_text::render(&first)).unwrap();
+    fs::write(path("genesis.toml"), render(&first)).unwrap();
     assert_eq!(genesis::load(path("genesis.toml")).unwrap(), first);
     let (genesis, key, home) = (path("genesis.toml"), path("b.key"), path("home"));
     home::init(&InitOptions { genesis, key, home, http_address: None }, no_journal).unwrap();

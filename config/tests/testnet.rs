@@ -2,9 +2,9 @@
 //! made.
 #![allow(clippy::unwrap_used, reason = "a test that cannot set its stage fails")]
 
-use conclave_config::client_config::ClientHome;
+use conclave_config::home::client_config::ClientHome;
+use conclave_config::home::node_config::NodeHome;
 use conclave_config::home::{InitOptions, NewReplica, Owner, init};
-use conclave_config::node_config::NodeHome;
 use conclave_config::testnet::{Testnet, TestnetOptions, testnet};
 use conclave_config::{ConfigError, ExitCode, Protocol, genesis};
 use conclave_consensus::common::membership::Role;

@@ -27,7 +27,10 @@ pub mod state_sync;
 
 // These flat names were released, and stay for programs outside the workspace.
 pub use agreement::{engine, evidence, journaled, pbft, raft, replica, requests};
-pub use clients::{client_session, client_wire, read_wire, reads, receipt};
+pub use clients::client::client_session;
+pub use clients::frames::{client_wire, read_wire};
+pub use clients::receipt;
+pub use clients::server::reads;
 pub use common::{
     allowance, epoch_chain, epoch_ends, generations, membership, message, quorum, types, wire,
 };

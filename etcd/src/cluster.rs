@@ -1,7 +1,7 @@
 //! The gateway's needs of a cluster. They are traits because the client, whose program contains the gateway, depends on
 //! this crate.
 
-use conclave_consensus::clients::watch::{Update, WatchId, WatchOptions};
+use conclave_consensus::clients::client::watch::{Update, WatchId, WatchOptions};
 use conclave_consensus::execution::kv::call::{Call, CallError, LeaseId, Reply, Revision};
 use futures_util::future::BoxFuture;
 use std::task::{Context, Poll};

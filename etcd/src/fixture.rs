@@ -1,6 +1,6 @@
 //! A cluster for tests, which follows a script and records what it is asked.
 
-use conclave_consensus::clients::watch::{Update, WatchId, WatchOptions};
+use conclave_consensus::clients::client::watch::{Update, WatchId, WatchOptions};
 use conclave_consensus::execution::kv::call::{Call, CallError, LeaseId, Reply, Revision};
 use futures_util::future::FutureExt as _;
 use std::collections::VecDeque;

@@ -5,7 +5,7 @@
 //! queue and the filter, because the process may end before the queue is empty.
 
 use conclave_config::ExitCode;
-use conclave_config::terminal::for_terminal;
+use conclave_config::program::terminal::for_terminal;
 use serde_json::{Value, json};
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::io::{self, Write as _};

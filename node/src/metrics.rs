@@ -13,7 +13,7 @@ use crate::log;
 use crate::process::{self, ProcessUse};
 use crate::storage::LedgerDisk;
 use conclave_consensus::agreement::engine::{Reason, Reject};
-use conclave_consensus::clients::read_wire::Consistency;
+use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::common::types::ReplicaId;
 use conclave_crypto::cpu_time::Purpose;
 use conclave_crypto::signature;

@@ -13,8 +13,10 @@ use crate::server::{
 use crate::{machine, process};
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use conclave_application::Applications;
-use conclave_config::command_line::{CompletionsArgs, ManualArgs, without_empty_variables};
-use conclave_config::node_config::{LogFormat, NodeConfig, NodeHome};
+use conclave_config::home::node_config::{LogFormat, NodeConfig, NodeHome};
+use conclave_config::program::command_line::{
+    CompletionsArgs, ManualArgs, without_empty_variables,
+};
 use conclave_config::{ExitCode, Protocol};
 use conclave_consensus::agreement::byzantine::{EngineConfig, RecoverError};
 use conclave_consensus::agreement::pbft::Pbft;

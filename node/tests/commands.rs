@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot set its stage fails")]
 
 use clap::Parser as _;
-use conclave_config::node_config::NodeHome;
+use conclave_config::home::node_config::NodeHome;
 use conclave_config::{ExitCode, Protocol};
 use conclave_crypto::SecretKey;
 use conclave_node::commands::{CommandError, init, keygen, testnet};

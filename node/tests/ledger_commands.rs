@@ -5,8 +5,8 @@
 use crate::support;
 
 use clap::Parser as _;
-use conclave_config::client_config::ClientHome;
-use conclave_config::node_config::NodeHome;
+use conclave_config::home::client_config::ClientHome;
+use conclave_config::home::node_config::NodeHome;
 use conclave_config::{ExitCode, Protocol};
 use conclave_consensus::agreement::engine::Committed;
 use conclave_consensus::agreement::pbft::Pbft;

@@ -3,9 +3,9 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot set its stage fails")]
 
 use crate::ledger_commands::Cluster;
-use conclave_config::node_config::NodeHome;
+use conclave_config::home::node_config::NodeHome;
 use conclave_consensus::agreement::pbft::{Pbft, PbftConfig};
-use conclave_consensus::clients::read_wire::{self, Answer, Consistency, Question};
+use conclave_consensus::clients::frames::read_wire::{self, Answer, Consistency, Question};
 use conclave_consensus::common::outcome::Found;
 use conclave_consensus::common::wire::FRAME_BYTES_MAX;
 use conclave_consensus::execution::kv::{Operation, Transaction};

@@ -7,25 +7,25 @@
 //! network and the disks do, when the power fails. So whatever a seed finds, it finds again:
 //! `conclave-sim run --seed S` repeats it, and with `--trace FILE` writes down what happens.
 //!
-//! | module        | what                                                                              |
-//! |---------------|-----------------------------------------------------------------------------------|
-//! | [`plan`]      | what a seed means                                                                  |
-//! | [`world`]     | the event loop, the faults, healing, and the end                                   |
-//! | [`fabric`]    | time, the queue of events, links; [`losses`] of chosen messages                    |
-//! | [`node`]      | one replica, with `effects` (its replica thread), `ledger` (executor, background), `ingress`, `feeds`, `transfer` |
-//! | [`story`]     | faults that wait for each other                                                    |
-//! | [`engine`]    | what differs between the protocols; `translation` gives Tendermint's messages in PBFT's terms |
-//! | [`disk`]      | what survives a process; `backups` are the snapshots that operators restore        |
-//! | [`client`]    | correct clients, with `reader`, `coordination` and `client_home`; [`history`] keeps what they saw |
-//! | [`operators`] | owners and admins, who read the [`chronicle`] and write into each replica's [`home`] |
-//! | [`application`] | a user's application, its calls and its model                                    |
-//! | [`adversary`] | traitors and hostile clients                                                       |
-//! | [`check`]     | the properties                                                                     |
-//! | [`coverage`]  | marks in the product, and in `observed`: which rules and rare branches runs reach    |
-//! | [`mistakes`]  | what can be made wrong in the product on purpose; [`mutants`] sees to it that each is caught |
-//! | [`scenario`]  | the worked problems of the field, as diagrams                                      |
-//! | [`twins`]     | two correct replicas with one key, partitions and leaders enumerated                |
-//! | [`run`]       | one seed from beginning to end; [`hunt`] many                                      |
+//! | module          | what                                                                                          |
+//! |-----------------|-----------------------------------------------------------------------------------------------|
+//! | [`run`]         | one seed from beginning to end                                                                |
+//! | [`hunt`]        | many runs: over seeds, over planted mistakes, and over crash points                           |
+//! | [`plan`]        | what a seed means                                                                             |
+//! | [`world`]       | the event loop, the faults, healing, and the end                                              |
+//! | [`fabric`]      | time, the queue of events, the links, and the trace                                           |
+//! | [`node`]        | one replica, with its disks, its home, and a file for each thread of a real node              |
+//! | [`engine`]      | what differs between the protocols                                                            |
+//! | [`client`]      | correct clients; [`history`] keeps what they saw                                              |
+//! | [`operators`]   | owners and admins, who change members, clients and limits                                     |
+//! | [`application`] | a user's application, its calls and its model                                                 |
+//! | [`adversary`]   | traitors and hostile clients                                                                  |
+//! | [`story`]       | faults that wait for each other                                                               |
+//! | [`check`]       | the properties                                                                                |
+//! | [`coverage`]    | the marks that show which rules and rare branches a run reaches                               |
+//! | [`mistakes`]    | the bugs that can be planted in the product                                                   |
+//! | [`scenario`]    | the worked problems of the field, as diagrams                                                 |
+//! | [`twins`]       | two correct replicas with one key, partitions and leaders enumerated                          |
 
 #![allow(
     clippy::wildcard_enum_match_arm,
@@ -34,44 +34,21 @@
 
 pub mod adversary;
 pub mod application;
-mod backups;
 pub mod check;
-pub mod chronicle;
 pub mod client;
-mod client_home;
-mod coordination;
 pub mod coverage;
-pub mod crash_points;
-pub mod disk;
-mod effects;
 pub mod engine;
 pub mod fabric;
-mod feeds;
-pub mod home;
 pub mod hunt;
-mod ingress;
 pub mod keys;
-mod ledger;
-pub mod losses;
 pub mod mistakes;
-pub mod mutants;
 pub mod node;
-mod observed;
-pub mod old_frames;
 pub mod operators;
-mod order;
 pub mod plan;
-mod pruning;
-mod quorum_reads;
 pub mod random;
-mod reader;
 pub mod run;
 pub mod scenario;
-pub mod signatures;
 pub mod story;
-pub mod trace;
-mod transfer;
-mod translation;
 pub mod twins;
 pub mod world;
 

@@ -1,8 +1,8 @@
 //! Mistakes that are planted in the product: the simulator catches each within few seeds.
 #![allow(clippy::unwrap_used, reason = "a test stops at surprises")]
 
+use conclave_sim::hunt::mutants::{median, search_all};
 use conclave_sim::mistakes::{self, Mistake};
-use conclave_sim::mutants::{median, search_all};
 
 /// Seeds for each mistake at most.
 const SEEDS_MAX: u64 = 2_000;

@@ -5,7 +5,7 @@ use conclave_config::Protocol;
 use conclave_consensus::common::membership::Limits;
 use conclave_sim::client::Habit;
 use conclave_sim::coverage::Coverage;
-use conclave_sim::crash_points::{CrashScene, Victim, every};
+use conclave_sim::hunt::crash_points::{CrashScene, Victim, every};
 use conclave_sim::hunt::{Hunt, Until, hunt};
 use conclave_sim::plan::coordination::Coordination;
 use conclave_sim::plan::members::Changes;

@@ -5,7 +5,7 @@ use crate::hosts::Network;
 use crate::node::Node;
 use crate::{binaries, wait};
 use conclave_config::Protocol;
-use conclave_config::members_file::MembersFile;
+use conclave_config::home::members_file::MembersFile;
 use conclave_consensus::common::quorum::{Faults, Quorums};
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_crypto::keys::SecretKey;
@@ -454,7 +454,8 @@ fn init_again(genesis: &Path, home: &Path, version: ClusterVersion) {
 }
 
 pub(crate) fn http_address(home: &Path) -> SocketAddr {
-    let config = conclave_config::node_config::NodeConfig::load(home).expect("testnet wrote it");
+    let config =
+        conclave_config::home::node_config::NodeConfig::load(home).expect("testnet wrote it");
     config.http_address.expect("a testnet's nodes serve HTTP")
 }
 

@@ -39,7 +39,8 @@ mod skip;
 pub mod wait;
 pub mod workload;
 
-pub use conclave_config::{output, print_line};
+pub use conclave_config::print_line;
+pub use conclave_config::program::output;
 
 pub use cluster::{Cluster, Setup};
 pub use command::Outcome;

@@ -4,7 +4,7 @@ use crate::cluster::{BASE_PORT, Cluster, http_address};
 use crate::command::{self, Outcome};
 use crate::node::Node;
 use crate::{binaries, wait};
-use conclave_config::members_file::MembersFile;
+use conclave_config::home::members_file::MembersFile;
 use conclave_consensus::common::membership::Member;
 use conclave_crypto::SecretKey;
 use std::path::Path;

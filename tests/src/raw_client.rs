@@ -3,7 +3,7 @@
 
 use crate::Cluster;
 use crate::quic::{RawConnection, To, frame};
-use conclave_consensus::clients::client_wire::{ClientFrame, NodeFrame};
+use conclave_consensus::clients::frames::client_wire::{ClientFrame, NodeFrame};
 use conclave_consensus::common::message::{Request, RequestBody, SignedRequest};
 use conclave_consensus::common::wire;
 use conclave_crypto::Digest;

@@ -3,7 +3,7 @@
 use crate::recorder::Recorder;
 use conclave_client::cli::bench::history::Entry;
 use conclave_client::{Client, ClientError, Committed};
-use conclave_config::client_config::ClientHome;
+use conclave_config::home::client_config::ClientHome;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::path::PathBuf;

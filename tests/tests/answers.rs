@@ -1,8 +1,8 @@
 //! The requests that a replica answers, and the answers that it signs.
 
 use conclave_client::{Client, ClientError};
-use conclave_config::client_config::ClientHome;
-use conclave_consensus::clients::client_wire::{ClientFrame, NodeFrame};
+use conclave_config::home::client_config::ClientHome;
+use conclave_consensus::clients::frames::client_wire::{ClientFrame, NodeFrame};
 use conclave_consensus::common::message::RequestBody;
 use conclave_consensus::common::types::{RequestNumber, SessionId};
 use conclave_consensus::common::wire;

@@ -1,7 +1,7 @@
 //! Concurrent callers of one client share signatures, and each of them still gets a receipt.
 
 use conclave_client::Client;
-use conclave_config::client_config::ClientHome;
+use conclave_config::home::client_config::ClientHome;
 use conclave_tests::quic::block_on;
 use conclave_tests::{Cluster, Setup, binaries, command, wait};
 use serde_json::Value;

@@ -1,7 +1,7 @@
 //! Calls in the commands that show and check a ledger.
 
 use conclave_client::Client;
-use conclave_config::client_config::ClientHome;
+use conclave_config::home::client_config::ClientHome;
 use conclave_consensus::execution::kv::call::{Call, Delete, KeyRange, Put};
 use conclave_tests::{Cluster, audit, binaries, command};
 use serde_json::{Value, json};

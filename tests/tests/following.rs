@@ -2,9 +2,9 @@
 #![allow(clippy::unwrap_used, reason = "a test whose own cluster refuses it fails")]
 
 use conclave_client::{Client, ClientError};
-use conclave_config::client_config::ClientHome;
-use conclave_config::members_file::MembersFile;
-use conclave_consensus::clients::read_wire::Consistency;
+use conclave_config::home::client_config::ClientHome;
+use conclave_config::home::members_file::MembersFile;
+use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_tests::{Cluster, Setup, binaries, command, wait};
 use std::path::Path;
 use std::time::Duration;

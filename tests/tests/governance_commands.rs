@@ -3,7 +3,7 @@
 //! `manual/members.rs` runs the procedures that succeed.
 
 use conclave_client::Client;
-use conclave_config::client_config::ClientHome;
+use conclave_config::home::client_config::ClientHome;
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::execution::governance::{Motion, Operation, Reply};
 use conclave_tests::command::{self, Outcome};

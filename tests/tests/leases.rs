@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test whose own cluster refuses it fails")]
 
 use conclave_client::{Client, LeaseLost};
-use conclave_config::client_config::ClientHome;
+use conclave_config::home::client_config::ClientHome;
 use conclave_consensus::execution::kv::call::LeaseId;
 use conclave_tests::{Cluster, Outcome, Setup, wait};
 use std::time::{Duration, Instant};

@@ -1,7 +1,7 @@
 //! Linearizable reads of a PBFT cluster that add no block.
 
 use conclave_client::Client;
-use conclave_config::client_config::ClientHome;
+use conclave_config::home::client_config::ClientHome;
 use conclave_tests::node::Node;
 use conclave_tests::traitor::Attack;
 use conclave_tests::{Cluster, Setup, wait};

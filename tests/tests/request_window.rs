@@ -1,8 +1,8 @@
 //! A client's full window of requests, and one beyond it.
 
 use conclave_client::Client;
-use conclave_config::client_config::ClientHome;
-use conclave_consensus::clients::client_wire::ClientFrame;
+use conclave_config::home::client_config::ClientHome;
+use conclave_consensus::clients::frames::client_wire::ClientFrame;
 use conclave_consensus::common::message::{Request, RequestBody, SignedRequest, kind};
 use conclave_consensus::common::types::{RequestNumber, SessionId};
 use conclave_consensus::common::wire;

@@ -2,8 +2,8 @@
 
 use conclave_client::{CallFailure, Client};
 use conclave_config::ExitCode;
-use conclave_config::client_config::ClientHome;
-use conclave_consensus::clients::read_wire::Consistency;
+use conclave_config::home::client_config::ClientHome;
+use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::execution::kv::call::{
     Bounds, Call, CallError, Compare, KeyRange, Op, Put, Range, Relation, Revision, SortBy, Target,
     Txn,

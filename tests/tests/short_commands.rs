@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test whose own cluster refuses it fails")]
 
 use conclave_client::Client;
-use conclave_config::client_config::ClientHome;
+use conclave_config::home::client_config::ClientHome;
 use conclave_tests::{Cluster, Setup, binaries, command, wait};
 use std::path::{Path, PathBuf};
 

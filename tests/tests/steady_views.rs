@@ -1,6 +1,6 @@
 //! A healthy cluster keeps its primary, whatever its clients do.
 
-use conclave_consensus::clients::client_wire::{ClientFrame, NodeFrame};
+use conclave_consensus::clients::frames::client_wire::{ClientFrame, NodeFrame};
 use conclave_consensus::common::message::{RequestBody, SignedRequest};
 use conclave_consensus::common::types::{RequestNumber, SessionId};
 use conclave_consensus::execution::kv::Transaction;

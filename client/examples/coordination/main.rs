@@ -10,7 +10,7 @@ mod lock;
 mod watch;
 
 use conclave_client::Client;
-use conclave_config::client_config::ClientHome;
+use conclave_config::home::client_config::ClientHome;
 use std::error::Error;
 
 const USAGE: &str = "expected HOME and one of watch, lease, lock and election";

@@ -1,6 +1,6 @@
 //! Asks one replica or all of them, and keeps track of those that gave no usable reply.
 
-use conclave_consensus::clients::browse_wire::{ITEMS_MAX, Query, Reply, Unavailable};
+use conclave_consensus::clients::frames::browse_wire::{ITEMS_MAX, Query, Reply, Unavailable};
 use conclave_consensus::common::membership::Member;
 use conclave_consensus::common::types::ClientId;
 use std::collections::{BTreeMap, BTreeSet};

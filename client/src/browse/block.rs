@@ -1,7 +1,7 @@
 //! Fetches blocks with their signers, and the receipts of their requests.
 
 use conclave_config::Protocol;
-use conclave_consensus::clients::browse_wire::{Entry, Query, Reply, Unavailable};
+use conclave_consensus::clients::frames::browse_wire::{Entry, Query, Reply, Unavailable};
 use conclave_consensus::clients::receipt::Receipt;
 use conclave_consensus::common::membership::{Member, Membership};
 use conclave_consensus::common::message::{BlockHeader, SignedRequest};

@@ -3,7 +3,7 @@
 use conclave_consensus::agreement::evidence::{
     Accusation, EVIDENCE_BYTES_MAX, EvidenceFile, Proven,
 };
-use conclave_consensus::clients::browse_wire::{PAGE_BYTES_MAX, Query, Reply};
+use conclave_consensus::clients::frames::browse_wire::{PAGE_BYTES_MAX, Query, Reply};
 use conclave_consensus::common::membership::Member;
 
 use super::asking::NoReply;

@@ -1,6 +1,8 @@
 //! Establishes the members of each epoch and the headers of blocks, against which all contents are checked.
 
-use conclave_consensus::clients::browse_wire::{Entry, ITEMS_MAX, Query, Reply, Unavailable};
+use conclave_consensus::clients::frames::browse_wire::{
+    Entry, ITEMS_MAX, Query, Reply, Unavailable,
+};
 use conclave_consensus::common::epoch_chain::{EpochLink, MemberKeys};
 use conclave_consensus::common::membership::Member;
 use conclave_consensus::common::message::{Attestation, BlockHeader};

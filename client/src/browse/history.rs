@@ -8,8 +8,8 @@
 //! Nothing in the state tells how many lives a key had before, or at which version they ended. Their changes are
 //! proven one by one, but that none is missing is only agreed.
 
-use conclave_consensus::clients::browse_wire::{Entry, PageEnd, Query, Reply, Unavailable};
-use conclave_consensus::clients::read_wire::Consistency;
+use conclave_consensus::clients::frames::browse_wire::{Entry, PageEnd, Query, Reply, Unavailable};
+use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::clients::receipt::application_words;
 use conclave_consensus::common::membership::Member;
 use conclave_consensus::common::types::{ClientId, Sequence, Timestamp};

@@ -7,10 +7,10 @@ use conclave_consensus::execution::applications::{Failure as Reason, Kind};
 use serde::de::IgnoredAny;
 use serde_json::json;
 
+use super::common::receipt_file::ReceiptTo;
 use super::common::{Common, close, closing, read_stdin};
 use super::governance::ask;
 use super::output::{Failure, Format, Table, print, print_json};
-use super::receipt_file::ReceiptTo;
 use crate::applications::{ApplicationError, Replied};
 use crate::client::Client;
 use crate::text::{printable, shown};

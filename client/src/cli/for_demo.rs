@@ -7,12 +7,12 @@ pub use super::bench::compare::machine::Machine;
 pub use super::bench::compare::page::chart::{Axis, Chart};
 pub use super::bench::compare::summary::{median_of, number};
 pub use super::cluster::processes::{find_program, free_host, run_node};
+pub use super::cluster::proxy::listen_on;
 pub use super::cluster::writers::Writers;
 pub use super::cluster::{Cluster, Shape};
 pub use super::demo::{Demo, run_program};
-pub use super::evidence::check as check_evidence;
-pub use super::proxy::listen_on;
-pub use super::receipt::check as check_receipt;
+pub use super::proofs::evidence::check as check_evidence;
+pub use super::proofs::receipt::check as check_receipt;
 pub use super::view::Page;
 pub use super::view::demonstration::{
     Act, Ask, Board, Contender, Deceit, Demonstration, Exhibit, Figure, Harm, Outcome, Scene,

@@ -1,54 +1,44 @@
 //! The `conclave` command. This file parses the arguments, each command has a file of its own that carries it out, and
 //! [`run`] turns the result into the exit code.
+//!
+//! | folder         | commands                                                        |
+//! |----------------|-----------------------------------------------------------------|
+//! | `keys`         | `put`, `get`, `delete`, `txn`, `cas`, `compact`                 |
+//! | `coordination` | `watch`, `lease`, `lock`, `elect`                               |
+//! | `proofs`       | `history`, `block`, `receipt`, `token`, `evidence`              |
+//! | `health`       | `status`, `doctor`                                              |
+//! | `governance`   | `members`, `clients`, `propose`, `approve` and their relatives  |
+//! | `setup`        | `init`, `genesis`                                               |
+//!
+//! A larger command has a folder of its name. `common` has the options and helpers that the commands share, and
+//! `cluster` starts the clusters of the demonstration and of comparisons.
 
 mod application;
 pub mod bench;
-mod block;
-mod browsing;
-mod call_text;
-mod cas;
 mod cluster;
 mod common;
-mod compact;
-mod connectivity;
-mod delete;
+mod coordination;
 mod demo;
-mod doctor;
-mod evidence;
-mod findings;
 #[doc(hidden)]
 pub mod for_demo;
 mod gateway;
-mod genesis;
-mod get;
 mod governance;
-mod governance_status;
-mod history;
+mod health;
 pub mod import;
-mod init;
-mod key_source;
-mod lease;
-mod lock;
-mod members;
-mod observer;
+mod keys;
 pub mod output;
-mod pages;
-pub mod proxy;
-mod put;
-mod receipt;
-mod receipt_file;
-mod receipt_get;
-mod status;
-mod token;
-mod txn;
-mod typed;
+mod proofs;
+mod setup;
 mod view;
-mod watch;
+
+pub use cluster::proxy;
 
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use conclave_config::ExitCode;
-use conclave_config::command_line::{CompletionsArgs, ManualArgs, without_empty_variables};
-use conclave_config::terminal::for_terminal;
+use conclave_config::program::command_line::{
+    CompletionsArgs, ManualArgs, without_empty_variables,
+};
+use conclave_config::program::terminal::for_terminal;
 use conclave_consensus::execution::applications::Kind;
 use std::ffi::OsString;
 use std::io::Write as _;
@@ -69,19 +59,19 @@ struct Arguments {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Sets a key
-    Put(put::Put),
+    Put(keys::put::Put),
     /// Reads a key, or all keys with a prefix
-    Get(get::Get),
+    Get(keys::get::Get),
     /// Removes a key
     #[command(visible_alias = "del")]
-    Delete(delete::Delete),
+    Delete(keys::delete::Delete),
     /// Runs a transaction from stdin: compares, then, else, separated by blank lines
-    Txn(txn::Txn),
+    Txn(keys::txn::Txn),
     /// Sets a key if it holds an expected value
-    Cas(cas::Cas),
+    Cas(keys::cas::Cas),
     /// Gives up the revisions below a given one
     #[command(visible_alias = "compaction")]
-    Compact(compact::Compact),
+    Compact(keys::compact::Compact),
     /// Calls an application, which may change its rows
     Call(application::Invoke),
     /// Asks an application, which only reads its rows
@@ -89,29 +79,29 @@ enum Command {
     /// Lists the applications with their versions and prefixes
     Applications,
     /// Grants, renews, revokes and inspects leases, with which keys expire
-    Lease(lease::LeaseCommand),
+    Lease(coordination::lease::LeaseCommand),
     /// Holds a lock while a command runs, and gives the command a fencing token
-    Lock(lock::LockCommand),
+    Lock(coordination::lock::LockCommand),
     /// Campaigns in an election, or follows its leader
-    Elect(lock::Elect),
+    Elect(coordination::lock::Elect),
     /// Prints the changes of keys as they happen, and runs a command for each
-    Watch(watch::Watch),
+    Watch(coordination::watch::Watch),
     /// Writes the records of a CSV or JSON-lines file, each exactly once
     Import(import::Import),
     /// Serves etcd's API, so that etcd's tools and libraries work with this cluster
     Gateway(gateway::Gateway),
     /// Lists every version of a key with its author, time and block, and checks that none is missing
-    History(history::HistoryCommand),
+    History(proofs::history::HistoryCommand),
     /// Shows a block with its signers and transactions
-    Block(block::BlockCommand),
+    Block(proofs::block::BlockCommand),
     /// A row per replica: role, height, lag
-    Status(status::Status),
+    Status(health::status::Status),
     /// Says in one sentence what is wrong with the cluster, and what to do
-    Doctor(doctor::Doctor),
+    Doctor(health::doctor::Doctor),
     /// Shows the cluster at work on a page in your browser
     View(view::View),
     /// Lists the replicas of the genesis or of the running cluster, and saves or loads a members file
-    Members(members::Members),
+    Members(governance::members::Members),
     /// Lists the organizations with their prefixes and quotas
     Organizations,
     /// Lists the limits in force
@@ -129,15 +119,15 @@ enum Command {
     /// Gives your own replica another key, address or owner, without a vote
     Replica(governance::replica::Replica),
     /// Makes the key, join file and home of a new client or owner
-    Init(init::Init),
+    Init(setup::init::Init),
     /// Assembles the genesis of a new cluster
-    Genesis(genesis::GenesisCommand),
+    Genesis(setup::genesis::GenesisCommand),
     /// Fetches the receipt of any version of a key, or checks a receipt offline
-    Receipt(receipt::ReceiptCommand),
+    Receipt(proofs::receipt::ReceiptCommand),
     /// Checks the fencing token of a lock offline
-    Token(token::TokenCommand),
+    Token(proofs::token::TokenCommand),
     /// Proofs that a replica misbehaved: lists and fetches them, and checks a file offline
-    Evidence(evidence::EvidenceCommand),
+    Evidence(proofs::evidence::EvidenceCommand),
     /// Measures the cluster under load
     Bench(bench::Bench),
     /// Four organizations, one ledger, and every fault it survives
@@ -196,7 +186,7 @@ fn print_usage(error: &clap::Error) -> std::io::Result<()> {
 }
 
 fn parse(arguments: Vec<OsString>) -> Result<Arguments, clap::Error> {
-    let (arguments, separated) = typed::split_format(arguments);
+    let (arguments, separated) = common::typed::split_format(arguments);
     let command = without_empty_variables(Arguments::command());
     let mut arguments = Arguments::from_arg_matches(&command.try_get_matches_from(arguments)?)?;
     arguments.common.separated = separated;

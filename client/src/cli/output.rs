@@ -1,6 +1,6 @@
 //! The output of commands: plain lines, tables or JSON.
 
-use conclave_config::terminal::for_terminal;
+use conclave_config::program::terminal::for_terminal;
 use conclave_config::{ConfigError, ExitCode};
 use std::io::{self, IsTerminal as _, Write as _};
 

@@ -6,8 +6,8 @@
 
 use bytes::Bytes;
 use conclave_config::dial::Host;
-use conclave_consensus::clients::client_wire::{ClientFrame, NodeFrame};
-use conclave_consensus::clients::epoch_wire::EPOCH_ENDS_MAX;
+use conclave_consensus::clients::frames::client_wire::{ClientFrame, NodeFrame};
+use conclave_consensus::clients::frames::epoch_wire::EPOCH_ENDS_MAX;
 use conclave_consensus::common::message::EpochEnd;
 use conclave_consensus::common::types::{Epoch, ReplicaId};
 use conclave_consensus::common::wire::{self, FRAME_BYTES_MAX};

@@ -1,7 +1,7 @@
 //! Carries queries for blocks, histories and evidence to single replicas. The caller chooses the replica, checks the
 //! reply and keeps the time.
 
-use conclave_consensus::clients::browse_wire::{Frame, Query, Reply};
+use conclave_consensus::clients::frames::browse_wire::{Frame, Query, Reply};
 use conclave_consensus::common::membership::Member;
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::common::wire::FRAME_BYTES_MAX;

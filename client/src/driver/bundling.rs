@@ -1,7 +1,7 @@
 //! Sends the requests that have gathered, and counts how many share a signature.
 
-use conclave_consensus::clients::client_session::Event;
-use conclave_consensus::clients::client_wire::ClientFrame;
+use conclave_consensus::clients::client::client_session::Event;
+use conclave_consensus::clients::frames::client_wire::ClientFrame;
 
 use super::Driver;
 

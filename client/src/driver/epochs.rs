@@ -1,10 +1,10 @@
 //! Follows changes of members and limits: connects to new voters, drops former ones, and counts replies among the
 //! present ones.
 
-use conclave_consensus::clients::client_session::Destination;
-use conclave_consensus::clients::client_wire::ClientFrame;
-use conclave_consensus::clients::epoch_follower::EpochFollower;
-use conclave_consensus::clients::epoch_wire::Announcement;
+use conclave_consensus::clients::client::client_session::Destination;
+use conclave_consensus::clients::client::epoch_follower::EpochFollower;
+use conclave_consensus::clients::frames::client_wire::ClientFrame;
+use conclave_consensus::clients::frames::epoch_wire::Announcement;
 use conclave_consensus::common::configuration::GOVERNANCE_BYTES_MAX;
 use conclave_consensus::common::epoch_chain::EpochChain;
 use conclave_consensus::common::membership::Limits;

@@ -16,16 +16,16 @@ mod surveys;
 mod watching;
 
 use conclave_config::Addresses;
-use conclave_config::client_config::ClientHome;
-use conclave_consensus::clients::client_session::{
+use conclave_config::home::client_config::ClientHome;
+use conclave_consensus::clients::client::client_session::{
     ClientConfig, ClientSession, Completion, Destination, Event, RejectedSubmit, SessionState,
     SubmitError, Ticket,
 };
-use conclave_consensus::clients::client_wire::{ClientFrame, NodeFrame, StatusDetails};
-use conclave_consensus::clients::epoch_follower::EpochFollower;
-use conclave_consensus::clients::page_reader::PageReader;
-use conclave_consensus::clients::quorum_reader::QuorumReader;
-use conclave_consensus::clients::{browse_wire, epoch_wire, feed_wire, read_wire};
+use conclave_consensus::clients::client::epoch_follower::EpochFollower;
+use conclave_consensus::clients::client::page_reader::PageReader;
+use conclave_consensus::clients::client::quorum_reader::QuorumReader;
+use conclave_consensus::clients::frames::client_wire::{ClientFrame, NodeFrame, StatusDetails};
+use conclave_consensus::clients::frames::{browse_wire, epoch_wire, feed_wire, read_wire};
 use conclave_consensus::common::bundle::BUNDLE_MAX;
 use conclave_consensus::common::epoch_chain::EpochLink;
 use conclave_consensus::common::membership::{Member, Membership};

@@ -1,9 +1,9 @@
 //! Connects the [`PageReader`] to the driver's callers, links and clock.
 
-use conclave_config::client_config::ClientHome;
-use conclave_consensus::clients::page_reader::{Freshness, PageEvent, PageReader, Paged};
-use conclave_consensus::clients::page_wire::PageQuery;
-use conclave_consensus::clients::read_wire;
+use conclave_config::home::client_config::ClientHome;
+use conclave_consensus::clients::client::page_reader::{Freshness, PageEvent, PageReader, Paged};
+use conclave_consensus::clients::frames::page_wire::PageQuery;
+use conclave_consensus::clients::frames::read_wire;
 use conclave_consensus::common::epoch_chain::EpochChain;
 use std::sync::Arc;
 use std::time::Instant;

@@ -1,8 +1,8 @@
 //! Connects the [`QuorumReader`] to the driver's callers, links and clock.
 
-use conclave_config::client_config::ClientHome;
-use conclave_consensus::clients::quorum_reader::{Agreed, QuorumReader, ReadEvent};
-use conclave_consensus::clients::read_wire;
+use conclave_config::home::client_config::ClientHome;
+use conclave_consensus::clients::client::quorum_reader::{Agreed, QuorumReader, ReadEvent};
+use conclave_consensus::clients::frames::read_wire;
 use conclave_consensus::common::epoch_chain::EpochChain;
 use std::sync::Arc;
 use std::time::Instant;

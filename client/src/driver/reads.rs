@@ -4,9 +4,9 @@
 //! comes, the driver simply asks another replica. Where replicas may lie, a stale read goes to all of them, and a
 //! linearizable one is a [quorum read](super::quorum_reads).
 
-use conclave_consensus::clients::client_session::ResendInterval;
-use conclave_consensus::clients::page_reader;
-use conclave_consensus::clients::read_wire::{self, Answer, Consistency, Question};
+use conclave_consensus::clients::client::client_session::ResendInterval;
+use conclave_consensus::clients::client::page_reader;
+use conclave_consensus::clients::frames::read_wire::{self, Answer, Consistency, Question};
 use conclave_consensus::common::outcome::{Found, State};
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::common::wire::FRAME_BYTES_MAX;
@@ -363,7 +363,7 @@ impl Driver {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_config::client_config::ClientHome;
+    use conclave_config::home::client_config::ClientHome;
     use conclave_config::testnet::{TestnetOptions, testnet};
     use conclave_config::{ConfigError, Protocol};
     use conclave_consensus::common::types::{Sequence, Timestamp};

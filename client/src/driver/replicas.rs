@@ -2,9 +2,9 @@
 //! answer.
 
 use conclave_config::dial::system_resolver;
-use conclave_consensus::clients::client_session::{COPIES_MS, Destination};
-use conclave_consensus::clients::client_wire::{ClientFrame, NodeStatus, StatusDetails};
-use conclave_consensus::clients::quorum_reader::Reach;
+use conclave_consensus::clients::client::client_session::{COPIES_MS, Destination};
+use conclave_consensus::clients::client::quorum_reader::Reach;
+use conclave_consensus::clients::frames::client_wire::{ClientFrame, NodeStatus, StatusDetails};
 use conclave_consensus::common::membership::Member;
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::common::wire;

@@ -1,7 +1,7 @@
 //! Asks every voter a stale read whose result differs from replica to replica. The caller weighs the replies and keeps
 //! the time.
 
-use conclave_consensus::clients::read_wire::{self, Consistency, Question};
+use conclave_consensus::clients::frames::read_wire::{self, Consistency, Question};
 use conclave_consensus::common::outcome::{Found, State};
 use conclave_consensus::common::types::ReplicaId;
 use std::collections::BTreeMap;

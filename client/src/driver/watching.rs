@@ -1,9 +1,9 @@
 //! Connects [`Watches`] to the driver's callers, links and clock.
 
-use conclave_consensus::clients::feed_wire::{HEARTBEAT_MS, Report};
-use conclave_consensus::clients::watch::{
+use conclave_consensus::clients::client::watch::{
     Action, Barrier, Replicas, StreamId, Update, WatchId, WatchOptions, Watches,
 };
+use conclave_consensus::clients::frames::feed_wire::{HEARTBEAT_MS, Report};
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::execution::kv::call::Revision;
 use std::collections::BTreeMap;

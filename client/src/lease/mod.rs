@@ -16,8 +16,8 @@
 mod keep_alive;
 mod renewals;
 
-use conclave_consensus::clients::lease_timers::{Median, TimerQuery};
-use conclave_consensus::clients::read_wire::Consistency;
+use conclave_consensus::clients::frames::lease_timers::{Median, TimerQuery};
+use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::kv::call::{
     Call, CallError, LeaseCall, LeaseId, LeaseResponse, Reply, Response, Revision,

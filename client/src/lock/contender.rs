@@ -1,8 +1,8 @@
 //! One contender for a lock: its lease, its wait in line, and the watch on its own key.
 
+use conclave_consensus::clients::client::watch::WatchOptions;
+use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::clients::lock::{Claim, Standing};
-use conclave_consensus::clients::read_wire::Consistency;
-use conclave_consensus::clients::watch::WatchOptions;
 use conclave_consensus::execution::kv::call::{Call, CallError, KeyRange, Range, Revision};
 use std::convert::Infallible;
 use std::time::Duration;

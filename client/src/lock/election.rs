@@ -1,7 +1,7 @@
 //! Elections: locks whose holder, the leader, publishes a value.
 
+use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::clients::lock::{claims, holder};
-use conclave_consensus::clients::read_wire::Consistency;
 use conclave_consensus::execution::kv::call::{Entry, KeyRange, OpResult, Response, Revision, Txn};
 use std::time::Duration;
 

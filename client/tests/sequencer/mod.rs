@@ -10,14 +10,16 @@ mod echo;
 pub(crate) use echo::FIRST_FREE;
 
 use conclave_config::ConfigError;
-use conclave_config::client_config::ClientHome;
+use conclave_config::home::client_config::ClientHome;
 use conclave_config::testnet::{Testnet, TestnetOptions, testnet};
 use conclave_consensus::agreement::engine::{Committed, EngineStatus};
-use conclave_consensus::clients::browse_server::BrowseServer;
-use conclave_consensus::clients::browse_wire::{self, Frame, Query, Reply};
-use conclave_consensus::clients::client_wire::{ClientFrame, NodeFrame, NodeStatus, StatusDetails};
-use conclave_consensus::clients::epoch_wire::{self, Announcement, Settings};
-use conclave_consensus::clients::read_wire::{self, Answer, Question};
+use conclave_consensus::clients::frames::browse_wire::{self, Frame, Query, Reply};
+use conclave_consensus::clients::frames::client_wire::{
+    ClientFrame, NodeFrame, NodeStatus, StatusDetails,
+};
+use conclave_consensus::clients::frames::epoch_wire::{self, Announcement, Settings};
+use conclave_consensus::clients::frames::read_wire::{self, Answer, Question};
+use conclave_consensus::clients::server::browse_server::BrowseServer;
 use conclave_consensus::common::message::{Batch, SignedRequest};
 use conclave_consensus::common::outcome::Found;
 use conclave_consensus::common::types::{ClientId, Epoch, ReplicaId, Sequence, Timestamp};

@@ -12,7 +12,7 @@
 //! with such messages is treated like one that is down, which costs the others less.
 
 use crate::agreement::engine::Reject;
-use crate::clients::read_wire::Question;
+use crate::clients::frames::read_wire::Question;
 use crate::common::allowance::Allowance;
 use crate::common::outcome::Found;
 use crate::common::types::ReplicaId;

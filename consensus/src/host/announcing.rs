@@ -1,6 +1,6 @@
 //! Knows the epoch that the ledger has reached, and the connections whose clients want to hear of the next one.
 
-use crate::clients::epoch_wire::{Announcement, Settings};
+use crate::clients::frames::epoch_wire::{Announcement, Settings};
 use crate::common::configuration::Configuration;
 use crate::common::epoch_chain::EpochLink;
 use crate::common::types::Epoch;

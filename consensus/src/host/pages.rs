@@ -2,10 +2,10 @@
 //! away as a [`Scan`], because blocks must not wait for a long range or for many changes to be undone.
 
 use super::Offence;
-use crate::clients::page_server::{self, Work};
-use crate::clients::page_wire::{PageBatch, PageQuery, PageReply, PageResult, Tip};
-use crate::clients::read_wire::Question;
-use crate::clients::reads::Read;
+use crate::clients::frames::page_wire::{PageBatch, PageQuery, PageReply, PageResult, Tip};
+use crate::clients::frames::read_wire::Question;
+use crate::clients::server::page_server::{self, Work};
+use crate::clients::server::reads::Read;
 use crate::common::authorize;
 use crate::common::outcome::{Found, State};
 use crate::common::types::Timestamp;

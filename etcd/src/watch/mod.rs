@@ -7,7 +7,7 @@
 #[cfg(test)]
 mod tests;
 
-use conclave_consensus::clients::watch::{Update, WatchId, WatchOptions};
+use conclave_consensus::clients::client::watch::{Update, WatchId, WatchOptions};
 use conclave_consensus::execution::kv::call::{self, Revision};
 use futures_util::future::FutureExt as _;
 use futures_util::stream::{self, Fuse, StreamExt as _};

@@ -5,7 +5,7 @@
 
 use clap::{Parser, Subcommand};
 use conclave_config::Protocol;
-use conclave_config::node_config::NodeHome;
+use conclave_config::home::node_config::NodeHome;
 use conclave_consensus::agreement::engine::Engine;
 use conclave_consensus::agreement::pbft::Pbft;
 use conclave_consensus::agreement::tendermint::Tendermint;

@@ -2,7 +2,7 @@
 
 use super::{CommandError, warn_of};
 use conclave_config::genesis;
-use conclave_config::genesis_warnings::warnings;
+use conclave_config::genesis::warnings::warnings;
 use std::io::Write as _;
 use std::path::PathBuf;
 

@@ -1,12 +1,13 @@
 //! `conclave-node consent`: an operator lets the cluster switch to a version, and names the replica's owner.
 
 use super::CommandError;
-use conclave_config::consent_file::ConsentFile;
-use conclave_config::members_file::MembersFile;
-use conclave_config::node_config::NodeHome;
-use conclave_config::owner_file::{self, OwnerFile};
-use conclave_config::terminal::for_terminal;
-use conclave_config::{ExitCode, join_file, shell_word};
+use conclave_config::genesis::join_file;
+use conclave_config::home::consent_file::ConsentFile;
+use conclave_config::home::members_file::MembersFile;
+use conclave_config::home::node_config::NodeHome;
+use conclave_config::home::owner_file::{self, OwnerFile};
+use conclave_config::program::terminal::for_terminal;
+use conclave_config::{ExitCode, shell_word};
 use conclave_consensus::common::membership::Role;
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::common::version::{ClusterVersion, LeftBehind};

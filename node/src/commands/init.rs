@@ -2,10 +2,10 @@
 
 use super::join_file::SeatArgs;
 use super::{CommandError, cluster_version, create_journal, warn_of};
+use conclave_config::genesis::join_file;
 use conclave_config::home::{GovernanceOptions, InitOptions, JoinOptions, Owner, init_with, join};
-use conclave_config::{
-    ExitCode, Protocol, genesis, join_file, owner_file, replica_keys, shell_word,
-};
+use conclave_config::home::{owner_file, replica_keys};
+use conclave_config::{ExitCode, Protocol, genesis, shell_word};
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_crypto::SecretKey;
 use std::io::Write;

@@ -1,8 +1,10 @@
 //! `conclave-node join-file` and `next-key`: the signed statements with which keys enter a cluster.
 
 use super::CommandError;
-use conclave_config::node_config::NodeHome;
-use conclave_config::{join_file, replica_keys, shell_word};
+use conclave_config::genesis::join_file;
+use conclave_config::home::node_config::NodeHome;
+use conclave_config::home::replica_keys;
+use conclave_config::shell_word;
 use conclave_consensus::common::join::Seat;
 use conclave_consensus::common::types::ReplicaId;
 use conclave_crypto::SecretKey;

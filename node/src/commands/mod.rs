@@ -18,7 +18,7 @@ pub mod transfer_leadership;
 
 use crate::journal::{Journal, JournalError, Layout};
 use crate::storage::{Kind, OpenError, SharedResources};
-use conclave_config::genesis_warnings::warnings;
+use conclave_config::genesis::warnings::warnings;
 use conclave_config::home::NewReplica;
 use conclave_config::{ConfigError, ExitCode, key_exit_code};
 use conclave_consensus::common::membership::Genesis;
@@ -79,7 +79,11 @@ impl CommandError {
 /// Writes a line to stderr, with control characters escaped because it may quote other people's files.
 /// Where that is closed or full, nobody reads it, and the command goes on.
 pub fn tell(line: &str) {
-    let _ = writeln!(io::stderr(), "{}", conclave_config::terminal::for_terminal(line.as_bytes()));
+    let _ = writeln!(
+        io::stderr(),
+        "{}",
+        conclave_config::program::terminal::for_terminal(line.as_bytes())
+    );
 }
 
 /// The error for a new file that cannot be made.

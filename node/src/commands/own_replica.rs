@@ -2,7 +2,7 @@
 
 use super::CommandError;
 use conclave_config::ExitCode;
-use conclave_config::node_config::NodeHome;
+use conclave_config::home::node_config::NodeHome;
 use serde::Serialize;
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};

@@ -2,7 +2,7 @@
 
 use super::{CommandError, own_replica};
 use crate::http::leadership::{PATH, Transfer};
-use conclave_config::node_config::NodeHome;
+use conclave_config::home::node_config::NodeHome;
 use std::io::Write as _;
 use std::path::PathBuf;
 use std::time::Duration;

@@ -2,7 +2,7 @@
 //! event.
 
 use conclave_consensus::agreement::engine::{Reason, Reject};
-use conclave_consensus::clients::read_wire::Consistency;
+use conclave_consensus::clients::frames::read_wire::Consistency;
 
 /// Every reason for leaving a view.
 pub(super) const SUSPICIONS: [Reason; 13] = [

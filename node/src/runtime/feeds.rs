@@ -7,7 +7,7 @@ use crate::metrics::gauge;
 use crate::storage::RocksStorage;
 use crate::transport::{ClientEndpointHandle, ConnectionId};
 use bytes::Bytes;
-use conclave_consensus::clients::feed_wire::{HEARTBEAT_MS, Report, Request};
+use conclave_consensus::clients::frames::feed_wire::{HEARTBEAT_MS, Report, Request};
 use conclave_consensus::common::types::ClientId;
 use conclave_consensus::execution::executor::Executed;
 use conclave_consensus::execution::ledger::LedgerHandle;

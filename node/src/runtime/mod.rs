@@ -64,7 +64,7 @@ use clocks::Clocks;
 use conclave_config::Protocol;
 use conclave_consensus::agreement::engine::EngineStatus;
 use conclave_consensus::agreement::evidence::Accusation;
-use conclave_consensus::clients::client_wire::{
+use conclave_consensus::clients::frames::client_wire::{
     ACCUSATIONS_MAX, LastSuspicion, NodeStatus, StatusDetails,
 };
 use conclave_consensus::common::membership::Member;

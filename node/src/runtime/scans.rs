@@ -4,7 +4,7 @@ use super::Shared;
 use super::inbox::{Inbox, Quota, Source};
 use crate::transport::{ClientEndpointHandle, ConnectionId};
 use bytes::Bytes;
-use conclave_consensus::clients::read_wire::{self, Answer};
+use conclave_consensus::clients::frames::read_wire::{self, Answer};
 use conclave_consensus::common::outcome::Found;
 use conclave_consensus::execution::storage::StorageError;
 use conclave_consensus::host::{PagesServed, Scan};

@@ -4,7 +4,7 @@
 //! votes a second.
 
 use conclave_consensus::agreement::engine::{SlotStep, StepKind};
-use conclave_consensus::clients::client_wire::SlotHistory;
+use conclave_consensus::clients::frames::client_wire::SlotHistory;
 use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::types::{ReplicaId, Sequence};
 use conclave_consensus::common::wire;

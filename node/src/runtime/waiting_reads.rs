@@ -6,8 +6,8 @@
 //! connection take turns in the order in which they came.
 
 use crate::transport::ConnectionId;
-use conclave_consensus::clients::read_wire::Consistency;
-use conclave_consensus::clients::reads::{Read, Reads};
+use conclave_consensus::clients::frames::read_wire::Consistency;
+use conclave_consensus::clients::server::reads::{Read, Reads};
 use conclave_consensus::common::types::{ReadToken, Sequence};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -88,7 +88,7 @@ impl WaitingReads {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_consensus::clients::read_wire::Question;
+    use conclave_consensus::clients::frames::read_wire::Question;
     use conclave_crypto::keys::PublicKey;
 
     const HEIGHT: Sequence = Sequence(7);

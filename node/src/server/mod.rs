@@ -26,7 +26,7 @@ use crate::runtime::{Ended, Failure};
 use crate::storage::{RocksStorage, SharedResources};
 use conclave_config::Addresses;
 use conclave_config::Protocol;
-use conclave_config::node_config::NodeHome;
+use conclave_config::home::node_config::NodeHome;
 use conclave_consensus::agreement::engine::{Effect, Engine, JournalKey, Record};
 use conclave_consensus::common::membership::{Genesis, Member};
 use conclave_consensus::common::message::LedgerTip;

@@ -29,7 +29,7 @@ use crate::transport::{
     TransportThread,
 };
 use conclave_consensus::agreement::engine::{DecodeContext, Effect, Engine};
-use conclave_consensus::clients::reads::Reads;
+use conclave_consensus::clients::server::reads::Reads;
 use conclave_consensus::common::message::REQUEST_WINDOW;
 use conclave_consensus::execution::executor::Executor;
 use conclave_consensus::execution::ledger::LedgerHandle;

@@ -40,7 +40,7 @@ use crate::transport::{
 use conclave_config::date;
 use conclave_consensus::agreement::engine::{Effect, Engine, EngineStatus, Input};
 use conclave_consensus::agreement::evidence::Accusation;
-use conclave_consensus::clients::browse_server::BrowseServer;
+use conclave_consensus::clients::server::browse_server::BrowseServer;
 use conclave_consensus::common::epoch_chain::{EpochChain, MemberKeys};
 use conclave_consensus::common::epoch_ends::EpochEnds;
 use conclave_consensus::common::types::{ReplicaId, Timestamp};

@@ -1,7 +1,7 @@
 //! RocksDB's settings, and why each differs from RocksDB's own choice.
 
 use super::Kind;
-use conclave_config::node_config::NodeConfig;
+use conclave_config::home::node_config::NodeConfig;
 use conclave_consensus::execution::storage::Table;
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, Cache, ColumnFamilyDescriptor, DBCompressionType,

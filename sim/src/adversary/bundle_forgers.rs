@@ -11,7 +11,7 @@ use super::hostile::open;
 use super::{Adversary, Attack, ClientContext, Hostile, Make, TraitorContext, Verdict};
 use crate::random::Random;
 use conclave_consensus::agreement::pbft::message::{Message, PrePrepare};
-use conclave_consensus::clients::client_wire::{ClientFrame, NodeFrame};
+use conclave_consensus::clients::frames::client_wire::{ClientFrame, NodeFrame};
 use conclave_consensus::common::bundle::Salts;
 use conclave_consensus::common::message::{Batch, Request, SignedRequest, kind};
 use conclave_consensus::common::types::{Epoch, ReplicaId};

@@ -7,7 +7,7 @@
 
 use super::{Adversary, Attack, Make, TraitorContext};
 use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::clients::client_wire::ClientFrame;
+use conclave_consensus::clients::frames::client_wire::ClientFrame;
 use conclave_consensus::common::types::{ClientId, ReplicaId};
 
 pub(super) fn attack() -> Attack {

@@ -9,7 +9,7 @@ use super::{Adversary, Attack, Make, TraitorContext, Verdict, against};
 use crate::random::Random;
 use conclave_consensus::agreement::pbft::message::Message;
 use conclave_consensus::agreement::tendermint;
-use conclave_consensus::clients::client_wire::{ClientFrame, NodeFrame};
+use conclave_consensus::clients::frames::client_wire::{ClientFrame, NodeFrame};
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::state_sync::TransferMessage;
 

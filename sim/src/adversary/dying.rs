@@ -86,7 +86,7 @@ impl Adversary for Dying {
         &mut self,
         _: &mut TraitorContext<'_>,
         _: u16,
-        _: Option<&conclave_consensus::clients::client_wire::ClientFrame>,
+        _: Option<&conclave_consensus::clients::frames::client_wire::ClientFrame>,
     ) -> bool {
         !self.dead
     }
@@ -95,8 +95,8 @@ impl Adversary for Dying {
         &mut self,
         _: &mut TraitorContext<'_>,
         _: u16,
-        _: &conclave_consensus::clients::client_wire::NodeFrame,
-    ) -> Verdict<conclave_consensus::clients::client_wire::NodeFrame> {
+        _: &conclave_consensus::clients::frames::client_wire::NodeFrame,
+    ) -> Verdict<conclave_consensus::clients::frames::client_wire::NodeFrame> {
         if self.dead { Verdict::Drop } else { Verdict::Pass }
     }
 }

@@ -7,7 +7,7 @@
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
 use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::clients::client_wire::NodeFrame;
+use conclave_consensus::clients::frames::client_wire::NodeFrame;
 use conclave_consensus::common::message::{
     Batch, BlockHeader, Checkpoint, CheckpointCertificate, CheckpointVote, EpochEnd, Rejoin,
 };

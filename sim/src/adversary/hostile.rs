@@ -11,7 +11,7 @@ use super::{Attack, Make};
 use crate::fabric::Fabric;
 use crate::keys;
 use crate::random::Random;
-use conclave_consensus::clients::client_wire::{ClientFrame, NodeFrame};
+use conclave_consensus::clients::frames::client_wire::{ClientFrame, NodeFrame};
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::message::{Request, RequestBody, SignedRequest};
 use conclave_consensus::common::types::{ClientId, ReplicaId, RequestNumber, SessionId};

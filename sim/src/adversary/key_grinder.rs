@@ -7,7 +7,7 @@
 
 use super::hostile::{ClientContext, Hostile};
 use super::{Attack, Make};
-use conclave_consensus::clients::client_wire::{ClientFrame, NodeFrame};
+use conclave_consensus::clients::frames::client_wire::{ClientFrame, NodeFrame};
 use conclave_consensus::common::message::RequestBody;
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::execution::state_trie;

@@ -6,8 +6,8 @@
 //! f+1 equal copies.
 
 use super::{Adversary, Attack, Make};
-use conclave_consensus::clients::page_wire::{Page, PageReply, PageResult, Tip};
-use conclave_consensus::clients::read_batch::ReadResult;
+use conclave_consensus::clients::frames::page_wire::{Page, PageReply, PageResult, Tip};
+use conclave_consensus::clients::frames::read_batch::ReadResult;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::kv::call::Revision;

@@ -6,7 +6,7 @@
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
 use conclave_consensus::agreement::pbft::message::Message;
 use conclave_consensus::agreement::raft::message::{Append, Entry, Message as RaftMessage};
-use conclave_consensus::clients::client_wire::ClientFrame;
+use conclave_consensus::clients::frames::client_wire::ClientFrame;
 use conclave_consensus::common::message::{Batch, RequestBody, SignedRequest};
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::common::wire;

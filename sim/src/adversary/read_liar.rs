@@ -4,7 +4,7 @@
 //! Stopped by: a client needs equal results of a quorum, and takes a height that f+1 of them have reached.
 
 use super::{Adversary, Attack, Make};
-use conclave_consensus::clients::read_batch::{ReadBatch, ReadResult, Results};
+use conclave_consensus::clients::frames::read_batch::{ReadBatch, ReadResult, Results};
 use conclave_consensus::common::types::Sequence;
 use std::collections::BTreeMap;
 

@@ -10,7 +10,7 @@ use super::forge;
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
 use crate::keys;
 use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::clients::client_wire::ClientFrame;
+use conclave_consensus::clients::frames::client_wire::ClientFrame;
 use conclave_consensus::common::message::{Request, RequestBody, SignedRequest, kind};
 use conclave_consensus::common::types::{ReplicaId, RequestNumber, Sequence};
 use conclave_consensus::execution::kv::Transaction;

@@ -6,7 +6,7 @@
 
 use super::forge::garbage;
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::clients::client_wire::NodeFrame;
+use conclave_consensus::clients::frames::client_wire::NodeFrame;
 use conclave_consensus::common::message::{Attestation, BlockReplies, result_leaf};
 use conclave_consensus::common::outcome::{Outcome, Refusal};
 use conclave_consensus::common::wire;

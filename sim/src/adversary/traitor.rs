@@ -1,11 +1,11 @@
 //! The interface of a traitor, and the honest half with which it works.
 
 use super::{Make, forge, named};
+use crate::engine::translation;
 use crate::engine::{AnyMessage, Simulated};
 use crate::fabric::{Event, Fabric};
 use crate::node::Node;
 use crate::random::Random;
-use crate::translation;
 use conclave_config::Protocol;
 use conclave_consensus::agreement::engine::Engine;
 use conclave_consensus::agreement::pbft::Pbft;
@@ -13,10 +13,10 @@ use conclave_consensus::agreement::pbft::certificate::primary;
 use conclave_consensus::agreement::pbft::message::{Message, Vote};
 use conclave_consensus::agreement::raft::{self, Raft};
 use conclave_consensus::agreement::tendermint::{self, Tendermint};
-use conclave_consensus::clients::client_wire::{ClientFrame, NodeFrame};
-use conclave_consensus::clients::feed_wire::Report;
-use conclave_consensus::clients::page_wire::PageReply;
-use conclave_consensus::clients::read_batch::{ReadBatch, Results};
+use conclave_consensus::clients::frames::client_wire::{ClientFrame, NodeFrame};
+use conclave_consensus::clients::frames::feed_wire::Report;
+use conclave_consensus::clients::frames::page_wire::PageReply;
+use conclave_consensus::clients::frames::read_batch::{ReadBatch, Results};
 use conclave_consensus::common::membership::{Genesis, Membership};
 use conclave_consensus::common::roster::Roster;
 use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, Timestamp, View};

@@ -2,10 +2,10 @@
 
 use super::model::{Block, ROWS};
 use super::{ApplicationRun, PREFIX};
-use crate::disk::LedgerDisk;
 use crate::engine::Simulated;
 use crate::fabric::Fabric;
 use crate::node::Node;
+use crate::node::disk::LedgerDisk;
 use conclave_application::Applications;
 use conclave_consensus::execution::executor::LedgerHandle;
 use conclave_consensus::execution::kv::{Row, prefix_end};

@@ -54,7 +54,7 @@ mod tests {
     fn too_few_or_false_attestations_and_foreign_results_are_refused() {
         let good = completion(&block(1, &[(0, 1)]), 0);
         fn see(
-            completion: &conclave_consensus::clients::client_session::Completion,
+            completion: &conclave_consensus::clients::client::client_session::Completion,
         ) -> Result<(), String> {
             Acknowledged.see(&answered(0, completion), &roles(4, &[]))
         }

@@ -2,7 +2,7 @@
 //! peer may not know of a revocation yet, and would depose the primary for the other requests in it.
 
 use super::{Check, Fact, Roles};
-use crate::translation;
+use crate::engine::translation;
 use conclave_consensus::agreement::engine::Reject;
 use conclave_consensus::agreement::pbft::message::Message;
 

@@ -22,6 +22,7 @@ pub mod keeping;
 mod leaving;
 pub mod liveness;
 mod monotonic;
+pub(crate) mod pruning;
 mod quorum_reads;
 pub(super) mod raft;
 mod receipts;
@@ -40,10 +41,10 @@ mod validity;
 pub use conclave_linearizability::linearizable;
 pub use epochs::Epochs;
 
-use super::disk::JournalDisk;
 use super::engine::AnyMessage;
 use super::keys;
-use super::signatures::SignedSlot;
+use crate::engine::signatures::SignedSlot;
+use crate::node::disk::JournalDisk;
 use conclave_config::Protocol;
 use conclave_consensus::agreement::byzantine::certificate::Statement;
 use conclave_consensus::agreement::engine::{
@@ -52,8 +53,8 @@ use conclave_consensus::agreement::engine::{
 use conclave_consensus::agreement::pbft::certificate::PreparedCertificate;
 use conclave_consensus::agreement::replica::JournalWrite;
 use conclave_consensus::agreement::tendermint::message::Message as TendermintMessage;
-use conclave_consensus::clients::client_session::{Completion, Misbehaviour};
-use conclave_consensus::clients::read_wire::Consistency;
+use conclave_consensus::clients::client::client_session::{Completion, Misbehaviour};
+use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::common::epoch_chain::EpochLink;
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::message::{

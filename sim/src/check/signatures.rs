@@ -8,7 +8,7 @@
 //! replica whose disk was replaced by an old copy unnoticed counts among the f until then, and is not judged.
 
 use super::{Check, Fact, Roles};
-use crate::signatures::SignedSlot;
+use crate::engine::signatures::SignedSlot;
 use conclave_consensus::common::types::Epoch;
 use conclave_crypto::digest::Digest;
 use std::collections::BTreeMap;

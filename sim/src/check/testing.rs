@@ -3,7 +3,7 @@
 use super::{Fact, Roles};
 use crate::keys;
 use conclave_consensus::agreement::engine::{EngineStatus, Evidence};
-use conclave_consensus::clients::client_session::{Completion, Proof, ProvenBlock, Ticket};
+use conclave_consensus::clients::client::client_session::{Completion, Proof, ProvenBlock, Ticket};
 use conclave_consensus::common::membership::Limits;
 use conclave_consensus::common::message::{
     Attestation, Batch, BlockHeader, Request, RequestBody, SignedRequest, kind, result_leaf,

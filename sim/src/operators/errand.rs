@@ -4,7 +4,7 @@ use super::Scene;
 use super::senders::{Senders, Ticket};
 use crate::engine::Simulated;
 use crate::fabric::Event;
-use crate::home::Standing;
+use crate::node::home::Standing;
 use crate::random::Random;
 use conclave_consensus::common::join::Join;
 use conclave_consensus::common::roster::Stage;

@@ -2,10 +2,10 @@
 //!
 //! Each key has one request in flight, which it sends again until the [`Chronicle`] has its outcome.
 
-use crate::chronicle::Chronicle;
 use crate::fabric::Fabric;
+use crate::fabric::chronicle::Chronicle;
 use crate::random::Random;
-use conclave_consensus::clients::client_wire::ClientFrame;
+use conclave_consensus::clients::frames::client_wire::ClientFrame;
 use conclave_consensus::common::message::{Request, RequestBody, SignedRequest};
 use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::types::{ClientId, RequestNumber, SessionId};

@@ -4,13 +4,13 @@
 //! equal messages from or to several ends in one millisecond share a row.
 
 use crate::check::raft::Log;
+use crate::engine::translation;
 use crate::fabric::{End, Passing};
-use crate::translation;
 use conclave_config::Protocol;
 use conclave_consensus::agreement::byzantine::certificate::Statement;
 use conclave_consensus::agreement::pbft::message::{Message, Vote};
 use conclave_consensus::agreement::{raft, tendermint};
-use conclave_consensus::clients::client_wire::{ClientFrame, NodeFrame};
+use conclave_consensus::clients::frames::client_wire::{ClientFrame, NodeFrame};
 use conclave_consensus::common::message::{Batch, RequestBody};
 use conclave_consensus::common::types::{Sequence, Term};
 use conclave_consensus::common::wire;

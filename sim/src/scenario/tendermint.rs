@@ -2,7 +2,7 @@
 
 use super::{PLAIN, Scenario};
 use crate::fabric::End;
-use crate::losses::{Losses, Lost};
+use crate::fabric::losses::{Losses, Lost};
 use crate::plan::Fault;
 use conclave_config::Protocol;
 

@@ -43,7 +43,7 @@ use conclave_consensus::agreement::engine::Engine;
 use conclave_consensus::agreement::pbft::Pbft;
 use conclave_consensus::agreement::pbft::message::Message;
 use conclave_consensus::agreement::tendermint::Tendermint;
-use conclave_consensus::clients::client_wire::ClientFrame;
+use conclave_consensus::clients::frames::client_wire::ClientFrame;
 use conclave_consensus::common::membership::{Genesis, Limits};
 use conclave_consensus::common::message::{Request, RequestBody, SignedRequest};
 use conclave_consensus::common::types::View;

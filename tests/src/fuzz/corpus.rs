@@ -7,9 +7,9 @@ use conclave_consensus::agreement::pbft::certificate::{
 use conclave_consensus::agreement::pbft::message::{
     Decided, Message, NewView, OwnVotes, PrePrepare, Report, Sealed, ViewChange, Vote,
 };
-use conclave_consensus::clients::browse_wire::{Entry, PageEnd, Query, Reply};
-use conclave_consensus::clients::client_session::{Proof, ProvenBlock};
-use conclave_consensus::clients::client_wire::{ClientFrame, NodeFrame};
+use conclave_consensus::clients::client::client_session::{Proof, ProvenBlock};
+use conclave_consensus::clients::frames::browse_wire::{Entry, PageEnd, Query, Reply};
+use conclave_consensus::clients::frames::client_wire::{ClientFrame, NodeFrame};
 use conclave_consensus::clients::receipt::Receipt;
 use conclave_consensus::common::bundle::Salts;
 use conclave_consensus::common::membership::{

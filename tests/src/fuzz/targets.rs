@@ -3,9 +3,10 @@
 use super::applications;
 use super::corpus::{Maker, NOW, genesis, key};
 use super::{Verdict, snapshots};
-use conclave_config::client_config::ClientConfig;
-use conclave_config::node_config::NodeConfig;
-use conclave_config::{Protocol, genesis_text};
+use conclave_config::Protocol;
+use conclave_config::genesis::text::render;
+use conclave_config::home::client_config::ClientConfig;
+use conclave_config::home::node_config::NodeConfig;
 use conclave_consensus::agreement::engine::{
     DecodeContext, Effect, Engine, Input, JournalKey, Record, Verifier,
 };
@@ -13,12 +14,12 @@ use conclave_consensus::agreement::evidence::EvidenceFile;
 use conclave_consensus::agreement::pbft::certificate::verify_commit_certificate;
 use conclave_consensus::agreement::pbft::message::{Message, Sealed};
 use conclave_consensus::agreement::pbft::{Pbft, PbftConfig, Progress};
-use conclave_consensus::clients::client_wire::{ClientFrame, NodeFrame};
-use conclave_consensus::clients::feed_wire::{self, Demand, FeedId, Filter, Report};
-use conclave_consensus::clients::page_wire::{
+use conclave_consensus::clients::frames::client_wire::{ClientFrame, NodeFrame};
+use conclave_consensus::clients::frames::feed_wire::{self, Demand, FeedId, Filter, Report};
+use conclave_consensus::clients::frames::page_wire::{
     Page, PageBatch, PageEntry, PageQuery, PageReply, PageResult, Tip,
 };
-use conclave_consensus::clients::read_batch::{ReadBatch, ReadResult, Results};
+use conclave_consensus::clients::frames::read_batch::{ReadBatch, ReadResult, Results};
 use conclave_consensus::clients::receipt::Receipt;
 use conclave_consensus::common::epoch_ends::EpochEnds;
 use conclave_consensus::common::membership::Genesis;
@@ -611,7 +612,7 @@ fn hello(maker: &Maker) -> Target {
 }
 
 fn genesis_file() -> Target {
-    let corpus = vec![genesis_text::render(&genesis()).into_bytes()];
+    let corpus = vec![render(&genesis()).into_bytes()];
     let mut target = Target::new("genesis", corpus, |input| {
         let Ok(text) = std::str::from_utf8(input) else { return Verdict::Refused };
         let Ok(read) = conclave_config::genesis::parse(Path::new("genesis.toml"), text) else {
@@ -619,7 +620,7 @@ fn genesis_file() -> Target {
         };
         // The file may have other comments and another order than the one that is written here, so the parsed values
         // are compared.
-        let written = genesis_text::render(&read);
+        let written = render(&read);
         let again = conclave_config::genesis::parse(Path::new("genesis.toml"), &written);
         assert_eq!(again.ok(), Some(read), "a genesis reads differently when it is written again");
         Verdict::Taken

@@ -1,9 +1,9 @@
 //! `docs/reference/configuration.md` against the parsers of the three files.
 
 use super::{page, rows, sections};
-use conclave_config::client_config::ClientConfig;
 use conclave_config::genesis;
-use conclave_config::node_config::NodeConfig;
+use conclave_config::home::client_config::ClientConfig;
+use conclave_config::home::node_config::NodeConfig;
 use conclave_crypto::SecretKey;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;

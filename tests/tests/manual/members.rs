@@ -4,7 +4,7 @@
 
 use super::shell::{Running, Shell, blocks, matches};
 use super::{page, sections};
-use conclave_config::node_config::NodeHome;
+use conclave_config::home::node_config::NodeHome;
 use conclave_tests::node::Node;
 use conclave_tests::traitor::Attack;
 use conclave_tests::{Cluster, Setup, wait};

@@ -454,11 +454,13 @@ impl Flip {
     }
 }
 
-fn highest(rows: &[Option<conclave_consensus::clients::client_wire::NodeStatus>]) -> u64 {
+fn highest(rows: &[Option<conclave_consensus::clients::frames::client_wire::NodeStatus>]) -> u64 {
     rows.iter().flatten().map(|status| status.height.0).max().unwrap_or(0)
 }
 
-fn highest_epoch(rows: &[Option<conclave_consensus::clients::client_wire::NodeStatus>]) -> u64 {
+fn highest_epoch(
+    rows: &[Option<conclave_consensus::clients::frames::client_wire::NodeStatus>],
+) -> u64 {
     rows.iter().flatten().map(|status| status.engine.epoch.0).max().unwrap_or(0)
 }
 

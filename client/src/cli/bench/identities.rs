@@ -4,7 +4,7 @@
 //! the same keys, so that they never fill the organization's quota.
 
 use conclave_config::ExitCode;
-use conclave_config::client_config::ClientHome;
+use conclave_config::home::client_config::ClientHome;
 use conclave_consensus::common::join::Join;
 use conclave_consensus::common::membership::Role;
 use conclave_consensus::common::types::ClientId;

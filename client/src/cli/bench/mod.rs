@@ -15,14 +15,14 @@ mod workload;
 
 use clap::Args;
 use conclave_config::ExitCode;
-use conclave_consensus::clients::read_wire::Consistency;
+use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::common::message::REQUEST_WINDOW;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use super::application::check_json;
 use super::common::{Common, close, run_blocking};
-use super::get::Level;
+use super::keys::get::Level;
 use super::output::{Failure, Format};
 use crate::client::Client;
 use crate::text::parse_duration;

@@ -3,9 +3,11 @@
 pub(in crate::cli) mod processes;
 pub(in crate::cli) mod writers;
 
-use conclave_config::client_config::ClientHome;
+pub mod proxy;
+
+use conclave_config::home::client_config::ClientHome;
 use conclave_config::{ExitCode, Protocol};
-use conclave_consensus::clients::client_wire::NodeStatus;
+use conclave_consensus::clients::frames::client_wire::NodeStatus;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};

@@ -1,6 +1,6 @@
 //! The cluster as the gateway needs it, implemented with [`Client`].
 
-use conclave_consensus::clients::watch::{Update, WatchId, WatchOptions};
+use conclave_consensus::clients::client::watch::{Update, WatchId, WatchOptions};
 use conclave_consensus::execution::kv::call::{Call, CallError, LeaseId, Reply, Revision};
 use conclave_etcd::{Cluster, ClusterError, MayHold, Pending, RenewedLease, TimeToLive, Watches};
 use std::task::{Context, Poll};

@@ -2,8 +2,9 @@
 
 use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use clap::{Args, Subcommand};
+use conclave_config::ExitCode;
+use conclave_config::genesis::join_file;
 use conclave_config::genesis::role_name;
-use conclave_config::{ExitCode, join_file};
 use conclave_consensus::common::membership::Role;
 use conclave_consensus::execution::governance::{ClientRow, Denial, Operation};
 use conclave_crypto::PublicKey;
@@ -12,9 +13,9 @@ use std::path::PathBuf;
 
 use super::ask;
 use super::decision::{Decision, decide};
+use crate::cli::common::receipt_file::ReceiptTo;
 use crate::cli::common::{Common, closing};
 use crate::cli::output::{Failure, Format, Table, print_json};
-use crate::cli::receipt_file::ReceiptTo;
 use crate::client::Client;
 use crate::text::insert_bytes;
 

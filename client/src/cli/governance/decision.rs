@@ -8,9 +8,9 @@ use serde_json::{Value, json};
 use super::vote::Vote;
 use super::{ask, report};
 use crate::applications::reason;
+use crate::cli::common::receipt_file::ReceiptTo;
 use crate::cli::common::{Common, closing};
 use crate::cli::output::{Failure, Format, note, print, print_json, printable, warn};
-use crate::cli::receipt_file::ReceiptTo;
 use crate::client::Client;
 
 /// An operation to send, with what it does in words.

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use conclave_config::ExitCode;
-use conclave_config::client_config::ClientHome;
+use conclave_config::home::client_config::ClientHome;
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::execution::applications::Version;
 use conclave_consensus::execution::governance::{Deploy, Motion, Overview};

@@ -18,6 +18,7 @@ mod decision;
 mod deploying;
 #[cfg(test)]
 mod fixture;
+pub(crate) mod members;
 pub(super) mod proposals;
 pub(super) mod propose;
 pub(super) mod replica;

@@ -11,9 +11,9 @@ use tokio::time::Instant;
 use super::decision::{Decision, decide};
 use super::deploying::RowReader;
 use super::{ask, report, vote};
+use crate::cli::common::receipt_file::ReceiptTo;
 use crate::cli::common::{Common, closing};
 use crate::cli::output::{Failure, Format, print, print_json};
-use crate::cli::receipt_file::ReceiptTo;
 use crate::client::Client;
 
 /// The first pause between two reads of `--wait`. It doubles, because with PBFT each read adds a block.

@@ -1,7 +1,8 @@
 //! `conclave propose`.
 
 use clap::{Args, Subcommand};
-use conclave_config::{ExitCode, join_file};
+use conclave_config::ExitCode;
+use conclave_config::genesis::join_file;
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::execution::governance::{Deploy, Motion, Seating};
 use std::path::PathBuf;
@@ -11,9 +12,9 @@ use super::deploying::RowReader;
 use super::settings::parse_limit;
 use super::{ask, vote};
 use crate::cli::application::read_json;
+use crate::cli::common::receipt_file::ReceiptTo;
 use crate::cli::common::{Common, read_file};
 use crate::cli::output::Failure;
-use crate::cli::receipt_file::ReceiptTo;
 
 /// Arguments of `propose`.
 #[derive(Debug, Args)]

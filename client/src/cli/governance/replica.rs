@@ -1,7 +1,8 @@
 //! `conclave replica`: the changes that a replica's owner makes without a vote.
 
 use clap::{ArgGroup, Args, ValueEnum};
-use conclave_config::{Address, ExitCode, join_file};
+use conclave_config::genesis::join_file;
+use conclave_config::{Address, ExitCode};
 use conclave_consensus::common::membership::Member;
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::execution::governance::{Denial, Operation, Overview};
@@ -11,8 +12,8 @@ use std::path::PathBuf;
 use super::decision::{Decision, decide};
 use super::{ask, checks};
 use crate::cli::common::Common;
+use crate::cli::common::receipt_file::ReceiptTo;
 use crate::cli::output::{Failure, warn};
-use crate::cli::receipt_file::ReceiptTo;
 use crate::text::shown;
 
 /// Arguments of `replica`.

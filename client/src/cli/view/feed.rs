@@ -10,7 +10,7 @@ use tokio::sync::{Notify, watch};
 use super::demonstration::Board;
 use super::liars::Liars;
 use super::picture::picture;
-use crate::cli::findings::Cluster;
+use crate::cli::health::findings::Cluster;
 use crate::client::Client;
 
 /// The pause between two pictures.

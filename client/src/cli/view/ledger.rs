@@ -17,10 +17,10 @@ use serde_json::{Value, json};
 
 use super::site::{Problem, Reply, Site};
 use crate::browse::{Author, BlockRequest, Browser, Change, Child, HistoryOptions, Signer};
-use crate::cli::block::contents;
-use crate::cli::browsing::{gap_text, no_key};
-use crate::cli::call_text::application_results;
-use crate::cli::history::history_json;
+use crate::cli::common::call_text::application_results;
+use crate::cli::proofs::block::contents;
+use crate::cli::proofs::browsing::{gap_text, no_key};
+use crate::cli::proofs::history::history_json;
 use crate::text::printable;
 
 /// The children of a folder, and the transactions of a block, in one reply.

@@ -4,7 +4,7 @@ use axum::Router;
 use axum::extract::State;
 use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::routing::get;
-use conclave_consensus::clients::watch::WatchOptions;
+use conclave_consensus::clients::client::watch::WatchOptions;
 use conclave_consensus::execution::kv::call::KeyRange;
 use futures_util::stream::{self, Stream};
 use serde_json::{Value, json};

@@ -15,7 +15,7 @@ use super::site::{Problem, Reply, Site};
 use crate::browse::Browser;
 use crate::cli::common::require_proofs;
 use crate::cli::import::decode;
-use crate::cli::receipt::Contents;
+use crate::cli::proofs::receipt::Contents;
 
 pub(super) fn routes() -> Router<Site> {
     Router::new().route("/ledger/receipt", post(fetch)).route("/ledger/check", post(check))

@@ -116,7 +116,7 @@ fn content(kind: u8, body: &[u8]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::findings::tests::healthy;
+    use crate::cli::health::findings::tests::healthy;
     use conclave_consensus::agreement::evidence::Subject;
     use conclave_consensus::common::types::{Epoch, Sequence, View};
 

@@ -34,7 +34,7 @@ mod timeline;
 
 use clap::Args;
 use conclave_config::ExitCode;
-use conclave_config::client_config::ClientHome;
+use conclave_config::home::client_config::ClientHome;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 

@@ -1,14 +1,14 @@
 //! Combines the replicas' status into one picture: a JSON document with the verdict, the ring and the charts' figures.
 
-use conclave_consensus::clients::client_wire::NodeStatus;
+use conclave_consensus::clients::frames::client_wire::NodeStatus;
 use conclave_consensus::common::roster::Stage;
 use conclave_consensus::common::types::ReplicaId;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::cli::connectivity::Connectivity;
-use crate::cli::findings::{Cluster, Finding, examine};
+use crate::cli::health::connectivity::Connectivity;
+use crate::cli::health::findings::{Cluster, Finding, examine};
 use crate::cli::output::printable_start;
 use crate::client::DetailedStatus;
 use conclave_consensus::common::quorum::Faults;
@@ -172,8 +172,8 @@ fn latency_us(cluster: &Cluster<'_>, above: u64) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::findings::tests::{details, healthy};
-    use crate::cli::status::tests::row;
+    use crate::cli::health::findings::tests::{details, healthy};
+    use crate::cli::health::status::tests::row;
     use conclave_config::Protocol;
 
     fn of(rows: &[DetailedStatus]) -> Value {

@@ -4,7 +4,7 @@
 use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use conclave_consensus::clients::client_wire::{SlotHistory, StatusDetails};
+use conclave_consensus::clients::frames::client_wire::{SlotHistory, StatusDetails};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use super::picture::{leading, median};
 use super::site::{Reply, Site};
 use super::timeline::{Arrow, Lane, Timeline, bounded};
-use crate::cli::findings::Cluster;
+use crate::cli::health::findings::Cluster;
 use crate::client::DetailedStatus;
 
 /// The longest wait for the replicas' status. It is short because a replica that is down makes every question last

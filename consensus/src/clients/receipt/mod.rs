@@ -20,7 +20,7 @@ mod reading;
 #[cfg(test)]
 mod tests;
 
-use crate::clients::client_session::Proof;
+use crate::clients::client::client_session::Proof;
 use crate::common::epoch_chain::{ChainError, EpochChain, EpochLink, MemberKeys};
 use crate::common::membership::{Genesis, Member};
 use crate::common::message::{
@@ -153,7 +153,7 @@ pub enum ReceiptError {
 
 impl Receipt {
     /// The receipt of a completed request; `links` are the changes of members before its epoch, as
-    /// [`crate::clients::client_session::ClientSession::links_before`] has them.
+    /// [`crate::clients::client::client_session::ClientSession::links_before`] has them.
     #[must_use]
     pub fn new(proof: &Proof, links: &[EpochLink]) -> Self {
         Self {

@@ -1,7 +1,7 @@
 //! Receipts that hold, and every way of tampering with one.
 
 use super::*;
-use crate::clients::client_session::ProvenBlock;
+use crate::clients::client::client_session::ProvenBlock;
 use crate::common::membership::{Limits, Membership, membership_change_digest};
 use crate::common::message::{Checkpoint, CheckpointCertificate, CheckpointVote, RequestBody};
 use crate::common::types::{RequestNumber, SessionId};

@@ -2,7 +2,7 @@
 
 use super::fixture::*;
 use super::*;
-use crate::clients::reads::Reads;
+use crate::clients::server::reads::Reads;
 use crate::common::message::{Batch, Change};
 use crate::common::types::Epoch;
 use crate::common::types::ReplicaId;

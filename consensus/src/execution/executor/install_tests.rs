@@ -3,7 +3,7 @@
 use super::fixture::{ADMIN, Ledger, block, genesis, key, open, open_session, run_with_checkpoint};
 use super::fixture::{state, submit};
 use super::{Executor, Replay, StateAt};
-use crate::clients::reads::Reads;
+use crate::clients::server::reads::Reads;
 use crate::common::membership::Genesis;
 use crate::common::message::{Checkpoint, CheckpointCertificate, CheckpointVote, SignedRequest};
 use crate::common::types::{Epoch, ReplicaId, Sequence};

@@ -9,7 +9,7 @@ mod blocks;
 mod tests;
 
 use super::Offence;
-use crate::clients::feed_wire::{
+use crate::clients::frames::feed_wire::{
     CREDIT_BYTES, Change, Demand, FeedId, Filter, Report, Request, UNREPORTED_MAX, start_of,
 };
 use crate::common::types::ClientId;
@@ -85,7 +85,7 @@ pub fn feed_request(frame: &[u8]) -> (Option<Request>, Offence) {
 }
 
 impl<S: Storage, C: Copy + Ord> FeedHost<S, C> {
-    /// A host without feeds. `heartbeat_ms` is [`HEARTBEAT_MS`](crate::clients::feed_wire::HEARTBEAT_MS) outside the
+    /// A host without feeds. `heartbeat_ms` is [`HEARTBEAT_MS`](crate::clients::frames::feed_wire::HEARTBEAT_MS) outside the
     /// simulator.
     #[must_use]
     pub fn new(ledger: LedgerHandle<S>, recent: Arc<RecentChanges>, heartbeat_ms: u64) -> Self {

@@ -1,5 +1,5 @@
 use super::*;
-use crate::clients::feed_wire::{FEEDS_MAX, HEARTBEAT_MS};
+use crate::clients::frames::feed_wire::{FEEDS_MAX, HEARTBEAT_MS};
 use crate::execution::executor::fixture::{ADMIN, key};
 use crate::execution::executor::switched::Store;
 use crate::execution::kv::Transaction;

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::agreement::engine::{EngineStatus, ReplicaRole};
-use crate::clients::lease_timers::TimerQuery;
+use crate::clients::frames::lease_timers::TimerQuery;
 use crate::common::message::SignedRequest;
 use crate::common::outcome::Found;
 use crate::common::quorum::Faults;

@@ -11,7 +11,7 @@
 //! The rows are local. If a crash loses some, leases only last longer.
 
 use super::LeaseNews;
-use crate::clients::lease_timers::TimerQuery;
+use crate::clients::frames::lease_timers::TimerQuery;
 use crate::common::outcome::{Found, State};
 use crate::common::types::Sequence;
 use crate::common::wire;

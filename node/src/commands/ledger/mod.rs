@@ -19,7 +19,7 @@ pub(super) use verify::fault_of;
 
 use super::CommandError;
 use crate::storage::{Kind, OpenError, RocksStorage, SharedResources, holder};
-use conclave_config::node_config::NodeConfig;
+use conclave_config::home::node_config::NodeConfig;
 use conclave_config::{ConfigError, ExitCode, Protocol, genesis};
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::types::{ReplicaId, Sequence};
@@ -124,7 +124,7 @@ pub(super) enum Output {
 pub fn run(args: LedgerArgs) -> Result<ExitCode, CommandError> {
     let stdout = std::io::stdout().lock();
     let mut out: Box<dyn Write> = if stdout.is_terminal() {
-        Box::new(conclave_config::terminal::Escaping::new(stdout))
+        Box::new(conclave_config::program::terminal::Escaping::new(stdout))
     } else {
         Box::new(std::io::BufWriter::new(stdout))
     };

@@ -4,7 +4,7 @@ use crate::commands::CommandError;
 use crate::commands::ledger::{Home, fault_of, height, unreadable};
 use crate::journal::{Inspected, JournalError, Records};
 use crate::storage::{OpenError, RocksStorage};
-use conclave_config::members_file::MembersFile;
+use conclave_config::home::members_file::MembersFile;
 use conclave_consensus::agreement::journaled::Journaled;
 use conclave_consensus::common::message::LedgerTip;
 use conclave_consensus::common::types::Sequence;

@@ -9,7 +9,7 @@ use crate::http::snapshot::{DECIDED_HEADER, PATH, READY_HEADER, Request, STALL_M
 use crate::new_file::NewFile;
 use crate::storage::{Kind, Layered, holder};
 use conclave_config::ExitCode;
-use conclave_config::node_config::NodeHome;
+use conclave_config::home::node_config::NodeHome;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::ledger::awaits_certified_state;
 use conclave_consensus::execution::snapshot_file::{self, Part, SnapshotError};

@@ -1,7 +1,7 @@
 //! The newest members that this replica can prove, from its ledger, its home or a peer.
 
-use conclave_config::members_file::MembersFile;
-use conclave_config::owner_file;
+use conclave_config::home::members_file::MembersFile;
+use conclave_config::home::owner_file;
 use conclave_consensus::common::epoch_chain::{ChainError, EpochChain, EpochLink};
 use conclave_consensus::common::membership::{Genesis, Member};
 use conclave_consensus::common::roster::{Learner, Roster};

@@ -8,7 +8,7 @@ use crate::runtime::Shared;
 use crate::runtime::home_queue::{HomeEvent, HomeHandle};
 use crate::runtime::peer_directory::PeerDirectory;
 use crate::transport::PeerMeshHandle;
-use conclave_config::replica_keys;
+use conclave_config::home::replica_keys;
 use conclave_consensus::common::quorum::Faults;
 use conclave_consensus::common::version::ClusterVersion;
 use std::sync::Arc;

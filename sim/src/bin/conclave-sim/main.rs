@@ -2,13 +2,14 @@
 
 use clap::{Parser, Subcommand};
 use conclave_config::Protocol;
-use conclave_config::{output, print_line};
+use conclave_config::print_line;
+use conclave_config::program::output;
 use conclave_sim::adversary::{self, catalogue};
 use conclave_sim::application::Workload;
 use conclave_sim::check::Violation;
+use conclave_sim::hunt::mutants::{self, Searched};
 use conclave_sim::hunt::{self, Found, Hunt, Until};
 use conclave_sim::mistakes::{self, Mistake};
-use conclave_sim::mutants::{self, Searched};
 use conclave_sim::operators::Wish;
 use conclave_sim::plan::coordination::Coordination;
 use conclave_sim::plan::members::Changes;

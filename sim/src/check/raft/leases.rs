@@ -3,7 +3,7 @@
 
 use super::super::{Check, Fact, Roles};
 use super::Acknowledged;
-use conclave_consensus::clients::read_wire::Consistency;
+use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::common::types::Term;
 use std::collections::BTreeMap;
 

@@ -14,7 +14,7 @@ pub(super) mod state_machine_safety;
 use super::Fact;
 use conclave_consensus::agreement::engine::JournalKey;
 use conclave_consensus::agreement::raft::Position;
-use conclave_consensus::clients::client_session::Completion;
+use conclave_consensus::clients::client::client_session::Completion;
 use conclave_consensus::common::types::{Sequence, Term};
 use conclave_consensus::common::wire;
 use conclave_crypto::digest::{Digest, digest};

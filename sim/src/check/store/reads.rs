@@ -2,8 +2,8 @@
 
 use super::calls::is_selected;
 use super::{Broken, COMPACTED, PAGES, Reference, Roles};
-use conclave_consensus::clients::page_reader::Paged;
-use conclave_consensus::clients::page_wire::{PageQuery, Tip};
+use conclave_consensus::clients::client::page_reader::Paged;
+use conclave_consensus::clients::frames::page_wire::{PageQuery, Tip};
 use conclave_consensus::execution::kv::call::{CallError, Entry, KeyRange, Revision};
 
 /// The revision and the compaction that were decided at some time.

@@ -1,7 +1,7 @@
 //! A watcher gets exactly the model's events from its start on: in order, in whole revisions, and without a gap.
 
 use super::{Broken, EVENTS, Reference, Roles};
-use conclave_consensus::clients::watch::{Update, WatchOptions};
+use conclave_consensus::clients::client::watch::{Update, WatchOptions};
 use conclave_consensus::execution::kv::call::{Event, Revision};
 
 /// The position of one watch.

@@ -12,7 +12,9 @@ use self::script::Step::{self, Aim, Await, Busy, Demand, Lose, Require, Strike};
 use self::stage::Role::{self, A, B, C, D};
 use self::stage::Stage;
 use super::{StoryEntry, Tell, ask};
-use crate::losses::Lost::{self, Certificate, Decided, Polka, Precommit, Prevote, Proposal};
+use crate::fabric::losses::Lost::{
+    self, Certificate, Decided, Polka, Precommit, Prevote, Proposal,
+};
 use crate::plan::Fault;
 use conclave_consensus::agreement::tendermint::message::{PRECOMMIT, PREVOTE};
 

@@ -1,7 +1,7 @@
 //! The steps of which the stories of Tendermint consist, and the story that takes them one after the other.
 
 use super::stage::{Role, Stage};
-use crate::losses::{Losses, Lost};
+use crate::fabric::losses::{Losses, Lost};
 use crate::node::Node;
 use crate::plan::Fault;
 use crate::story::{Next, Story, ask};

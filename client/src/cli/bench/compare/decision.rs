@@ -13,8 +13,8 @@ use super::result::Decision;
 use super::summary::median_of;
 use super::turn::{http_addresses, shape};
 use crate::cli::cluster::Cluster;
+use crate::cli::cluster::proxy::{Link, Proxies, behind};
 use crate::cli::output::Failure;
-use crate::cli::proxy::{Link, Proxies, behind};
 use crate::client::Client;
 
 /// The two delays of the links. Even the shorter one outlasts the work of a step, which could otherwise hide in it.

@@ -4,7 +4,7 @@
 //! Each turn starts with empty ledgers and is the only cluster that runs, so that no turn is slowed by the data of
 //! another.
 
-use conclave_config::node_config::NodeConfig;
+use conclave_config::home::node_config::NodeConfig;
 use conclave_config::{ExitCode, Protocol};
 use std::net::SocketAddr;
 use std::path::Path;

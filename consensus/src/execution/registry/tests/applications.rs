@@ -1,7 +1,7 @@
 //! The rules of applications, each with the sequence that would break it.
 
 use super::*;
-use crate::clients::read_batch::{Part, ReadBatch};
+use crate::clients::frames::read_batch::{Part, ReadBatch};
 use crate::common::outcome::{Found, Refusal};
 use crate::common::types::Sequence;
 use crate::common::wire;
@@ -383,7 +383,7 @@ fn a_replica_without_the_version_in_force_halts_and_answers_no_query() {
     assert_eq!(found.unwrap(), Found::Elsewhere { leader: None });
     let next = cluster.committed(None, Vec::new());
     let expected = format!("block {} needs version 1 of the application script", next.sequence);
-    let reads = Arc::new(crate::clients::reads::Reads::<u8>::new(0));
+    let reads = Arc::new(crate::clients::server::reads::Reads::<u8>::new(0));
     let mut host = LedgerHost::new(cluster.ledger, reads);
     host.handle(LedgerTask::Commit(Box::new(next))).unwrap();
     let output = host.poll().unwrap();
@@ -405,7 +405,7 @@ fn a_query_has_one_answer_ordered_or_not_and_a_call_is_never_a_read() {
 
 #[test]
 fn a_batch_of_long_queries_is_answered_in_parts_between_which_others_read() {
-    use crate::clients::reads::{Read, Reads};
+    use crate::clients::server::reads::{Read, Reads};
     use crate::host::{ReadOutput, ReadPermission};
     let cluster = Consortium::deployed();
     let long = request(Kind::Query, "5000000");

@@ -1,0 +1,70 @@
+//! The operations of a call with their results, as `txn`, `block` and `receipt verify` print them.
+
+use conclave_consensus::clients::call_json::{self, bytes, merged};
+use conclave_consensus::common::outcome::Outcome;
+use conclave_consensus::execution::applications::{Answer, Write};
+use conclave_consensus::execution::kv::call::{KeyRange, Op, OpResult};
+use serde_json::{Value, json};
+
+use crate::applications::reason;
+
+/// Each put, delete and range that ran, in words and with its result. A put's result has its value too.
+pub(crate) fn results(op: &Op, result: &OpResult) -> Vec<(String, Value)> {
+    let pair = |(op, result): (&Op, &OpResult)| {
+        let (verb, keys, value) = match op {
+            Op::Range(range) if range.keys.single().is_some() => ("get", range.keys.clone(), None),
+            Op::Range(range) => ("range", range.keys.clone(), None),
+            Op::Put(put) => ("put", KeyRange::key(put.key.as_slice()), put.value.as_deref()),
+            Op::Delete(delete) => ("del", delete.keys.clone(), None),
+            Op::Txn(_) => return None,
+        };
+        let key = keys.single().map(|key| bytes("key", key)).unwrap_or_default();
+        let value = value.map(|value| bytes("value", value)).unwrap_or_default();
+        let words = format!("{verb} {}", describe(&keys));
+        Some((words, merged([key, value, call_json::op_result(result)])))
+    };
+    op.ran(result).into_iter().filter_map(pair).collect()
+}
+
+/// The call or query of an application, whose words are `asked`, with its result; then each of its writes.
+pub(crate) fn application_results(asked: String, outcome: &Outcome) -> Vec<(String, Value)> {
+    let answer = match outcome {
+        Outcome::Executed(result) => {
+            Answer::decode(result).ok_or("the cluster had not switched to version 2".to_owned())
+        }
+        Outcome::Refused(refusal) => Err(refusal.to_string()),
+        Outcome::Duplicate { height, .. } => Err(format!("executed before, at height {height}")),
+        Outcome::Opened { .. } => Err("not a reply of an application".to_owned()),
+    };
+    let (result, writes) = match answer {
+        Ok(Answer { reply: Ok(reply), writes }) => (json!({"reply": exact(&reply)}), writes),
+        Ok(Answer { reply: Err(failure), writes }) => {
+            (json!({"refused": reason(&failure)}), writes)
+        }
+        Err(why) => (json!({"refused": why}), Vec::new()),
+    };
+    let write = |Write { key, put }| {
+        let verb = if put.is_some() { "put" } else { "del" };
+        let put = put
+            .map(|(version, value)| merged([bytes("value", &value), json!({"version": version})]));
+        let words = format!("{verb} {}", String::from_utf8_lossy(&key));
+        (words, merged([bytes("key", &key), put.unwrap_or_default()]))
+    };
+    std::iter::once((asked, result)).chain(writes.into_iter().map(write)).collect()
+}
+
+/// A reply as a value, or as text if parsing would round one of its numbers.
+fn exact(json: &str) -> Value {
+    let digits = |text: &str| text.bytes().filter(u8::is_ascii_digit).count();
+    let parsed = serde_json::from_str::<Value>(json).ok();
+    parsed.filter(|value| digits(&value.to_string()) == digits(json)).unwrap_or_else(|| json.into())
+}
+
+fn describe(keys: &KeyRange) -> String {
+    let from = String::from_utf8_lossy(&keys.from);
+    match (keys.single(), &keys.to) {
+        (Some(_), _) => from.into_owned(),
+        (None, Some(to)) => format!("from {from} to {}", String::from_utf8_lossy(to)),
+        (None, None) => format!("from {from}"),
+    }
+}

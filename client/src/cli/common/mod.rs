@@ -1,0 +1,335 @@
+//! Code shared by all commands: the client's home, the timeout, the format of the output, and how a command ends.
+
+pub(crate) mod call_text;
+pub(crate) mod observer;
+pub(crate) mod receipt_file;
+pub(crate) mod typed;
+
+use clap::Args;
+use conclave_config::ExitCode;
+use conclave_config::home::client_config::ClientHome;
+use conclave_consensus::common::membership::Genesis;
+use conclave_consensus::execution::kv::KeyValue;
+use serde_json::{Map, Value};
+use std::future::Future;
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
+use std::time::Duration;
+
+use super::common::receipt_file::ReceiptTo;
+use super::output::{Failure, Format, print_page, warn};
+use crate::client::Client;
+use crate::text::{insert_bytes, parse_duration};
+
+/// The most bytes that a command reads from a file or from standard input: more than any cluster accepts in one
+/// request.
+const INPUT_BYTES_MAX: u64 = 8 << 20;
+
+/// Flags of every command.
+#[derive(Debug, Default, Args)]
+pub(super) struct Common {
+    /// The client's directory, with client.toml and key [default: the current directory, if it is one]
+    #[arg(long, env = "CONCLAVE_HOME", global = true, value_name = "DIR")]
+    home: Option<PathBuf>,
+    /// How long to wait for a reply: 500ms, 10s, 2m [default: client.toml's timeout_ms, or 10s; 1.5s for status, doctor
+    /// and evidence list]
+    #[arg(long, env = "CONCLAVE_TIMEOUT", global = true, value_parser = parse_timeout, value_name = "DURATION")]
+    timeout: Option<Duration>,
+    /// The output format
+    #[arg(short = 'w', long = "write-out", global = true, value_name = "FORMAT")]
+    write_out: Option<Format>,
+    /// Whether the arguments contain a `--`. If they do, no value is taken for a mistyped option.
+    #[arg(skip)]
+    pub(super) separated: bool,
+    /// Words to add to the message that reports an interrupt.
+    #[arg(skip)]
+    if_interrupted: OnceLock<String>,
+    /// The height at which the command's write became final; `None` if the answer is that nothing was written.
+    #[arg(skip)]
+    written: OnceLock<Option<u64>>,
+}
+
+fn parse_timeout(text: &str) -> Result<Duration, String> {
+    match parse_duration(text)? {
+        Duration::ZERO => {
+            Err("the timeout must be greater than 0; leave it out for the default".to_owned())
+        }
+        timeout => Ok(timeout),
+    }
+}
+
+impl Common {
+    /// The format that the user chose, or `default`.
+    pub(super) fn format(&self, default: Format) -> Format {
+        self.write_out.unwrap_or(default)
+    }
+
+    /// The timeout from the command line or the environment, if one is given.
+    pub(super) fn timeout(&self) -> Option<Duration> {
+        self.timeout
+    }
+
+    /// Reads and checks the client's home.
+    pub(super) fn home(&self) -> Result<ClientHome, Failure> {
+        Ok(ClientHome::load(self.home_path()?)?)
+    }
+
+    /// The directory that the command line or the environment names.
+    pub(super) fn given_home(&self) -> Option<&Path> {
+        self.home.as_deref()
+    }
+
+    /// The directory of the client's home.
+    pub(super) fn home_path(&self) -> Result<&Path, Failure> {
+        let is_here = || Path::new(conclave_config::home::client_config::FILE_NAME).exists();
+        self.given_home().or_else(|| is_here().then(|| Path::new("."))).ok_or_else(|| {
+            Failure::invalid(
+                "no client home found; give --home DIR or set CONCLAVE_HOME to a directory with client.toml, such \
+                 as one that `conclave-node testnet` writes",
+            )
+        })
+    }
+
+    /// A client of the home, whose answers have no receipts. Must be called within the runtime.
+    pub(super) fn connect(&self) -> Result<Client, Failure> {
+        Ok(self.patient(Client::connect_without_receipts(self.home()?)?))
+    }
+
+    /// As [`Self::connect`], for a short command: with receipts where one is wanted, and in the session of the last one.
+    pub(super) fn connect_for(&self, receipt: &ReceiptTo) -> Result<Client, Failure> {
+        let client =
+            if receipt.is_wanted() { self.connect_with_receipts() } else { self.connect() };
+        Ok(client?.with_session_handover())
+    }
+
+    /// As [`Self::connect`], with receipts.
+    pub(super) fn connect_with_receipts(&self) -> Result<Client, Failure> {
+        Ok(self.patient(Client::connect(self.home()?)?))
+    }
+
+    /// The client with the timeout of the command line.
+    pub(super) fn patient(&self, client: Client) -> Client {
+        match self.timeout {
+            Some(timeout) => client.with_timeout(timeout),
+            None => client,
+        }
+    }
+
+    /// Adds these words to the message that reports an interrupt. Only the first call has an effect.
+    pub(super) fn if_interrupted(&self, words: impl Into<String>) {
+        self.if_interrupted.get_or_init(|| words.into());
+    }
+
+    /// Makes the message that reports an interrupt say that the outcome of the write is unknown.
+    pub(super) fn writes(&self) {
+        self.if_interrupted(
+            "the outcome is unknown: the request may have taken effect or may still",
+        );
+    }
+
+    /// Notes that the command's write is final. If the command fails after that, for example because it cannot print the
+    /// result, [`Self::block_on`] adds this to the message, so that nobody takes the write for failed and repeats it.
+    pub(super) fn written(&self, height: u64) {
+        self.written.get_or_init(|| Some(height));
+    }
+
+    /// Notes that the command has written nothing, so that an interrupt does not call the outcome unknown.
+    pub(super) fn wrote_nothing(&self) {
+        self.written.get_or_init(|| None);
+    }
+
+    /// Runs a command to its end, or until the user interrupts it.
+    pub(super) fn block_on(
+        &self,
+        command: impl Future<Output = Result<ExitCode, Failure>>,
+    ) -> Result<ExitCode, Failure> {
+        let interrupted = || {
+            let words = self.if_interrupted.get().filter(|_| self.written.get().is_none());
+            let words = words.map(|words| format!("; {words}"));
+            let message = format!("interrupted{}", words.unwrap_or_default());
+            Failure::new(ExitCode::Interrupted, message)
+        };
+        let ended = self.until_interrupted(command);
+        let ended = ended.and_then(|ended| ended.ok_or_else(interrupted));
+        ended.map_err(|failure| match self.written.get() {
+            Some(Some(height)) => {
+                let message = format!("final at height {height}, but {}", failure.message);
+                Failure { message, ..failure }
+            }
+            Some(None) | None => failure,
+        })
+    }
+
+    /// As [`Self::block_on`], for a command that has no end of its own: an interrupt is its normal end, with exit code 0.
+    pub(super) fn serve(
+        &self,
+        command: impl Future<Output = Result<ExitCode, Failure>>,
+    ) -> Result<ExitCode, Failure> {
+        Ok(self.until_interrupted(command)?.unwrap_or(ExitCode::Ok))
+    }
+
+    /// Runs a command and returns its exit code, or `None` if the user interrupted it.
+    fn until_interrupted(
+        &self,
+        command: impl Future<Output = Result<ExitCode, Failure>>,
+    ) -> Result<Option<ExitCode>, Failure> {
+        let runtime = runtime()?;
+        let ended = runtime.block_on(async {
+            tokio::select! {
+                // Polls `interrupted` first, so that signals are watched for before the command begins.
+                biased;
+                watched = interrupted() => watched.map(|()| None),
+                ended = command => ended.map(Some),
+            }
+        });
+        // Do not wait for a thread that still reads stdin: the process has to end.
+        runtime.shutdown_background();
+        ended
+    }
+}
+
+/// Returns an error if the cluster has no receipts and no evidence, because its replicas are trusted not to lie and
+/// sign neither. `what` says in the message which of the two was wanted.
+pub(super) fn require_proofs(genesis: &Genesis, what: &str) -> Result<(), Failure> {
+    if genesis.faults().replicas_may_lie() {
+        return Ok(());
+    }
+    Err(Failure::invalid(format!(
+        "a cluster of protocol {} has no {what}: its replicas are trusted not to lie, and prove nothing to others",
+        genesis.protocol
+    )))
+}
+
+/// The runtime of a command, which has one thread.
+pub(super) fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    runtime.map_err(|error| Failure::new(ExitCode::Io, format!("cannot start: {error}")))
+}
+
+async fn interrupted() -> Result<(), Failure> {
+    use tokio::signal::unix::{SignalKind, signal};
+    let mut terminated = signal(SignalKind::terminate()).map_err(|error| {
+        Failure::new(ExitCode::Io, format!("cannot watch for signals: {error}"))
+    })?;
+    tokio::select! {
+        _ = tokio::signal::ctrl_c() => {}
+        _ = terminated.recv() => {}
+    }
+    Ok(())
+}
+
+/// Runs work that may block for long, such as opening a named pipe, on a thread of its own. On the thread of the
+/// command it would keep interrupts from being noticed.
+pub(super) async fn run_blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, Failure> + Send + 'static,
+) -> Result<T, Failure> {
+    let done = tokio::task::spawn_blocking(work).await;
+    done.map_err(|error| Failure::new(ExitCode::Error, format!("a thread failed: {error}")))?
+}
+
+/// As [`print_page`], on a thread of its own, because the reader of a pipe may pause for long.
+pub(super) async fn print_aside(text: Vec<u8>) -> Result<bool, Failure> {
+    run_blocking(move || print_page(&text)).await
+}
+
+/// Awaits `answer` and closes the client, even after an error, so that the replicas need not wait for their idle
+/// timeout.
+pub(super) async fn closing<T, E: Into<Failure>>(
+    client: &Client,
+    answer: impl Future<Output = Result<T, E>>,
+) -> Result<T, Failure> {
+    let answer = answer.await;
+    close(client).await;
+    answer.map_err(E::into)
+}
+
+/// Closes the client, and prints a warning if the ledger went back.
+pub(super) async fn close(client: &Client) {
+    client.close().await;
+    if let Some(went_back) = client.ledger_went_back() {
+        warn(&went_back.to_string());
+    }
+}
+
+/// Reads all of standard input; more than [`INPUT_BYTES_MAX`] is an error.
+pub(super) async fn read_stdin(what: &'static str) -> Result<Vec<u8>, Failure> {
+    run_blocking(move || read_all(std::io::stdin(), what, "standard input")).await
+}
+
+/// Reads all of a file; more than [`INPUT_BYTES_MAX`] is an error.
+pub(super) async fn read_file(what: &'static str, path: PathBuf) -> Result<Vec<u8>, Failure> {
+    run_blocking(move || {
+        let file = std::fs::File::open(&path);
+        let file = file.map_err(|error| Failure::file("read", &path, &error))?;
+        read_all(file, what, &path.display().to_string())
+    })
+    .await
+}
+
+fn read_all(input: impl std::io::Read, what: &str, from: &str) -> Result<Vec<u8>, Failure> {
+    let mut bytes = Vec::new();
+    input.take(INPUT_BYTES_MAX + 1).read_to_end(&mut bytes).map_err(|error| {
+        Failure::new(ExitCode::Io, format!("cannot read the {what} from {from}: {error}"))
+    })?;
+    if bytes.len() as u64 > INPUT_BYTES_MAX {
+        return Err(Failure::invalid(format!("the {what} in {from} has more than 8 MiB")));
+    }
+    Ok(bytes)
+}
+
+/// An entry as `get -w json` shows it.
+pub(super) fn entry_json(entry: &KeyValue) -> Map<String, Value> {
+    let mut object = Map::new();
+    insert_bytes(&mut object, "key", &entry.key);
+    insert_bytes(&mut object, "value", &entry.value);
+    object.insert("create_revision".into(), entry.create_revision.0.into());
+    object.insert("mod_revision".into(), entry.mod_revision.0.into());
+    object.insert("version".into(), entry.version.into());
+    object
+}
+
+/// The JSON answer to a read of one key. Both an absent key and one whose value is not text lack a `value`; the field
+/// `found` tells them apart.
+pub(super) fn found_json(key: &[u8], found: Option<&KeyValue>) -> Map<String, Value> {
+    let mut object = found.map_or_else(Map::new, entry_json);
+    if found.is_none() {
+        insert_bytes(&mut object, "key", key);
+        object.insert("value".into(), Value::Null);
+    }
+    object.insert("found".into(), found.is_some().into());
+    object
+}
+
+/// The columns of [`entry_row`].
+pub(super) const ENTRY_HEADER: [&str; 5] = ["key", "value", "created", "modified", "version"];
+
+/// An entry as a row of a table.
+pub(super) fn entry_row(entry: &KeyValue) -> [String; 5] {
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    [
+        text(&entry.key),
+        text(&entry.value),
+        entry.create_revision.to_string(),
+        entry.mod_revision.to_string(),
+        entry.version.to_string(),
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_page_that_fails_with_the_exit_code_of_an_interrupt_reports_the_failure() {
+        let common = Common::default();
+        let late =
+            || async { Err(Failure::new(ExitCode::Interrupted, "waited 60 s for a primary")) };
+        let told = common.serve(late()).unwrap_err();
+        assert_eq!(
+            (told.code, &*told.message),
+            (ExitCode::Interrupted, "waited 60 s for a primary")
+        );
+        assert_eq!(common.serve(async { Ok(ExitCode::Ok) }).unwrap(), ExitCode::Ok);
+    }
+}

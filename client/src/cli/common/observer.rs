@@ -1,0 +1,36 @@
+//! Finds the observer that `--observer` names.
+
+use conclave_consensus::clients::frames::read_wire::Consistency;
+use conclave_consensus::common::roster::{Learner, Stage};
+use conclave_consensus::common::types::ReplicaId;
+use conclave_consensus::execution::governance::Seating;
+
+use super::{Common, closing};
+use crate::cli::output::Failure;
+use crate::client::Client;
+use crate::stored_members::StoredMembers;
+
+/// Connects to an observer. Its key and address come from the home's members file. If that lacks them, the voters are
+/// asked and the file is updated, so that later reads need no voter.
+pub(crate) async fn connect_to_observer(common: &Common, id: ReplicaId) -> Result<Client, Failure> {
+    let home = common.home()?;
+    let mut stored = StoredMembers::load(&home)?;
+    let find = |stored: &StoredMembers| {
+        let mut learners = stored.learners().iter();
+        learners.find(|it| it.member.id == id && it.stage == Stage::Observing).cloned()
+    };
+    if find(&stored).is_none() {
+        let client = common.connect()?.with_consistency(Consistency::Stale);
+        let admitted = closing(&client, client.overview()).await?.governance.learners.into_values();
+        let observers = admitted.filter(|it| it.seating == Seating::Observer);
+        let observers = observers.map(|it| Learner { member: it.member, stage: Stage::Observing });
+        stored.set_observers(observers);
+        stored.store(&client.epochs());
+    }
+    let observer = find(&stored).ok_or_else(|| {
+        Failure::invalid(format!(
+            "replica {id} is not an observer; `conclave status` lists the observers"
+        ))
+    })?;
+    Ok(common.patient(Client::connect_to_observer(home, observer.member)?))
+}

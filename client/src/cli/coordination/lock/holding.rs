@@ -1,0 +1,227 @@
+//! The life of a lock on the command line: the wait, the command that runs under it, and the release.
+
+use clap::Args;
+use conclave_config::ExitCode;
+use rustix::process::Signal;
+use std::ffi::{OsStr, OsString};
+use std::io::Write as _;
+use std::os::unix::ffi::OsStrExt as _;
+use std::pin::pin;
+use std::process::Command;
+use std::time::Duration;
+use tempfile::NamedTempFile;
+use tokio::signal::unix::{self, SignalKind};
+
+use super::child::{Child, listen};
+use super::describe;
+use crate::cli::common::{Common, closing, runtime};
+use crate::cli::coordination::lease::parse_ttl;
+use crate::cli::output::{Failure, print, warn};
+use crate::client::Client;
+use crate::lock::{Contender, Lock, LockError};
+use crate::text::shown;
+
+pub(super) const HELP: &str = "\
+Without CMD it prints its key and holds on until it is interrupted. CMD gets CONCLAVE_LOCK_KEY,
+CONCLAVE_LOCK_LEASE and the fencing token CONCLAVE_LOCK_TOKEN. Where replicas sign their replies,
+CONCLAVE_LOCK_RECEIPT names a file that proves the token to `conclave token verify`.
+
+The exit code is that of CMD. If the lease is lost, CMD is stopped and the exit code is 5.";
+
+const RECEIPT_VARIABLE: &str = "CONCLAVE_LOCK_RECEIPT";
+
+/// The time that an interrupt leaves for the release. The interrupt may be the one that has ended the command, since a
+/// terminal sends it to both processes.
+const RELEASE_TIME: Duration = Duration::from_secs(2);
+
+/// Characters of a lock's name in a message.
+const NAME_SHOWN_MAX: usize = 80;
+
+/// The arguments that `lock` and `elect` share.
+#[derive(Debug, Args)]
+pub(super) struct Holding {
+    /// How long the others wait if this process dies; at least 2s
+    #[arg(long, default_value = "10s", value_parser = parse_ttl, value_name = "DURATION")]
+    ttl: Duration,
+    /// Exits with 1 instead of waiting for another holder
+    #[arg(long)]
+    no_wait: bool,
+    /// The command to run meanwhile
+    #[arg(last = true, value_name = "CMD")]
+    command: Vec<OsString>,
+}
+
+/// One run of the command.
+struct Run<'a> {
+    holding: &'a Holding,
+    common: &'a Common,
+    name: &'a [u8],
+    proposal: Option<&'a [u8]>,
+    interrupts: Interrupts,
+}
+
+/// SIGINT and SIGTERM. They do not end this process at once, since it has to release the lock.
+struct Interrupts {
+    interrupt: unix::Signal,
+    terminate: unix::Signal,
+}
+
+impl Holding {
+    /// Holds the lock `name`. If the command fails, this ends the process with its exit code, which may be any number.
+    pub(super) fn run(
+        &self,
+        common: &Common,
+        name: &[u8],
+        proposal: Option<&[u8]>,
+    ) -> Result<ExitCode, Failure> {
+        let code = runtime()?.block_on(async {
+            let run = Run { holding: self, common, name, proposal, interrupts: Interrupts::new()? };
+            let client = if self.command.is_empty() {
+                common.connect()
+            } else {
+                common.connect_with_receipts()
+            };
+            let client = client?.with_session_handover();
+            closing(&client, run.hold(&client)).await
+        })?;
+        if code != 0 {
+            std::process::exit(code);
+        }
+        Ok(ExitCode::Ok)
+    }
+}
+
+impl Run<'_> {
+    /// Returns the exit code of the command.
+    async fn hold(mut self, client: &Client) -> Result<i32, Failure> {
+        let lock = self.acquire(client).await?;
+        let ended = match self.holding.command.split_first() {
+            Some((program, arguments)) => self.supervise(&lock, program, arguments).await,
+            None => self.idle(&lock).await,
+        };
+        self.release(lock.unlock()).await;
+        ended
+    }
+
+    async fn acquire(&mut self, client: &Client) -> Result<Lock, Failure> {
+        let name = self.name();
+        let interrupted =
+            || Failure::new(ExitCode::Interrupted, format!("interrupted while waiting for {name}"));
+        let failed = |error: LockError| {
+            Failure::new(error.exit_code(), format!("cannot acquire {name}: {error}"))
+        };
+        let contender = tokio::select! {
+            contender = Contender::new(client, self.name, self.holding.ttl) => contender.map_err(failed)?,
+            _ = self.interrupts.next() => return Err(interrupted()),
+        };
+        let (value, no_wait) = (self.proposal.unwrap_or_default(), self.holding.no_wait);
+        let acquiring = async {
+            if !no_wait {
+                return contender.acquire(value).await.map_err(failed);
+            }
+            let held = || Failure::new(ExitCode::Error, format!("somebody else holds {name}"));
+            contender.try_acquire(value).await.map_err(failed)?.ok_or_else(held)
+        };
+        let acquired = tokio::select! {
+            acquired = acquiring => acquired,
+            _ = self.interrupts.next() => Err(interrupted()),
+        };
+        match acquired {
+            Ok(acquired) => Ok(Lock::new(contender, acquired)),
+            Err(failure) => {
+                self.release(contender.leave()).await;
+                Err(failure)
+            }
+        }
+    }
+
+    /// Holds the lock until an interrupt.
+    async fn idle(&mut self, lock: &Lock) -> Result<i32, Failure> {
+        print(&describe(self.common, lock.key(), self.proposal, lock.token()))?;
+        tokio::select! {
+            lost = lock.lost() => Err(self.lost(&lost, "")),
+            _ = self.interrupts.next() => Ok(0),
+        }
+    }
+
+    /// Holds the lock until the command has ended. An interrupt goes to the command, which may take its time.
+    async fn supervise(
+        &mut self,
+        lock: &Lock,
+        program: &OsStr,
+        arguments: &[OsString],
+    ) -> Result<i32, Failure> {
+        let receipt = lock.receipt().map(save_receipt).transpose()?;
+        let mut command = Command::new(program);
+        command
+            .args(arguments)
+            .env("CONCLAVE_LOCK_KEY", OsStr::from_bytes(lock.key()))
+            .env("CONCLAVE_LOCK_LEASE", lock.lease().to_string())
+            .env("CONCLAVE_LOCK_TOKEN", lock.token().to_string())
+            .env_remove(RECEIPT_VARIABLE)
+            .envs(receipt.iter().map(|file| (RECEIPT_VARIABLE, file.path())));
+        let (mut child, mut lost) = (Child::start(&mut command)?, pin!(lock.lost()));
+        let error = loop {
+            tokio::select! {
+                error = &mut lost => break error,
+                code = child.wait() => {
+                    // If this process was paused, the command may have ended without the lock.
+                    if !lock.is_lost() {
+                        return code;
+                    }
+                    break lost.await;
+                }
+                signal = self.interrupts.next() => child.forward(signal),
+            }
+        };
+        child.stop().await?;
+        Err(self.lost(&error, "; the command was stopped"))
+    }
+
+    /// Waits until the lease is revoked. If that fails, the lease ends by itself.
+    async fn release<E: std::fmt::Display>(&mut self, revoke: impl Future<Output = Result<(), E>>) {
+        let interrupted = async {
+            self.interrupts.next().await;
+            tokio::time::sleep(RELEASE_TIME).await;
+        };
+        let reason = tokio::select! {
+            revoked = revoke => match revoked {
+                Ok(()) => return,
+                Err(error) => error.to_string(),
+            },
+            () = interrupted => "interrupted".to_owned(),
+        };
+        warn(&format!("{} passes on only when its lease ends: {reason}", self.name()));
+    }
+
+    fn lost(&self, error: &LockError, consequence: &str) -> Failure {
+        Failure::new(ExitCode::Interrupted, format!("lost {}: {error}{consequence}", self.name()))
+    }
+
+    /// The lock in a message.
+    fn name(&self) -> String {
+        let kind = if self.proposal.is_some() { "the leadership of" } else { "the lock" };
+        format!("{kind} {}", shown(&String::from_utf8_lossy(self.name), NAME_SHOWN_MAX))
+    }
+}
+
+impl Interrupts {
+    fn new() -> Result<Self, Failure> {
+        let (interrupt, terminate) = (SignalKind::interrupt(), SignalKind::terminate());
+        Ok(Self { interrupt: listen(interrupt)?, terminate: listen(terminate)? })
+    }
+
+    async fn next(&mut self) -> Signal {
+        tokio::select! {
+            _ = self.interrupt.recv() => Signal::INT,
+            _ = self.terminate.recv() => Signal::TERM,
+        }
+    }
+}
+
+/// A receipt grows with each change of members, and could outgrow what a variable of the environment holds.
+fn save_receipt(receipt: &[u8]) -> Result<NamedTempFile, Failure> {
+    let file = tempfile::Builder::new().prefix("conclave-lock-").suffix(".json").tempfile();
+    file.and_then(|mut file| file.write_all(receipt).map(|()| file))
+        .map_err(|error| Failure::file("write the receipt to", &std::env::temp_dir(), &error))
+}

@@ -1,0 +1,105 @@
+//! `conclave lock` and `conclave elect`, which hold a lock while a command runs, or until they are interrupted.
+
+mod child;
+mod holding;
+
+use clap::Args;
+use conclave_config::ExitCode;
+use conclave_consensus::execution::kv::call::{Entry, Revision};
+use serde_json::{Map, Value};
+use std::ffi::{OsStr, OsString};
+use std::os::unix::ffi::OsStrExt as _;
+
+use crate::cli::common::{Common, closing, print_aside};
+use crate::cli::output::{Failure, Format, Table, json_line};
+use crate::text::insert_bytes;
+use holding::Holding;
+
+/// Arguments of `lock`.
+#[derive(Debug, Args)]
+#[command(after_help = holding::HELP)]
+pub(crate) struct LockCommand {
+    /// The name of the lock; its keys begin with NAME/
+    name: OsString,
+    #[command(flatten)]
+    holding: Holding,
+}
+
+/// Arguments of `elect`.
+#[derive(Debug, Args)]
+#[command(after_help = holding::HELP)]
+pub(crate) struct Elect {
+    /// The name of the election; its keys begin with NAME/
+    name: OsString,
+    /// The value to publish as the leader, such as an address
+    #[arg(required_unless_present = "listen")]
+    proposal: Option<OsString>,
+    /// Takes no part, and prints each leader with its proposal
+    #[arg(short, long, conflicts_with_all = ["proposal", "ttl", "no_wait", "command"])]
+    listen: bool,
+    #[command(flatten)]
+    holding: Holding,
+}
+
+impl LockCommand {
+    pub(crate) fn run(self, common: &Common) -> Result<ExitCode, Failure> {
+        self.holding.run(common, name_of(&self.name)?, None)
+    }
+}
+
+impl Elect {
+    pub(crate) fn run(self, common: &Common) -> Result<ExitCode, Failure> {
+        let name = name_of(&self.name)?;
+        match &self.proposal {
+            Some(proposal) => self.holding.run(common, name, Some(proposal.as_bytes())),
+            None => common.serve(listen(common, name)),
+        }
+    }
+}
+
+/// Prints each leader, until the reader closes the pipe.
+async fn listen(common: &Common, name: &[u8]) -> Result<ExitCode, Failure> {
+    let client = common.connect()?;
+    let mut leaders = client.leaders(name);
+    closing(&client, async {
+        loop {
+            let Some(Entry { key, value, create_revision, .. }) = leaders.next().await? else {
+                continue;
+            };
+            if !print_aside(describe(common, &key, Some(&value), create_revision)).await? {
+                return Ok::<_, Failure>(ExitCode::Ok);
+            }
+        }
+    })
+    .await
+}
+
+/// An empty name is most likely a script's unset variable, and would claim every key that begins with a slash.
+fn name_of(typed: &OsStr) -> Result<&[u8], Failure> {
+    if typed.is_empty() {
+        return Err(Failure::invalid("the name is empty"));
+    }
+    Ok(typed.as_bytes())
+}
+
+/// The holder of a lock, or a leader with its proposal, in the format that `-w` asks for.
+fn describe(common: &Common, key: &[u8], proposal: Option<&[u8]>, token: Revision) -> Vec<u8> {
+    match common.format(Format::Simple) {
+        Format::Simple => {
+            [key].into_iter().chain(proposal).flat_map(|line| [line, b"\n"].concat()).collect()
+        }
+        Format::Table => {
+            let mut table = Table::new(&["key", "token", "value"]);
+            let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
+            table.row([text(key), token.to_string(), text(proposal.unwrap_or_default())]);
+            table.render().into_bytes()
+        }
+        Format::Json => {
+            let mut object = Map::new();
+            insert_bytes(&mut object, "key", key);
+            insert_bytes(&mut object, "value", proposal.unwrap_or_default());
+            object.insert("token".into(), token.0.into());
+            json_line(&Value::from(object))
+        }
+    }
+}

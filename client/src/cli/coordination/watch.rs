@@ -1,0 +1,252 @@
+//! `conclave watch`: prints the changes of keys as they happen, and runs a command for each, as `etcdctl watch` does.
+
+use clap::Args;
+use conclave_config::ExitCode;
+use conclave_consensus::clients::client::watch::WatchOptions;
+use conclave_consensus::execution::kv::call::{Entry, Event, EventKind, KeyRange, Revision};
+use serde_json::{Map, Value, json};
+use std::ffi::OsString;
+use std::io::{self, Seek as _, Write as _};
+use std::process::Command;
+use std::sync::Arc;
+
+use crate::cli::common::typed::Typed;
+use crate::cli::common::{Common, closing, print_aside, run_blocking};
+use crate::cli::output::{Failure, Format, json_line};
+use crate::client::Client;
+use crate::text::{insert_bytes, one_line};
+use crate::watch::{Changes, WatchError};
+
+/// The longest value of an environment variable, bytes. Linux starts no program with one of 128 KiB.
+const VARIABLE_BYTES_MAX: usize = 100_000;
+
+/// Arguments of `watch`.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Runs until it is interrupted, and waits while the cluster cannot be reached.
+
+CMD runs once for each event, with the value on its standard input. As with etcdctl, its environment has \
+ETCD_WATCH_REVISION and, in double quotes, ETCD_WATCH_EVENT_TYPE, ETCD_WATCH_KEY and ETCD_WATCH_VALUE. If CMD fails, the \
+watch ends.")]
+pub(crate) struct Watch {
+    /// The key
+    key: OsString,
+    /// Watches all keys from KEY up to this one, which is not watched; a zero byte means no end
+    #[arg(conflicts_with = "prefix")]
+    end: Option<OsString>,
+    /// All keys that start with KEY
+    #[arg(long)]
+    prefix: bool,
+    /// Begins with the changes of this revision; 0 begins after the current one
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    rev: u64,
+    /// Also prints the key and value that each event replaced
+    #[arg(long)]
+    prev_kv: bool,
+    /// Prints the revision that the watch has reached after five seconds without an event
+    #[arg(long)]
+    progress_notify: bool,
+    #[command(flatten)]
+    typed: Typed,
+    /// A command to run for each event
+    #[arg(last = true, value_name = "CMD")]
+    command: Vec<OsString>,
+}
+
+impl Watch {
+    pub(crate) async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
+        let options = WatchOptions {
+            range: self.range()?,
+            start: Some(Revision(self.rev)),
+            prev_kv: self.prev_kv,
+            progress_notify: self.progress_notify,
+        };
+        let client = common.connect()?;
+        closing(&client, self.follow(&client, options, common.format(Format::Simple))).await
+    }
+
+    fn range(&self) -> Result<KeyRange, Failure> {
+        let from = self.typed.key(&self.key)?;
+        let range = match self.end.as_ref().map(|end| self.typed.key(end)).transpose()? {
+            Some(end) if end == [0] => KeyRange { from, to: None },
+            Some(end) if !end.is_empty() => KeyRange { from, to: Some(end) },
+            Some(_) | None if self.prefix => KeyRange::prefix(from),
+            Some(_) | None if from.is_empty() => {
+                return Err(Failure::invalid("the key is empty; add --prefix to watch all keys"));
+            }
+            Some(_) | None => KeyRange::key(from),
+        };
+        if range.is_empty() {
+            return Err(Failure::invalid("END has to sort after KEY"));
+        }
+        Ok(range)
+    }
+
+    /// Returns when the watch fails, or the reader of the output has gone.
+    async fn follow(
+        &self,
+        client: &Client,
+        options: WatchOptions,
+        format: Format,
+    ) -> Result<ExitCode, Failure> {
+        let mut watcher = client.watch(options).await?;
+        loop {
+            let Changes { revision, events } = match watcher.next().await {
+                Ok(changes) => changes,
+                Err(error @ WatchError::Compacted(_)) => {
+                    return Err(Failure::new(ExitCode::Refused, error.to_string()));
+                }
+                Err(error @ WatchError::Stopped) => {
+                    // Its failure tells why the replicas reject this client.
+                    client.barrier().await?;
+                    return Err(Failure::new(ExitCode::Error, error.to_string()));
+                }
+            };
+            if !print_aside(self.text(revision, &events, format)).await? {
+                return Ok(ExitCode::Ok);
+            }
+            for event in events.into_iter().filter(|_| !self.command.is_empty()) {
+                let command = self.command.clone();
+                run_blocking(move || run_for(&command, &event)).await?;
+            }
+        }
+    }
+
+    fn text(&self, revision: Revision, events: &[Arc<Event>], format: Format) -> Vec<u8> {
+        let show = |event: &Arc<Event>| {
+            let previous = event.previous.as_ref().filter(|_| self.prev_kv);
+            match format {
+                Format::Json => json_line(&event_json(event, previous)),
+                Format::Simple | Format::Table => event_lines(event, previous),
+            }
+        };
+        if !events.is_empty() {
+            events.iter().flat_map(show).collect()
+        } else if format == Format::Json {
+            json_line(&json!({"type": "progress", "revision": revision}))
+        } else {
+            format!("progress notify: {revision}\n").into_bytes()
+        }
+    }
+}
+
+fn kind(event: &Event) -> &'static str {
+    match event.kind {
+        EventKind::Put => "PUT",
+        EventKind::Delete => "DELETE",
+    }
+}
+
+fn event_lines(event: &Event, previous: Option<&Entry>) -> Vec<u8> {
+    let mut text = format!("{}\n", kind(event)).into_bytes();
+    let entries = previous.into_iter().chain([&event.entry]);
+    for line in entries.flat_map(|entry| [&entry.key, &entry.value]) {
+        text.extend_from_slice(&one_line(line));
+        text.push(b'\n');
+    }
+    text
+}
+
+fn event_json(event: &Event, previous: Option<&Entry>) -> Value {
+    let mut object = entry_json(&event.entry);
+    object.insert("type".into(), kind(event).to_lowercase().into());
+    if event.kind == EventKind::Delete {
+        object.insert("value".into(), Value::Null);
+    }
+    object.extend(previous.map(|entry| ("prev_kv".into(), entry_json(entry).into())));
+    object.into()
+}
+
+fn entry_json(entry: &Entry) -> Map<String, Value> {
+    let mut object = Map::new();
+    insert_bytes(&mut object, "key", &entry.key);
+    insert_bytes(&mut object, "value", &entry.value);
+    object.insert("revision".into(), entry.mod_revision.0.into());
+    object.insert("version".into(), entry.version.into());
+    object.extend(entry.lease.map(|lease| ("lease".into(), lease.to_string().into())));
+    object
+}
+
+/// Runs a command for an event, and waits for it.
+fn run_for(command: &[OsString], event: &Event) -> Result<(), Failure> {
+    let Some((program, arguments)) = command.split_first() else { return Ok(()) };
+    let Entry { key, value, mod_revision: revision, .. } = &event.entry;
+    let mut child = Command::new(program);
+    child.args(arguments).env("ETCD_WATCH_REVISION", revision.to_string());
+    for (name, bytes) in [
+        ("ETCD_WATCH_EVENT_TYPE", kind(event).as_bytes()),
+        ("ETCD_WATCH_KEY", key.as_slice()),
+        ("ETCD_WATCH_VALUE", value.as_slice()),
+    ] {
+        match Some(quoted(bytes)).filter(|text| text.len() <= VARIABLE_BYTES_MAX) {
+            Some(text) => child.env(name, text),
+            None => child.env_remove(name),
+        };
+    }
+    // A pipe would block this thread if the command did not read it.
+    let mut run = || -> io::Result<_> {
+        let mut input = tempfile::tempfile()?;
+        input.write_all(value)?;
+        input.rewind()?;
+        child.stdin(input).status()
+    };
+    let status = run().map_err(|error| Failure::file("run", program.as_ref(), &error))?;
+    if status.success() {
+        return Ok(());
+    }
+    let message = format!(
+        "{} failed for revision {revision} ({status}); --rev {revision} resumes there",
+        program.display()
+    );
+    Err(Failure::new(ExitCode::Error, message))
+}
+
+/// Bytes in double quotes, with the escapes of Go, which etcdctl is written in.
+fn quoted(bytes: &[u8]) -> String {
+    let mut text = String::from('"');
+    for chunk in bytes.utf8_chunks() {
+        for character in chunk.valid().chars() {
+            let code = u32::from(character);
+            if let Some(at) = "\x07\x08\t\n\x0b\x0c\r\"\\".find(character) {
+                text.extend(['\\', char::from(b"abtnvfr\"\\"[at])]);
+            } else if character.is_ascii_control() {
+                text += &format!("\\x{code:02x}");
+            } else if character.is_control() || (character.is_whitespace() && character != ' ') {
+                text += &format!("\\u{code:04x}");
+            } else {
+                text.push(character);
+            }
+        }
+        text.extend(chunk.invalid().iter().map(|byte| format!("\\x{byte:02x}")));
+    }
+    text + "\""
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn put(value: &[u8]) -> Event {
+        let (key, value) = (b"k".to_vec(), value.to_vec());
+        let entry = Entry { key, value, mod_revision: Revision(7), ..Entry::default() };
+        Event { index: 0, kind: EventKind::Put, entry, previous: None }
+    }
+
+    fn shell(script: &str, event: &Event) -> Result<(), Failure> {
+        run_for(&["sh", "-c", script].map(OsString::from), event)
+    }
+
+    #[test]
+    fn variables_are_quoted_as_etcdctl_quotes_them() {
+        assert_eq!(quoted(b"a \"b\"\n\0\xff\\\xc3\xa9\xc2\x85"), r#""a \"b\"\n\x00\xff\\é\u0085""#);
+    }
+
+    #[test]
+    fn a_command_gets_a_value_that_no_variable_can_hold_on_its_input() {
+        let script = r#"test -z "${ETCD_WATCH_VALUE+set}" && test "$(wc -c)" -eq 1048576"#;
+        shell(script, &put(&vec![0; 1 << 20])).unwrap();
+        let failure = shell(script, &put(b"small")).unwrap_err();
+        assert_eq!(failure.code, ExitCode::Error);
+        assert!(failure.message.ends_with("--rev 7 resumes there"), "{failure}");
+    }
+}

@@ -1,0 +1,340 @@
+//! The part of `status` and `doctor` about the cluster as a whole: its version, the operators' consents, learners, open
+//! proposals, pending changes and owner notices.
+
+use conclave_config::date;
+use conclave_consensus::clients::frames::read_wire::Consistency;
+use conclave_consensus::common::quorum::Quorums;
+use conclave_consensus::common::types::ReplicaId;
+use conclave_consensus::common::version::ClusterVersion;
+use conclave_consensus::execution::governance::{Admitted, Overview, Proposal, Seating};
+use serde_json::{Value, json};
+use std::time::Duration;
+use tokio::task::JoinSet;
+
+use super::findings::{Finding, Severity, names};
+use super::status::STATUS_TIMEOUT;
+use crate::cli::common::Common;
+use crate::cli::output::{Failure, printable};
+use crate::client::{Client, DetailedStatus};
+
+/// The hexadecimal digits that are shown of a proposal's id.
+const ID_DIGITS: usize = 12;
+
+/// The status of the voters, and of the cluster that they make up.
+pub(crate) struct Survey {
+    /// A row for each present voter.
+    pub(crate) rows: Vec<DetailedStatus>,
+    /// The quorums of these voters.
+    pub(crate) sizes: Quorums,
+    /// The version that f+1 replicas report; `None` if too few reply.
+    version: Option<ClusterVersion>,
+    /// `None` before the switch, and if too few replicas reply.
+    overview: Option<Overview>,
+    /// A row for each learner and observer.
+    pub(crate) learners: Vec<DetailedStatus>,
+}
+
+impl Survey {
+    /// Asks the voters, and then the learners that they name. Closes the client.
+    pub(crate) async fn take(client: &Client, common: &Common) -> Result<Self, Failure> {
+        let patience = common.timeout().unwrap_or(STATUS_TIMEOUT);
+        let survey = Self::of_voters(client, patience).await;
+        client.close().await;
+        let mut survey = survey?;
+        let mut asking = JoinSet::new();
+        for learner in survey.admitted() {
+            let client = Client::connect_to_observer(common.home()?, learner.member.clone())?;
+            asking.spawn(async move {
+                let rows = client.detailed_status(patience).await;
+                client.close().await;
+                rows.unwrap_or_default()
+            });
+        }
+        survey.learners = asking.join_all().await.into_iter().flatten().collect();
+        survey.learners.sort_by_key(|row| row.replica.member.id);
+        Ok(survey)
+    }
+
+    async fn of_voters(client: &Client, patience: Duration) -> Result<Self, Failure> {
+        let rows = client.detailed_status(patience).await?;
+        let mut survey = Self::new(client.genesis().faults().of(rows.len()), rows);
+        if survey.version >= Some(ClusterVersion::GOVERNED) {
+            // A stale read needs no leader, so it works when `status` is needed most.
+            let reader = client.clone().with_timeout(patience).with_consistency(Consistency::Stale);
+            survey.overview = reader.overview().await.ok();
+        }
+        Ok(survey)
+    }
+
+    fn new(sizes: Quorums, rows: Vec<DetailedStatus>) -> Self {
+        // Earlier releases report no version.
+        let reported = |row: &DetailedStatus| row.details.as_ref()?.cluster_version;
+        let replied = rows.iter().filter(|row| row.replica.status.is_ok());
+        let mut versions: Vec<_> =
+            replied.map(|row| reported(row).unwrap_or(ClusterVersion::FIRST)).collect();
+        versions.sort_unstable();
+        let version = versions.into_iter().nth_back(sizes.f_plus_one() - 1);
+        Self { rows, sizes, version, overview: None, learners: Vec::new() }
+    }
+
+    /// The lines that `status` prints below its table.
+    pub(crate) fn text(&self) -> String {
+        let Some(version) = self.version else { return String::new() };
+        let mut text = format!("\nCluster version {version}.");
+        if version < ClusterVersion::NEWEST && self.consents().0.is_empty() {
+            let next = ClusterVersion::NEWEST;
+            text += &format!(
+                " Changes of members need version {next}, to which no operator has consented yet."
+            );
+        }
+        for finding in self.findings() {
+            text += format!("\n{} {}", finding.problem, finding.advice).trim_end();
+        }
+        text + "\n"
+    }
+
+    /// The same as JSON; `null` if too few replicas reply.
+    pub(crate) fn json(&self) -> Value {
+        let Some(version) = self.version else { return Value::Null };
+        let ids = |rows: Vec<&DetailedStatus>| -> Vec<ReplicaId> {
+            rows.iter().map(|row| row.replica.member.id).collect()
+        };
+        let (consented, missing) = self.consents();
+        let learners = self.admitted().map(|learner| {
+            json!({
+                "replica": learner.member.id,
+                "organization": learner.member.organization,
+                "role": if learner.seating == Seating::Observer { "observer" } else { "learner" },
+                "height": self.height_of(learner),
+            })
+        });
+        let governance = self.overview.iter().map(|overview| &overview.governance);
+        let proposals = governance.clone().flat_map(|it| &it.proposals).map(|proposal| {
+            json!({
+                "id": proposal.id,
+                "motion": proposal.motion.to_string(),
+                "not_voted": ids(self.not_voted(proposal)),
+                "expires_ms": proposal.expires,
+            })
+        });
+        let pending = governance.clone().flat_map(|it| &it.pending).map(|it| it.step.to_string());
+        let notices =
+            governance.flat_map(|it| &it.ownerships).filter_map(|(replica, ownership)| {
+                let waiting = ownership.waiting.as_ref()?;
+                Some(json!({"replica": replica, "owner": waiting.owner, "due_ms": waiting.due}))
+            });
+        json!({
+            "version": version,
+            "consented": ids(consented),
+            "not_consented": ids(missing),
+            "learners": learners.collect::<Vec<_>>(),
+            "proposals": proposals.collect::<Vec<_>>(),
+            "pending": pending.collect::<Vec<_>>(),
+            "owner_notices": notices.collect::<Vec<_>>(),
+        })
+    }
+
+    /// The things that wait for somebody. Only an owner notice may be harmful, since a thief may have sent it.
+    pub(crate) fn findings(&self) -> Vec<Finding> {
+        let mut findings = Vec::from_iter(self.switch());
+        let Some(Overview { governance, configuration, .. }) = &self.overview else {
+            return findings;
+        };
+        for (replica, ownership) in &governance.ownerships {
+            findings.extend(ownership.waiting.as_ref().map(|waiting| Finding {
+                severity: Severity::Impaired,
+                condition: "owner-notice",
+                problem: format!(
+                    "Replica {replica} names key {} as its next owner, from {} on.",
+                    waiting.owner,
+                    date(waiting.due)
+                ),
+                advice: format!(
+                    "Its present owner runs `conclave replica {replica} --owner confirm`, or `--owner refuse` if the \
+                     replica's key may be stolen."
+                ),
+            }));
+        }
+        for proposal in &governance.proposals {
+            let id = &proposal.id.to_string()[..ID_DIGITS];
+            let problem = format!(
+                "Proposal {id} to {} has {} of {} required votes, and expires on {}; not voted: {}.",
+                proposal.motion,
+                governance.votes(proposal, &configuration.members),
+                self.sizes.quorum(),
+                date(proposal.expires),
+                names(self.not_voted(proposal)),
+            );
+            let advice = format!("An owner votes with `conclave approve {id}`.");
+            findings.push(notice("proposal-open", problem, advice));
+        }
+        for pending in &governance.pending {
+            let problem = format!("A decided change waits to be ordered: {}.", pending.step);
+            let advice = "`conclave proposals` says what it waits for.".to_owned();
+            findings.push(notice("change-pending", problem, advice));
+        }
+        findings.extend(self.admitted().map(|learner| self.learner(learner)));
+        findings
+    }
+
+    /// Reports a switch to which some operators have consented.
+    fn switch(&self) -> Option<Finding> {
+        let (version, next) = (self.version?, ClusterVersion::NEWEST);
+        let (consented, missing) = self.consents();
+        if version >= next || consented.is_empty() {
+            return None;
+        }
+        let consented = format!("Consent to version {next}: {}", names(consented));
+        Some(if missing.is_empty() {
+            let problem = format!("{consented}; the switch waits to be ordered.");
+            notice("switch-waits", problem, String::new())
+        } else {
+            let advice = format!(
+                "Their operators install this release and run `conclave-node consent {next}`."
+            );
+            notice(
+                "switch-waits",
+                format!("{consented}; the switch waits for {}.", names(missing)),
+                advice,
+            )
+        })
+    }
+
+    fn learner(&self, learner: &Admitted) -> Finding {
+        let name = format!("{} ({})", printable(&learner.member.organization), learner.member.id);
+        let at = self
+            .height_of(learner)
+            .map_or("does not reply".to_owned(), |it| format!("is at height {it}"));
+        let (condition, problem) = match (learner.seating, learner.expires) {
+            (Seating::Observer, _) => ("observer", format!("The observer {name} {at}.")),
+            (seating, Some(expires)) => (
+                "learner",
+                format!(
+                    "The learner {name} {at}; it votes {seating} if it is ready by {}.",
+                    date(expires)
+                ),
+            ),
+            (seating, None) => {
+                ("learner", format!("The learner {name} {at}, and is ready to vote {seating}."))
+            }
+        };
+        notice(condition, problem, String::new())
+    }
+
+    fn admitted(&self) -> impl Iterator<Item = &Admitted> {
+        self.overview.iter().flat_map(|overview| overview.governance.learners.values())
+    }
+
+    fn height_of(&self, learner: &Admitted) -> Option<u64> {
+        let row = self.learners.iter().find(|row| row.replica.member.id == learner.member.id)?;
+        Some(row.replica.status.as_ref().ok()?.height.0)
+    }
+
+    fn not_voted(&self, proposal: &Proposal) -> Vec<&DetailedStatus> {
+        let has_voted =
+            |id| self.overview.as_ref().is_some_and(|it| it.governance.has_voted(proposal, id));
+        self.rows.iter().filter(|row| !has_voted(row.replica.member.id)).collect()
+    }
+
+    /// The voters that have consented to the newest version, and the others. A consent counts if its replica reports it,
+    /// or f+1 others do.
+    fn consents(&self) -> (Vec<&DetailedStatus>, Vec<&DetailedStatus>) {
+        self.rows.iter().partition(|row| {
+            let reports = |by: &&DetailedStatus| {
+                let mut consents = by.details.iter().flat_map(|details| &details.consents);
+                consents.any(|it| {
+                    it.replica == row.replica.member.id && it.version >= ClusterVersion::NEWEST
+                })
+            };
+            reports(row) || self.rows.iter().filter(reports).count() >= self.sizes.f_plus_one()
+        })
+    }
+}
+
+fn notice(condition: &'static str, problem: String, advice: String) -> Finding {
+    Finding { severity: Severity::Notice, condition, problem, advice }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::health::findings::tests::{details, healthy};
+    use conclave_consensus::common::configuration::Configuration;
+    use conclave_consensus::common::quorum::Faults;
+    use conclave_consensus::common::types::{Epoch, Timestamp};
+    use conclave_consensus::execution::governance::{
+        Governance, Motion, Ownership, Pending, Step, WaitingOwner,
+    };
+    use conclave_crypto::digest::Digest;
+    use conclave_crypto::keys::SecretKey;
+
+    fn survey() -> Survey {
+        Survey::new(Faults::Byzantine.of(4), healthy(9))
+    }
+
+    #[test]
+    fn a_switch_names_the_replicas_that_it_waits_for_and_one_liar_consents_for_nobody_else() {
+        let mut survey = survey();
+        assert!(survey.findings().is_empty());
+        assert!(survey.text().contains("no operator has consented"), "{}", survey.text());
+        let consent = |id| format!(r#"{{"replica":{id},"version":2,"leaves_behind":"Anybody"}}"#);
+        let heard =
+            |ids: [u16; 2]| details(&format!(r#"{{"consents":[{}]}}"#, ids.map(consent).join(",")));
+        (survey.rows[0].details, survey.rows[1].details) = (heard([0, 2]), heard([2, 3]));
+        let text = survey.text();
+        assert!(
+            text.contains("acme (0), acme (2); the switch waits for acme (1), acme (3)."),
+            "{text}"
+        );
+        assert_eq!(survey.json()["not_consented"], json!([1, 3]));
+    }
+
+    #[test]
+    fn of_all_that_waits_only_an_owner_notice_needs_attention() {
+        let mut survey = survey();
+        let members: Vec<_> = survey.rows.iter().map(|row| row.replica.member.clone()).collect();
+        let owner = SecretKey::from_seed([5; 32]).public();
+        let waiting = Some(WaitingOwner { owner, due: Timestamp(0) });
+        let ownership = Ownership { owner: Some(owner), waiting, ..Ownership::default() };
+        let proposal = Proposal {
+            id: Digest::ZERO,
+            motion: Motion::RemoveReplica { replica: ReplicaId(3), concentrates: false },
+            proposer: owner,
+            approvals: [owner].into(),
+            has_evidence: false,
+            expires: Timestamp(0),
+        };
+        let member = conclave_consensus::common::membership::Member {
+            id: ReplicaId(7),
+            ..members[0].clone()
+        };
+        let observer =
+            Admitted { member, seating: Seating::Observer, concentrates: false, expires: None };
+        let governance = Governance {
+            ownerships: [(ReplicaId(1), ownership)].into(),
+            proposals: vec![proposal],
+            pending: vec![Pending { number: 1, step: Step::Promote(ReplicaId(4)) }],
+            learners: [(ReplicaId(7), observer)].into(),
+            ..Governance::default()
+        };
+        let version = ClusterVersion::GOVERNED;
+        let configuration = Configuration {
+            version,
+            limits: std::sync::Arc::default(),
+            members,
+            members_digest: Digest::ZERO,
+            shortest_timeout_ms: 1000,
+        };
+        survey.version = Some(version);
+        survey.overview = Some(Overview { epoch: Epoch(1), configuration, governance });
+        let found: Vec<_> =
+            survey.findings().iter().map(|it| (it.condition, it.severity)).collect();
+        let notices =
+            ["proposal-open", "change-pending", "observer"].map(|it| (it, Severity::Notice));
+        assert_eq!(found, [&[("owner-notice", Severity::Impaired)][..], &notices].concat());
+        let text = survey.text();
+        assert!(text.contains("to remove replica 3 has 1 of 3 required votes"), "{text}");
+        assert!(text.contains("not voted: acme (0), acme (2), acme (3)."), "{text}");
+        assert_eq!(survey.json()["learners"][0]["role"], "observer");
+    }
+}

@@ -1,0 +1,7 @@
+//! The commands that say how a cluster is doing, and what is wrong with it.
+
+pub(crate) mod connectivity;
+pub(crate) mod doctor;
+pub(crate) mod findings;
+pub(crate) mod governance_status;
+pub(crate) mod status;

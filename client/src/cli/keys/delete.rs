@@ -1,0 +1,101 @@
+//! `conclave delete`.
+
+use clap::Args;
+use conclave_config::ExitCode;
+use conclave_consensus::execution::kv::{Operation, OperationResult, Transaction, prefix_end};
+use serde_json::{Map, Value};
+use std::ffi::OsString;
+
+use super::pages::Pages;
+use crate::cli::common::receipt_file::ReceiptTo;
+use crate::cli::common::typed::Typed;
+use crate::cli::common::{Common, closing};
+use crate::cli::output::{Failure, Format, Table, print, print_json};
+use crate::client::Client;
+use crate::error::ClientError;
+use crate::text::insert_bytes;
+
+/// Keys that one transaction deletes.
+const KEYS_MAX: usize = 1000;
+
+/// Arguments of `delete`.
+#[derive(Debug, Args)]
+pub(crate) struct Delete {
+    /// The key
+    key: OsString,
+    /// All keys that start with KEY, up to 1,000 in one transaction; keys that others add meanwhile may remain
+    #[arg(long, conflicts_with = "file")]
+    prefix: bool,
+    #[command(flatten)]
+    typed: Typed,
+    #[command(flatten)]
+    receipt: ReceiptTo,
+}
+
+impl Delete {
+    pub(crate) async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
+        let key = self.typed.key(&self.key)?;
+        let client = common.connect_for(&self.receipt)?;
+        let receipt = self.receipt.open(client.genesis()).await?;
+        let printed = !receipt.takes_stdout();
+        common.writes();
+        let (count, height) = if self.prefix {
+            let deleted = closing(&client, delete_prefixed(&client, &key)).await?;
+            common.written(deleted.1);
+            deleted
+        } else {
+            let (deleted, committed) = closing(&client, client.delete(&key)).await?;
+            common.written(committed.height.0);
+            receipt.write(&committed).await?;
+            (u64::from(deleted), committed.height.0)
+        };
+        match common.format(Format::Simple) {
+            _ if !printed => {}
+            Format::Simple => print(format!("{count}\n").as_bytes())?,
+            Format::Table => {
+                let mut table = Table::new(&["key", "deleted", "height"]);
+                let key = String::from_utf8_lossy(&key).into_owned();
+                table.row([key, count.to_string(), height.to_string()]);
+                table.print()?;
+            }
+            Format::Json => {
+                let mut object = Map::new();
+                insert_bytes(&mut object, "key", &key);
+                object.insert("deleted".into(), count.into());
+                object.insert("height".into(), height.into());
+                print_json(&Value::from(object))?;
+            }
+        }
+        Ok(ExitCode::Ok)
+    }
+}
+
+/// Deletes all keys that start with `prefix`. Returns how many it deleted, and the height of the last answer.
+async fn delete_prefixed(client: &Client, prefix: &[u8]) -> Result<(u64, u64), ClientError> {
+    // The limit for the keys in one transaction. It is half of what a request may have, which leaves room for the
+    // encoding of the operations.
+    client.catch_up().await;
+    let bytes_max = client.limits().request_bytes_max as usize / 2;
+    let mut pages = Pages::new(client, prefix.to_vec(), prefix_end(prefix), None);
+    let (mut deleted, mut height) = (0, 0);
+    while let Some(page) = pages.next().await? {
+        height = page.committed.height.0;
+        let mut keys = page.entries.into_iter().map(|entry| entry.key).peekable();
+        while keys.peek().is_some() {
+            let (mut transaction, mut bytes) = (Transaction::default(), 0);
+            while let Some(key) = keys.next_if(|key| {
+                bytes == 0 || (bytes + key.len() < bytes_max && transaction.then.len() < KEYS_MAX)
+            }) {
+                bytes += key.len() + 16;
+                transaction.then.push(Operation::Delete { key });
+            }
+            let committed = client.transact(&transaction).await?;
+            let gone = |result: &&OperationResult| {
+                matches!(result, OperationResult::Delete { deleted: true })
+            };
+            deleted += committed.results.iter().filter(gone).count() as u64;
+            height = committed.height.0;
+        }
+    }
+    Ok((deleted, height))
+}

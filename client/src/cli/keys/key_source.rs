@@ -1,0 +1,143 @@
+//! The two ways in which `get` reads keys: at one revision, or, before the switch to cluster version 2 and for a
+//! receipt, by one transaction for each page.
+
+use conclave_consensus::clients::client::page_reader::Paged;
+use conclave_consensus::clients::frames::page_wire::{PageEntry, PageQuery};
+use conclave_consensus::execution::kv::KeyValue;
+use conclave_consensus::execution::kv::call::{LeaseId, Revision};
+use serde_json::{Map, Value, json};
+
+use super::pages::{Page, Pages};
+use crate::calls::CallFailure;
+use crate::cli::common::entry_json;
+use crate::client::{Client, Committed};
+use crate::listing;
+
+/// The keys that are still to be read.
+pub(crate) enum KeySource<'a> {
+    Transactions(Pages<'a>),
+    AtRevision {
+        pages: listing::Pages<'a>,
+        /// The most keys that are still to be returned.
+        left: usize,
+        /// Whether the user named no revision. Keys that were printed cannot be read again, so the rest may be newer.
+        is_current: bool,
+    },
+}
+
+/// The content of one reply.
+pub(crate) struct Part {
+    pub(crate) keys: Vec<Key>,
+    /// The number of these keys, or of those that were only counted.
+    pub(crate) count: usize,
+    pub(crate) origin: Origin,
+}
+
+/// The state that a reply shows.
+pub(crate) struct Origin {
+    pub(crate) height: u64,
+    pub(crate) revision: Option<Revision>,
+    /// Whether the range has more keys than the limit allows.
+    pub(crate) more: bool,
+    pub(crate) receipt: Option<Vec<u8>>,
+}
+
+/// A key as `get` shows it.
+pub(crate) struct Key {
+    pub(crate) entry: KeyValue,
+    /// The revisions that created and last modified it, if it was read at a revision.
+    pub(crate) revisions: Option<(Revision, Revision)>,
+    lease: Option<LeaseId>,
+}
+
+impl<'a> KeySource<'a> {
+    /// The keys that a query selects, `limit` of them at most.
+    pub(crate) fn at_revision(client: &'a Client, query: PageQuery, limit: Option<u32>) -> Self {
+        // One more shows whether the limit leaves any out.
+        let entries_max = limit.map_or(query.entries_max, |limit| u64::from(limit) + 1);
+        let is_current = query.revision.is_none();
+        let pages = client.pages(PageQuery { entries_max, counts: entries_max == 0, ..query });
+        let left = limit.map_or(usize::MAX, |limit| limit as usize);
+        Self::AtRevision { pages, left, is_current }
+    }
+
+    /// The next part; `None` after the last one. Even an empty range has one.
+    pub(crate) async fn next(&mut self) -> Result<Option<Part>, CallFailure> {
+        Ok(match self {
+            Self::Transactions(pages) => {
+                pages.next().await?.map(|Page { entries, more, committed }| {
+                    Part::of_transaction(entries, more, &committed)
+                })
+            }
+            Self::AtRevision { pages, left, is_current: true } => {
+                pages.next_despite_compaction().await?.map(|paged| Part::of_page(paged, left))
+            }
+            Self::AtRevision { pages, left, is_current: false } => {
+                pages.next().await?.map(|paged| Part::of_page(paged, left))
+            }
+        })
+    }
+}
+
+impl Part {
+    pub(crate) fn of_transaction(
+        entries: Vec<KeyValue>,
+        more: bool,
+        committed: &Committed,
+    ) -> Self {
+        let key = |entry| Key { entry, revisions: None, lease: None };
+        let (height, receipt) = (committed.height.0, committed.receipt());
+        let origin = Origin { height, revision: None, more, receipt };
+        Self { count: entries.len(), keys: entries.into_iter().map(key).collect(), origin }
+    }
+
+    fn of_page(Paged { tip, revision, page }: Paged, left: &mut usize) -> Self {
+        let count = usize::try_from(page.count).unwrap_or(usize::MAX).min(*left);
+        let more = page.entries.len() > *left;
+        *left -= count;
+        let keys = page.entries.into_iter().take(count).map(Key::from).collect();
+        let origin = Origin { height: tip.height.0, revision: Some(revision), more, receipt: None };
+        Self { keys, count, origin }
+    }
+}
+
+impl Key {
+    /// The key as `get -w json` shows it.
+    pub(crate) fn json(&self) -> Map<String, Value> {
+        let mut object = entry_json(&self.entry);
+        if let Some((created, modified)) = self.revisions {
+            object.insert("revisions".into(), json!({ "created": created, "modified": modified }));
+        }
+        if let Some(lease) = self.lease {
+            object.insert("lease".into(), lease.to_string().into());
+        }
+        object
+    }
+}
+
+impl From<PageEntry> for Key {
+    fn from(PageEntry { entry, create_height, mod_height }: PageEntry) -> Self {
+        Self {
+            revisions: Some((entry.create_revision, entry.mod_revision)),
+            lease: entry.lease,
+            entry: KeyValue {
+                key: entry.key,
+                value: entry.value,
+                create_revision: create_height,
+                mod_revision: mod_height,
+                version: entry.version,
+            },
+        }
+    }
+}
+
+/// Whether the client's replicas can be read at a revision.
+pub(crate) async fn has_revisions(client: &Client) -> Result<bool, CallFailure> {
+    if !client.observes() {
+        return Ok(client.has_switched().await);
+    }
+    match client.pages(PageQuery::barrier()).next().await {
+        Err(CallFailure::NotSwitched) => Ok(false),
+        read => read.map(|_| true),
+    }
+}

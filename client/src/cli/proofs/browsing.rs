@@ -1,0 +1,82 @@
+//! Code shared by the commands and the page that browse the ledger.
+
+use conclave_consensus::common::types::Sequence;
+use serde_json::{Map, Value, json};
+use std::path::Path;
+
+use crate::browse::{Author, BrowseError, Browser, Gap, Suspect};
+use crate::cli::common::{print_aside, run_blocking};
+use crate::cli::output::{Failure, warn};
+use crate::text::shown;
+
+/// The characters of a key that a message shows.
+const KEY_SHOWN_MAX: usize = 100;
+
+impl From<BrowseError> for Failure {
+    fn from(error: BrowseError) -> Self {
+        Self::new(error.exit_code(), error.to_string())
+    }
+}
+
+/// A key as a message quotes it.
+pub(crate) fn quoted(key: &[u8]) -> String {
+    shown(&String::from_utf8_lossy(key), KEY_SHOWN_MAX)
+}
+
+/// The error for a key that is absent.
+pub(crate) fn no_key(key: &[u8], deleted: Option<Sequence>) -> BrowseError {
+    BrowseError::NotFound(match deleted {
+        Some(height) => format!("the key {} was deleted in block {height}", quoted(key)),
+        None => format!("there is no key {}", quoted(key)),
+    })
+}
+
+/// Says which versions are missing from a history, and why.
+pub(crate) fn gap_text(Gap { newest, reason }: &Gap) -> String {
+    match newest {
+        1 => format!("version 1 is missing: {reason}"),
+        _ => format!("versions 1 to {newest} are missing: {reason}"),
+    }
+}
+
+/// The organization of a client, the number of a replica, or else the key.
+pub(crate) fn author_text(author: &Author) -> String {
+    let organization = author.organization.as_ref().map(|(name, _)| name.clone());
+    let replica = author.replica.map(|id| format!("replica {id}"));
+    organization.or(replica).unwrap_or_else(|| format!("client {}", author.client))
+}
+
+/// Adds the fields that name a client to a JSON object.
+pub(crate) fn insert_author(object: &mut Map<String, Value>, author: &Author) {
+    let (name, mark) = author.organization.clone().unzip();
+    object.insert("client".into(), author.client.to_string().into());
+    object.insert("organization".into(), name.into());
+    object.insert("organization_mark".into(), mark.map(|mark| mark.to_string()).into());
+}
+
+/// The replicas that were caught, as JSON.
+pub(crate) fn suspects_json(browser: &Browser) -> Value {
+    let suspect = |Suspect { member, fault }: &Suspect| {
+        let (replica, organization) = (member.id.0, &member.organization);
+        json!({"replica": replica, "organization": organization, "fault": fault})
+    };
+    browser.suspects().iter().map(suspect).collect()
+}
+
+/// Prints a warning for each replica that was caught.
+pub(crate) fn warn_of_suspects(browser: &Browser) {
+    for suspect in browser.suspects() {
+        warn(&format!("{suspect}; its reply was not used"));
+    }
+}
+
+/// Writes the file that `--out` names. Returns whether standard output is still free for a result.
+pub(crate) async fn write_out(path: &Path, bytes: Vec<u8>) -> Result<bool, Failure> {
+    if crate::cli::common::receipt_file::STDOUT.iter().any(|name| path.as_os_str() == *name) {
+        return print_aside(bytes).await.map(|_| false);
+    }
+    let path = path.to_owned();
+    let write =
+        move || std::fs::write(&path, bytes).map_err(|error| Failure::file("write", &path, &error));
+    run_blocking(write).await.map(|()| true)
+}

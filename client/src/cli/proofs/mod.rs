@@ -1,0 +1,9 @@
+//! The commands that browse the ledger, and that fetch and check receipts, tokens and evidence.
+
+pub(crate) mod block;
+pub(crate) mod browsing;
+pub(crate) mod evidence;
+pub(crate) mod history;
+pub(crate) mod receipt;
+pub(crate) mod receipt_get;
+pub(crate) mod token;

@@ -1,0 +1,107 @@
+//! `conclave receipt get`: the receipt of any version of a key, from a running cluster.
+
+use clap::Args;
+use conclave_config::ExitCode;
+use conclave_consensus::common::types::Sequence;
+use serde_json::Value;
+use std::ffi::OsString;
+use std::path::PathBuf;
+
+use super::browsing::{
+    author_text, gap_text, no_key, quoted, suspects_json, warn_of_suspects, write_out,
+};
+use super::history::{change_json, last_delete};
+use crate::browse::{BrowseError, Browser, Change, HistoryOptions};
+use crate::cli::common::typed::Typed;
+use crate::cli::common::{Common, closing, require_proofs};
+use crate::cli::output::{Failure, Format, print, print_json, printable};
+use crate::text::insert_bytes;
+
+/// Arguments of `receipt get`.
+#[derive(Debug, Args)]
+pub(crate) struct GetReceipt {
+    /// Which key
+    key: OsString,
+    /// This version of the key [default: the newest one]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    version: Option<u64>,
+    /// The key's last change in this block, which may be a delete or a version before one
+    #[arg(long, value_name = "H")]
+    height: Option<u64>,
+    /// The file to write; - is standard output
+    #[arg(long, value_name = "FILE")]
+    out: PathBuf,
+    #[command(flatten)]
+    typed: Typed,
+}
+
+impl GetReceipt {
+    pub(crate) async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
+        let key = self.typed.key(&self.key)?;
+        let client = common.connect()?;
+        require_proofs(client.genesis(), "receipts")?;
+        let fetch = async {
+            let mut browser = Browser::open(&client).await?;
+            let change = match self.height {
+                Some(height) => self.in_block(&mut browser, &key, Sequence(height)).await?,
+                None => self.in_history(&mut browser, &key).await?,
+            };
+            let receipt = browser.receipt(change.position).await?;
+            Ok::<_, BrowseError>((browser, change, receipt))
+        };
+        let (browser, change, receipt) = closing(&client, fetch).await?;
+        warn_of_suspects(&browser);
+        if !write_out(&self.out, receipt.to_json().into_bytes()).await? {
+            return Ok(ExitCode::Ok);
+        }
+        if common.format(Format::Simple) == Format::Json {
+            let mut object = change_json(&change);
+            insert_bytes(&mut object, "key", &key);
+            object.insert("suspects".into(), suspects_json(&browser));
+            print_json(&Value::from(object))?;
+        } else {
+            let version = change.change.version();
+            let did = version.map_or("deleted".to_owned(), |it| format!("wrote version {it} of"));
+            let (file, author) = (self.out.display(), printable(&author_text(&change.author)));
+            let (key, height) = (quoted(&key), change.position.height);
+            print(
+                format!("{file} proves that {author} {did} {key} in block {height}\n").as_bytes(),
+            )?;
+        }
+        Ok(ExitCode::Ok)
+    }
+
+    async fn in_block(
+        &self,
+        browser: &mut Browser,
+        key: &[u8],
+        height: Sequence,
+    ) -> Result<Change, BrowseError> {
+        let mut changes = browser.changes_in(key, height).await?.into_iter();
+        let is_meant = |it: &Change| self.version.is_none() || it.change.version() == self.version;
+        changes.find(is_meant).ok_or_else(|| {
+            let did =
+                self.version.map_or("change".to_owned(), |it| format!("write version {it} of"));
+            BrowseError::NotFound(format!("block {height} did not {did} {}", quoted(key)))
+        })
+    }
+
+    async fn in_history(&self, browser: &mut Browser, key: &[u8]) -> Result<Change, BrowseError> {
+        let options = HistoryOptions {
+            versions_max: if self.version.is_some() { u64::MAX } else { 1 },
+            oldest_version: self.version.unwrap_or(1),
+            ..HistoryOptions::default()
+        };
+        let mut history = browser.history(key, options).await?;
+        if history.version == 0 {
+            return Err(no_key(key, last_delete(&history).map(|it| it.position.height)));
+        }
+        if let Some(gap) = &history.gap {
+            return Err(BrowseError::Unavailable(gap_text(gap)));
+        }
+        history.current.pop().ok_or_else(|| {
+            let (key, newest) = (quoted(key), history.version);
+            BrowseError::NotFound(format!("the key {key} is only at version {newest}"))
+        })
+    }
+}

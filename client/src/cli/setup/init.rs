@@ -1,0 +1,62 @@
+//! `conclave init`: a client or owner makes its key, its join file and its home.
+
+use clap::Args;
+use conclave_config::genesis::assemble::fingerprint;
+use conclave_config::home::client_home::{self, ClientOptions};
+use conclave_config::home::members_file::MembersFile;
+use conclave_config::{ExitCode, genesis, shell_word};
+use serde_json::json;
+use std::path::PathBuf;
+
+use crate::cli::common::Common;
+use crate::cli::output::{Failure, Format, note, print, print_json};
+
+/// Arguments of `init`.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+--home names the directory to make. The key can be used once an admin or owner has added its join file, \
+HOME/client.join, with `conclave clients add`. Standard output gets the public key.")]
+pub(crate) struct Init {
+    /// The cluster's genesis file, from somebody you trust
+    #[arg(long, value_name = "FILE")]
+    genesis: PathBuf,
+    /// The organization to which the key belongs
+    #[arg(long, value_name = "NAME")]
+    organization: String,
+    /// A members file, if the replicas have changed since the genesis
+    #[arg(long, value_name = "FILE")]
+    members: Option<PathBuf>,
+}
+
+impl Init {
+    pub(crate) fn run(self, common: &Common) -> Result<ExitCode, Failure> {
+        let home = common.given_home().ok_or_else(|| {
+            Failure::new(ExitCode::Usage, "give the directory to make with --home DIR")
+        })?;
+        let genesis = &genesis::load(&self.genesis)?;
+        let members = self.members.map(|path| MembersFile::load(path, genesis)).transpose()?;
+        let (members, organization) = (&members.unwrap_or_default(), &self.organization);
+        let join =
+            client_home::create(home, &ClientOptions { genesis, members, organization })?.value;
+        let (file, cluster) = (home.join(client_home::JOIN_FILE_NAME), genesis.cluster());
+        match common.format(Format::Simple) {
+            Format::Json => print_json(&json!({
+                "key": join.key,
+                "organization": join.organization,
+                "join_file": file.to_string_lossy(),
+                "cluster": cluster,
+            }))?,
+            Format::Simple | Format::Table => {
+                note(&format!(
+                    "made a key and a home for the cluster with the fingerprint {}\n\
+                     send {} to an admin or owner of {}; it holds no secret",
+                    fingerprint(&cluster),
+                    shell_word(&file),
+                    join.organization
+                ));
+                print(format!("{}\n", join.key).as_bytes())?;
+            }
+        }
+        Ok(ExitCode::Ok)
+    }
+}

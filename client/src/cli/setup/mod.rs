@@ -1,0 +1,4 @@
+//! The commands that make the files of a new client or cluster.
+
+pub(crate) mod genesis;
+pub(crate) mod init;

@@ -1,0 +1,113 @@
+//! A genesis from the founders' join files, so that nobody edits TOML or has to trust a coordinator.
+//!
+//! The result depends on the files, the name, the protocol and the limits, and not on the order of the files. So every
+//! founder assembles the same bytes, and they only have to compare a [`fingerprint`].
+
+use crate::error::ConfigError;
+use crate::files::write_file;
+use crate::genesis::{join_file, text::render};
+use crate::parse::document::shown;
+use crate::parse::name;
+use crate::protocol::Protocol;
+use conclave_consensus::common::limits;
+use conclave_consensus::common::membership::{Genesis, Limits, Member, Membership};
+use conclave_consensus::common::types::{Epoch, ReplicaId};
+use conclave_crypto::Digest;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+/// The hexadecimal digits of a fingerprint. A founder who searches for two geneses with one fingerprint needs 2^64 tries.
+const FINGERPRINT_DIGITS: usize = 32;
+
+/// The options of [`assemble`].
+#[derive(Clone, Debug)]
+pub struct AssembleOptions {
+    /// The cluster's name.
+    pub name: String,
+    /// How the replicas agree.
+    pub protocol: Protocol,
+    /// The limits.
+    pub limits: Limits,
+    /// The join file of each replica.
+    pub files: Vec<PathBuf>,
+}
+
+/// Assembles a genesis without clients. The replicas are numbered from 0, in the order of the ids in their files, then of
+/// their organizations and keys; so the founders need not agree on ids.
+///
+/// # Errors
+/// When a file was altered or is not a replica's, two share a key or an address, or an option is invalid.
+pub fn assemble(options: &AssembleOptions) -> Result<Genesis, ConfigError> {
+    let name = name::checked(&options.name).map_err(|expected| {
+        ConfigError::Option(format!("--name is {}; expected {expected}", shown(&options.name)))
+    })?;
+    let mut members = replicas(&options.files)?;
+    let count = members.len();
+    options.protocol.check_replicas(count).map_err(|expected| {
+        ConfigError::Option(format!("the join files name {count} replicas; {expected}"))
+    })?;
+    limits::check(&options.limits, count).map_err(|(_, message)| ConfigError::Option(message))?;
+    members.sort_by_cached_key(|member| (member.id, member.organization.clone(), member.key));
+    for (member, id) in members.iter_mut().zip(0..) {
+        member.id = ReplicaId(id);
+    }
+    let organizations: BTreeSet<_> = members.iter().map(|it| it.organization.clone()).collect();
+    Ok(Genesis {
+        name,
+        protocol: options.protocol.name().to_owned(),
+        limits: options.limits.clone(),
+        organizations: organizations.into_iter().collect(),
+        membership: Membership { epoch: Epoch(0), first: 0, members },
+        clients: Vec::new(),
+    })
+}
+
+/// Writes a genesis file. A file that has this content already is left as it is.
+///
+/// # Errors
+/// When another file is there, or the file cannot be written.
+pub fn save(path: &Path, genesis: &Genesis) -> Result<(), ConfigError> {
+    let text = render(genesis);
+    match std::fs::read(path) {
+        Ok(present) if present == text.as_bytes() => Ok(()),
+        Ok(_) => Err(ConfigError::Exists {
+            path: path.to_path_buf(),
+            what: "is already there with other content",
+            advice: "choose another --out, or remove it if no cluster runs on it",
+        }),
+        Err(_) => write_file(path, &text),
+    }
+}
+
+/// The beginning of a cluster id in groups of four digits, which people can read to each other.
+#[must_use]
+pub fn fingerprint(cluster: &Digest) -> String {
+    let digits = cluster.to_string();
+    let groups = (0..FINGERPRINT_DIGITS).step_by(4).map(|at| &digits[at..at + 4]);
+    groups.collect::<Vec<_>>().join(" ")
+}
+
+fn replicas(files: &[PathBuf]) -> Result<Vec<Member>, ConfigError> {
+    let mut taken = BTreeMap::new();
+    let mut members = Vec::new();
+    for path in files {
+        let invalid = |message| ConfigError::Invalid { path: path.clone(), line: None, message };
+        let member = join_file::load(path)?.value.member().ok_or_else(|| {
+            invalid(
+                "this join file has no addresses, so it is not a replica's; clients are added once the cluster runs"
+                    .to_owned(),
+            )
+        })?;
+        let addresses = [&member.address, &member.client_address].map(|it| format!("address {it}"));
+        for claim in std::iter::once(format!("key {}", member.key)).chain(addresses) {
+            if let Some(other) = taken.insert(claim.clone(), path) {
+                let other = other.display();
+                return Err(invalid(format!(
+                    "the {claim} is also in {other}; each replica needs its own"
+                )));
+            }
+        }
+        members.push(member);
+    }
+    Ok(members)
+}

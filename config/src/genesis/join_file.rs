@@ -1,0 +1,145 @@
+//! The join file: a key's signed statement that it belongs to an organization, as text that people can read and mail.
+//!
+//! ```toml
+//! # A request to join a Conclave cluster. Its key has signed it, so it must not be edited.
+//! organization = "eve"
+//! key = "…64 hexadecimal digits…"
+//! id = 4                              # only a new replica has these three
+//! address = "192.0.2.9:27100"
+//! client_address = "192.0.2.9:27101"
+//! signature = "…128 hexadecimal digits…"
+//! ```
+//!
+//! A statement has exactly one text, the one that [`render`] gives, and every other text is refused. So no comment that
+//! somebody added on the way can mislead the owner who reads the file.
+
+use crate::error::ConfigError;
+use crate::files::write_file;
+use crate::genesis::REPLICAS_MAX;
+use crate::genesis::text::quoted;
+use crate::parse::address::Address;
+use crate::parse::document::{self, Section, Source, shown};
+use crate::parse::name;
+use conclave_consensus::common::join::{Join, Seat};
+use conclave_consensus::common::types::ReplicaId;
+use conclave_crypto::SecretKey;
+use conclave_crypto::signature::Signed;
+use std::path::Path;
+use std::str::FromStr;
+
+/// The first line of every join file. It is part of the format, and never changes.
+const HEADING: &str =
+    "# A request to join a Conclave cluster. Its key has signed it, so it must not be edited.\n";
+
+/// Signs the statement of a key, with names and addresses in their canonical spelling.
+///
+/// # Errors
+/// When the organization's name, the id or an address is not valid.
+pub fn sign(
+    key: &SecretKey,
+    organization: &str,
+    seat: Option<Seat>,
+) -> Result<Signed<Join>, ConfigError> {
+    let seat = seat.map(checked_seat).transpose()?;
+    Ok(Join::sign(key, &organization_name(organization)?, seat))
+}
+
+/// The name of an organization as a cluster holds it.
+///
+/// # Errors
+/// When it is not a valid name.
+pub fn organization_name(text: &str) -> Result<String, ConfigError> {
+    name::checked(text).map_err(|expected| {
+        ConfigError::Option(format!("the organization is {}; expected {expected}", shown(text)))
+    })
+}
+
+/// The text of a join file.
+#[must_use]
+pub fn render(join: &Signed<Join>) -> String {
+    format!("{HEADING}{}", fields(join))
+}
+
+/// Writes a join file, whole or not at all.
+///
+/// # Errors
+/// When it cannot be written.
+pub fn save(path: impl AsRef<Path>, join: &Signed<Join>) -> Result<(), ConfigError> {
+    write_file(path.as_ref(), &render(join))
+}
+
+/// Reads a join file and verifies its signature.
+///
+/// # Errors
+/// When it cannot be read, is not a join file, or was altered.
+pub fn load(path: impl AsRef<Path>) -> Result<Signed<Join>, ConfigError> {
+    let path = path.as_ref();
+    parse(path, &document::read(path)?)
+}
+
+/// Verifies the text of a join file. Messages call the file `path`.
+///
+/// # Errors
+/// As [`load`], but for errors of reading.
+pub fn parse(path: &Path, text: &str) -> Result<Signed<Join>, ConfigError> {
+    let source = Source::new(path, text);
+    let keys = ["organization", "key", "id", "address", "client_address", "signature"];
+    let table = source.parse().ok();
+    let file = table.as_ref().and_then(|table| Section::root(source, table, &keys).ok());
+    let join = file.and_then(|file| statement(&file)).filter(|join| render(join) == text);
+    join.ok_or_else(|| {
+        source.error(
+            None,
+            "this is not a join file as its key signed it; ask for the file again, and copy it byte for byte",
+        )
+    })
+}
+
+/// The lines of a statement and its signature.
+pub(crate) fn fields(join: &Signed<Join>) -> String {
+    let Join { key, organization, seat } = &join.value;
+    let seat = seat.as_ref().map_or_else(String::new, |Seat { id, address, client_address }| {
+        let (address, client_address) = (quoted(address), quoted(client_address));
+        format!("id = {id}\naddress = {address}\nclient_address = {client_address}\n")
+    });
+    let (organization, signature) = (quoted(organization), join.signature);
+    format!("organization = {organization}\nkey = \"{key}\"\n{seat}signature = \"{signature}\"\n")
+}
+
+/// Reads what [`fields`] wrote; `None` unless it is valid, canonical and signed by its key.
+pub(crate) fn statement(file: &Section<'_>) -> Option<Signed<Join>> {
+    let seat = if file.has("id") {
+        let id = u16::try_from(file.integer("id", 0..=u64::from(u16::MAX)).ok()?).ok()?;
+        let (address, client_address) = (field(file, "address")?, field(file, "client_address")?);
+        Some(checked_seat(Seat { id: ReplicaId(id), address, client_address }).ok()?)
+    } else {
+        None
+    };
+    let organization = name::checked(&field::<String>(file, "organization")?).ok()?;
+    let value = Join { key: field(file, "key")?, organization, seat };
+    Some(Signed { value, signature: field(file, "signature")? }).filter(Join::is_authentic)
+}
+
+fn field<T: FromStr>(file: &Section<'_>, key: &str) -> Option<T> {
+    file.string(key, "a text in quotes").ok()?.parse().ok()
+}
+
+fn checked_seat(Seat { id, address, client_address }: Seat) -> Result<Seat, ConfigError> {
+    if usize::from(id.0) >= REPLICAS_MAX {
+        let message = format!("the id is {id}; expected 0 to {}", REPLICAS_MAX - 1);
+        return Err(ConfigError::Option(message));
+    }
+    let canonical = |text: &str| match text.parse::<Address>() {
+        Ok(address) => Ok(address.to_string()),
+        Err(error) => {
+            Err(ConfigError::Option(format!("{} is not a valid address: {error}", shown(text))))
+        }
+    };
+    let (address, client_address) = (canonical(&address)?, canonical(&client_address)?);
+    if address == client_address {
+        return Err(ConfigError::Option(format!(
+            "{address} is given for both replicas and clients; give each a port of its own"
+        )));
+    }
+    Ok(Seat { id, address, client_address })
+}

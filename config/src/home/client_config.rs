@@ -1,0 +1,124 @@
+//! `client.toml`: the settings of one client, beside the genesis.
+//!
+//! ```toml
+//! genesis = "../genesis.toml"         # paths are relative to this file's directory
+//! cluster = "…64 hexadecimal digits…" # optional: the cluster id that the genesis must have
+//! key = "key"
+//! session = "session.json"            # optional: where the session of the last process is remembered
+//! timeout_ms = 10000                  # optional: how long a command waits for its answer
+//!
+//! [addresses]                         # optional: where replicas serve clients now, by id, if not where the genesis says
+//! 2 = "node2.example.org:27101"
+//! ```
+
+use crate::error::ConfigError;
+use crate::genesis;
+use crate::home::addresses::{Addresses, addresses, check_addresses};
+use crate::home::file_names;
+use crate::home::members_file::MembersFile;
+use crate::home::node_config::{cluster, pinned};
+use crate::parse::document::{self, Section, Source};
+use conclave_consensus::common::membership::{ClientEntry, Genesis};
+use conclave_crypto::{Digest, SecretKey};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// The name of the file in a client's home.
+pub const FILE_NAME: &str = file_names::CLIENT;
+
+/// A client's file, each path already joined to the directory of the file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClientConfig {
+    /// The genesis file.
+    pub genesis: PathBuf,
+    /// The cluster id that the genesis must have, where it is pinned.
+    pub cluster: Option<Digest>,
+    /// The private key file.
+    pub key: PathBuf,
+    /// Where the session of the last process is remembered.
+    pub session: PathBuf,
+    /// How long a command waits for its reply, unless it says so itself.
+    pub timeout: Duration,
+    /// Where replicas serve clients, if not where the genesis says.
+    pub addresses: Addresses,
+}
+
+impl ClientConfig {
+    /// Default of `timeout_ms`.
+    pub const TIMEOUT_MS: u64 = 10_000;
+
+    /// Reads `client.toml` of a home.
+    ///
+    /// # Errors
+    /// When the file cannot be read or its content is invalid.
+    pub fn load(home: impl AsRef<Path>) -> Result<Self, ConfigError> {
+        let (home, other) = (home.as_ref(), file_names::NODE);
+        let text = document::read_in_home(home, FILE_NAME, "client", other)?;
+        Self::parse(&home.join(FILE_NAME), &text)
+    }
+
+    /// Checks the text of a client's file. Messages call the file `path`, and relative paths start from its directory.
+    ///
+    /// # Errors
+    /// When the content is invalid.
+    pub fn parse(path: &Path, text: &str) -> Result<Self, ConfigError> {
+        let source = Source::new(path, text);
+        let table = source.parse()?;
+        let keys = ["genesis", "cluster", "key", "session", "timeout_ms", "addresses"];
+        let file = Section::root(source, &table, &keys)?;
+        let timeout_ms = file.optional_integer("timeout_ms", 1..=86_400_000)?;
+        Ok(Self {
+            genesis: file.path("genesis", "../genesis.toml")?,
+            cluster: cluster(&file)?,
+            key: file.path("key", "key")?,
+            session: file.path("session", "session.json")?,
+            timeout: Duration::from_millis(timeout_ms.unwrap_or(Self::TIMEOUT_MS)),
+            addresses: addresses(&file)?,
+        })
+    }
+}
+
+/// A client's home with everything in it checked.
+#[derive(Debug)]
+pub struct ClientHome {
+    /// The file's content.
+    pub config: ClientConfig,
+    /// The parsed genesis.
+    pub genesis: Genesis,
+    /// The cluster id.
+    pub cluster: Digest,
+    /// The private key.
+    pub key: SecretKey,
+    /// This client's entry in the genesis. `None` is no error here, because the cluster decides what a client may do.
+    pub entry: Option<ClientEntry>,
+}
+
+impl ClientHome {
+    /// Reads a home: its `client.toml`, the genesis and the key.
+    ///
+    /// # Errors
+    /// When one of them cannot be read or is wrong, or when they do not belong together.
+    pub fn load(home: impl AsRef<Path>) -> Result<Self, ConfigError> {
+        let path = home.as_ref().join(FILE_NAME);
+        let config = ClientConfig::load(&home)?;
+        let genesis = genesis::load(&config.genesis)?;
+        let cluster = pinned(&path, config.cluster, &config.genesis, &genesis)?;
+        if !config.addresses.is_empty() {
+            let members = MembersFile::of_home(&home, &genesis)?;
+            check_addresses(&path, &config.addresses, &genesis, &members)?;
+        }
+        let key = SecretKey::read_pem(&config.key)?;
+        if let Some(member) = genesis.membership.by_key(&key.public()) {
+            return Err(ConfigError::Invalid {
+                path: config.key.clone(),
+                line: None,
+                message: format!(
+                    "this is the key of replica {}; a client needs a key of its own: make one with `conclave init`",
+                    member.id
+                ),
+            });
+        }
+        let entry = genesis.clients.iter().find(|client| client.key == key.public()).cloned();
+        Ok(Self { config, genesis, cluster, key, entry })
+    }
+}

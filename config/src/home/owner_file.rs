@@ -1,0 +1,138 @@
+//! `owner.toml`: the key that a node names as its replica's owner.
+//!
+//! ```toml
+//! number = 1
+//! organization = "acme"
+//! key = "…64 hexadecimal digits…"
+//! signature = "…128 hexadecimal digits…"
+//! ```
+//!
+//! The last three lines are those of the owner's [join file](crate::genesis::join_file). The cluster takes each number once, so
+//! nobody can bring back an earlier owner by repeating the node's notice.
+
+use crate::error::ConfigError;
+use crate::files::write_file;
+use crate::genesis::join_file;
+use crate::home::client_home::{self, ClientOptions};
+use crate::home::members_file::MembersFile;
+use crate::parse::document::{self, Section, Source};
+use conclave_consensus::common::join::Join;
+use conclave_consensus::common::membership::{Genesis, Member};
+use conclave_crypto::signature::Signed;
+use std::path::Path;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+/// The name of the file in a node's home.
+pub const FILE_NAME: &str = "owner.toml";
+/// The name of the owner's home within a node's home, until the operator moves it to another machine.
+pub const HOME_NAME: &str = "owner";
+
+/// The content of an owner file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OwnerFile {
+    /// The number of the node's notice; higher than that of each earlier owner.
+    pub number: u64,
+    /// The owner's statement.
+    pub owner: Signed<Join>,
+}
+
+impl OwnerFile {
+    /// Reads the owner that a home names, if any.
+    ///
+    /// # Errors
+    /// When the file cannot be read or its content is invalid.
+    pub fn of_home(home: impl AsRef<Path>) -> Result<Option<Self>, ConfigError> {
+        let path = home.as_ref().join(FILE_NAME);
+        if !path.exists() {
+            return Ok(None);
+        }
+        let text = document::read(&path)?;
+        let source = Source::new(&path, &text);
+        let table = source.parse()?;
+        let file = Section::root(source, &table, &["number", "organization", "key", "signature"])?;
+        let owner = join_file::statement(&file).ok_or_else(|| {
+            file.error(
+                "the owner's signature does not verify; remove this file and name the owner again",
+            )
+        })?;
+        Ok(Some(Self { number: file.integer("number", 1..=i64::MAX.unsigned_abs())?, owner }))
+    }
+
+    /// Names this key as the owner of `member`, whose home this is. Naming the same key again sends a new notice.
+    ///
+    /// # Errors
+    /// When the statement is a replica's or another organization's, or the file cannot be read or written.
+    pub fn name(
+        home: impl AsRef<Path>,
+        member: &Member,
+        owner: Signed<Join>,
+    ) -> Result<Self, ConfigError> {
+        check(member, &owner.value)?;
+        // The clock keeps the numbers rising where an earlier home of this replica was lost.
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_secs());
+        let number = Self::of_home(&home)?.map_or(0, |known| known.number) + 1;
+        Self { number: number.max(now), owner }.write(home.as_ref())
+    }
+
+    /// Returns the owner that a home names. If it names none, makes a key and a home for one in `HOME/owner`, with copies
+    /// of the genesis and the members file, so that the directory also works on another machine.
+    ///
+    /// # Errors
+    /// When `HOME/owner` is taken, or a file cannot be read or written.
+    pub fn ensure(
+        home: impl AsRef<Path>,
+        genesis: &Genesis,
+        member: &Member,
+    ) -> Result<Self, ConfigError> {
+        let home = home.as_ref();
+        if let Some(known) = Self::of_home(home)? {
+            return Ok(known);
+        }
+        let directory = home.join(HOME_NAME);
+        // A crash may have come between the owner's home and the file that names it.
+        let owner = if directory.join(crate::home::client_config::FILE_NAME).exists() {
+            join_file::load(directory.join(client_home::JOIN_FILE_NAME))?
+        } else {
+            let members = &MembersFile::of_home(home, genesis)?;
+            let organization = &member.organization;
+            client_home::create(&directory, &ClientOptions { genesis, members, organization })?
+        };
+        Self::first(home, member, owner)
+    }
+
+    /// Names the first owner. Its number is the lowest, so a home that is made again never displaces the present owner.
+    pub(crate) fn first(
+        home: &Path,
+        member: &Member,
+        owner: Signed<Join>,
+    ) -> Result<Self, ConfigError> {
+        check(member, &owner.value)?;
+        Self { number: 1, owner }.write(home)
+    }
+
+    fn write(self, home: &Path) -> Result<Self, ConfigError> {
+        let text = format!(
+            "# The key that this node names as its replica's owner. `conclave-node consent` writes this file.\n\
+             number = {}\n{}",
+            self.number,
+            join_file::fields(&self.owner)
+        );
+        write_file(&home.join(FILE_NAME), &text).map(|()| self)
+    }
+}
+
+fn check(member: &Member, owner: &Join) -> Result<(), ConfigError> {
+    let problem = if owner.seat.is_some() || owner.key == member.key {
+        "that of a replica".to_owned()
+    } else if owner.organization != member.organization {
+        format!(
+            "of {}, and replica {} is of {}",
+            owner.organization, member.id, member.organization
+        )
+    } else {
+        return Ok(());
+    };
+    Err(ConfigError::Option(format!(
+        "the owner's join file is {problem}; make an owner with `conclave init`"
+    )))
+}

@@ -1,0 +1,9 @@
+//! The parts that all of Conclave's programs share: exit codes, completions, and text that is safe to show and to type.
+
+#[cfg(feature = "cli")]
+pub mod command_line;
+pub(crate) mod date;
+pub(crate) mod exit_code;
+pub mod output;
+pub(crate) mod shell;
+pub mod terminal;

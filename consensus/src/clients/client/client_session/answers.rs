@@ -1,0 +1,238 @@
+//! Checks which of the replicas' answers are proven, and acts on them.
+
+use super::primary_guess::OWN_TOKEN;
+use super::tally::ProvenBlock;
+use super::{
+    ClientSession, Completion, Destination, Event, Misbehaviour, OPENING, Phase, Proof,
+    SessionState, Ticket, WindowEntry,
+};
+use crate::clients::frames::client_wire::{ClientFrame, NodeStatus};
+use crate::common::epoch_chain::MemberKeys;
+use crate::common::message::{BlockHeader, BlockReplies, RequestBody, ResultEntry, result_leaf};
+use crate::common::outcome::{Outcome, Refusal};
+use crate::common::types::{Epoch, ReplicaId};
+use crate::common::wire;
+use conclave_crypto::digest::Digest;
+use conclave_crypto::mistake;
+use std::sync::Arc;
+
+/// How often an OpenSession is made anew because another process of this client opened a session meanwhile.
+const OPEN_ATTEMPTS_MAX: u32 = 16;
+
+/// First wait after a Busy, milliseconds; doubles each time.
+const BUSY_BACKOFF_MS: u64 = 20;
+
+impl ClientSession {
+    pub(super) fn on_replies(&mut self, from: ReplicaId, replies: BlockReplies, now_ms: u64) {
+        let BlockReplies { header, replica, attestation, results } = replies;
+        // Late answers are common: once f+1 replicas have proven a result, the others' answers are not needed.
+        if !results.iter().any(|entry| self.by_digest.contains_key(&entry.request)) {
+            return;
+        }
+        if replica != from || header.cluster != self.config.cluster {
+            return self.misbehaved(from, Misbehaviour::Name);
+        }
+        let Some(members) = self.attesters(&header, from) else { return };
+        let hash = header.hash();
+        let signed = self.config.receipts && self.config.faults.replicas_may_lie();
+        let block = match self.tally.count_attestation(
+            hash,
+            &header,
+            from,
+            attestation,
+            &members,
+            signed,
+        ) {
+            Ok(Some(block)) => block,
+            Ok(None) => return self.listening.helped(from),
+            Err(_) if header.epoch > self.chain().newest() => {
+                self.ends_wanted = true;
+                return;
+            }
+            Err(_) => return self.misbehaved(from, Misbehaviour::Attestation),
+        };
+        self.listening.helped(from);
+        for entry in results {
+            if let Some(number) = self.by_digest.get(&entry.request).copied()
+                && self.can_be_executed_in(number, header.epoch)
+                && let Err(what) = self.on_result(number, entry, &block, now_ms)
+            {
+                return self.misbehaved(from, what);
+            }
+        }
+    }
+
+    /// The members among which this replica's attestation of the header counts, if it counts.
+    fn attesters(&mut self, header: &BlockHeader, from: ReplicaId) -> Option<Arc<MemberKeys>> {
+        let (then, now) = (self.chain().members_of(header.epoch).clone(), self.members().clone());
+        let is_unknown = self.unknown_members(header, &then, from);
+        self.ends_wanted |= is_unknown;
+        if !self.config.faults.replicas_may_lie() {
+            // A replica that does not lie is right about every block, whoever voted for it.
+            return [now, then].into_iter().find(|members| members.key(from).is_some());
+        }
+        // A replica that has joined or has got another key since then was not among the members of that block.
+        let had_key = then.key(from).is_some_and(|key| now.key(from).is_none_or(|it| it == key));
+        (had_key && !is_unknown).then_some(then)
+    }
+
+    /// Whether this epoch had not ended when the request was first sent. After four members have grown to seven, two
+    /// liars are no longer too many, and would still be f+1 of the four.
+    fn can_be_executed_in(&mut self, number: u64, epoch: Epoch) -> bool {
+        self.pending_mut(number).is_some_and(|pending| pending.epoch <= epoch)
+            || mistake!("client-accepts-ended-epoch")
+    }
+
+    /// Whether the header names members that are not proven here yet.
+    fn unknown_members(&self, header: &BlockHeader, members: &MemberKeys, from: ReplicaId) -> bool {
+        let within = header.next_epoch == header.epoch;
+        (within && header.membership != members.digest())
+            || (members.key(from).is_none() && header.epoch >= self.chain().newest())
+    }
+
+    /// Handles a result of a proven block.
+    fn on_result(
+        &mut self,
+        number: u64,
+        entry: ResultEntry,
+        block: &Arc<ProvenBlock>,
+        now_ms: u64,
+    ) -> Result<(), Misbehaviour> {
+        if self.config.faults.replicas_may_lie() {
+            let leaf = result_leaf(&entry.request, &entry.result);
+            let root = entry.path.root_of(leaf).map_err(|_| Misbehaviour::Path)?;
+            if !is_results_root(root, &block.header) {
+                return Err(Misbehaviour::Path);
+            }
+        }
+        let outcome: Outcome = wire::decode(&entry.result, wire::FRAME_BYTES_MAX)
+            .map_err(|_| Misbehaviour::Outcome)?;
+        if let Outcome::Duplicate { .. } = outcome {
+            // The request stays outstanding: a replica that has the original answer sends it when the request comes
+            // again.
+            if let Some(pending) = self.pending_mut(number)
+                && pending.duplicate.is_none()
+            {
+                pending.duplicate = Some((outcome, entry, block.clone(), 0));
+            }
+            return Ok(());
+        }
+        self.complete(number, outcome, entry, block.clone(), now_ms);
+        Ok(())
+    }
+
+    pub(super) fn complete(
+        &mut self,
+        number: u64,
+        outcome: Outcome,
+        entry: ResultEntry,
+        block: Arc<ProvenBlock>,
+        now_ms: u64,
+    ) {
+        self.by_digest.remove(&entry.request);
+        self.primary.progressed(now_ms);
+        if number == OPENING {
+            self.on_open_outcome(outcome, &block.header, now_ms);
+        } else if let Some(slot) = self.slot_mut(number)
+            && let WindowEntry::Waiting(pending) = std::mem::replace(slot, WindowEntry::Answered)
+        {
+            self.timers.remove(&(pending.due_ms, number));
+            self.interval.measured(now_ms.saturating_sub(pending.sent_ms), pending.resends > 0);
+            self.outstanding -= 1;
+            self.outstanding_bytes -= pending.request.wire_bytes();
+            self.advance();
+            self.listen_to_fewer(now_ms);
+            if let Phase::Open(open) = self.phase
+                && (outcome == Outcome::Refused(Refusal::NotOpen(open))
+                    || self.is_contested(&outcome))
+            {
+                self.phase = Phase::Closed(open);
+            }
+            let ResultEntry { result, path, .. } = entry;
+            let proof = Proof { request: pending.request, result, path, block };
+            let completion = Completion { ticket: Ticket(number), outcome, proof };
+            self.out.push(Event::Completed(Box::new(completion)));
+        }
+        self.ask_status(now_ms);
+    }
+
+    fn on_open_outcome(&mut self, outcome: Outcome, block: &BlockHeader, now_ms: u64) {
+        let Phase::Opening { pending, attempts } =
+            std::mem::replace(&mut self.phase, Phase::Failed)
+        else {
+            return;
+        };
+        self.timers.remove(&(pending.due_ms, OPENING));
+        let closing = match pending.request.request().body {
+            RequestBody::OpenSession { close, .. } => close,
+            RequestBody::Submit { .. } => None,
+        };
+        let inheriting = self.inheriting.take();
+        match outcome {
+            Outcome::Opened { session } => {
+                let mut opened = session.0;
+                if let Some(handover) = inheriting {
+                    self.inherited(handover, block);
+                    opened = opened.max(self.state.opened);
+                } else {
+                    self.opened(session, closing, block);
+                }
+                self.state = SessionState { opened, session: Some(session) };
+                self.phase = Phase::Open(session);
+                self.send(Destination::All, ClientFrame::Attach { session });
+                self.out.push(Event::Opened { session, state: self.state });
+            }
+            Outcome::Refused(Refusal::OpenCount { opened }) if attempts < OPEN_ATTEMPTS_MAX => {
+                self.state.opened = opened;
+                self.open(closing, attempts + 1, now_ms);
+            }
+            // The session to close is closed already: it was idle for long, or a process that died since closed it.
+            Outcome::Refused(Refusal::NotOpen(_)) if closing.is_some() => {
+                self.open(None, attempts + 1, now_ms);
+            }
+            Outcome::Refused(refusal) => self.out.push(Event::OpenRefused(refusal)),
+            Outcome::Executed(_) | Outcome::Duplicate { .. } => {
+                let refusal = Refusal::OpenCount { opened: self.state.opened };
+                self.out.push(Event::OpenRefused(refusal));
+            }
+        }
+    }
+
+    pub(super) fn on_busy(
+        &mut self,
+        from: ReplicaId,
+        request: &Digest,
+        reason: String,
+        now_ms: u64,
+    ) {
+        let Some(number) = self.by_digest.get(request).copied() else { return };
+        let half_ms = self.interval.after_ms(0);
+        let Some(pending) = self.pending_mut(number) else { return };
+        // A Busy changes nothing if the request went to all replicas. A replica that answers Busy for ever must not
+        // delay the time at which the request goes to all.
+        let backoff = BUSY_BACKOFF_MS.saturating_mul(1 << pending.busy.min(10)).min(half_ms);
+        let again_ms = now_ms.saturating_add(backoff);
+        if pending.sent_to == Some(from) && !pending.retry && again_ms < pending.all_ms {
+            pending.busy = pending.busy.saturating_add(1);
+            pending.retry = true;
+            self.set_timer(number, again_ms);
+        }
+        let ticket = (number != OPENING).then_some(Ticket(number));
+        self.out.push(Event::Busy { ticket, replica: from, reason });
+    }
+
+    pub(super) fn on_status(&mut self, from: ReplicaId, token: u64, status: Box<NodeStatus>) {
+        let members = self.epochs.chain().members();
+        if members.key(from).is_some() {
+            self.primary.claimed(from, token, &status, members.sizes().f_plus_one());
+        }
+        if token & OWN_TOKEN == 0 {
+            self.out.push(Event::Status { token, replica: from, status });
+        }
+    }
+}
+
+/// Whether a result's Merkle path, which leads to `root`, proves that the result is in the block with this header.
+fn is_results_root(root: Digest, header: &BlockHeader) -> bool {
+    root == header.results_root || mistake!("client-ignores-path")
+}

@@ -1,0 +1,116 @@
+//! A session while the members change.
+
+use super::*;
+use crate::clients::frames::epoch_wire::{Announcement, Settings, ends_frame};
+use crate::common::membership::Limits;
+use crate::common::message::{Batch, Change, Configure};
+use crate::common::version::ClusterVersion;
+
+/// Grows the cluster to seven members, and returns the end of epoch 0.
+fn grow_to_seven(cluster: &mut Cluster) -> EpochEnd {
+    for id in 4..7u8 {
+        cluster.keys.push(SecretKey::from_seed([id + 1; 32]));
+        let key = cluster.keys[usize::from(id)].public();
+        let member =
+            Member { id: ReplicaId(id.into()), key, ..cluster.membership.members[0].clone() };
+        cluster.membership.members.push(member);
+    }
+    end_of_epoch_0(&Cluster::new(), &cluster.membership)
+}
+
+fn announcement(end: &EpochEnd, limits: Limits) -> Announcement {
+    let settings =
+        Settings { epoch: Epoch(1), version: ClusterVersion::GOVERNED, limits: Arc::new(limits) };
+    Announcement { settings, members: end.header.membership, end: Some(EpochLink::from(end)) }
+}
+
+/// Sends the block from these replicas, and returns whether that completed a request.
+fn completes(
+    session: &mut ClientSession,
+    cluster: &Cluster,
+    block: &(BlockHeader, Vec<ResultEntry>),
+    replicas: &[u16],
+) -> bool {
+    let events: Vec<Event> = replicas
+        .iter()
+        .flat_map(|id| session.on_frame(ReplicaId(*id), cluster.frame(block, *id), 20))
+        .collect();
+    assert!(!events.iter().any(|it| matches!(it, Event::Misbehaved { .. })), "{events:?}");
+    events.iter().any(|event| matches!(event, Event::Completed(_)))
+}
+
+#[test]
+fn two_liars_of_seven_cannot_answer_a_new_request_as_two_of_the_first_four() {
+    let mut cluster = Cluster::new();
+    let mut session = cluster.open();
+    let end = grow_to_seven(&mut cluster);
+    let events = session.on_announcement(ReplicaId(0), announcement(&end, Limits::default()), 5);
+    assert!(events.iter().any(|event| matches!(event, Event::Members { .. })), "{events:?}");
+    let request = submitted(&session.submit(b"put".to_vec(), 10).unwrap().1)[0].digest();
+    let forged = Cluster::new().block(&[(request, executed(6))]);
+    assert!(!completes(&mut session, &cluster, &forged, &[2, 3]));
+
+    let mut block = cluster.block(&[(request, executed(7))]);
+    (block.0.epoch, block.0.next_epoch, block.0.membership) =
+        (Epoch(1), Epoch(1), end.header.membership);
+    assert!(!completes(&mut session, &cluster, &block, &[2, 3]));
+    assert!(completes(&mut session, &cluster, &block, &[6]));
+}
+
+#[test]
+fn a_request_from_before_a_change_goes_to_all_at_once_and_its_own_epoch_answers_it() {
+    let mut cluster = Cluster::new();
+    let mut session = cluster.open();
+    let request = submitted(&session.submit(b"put".to_vec(), 10).unwrap().1)[0].digest();
+    let block = cluster.block(&[(request, executed(7))]);
+    let end = grow_to_seven(&mut cluster);
+    let _ = session.on_announcement(ReplicaId(0), announcement(&end, Limits::default()), 11);
+    assert_eq!(session.primary(), None);
+    assert_eq!(destinations(&session.on_tick(11)), [(Destination::All, true)]);
+    assert!(!completes(&mut session, &cluster, &block, &[4, 5, 0]), "4 and 5 joined later");
+    assert!(completes(&mut session, &cluster, &block, &[1]));
+}
+
+#[test]
+fn a_replica_that_announces_unproven_members_is_asked_for_their_proof() {
+    let mut cluster = Cluster::new();
+    let mut session = cluster.open();
+    let end = grow_to_seven(&mut cluster);
+    let greeting = Announcement { end: None, ..announcement(&end, Limits::default()) };
+    let to = Destination::One(ReplicaId(2));
+    let question = Event::Send { to, frame: ClientFrame::EpochEnds { from: 0 } };
+    assert_eq!(session.on_announcement(ReplicaId(2), greeting, 5), [question]);
+    assert_eq!(session.members().members().len(), 4);
+    assert_eq!(session.on_frame(ReplicaId(2), NodeFrame::EpochEnds(Vec::new()), 6), []);
+    let _ = session.on_frame(ReplicaId(2), NodeFrame::EpochEnds(vec![end]), 7);
+    assert_eq!(session.members().members().len(), 7);
+    assert_eq!(session.epochs().ahead().count(), 0);
+}
+
+#[test]
+fn limits_are_accepted_from_f_plus_one_of_the_present_members() {
+    let mut cluster = Cluster::new();
+    let mut session = cluster.open();
+    let end = grow_to_seven(&mut cluster);
+    let limits = Limits { request_bytes_max: 4096, ..Limits::default() };
+    for id in [0, 0, 9, 5, 6] {
+        assert_eq!(session.epochs().settings(), None);
+        let _ = session.on_announcement(ReplicaId(id), announcement(&end, limits.clone()), 5);
+    }
+    assert_eq!(session.epochs().settings().map(|it| it.limits.request_bytes_max), Some(4096));
+}
+
+#[test]
+fn clients_get_the_end_of_an_epoch_without_a_change_that_released_ones_cannot_decode() {
+    let mut cluster = Cluster::new();
+    let mut session = cluster.open();
+    let mut end = grow_to_seven(&mut cluster);
+    let configure =
+        Configure { pending: 1, members: end.next.members.clone(), limits: Limits::default() };
+    end.batch =
+        Arc::new(Batch::new(Timestamp(5), true, Some(Change::Configure(configure)), Vec::new()));
+    let frame = ends_frame(vec![end]);
+    assert!(matches!(&frame, NodeFrame::EpochEnds(ends) if *ends[0].batch == Batch::null()));
+    let _ = session.on_frame(ReplicaId(0), frame, 5);
+    assert_eq!(session.members().members().len(), 7);
+}

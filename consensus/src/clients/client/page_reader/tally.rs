@@ -1,0 +1,180 @@
+//! The replies to one query for a page, and what they prove.
+
+use super::{Freshness, Paged};
+use crate::clients::frames::page_wire::{PageQuery, PageResult, Tip};
+use crate::clients::frames::read_batch::ReadResult;
+use crate::common::types::ReplicaId;
+use crate::common::wire::{self, FRAME_BYTES_MAX};
+use crate::execution::kv::call::{CallError, Revision};
+use conclave_crypto::digest::Digest;
+use conclave_crypto::mistake;
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+
+/// One query with at most one result of each voter.
+pub(super) struct Tally {
+    pub(super) query: PageQuery,
+    pub(super) freshness: Freshness,
+    /// The number of voters that include a correct one.
+    f_plus_one: usize,
+    quorum: usize,
+    votes: BTreeMap<ReplicaId, Vote>,
+}
+
+struct Vote {
+    /// The voter's tip in its first reply.
+    first: Tip,
+    /// Its tip in its latest reply.
+    latest: Tip,
+    result: PageResult,
+    /// The digest of the page in `result`, if there is one.
+    digest: Option<Digest>,
+}
+
+impl Tally {
+    pub(super) fn new(
+        query: PageQuery,
+        freshness: Freshness,
+        (f_plus_one, quorum): (usize, usize),
+    ) -> Self {
+        Self { query, freshness, f_plus_one, quorum, votes: BTreeMap::new() }
+    }
+
+    /// Adds a voter's result, in place of its earlier one.
+    pub(super) fn add(&mut self, voter: ReplicaId, tip: Tip, result: PageResult) {
+        let first = self.votes.get(&voter).map_or(tip, |vote| vote.first);
+        let digest = match &result {
+            PageResult::Page { .. } if mistake!("pages-not-compared") => Some(Digest::ZERO),
+            PageResult::Page { content, .. } => Some(content.digest()),
+            PageResult::Behind | PageResult::Dropped => None,
+        };
+        self.votes.insert(voter, Vote { first, latest: tip, result, digest });
+    }
+
+    /// The outcome of the read, once the replies prove one.
+    pub(super) fn outcome(&self) -> Option<Result<Paged, CallError>> {
+        let (tip, proven) = (self.tip()?, self.proven()?);
+        if tip.revision == Revision(0) && self.freshness == Freshness::Linearizable {
+            return Some(Err(CallError::NotSwitched));
+        }
+        if let Some(revision) = self.query.revision {
+            if revision < proven.compacted {
+                return Some(Err(CallError::Compacted { oldest: proven.compacted }));
+            }
+            if revision > tip.revision && self.freshness == Freshness::Linearizable {
+                return Some(Err(CallError::FutureRevision { current: tip.revision }));
+            }
+        }
+        self.agreed(tip).find_map(|(revision, digest)| {
+            let mut equal = self.votes.values().filter(|vote| vote.digest == Some(digest));
+            let page = wire::decode(equal.find_map(Vote::whole)?, FRAME_BYTES_MAX).ok()?;
+            let current = self.query.revision.map_or(revision, |past| past.max(tip.revision));
+            Some(Ok(Paged { tip: Tip { revision: current, ..tip }, revision, page }))
+        })
+    }
+
+    /// The error for a revision of which no page was proven, once further replies are not worth waiting for.
+    pub(super) fn refusal(&self) -> Option<CallError> {
+        let current = self.tip()?.revision;
+        if current == Revision(0) && self.freshness == Freshness::Stale {
+            return Some(CallError::NotSwitched);
+        }
+        let revision = self.query.revision?;
+        if revision > current && self.freshness == Freshness::Stale {
+            return Some(CallError::FutureRevision { current });
+        }
+        // Once all correct voters have replied, either f+1 lack the changes or f+1 prove the page.
+        let lacking = self.votes.values().filter(|vote| vote.result == PageResult::Dropped);
+        let is_lost = lacking.count() >= self.f_plus_one && !self.lacks_only_content();
+        is_lost.then(|| CallError::Compacted { oldest: current.max(revision.next()) })
+    }
+
+    /// Whether enough voters agree on a page, so that only its content is missing.
+    pub(super) fn lacks_only_content(&self) -> bool {
+        self.tip().is_some_and(|tip| self.agreed(tip).next().is_some())
+    }
+
+    /// Whether a voter is behind a revision that another one says it has.
+    pub(super) fn awaits_catching_up(&self) -> bool {
+        let is_behind = |vote: &Vote| vote.result == PageResult::Behind;
+        self.votes.values().any(is_behind) && !self.votes.values().all(is_behind)
+    }
+
+    pub(super) fn has_quorum(&self) -> bool {
+        self.votes.len() >= self.quorum
+    }
+
+    /// The query for the next round. It names a revision as soon as one is known, because replicas whose ledgers move
+    /// may never have the same current one.
+    pub(super) fn next_query(&self) -> PageQuery {
+        let known = match self.freshness {
+            Freshness::Linearizable => self.barrier(),
+            Freshness::Stale | Freshness::Decided => self.proven(),
+        };
+        let revision = self.query.revision.or(known.map(|tip| tip.revision));
+        PageQuery { revision, ..self.query.clone() }
+    }
+
+    /// The state at which the read takes effect.
+    fn tip(&self) -> Option<Tip> {
+        let proven = self.proven()?;
+        match self.freshness {
+            Freshness::Linearizable => self
+                .barrier()
+                .filter(|barrier| proven.has_reached(*barrier) || mistake!("barrier-unconfirmed")),
+            Freshness::Stale | Freshness::Decided => Some(proven),
+        }
+    }
+
+    /// The least tip that a quorum's replies do not exceed. It covers all that was decided before the read began,
+    /// because one of any quorum has waited for that. A liar can make it as high as it likes.
+    fn barrier(&self) -> Option<Tip> {
+        let place = if mistake!("barrier-too-low") { self.f_plus_one } else { self.quorum };
+        let tips = self.votes.values().map(|vote| vote.first);
+        if mistake!("tips-ranked-by-height") {
+            let mut tips: Vec<Tip> = tips.collect();
+            tips.sort_by_key(|tip| tip.height);
+            return tips.get(place - 1).copied();
+        }
+        Tip::nth_lowest(tips, place - 1).filter(|_| self.has_quorum())
+    }
+
+    /// The greatest tip that a correct voter has certainly reached.
+    fn proven(&self) -> Option<Tip> {
+        let place = self.votes.len().checked_sub(self.f_plus_one)?;
+        Tip::nth_lowest(self.votes.values().map(|vote| vote.latest), place)
+    }
+
+    /// The revisions that the read may return and at which f+1 voters found the same page, with its digest.
+    fn agreed(&self, tip: Tip) -> impl Iterator<Item = (Revision, Digest)> {
+        let wanted = match (self.query.revision, self.freshness) {
+            (Some(revision), _) => revision..=revision,
+            (None, Freshness::Linearizable) => tip.revision..=Revision(u64::MAX),
+            (None, Freshness::Stale | Freshness::Decided) => Revision(1)..=Revision(u64::MAX),
+        };
+        let pages = || self.votes.values().filter_map(Vote::page);
+        let preferred = self.query.revision.unwrap_or(tip.revision);
+        let revisions = [preferred].into_iter().chain(pages().map(|(valid, _)| *valid.end()));
+        revisions.filter(move |revision| wanted.contains(revision)).filter_map(move |revision| {
+            let digests = || pages().filter(|page| page.0.contains(&revision)).map(|page| page.1);
+            let votes = |digest: &Digest| digests().filter(|other| other == digest).count();
+            let digest = digests().find(|digest| votes(digest) >= self.f_plus_one)?;
+            Some((revision, digest))
+        })
+    }
+}
+
+impl Vote {
+    /// The revisions for which the voter vouches for its page, and the digest of that page.
+    fn page(&self) -> Option<(RangeInclusive<Revision>, Digest)> {
+        let PageResult::Page { since, revision, .. } = self.result else { return None };
+        Some((since..=revision, self.digest?))
+    }
+
+    fn whole(&self) -> Option<&[u8]> {
+        let PageResult::Page { content: ReadResult::Whole(page), .. } = &self.result else {
+            return None;
+        };
+        Some(page)
+    }
+}

@@ -1,0 +1,20 @@
+//! The frames that clients and replicas exchange.
+//!
+//! | module           | carries                                                   |
+//! |------------------|-----------------------------------------------------------|
+//! | [`client_wire`]  | requests, their replies, and a replica's status           |
+//! | [`read_wire`]    | reads that are not ordered, several in one [`read_batch`] |
+//! | [`page_wire`]    | ranges of keys at a revision                              |
+//! | [`lease_timers`] | the time that a lease has left                            |
+//! | [`feed_wire`]    | changes of keys, which replicas push                      |
+//! | [`epoch_wire`]   | changes of members and limits                             |
+//! | [`browse_wire`]  | blocks, histories and evidence                            |
+
+pub mod browse_wire;
+pub mod client_wire;
+pub mod epoch_wire;
+pub mod feed_wire;
+pub mod lease_timers;
+pub mod page_wire;
+pub mod read_batch;
+pub mod read_wire;

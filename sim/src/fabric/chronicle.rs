@@ -1,0 +1,118 @@
+//! The state of governance after the highest block that any sound replica executed.
+//!
+//! The simulated operators read it here. Real ones ask f+1 replicas, as the simulated clients do for the store.
+
+use conclave_consensus::common::membership::{Genesis, Member};
+use conclave_consensus::common::outcome::Outcome;
+use conclave_consensus::common::roster::Roster;
+use conclave_consensus::common::types::{ReplicaId, Sequence};
+use conclave_consensus::common::{tagged, wire};
+use conclave_consensus::execution::executor::{Executed, Executor};
+use conclave_consensus::execution::governance::Governance;
+use conclave_consensus::execution::state_machine::StateMachine;
+use conclave_consensus::execution::storage::Storage;
+use conclave_crypto::digest::Digest;
+use std::collections::BTreeMap;
+
+/// The newest roster and state of governance, and the outcomes that operators wait for.
+pub struct Chronicle {
+    height: Sequence,
+    /// When the ledger last grew, microseconds.
+    pub grew_at: u64,
+    /// The participants.
+    pub roster: Roster,
+    /// Owners, proposals and pending changes; empty before the switch.
+    pub governance: Governance,
+    /// The highest view-change timeout that was ever in force, milliseconds.
+    pub longest_timeout_ms: u64,
+    /// The fewest voters that any epoch had.
+    pub fewest_voters: usize,
+    /// The requests that operators wait for, with their outcomes once they are executed.
+    awaited: BTreeMap<Digest, Option<Outcome>>,
+}
+
+impl Chronicle {
+    /// The state before the first block.
+    #[must_use]
+    pub fn new(genesis: &Genesis) -> Self {
+        Self {
+            height: Sequence(0),
+            grew_at: 0,
+            roster: Roster::of_genesis(genesis),
+            governance: Governance::default(),
+            longest_timeout_ms: genesis.limits.view_change_timeout_ms,
+            fewest_voters: genesis.membership.members.len(),
+            awaited: BTreeMap::new(),
+        }
+    }
+
+    /// Takes in the block that this executor has just executed. Returns whether it is new and may have changed the
+    /// state of governance.
+    pub(crate) fn follow<S: Storage, M: StateMachine>(
+        &mut self,
+        executor: &Executor<S, M>,
+        block: &Executed,
+        now: u64,
+    ) -> bool {
+        if block.header.height <= self.height {
+            return false;
+        }
+        (self.height, self.grew_at) = (block.header.height, now);
+        for result in &block.results {
+            if let Some(outcome @ None) = self.awaited.get_mut(&result.request) {
+                *outcome = wire::decode(&result.outcome, wire::FRAME_BYTES_MAX).ok();
+            }
+        }
+        let mut operations = block.batch.requests.iter().filter_map(|it| it.operations());
+        if block.batch.change.is_none() && !operations.any(|it| tagged::split(it).is_some()) {
+            return false;
+        }
+        self.roster = executor.roster();
+        self.governance = executor.registry().governance().cloned().unwrap_or_default();
+        let timeout_ms = self.roster.configuration.limits.view_change_timeout_ms;
+        self.longest_timeout_ms = self.longest_timeout_ms.max(timeout_ms);
+        self.fewest_voters = self.fewest_voters.min(self.voters().len());
+        true
+    }
+
+    /// Keeps the outcome of this request when it is executed.
+    pub(crate) fn expect(&mut self, request: Digest) {
+        self.awaited.insert(request, None);
+    }
+
+    /// Takes the outcome of an expected request, if it was executed.
+    pub(crate) fn outcome(&mut self, request: &Digest) -> Option<Outcome> {
+        self.awaited.get_mut(request)?.take()
+    }
+
+    /// Whether the cluster has switched to a version with governance.
+    #[must_use]
+    pub fn is_governed(&self) -> bool {
+        self.roster.configuration.is_governed()
+    }
+
+    /// The voters.
+    #[must_use]
+    pub fn voters(&self) -> &[Member] {
+        &self.roster.configuration.members
+    }
+
+    /// Whether this replica votes.
+    #[must_use]
+    pub fn is_voter(&self, id: u16) -> bool {
+        self.voters().iter().any(|voter| voter.id.0 == id)
+    }
+
+    /// The entry of a voter, learner or observer.
+    #[must_use]
+    pub fn replica(&self, id: u16) -> Option<&Member> {
+        let learner = || self.roster.learner(ReplicaId(id)).map(|it| &it.member);
+        self.voters().iter().find(|voter| voter.id.0 == id).or_else(learner)
+    }
+
+    /// Whether this replica was removed.
+    #[must_use]
+    pub fn is_former(&self, id: u16) -> bool {
+        self.governance.former_ids.contains(&ReplicaId(id))
+    }
+}

@@ -1,0 +1,95 @@
+//! The feeds and the pages that a simulated process serves. A node has a thread for each; here they run at once.
+
+use super::Node;
+use super::disk::LedgerDisk;
+use crate::client::coordination::HEARTBEAT_MS;
+use crate::engine::Simulated;
+use crate::fabric::Fabric;
+use conclave_consensus::clients::frames::feed_wire::Report;
+use conclave_consensus::clients::frames::page_wire::PageReply;
+use conclave_consensus::common::outcome::Found;
+use conclave_consensus::common::types::ClientId;
+use conclave_consensus::execution::ledger::LedgerHandle;
+use conclave_consensus::execution::storage::StorageError;
+use conclave_consensus::host::{
+    FeedHost, FeedLinks, PagesServed, Paging, RecentChanges, feed_request,
+};
+use std::sync::Arc;
+
+/// The feeds of a process.
+pub(crate) struct Feeds {
+    host: FeedHost<LedgerDisk, u16>,
+    pub recent: Arc<RecentChanges>,
+}
+
+/// The reports of one turn, each with its client.
+#[derive(Default)]
+struct Reports(Vec<(u16, Report)>);
+
+impl Feeds {
+    pub(crate) fn new(ledger: LedgerHandle<LedgerDisk>) -> Self {
+        let recent = Arc::<RecentChanges>::default();
+        Self { host: FeedHost::new(ledger, Arc::clone(&recent), HEARTBEAT_MS), recent }
+    }
+}
+
+impl FeedLinks<u16> for Reports {
+    fn has_capacity(&self, _: u16) -> Option<bool> {
+        Some(true)
+    }
+
+    fn send(&mut self, client: u16, report: Report) {
+        self.0.push((client, report));
+    }
+
+    fn unreadable(&mut self, error: StorageError) {
+        panic!("a feed cannot read the changelog: {error}");
+    }
+}
+
+impl<E: Simulated> Node<E> {
+    /// Handles a client's frame about a feed.
+    pub(crate) fn feed_frame(
+        &mut self,
+        fabric: &mut Fabric,
+        (client, id): (u16, ClientId),
+        frame: &[u8],
+    ) {
+        let (request, charge) = feed_request(frame);
+        if let (Some(process), Some(request)) = (&mut self.process, request) {
+            process.feeds.host.request(client, id, request);
+        }
+        self.charge(fabric, &id, charge);
+        self.serve_feeds(fabric);
+    }
+
+    /// Gives each feed a turn.
+    pub(crate) fn serve_feeds(&mut self, fabric: &mut Fabric) {
+        let (now_ms, mut reports) = (self.monotonic_ms(fabric), Reports::default());
+        let Some(process) = self.process.as_mut().filter(|it| it.ended.is_none()) else { return };
+        process.feeds.host.serve(now_ms, &mut reports);
+        for (client, mut report) in reports.0 {
+            if self.traitor.as_mut().is_none_or(|traitor| traitor.report(&mut report)) {
+                fabric.send_answer(self.id, client, &Arc::new(report.encode()));
+            }
+        }
+    }
+
+    /// Sends the pages that are ready, and runs the scan for the others.
+    pub(crate) fn serve_pages(
+        &mut self,
+        fabric: &mut Fabric,
+        (served, scan): Paging<u16>,
+    ) -> Result<(), StorageError> {
+        if let Some(PagesServed { read, mut found, charge, .. }) = served {
+            self.charge(fabric, &read.client, charge);
+            if let (Some(traitor), Found::State(state)) = (&mut self.traitor, &mut found) {
+                let mut reply = PageReply::decode(&state.answer).expect("our own reply");
+                traitor.page(&mut reply);
+                state.answer = reply.encode();
+            }
+            self.answer_read_with(fabric, &read, found);
+        }
+        scan.map_or(Ok(()), |scan| self.serve_pages(fabric, scan.step()?))
+    }
+}

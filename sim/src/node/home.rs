@@ -1,0 +1,51 @@
+//! The files that an operator keeps in a replica's home, and the replica's standing in the cluster.
+
+use crate::keys;
+use conclave_consensus::common::join::Join;
+use conclave_consensus::common::membership::Member;
+use conclave_consensus::common::version::Consent;
+use conclave_crypto::keys::SecretKey;
+use conclave_crypto::signature::Signed;
+use std::sync::Arc;
+
+/// Whether an operator runs a replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Standing {
+    /// It has never been started.
+    Spare,
+    /// It is started again whenever it ends.
+    Serving,
+    /// It has exited after its removal.
+    Retired,
+}
+
+/// A replica's home. Faults of its disks leave it alone.
+pub struct Home {
+    /// Whether the replica is run.
+    pub standing: Standing,
+    /// The key with which it runs.
+    pub key: Arc<SecretKey>,
+    /// The keys that its owner has offered as its next one.
+    pub next_keys: Vec<Arc<SecretKey>>,
+    /// The operator's consent to the newest version.
+    pub consent: Option<Signed<Consent>>,
+    /// Its owner, and the number of that notice.
+    pub owner: Option<(u64, Signed<Join>)>,
+    /// The newest replicas in its members file.
+    pub members: Vec<Member>,
+}
+
+impl Home {
+    /// The home of a replica whose operator has not consented to a version.
+    #[must_use]
+    pub fn new(id: u16) -> Self {
+        Self {
+            standing: Standing::Serving,
+            key: keys::replica(id),
+            next_keys: Vec::new(),
+            consent: None,
+            owner: None,
+            members: Vec::new(),
+        }
+    }
+}

@@ -1,0 +1,722 @@
+//! A whole cluster in one thread: replicas, clients, attackers, and the faults of a plan, in virtual time.
+//!
+//! A run has two phases. First the faults come, and safety must hold. Then everything heals: links carry, correct
+//! replicas run, clocks are nearly right; attackers go on. Every correct client's request must be answered within
+//! [`liveness::bound_ms`], and every correct replica must catch up.
+
+pub(crate) mod backups;
+mod members;
+mod quiet;
+mod strikes;
+
+use self::members::Changing;
+use super::adversary::{self, HostileClient, Make, Traitor};
+use super::check::keeping::{self, Stability};
+use super::check::store::{GOES_ON, Reference};
+use super::check::{Checks, Fact, Roles, Violation, linearizable, liveness};
+use super::client::Client;
+use super::engine::Simulated;
+use super::fabric::{Conditions, Event, Fabric};
+use super::history::History;
+use super::keys;
+use super::node::{Ended, Loss, Node};
+use super::plan::{Fault, Plan};
+use super::random::Random;
+use super::story::{Next, Story};
+use crate::client::coordination;
+use crate::fabric::trace::Trace;
+use crate::node::home::Standing;
+use crate::world::backups::Backups;
+use conclave_consensus::agreement::pbft::Pbft;
+use conclave_consensus::common::membership::{Genesis, Limits};
+use conclave_consensus::common::types::Sequence;
+use conclave_consensus::execution::storage::{Storage, Table};
+use conclave_crypto::simulation;
+use std::collections::{BTreeMap, BTreeSet};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+
+/// Requests of each client after healing.
+const AFTER_HEALING: u64 = 2;
+
+/// Time between two checks whether the run is over, microseconds.
+const WATCH: u64 = 20_000;
+
+/// Time that replicas may take to catch up, beside the liveness bound, milliseconds. A transfer asks a silent peer for
+/// three seconds, and a Rejoin may have to wait for its own interval and for that of another replica.
+const CATCH_UP_MS: u64 = 20_000;
+
+/// Factor by which the bounds of liveness are longer where every sync takes as long as a timeout: timeouts have to grow
+/// first, in some runs more than once.
+const PATIENCE: u64 = 8;
+
+/// The same where replicas prune: one that the others need may first have to find out that its blocks do not come.
+const PRUNING_PATIENCE: u64 = 5;
+
+/// The longest time of a run, microseconds.
+const END: u64 = 120_000_000;
+
+/// Longest time that a story goes on after the plan's faults have ended, microseconds.
+const STORY: u64 = 6_000_000;
+
+/// Time between two turns of a traitor, microseconds.
+const TRAITOR_TICK: u64 = 10_000;
+
+/// The result of a run.
+#[derive(Clone, Debug)]
+pub struct Outcome {
+    /// The first property that did not hold.
+    pub violation: Option<Violation>,
+    /// The hash of everything that happened.
+    pub hash: u128,
+    /// Marks that were reached, and how often.
+    pub marks: BTreeMap<&'static str, u64>,
+    /// Virtual time that passed, microseconds.
+    pub time: u64,
+    /// Frames sent.
+    pub frames: u64,
+    /// Boundaries between effects that were passed.
+    pub boundaries: u64,
+    /// Requests that were answered.
+    pub answered: u64,
+    /// A description of all replicas at the end.
+    pub state: String,
+}
+
+/// A running cluster.
+pub struct World<E: Simulated = Pbft> {
+    /// Time, links and the observers.
+    pub fabric: Fabric,
+    /// The replicas.
+    pub nodes: Vec<Node<E>>,
+    clients: Vec<Client>,
+    hostile: Vec<HostileClient>,
+    /// The operators and their plans, in a run whose members change.
+    changing: Option<Changing>,
+    /// The operations of correct clients.
+    pub history: History,
+    faults: Vec<Option<Fault>>,
+    story: Option<Box<dyn Story<E>>>,
+    /// When the story ends at the latest, microseconds.
+    told_by: u64,
+    /// Whether the run goes on to the story's end even if a property breaks before.
+    told_whole: bool,
+    /// Whether nothing goes wrong but what the story brings about.
+    has_only_a_story: bool,
+    skews: Vec<i64>,
+    /// By how much a clock was ahead at most, milliseconds. The ledger's time may be ahead by as much, and a Rejoin
+    /// waits until the clocks have reached it.
+    ahead_ms: u64,
+    f: usize,
+    /// The bounds of liveness are this many times as long.
+    patience: u64,
+    /// Whether a view may change at present.
+    stability: Stability,
+    /// A request that waits this long shows an overload. Microseconds.
+    overload_after: u64,
+    /// The part of `fabric.views_left` that was checked already.
+    judged: u64,
+    healed_at: Option<u64>,
+    /// When the last frame from before the healing arrives, microseconds. A late SUSPECT can still lead to a view
+    /// change.
+    settles_from: u64,
+    content_at: Option<u64>,
+    done: bool,
+}
+
+impl<E: Simulated> World<E> {
+    /// The cluster of a plan, at its start.
+    #[must_use]
+    pub fn new(plan: Plan) -> Self {
+        let f = plan.f();
+        let overload_after = keeping::overload_after(&plan);
+        let stability = Stability::of(&plan);
+        let (is_quiet, has_only_a_story) = (plan.is_quiet(), plan.has_only_a_story());
+        let Plan { n, limits, tick, speeds, skews, paces, conditions, faults, .. } = plan;
+        let connections = plan.clients.len() + plan.hostile.len();
+        let mut genesis = genesis::<E>(n, connections as u16, limits);
+        if plan.coordination.is_some() && plan.clients.len() > 1 {
+            coordination::confine(&mut genesis, plan.clients.len() as u16 - 1);
+        }
+        let genesis = Arc::new(genesis);
+        let mut random = plan.random;
+        let n = n + plan.members.as_ref().map_or(0, |members| members.spares.len() as u16);
+        let traitors = plan.traitors.iter().map(|(id, _)| *id).collect();
+        let roles = Roles::new(Arc::clone(&genesis), traitors, plan.clients.len() as u16);
+        let roles = Roles { replicas: n, ..roles };
+        let mut fabric = Fabric::new(genesis, connections, random.fork(), Checks::all(roles));
+        fabric.links.conditions = conditions;
+        fabric.application = plan.application;
+        fabric.backups = Backups::of(plan.seed, plan.story.is_none());
+        // No earlier release has Tendermint.
+        if plan.members.is_none() && !E::PROTOCOL.rotates() {
+            fabric.mix_versions(plan.seed);
+        }
+        for (client, replica, by) in &plan.far {
+            let end = fabric.client_end(*client);
+            fabric.links.move_apart(end, (*replica).into(), *by);
+        }
+        let mut nodes: Vec<Node<E>> =
+            (0..n).map(|id| Node::new(id, speeds[usize::from(id)], tick)).collect();
+        for (node, (skew, pace)) in nodes.iter_mut().zip(skews.iter().zip(paces)) {
+            (node.skew_ms, node.pace) = (*skew, pace);
+        }
+        for (node, retention) in nodes.iter_mut().zip(&plan.retentions) {
+            node.retention = *retention;
+        }
+        for (id, names) in &plan.traitors {
+            nodes[usize::from(*id)].traitor = Some(Traitor::playing(&mut random, names));
+            fabric.schedule(TRAITOR_TICK, Event::Traitor { id: *id });
+        }
+        let clients = (0u16..).zip(&plan.clients);
+        let mut clients: Vec<Client> = clients
+            .map(|(index, habit)| Client::new(&mut fabric, index, *habit, random.fork()))
+            .collect();
+        if let Some(mut coordination) = plan.coordination {
+            let prunes = !plan.retentions.is_empty();
+            fabric.reference = Some(Reference::new(coordination.is_calm, prunes));
+            clients.iter_mut().for_each(|it| it.coordinate(&mut fabric, &mut coordination));
+        }
+        let guests = (clients.len() as u16..).zip(&plan.hostile);
+        let hostile = guests
+            .filter_map(|(index, name)| guest(&mut fabric, &mut random, index, name))
+            .collect();
+        for (index, (at, _)) in faults.iter().enumerate() {
+            fabric.schedule(*at, Event::Fault { index });
+        }
+        fabric.schedule(plan.heal_at, Event::Heal);
+        let faults = faults.into_iter().map(|(_, fault)| Some(fault)).collect();
+        let told_by = plan.heal_at + STORY;
+        let story = plan.story.and_then(|(tale, random)| E::told(tale.tell, random));
+        let mut world = Self {
+            fabric,
+            nodes,
+            clients,
+            hostile,
+            changing: None,
+            history: History::default(),
+            faults,
+            story,
+            told_by,
+            told_whole: false,
+            has_only_a_story,
+            skews,
+            ahead_ms: 0,
+            f,
+            patience: if plan.retentions.is_empty() { 1 } else { PRUNING_PATIENCE },
+            stability,
+            overload_after,
+            judged: 0,
+            healed_at: None,
+            settles_from: 0,
+            content_at: None,
+            done: false,
+        };
+        if let Some(members) = plan.members {
+            world.prepare_changes(members, is_quiet);
+        }
+        for id in 0..n {
+            world.start(id);
+        }
+        world
+    }
+
+    /// Plays this story to its end, even if a property breaks before.
+    pub fn follow(&mut self, story: Box<dyn Story<E>>) {
+        (self.story, self.told_whole) = (Some(story), true);
+    }
+
+    /// Runs to the end, or to the first property that does not hold.
+    pub fn run(&mut self) {
+        while !self.done && (self.fabric.checks.violation().is_none() || self.goes_on()) {
+            let Some(event) = self.fabric.next_event() else { break };
+            if self.fabric.now > END {
+                self.report("liveness", "the run does not end".to_owned());
+                break;
+            }
+            self.dispatch(event);
+            self.keep_primary();
+            self.tell();
+            if self.fabric.blackout_at.is_some_and(|at| self.fabric.boundaries > at) {
+                self.fabric.blackout_at = None;
+                self.fabric.power_went = true;
+                self.strike(Fault::Blackout { down: 10_000 });
+            }
+        }
+        if self.fabric.checks.violation().is_none() {
+            self.judge();
+        }
+    }
+
+    fn goes_on(&self) -> bool {
+        self.told_whole && self.story.is_some()
+    }
+
+    /// Reports a view change where nothing is wrong.
+    fn keep_primary(&mut self) {
+        let left = self.fabric.views_left;
+        if std::mem::replace(&mut self.judged, left) == left {
+            return;
+        }
+        let (now, timeout) = (self.fabric.now, self.timeout());
+        let lately = now.saturating_sub(2 * timeout);
+        let mut clients = self.clients.iter();
+        let overload = clients.any(|client| client.had_to_wait(now, self.overload_after, lately));
+        if let Err(what) = self.stability.broken(overload) {
+            self.report(keeping::NAME, what);
+        }
+    }
+
+    /// The longest view-change timeout so far, microseconds.
+    fn timeout(&self) -> u64 {
+        self.fabric.chronicle.longest_timeout_ms * 1000
+    }
+
+    /// Shows the cluster to the story, and causes the faults that it asks for.
+    fn tell(&mut self) {
+        let Some(mut story) = self.story.take() else { return };
+        let (faults, goes_on) = match story.look(&self.nodes, self.fabric.now) {
+            Next::Wait => (Vec::new(), true),
+            Next::Strike(faults) => (faults, true),
+            Next::Over(faults) => (faults, false),
+            Next::Broken(property, what) => {
+                if self.has_only_a_story {
+                    self.report(property, what);
+                }
+                (vec![Fault::Mend], false)
+            }
+            Next::Stalled => {
+                // The story does not know which other faults the plan has.
+                if self.faults.is_empty() {
+                    self.report("liveness", "a majority runs and commits nothing".to_owned());
+                }
+                (vec![Fault::Mend], false)
+            }
+        };
+        self.story = goes_on.then_some(story);
+        for fault in faults {
+            self.strike(fault);
+        }
+    }
+
+    fn report(&mut self, property: &'static str, what: String) {
+        let now = self.fabric.now;
+        self.fabric.checks.report(property, what, now);
+    }
+
+    fn dispatch(&mut self, event: Event) {
+        if let Some(until) = self.postponed(&event) {
+            return self.fabric.schedule(until - self.fabric.now, event);
+        }
+        match event {
+            Event::Peer { from, to, bulk, bytes } => self.peer_frame(from, to, bulk, &bytes),
+            Event::Ask { client, to, bytes } => self.ask(client, to, &bytes),
+            Event::Answer { from, client, bytes } => self.answer(from, client, &bytes),
+            Event::Connected { at, peer, boot } => self.connect(at, peer, boot),
+            Event::Attached { client, replica, boot } => self.attach(client, replica, boot),
+            Event::Dialled { client, replica } => {
+                self.attach(client, replica, self.nodes[usize::from(replica)].boot);
+            }
+            Event::Node { id, boot, wake } => {
+                if self.nodes[usize::from(id)].boot == boot {
+                    self.with(id, |node, fabric| node.wake(fabric, wake));
+                }
+            }
+            Event::Start { id } => self.start(id),
+            Event::Client { client } => {
+                let client = &mut self.clients[usize::from(client)];
+                client.wake(&mut self.fabric, &mut self.history);
+            }
+            Event::Traitor { id } => {
+                self.nodes[usize::from(id)].traitor_tick(&mut self.fabric);
+                self.fabric.schedule(TRAITOR_TICK, Event::Traitor { id });
+            }
+            Event::Hostile { client } => {
+                let index = usize::from(client) - self.clients.len();
+                let after = self.hostile[index].tick(&mut self.fabric);
+                self.fabric.schedule(after, Event::Hostile { client });
+            }
+            Event::Held { from, to, bulk, bytes } => {
+                self.fabric.send_peer(from, to, bulk, &bytes);
+            }
+            Event::Fault { index } => {
+                // The faults that follow a change may be due after the others have ended.
+                let is_late = self.changing.is_some() && self.healed_at.is_some();
+                if let Some(mut fault) = self.faults[index].take().filter(|_| !is_late) {
+                    self.aim(&mut fault);
+                    self.strike(fault);
+                }
+            }
+            Event::Turn => self.turn(),
+            Event::Heal => self.heal(),
+            Event::Watch => self.watch(),
+        }
+    }
+
+    /// Returns the time until which this event has to wait because its process is paused.
+    fn postponed(&self, event: &Event) -> Option<u64> {
+        let id = match event {
+            Event::Peer { to, .. } | Event::Ask { to, .. } => *to,
+            Event::Node { id, .. } => *id,
+            Event::Connected { at, .. } => *at,
+            Event::Attached { replica, .. } | Event::Dialled { replica, .. } => *replica,
+            _ => return None,
+        };
+        let until = self.nodes[usize::from(id)].paused_until;
+        (until > self.fabric.now).then_some(until)
+    }
+
+    /// Lets a node act, and takes its process down if that ended by itself.
+    fn with(&mut self, id: u16, act: impl FnOnce(&mut Node<E>, &mut Fabric)) {
+        let node = &mut self.nodes[usize::from(id)];
+        if node.traitor.is_some() {
+            // The honest half of a traitor may panic because of its own lies, which is no finding.
+            let acted = catch_unwind(AssertUnwindSafe(|| act(node, &mut self.fabric)));
+            if acted.is_err() {
+                self.nodes[usize::from(id)].crash(&mut self.fabric);
+                return;
+            }
+        } else {
+            act(node, &mut self.fabric);
+        }
+        self.reap(id);
+    }
+
+    /// Takes down a process that ended by itself, and lets it start again.
+    fn reap(&mut self, id: u16) {
+        let node = &mut self.nodes[usize::from(id)];
+        let Some(ended) = node.ended() else { return };
+        let now = self.fabric.now;
+        self.fabric.trace.line(now, format_args!("r{id} ended: {ended:?}"));
+        let after = match &ended {
+            Ended::RolledBack(_) => 1_000,
+            Ended::Power | Ended::Disk(_) => self.fabric.random.between(1, 300) * 1000,
+            // A service manager starts it again and again, until its operator has consented.
+            Ended::LeftBehind => 200_000,
+            // A halted replica waits for its operators. For a correct replica this is a violation.
+            Ended::Halted(_) | Ended::Failed(_) => END,
+        };
+        self.crash(id);
+        if let Ended::RolledBack(_) = ended {
+            let node = &mut self.nodes[usize::from(id)];
+            node.journal.lose();
+            if !node.is_faulty() {
+                // This was reported already, and the run ends.
+                return;
+            }
+            node.lost.get_or_insert(Loss::Known);
+        }
+        self.fabric.schedule(after, Event::Start { id });
+    }
+
+    fn crash(&mut self, id: u16) {
+        let node = &mut self.nodes[usize::from(id)];
+        if !node.is_up() {
+            return;
+        }
+        node.crash(&mut self.fabric);
+        if let Stability::Since(_) = self.stability {
+            // The power failed without a fault of the plan.
+            self.stability = Stability::Never;
+        }
+        let now = self.fabric.now;
+        self.fabric.trace.line(now, format_args!("r{id} is down"));
+        self.hang_up(id);
+    }
+
+    /// Tells some clients that their connection to this replica has ended. The others do not notice.
+    fn hang_up(&mut self, id: u16) {
+        for client in &mut self.clients {
+            if self.fabric.random.chance(500) {
+                client.disconnected(&mut self.fabric, &mut self.history, id);
+            }
+        }
+    }
+
+    fn start(&mut self, id: u16) {
+        let node = &mut self.nodes[usize::from(id)];
+        if node.is_up() || node.home.standing != Standing::Serving {
+            return;
+        }
+        let trusted = node.is_faulty() && !std::mem::take(&mut node.must_keep_journal);
+        if !node.start(&mut self.fabric) {
+            if let Some(Ended::Failed(error)) = &node.last_end
+                && node.traitor.is_none()
+            {
+                let what = format!("r{id} does not start: {}", error.reason);
+                return self.report("recovery", what);
+            }
+            if node.is_gone() {
+                self.nodes.iter_mut().for_each(|other| other.lost_peer(id));
+            }
+            return self.fabric.schedule(20_000, Event::Start { id });
+        }
+        if node.lost.is_some() && !trusted {
+            self.report("recovery", format!("r{id} lost its journal without a fault of the disk"));
+        }
+        let now = self.fabric.now;
+        self.fabric.trace.line(now, format_args!("r{id} is up"));
+        self.reap(id);
+    }
+
+    fn peer_frame(&mut self, from: u16, to: u16, bulk: bool, bytes: &[u8]) {
+        self.fabric.trace.fold(u64::from(from) << 16 | u64::from(to));
+        if !self.fabric.links.are_connected(from, to) {
+            return;
+        }
+        let node = &mut self.nodes[usize::from(to)];
+        if node.traitor.is_some() && !bulk && !node.traitor_receives(&mut self.fabric, from, bytes)
+        {
+            return;
+        }
+        self.with(to, |node, fabric| {
+            if bulk {
+                node.transfer_frame(fabric, from, bytes);
+            } else {
+                node.peer_frame(fabric, from, bytes);
+            }
+        });
+    }
+
+    fn ask(&mut self, client: u16, to: u16, bytes: &[u8]) {
+        if client == self.fabric.operators() {
+            return self.operators_frame(to, bytes);
+        }
+        let node = &mut self.nodes[usize::from(to)];
+        if node.traitor.is_some() && !node.traitor_is_asked(&mut self.fabric, client, bytes) {
+            return;
+        }
+        self.with(to, |node, fabric| node.client_frame(fabric, client, bytes));
+    }
+
+    fn answer(&mut self, from: u16, client: u16, bytes: &[u8]) {
+        let index = usize::from(client);
+        if let Some(client) = self.clients.get_mut(index) {
+            let key = self.nodes[usize::from(from)].home.key.public();
+            if client.expects_another_key(from, &key) {
+                client.strangers_frame(&mut self.fabric, &mut self.history, from, bytes);
+            } else {
+                client.frame(&mut self.fabric, &mut self.history, from, bytes);
+            }
+        } else if let Some(hostile) = self.hostile.get_mut(index - self.clients.len()) {
+            hostile.frame(&mut self.fabric, from, bytes);
+        }
+    }
+
+    fn connect(&mut self, at: u16, peer: u16, boot: u64) {
+        let both = [at, peer].map(|id| self.nodes[usize::from(id)].is_up());
+        if both != [true, true]
+            || self.nodes[usize::from(at)].boot != boot
+            || !self.fabric.links.are_connected(at, peer)
+        {
+            return;
+        }
+        let (one, other) = (usize::from(at), usize::from(peer));
+        if self.fabric.links.is_cut(one, other) || self.fabric.links.is_cut(other, one) {
+            return self.fabric.schedule(100_000, Event::Connected { at, peer, boot });
+        }
+        self.with(at, |node, fabric| node.connected(fabric, peer));
+        self.with(peer, |node, fabric| node.connected(fabric, at));
+    }
+
+    fn attach(&mut self, client: u16, replica: u16, boot: u64) {
+        let end = self.fabric.client_end(client);
+        if self.fabric.links.is_cut(end, replica.into()) {
+            return self.fabric.schedule(50_000, Event::Attached { client, replica, boot });
+        }
+        let id = keys::client(client).public();
+        if !self.nodes[usize::from(replica)].client_up(client, id, boot) {
+            return;
+        }
+        if let Some(client) = self.clients.get_mut(usize::from(client)) {
+            client.connected(&mut self.fabric, &mut self.history, replica);
+        }
+    }
+
+    /// Replicas that count as faulty now: liars, and those whose disks lost something and that were not replaced.
+    fn faulty(&self) -> usize {
+        let is_replaced =
+            |node: &Node<E>| node.is_gone() && self.fabric.chronicle.is_former(node.id);
+        self.nodes.iter().filter(|node| node.is_faulty() && !is_replaced(node)).count()
+    }
+
+    /// Whether this replica may lose data: it is not faulty yet, and fewer than f replicas are.
+    fn may_lose(&self, id: u16) -> bool {
+        let node = &self.nodes[usize::from(id)];
+        !node.is_faulty() && self.faulty() < self.tolerated()
+    }
+
+    fn heal(&mut self) {
+        let now = self.fabric.now;
+        if self.story.is_some() && now < self.told_by {
+            return self.fabric.schedule(WATCH, Event::Heal);
+        }
+        self.story = None;
+        self.fabric.trace.line(now, format_args!("everything heals"));
+        self.fabric.links.mend();
+        self.fabric.links.conditions = Conditions::GOOD;
+        let skews = self.skews.clone();
+        for (node, skew) in self.nodes.iter_mut().zip(skews) {
+            node.heal(now, skew);
+        }
+        for id in 0..self.fabric.n {
+            let after = self.fabric.random.between(0, 20) * 1000;
+            self.fabric.schedule(after, Event::Start { id });
+        }
+        self.healed_at = Some(now);
+        self.settles_from = self.fabric.last_arrival();
+        self.ask_for(AFTER_HEALING);
+        self.fabric.schedule(WATCH, Event::Watch);
+    }
+
+    /// Checks whether clients have their answers in time, and whether replicas have caught up.
+    fn watch(&mut self) {
+        let Some(healed) = self.healed_at else { return };
+        let now = self.fabric.now;
+        let bound_ms = liveness::bound_ms(self.f, self.timeout() / 1000) * self.patience;
+        self.watch_changes(healed, (bound_ms + CATCH_UP_MS + self.ahead_ms) * 1000);
+        for client in &self.clients {
+            let since = client.waits_since();
+            if since.is_some_and(|since| liveness::overdue(since, healed, now, bound_ms)) {
+                let what = format!("c{} waits longer than {bound_ms} ms", client.index);
+                return self.report("liveness", what);
+            }
+        }
+        if self.content_at.is_none()
+            && self.watch_coordination(healed, bound_ms + CATCH_UP_MS)
+            && self.clients.iter().all(Client::is_content)
+            && self.changes_are_over()
+        {
+            self.content_at = Some(now);
+        }
+        match self.content_at {
+            Some(since) if self.all_caught_up() && self.changes_are_over() => self.rest(since),
+            Some(since) if now > since + (bound_ms + CATCH_UP_MS + self.ahead_ms) * 1000 => {
+                self.report("catching up", "a correct replica stays behind or silent".to_owned());
+            }
+            None if now > healed + (bound_ms * 20) * 1000 && self.changes_are_over() => {
+                self.report("liveness", "clients never get all their answers".to_owned());
+            }
+            Some(_) | None => {}
+        }
+        self.fabric.schedule(WATCH, Event::Watch);
+    }
+
+    /// Returns whether all clients have finished coordinating, and reports one that has waited longer than the bound.
+    fn watch_coordination(&mut self, healed: u64, bound_ms: u64) -> bool {
+        let (now, mut is_finished) = (self.fabric.now, true);
+        for client in &mut self.clients {
+            let Some((what, since)) = client.awaited(&self.fabric) else { continue };
+            is_finished = false;
+            if liveness::overdue(since, healed, now, bound_ms) {
+                let what = format!("c{} waits longer than {bound_ms} ms for {what}", client.index);
+                self.fabric.checks.report(GOES_ON, what, now);
+            }
+        }
+        is_finished
+    }
+
+    /// Called once clients have had all answers since `since` and replicas have caught up. Some runs go on for as long
+    /// as a timer could still run that should have been stopped: first one from the time of the faults, and then one of
+    /// the requests that are made when nothing is wrong any more.
+    fn rest(&mut self, since: u64) {
+        let (now, timeout) = (self.fabric.now, self.timeout());
+        match self.stability {
+            Stability::Never => self.done = true,
+            Stability::Later => self.stability = Stability::Settling(now.max(self.settles_from)),
+            Stability::Settling(from) if now > from + 2 * timeout => {
+                self.stability = Stability::Since(now);
+                self.content_at = None;
+                self.ask_for(AFTER_HEALING);
+            }
+            Stability::Since(_) if now > since + timeout * 3 / 2 => self.done = true,
+            Stability::Settling(_) | Stability::Since(_) => {}
+        }
+    }
+
+    /// Whether every correct member votes if it is a voter, is at the same height as all others, and has nothing to fetch.
+    fn all_caught_up(&self) -> bool {
+        let chronicle = &self.fabric.chronicle;
+        let mut correct = self.nodes.iter().filter(|node| {
+            node.traitor.is_none() && !node.is_gone() && chronicle.replica(node.id).is_some()
+        });
+        let voters = correct.clone().filter(|node| chronicle.is_voter(node.id));
+        let voting = voters.clone().filter_map(Node::status).filter(|status| status.normal);
+        let view = voting.map(|status| status.view).max().unwrap_or(u64::MAX);
+        let settled =
+            voters.clone().all(|node| node.is_settled(view)) && correct.clone().all(Node::follows);
+        let heights: BTreeSet<Option<Sequence>> = correct.by_ref().map(Node::height).collect();
+        settled && heights.len() == 1
+    }
+
+    /// Compares ledgers, rows and histories at the end of a run.
+    fn judge(&mut self) {
+        for node in &self.nodes {
+            let is_judged =
+                node.traitor.is_none() && self.fabric.chronicle.replica(node.id).is_some();
+            let Some(process) = node.process.as_ref().filter(|_| is_judged) else {
+                continue;
+            };
+            let replica = node.id;
+            let height = process.ledger.executor().height();
+            let header = |height| {
+                process.reader.header(height).expect("memory can be read").map(|it| it.hash())
+            };
+            self.fabric.saw(&Fact::Final { replica, height, header: &header });
+            let digest = rows(&*node.ledger);
+            self.fabric.saw(&Fact::Rows { replica, height, digest });
+            node.compare_application_rows(&mut self.fabric);
+            node.verify_pruned(&mut self.fabric).expect("memory can be read");
+        }
+        let now = self.fabric.now;
+        self.fabric.checks.end(now);
+        if let Err(what) = linearizable::check(&self.history.operations) {
+            self.report("linearizability", what);
+        }
+    }
+
+    /// The result of the run.
+    #[must_use]
+    pub fn outcome(&self) -> Outcome {
+        let lines: Vec<String> = self.nodes.iter().map(Node::describe).collect();
+        Outcome {
+            violation: self.fabric.checks.violation().cloned(),
+            hash: self.fabric.trace.hash(),
+            marks: simulation::take_marks(),
+            time: self.fabric.now,
+            frames: self.fabric.frames,
+            boundaries: self.fabric.boundaries,
+            answered: self.clients.iter().map(|client| client.answered).sum(),
+            state: lines.join("\n"),
+        }
+    }
+}
+
+fn genesis<E: Simulated>(n: u16, clients: u16, limits: Limits) -> Genesis {
+    Genesis { protocol: E::PROTOCOL.name().to_owned(), ..keys::genesis(n, clients, limits) }
+}
+
+/// Makes a hostile client that plays this attack on this connection, and schedules its first turn.
+fn guest(
+    fabric: &mut Fabric,
+    random: &mut Random,
+    client: u16,
+    name: &str,
+) -> Option<HostileClient> {
+    let Make::Client(make) = adversary::named(name)?.make else { return None };
+    fabric.schedule(TRAITOR_TICK, Event::Hostile { client });
+    Some(HostileClient::new(client, make(random), random.fork()))
+}
+
+/// A digest of all rows of the replicated tables.
+fn rows(storage: &impl Storage) -> u128 {
+    let mut digest = Trace::default();
+    for table in Table::REPLICATED {
+        let rows = storage.scan(table, b"", None, usize::MAX).expect("memory can be read");
+        for (key, value) in rows {
+            digest.bytes(&key);
+            digest.bytes(&value);
+        }
+    }
+    digest.hash()
+}
