@@ -4,6 +4,7 @@ mod backups;
 mod commands;
 mod configuration;
 mod coordination;
+mod links;
 mod members;
 mod shell;
 mod tutorial;
