@@ -24,6 +24,7 @@ pub mod for_demo;
 mod gateway;
 mod governance;
 mod health;
+mod help;
 pub mod import;
 mod keys;
 pub mod output;
@@ -69,12 +70,12 @@ enum Command {
     Txn(keys::txn::Txn),
     /// Sets a key if it holds an expected value
     Cas(keys::cas::Cas),
-    /// Gives up the revisions below a given one
+    /// Discards the revisions below a given one
     #[command(visible_alias = "compaction")]
     Compact(keys::compact::Compact),
     /// Calls an application, which may change its rows
     Call(application::Invoke),
-    /// Asks an application, which only reads its rows
+    /// Queries an application, which only reads its rows
     Query(application::Invoke),
     /// Lists the applications with their versions and prefixes
     Applications,
@@ -94,7 +95,7 @@ enum Command {
     History(proofs::history::HistoryCommand),
     /// Shows a block with its signers and transactions
     Block(proofs::block::BlockCommand),
-    /// A row per replica: role, height, lag
+    /// Shows each replica's role, height and lag
     Status(health::status::Status),
     /// Says in one sentence what is wrong with the cluster, and what to do
     Doctor(health::doctor::Doctor),
@@ -126,11 +127,11 @@ enum Command {
     Receipt(proofs::receipt::ReceiptCommand),
     /// Checks the fencing token of a lock offline
     Token(proofs::token::TokenCommand),
-    /// Proofs that a replica misbehaved: lists and fetches them, and checks a file offline
+    /// Lists, fetches and checks proofs that a replica misbehaved
     Evidence(proofs::evidence::EvidenceCommand),
     /// Measures the cluster under load
     Bench(bench::Bench),
-    /// Four organizations, one ledger, and every fault it survives
+    /// Runs a cluster of four organizations through the faults that it survives
     Demo(demo::Demo),
     /// Prints a script with which a shell completes these commands
     Completions(CompletionsArgs),
@@ -187,10 +188,15 @@ fn print_usage(error: &clap::Error) -> std::io::Result<()> {
 
 fn parse(arguments: Vec<OsString>) -> Result<Arguments, clap::Error> {
     let (arguments, separated) = common::typed::split_format(arguments);
-    let command = without_empty_variables(Arguments::command());
+    let command = without_empty_variables(program());
     let mut arguments = Arguments::from_arg_matches(&command.try_get_matches_from(arguments)?)?;
     arguments.common.separated = separated;
     Ok(arguments)
+}
+
+/// The description of the command line, from which parser, help, completions and manual pages are made.
+fn program() -> clap::Command {
+    help::with_groups(Arguments::command())
 }
 
 fn dispatch(arguments: Arguments) -> Result<ExitCode, Failure> {
@@ -233,10 +239,10 @@ fn dispatch(arguments: Arguments) -> Result<ExitCode, Failure> {
         Command::Bench(command) => common.block_on(command.run(common)),
         Command::Demo(command) => command.run(),
         Command::Completions(command) => {
-            output::print(&command.script(Arguments::command())).map(|()| ExitCode::Ok)
+            output::print(&command.script(program())).map(|()| ExitCode::Ok)
         }
         Command::Manual(command) => command
-            .write(Arguments::command())
+            .write(program())
             .map(|()| ExitCode::Ok)
             .map_err(|error| Failure::file("write to", command.directory(), &error)),
     }
@@ -259,7 +265,7 @@ mod tests {
 
     #[test]
     fn the_argument_parser_is_consistent() {
-        Arguments::command().debug_assert();
+        program().debug_assert();
     }
 
     #[test]

@@ -76,11 +76,14 @@ fn options_in_table(text: &str) -> Options {
 fn collect(program: &Path, words: &[&str], commands: &mut BTreeMap<String, Options>) {
     let arguments = words[1..].iter().chain(&["--help"]);
     let help = command::run(program, arguments).succeeds().stdout;
-    let Some((_, list)) = help.split_once("\nCommands:\n") else {
+    let (_, usage) = help.split_once("Usage:").expect("a line of usage");
+    let (usage, rest) = usage.split_once('\n').expect("more than the usage");
+    if !usage.ends_with("<COMMAND>") {
         commands.insert(words.join(" "), options_in_help(&help));
         return;
-    };
-    let lines = list.lines().take_while(|line| !line.is_empty());
+    }
+    // The commands stand under one heading or several, and before the options.
+    let lines = rest.lines().take_while(|line| *line != "Options:");
     let names = lines.filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
     for name in names.filter(|name| !["", "help"].contains(name)) {
         collect(program, &[words, &[name]].concat(), commands);
