@@ -10,12 +10,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Paths in which the engines may be called by name. All other code uses the trait `Engine`.
-const ENGINE_NAMES_ALLOWED: [&str; 14] = [
+const ENGINE_NAMES_ALLOWED: [&str; 13] = [
     "consensus/src/agreement/pbft",
     "consensus/src/agreement/raft",
     "consensus/src/agreement/tendermint",
-    // Judges the signed messages of all engines.
-    "consensus/src/agreement/evidence/fault.rs",
     // States which faults each protocol tolerates.
     "consensus/src/common/quorum.rs",
     // These declare the modules.

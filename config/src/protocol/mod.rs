@@ -5,14 +5,14 @@ pub(crate) mod evidence_text;
 use crate::error::ConfigError;
 use crate::parse::nearest::nearest;
 use conclave_consensus::agreement::byzantine;
-use conclave_consensus::agreement::byzantine::certificate::{
-    CommitCertificate, verify_commit_certificate,
-};
 use conclave_consensus::agreement::engine::{Committed, JournalKey, Record};
 use conclave_consensus::agreement::journaled::{Journaled, JournaledBatch, Standing};
 use conclave_consensus::agreement::pbft::Pbft;
 use conclave_consensus::agreement::pbft::certificate::verify_prepared_certificate;
 use conclave_consensus::agreement::raft::{Raft, verify_proof};
+use conclave_consensus::agreement::statements::certificate::{
+    CommitCertificate, verify_commit_certificate,
+};
 use conclave_consensus::agreement::tendermint::{Tendermint, verify_polka};
 use conclave_consensus::common::membership::{Genesis, Membership};
 use conclave_consensus::common::message::{BlockHeader, LedgerTip};

@@ -4,9 +4,9 @@
 //! holds back each effect until the records that it depends on are durable. The engines are [`pbft`] and
 //! [`tendermint`], which share [`byzantine`], and [`raft`]. All take the requests that they order from [`requests`], and
 //! slow down by `checkpoint_lag`.
-//! [`installation`] decides when an engine that is far behind asks for a state. [`evidence`] proves
-//! that a replica signed something that no correct replica signs. [`journaled`] reads what the journals of stopped
-//! replicas hold beyond a ledger.
+//! [`installation`] decides when an engine that is far behind asks for a state. [`statements`] are what replicas sign,
+//! and [`evidence`] proves that a replica signed one that no correct replica signs. [`journaled`] reads what the
+//! journals of stopped replicas hold beyond a ledger.
 
 pub mod byzantine;
 mod checked_bundles;
@@ -19,4 +19,5 @@ pub mod pbft;
 pub mod raft;
 pub mod replica;
 pub mod requests;
+pub mod statements;
 pub mod tendermint;

@@ -2,9 +2,9 @@
 //! a traitor is "the primary" in each of its turns.
 
 use super::{Honest, TraitorMessage, Verdict, invented};
-use conclave_consensus::agreement::byzantine::certificate::Statement;
 use conclave_consensus::agreement::byzantine::message::{Shared, Vote};
 use conclave_consensus::agreement::engine::EngineStatus;
+use conclave_consensus::agreement::statements::certificate::Statement;
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::message::{
     Batch, Checkpoint, CheckpointVote, Request, RequestBody, SignedRequest, kind,

@@ -3,9 +3,9 @@
 
 use super::AttackContext;
 use crate::server::{Recovered, Recovery};
-use conclave_consensus::agreement::byzantine::certificate::Statement;
 use conclave_consensus::agreement::byzantine::message::{Shared, Vote};
 use conclave_consensus::agreement::engine::{Engine, EngineStatus};
+use conclave_consensus::agreement::statements::certificate::Statement;
 use conclave_consensus::common::message::{Batch, SignedRequest};
 use conclave_crypto::digest::Digest;
 use std::sync::Arc;

@@ -3,9 +3,9 @@
 use super::{AttackContext, Honest};
 use crate::server::{Recovered, Recovery};
 use conclave_consensus::agreement::byzantine::EngineConfig;
-use conclave_consensus::agreement::byzantine::certificate::Statement;
 use conclave_consensus::agreement::byzantine::message::Vote;
 use conclave_consensus::agreement::engine::EngineStatus;
+use conclave_consensus::agreement::statements::certificate::Statement;
 use conclave_consensus::agreement::tendermint::Tendermint;
 use conclave_consensus::agreement::tendermint::message::{
     Message, PRECOMMIT, PREVOTE, Precommit, Proposal,

@@ -7,8 +7,8 @@
 //! without a later polka (Algorithm 1, lines 23 and 29).
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::agreement::byzantine::certificate::Statement;
 use conclave_consensus::agreement::pbft;
+use conclave_consensus::agreement::statements::certificate::Statement;
 use conclave_consensus::agreement::tendermint::message::{Message, PREVOTE, PROPOSAL, Proposal};
 use conclave_consensus::common::message::Batch;
 use conclave_consensus::common::types::{ReplicaId, View};

@@ -7,7 +7,7 @@
 //! height and batch.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::agreement::byzantine::certificate::CommitCertificate;
+use conclave_consensus::agreement::statements::certificate::CommitCertificate;
 use conclave_consensus::agreement::tendermint::message::{Message, Polka, Precommit};
 use conclave_consensus::common::types::ReplicaId;
 use std::sync::Arc;

@@ -46,12 +46,12 @@ use super::keys;
 use crate::engine::signatures::SignedSlot;
 use crate::node::disk::JournalDisk;
 use conclave_config::Protocol;
-use conclave_consensus::agreement::byzantine::certificate::Statement;
 use conclave_consensus::agreement::engine::{
     Checkpointed, Committed, EngineStatus, Evidence, JournalKey, Reject,
 };
 use conclave_consensus::agreement::pbft::certificate::PreparedCertificate;
 use conclave_consensus::agreement::replica::JournalWrite;
+use conclave_consensus::agreement::statements::certificate::Statement;
 use conclave_consensus::agreement::tendermint::message::Message as TendermintMessage;
 use conclave_consensus::clients::client::client_session::{Completion, Misbehaviour};
 use conclave_consensus::clients::frames::read_wire::Consistency;

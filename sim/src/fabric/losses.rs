@@ -2,8 +2,8 @@
 
 use super::End;
 use crate::engine::translation;
-use conclave_consensus::agreement::byzantine::certificate::Statement;
 use conclave_consensus::agreement::byzantine::message::Shared;
+use conclave_consensus::agreement::statements::certificate::Statement;
 use conclave_consensus::agreement::tendermint::message::Message;
 
 /// A kind of message that is about one round of one height.

@@ -24,7 +24,6 @@ use crate::node::feeds::Feeds;
 use crate::node::home::{Home, Standing};
 use crate::node::order::{Counted, Shared};
 use crate::node::transfer::transfer_of;
-use conclave_consensus::agreement::byzantine::certificate::Statement;
 use conclave_consensus::agreement::engine::{
     DecodeContext, Effect, EngineStatus, Input, JournalKey,
 };
@@ -32,6 +31,7 @@ use conclave_consensus::agreement::evidence::Accusation;
 use conclave_consensus::agreement::pbft::Pbft;
 use conclave_consensus::agreement::raft::{Position, Raft};
 use conclave_consensus::agreement::replica::JournalWrite;
+use conclave_consensus::agreement::statements::certificate::Statement;
 use conclave_consensus::clients::server::reads::Reads;
 use conclave_consensus::common::message::SignedRequest;
 use conclave_consensus::common::types::{ClientId, ReplicaId, Sequence};

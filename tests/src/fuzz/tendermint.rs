@@ -3,9 +3,9 @@
 use super::Verdict;
 use super::corpus::{Maker, NOW};
 use super::targets::{Target, first_start};
-use conclave_consensus::agreement::byzantine::certificate::{CommitCertificate, Statement};
 use conclave_consensus::agreement::byzantine::message::{Decided, Shared};
 use conclave_consensus::agreement::engine::{Effect, Engine, Input, To};
+use conclave_consensus::agreement::statements::certificate::{CommitCertificate, Statement};
 use conclave_consensus::agreement::tendermint::Tendermint;
 use conclave_consensus::agreement::tendermint::message::{
     Message, OwnVotes, PRECOMMIT, PREVOTE, PROPOSAL, Polka, Precommit, Proposal,

@@ -5,11 +5,11 @@
 //! its journal, is emitted only for a checkpoint that this replica's ledger holds too.
 
 use super::accusing::two_values;
-use super::certificate::checkpoints_needed;
 use super::message::Shared;
 use super::{Core, Hooks, record};
 use crate::agreement::engine::{Checkpointed, Effect, Reject, To, idle_mark_pause_ms};
 use crate::agreement::installation::Installation;
+use crate::agreement::statements::certificate::checkpoints_needed;
 use crate::common::message::{Checkpoint, CheckpointCertificate, CheckpointVote};
 use crate::common::types::{Epoch, ReplicaId, Sequence};
 use crate::common::wire;

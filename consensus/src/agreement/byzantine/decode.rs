@@ -6,14 +6,14 @@
 //! clients' signatures are not checked: a correct replica verified them before it voted.
 
 use super::accusing::forged_proposal;
-use super::certificate::{
-    CertificateError, Keys, Statement, check_quorum, check_signatures, verify_checkpoint,
-};
-use super::checked_votes::CheckedVotes;
 use super::message::{Decided, Shared, Vote};
 use super::progress::{PastEpoch, Progress};
 use crate::agreement::engine::{DecodeContext, Reject};
 use crate::agreement::requests::FORWARD_ITEMS_MAX;
+use crate::agreement::statements::CheckedVotes;
+use crate::agreement::statements::certificate::{
+    CertificateError, Keys, Statement, check_quorum, check_signatures, verify_checkpoint,
+};
 use crate::common::authorize;
 use crate::common::configuration::Configuration;
 use crate::common::limits::{self, REPLICAS_MAX};

@@ -1,8 +1,8 @@
 //! Hands decided batches to the ledger: in order, each once, and only as fast as it executes them.
 
-use super::certificate::CommitCertificate;
 use super::{Core, Hooks};
 use crate::agreement::engine::{Committed, Effect, RUN_BLOCKS, RUN_BYTES};
+use crate::agreement::statements::certificate::CommitCertificate;
 use crate::common::message::Batch;
 use crate::common::types::Sequence;
 use crate::common::wire;
@@ -178,8 +178,8 @@ impl<E: Hooks> Core<E> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::certificate::Statement;
     use super::*;
+    use crate::agreement::statements::certificate::Statement;
     use crate::common::types::{Epoch, View};
 
     #[test]

@@ -5,10 +5,10 @@
 //! usable in any view and at any height.
 
 use super::catch_up::{DecidedFetch, Peer};
-use super::certificate::Statement;
 use super::message::{Decided, Report, Shared};
 use super::{BODIES_AHEAD, Core, Hooks};
 use crate::agreement::engine::{Effect, RUN_BLOCKS, RUN_BYTES, Reject, To};
+use crate::agreement::statements::certificate::Statement;
 use crate::common::message::Batch;
 use crate::common::types::{ReplicaId, Sequence};
 use conclave_crypto::digest::Digest;

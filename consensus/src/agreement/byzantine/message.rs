@@ -2,8 +2,8 @@
 //!
 //! Each engine has a message type of its own, which says how a [`Shared`] is numbered on the wire.
 
-use super::certificate::{CommitCertificate, Statement};
 use crate::agreement::engine::Committed;
+use crate::agreement::statements::certificate::{CommitCertificate, Short, Statement};
 use crate::common::message::{
     Batch, Change, CheckpointCertificate, CheckpointVote, EpochEnd, Rejoin,
 };
@@ -11,32 +11,17 @@ use crate::common::types::{Epoch, ReplicaId, Sequence, View};
 use crate::common::version::Consent;
 use crate::common::wire;
 use conclave_crypto::digest::Digest;
-use conclave_crypto::keys::SecretKey;
 use conclave_crypto::mistake;
-use conclave_crypto::signature::{Signature, Signed};
-use data_encoding::HEXLOWER;
+use conclave_crypto::signature::Signed;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::sync::Arc;
 
+// This name was released in this module.
+pub use crate::agreement::statements::certificate::Vote;
+
 /// Batches above this go on the stream of lower priority, bytes.
 pub(crate) const INLINE_BYTES_MAX: usize = 256 << 10;
-
-/// A signed statement. Its context tells which replica signed it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Vote {
-    /// The batch, slot, view and epoch of the vote.
-    pub statement: Statement,
-    /// The signature over the statement, as a proposal or as a vote of the first or second phase.
-    pub signature: Signature,
-}
-
-impl Vote {
-    /// Signs a statement as a vote of this kind. The caller makes sure that it signs no second one for the same slot.
-    pub(crate) fn sign(statement: Statement, kind: u8, key: &SecretKey, cluster: &Digest) -> Self {
-        Self { statement, signature: key.sign(&statement.covered(cluster, kind)) }
-    }
-}
 
 /// How far a replica has come. Unsigned: nothing but its sender's word.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -164,23 +149,6 @@ impl Shared {
 /// Whether the batch has a change that releases without cluster versions cannot read.
 pub(crate) fn needs_governance(batch: &Batch) -> bool {
     matches!(batch.change, Some(Change::Version(_) | Change::Configure(_)))
-}
-
-/// The first bytes of a digest, for people.
-pub(crate) struct Short(pub(crate) Digest);
-
-impl fmt::Display for Short {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        HEXLOWER.encode_write(&self.0.as_bytes()[..4], f)
-    }
-}
-
-impl fmt::Display for Statement {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Statement { epoch, view, sequence, digest } = self;
-        write!(f, "e{epoch} v{view} n{sequence} ")?;
-        if self.is_nil() { f.write_str("nil") } else { write!(f, "{}", Short(*digest)) }
-    }
 }
 
 impl fmt::Display for Shared {

@@ -19,13 +19,10 @@
 //! | `recovery`, `record`      | restoring the core from journal and ledger; its records                   |
 //! | [`message`], `decode`     | the shared messages, and the checks of all messages' common parts         |
 //! | `progress`                | the state by which decoders refuse messages that are out of date          |
-//! | [`certificate`], `accusing` | proofs of decisions; proofs of faults                                   |
-//! | `checked_votes`           | the signatures that need no second check                                  |
+//! | `accusing`                | evidence of what a peer signed                                            |
 
 pub(crate) mod accusing;
 mod catch_up;
-pub mod certificate;
-mod checked_votes;
 mod checkpoint;
 pub(crate) mod decode;
 mod deliver;
@@ -43,7 +40,6 @@ mod seats;
 mod switch;
 
 use self::catch_up::CatchUp;
-use self::certificate::{CommitCertificate, Keys};
 use self::checkpoint::Checkpoints;
 use self::deliver::Backlog;
 use self::early::Early;
@@ -57,6 +53,7 @@ use crate::agreement::engine::{
 };
 use crate::agreement::evidence::Subject;
 use crate::agreement::requests::RequestQueue;
+use crate::agreement::statements::certificate::{CommitCertificate, Keys};
 use crate::common::configuration::Configuration;
 use crate::common::epoch_ends::EpochEnds;
 use crate::common::membership::{Limits, Membership};
@@ -72,13 +69,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 pub(crate) use self::catch_up::Laggard;
-pub use self::checked_votes::CheckedVotes;
 pub(crate) use self::deliver::UNEXECUTED_MAX;
 pub(crate) use self::epoch::EpochStart;
 pub use self::progress::{PastEpoch, Progress};
 pub use self::record::{initial_records, rejoin_marker};
 pub(crate) use self::recovery::Journal;
 pub use self::recovery::{EngineConfig, RecoverError};
+
+// These names were released in this module.
+pub use crate::agreement::statements::{CheckedVotes, certificate};
 
 /// Batches are kept in memory for this many sequences above the last decided one.
 pub(crate) const BODIES_AHEAD: u64 = 16;

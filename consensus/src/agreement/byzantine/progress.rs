@@ -1,8 +1,8 @@
 //! How far a replica has come. Its decoders use this to refuse messages that are out of date before they check their
 //! signatures.
 
-use super::certificate::Keys;
-use super::checked_votes::CheckedVotes;
+use crate::agreement::statements::CheckedVotes;
+use crate::agreement::statements::certificate::Keys;
 use crate::common::configuration::Configuration;
 use crate::common::membership::Membership;
 use crate::common::types::{Epoch, Sequence};

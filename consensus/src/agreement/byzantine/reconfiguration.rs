@@ -7,10 +7,10 @@
 //! The configuration of an epoch follows from the ends of the epochs before it, never from the roster, because a
 //! replica enters an epoch without its state.
 
-use super::certificate::{self, CertificateError};
 use super::epoch::EpochStart;
 use super::progress::PastEpoch;
 use super::{Core, Hooks};
+use crate::agreement::statements::certificate::{self, CertificateError};
 use crate::common::configuration::Configuration;
 use crate::common::membership::Membership;
 use crate::common::message::{Change, Configure, EpochEnd};

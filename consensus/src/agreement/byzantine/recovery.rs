@@ -4,7 +4,6 @@
 //! checkpoint. The engine reads its own records afterwards.
 
 use super::catch_up::CatchUp;
-use super::certificate::{CertificateError, keys_of};
 use super::checkpoint::Checkpoints;
 use super::deliver::Backlog;
 use super::epoch::Epochs;
@@ -15,6 +14,7 @@ use super::{Core, Due, Hooks};
 use crate::agreement::engine::{Effect, JournalKey, Verifier};
 use crate::agreement::journaled::{Journaled, JournaledBatch};
 use crate::agreement::requests::RequestQueue;
+use crate::agreement::statements::certificate::{CertificateError, keys_of};
 use crate::common::epoch_ends::EpochEnds;
 use crate::common::membership::Genesis;
 use crate::common::message::{Checkpoint, CheckpointCertificate, EpochEnd, LedgerTip};

@@ -7,8 +7,8 @@
 //! vote for nil is a vote like any other: beside a vote for a batch in the same round, it is a contradiction.
 
 use super::{Evidence, EvidenceError, Proof, Subject};
-use crate::agreement::pbft::follows_from;
-use crate::agreement::pbft::message::{NewView, Sealed, ViewChange};
+use crate::agreement::statements::proposals::follows_from;
+use crate::agreement::statements::view_change::{NewView, Sealed, ViewChange};
 use crate::common::message::{Attestation, Batch, CheckpointVote, SignedRequest, kind};
 use crate::common::types::{Sequence, View};
 use crate::common::wire;

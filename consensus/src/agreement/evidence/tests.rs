@@ -1,9 +1,10 @@
 //! Tests what is evidence and what is not, and that nobody can frame a correct replica.
 
 use super::*;
-use crate::agreement::pbft::SLOTS_COMPUTED;
-use crate::agreement::pbft::certificate::{PreparedCertificate, Statement};
-use crate::agreement::pbft::message::{NewView, Sealed, ViewChange, Vote};
+use crate::agreement::statements::certificate::{Statement, Vote};
+use crate::agreement::statements::prepared::PreparedCertificate;
+use crate::agreement::statements::proposals::SLOTS_COMPUTED;
+use crate::agreement::statements::view_change::{NewView, Sealed, ViewChange};
 use crate::common::membership::Genesis;
 use crate::common::message::SignedRequest;
 use crate::common::message::{

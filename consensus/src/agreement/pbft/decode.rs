@@ -3,17 +3,17 @@
 //! The checks of batches and of the shared messages, and the order of all checks, are those of
 //! [`crate::agreement::byzantine::decode`].
 
-use super::certificate::{PreparedCertificate, primary, view_changes_needed};
 use super::frame::Large;
 use super::message::{Message, NewView, OwnVotes, PrePrepare, Sealed, ViewChange, shared_message};
 use super::progress::{Phase, Progress};
 use super::{rules, vouching};
 use crate::agreement::byzantine::BODIES_AHEAD;
 use crate::agreement::byzantine::accusing::two_values;
-use crate::agreement::byzantine::certificate::Statement;
 use crate::agreement::byzantine::decode::{Decoder, parse, rejected};
 use crate::agreement::byzantine::message::Vote;
 use crate::agreement::engine::{DecodeContext, Reject};
+use crate::agreement::statements::certificate::Statement;
+use crate::agreement::statements::prepared::{PreparedCertificate, primary, view_changes_needed};
 use crate::common::message::kind;
 use crate::common::quorum::Faults;
 use crate::common::types::{ReplicaId, Sequence, View};

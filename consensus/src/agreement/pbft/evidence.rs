@@ -1,34 +1,16 @@
 //! Proves a primary faulty: for two proposals in one slot, or for a NEW-VIEW that does not follow from its V.
 
 use super::Pbft;
-use super::certificate::primary;
 use super::message::{Message, NewView, Sealed, ViewChange};
-use super::proposals::proposals_of;
 use crate::agreement::byzantine::accusing::two_votes;
-use crate::agreement::byzantine::certificate::Statement;
 use crate::agreement::byzantine::message::Vote;
 use crate::agreement::engine::{Reject, To};
 use crate::agreement::evidence::Evidence;
+use crate::agreement::statements::certificate::Statement;
+use crate::agreement::statements::prepared::primary;
 use crate::common::message::kind;
 use crate::common::types::{ReplicaId, Sequence};
 use std::sync::Arc;
-
-/// Whether V is of the NEW-VIEW's view, and O the one that follows from it (OSDI'99 §4.4). `changes` has V in the order
-/// in which the NEW-VIEW names it.
-pub(crate) fn follows_from(new_view: &NewView, changes: &[ViewChange]) -> bool {
-    let named = new_view.changes.iter().map(|(id, _)| *id);
-    let of_the_view = named.eq(changes.iter().map(|change| change.replica))
-        && changes.iter().all(|it| it.view == new_view.view && it.epoch == new_view.epoch);
-    let claimed = new_view.proposals.iter().map(|it| (it.statement.sequence, it.statement.digest));
-    // Nothing bounds the statements in a file. So O is computed only if it is as long as the one in the NEW-VIEW.
-    let start = changes.iter().map(|it| it.stable).max().unwrap_or_default();
-    let certified = changes.iter().flat_map(|it| &it.prepared).map(|it| it.statement.sequence);
-    let length = certified.max().map_or(0, |end| end.0.saturating_sub(start.0));
-    let follows = length == new_view.proposals.len() as u64
-        && proposals_of(changes.iter())
-            .is_ok_and(|proposals| claimed.eq(proposals.digests.iter().copied()));
-    of_the_view && follows
-}
 
 /// Evidence that a NEW-VIEW does not follow from its V. `changes` has V in the order in which the NEW-VIEW names it.
 pub(super) fn unfounded_new_view<'a>(

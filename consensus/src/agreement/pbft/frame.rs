@@ -21,9 +21,9 @@ impl Large {
 
 #[cfg(test)]
 mod tests {
-    use super::super::certificate::{CommitCertificate, Statement};
     use super::super::message::{Decided, Message, OwnVotes, PrePrepare, Vote};
     use super::*;
+    use crate::agreement::statements::certificate::{CommitCertificate, Statement};
     use crate::common::message::Batch;
     use crate::common::types::{Epoch, Sequence, View};
     use crate::common::wire;

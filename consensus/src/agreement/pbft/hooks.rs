@@ -3,12 +3,12 @@
 use super::message::Message;
 use super::view_change::ViewChanges;
 use super::{BODIES_BEHIND, Pbft, RESERVE_AHEAD, record};
-use crate::agreement::byzantine::certificate::{CommitCertificate, Statement};
 use crate::agreement::byzantine::message::{Decided, Report};
 use crate::agreement::byzantine::{BODIES_AHEAD, Core, EpochStart, Hooks, Laggard};
 use crate::agreement::checkpoint_lag::CheckpointLag;
 use crate::agreement::engine::Committed;
 use crate::agreement::requests::Pace;
+use crate::agreement::statements::certificate::{CommitCertificate, Statement};
 use crate::common::message::Batch;
 use crate::common::types::{ReplicaId, Sequence, View};
 use crate::common::wire;

@@ -1,11 +1,11 @@
 //! Reads the journal of a stopped replica without starting an engine.
 
-use super::certificate::PreparedCertificate;
 use super::{Pbft, record};
-use crate::agreement::byzantine::certificate::{CommitCertificate, Statement};
 use crate::agreement::byzantine::{Journal, RecoverError};
 use crate::agreement::engine::{Committed, JournalKey};
 use crate::agreement::journaled::{Journaled, JournaledBatch, Standing};
+use crate::agreement::statements::certificate::{CommitCertificate, Statement};
+use crate::agreement::statements::prepared::PreparedCertificate;
 use crate::common::types::Sequence;
 
 impl Pbft {

@@ -5,7 +5,7 @@
 
 use super::Pbft;
 use super::log::Instance;
-use crate::agreement::byzantine::certificate::Statement;
+use crate::agreement::statements::certificate::Statement;
 use crate::common::types::Sequence;
 
 impl Pbft {

@@ -3,23 +3,23 @@
 //! A frame is the canonical encoding of [`Message`]: a u32 that names the variant, then its
 //! fields. Votes are 124 bytes. Only `decode` makes messages out of a peer's bytes.
 
-use super::certificate::PreparedCertificate;
-use crate::agreement::byzantine::certificate::Statement;
-use crate::agreement::byzantine::message::{INLINE_BYTES_MAX, Shared, Short, needs_governance};
+use crate::agreement::byzantine::message::{INLINE_BYTES_MAX, Shared, needs_governance};
+use crate::agreement::statements::certificate::Short;
 use crate::common::message::{
-    Batch, CheckpointCertificate, CheckpointVote, EpochEnd, Rejoin, SignedRequest, kind,
+    Batch, CheckpointCertificate, CheckpointVote, EpochEnd, Rejoin, SignedRequest,
 };
-use crate::common::types::{Epoch, ReplicaId, Sequence, View};
+use crate::common::types::{Epoch, Sequence, View};
 use crate::common::version::Consent;
-use crate::common::wire;
-use conclave_crypto::digest::{Digest, digest};
-use conclave_crypto::signature::{Signable, Signed};
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use conclave_crypto::digest::Digest;
+use conclave_crypto::signature::Signed;
+use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::sync::Arc;
 
 // These names were released in this module.
-pub use crate::agreement::byzantine::message::{Decided, Report, Vote};
+pub use crate::agreement::byzantine::message::{Decided, Report};
+pub use crate::agreement::statements::certificate::Vote;
+pub use crate::agreement::statements::view_change::{NewView, Sealed, ViewChange};
 
 /// OSDI'99 §4.2 PRE-PREPARE with its batch. The signature covers the batch by its digest only.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,103 +39,6 @@ impl PrePrepare {
     #[must_use]
     pub fn new(vote: Vote, batch: Arc<Batch>) -> Self {
         Self { vote, batch, unchecked: false }
-    }
-}
-
-/// OSDI'99 §4.4 VIEW-CHANGE.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ViewChange {
-    /// The epoch.
-    pub epoch: Epoch,
-    /// The view its sender wants to enter.
-    pub view: View,
-    /// Its sender.
-    pub replica: ReplicaId,
-    /// h: the last stable checkpoint its sender has proof of, or the epoch's base.
-    pub stable: Sequence,
-    /// C: the proof; none for the epoch's base.
-    pub certificate: Option<CheckpointCertificate>,
-    /// P: for each sequence in (h, h+L] that prepared, the certificate of the highest view, in order.
-    pub prepared: Vec<PreparedCertificate>,
-}
-
-impl Signable for ViewChange {
-    const KIND: u8 = kind::VIEW_CHANGE;
-    fn epoch(&self) -> u64 {
-        self.epoch.0
-    }
-    fn body(&self) -> Vec<u8> {
-        wire::encode(self)
-    }
-}
-
-/// OSDI'99 §4.4 NEW-VIEW. It holds V as digests, and O without the batches.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NewView {
-    /// The epoch.
-    pub epoch: Epoch,
-    /// The view that starts.
-    pub view: View,
-    /// V: exactly a quorum of VIEW-CHANGEs, by sender, each as its digest (`Sealed::name`).
-    pub changes: Vec<(ReplicaId, Digest)>,
-    /// O: the new primary's PRE-PREPAREs, sequence by sequence without gaps.
-    pub proposals: Vec<Vote>,
-}
-
-impl Signable for NewView {
-    const KIND: u8 = kind::NEW_VIEW;
-    fn epoch(&self) -> u64 {
-        self.epoch.0
-    }
-    fn body(&self) -> Vec<u8> {
-        wire::encode(self)
-    }
-}
-
-/// A signed value with its name: a digest of the value without its signature.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Sealed<T> {
-    /// The value and its signature.
-    pub signed: Signed<T>,
-    name: Digest,
-}
-
-impl<T: Signable> Sealed<T> {
-    /// Computes the name of a signed value.
-    #[must_use]
-    pub fn new(signed: Signed<T>) -> Self {
-        let name = Self::name_of(&signed.value.body());
-        Self { signed, name }
-    }
-
-    /// The name of the value with this encoding.
-    #[must_use]
-    pub fn name_of(body: &[u8]) -> Digest {
-        digest("sealed", &[&[T::KIND], body])
-    }
-
-    /// The digest that names the value.
-    #[must_use]
-    pub fn name(&self) -> Digest {
-        self.name
-    }
-
-    /// The signed value.
-    #[must_use]
-    pub fn value(&self) -> &T {
-        &self.signed.value
-    }
-}
-
-impl<T: Serialize> Serialize for Sealed<T> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        self.signed.serialize(serializer)
-    }
-}
-
-impl<'de, T: Signable + Deserialize<'de>> Deserialize<'de> for Sealed<T> {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Ok(Self::new(Signed::deserialize(deserializer)?))
     }
 }
 
@@ -326,33 +229,6 @@ impl Message {
             | Message::Proposed(_) => false,
             shared_message!() => self.shared().is_some_and(|shared| shared.bulky()),
         }
-    }
-}
-
-impl fmt::Display for ViewChange {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "VIEW-CHANGE e{} v{} h={} P=[", self.epoch, self.view, self.stable)?;
-        for (i, certificate) in self.prepared.iter().enumerate() {
-            let Statement { view, sequence, digest, .. } = certificate.statement;
-            let space = if i == 0 { "" } else { " " };
-            write!(f, "{space}n{sequence}@v{view}:{}", Short(digest))?;
-        }
-        write!(f, "]")
-    }
-}
-
-impl fmt::Display for NewView {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "NEW-VIEW e{} v{} V=[", self.epoch, self.view)?;
-        for (i, (replica, _)) in self.changes.iter().enumerate() {
-            write!(f, "{}r{replica}", if i == 0 { "" } else { " " })?;
-        }
-        write!(f, "] O=[")?;
-        for (i, vote) in self.proposals.iter().enumerate() {
-            let space = if i == 0 { "" } else { " " };
-            write!(f, "{space}n{}:{}", vote.statement.sequence, Short(vote.statement.digest))?;
-        }
-        write!(f, "]")
     }
 }
 

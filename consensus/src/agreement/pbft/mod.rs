@@ -1,13 +1,14 @@
 //! PBFT after Castro and Liskov, "Practical Byzantine Fault Tolerance" (OSDI'99), with reservations.
 //!
 //! [`Pbft`] is one replica's protocol state: no clock, no socket, no disk. Checkpoints (§4.3), catching up and epochs are
-//! in [`byzantine`]. [`Engine::handle`] is one `match`; the handlers live in files named after the paper's sections:
+//! in [`byzantine`], and what replicas sign is in [`statements`](super::statements). [`Engine::handle`] is one `match`;
+//! the handlers live in files named after the paper's sections:
 //!
 //! | file                         | what                                                                      |
 //! |------------------------------|---------------------------------------------------------------------------|
 //! | `normal`                     | §4.2 batching, PRE-PREPARE, PREPARE, COMMIT                               |
 //! | `view_change`                | §4.4 VIEW-CHANGE, when to join one                                        |
-//! | `new_view`, `proposals`      | §4.4 NEW-VIEW: building, checking and entering                            |
+//! | `new_view`                   | §4.4 NEW-VIEW: building, checking and entering                            |
 //! | `suspect`                    | §4.5.2 how long every timeout is, request timers, SUSPECT, slow primaries |
 //! | `hooks`                      | how the log follows checkpoints, deliveries and epochs                    |
 //! | `progress`                   | the state by which decoders refuse messages that are out of date          |
@@ -18,7 +19,7 @@
 //! | `recovery`, `record`         | restoring this state from journal and ledger; the journal's records       |
 //! | `inspection`                 | what the journal of a stopped replica holds beyond a ledger               |
 //! | `decode`, `message`, `frame` | from bytes to a verified message                                          |
-//! | `certificate`, `evidence`    | prepared certificates; proofs against primaries                           |
+//! | `evidence`                   | proofs against primaries                                                  |
 //! | `log`, `signer`              | the slots in memory; this replica's votes                                 |
 //! | `invariants`                 | assertions on this state                                                  |
 //! | `rules`                      | conditions and single steps, in which the simulator can plant mistakes    |
@@ -29,7 +30,6 @@
 //! path, the one before COMMIT. After a start the replica abstains where it may have voted.
 
 mod bodies;
-pub mod certificate;
 mod decode;
 mod evidence;
 mod frame;
@@ -42,7 +42,6 @@ mod new_view;
 mod normal;
 mod own_votes;
 mod progress;
-mod proposals;
 mod reading;
 mod record;
 mod recovery;
@@ -66,6 +65,7 @@ use crate::agreement::engine::{
     SlotStep, StepKind, ViewStep,
 };
 use crate::agreement::requests::Pace;
+use crate::agreement::statements::prepared;
 use crate::common::membership::{Member, Membership};
 use crate::common::message::{Batch, EpochEnd};
 use crate::common::quorum::Quorums;
@@ -77,14 +77,22 @@ use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::sync::Arc;
 
-pub(crate) use self::evidence::follows_from;
 pub use self::progress::{Phase, Progress};
-#[cfg(test)]
-pub(crate) use self::proposals::SLOTS_COMPUTED;
-pub use crate::agreement::byzantine::certificate::verify_commit_certificate;
 pub use crate::agreement::byzantine::{
     CheckedVotes, EngineConfig as PbftConfig, PastEpoch, RecoverError,
 };
+pub use crate::agreement::statements::certificate::verify_commit_certificate;
+
+/// Certificates, under the paths at which they were released.
+pub mod certificate {
+    pub use crate::agreement::statements::certificate::{
+        CertificateError, CommitCertificate, Keys, Statement, keys_of, verify_checkpoint,
+        verify_commit_certificate,
+    };
+    pub use crate::agreement::statements::prepared::{
+        PreparedCertificate, primary, verify_prepared_certificate,
+    };
+}
 
 /// A vote reserves this many sequences beyond its own.
 const RESERVE_AHEAD: u64 = 16;
@@ -154,7 +162,7 @@ impl Pbft {
     }
 
     fn primary(&self) -> ReplicaId {
-        certificate::primary(&self.core.membership, self.view)
+        prepared::primary(&self.core.membership, self.view)
     }
 
     fn is_primary(&self) -> bool {

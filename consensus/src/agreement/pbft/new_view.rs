@@ -4,16 +4,16 @@
 //! same. V is sent as digests: a backup that lacks one of its VIEW-CHANGEs asks the replica that sent the NEW-VIEW.
 
 use super::Pbft;
-use super::certificate::{PreparedCertificate, view_changes_needed};
 use super::evidence::unfounded_new_view;
 use super::message::{Message, NewView, Sealed, ViewChange};
-use super::proposals::{Conflict, Proposals, proposals_of};
 use super::{RESERVE_AHEAD, null_batch, record, rules};
 use crate::agreement::byzantine::Core;
 use crate::agreement::byzantine::accusing::{two_values, two_votes};
-use crate::agreement::byzantine::certificate::Statement;
 use crate::agreement::byzantine::message::Vote;
 use crate::agreement::engine::{Reject, To};
+use crate::agreement::statements::certificate::Statement;
+use crate::agreement::statements::prepared::{self, PreparedCertificate, view_changes_needed};
+use crate::agreement::statements::proposals::{Conflict, Proposals, proposals_of};
 use crate::common::message::kind;
 use crate::common::types::{ReplicaId, Sequence, View};
 use crate::common::wire;
@@ -125,7 +125,7 @@ impl Pbft {
         if value.epoch != self.epoch() {
             return self.core.reject(from, Reject::EpochPast(value.epoch));
         }
-        let leader = super::certificate::primary(&self.core.membership, view);
+        let leader = prepared::primary(&self.core.membership, view);
         if leader == self.id()
             && let Some(reason) = self.rollback_in_new_view(&message)
         {
@@ -225,7 +225,7 @@ impl Pbft {
         if value.view < self.view || (value.view == self.view && self.active) {
             return;
         }
-        let leader = super::certificate::primary(&self.core.membership, value.view);
+        let leader = prepared::primary(&self.core.membership, value.view);
         let fits =
             found.iter().all(|(id, it)| it.value().replica == *id && it.value().view == value.view);
         if !fits {
@@ -366,7 +366,7 @@ impl Pbft {
         let Conflict(pair) = conflict;
         let (first, second) = *pair;
         let view = first.statement.view;
-        let primary = super::certificate::primary(&self.core.membership, view);
+        let primary = prepared::primary(&self.core.membership, view);
         let mut pairs: Vec<(ReplicaId, u8, Signature, Signature)> =
             vec![(primary, kind::PRE_PREPARE, first.pre_prepare, second.pre_prepare)];
         for (id, signature) in &first.prepares {

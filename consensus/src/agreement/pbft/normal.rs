@@ -4,16 +4,16 @@
 //! batches grow with the load. A vote at n needs a durable reservation that reaches n; COMMIT also
 //! needs the batch and its prepared certificate durable, which is the one sync of a request.
 
-use super::certificate::{PreparedCertificate, prepares_needed};
 use super::log::{Check, Instance};
 use super::message::{Message, PrePrepare};
 use super::{Pbft, RESERVE_AHEAD, log, null_batch, record, rules};
 use crate::agreement::byzantine::accusing::two_votes;
-use crate::agreement::byzantine::certificate::{CommitCertificate, Statement};
 use crate::agreement::byzantine::message::Vote;
 use crate::agreement::byzantine::{BODIES_AHEAD, Core, Hooks, UNEXECUTED_MAX};
 use crate::agreement::engine::{Effect, Reject, To};
 use crate::agreement::requests::{self, Offered, Origin};
+use crate::agreement::statements::certificate::{CommitCertificate, Statement};
+use crate::agreement::statements::prepared::{PreparedCertificate, prepares_needed};
 use crate::common::message::{Batch, SignedRequest, kind};
 use crate::common::types::{ReplicaId, Sequence};
 use crate::common::version::Consent;

@@ -2,12 +2,12 @@
 //! in any certificate. Such a vote proves that the journal is an old copy.
 
 use super::Pbft;
-use super::certificate::{PreparedCertificate, primary};
 use super::message::{Message, NewView, OwnVotes, Sealed, ViewChange};
 use crate::agreement::byzantine::Core;
-use crate::agreement::byzantine::certificate::Statement;
 use crate::agreement::byzantine::message::Vote;
 use crate::agreement::engine::{Reject, To};
+use crate::agreement::statements::certificate::Statement;
+use crate::agreement::statements::prepared::{PreparedCertificate, primary};
 use crate::common::message::kind;
 use crate::common::types::{Epoch, ReplicaId, Sequence, View};
 use conclave_crypto::reached;

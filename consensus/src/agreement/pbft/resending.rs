@@ -3,10 +3,10 @@
 
 use super::message::{Message, PrePrepare};
 use super::{Pbft, rules};
-use crate::agreement::byzantine::certificate::Statement;
 use crate::agreement::byzantine::message::{Report, Vote};
 use crate::agreement::byzantine::{BODIES_AHEAD, Core};
 use crate::agreement::engine::To;
+use crate::agreement::statements::certificate::Statement;
 use crate::common::types::ReplicaId;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::reached;

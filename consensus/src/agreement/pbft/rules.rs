@@ -1,10 +1,10 @@
 //! The conditions and single steps of the protocol, one small function each. The simulator plants mistakes here, so
 //! that the handlers read as the paper does.
 
-use super::certificate::PreparedCertificate;
 use super::message::{Message, Sealed, ViewChange, shared_message};
 use super::{Pbft, record};
 use crate::agreement::engine::{After, JournalKey};
+use crate::agreement::statements::prepared::PreparedCertificate;
 use crate::common::types::{Sequence, View};
 use crate::common::wire;
 use conclave_crypto::digest::Digest;
@@ -133,17 +133,6 @@ pub(super) fn is_of_an_earlier_view(vote: View, view: View) -> bool {
 /// §4.2: COMMIT says that the prepared certificate cannot be lost.
 pub(super) fn commit_waits_for() -> After {
     if mistake!("commit-before-certificate-durable") { After::Persists(0) } else { After::All }
-}
-
-/// §4.4: whether a certificate of `view` takes the place of one of `known`. The batch of the higher view may have been
-/// decided.
-pub(super) fn overrules(view: View, known: View) -> bool {
-    if mistake!("lower-view-certificate-preferred") { view < known } else { known < view }
-}
-
-/// §4.4: whether O names this slot. O has no gaps.
-pub(super) fn is_proposed_again(has_certificate: bool) -> bool {
-    has_certificate || !mistake!("gap-left-open")
 }
 
 /// §4.4: "it verifies the correctness of O by performing a computation similar to the one used by the primary".

@@ -4,13 +4,13 @@
 //! second signed statement for one view. Of each sender the one for the highest view is kept.
 
 use super::Pbft;
-use super::certificate::{PreparedCertificate, primary};
 use super::message::{Message, NewView, Sealed, ViewChange};
 use super::new_view::PendingNewView;
 use super::progress::Changes;
 use crate::agreement::byzantine::Core;
 use crate::agreement::byzantine::accusing::two_values;
 use crate::agreement::engine::{Reject, To};
+use crate::agreement::statements::prepared::{PreparedCertificate, primary};
 use crate::common::types::{ReplicaId, Sequence, View};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::{mistake, reached};

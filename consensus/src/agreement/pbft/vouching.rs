@@ -22,8 +22,9 @@ use super::log::{self, Check};
 use super::message::PrePrepare;
 use super::progress::Progress;
 use crate::agreement::byzantine::accusing::forged_proposal;
-use crate::agreement::byzantine::certificate::Statement;
 use crate::agreement::engine::{DecodeContext, Effect};
+use crate::agreement::statements::certificate::Statement;
+use crate::agreement::statements::prepared;
 use crate::common::membership::Membership;
 use crate::common::types::{ReplicaId, Sequence, View};
 use conclave_crypto::digest::Digest;
@@ -55,7 +56,7 @@ fn checkers(
     view: View,
     sequence: Sequence,
 ) -> impl Iterator<Item = ReplicaId> {
-    let primary = super::certificate::primary(membership, view);
+    let primary = prepared::primary(membership, view);
     let count = membership.members.len().saturating_sub(1).max(1);
     let turn = usize::try_from(sequence.0 % count as u64).unwrap_or(0);
     let backups = membership.members.iter().map(|it| it.id).filter(move |it| *it != primary);

@@ -7,10 +7,10 @@
 use super::message::{Message, PRECOMMIT, PREVOTE, PROPOSAL, Polka, Precommit, Proposal};
 use super::{HEIGHTS_AHEAD, proposer};
 use crate::agreement::byzantine;
-use crate::agreement::byzantine::certificate::{CommitCertificate, Statement};
 use crate::agreement::byzantine::decode::{Decoder, parse};
 use crate::agreement::byzantine::message::Vote;
 use crate::agreement::engine::{DecodeContext, Reject};
+use crate::agreement::statements::certificate::{CommitCertificate, Statement};
 use crate::common::types::{ReplicaId, Sequence, View};
 use crate::common::wire;
 use conclave_crypto::mistake;

@@ -3,7 +3,7 @@
 use super::message::{Polka, Proposal};
 use super::record::Lock;
 use super::tally::Tally;
-use crate::agreement::byzantine::certificate::CommitCertificate;
+use crate::agreement::statements::certificate::CommitCertificate;
 use crate::common::message::Batch;
 use crate::common::types::{ReplicaId, Sequence, View};
 use conclave_crypto::digest::Digest;

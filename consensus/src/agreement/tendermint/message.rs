@@ -3,10 +3,10 @@
 //! A frame is the canonical encoding of [`Message`]: a u32 that names the variant, then its fields.
 //! `docs/internals/tendermint.md` has the table of bytes. In a [`Statement`] the view is the round and the sequence is the height.
 
-use crate::agreement::byzantine::certificate::{
+use crate::agreement::byzantine::message::{INLINE_BYTES_MAX, Shared, Vote, needs_governance};
+use crate::agreement::statements::certificate::{
     CertificateError, CommitCertificate, Statement, keys_of, verify_quorum,
 };
-use crate::agreement::byzantine::message::{INLINE_BYTES_MAX, Shared, Vote, needs_governance};
 use crate::common::membership::Membership;
 use crate::common::message::{Batch, CheckpointVote, SignedRequest, kind};
 use crate::common::types::{ReplicaId, Sequence, View};

@@ -6,9 +6,9 @@
 use super::Tendermint;
 use super::message::{Message, OwnVotes, PRECOMMIT, PROPOSAL};
 use crate::agreement::byzantine::Core;
-use crate::agreement::byzantine::certificate::Statement;
 use crate::agreement::byzantine::message::Vote;
 use crate::agreement::engine::Reject;
+use crate::agreement::statements::certificate::Statement;
 use crate::common::types::ReplicaId;
 use conclave_crypto::mistake;
 use conclave_crypto::signature::Signature;

@@ -10,8 +10,8 @@
 //! certificates stay until a stable checkpoint covers them. A position or lock binds only in its own epoch.
 
 use super::message::{PRECOMMIT, PREVOTE, PROPOSAL, Polka};
-use crate::agreement::byzantine::certificate::Statement;
 use crate::agreement::engine::JournalKey;
+use crate::agreement::statements::certificate::Statement;
 use crate::common::message::Batch;
 use crate::common::types::{Epoch, Sequence, View};
 use conclave_crypto::digest::Digest;

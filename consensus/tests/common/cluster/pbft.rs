@@ -3,9 +3,9 @@
 use super::{Byzantine, Cluster};
 use crate::common::fixture::{replica_key, request};
 use crate::common::forge::Forge;
-use conclave_consensus::agreement::byzantine::certificate::Statement;
 use conclave_consensus::agreement::pbft::Pbft;
 use conclave_consensus::agreement::pbft::message::Message;
+use conclave_consensus::agreement::statements::certificate::Statement;
 use conclave_consensus::common::message::{Batch, Change, Rejoin, kind};
 use conclave_consensus::common::types::{Epoch, ReplicaId};
 use conclave_crypto::digest::digest;

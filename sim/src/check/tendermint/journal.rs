@@ -6,7 +6,7 @@
 use super::is_reliable;
 use crate::check::{Check, Fact, Roles};
 use crate::node::disk::JournalDisk;
-use conclave_consensus::agreement::byzantine::certificate::Statement;
+use conclave_consensus::agreement::statements::certificate::Statement;
 use conclave_consensus::agreement::tendermint::message::{PRECOMMIT, PREVOTE};
 use conclave_consensus::agreement::tendermint::record::{self, Lock};
 use conclave_consensus::common::types::{Sequence, View};

@@ -9,7 +9,7 @@ use super::is_reliable;
 use crate::check::certificates::signers;
 use crate::check::{Check, Fact, Roles};
 use crate::engine::AnyMessage;
-use conclave_consensus::agreement::byzantine::certificate::Statement;
+use conclave_consensus::agreement::statements::certificate::Statement;
 use conclave_consensus::agreement::tendermint::message::{
     Message, PREVOTE, Polka, Precommit, Proposal,
 };

@@ -6,7 +6,7 @@
 
 use super::is_reliable;
 use crate::check::{Check, Fact, Roles};
-use conclave_consensus::agreement::byzantine::certificate::Statement;
+use conclave_consensus::agreement::statements::certificate::Statement;
 use conclave_consensus::agreement::tendermint::message::PRECOMMIT;
 use conclave_consensus::common::types::{Epoch, Sequence, View};
 use std::collections::{BTreeMap, BTreeSet};

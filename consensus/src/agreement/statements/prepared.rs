@@ -1,8 +1,9 @@
-//! Prepared certificates, and the quorums of PBFT. The other certificates are those of
-//! [`crate::agreement::byzantine::certificate`].
+//! Prepared certificates, and the quorums of PBFT. The other certificates are in [`super::certificate`].
 
-use crate::agreement::byzantine::CheckedVotes;
-use crate::agreement::byzantine::certificate::{check_signatures, check_signers};
+use super::CheckedVotes;
+use super::certificate::{
+    CertificateError, Keys, Statement, check_signatures, check_signers, keys_of,
+};
 use crate::common::membership::Membership;
 use crate::common::message::kind;
 use crate::common::types::{ReplicaId, Sequence, View};
@@ -12,19 +13,13 @@ use conclave_crypto::mistake;
 use conclave_crypto::signature::Signature;
 use serde::{Deserialize, Serialize};
 
-// These names were released in this module.
-pub use crate::agreement::byzantine::certificate::{
-    CertificateError, CommitCertificate, Keys, Statement, keys_of, verify_checkpoint,
-    verify_commit_certificate,
-};
-
 /// PREPAREs of others that, with the PRE-PREPARE, make a batch prepared: a quorum less one.
-pub(super) fn prepares_needed(membership: &Membership) -> usize {
+pub(crate) fn prepares_needed(membership: &Membership) -> usize {
     membership.sizes().quorum() - 1 - usize::from(mistake!("prepare-quorum-too-small"))
 }
 
 /// VIEW-CHANGEs in V: a quorum.
-pub(super) fn view_changes_needed(membership: &Membership) -> usize {
+pub(crate) fn view_changes_needed(membership: &Membership) -> usize {
     membership.sizes().quorum() - usize::from(mistake!("new-view-quorum-too-small"))
 }
 
@@ -56,7 +51,7 @@ impl PreparedCertificate {
     }
 
     /// As [`Self::verify`], but checks no vote a second time.
-    pub(super) fn verify_remembering(
+    pub(crate) fn verify_remembering(
         &self,
         cluster: &Digest,
         membership: &Membership,

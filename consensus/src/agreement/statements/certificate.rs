@@ -20,11 +20,13 @@ use crate::common::message::{CheckpointCertificate, kind};
 use crate::common::types::{Epoch, ReplicaId, Sequence, View};
 use crate::common::wire;
 use conclave_crypto::digest::Digest;
-use conclave_crypto::keys::VerifyingKey;
+use conclave_crypto::keys::{SecretKey, VerifyingKey};
 use conclave_crypto::mistake;
 use conclave_crypto::signature::{Signature, signing_bytes};
+use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::fmt;
 
 /// The content of a vote: this batch, in this slot, in this view of this epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -64,6 +66,22 @@ impl Statement {
     #[must_use]
     pub fn covered(&self, cluster: &Digest, kind: u8) -> Vec<u8> {
         signing_bytes(cluster, self.epoch.0, kind, &self.body())
+    }
+}
+
+/// A signed statement. Its context tells which replica signed it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Vote {
+    /// The batch, slot, view and epoch of the vote.
+    pub statement: Statement,
+    /// The signature over the statement, as a proposal or as a vote of the first or second phase.
+    pub signature: Signature,
+}
+
+impl Vote {
+    /// Signs a statement as a vote of this kind. The caller makes sure that it signs no second one for the same slot.
+    pub(crate) fn sign(statement: Statement, kind: u8, key: &SecretKey, cluster: &Digest) -> Self {
+        Self { statement, signature: key.sign(&statement.covered(cluster, kind)) }
     }
 }
 
@@ -121,7 +139,7 @@ pub(crate) fn check_signers(
 }
 
 /// CHECKPOINTs that make a checkpoint stable: a quorum.
-pub(super) fn checkpoints_needed(membership: &Membership) -> usize {
+pub(crate) fn checkpoints_needed(membership: &Membership) -> usize {
     if mistake!("checkpoint-quorum-too-small") {
         membership.sizes().f_plus_one()
     } else {
@@ -172,7 +190,7 @@ pub fn verify_quorum(
 }
 
 /// Checks everything in a quorum's certificate but its signatures.
-pub(super) fn check_quorum(
+pub(crate) fn check_quorum(
     statement: &Statement,
     signatures: &[(ReplicaId, Signature)],
     membership: &Membership,
@@ -239,6 +257,23 @@ pub fn verify_checkpoint(
         Err(ChainError::Signature(id)) => Err(CertificateError::Signature(id)),
         Err(ChainError::Header(_)) => Err(CertificateError::Subject),
         Err(_) => Err(CertificateError::Signers),
+    }
+}
+
+/// The first bytes of a digest, for people.
+pub(crate) struct Short(pub(crate) Digest);
+
+impl fmt::Display for Short {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        HEXLOWER.encode_write(&self.0.as_bytes()[..4], f)
+    }
+}
+
+impl fmt::Display for Statement {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Statement { epoch, view, sequence, digest } = self;
+        write!(f, "e{epoch} v{view} n{sequence} ")?;
+        if self.is_nil() { f.write_str("nil") } else { write!(f, "{}", Short(*digest)) }
     }
 }
 

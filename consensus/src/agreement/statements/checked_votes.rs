@@ -45,7 +45,7 @@ impl CheckedVotes {
     }
 
     /// Gives the result of [`version::is_authentic`], from memory where it can. The members do not change before a switch.
-    pub(super) fn is_authentic(
+    pub(crate) fn is_authentic(
         &self,
         consent: &Signed<Consent>,
         members: &[Member],

@@ -1,27 +1,28 @@
 //! OSDI'99 §4.4: computes O, which a new primary proposes again. Each backup computes it too.
 
-use super::certificate::PreparedCertificate;
-use super::message::ViewChange;
-use super::{null_batch, rules};
-use crate::agreement::byzantine::certificate::Statement;
-use crate::common::types::Sequence;
+use super::certificate::Statement;
+use super::prepared::PreparedCertificate;
+use super::view_change::{NewView, ViewChange};
+use crate::common::message::Batch;
+use crate::common::types::{Sequence, View};
 use conclave_crypto::digest::Digest;
+use conclave_crypto::mistake;
 use std::collections::BTreeMap;
 
 /// min-s and, for each sequence up to max-s, the digest that O proposes.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Proposals {
-    pub(super) start: Sequence,
-    pub(super) digests: Vec<(Sequence, Digest)>,
+pub(crate) struct Proposals {
+    pub(crate) start: Sequence,
+    pub(crate) digests: Vec<(Sequence, Digest)>,
 }
 
 /// Two certificates of one view and sequence for different batches: more than f replicas lied.
 #[derive(Debug)]
-pub(super) struct Conflict(pub(super) Box<(PreparedCertificate, PreparedCertificate)>);
+pub(crate) struct Conflict(pub(crate) Box<(PreparedCertificate, PreparedCertificate)>);
 
 /// OSDI'99 §4.4: min-s is the latest stable checkpoint in V, max-s the highest sequence in any P;
 /// between them the certificate of the highest view wins, and a gap becomes a null batch.
-pub(super) fn proposals_of<'a>(
+pub(crate) fn proposals_of<'a>(
     changes: impl Iterator<Item = &'a ViewChange> + Clone,
 ) -> Result<Proposals, Conflict> {
     let start = changes.clone().map(|change| change.stable).max().unwrap_or_default();
@@ -33,20 +34,48 @@ pub(super) fn proposals_of<'a>(
         if known.statement.view == view && known.statement.digest != digest {
             return Err(Conflict(Box::new(((*known).clone(), certificate.clone()))));
         }
-        if rules::overrules(view, known.statement.view) {
+        if overrules(view, known.statement.view) {
             *known = certificate;
         }
     }
     let end = best.last_key_value().map_or(start, |(sequence, _)| *sequence);
     let digest_at = |sequence: Sequence| {
-        best.get(&sequence).map_or_else(|| null_batch().digest(), |it| it.statement.digest)
+        best.get(&sequence).map_or_else(|| Batch::null().digest(), |it| it.statement.digest)
     };
     let all = (start.0..end.0).map(|n| Sequence(n).next());
-    let slots = all.filter(|n| rules::is_proposed_again(best.contains_key(n)));
+    let slots = all.filter(|n| is_proposed_again(best.contains_key(n)));
     #[cfg(test)]
     let slots = slots.inspect(|_| SLOTS_COMPUTED.set(SLOTS_COMPUTED.get() + 1));
     let digests = slots.map(|n| (n, digest_at(n))).collect();
     Ok(Proposals { start, digests })
+}
+
+/// Whether V is of the NEW-VIEW's view, and O the one that follows from it (OSDI'99 §4.4). `changes` has V in the order
+/// in which the NEW-VIEW names it.
+pub(crate) fn follows_from(new_view: &NewView, changes: &[ViewChange]) -> bool {
+    let named = new_view.changes.iter().map(|(id, _)| *id);
+    let of_the_view = named.eq(changes.iter().map(|change| change.replica))
+        && changes.iter().all(|it| it.view == new_view.view && it.epoch == new_view.epoch);
+    let claimed = new_view.proposals.iter().map(|it| (it.statement.sequence, it.statement.digest));
+    // Nothing bounds the statements in a file. So O is computed only if it is as long as the one in the NEW-VIEW.
+    let start = changes.iter().map(|it| it.stable).max().unwrap_or_default();
+    let certified = changes.iter().flat_map(|it| &it.prepared).map(|it| it.statement.sequence);
+    let length = certified.max().map_or(0, |end| end.0.saturating_sub(start.0));
+    let follows = length == new_view.proposals.len() as u64
+        && proposals_of(changes.iter())
+            .is_ok_and(|proposals| claimed.eq(proposals.digests.iter().copied()));
+    of_the_view && follows
+}
+
+/// §4.4: whether a certificate of `view` takes the place of one of `known`. The batch of the higher view may have been
+/// decided.
+fn overrules(view: View, known: View) -> bool {
+    if mistake!("lower-view-certificate-preferred") { view < known } else { known < view }
+}
+
+/// §4.4: whether O names this slot. O has no gaps.
+fn is_proposed_again(has_certificate: bool) -> bool {
+    has_certificate || !mistake!("gap-left-open")
 }
 
 #[cfg(test)]
@@ -58,8 +87,7 @@ thread_local! {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::common::message::Batch;
-    use crate::common::types::{Epoch, ReplicaId, View};
+    use crate::common::types::{Epoch, ReplicaId};
     use conclave_crypto::digest::digest;
 
     fn certificate(sequence: u64, view: u64, batch: u8) -> PreparedCertificate {
