@@ -16,8 +16,13 @@ pub mod runtime;
 pub mod server;
 pub mod storage;
 pub mod traitor;
-pub mod transfer;
 pub mod transport;
+mod waking;
+
+/// The locks of [`waking`], which a test replaces.
+mod sync {
+    pub(crate) use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+}
 
 pub use program::main;
 

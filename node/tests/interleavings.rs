@@ -9,7 +9,7 @@ mod sync {
 }
 
 #[allow(dead_code, reason = "the product uses more of it")]
-#[path = "../src/runtime/waking.rs"]
+#[path = "../src/waking.rs"]
 mod waking;
 
 use shuttle::thread;

@@ -13,6 +13,7 @@ pub mod ledger;
 mod own_replica;
 pub mod recover;
 pub mod snapshot;
+mod snapshot_input;
 pub mod testnet;
 pub mod transfer_leadership;
 

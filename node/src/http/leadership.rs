@@ -18,11 +18,6 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// The order to let another replica lead.
 pub(crate) type Transfer = Order<{ kind::TRANSFER_LEADERSHIP }>;
 
-/// The means to make a running replica transfer its leadership.
-pub struct Leadership {
-    pub(crate) transfer: Box<dyn Fn() + Send + Sync>,
-}
-
 pub(super) async fn transfer(
     State(current_run): State<CurrentRun>,
     Json(order): Json<Transfer>,

@@ -6,7 +6,7 @@
 //! sleep may make a small write itself ([`JournalHelp`]).
 
 use super::{Journal, JournalDisk};
-use crate::runtime::waking::{Waking, Work};
+use crate::waking::{Waking, Work};
 use conclave_consensus::agreement::replica::{JournalWrite, WriteNumber};
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::storage::StorageError;

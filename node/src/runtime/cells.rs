@@ -8,7 +8,7 @@
 //! If such a step decides a small block and the executor's thread sleeps, the same thread executes the block. If that
 //! thread is the transport's, the step's journal write waits until the thread has sent all it has to send. Then the
 //! thread makes the write itself, if the journal's thread sleeps, too ([`ReplicaCell::before_sleep`]). The protocol by
-//! which threads wake each other is that of [`super::waking`].
+//! which threads wake each other is that of [`crate::waking`].
 
 use super::executor_thread::{ExecutorThread, Task};
 use super::inbox::{Inbox, Source};

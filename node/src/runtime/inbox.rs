@@ -25,7 +25,7 @@
 //! - To the state transfer, a peer's frames may come after the news that it is gone. They are
 //!   answers or questions, each of which is judged by itself.
 
-use super::waking::{Waking, Work};
+use crate::waking::{Waking, Work};
 use conclave_consensus::common::types::ClientId;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;

@@ -44,19 +44,14 @@ pub(crate) mod scans;
 pub(crate) mod slots;
 pub(crate) mod snapshot_source;
 pub(crate) mod status_queue;
+pub(crate) mod transfer;
+pub(crate) mod transfer_queue;
 pub(crate) mod verify;
 pub(crate) mod verify_queue;
 pub(crate) mod view_changes;
 pub(crate) mod waiting_reads;
-pub(crate) mod waking;
 pub(crate) mod watchdog;
 
-/// The locks of [`waking`], which a test replaces.
-mod sync {
-    pub(super) use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
-}
-
-use crate::http::leadership::Leadership;
 use crate::metrics::{Metrics, Progress, Sent, set_total};
 use crate::process::ProcessUse;
 use crate::transport::{AbuseBudget, ClientCounters, MeshCounters, PeerCounters};
@@ -206,6 +201,11 @@ impl Drop for Watch {
             self.failure.end(Ended::Panicked(std::mem::take(&mut self.thread)));
         }
     }
+}
+
+/// The means to make a running replica transfer its leadership.
+pub struct Leadership {
+    pub(crate) transfer: Box<dyn Fn() + Send + Sync>,
 }
 
 /// The state of a running node that operators, metrics and clients can see.

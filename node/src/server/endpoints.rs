@@ -7,8 +7,8 @@ use crate::runtime::clocks::wall;
 use crate::runtime::inbox::{Inbox, Source};
 use crate::runtime::ingress::Ingress;
 use crate::runtime::peer_directory::PeerSources;
+use crate::runtime::transfer::Transfer;
 use crate::runtime::verify::Verify;
-use crate::transfer::Transfer;
 use crate::transport::{
     Class, ClientEndpoint, ClientEndpointConfig, ClientEndpointHandle, ClientEvent, ClientLimits,
     PeerEvent, PeerLimits, PeerMesh, PeerMeshConfig, PeerMeshHandle, Port, TransportThread,

@@ -20,10 +20,10 @@ use crate::runtime::inbox::{Inbox, Quota, Source, TURN_ITEMS};
 use crate::runtime::peer_directory::PeerDirectory;
 use crate::runtime::scans::{ScanQueue, ScanThread};
 use crate::runtime::status_queue::StatusQueue;
+use crate::runtime::transfer::Transfer;
 use crate::runtime::verify::Verify;
 use crate::runtime::{Failure, Shared};
 use crate::storage::RocksStorage;
-use crate::transfer::Transfer;
 use crate::transport::{
     AbuseBudget, ClientEndpointHandle, ConnectionId, PeerMeshHandle, TransportError,
     TransportThread,

@@ -3,7 +3,6 @@
 use super::endpoints::{HandleCell, sent};
 use super::threads::Queues;
 use super::{Node, NodeError};
-use crate::http::leadership::Leadership;
 use crate::journal::{Journal, JournalThread};
 use crate::machine::Machine;
 use crate::metrics::{Progress, Sent};
@@ -27,13 +26,13 @@ use crate::runtime::replica_thread::ReplicaThread;
 use crate::runtime::slots::Slots;
 use crate::runtime::snapshot_source::SnapshotSource;
 use crate::runtime::status_queue::{StatusQueue, StatusThread};
+use crate::runtime::transfer::{Transfer, TransferConfig};
 use crate::runtime::verify::Verify;
 use crate::runtime::view_changes::ViewChanges;
 use crate::runtime::waiting_reads::WaitingReads;
 use crate::runtime::watchdog::Watchdog;
-use crate::runtime::{Failure, Shared};
+use crate::runtime::{Failure, Leadership, Shared};
 use crate::storage::{Kind, RocksStorage};
-use crate::transfer::{Transfer, TransferConfig};
 use crate::transport::{
     AbuseBudget, ClientEndpointHandle, ConnectionId, PeerCounters, PeerMeshHandle,
 };

@@ -2,7 +2,7 @@
 
 use super::{Home, scratch, unreadable};
 use crate::commands::CommandError;
-use crate::commands::snapshot::SnapshotFile;
+use crate::commands::snapshot_input::SnapshotFile;
 use crate::machine::Machine;
 use crate::storage::{Kind, RocksStorage, SharedResources};
 use conclave_config::ExitCode;

@@ -1,9 +1,9 @@
 //! `snapshot export`: the keys of a snapshot, for a new cluster. They go to a file and not to stdout, because they are
 //! proven only when the whole snapshot has been read.
 
-use super::input::BUFFER_BYTES;
 use super::{Facts, SnapshotFile, describe};
 use crate::commands::ledger::state_line;
+use crate::commands::snapshot_input::BUFFER_BYTES;
 use crate::commands::{CommandError, unwritable};
 use crate::new_file::NewFile;
 use conclave_consensus::common::membership::Genesis;

@@ -1,14 +1,12 @@
 //! `conclave-node snapshot`: saves a replica's certified state in one file, checks such a file, and restores it.
 
 mod export;
-mod input;
 mod restore;
 mod save;
 
-pub(super) use input::SnapshotFile;
-
 use super::CommandError;
 use super::ledger::{Output, print};
+use super::snapshot_input::SnapshotFile;
 use crate::http::snapshot::WAIT_MAX_S;
 use conclave_config::date;
 use conclave_config::genesis;

@@ -1,8 +1,8 @@
 //! `snapshot save`: takes a snapshot from the running replica or from its files, and checks it while it is written.
 
-use super::input::{BUFFER_BYTES, fault, progress_bar, secret};
 use super::{Facts, describe};
 use crate::commands::ledger::{Extension, Home, unreadable};
+use crate::commands::snapshot_input::{BUFFER_BYTES, fault, progress_bar, secret};
 use crate::commands::{CommandError, own_replica, tell, unwritable};
 use crate::http::order::Order;
 use crate::http::snapshot::{DECIDED_HEADER, PATH, READY_HEADER, Request, STALL_MAX};

@@ -18,14 +18,14 @@ use std::sync::Arc;
 pub(super) const BUFFER_BYTES: usize = 1 << 20;
 
 /// An open snapshot file.
-pub(in crate::commands) struct SnapshotFile<'a> {
+pub(super) struct SnapshotFile<'a> {
     path: &'a Path,
     input: BufReader<ProgressBarIter<File>>,
 }
 
 impl<'a> SnapshotFile<'a> {
     /// Opens a file or a pipe.
-    pub(in crate::commands) fn open(path: &'a Path) -> Result<Self, CommandError> {
+    pub(super) fn open(path: &'a Path) -> Result<Self, CommandError> {
         let file =
             File::open(path).map_err(|error| fault(path.display(), SnapshotError::Read(error)))?;
         let bar = match file.metadata().map_or(0, |file| file.len()) {
@@ -49,7 +49,7 @@ impl<'a> SnapshotFile<'a> {
     }
 
     /// See [`snapshot_file::restore`].
-    pub(in crate::commands) fn restore(
+    pub(super) fn restore(
         self,
         genesis: &Genesis,
         draft: &Arc<impl Storage>,

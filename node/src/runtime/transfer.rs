@@ -1,23 +1,22 @@
 //! State transfer: the thread that serves certified state to others and fetches it for this replica,
 //! and afterwards the blocks below it. It also saves the replica's own snapshots.
 //!
-//! [`TransferHost`] decides what is asked, answered and staged. This module has its queue, its clock and its lines in
+//! [`TransferHost`] decides what is asked, answered and staged. This module has its clock and its lines in
 //! the log.
 
+use super::Failure;
+use super::executor_thread::Task;
+use super::inbox::{Inbox, Quota, Source, TURN_ITEMS};
+use super::transfer_queue::{Event, TransferHandle};
 use crate::metrics::Metrics;
-use crate::runtime::Failure;
-use crate::runtime::executor_thread::Task;
-use crate::runtime::inbox::{Inbox, Quota, Source, TURN_ITEMS};
 use crate::storage::RocksStorage;
-use crate::transport::{AbuseBudget, Class, Delivery, Offence, PeerMeshHandle};
+use crate::transport::{AbuseBudget, Class, Offence, PeerMeshHandle};
 use bytes::Bytes;
 use conclave_consensus::agreement::engine::Reject;
 use conclave_consensus::common::types::{ReplicaId, Sequence};
 use conclave_consensus::common::wire::WireError;
 use conclave_consensus::execution::storage::StorageError;
-use conclave_consensus::host::{
-    SnapshotOutcome, TransferHost, TransferNote, TransferOutput, TransferTask,
-};
+use conclave_consensus::host::{SnapshotOutcome, TransferHost, TransferNote, TransferOutput};
 use conclave_consensus::state_sync::TransferMessage;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -30,40 +29,6 @@ const QUOTA: Quota = Quota {
     clients_bytes: 0,
     turn_items: TURN_ITEMS,
 };
-
-enum Event {
-    Frames(ReplicaId, Delivery),
-    Up(ReplicaId),
-    Down(ReplicaId),
-    Task(TransferTask),
-}
-
-/// Puts events into the thread's queue; cheap to clone, never waits.
-#[derive(Clone)]
-pub(crate) struct TransferHandle {
-    inbox: Arc<Inbox<Event>>,
-}
-
-impl TransferHandle {
-    /// Queues frames of a peer. They are dropped when the peer's share is full; whatever is lost is asked for again.
-    pub(crate) fn frames(&self, from: ReplicaId, delivery: Delivery) {
-        let bytes = delivery.frames.iter().map(Bytes::len).sum();
-        let _ = self.inbox.push(Source::Peer(from.0), bytes, Event::Frames(from, delivery));
-    }
-
-    pub(crate) fn up(&self, peer: ReplicaId) {
-        let _ = self.inbox.push(Source::Internal, 0, Event::Up(peer));
-    }
-
-    pub(crate) fn down(&self, peer: ReplicaId) {
-        let _ = self.inbox.push(Source::Internal, 0, Event::Down(peer));
-    }
-
-    /// Queues a task of the executor: something to fetch from peers, or to serve to them.
-    pub(crate) fn task(&self, task: TransferTask) {
-        let _ = self.inbox.push(Source::Internal, 0, Event::Task(task));
-    }
-}
 
 /// The parts with which the thread is started.
 pub(crate) struct TransferConfig {
