@@ -4,11 +4,11 @@ use clap::Args;
 use conclave_config::ExitCode;
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::applications::{Failure as Reason, Kind};
-use serde::de::IgnoredAny;
 use serde_json::json;
 
+use super::common::json_input::read_json;
 use super::common::receipt_file::ReceiptTo;
-use super::common::{Common, close, closing, read_stdin};
+use super::common::{Common, close, closing};
 use super::governance::ask;
 use super::output::{Failure, Format, Table, print, print_json};
 use crate::applications::{ApplicationError, Replied};
@@ -110,28 +110,6 @@ pub(super) async fn list(common: &Common) -> Result<ExitCode, Failure> {
     Ok(ExitCode::Ok)
 }
 
-/// The JSON of an argument, or of standard input if that is `-`.
-pub(super) async fn read_json(what: &'static str, argument: String) -> Result<String, Failure> {
-    let json = if argument == "-" {
-        String::from_utf8(read_stdin(what).await?)
-            .map_err(|_| Failure::invalid(format!("the {what} is not UTF-8")))?
-    } else {
-        argument
-    };
-    check_json(what, &json)?;
-    Ok(json.trim().to_owned())
-}
-
-/// Finds mistakes of syntax here, because the refusal of the replicas cannot say where they are.
-pub(super) fn check_json(what: &str, json: &str) -> Result<(), Failure> {
-    serde_json::from_str(json).map(|IgnoredAny| ()).map_err(|error| {
-        let is_word = json.starts_with(char::is_alphabetic);
-        let advice =
-            if is_word { "; a text needs its quotation marks, as in '\"text\"'" } else { "" };
-        Failure::invalid(format!("the {what} is not JSON: {error}{advice}"))
-    })
-}
-
 /// Names the application that a refused write of this key ran into, if there is one. The cluster's own refusal speaks
 /// only of the client's prefix.
 pub(super) async fn explain_refusal(client: &Client, key: &[u8], failure: Failure) -> Failure {
@@ -146,26 +124,4 @@ pub(super) async fn explain_refusal(client: &Client, key: &[u8], failure: Failur
     let message =
         format!("the key {key} belongs to the application {name}, and only its calls change it");
     Failure { message, ..failure }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn input_that_is_not_json_is_refused_with_the_place_of_the_mistake() {
-        assert!(
-            check_json("input", r#"{"amount": 340282366920938463463374607431768211455}"#).is_ok()
-        );
-        for (json, words) in [
-            (r#"{"to" 1}"#, "line 1 column 7"),
-            ("supply", "quotation marks"),
-            ("", "EOF"),
-            ("1 2", "trailing"),
-        ] {
-            let failure = check_json("input", json).unwrap_err();
-            assert_eq!(failure.code, ExitCode::InvalidInput);
-            assert!(failure.message.contains(words), "{failure}");
-        }
-    }
 }

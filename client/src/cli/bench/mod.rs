@@ -20,7 +20,7 @@ use conclave_consensus::common::message::REQUEST_WINDOW;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use super::application::check_json;
+use super::common::json_input::check_json;
 use super::common::{Common, close, run_blocking};
 use super::keys::get::Level;
 use super::output::{Failure, Format};

@@ -11,7 +11,7 @@ use super::decision::{Decision, decide};
 use super::deploying::RowReader;
 use super::settings::parse_limit;
 use super::{ask, vote};
-use crate::cli::application::read_json;
+use crate::cli::common::json_input::read_json;
 use crate::cli::common::receipt_file::ReceiptTo;
 use crate::cli::common::{Common, read_file};
 use crate::cli::output::Failure;

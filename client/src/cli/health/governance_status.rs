@@ -11,8 +11,8 @@ use serde_json::{Value, json};
 use std::time::Duration;
 use tokio::task::JoinSet;
 
+use super::STATUS_TIMEOUT;
 use super::findings::{Finding, Severity, names};
-use super::status::STATUS_TIMEOUT;
 use crate::cli::common::Common;
 use crate::cli::output::{Failure, printable};
 use crate::client::{Client, DetailedStatus};

@@ -5,3 +5,9 @@ pub(crate) mod doctor;
 pub(crate) mod findings;
 pub(crate) mod governance_status;
 pub(crate) mod status;
+mod verdict;
+
+use std::time::Duration;
+
+/// The longest wait for the replicas' status. A replica that is up answers within milliseconds.
+pub(crate) const STATUS_TIMEOUT: Duration = Duration::from_millis(1500);

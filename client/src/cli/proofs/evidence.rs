@@ -20,7 +20,7 @@ use std::path::{Path, PathBuf};
 use super::browsing::{warn_of_suspects, write_out};
 use crate::browse::{BrowseError, Browser};
 use crate::cli::common::{Common, closing, require_proofs};
-use crate::cli::health::status::STATUS_TIMEOUT;
+use crate::cli::health::STATUS_TIMEOUT;
 use crate::cli::output::{Failure, Format, Table, print_json, printable};
 use crate::client::Client;
 use crate::text::shown;

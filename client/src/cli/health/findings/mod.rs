@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use crate::cli::health::connectivity::Connectivity;
-use crate::cli::health::status::reached_by_enough;
+use crate::cli::health::verdict::reached_by_enough;
 use crate::cli::output::printable_start;
 use crate::client::DetailedStatus;
 

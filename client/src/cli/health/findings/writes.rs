@@ -3,7 +3,7 @@
 use conclave_consensus::clients::frames::client_wire::NodeStatus;
 
 use super::{Cluster, Finding, Severity, names, names_and_reasons, words};
-use crate::cli::health::status::verdict;
+use crate::cli::health::verdict::verdict;
 use crate::client::DetailedStatus;
 
 /// Something that keeps the cluster from taking writes, or may do so.

@@ -1,0 +1,85 @@
+//! Judges from the replicas' status whether a quorum works together, and how far it has come.
+
+use conclave_config::ExitCode;
+use conclave_consensus::agreement::engine::ReplicaRole;
+use conclave_consensus::clients::frames::client_wire::NodeStatus;
+use conclave_consensus::common::quorum::{Faults, Quorums};
+
+use super::connectivity::Connectivity;
+use crate::cli::output::{Failure, printable_start};
+use crate::client::DetailedStatus;
+
+/// Roles of replicas that lost their journals and cast no votes until a quorum of the others lets them.
+const FORGOT: [ReplicaRole; 2] = [ReplicaRole::Rejoining, ReplicaRole::RolledBack];
+
+/// Characters shown of a reason that a replica gives. It takes one or two sentences, but a replica that lies may send
+/// more.
+pub(super) const REASON_CHARACTERS_MAX: usize = 500;
+
+/// Returns an error that says what to do, unless a quorum works together.
+pub(crate) fn verdict(rows: &[DetailedStatus], faults: Faults) -> Result<(), Failure> {
+    let (all, quorum) = (rows.len(), faults.of(rows.len()).quorum());
+    let answers = || rows.iter().filter_map(|row| row.replica.status.as_ref().ok());
+    let answered = answers().count();
+    if answered < quorum {
+        return Err(Failure::new(
+            ExitCode::Unreachable,
+            format!(
+                "cannot reach enough replicas: {answered} of {all} replied, {quorum} make a quorum"
+            ),
+        ));
+    }
+    let forgot =
+        answers().filter(|status| FORGOT.iter().any(|role| status.engine.has_role(*role))).count();
+    let working = answers().filter(|status| status.engine.normal).count();
+    let connectivity = Connectivity::new(rows, faults);
+    // Replicas that only this client cannot reach may complete the quorum.
+    let cut_off = |among: fn(&DetailedStatus, &NodeStatus) -> bool| {
+        connectivity.group(among).is_none() && !connectivity.has_quorum_out_of_reach()
+    };
+    let message = if all - forgot < quorum {
+        format!(
+            "{forgot} of {all} replicas lost their journals, and {quorum} that did not are needed to let them vote again: \
+             waiting does not help; the operators have to start a new cluster from the highest ledger, see \"More \
+             journals are lost than replicas may fail\" in docs/operate/incidents.md"
+        )
+    } else if cut_off(|_, _| true) {
+        format!(
+            "{answered} of {all} replicas reply, but no {quorum} of them are connected to each other"
+        )
+    } else if answered - forgot < quorum {
+        format!(
+            "{working} of {all} replicas vote, {quorum} make a quorum; those that lost their journals can rejoin only when \
+             a quorum of the others runs: start the replicas that do not reply"
+        )
+    } else if working < quorum {
+        format!(
+            "{working} of {all} replicas vote, {quorum} make a quorum; the others look for a leader or rejoin: wait, and \
+             ask /readyz of those that do not come back"
+        )
+    } else if cut_off(|_, status| status.engine.normal) {
+        format!(
+            "{working} of {all} replicas vote, but no {quorum} of them are connected to each other"
+        )
+    } else {
+        // One replica's word is not enough: it may lie, or be the one whose clock is wrong.
+        let apart: Vec<&String> = rows.iter().filter_map(clocks_apart).collect();
+        let Some(reason) = apart.first().filter(|_| all - apart.len() < quorum) else {
+            return Ok(());
+        };
+        printable_start(reason, REASON_CHARACTERS_MAX)
+    };
+    Err(Failure::new(ExitCode::Interrupted, message))
+}
+
+/// The greatest height that f+1 replicas report to have reached. A single lying replica thus cannot make all others
+/// look late.
+pub(crate) fn reached_by_enough(mut heights: Vec<u64>, sizes: Quorums) -> u64 {
+    heights.sort_unstable_by(|a, b| b.cmp(a));
+    heights.get(sizes.f_plus_one() - 1).copied().unwrap_or(0)
+}
+
+/// A replica's report that nothing can be decided because too few clocks agree.
+fn clocks_apart(row: &DetailedStatus) -> Option<&String> {
+    row.details.as_ref()?.clocks_apart.as_ref()
+}
