@@ -3,6 +3,9 @@
 //! Each rule collects all its violations before it fails, one line each, as `path:line: what is wrong`.
 #![allow(clippy::unwrap_used, reason = "a test that cannot read the tree fails")]
 
+#[path = "tidy/circles.rs"]
+mod circles;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::fs;
@@ -265,7 +268,7 @@ fn the_libraries_use_nothing_that_only_the_feature_cli_brings() {
     let sources = sources();
     let mut found = String::new();
     for (package, gated) in
-        [("client", &["cli", "bin", "main.rs"][..]), ("config", &["command_line.rs"][..])]
+        [("client", &["cli", "bin", "main.rs"][..]), ("config", &["program/command_line.rs"][..])]
     {
         let manifest = fs::read_to_string(root().join(package).join("Cargo.toml")).unwrap();
         let optional = manifest.lines().filter(|line| line.contains("optional = true"));
