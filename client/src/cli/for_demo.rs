@@ -3,9 +3,9 @@
 //! These items are public only because Cargo compiles a program as a crate of its own. They are no part of the
 //! library's interface, and any release may change them.
 
-pub use super::bench::compare::machine::Machine;
-pub use super::bench::compare::page::chart::{Axis, Chart};
-pub use super::bench::compare::summary::{median_of, number};
+pub use super::bench::runner::chart::{Axis, Chart};
+pub use super::bench::runner::machine::Machine;
+pub use super::bench::runner::statistics::{median_of, number};
 pub use super::cluster::processes::{find_program, free_host, run_node};
 pub use super::cluster::proxy::listen_on;
 pub use super::cluster::writers::Writers;

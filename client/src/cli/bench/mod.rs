@@ -1,6 +1,6 @@
 //! `conclave bench`: measures the cluster under a load, and prints the conditions with the result.
 
-pub(super) mod compare;
+mod compare;
 pub mod histogram;
 pub mod history;
 mod identities;
@@ -9,6 +9,7 @@ mod load;
 mod progress;
 pub mod recorder;
 mod report;
+pub(super) mod runner;
 pub mod schedule;
 mod usage;
 mod workload;

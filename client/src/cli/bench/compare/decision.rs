@@ -8,10 +8,10 @@ use conclave_config::{ExitCode, Protocol};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use super::counters::Counters;
 use super::result::Decision;
-use super::summary::median_of;
 use super::turn::{http_addresses, shape};
+use crate::cli::bench::runner::counters::Counters;
+use crate::cli::bench::runner::statistics::median_of;
 use crate::cli::cluster::Cluster;
 use crate::cli::cluster::proxy::{Link, Proxies, behind};
 use crate::cli::output::Failure;

@@ -3,8 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use super::machine::Machine;
-use super::result::{Comparison, Decision, LoadShape, Outage, PerOperation, Side, Step, Turn};
+use super::result::{Comparison, Decision, LoadShape, Outage, Side, Step, Turn};
+use crate::cli::bench::runner::counters::PerOperation;
+use crate::cli::bench::runner::machine::Machine;
 
 pub(super) fn comparison() -> Comparison {
     let side = |protocol: &'static str, replicas| Side {

@@ -3,15 +3,13 @@
 //! [`turn`] measures one cluster under load and [`decision`] the cost of a single write. [`result`] holds the raw
 //! figures, [`summary`] puts the sides next to each other, and [`page`] draws them.
 
-mod counters;
 mod decision;
 #[cfg(test)]
 mod fixture;
-pub(in crate::cli) mod machine;
-pub(in crate::cli) mod page;
+mod page;
 pub(super) mod plan;
 mod result;
-pub(in crate::cli) mod summary;
+mod summary;
 mod turn;
 
 use conclave_config::{ExitCode, Protocol, shell_word};
@@ -23,10 +21,10 @@ use std::time::{Duration, SystemTime};
 use tempfile::TempDir;
 
 use super::Bench;
+use super::runner::machine::Machine;
 use crate::cli::cluster::processes::node_binary;
 use crate::cli::common::Common;
 use crate::cli::output::{Failure, Format, print, print_json, warn};
-use machine::Machine;
 use plan::{Protocols, replicas};
 use result::{Comparison, Decision, LoadShape, Side, Turn};
 

@@ -2,9 +2,9 @@
 //! remove none.
 
 use serde::Serialize;
-use std::collections::BTreeMap;
 
-use super::machine::Machine;
+use crate::cli::bench::runner::counters::PerOperation;
+use crate::cli::bench::runner::machine::Machine;
 
 /// A whole comparison.
 #[derive(Clone, Debug, Serialize)]
@@ -90,22 +90,6 @@ pub(super) struct Decision {
     pub(super) message_delays: f64,
     /// Proposals and votes, one for each receiver.
     pub(super) messages: Option<f64>,
-}
-
-/// The resources used per operation, by all replicas together unless a name says otherwise.
-#[derive(Clone, Debug, Default, PartialEq, Serialize)]
-pub(super) struct PerOperation {
-    pub(super) cpu_us: f64,
-    pub(super) client_cpu_us: Option<f64>,
-    pub(super) messages: f64,
-    pub(super) bytes: f64,
-    pub(super) fsyncs: f64,
-    /// Includes those of the client.
-    pub(super) signatures_made: f64,
-    /// Includes those of the client.
-    pub(super) signatures_checked: f64,
-    /// Microseconds of the replicas' CPU by purpose; they sum up to `cpu_us`.
-    pub(super) cpu_us_by_purpose: BTreeMap<String, f64>,
 }
 
 /// The writes before and after the leader is killed.

@@ -7,9 +7,10 @@
 use serde::Serialize;
 
 use super::plan::SIZES;
-use super::result::{Comparison, Decision, PerOperation, Step, Turn};
+use super::result::{Comparison, Decision, Step, Turn};
+use crate::cli::bench::runner::counters::PerOperation;
+use crate::cli::bench::runner::statistics::{median, median_of, number, sorted};
 use crate::cli::output::Table;
-use crate::text::thousands;
 
 /// A figure of all sides.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -54,24 +55,6 @@ impl Ratio {
         }));
         Some(Self { median: median(&ratios)?, least: *ratios.first()?, most: *ratios.last()? })
     }
-}
-
-fn sorted(values: impl Iterator<Item = f64>) -> Vec<f64> {
-    let mut values: Vec<f64> = values.collect();
-    values.sort_by(f64::total_cmp);
-    values
-}
-
-/// The median of sorted values; the mean of the two in the middle if their number is even.
-fn median(sorted: &[f64]) -> Option<f64> {
-    let upper = *sorted.get(sorted.len() / 2)?;
-    let lower = sorted[(sorted.len() - 1) / 2];
-    Some((lower + upper) / 2.0)
-}
-
-/// The median over one side's rounds.
-pub fn median_of(values: impl Iterator<Item = f64>) -> Option<f64> {
-    median(&sorted(values))
 }
 
 /// All figures, the most important first.
@@ -172,16 +155,6 @@ pub(super) fn table(comparison: &Comparison) -> Table {
         table.row(cells(&row));
     }
     table
-}
-
-/// Formats a number with about three digits.
-pub fn number(value: f64) -> String {
-    match value {
-        _ if value >= 1000.0 => thousands(value.round() as u64),
-        _ if value >= 100.0 => format!("{value:.0}"),
-        _ if value >= 10.0 => format!("{value:.1}"),
-        _ => format!("{value:.2}"),
-    }
 }
 
 #[cfg(test)]

@@ -4,13 +4,13 @@
 //! The page has no script, and its `Content-Security-Policy` forbids every request. All text goes
 //! through [`escape`].
 
-pub(in crate::cli) mod chart;
 mod plots;
 
 use std::fmt::Write as _;
 
 use super::result::Comparison;
 use super::summary::{cells, header, rows};
+use crate::cli::bench::runner::chart::{self, escape};
 use crate::text::thousands;
 
 const STYLE: &str = include_str!("style.css");
@@ -142,22 +142,6 @@ pub(super) fn conditions(comparison: &Comparison) -> Vec<String> {
         files.unwrap_or("an unknown file system")
     ));
     lines
-}
-
-/// Escapes text for HTML and SVG, in elements and in quoted attributes.
-fn escape(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    for character in text.chars() {
-        match character {
-            '&' => out.push_str("&amp;"),
-            '<' => out.push_str("&lt;"),
-            '>' => out.push_str("&gt;"),
-            '"' => out.push_str("&quot;"),
-            '\'' => out.push_str("&#39;"),
-            _ => out.push(character),
-        }
-    }
-    out
 }
 
 #[cfg(test)]

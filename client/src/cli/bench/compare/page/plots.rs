@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use super::super::result::{Comparison, Step, Turn};
-use super::super::summary::{median_of, number};
-use super::chart::{Axis, Chart, SIDES, bars};
 use super::listed;
+use crate::cli::bench::runner::chart::{Axis, Chart, SIDES, bars};
+use crate::cli::bench::runner::statistics::{median_of, number};
 
 /// A drawing with its title and its caption.
 pub(super) struct Plot {

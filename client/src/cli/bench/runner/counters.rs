@@ -1,5 +1,6 @@
 //! The resources that the replicas of a cluster have used, from their `/metrics`.
 
+use serde::Serialize;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
@@ -9,7 +10,6 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
 use super::super::usage::own_cpu_ns;
-use super::result::PerOperation;
 
 /// The longest wait for a replica's metrics. Even under load it answers within the time of a batch.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -26,9 +26,25 @@ const PURPOSE: &str = "conclave_cpu_seconds_total{purpose=\"";
 /// The decided batches that a replica has proposed.
 const PROPOSED: &str = "conclave_blocks_proposed_total";
 
+/// The resources used per operation, by all replicas together unless a name says otherwise.
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+pub(in crate::cli::bench) struct PerOperation {
+    pub(in crate::cli::bench) cpu_us: f64,
+    pub(in crate::cli::bench) client_cpu_us: Option<f64>,
+    pub(in crate::cli::bench) messages: f64,
+    pub(in crate::cli::bench) bytes: f64,
+    pub(in crate::cli::bench) fsyncs: f64,
+    /// Includes those of the client.
+    pub(in crate::cli::bench) signatures_made: f64,
+    /// Includes those of the client.
+    pub(in crate::cli::bench) signatures_checked: f64,
+    /// Microseconds of the replicas' CPU by purpose; they sum up to `cpu_us`.
+    pub(in crate::cli::bench) cpu_us_by_purpose: BTreeMap<String, f64>,
+}
+
 /// Sums over all replicas, by the metric's name with its labels, and the counts of this process, which is their client.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Counters {
+pub(in crate::cli::bench) struct Counters {
     replicas: BTreeMap<String, f64>,
     /// The decided batches that each replica has proposed, by its number.
     proposed: Vec<f64>,
@@ -44,7 +60,7 @@ struct Own {
 
 impl Counters {
     /// Reads the metrics of every replica. It is an error if one does not answer, because the sums would be too small.
-    pub(super) async fn read(replicas: &[SocketAddr]) -> io::Result<Self> {
+    pub(in crate::cli::bench) async fn read(replicas: &[SocketAddr]) -> io::Result<Self> {
         let mut answers = JoinSet::new();
         for (id, replica) in replicas.iter().copied().enumerate() {
             answers.spawn(async move { (id, metrics(replica).await) });
@@ -68,12 +84,12 @@ impl Counters {
     }
 
     /// The decided batches that each replica proposed between `self` and `after`.
-    pub(super) fn proposals(&self, after: &Self) -> Vec<f64> {
+    pub(in crate::cli::bench) fn proposals(&self, after: &Self) -> Vec<f64> {
         self.proposed.iter().zip(&after.proposed).map(|(before, after)| after - before).collect()
     }
 
     /// The proposals and votes that were sent for each block between `self` and `after`; `None` if there was no block.
-    pub(super) fn messages_per_block(&self, after: &Self) -> Option<f64> {
+    pub(in crate::cli::bench) fn messages_per_block(&self, after: &Self) -> Option<f64> {
         let sent = |step| {
             self.grown(after, &format!("conclave_step_messages_sent_total{{step=\"{step}\"}}"))
         };
@@ -88,7 +104,11 @@ impl Counters {
     }
 
     /// The resources used per operation between `self` and `after`; `None` if there were no operations.
-    pub(super) fn per_operation(&self, after: &Self, operations: u64) -> Option<PerOperation> {
+    pub(in crate::cli::bench) fn per_operation(
+        &self,
+        after: &Self,
+        operations: u64,
+    ) -> Option<PerOperation> {
         if operations == 0 {
             return None;
         }

@@ -3,8 +3,6 @@
 
 use std::fmt::Write as _;
 
-use super::escape;
-
 /// The size and margins, in the units of the drawing. It is scaled to the width of its column; on a telephone that is a
 /// little less than `WIDTH`.
 const WIDTH: f64 = 400.0;
@@ -62,7 +60,7 @@ impl Axis {
     }
 
     /// A linear axis with these marks, from the least to the greatest of them.
-    pub(super) fn marked(label: &str, marks: &[(f64, &str)]) -> Self {
+    pub(in crate::cli::bench) fn marked(label: &str, marks: &[(f64, &str)]) -> Self {
         let marks: Vec<_> =
             marks.iter().map(|(value, text)| (*value, (*text).to_owned())).collect();
         let values = marks.iter().map(|(value, _)| *value);
@@ -142,19 +140,24 @@ impl Chart {
     }
 
     /// A line through these points.
-    pub(super) fn line(&mut self, class: &str, points: &[(f64, f64)]) {
+    pub(in crate::cli::bench) fn line(&mut self, class: &str, points: &[(f64, f64)]) {
         let path = self.path(points.iter().copied());
         self.add(&format!("<path class=\"line {class}\" d=\"{path}\"/>"));
     }
 
     /// The area between two lines.
-    pub(super) fn band(&mut self, class: &str, lower: &[(f64, f64)], upper: &[(f64, f64)]) {
+    pub(in crate::cli::bench) fn band(
+        &mut self,
+        class: &str,
+        lower: &[(f64, f64)],
+        upper: &[(f64, f64)],
+    ) {
         let path = self.path(lower.iter().chain(upper.iter().rev()).copied());
         self.add(&format!("<path class=\"band {class}\" d=\"{path}Z\"/>"));
     }
 
     /// A dot with a label. The label is above the dot, or below it for the second side, whose line is often close.
-    pub(super) fn dot(&mut self, class: &str, (x, y): (f64, f64), text: &str) {
+    pub(in crate::cli::bench) fn dot(&mut self, class: &str, (x, y): (f64, f64), text: &str) {
         let (x, y) = self.circle(class, (x, y));
         let below = class == SIDES[1];
         self.write(x, if below { y + 15.0 } else { y - 7.0 }, "middle", text);
@@ -184,14 +187,14 @@ impl Chart {
     }
 
     /// A vertical line from the top to the bottom of the chart, with a label at its top.
-    pub(super) fn moment(&mut self, x: f64, text: &str) {
+    pub(in crate::cli::bench) fn moment(&mut self, x: f64, text: &str) {
         let (at, top, bottom) = (self.x_of(x), TOP, HEIGHT - BOTTOM);
         self.add(&format!("<path class=\"moment\" d=\"M{at:.1} {top:.1}V{bottom:.1}\"/>"));
         self.write(at + 5.0, top + 11.0, "start", text);
     }
 
     /// Returns the whole drawing; `about` describes it to readers who cannot see it.
-    pub(super) fn finish(self, about: &str) -> String {
+    pub(in crate::cli::bench) fn finish(self, about: &str) -> String {
         svg(HEIGHT, about, &self.svg)
     }
 
@@ -206,7 +209,7 @@ impl Chart {
 }
 
 /// A bar chart with a group for each name, which has a bar for each side.
-pub(super) fn bars(about: &str, groups: &[(String, Vec<f64>)]) -> String {
+pub(in crate::cli::bench) fn bars(about: &str, groups: &[(String, Vec<f64>)]) -> String {
     const BAR: f64 = 12.0;
     /// The room for the number behind the longest bar.
     const NUMBER: f64 = 56.0;
@@ -229,7 +232,7 @@ pub(super) fn bars(about: &str, groups: &[(String, Vec<f64>)]) -> String {
                  <text x=\"{:.1}\" y=\"{:.1}\">{}</text>",
                 width + 5.0,
                 y + BAR - 1.5,
-                escape(&super::super::summary::number(*value))
+                escape(&super::statistics::number(*value))
             );
         }
     }
@@ -237,7 +240,7 @@ pub(super) fn bars(about: &str, groups: &[(String, Vec<f64>)]) -> String {
 }
 
 /// The CSS classes of the sides.
-pub(super) const SIDES: [&str; 3] = ["a", "b", "c"];
+pub(in crate::cli::bench) const SIDES: [&str; 3] = ["a", "b", "c"];
 
 fn svg(height: f64, about: &str, content: &str) -> String {
     let about = escape(about);
@@ -257,6 +260,22 @@ fn short(value: f64) -> String {
         1e3.. => format!("{}k", text(value / 1e3)),
         _ => text(value),
     }
+}
+
+/// Escapes text for HTML and SVG, in elements and in quoted attributes.
+pub(in crate::cli::bench) fn escape(text: &str) -> String {
+    let mut out = String::with_capacity(text.len());
+    for character in text.chars() {
+        match character {
+            '&' => out.push_str("&amp;"),
+            '<' => out.push_str("&lt;"),
+            '>' => out.push_str("&gt;"),
+            '"' => out.push_str("&quot;"),
+            '\'' => out.push_str("&#39;"),
+            _ => out.push(character),
+        }
+    }
+    out
 }
 
 #[cfg(test)]
