@@ -1,9 +1,10 @@
 //! A testnet of real processes.
 
 use crate::command::{self, Outcome};
-use crate::hosts::Network;
+use crate::hosts::{self, Network};
 use crate::node::Node;
 use crate::{binaries, wait};
+use conclave_client::cli::for_demo::Shape;
 use conclave_config::Protocol;
 use conclave_config::home::members_file::MembersFile;
 use conclave_consensus::common::quorum::{Faults, Quorums};
@@ -142,30 +143,14 @@ impl Cluster {
         let turn = Turn::take();
         let directory = directory(setup.in_memory);
         let network = Network::take();
-        let hosts: Vec<_> = (0..setup.replicas).map(|i| network.host(i).to_string()).collect();
+        let hosts: Vec<_> = (0..setup.replicas).map(|i| network.host(i)).collect();
         let base = directory.path().join("net");
-        command::run(
-            &binaries::conclave_node(),
-            [
-                "testnet",
-                "--protocol",
-                setup.protocol.name(),
-                "--replicas",
-                &setup.replicas.to_string(),
-                "--clients",
-                &setup.clients.to_string(),
-                "--hosts",
-                &hosts.join(","),
-                "--base-port",
-                &BASE_PORT.to_string(),
-                "--cluster-version",
-                &setup.version.to_string(),
-                "--out",
-                &base.to_string_lossy(),
-            ],
-        )
-        .succeeds();
-        let homes: Vec<_> = (0..setup.replicas).map(|i| base.join(format!("node{i}"))).collect();
+        let Setup { protocol, replicas, clients, .. } = *setup;
+        let shape = Shape { name: "testnet", protocol, replicas, clients, ..Shape::default() };
+        let (port, version) = (BASE_PORT.to_string(), setup.version.to_string());
+        let more = ["--base-port", &port, "--cluster-version", &version];
+        let homes = shape.make_homes(&binaries::conclave_node(), &hosts, &base, &more);
+        let homes = homes.expect("a valid setup");
         agree_on(&base, &homes, setup);
         let cluster = Self::in_directory(directory, network, turn);
         cluster.will_switch.store(setup.version > ClusterVersion::FIRST, Ordering::Relaxed);
@@ -179,7 +164,7 @@ impl Cluster {
     /// If it cannot be unpacked.
     #[must_use]
     pub fn released(archive: &Path) -> Self {
-        let network = Network::take_released();
+        let network = hosts::take_released();
         let turn = Turn::take();
         let directory = TempDir::with_prefix("conclave-test-").expect("a temporary directory");
         let packed = File::open(archive).unwrap_or_else(|e| panic!("{}: {e}", archive.display()));

@@ -3,12 +3,13 @@
 use crate::command::{self, Outcome};
 use crate::traitor::Attack;
 use crate::{binaries, http, wait};
+use conclave_client::cli::for_demo::{Process, as_replica};
 use serde_json::Value;
-use std::fs::{self, File, OpenOptions};
+use std::fs;
 use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 use std::time::Duration;
 
 /// One replica.
@@ -23,7 +24,7 @@ pub struct Node {
     /// Whether the cluster has removed it.
     pub is_removed: bool,
     /// The process. It stops when its standard input closes, which the test process holds open.
-    child: Option<Child>,
+    process: Option<Process>,
 }
 
 impl Node {
@@ -31,7 +32,7 @@ impl Node {
     #[must_use]
     pub fn new(home: PathBuf, http: SocketAddr) -> Self {
         let log = home.with_extension("log");
-        Self { home, http, log, is_removed: false, child: None }
+        Self { home, http, log, is_removed: false, process: None }
     }
 
     /// Its data directory.
@@ -43,7 +44,7 @@ impl Node {
     /// Whether it was started and has not been seen to end.
     #[must_use]
     pub fn is_running(&self) -> bool {
-        self.child.is_some()
+        self.process.is_some()
     }
 
     /// Starts it and does not wait for anything.
@@ -77,7 +78,7 @@ impl Node {
     /// # Panics
     /// If it runs already or cannot be started.
     pub fn start_with_log(&mut self, log: impl Into<Stdio>) {
-        self.spawn(Command::new(binaries::conclave_node()), &[], log.into());
+        self.spawn(Command::new(binaries::conclave_node()), &[], Some(log.into()));
     }
 
     /// Starts it from a shell that ran these commands before: limits, signals and variables are inherited.
@@ -88,58 +89,38 @@ impl Node {
         let mut shell = Command::new("sh");
         shell.arg("-c").arg(format!("{commands}; exec \"$0\" \"$@\""));
         shell.arg(binaries::conclave_node());
-        let log = self.append();
-        self.spawn(shell, &[], log.into());
+        self.spawn(shell, &[], None);
     }
 
     fn run(&mut self, program: &Path, more: &[&str]) {
-        let log = self.append();
-        self.spawn(Command::new(program), more, log.into());
+        self.spawn(Command::new(program), more, None);
     }
 
-    fn append(&self) -> File {
-        OpenOptions::new().create(true).append(true).open(&self.log).expect("a log file")
-    }
-
-    fn spawn(&mut self, mut program: Command, more: &[&str], log: Stdio) {
-        assert!(self.child.is_none(), "{} runs already", self.home.display());
-        let child = program
-            .args(["start", "--stop-on-eof", "--home"])
-            .arg(&self.home)
-            .args(more)
-            .stdin(Stdio::piped())
-            .stdout(self.append())
-            .stderr(log)
-            .spawn()
-            .expect("the replica starts");
-        self.child = Some(child);
+    fn spawn(&mut self, mut program: Command, more: &[&str], other_log: Option<Stdio>) {
+        assert!(self.process.is_none(), "{} runs already", self.home.display());
+        as_replica(&mut program, &self.home, &self.log).expect("a log file");
+        if let Some(log) = other_log {
+            program.stderr(log);
+        }
+        self.process = Some(Process::start(program.args(more)).expect("the replica starts"));
     }
 
     /// Sends SIGKILL, which is like a power failure that loses nothing of the system's disk cache. Waits until the
     /// process is gone.
     pub fn kill(&mut self) {
-        if let Some(mut child) = self.child.take() {
-            child.kill().expect("our own child");
-            child.wait().expect("our own child");
-        }
+        self.process = None;
     }
 
     /// Sends SIGKILL without waiting; [`Self::kill`] then waits.
-    ///
-    /// # Panics
-    /// Never: it is our own child.
     pub fn strike(&mut self) {
-        if let Some(child) = &mut self.child {
-            child.kill().expect("our own child");
+        if let Some(process) = &mut self.process {
+            process.strike();
         }
     }
 
     /// Returns the exit status of a process that ended by itself.
-    ///
-    /// # Panics
-    /// Never: it is our own child.
     pub fn ended(&mut self) -> Option<ExitStatus> {
-        self.child.as_mut()?.try_wait().expect("our own child")
+        self.process.as_mut()?.ended()
     }
 
     /// Sends SIGTERM and waits for the process, which must end without an error.
@@ -159,7 +140,7 @@ impl Node {
     /// If it does not run or does not stop.
     pub fn pause(&self) {
         self.signal("STOP");
-        let process = self.child.as_ref().expect("it runs").id();
+        let process = self.process.as_ref().expect("it runs").id();
         wait::until(&format!("{} to stand still", self.home.display()), || {
             match running_thread(process) {
                 Ok(None) => Ok(()),
@@ -179,12 +160,10 @@ impl Node {
     /// # Panics
     /// If it does not run or does not end.
     pub fn wait_for_exit(&mut self) -> ExitStatus {
-        let mut child = self.child.take().expect("it runs");
-        let status = wait::until(&format!("{} to end", self.home.display()), || {
-            child.try_wait().expect("our own child").ok_or_else(|| "still running".to_owned())
-        });
-        drop(child);
-        status
+        let mut process = self.process.take().expect("it runs");
+        wait::until(&format!("{} to end", self.home.display()), || {
+            process.ended().ok_or_else(|| "still running".to_owned())
+        })
     }
 
     /// Sends it a signal by name, and does not wait.
@@ -192,9 +171,9 @@ impl Node {
     /// # Panics
     /// If it does not run.
     pub fn signal(&self, name: &str) {
-        let child = self.child.as_ref().expect("it runs");
+        let process = self.process.as_ref().expect("it runs");
         let status = Command::new("kill")
-            .args(["-s", name, &child.id().to_string()])
+            .args(["-s", name, &process.id().to_string()])
             .status()
             .expect("every system has `kill`");
         assert!(status.success(), "kill -s {name}: {status}");
@@ -262,7 +241,7 @@ impl Node {
     /// If it runs.
     #[track_caller]
     pub fn ledger_within(&self, limit: Duration, subcommand: &str, arguments: &[&str]) -> Outcome {
-        assert!(self.child.is_none(), "{} runs, and `ledger` is offline", self.home.display());
+        assert!(self.process.is_none(), "{} runs, and `ledger` is offline", self.home.display());
         let home = self.home.to_string_lossy();
         let mut words = vec!["ledger", subcommand, "--home", &home];
         words.extend(arguments);
@@ -280,7 +259,7 @@ impl Node {
     /// # Panics
     /// If it runs or the disk refuses.
     pub fn wipe(&self) {
-        assert!(self.child.is_none(), "{} runs", self.home.display());
+        assert!(self.process.is_none(), "{} runs", self.home.display());
         let data = self.data();
         fs::remove_dir_all(&data).unwrap_or_else(|e| panic!("{}: {e}", data.display()));
         fs::create_dir(&data).unwrap_or_else(|e| panic!("{}: {e}", data.display()));
@@ -291,7 +270,7 @@ impl Node {
     /// # Panics
     /// If it runs or the disk refuses.
     pub fn save(&self, to: &Path) {
-        assert!(self.child.is_none(), "{} runs", self.home.display());
+        assert!(self.process.is_none(), "{} runs", self.home.display());
         copy_tree(&self.data(), to);
     }
 
@@ -309,18 +288,8 @@ impl Node {
     /// # Panics
     /// If it runs or the disk refuses.
     pub fn restore_onto(&self, from: &Path) {
-        assert!(self.child.is_none(), "{} runs", self.home.display());
+        assert!(self.process.is_none(), "{} runs", self.home.display());
         copy_tree(from, &self.data());
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        if let Some(mut child) = self.child.take() {
-            // Either call may fail because the process has ended already, which is no error here.
-            let _ = child.kill();
-            let _ = child.wait();
-        }
     }
 }
 

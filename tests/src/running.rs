@@ -1,15 +1,16 @@
 //! A program that runs beside a test.
 
 use crate::wait;
+use conclave_client::cli::for_demo::Process;
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs::{self, File};
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 
 /// A program that runs until it is dropped, with its standard output in a file.
 #[derive(Debug)]
 pub struct Running {
-    child: Child,
+    process: Process,
     output: PathBuf,
 }
 
@@ -18,8 +19,8 @@ impl Running {
     #[must_use]
     pub fn start(command: &mut Command, output: PathBuf) -> Self {
         let file = File::create(&output).expect("our own directory");
-        let child = command.stdin(Stdio::piped()).stdout(file).spawn().expect("the program starts");
-        Self { child, output }
+        let process = Process::start(command.stdout(file)).expect("the program starts");
+        Self { process, output }
     }
 
     /// All that it has printed so far.
@@ -38,22 +39,14 @@ impl Running {
 
     /// Sends it a signal.
     pub fn signal(&self, signal: Signal) {
-        kill_process(Pid::from_child(&self.child), signal).expect("our own child");
+        let id = self.process.id().try_into().ok().and_then(Pid::from_raw);
+        kill_process(id.expect("the id of a process"), signal).expect("our own child");
     }
 
     /// Waits for its end, and returns its exit code; `None` if a signal ended it.
     pub fn ends(&mut self) -> Option<i32> {
-        let status = wait::until("the program to end", || {
-            self.child.try_wait().expect("our own child").ok_or_else(String::new)
-        });
+        let status =
+            wait::until("the program to end", || self.process.ended().ok_or_else(String::new));
         status.code()
-    }
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        // It may have ended already.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }

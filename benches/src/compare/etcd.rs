@@ -3,13 +3,13 @@
 //! The clients call the leader, which spares etcd a hop, and are counted by the recorder of `conclave bench`.
 
 use conclave_client::cli::bench::recorder::{Ended, Recorder, Window};
-use conclave_client::cli::for_demo::free_host;
+use conclave_client::cli::for_demo::Network;
 use conclave_client::cli::output::Failure;
 use conclave_config::ExitCode;
 use futures_util::future::try_join_all;
 use rand::{Rng as _, RngExt as _};
 use std::cell::{Cell, RefCell};
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -48,7 +48,7 @@ pub(super) struct Program {
 pub(super) struct Cluster {
     nodes: Vec<Process>,
     client_addresses: Vec<SocketAddr>,
-    _host: Option<TcpListener>,
+    _network: Network,
 }
 
 impl Program {
@@ -70,11 +70,13 @@ impl Program {
 
     /// Starts the nodes, and waits until one leads.
     pub(super) async fn start(&self, case: &Case, directory: &Path) -> Result<Cluster, Failure> {
-        let (mark, host) = free_host();
+        let network = Network::take();
+        let host = network.host(0);
         let ids = || (0u16..).take(case.replicas);
         let peer = |id: u16| format!("http://{host}:{}", PEER_PORT + id);
         let members: Vec<String> = ids().map(|id| format!("node{id}={}", peer(id))).collect();
-        let mut cluster = Cluster { nodes: Vec::new(), client_addresses: Vec::new(), _host: mark };
+        let mut cluster =
+            Cluster { nodes: Vec::new(), client_addresses: Vec::new(), _network: network };
         let log = |id: u16| directory.join(format!("node{id}.log"));
         for id in ids() {
             let address = SocketAddr::from((host, CLIENT_PORT + id));

@@ -9,7 +9,7 @@ use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::cluster::processes::{find_program, node_binary, own_binary};
+use super::cluster::node::{find_program, node_binary, own_binary};
 use super::common::Common;
 use super::output::Failure;
 

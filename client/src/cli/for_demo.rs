@@ -1,4 +1,4 @@
-//! The programs `conclave-demo` and `conclave-compare` share these items with the commands.
+//! The programs `conclave-demo` and `conclave-compare`, and the end-to-end tests, share these items with the commands.
 //!
 //! These items are public only because Cargo compiles a program as a crate of its own. They are no part of the
 //! library's interface, and any release may change them.
@@ -6,7 +6,9 @@
 pub use super::bench::runner::chart::{Axis, Chart};
 pub use super::bench::runner::machine::Machine;
 pub use super::bench::runner::statistics::{median_of, number};
-pub use super::cluster::processes::{find_program, free_host, run_node};
+pub use super::cluster::network::Network;
+pub use super::cluster::node::{as_replica, find_program, run_node};
+pub use super::cluster::process::{Process, log_to};
 pub use super::cluster::proxy::listen_on;
 pub use super::cluster::writers::Writers;
 pub use super::cluster::{Cluster, Shape};

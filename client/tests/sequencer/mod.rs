@@ -9,6 +9,7 @@ mod echo;
 
 pub(crate) use echo::FIRST_FREE;
 
+use conclave_client::cli::for_demo::Network;
 use conclave_config::ConfigError;
 use conclave_config::home::client_config::ClientHome;
 use conclave_config::testnet::{Testnet, TestnetOptions, testnet};
@@ -36,7 +37,6 @@ use conclave_crypto::transport_limits::TransportLimits;
 use conclave_crypto::versions::{Feature, WireProtocol};
 use echo::StoreWithEcho;
 use std::collections::BTreeSet;
-use std::net::{Ipv4Addr, TcpListener};
 use std::sync::{Arc, Mutex};
 use std::time::{SystemTime, UNIX_EPOCH};
 use tokio::sync::mpsc;
@@ -91,7 +91,7 @@ pub(crate) struct Sequencer {
     pub(crate) testnet: Testnet,
     shared: Arc<Mutex<Shared>>,
     _directory: tempfile::TempDir,
-    _network: TcpListener,
+    _network: Network,
     _stop: tokio::sync::oneshot::Sender<()>,
 }
 
@@ -102,7 +102,8 @@ impl Sequencer {
 
     /// As [`Self::start`], with another first replica that speaks today's protocol.
     pub(crate) fn with_releases(modes: [Mode; 4], first_of_today: ReplicaId) -> Self {
-        let (network, host) = free_host();
+        let network = Network::take();
+        let host = network.host(0);
         let directory = tempfile::tempdir().unwrap();
         let options = TestnetOptions {
             hosts: vec![host.into()],
@@ -198,21 +199,6 @@ impl Sequencer {
     pub(crate) fn ordered(&self) -> Vec<Arc<SignedRequest>> {
         self.shared.lock().unwrap().ordered.clone()
     }
-}
-
-/// A loopback address that no other test uses while the listener lives.
-fn free_host() -> (TcpListener, Ipv4Addr) {
-    let seed = std::process::id();
-    static NEXT: std::sync::atomic::AtomicU32 = std::sync::atomic::AtomicU32::new(0);
-    for _ in 0..1000 {
-        let number = NEXT.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-        let [_, x, y, z] = seed.wrapping_mul(2_654_435_761).wrapping_add(number).to_be_bytes();
-        let host = Ipv4Addr::new(127, x.max(1), y, z.clamp(1, 250));
-        if let Ok(listener) = TcpListener::bind((host, 27098)) {
-            return (listener, host);
-        }
-    }
-    panic!("no loopback address is free");
 }
 
 async fn serve(

@@ -1,6 +1,8 @@
 //! A cluster on this machine: its processes, and the status that its replicas report.
 
-pub(in crate::cli) mod processes;
+pub(in crate::cli) mod network;
+pub(in crate::cli) mod node;
+pub(in crate::cli) mod process;
 pub(in crate::cli) mod writers;
 
 pub mod proxy;
@@ -8,13 +10,14 @@ pub mod proxy;
 use conclave_config::home::client_config::ClientHome;
 use conclave_config::{ExitCode, Protocol};
 use conclave_consensus::clients::frames::client_wire::NodeStatus;
-use std::net::TcpListener;
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use crate::cli::output::{Failure, printable_start};
 use crate::client::Client;
-use processes::{Node, free_host, run_node};
+use network::Network;
+use node::{Node, run_node};
 
 /// The longest wait for a change in the cluster, which usually takes seconds.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -33,7 +36,7 @@ const LAG_MAX: u64 = 8;
 const WORDS_MAX: usize = 40;
 
 /// The size and the settings of a new cluster.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct Shape<'a> {
     /// The cluster's name.
     pub name: &'a str,
@@ -52,6 +55,39 @@ pub struct Shape<'a> {
     pub rejoin_interval_ms: Option<u64>,
 }
 
+impl Shape<'_> {
+    /// Lets `conclave-node testnet` write the genesis and all homes to `out`, and returns those of the replicas. There
+    /// is one host for all replicas, or one for each. `more` are further arguments of that command.
+    pub fn make_homes(
+        &self,
+        binary: &Path,
+        hosts: &[Ipv4Addr],
+        out: &Path,
+        more: &[&str],
+    ) -> Result<Vec<PathBuf>, Failure> {
+        let (replicas, clients) = (self.replicas.to_string(), self.clients.to_string());
+        let hosts = hosts.iter().map(Ipv4Addr::to_string).collect::<Vec<_>>().join(",");
+        let (organizations, to) = (self.organizations.join(","), out.to_string_lossy());
+        let mut arguments = vec!["testnet", "--protocol", self.protocol.name()];
+        arguments.extend(["--replicas", &replicas, "--clients", &clients]);
+        arguments.extend(["--name", self.name, "--hosts", &hosts, "--out", &to]);
+        if !self.organizations.is_empty() {
+            arguments.extend(["--organizations", &organizations]);
+        }
+        let rejoin_interval_ms = self.rejoin_interval_ms.map(|ms| ms.to_string());
+        if let Some(ms) = &rejoin_interval_ms {
+            arguments.extend(["--rejoin-interval-ms", ms]);
+        }
+        arguments.extend(more);
+        let made = run_node(binary, &arguments)?;
+        if !made.status.success() {
+            let said = String::from_utf8_lossy(&made.stderr).trim().to_owned();
+            return Err(Failure::new(ExitCode::Error, format!("cannot make a cluster: {said}")));
+        }
+        Ok((0..self.replicas).map(|id| out.join(format!("node{id}"))).collect())
+    }
+}
+
 /// The replicas of a cluster, and clients connected to them.
 pub struct Cluster {
     /// The replicas, by their numbers.
@@ -63,7 +99,7 @@ pub struct Cluster {
     /// The path of the genesis file.
     pub genesis: PathBuf,
     receipts: bool,
-    _network: Option<TcpListener>,
+    _network: Network,
 }
 
 impl Cluster {
@@ -81,29 +117,9 @@ impl Cluster {
 
     /// Makes the homes, and the clients, which wait until replicas run.
     pub fn make(binary: &Path, directory: &Path, shape: &Shape<'_>) -> Result<Self, Failure> {
-        let (network, host) = free_host();
-        let out = directory.join("cluster");
-        let (replicas, clients) = (shape.replicas.to_string(), shape.clients.to_string());
-        let (host, organizations) = (host.to_string(), shape.organizations.join(","));
-        let to = out.to_string_lossy();
-        let mut arguments = vec!["testnet", "--protocol", shape.protocol.name()];
-        arguments.extend(["--replicas", &replicas, "--clients", &clients]);
-        arguments.extend(["--name", shape.name, "--hosts", &host, "--out", &to]);
-        if !shape.organizations.is_empty() {
-            arguments.extend(["--organizations", &organizations]);
-        }
-        let rejoin_interval_ms = shape.rejoin_interval_ms.map(|ms| ms.to_string());
-        if let Some(ms) = &rejoin_interval_ms {
-            arguments.extend(["--rejoin-interval-ms", ms]);
-        }
-        let made = run_node(binary, &arguments)?;
-        if !made.status.success() {
-            let said = String::from_utf8_lossy(&made.stderr).trim().to_owned();
-            return Err(Failure::new(ExitCode::Error, format!("cannot make a cluster: {said}")));
-        }
-        let nodes = (0..shape.replicas)
-            .map(|id| Node::new(binary, out.join(format!("node{id}"))))
-            .collect();
+        let (network, out) = (Network::take(), directory.join("cluster"));
+        let homes = shape.make_homes(binary, &[network.host(0)], &out, &[])?;
+        let nodes = homes.into_iter().map(|home| Node::new(binary, home)).collect();
         let mut cluster = Self {
             nodes,
             clients: Vec::new(),

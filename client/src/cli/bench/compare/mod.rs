@@ -22,7 +22,7 @@ use tempfile::TempDir;
 
 use super::Bench;
 use super::runner::machine::Machine;
-use crate::cli::cluster::processes::node_binary;
+use crate::cli::cluster::node::node_binary;
 use crate::cli::common::Common;
 use crate::cli::output::{Failure, Format, print, print_json, warn};
 use plan::{Protocols, replicas};

@@ -1,19 +1,15 @@
-//! The processes of a cluster's replicas. Each has a log file, and none outlives this process.
+//! The nodes of a cluster and their program. Each has a log file, and none outlives this process.
 
 use conclave_config::ExitCode;
-use std::fs::{File, OpenOptions};
-use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
+use super::process::{Process, log_to};
 use crate::cli::output::Failure;
 
 /// The longest wait for a replica to stop. It flushes its ledger, which takes far less.
 const STOP_TIME: Duration = Duration::from_secs(20);
-
-/// The port on which a listener marks a loopback address as taken.
-const MARK_PORT: u16 = 27099;
 
 /// `conclave-node`, which lies beside this program.
 pub(in crate::cli) fn node_binary() -> Result<PathBuf, Failure> {
@@ -44,18 +40,9 @@ pub fn find_program(binary: &Path, name: &str) -> Option<PathBuf> {
     places.into_iter().find(|program| program.is_file())
 }
 
-/// A loopback address that no other cluster uses while the listener lives. If the system has only one such address, it
-/// is 127.0.0.1, without a listener.
-pub fn free_host() -> (Option<TcpListener>, Ipv4Addr) {
-    for attempt in 0..100u32 {
-        let seed = std::process::id().wrapping_add(attempt * 7919).wrapping_mul(2_654_435_761);
-        let [_, x, y, z] = seed.to_be_bytes();
-        let host = Ipv4Addr::new(127, x.max(1), y, z.clamp(1, 253));
-        if let Ok(mark) = TcpListener::bind((host, MARK_PORT)) {
-            return (Some(mark), host);
-        }
-    }
-    (None, Ipv4Addr::LOCALHOST)
+/// Lets `program`, which is `conclave-node` or takes its arguments, run the replica of `home` and append to `log`.
+pub fn as_replica(program: &mut Command, home: &Path, log: &Path) -> Result<(), Failure> {
+    log_to(program.args(["start", "--stop-on-eof", "--home"]).arg(home), log)
 }
 
 /// Runs `conclave-node` to its end.
@@ -75,7 +62,7 @@ pub struct Node {
     pub(in crate::cli) log: PathBuf,
     /// Arguments that follow those that every replica gets.
     pub arguments: Vec<&'static str>,
-    child: Option<Child>,
+    process: Option<Process>,
     is_retired: bool,
 }
 
@@ -87,7 +74,7 @@ impl Node {
             home,
             log,
             arguments: Vec::new(),
-            child: None,
+            process: None,
             is_retired: false,
         }
     }
@@ -103,47 +90,25 @@ impl Node {
     }
 
     pub fn start(&mut self) -> Result<(), Failure> {
-        let log = self.open_log()?;
-        let errors = log.try_clone().map_err(|error| Failure::file("write", &self.log, &error))?;
-        // The replica stops when its stdin is closed, at the latest when this process ends.
-        let child = Command::new(&self.binary)
-            .args(["start", "--stop-on-eof", "--home"])
-            .arg(&self.home)
-            .args(&self.arguments)
-            .stdin(Stdio::piped())
-            .stdout(log)
-            .stderr(errors)
-            .spawn()
-            .map_err(|error| Failure::file("run", &self.binary, &error))?;
-        self.child = Some(child);
+        let mut program = Command::new(&self.binary);
+        as_replica(&mut program, &self.home, &self.log)?;
+        self.process = Some(Process::start(program.args(&self.arguments))?);
         Ok(())
-    }
-
-    fn open_log(&self) -> Result<File, Failure> {
-        OpenOptions::new()
-            .create(true)
-            .append(true)
-            .open(&self.log)
-            .map_err(|error| Failure::file("write", &self.log, &error))
     }
 
     /// Kills the replica with SIGKILL, so that it cannot write anything more.
     pub fn kill(&mut self) {
-        if let Some(mut child) = self.child.take() {
-            // Both calls fail only if the process has already ended.
-            let _ = child.kill();
-            let _ = child.wait();
-        }
+        self.process = None;
     }
 
     /// Closes the replica's stdin, and waits until it has stopped in order.
     pub async fn stop(&mut self) -> Result<(), Failure> {
-        let Some(child) = &mut self.child else { return Ok(()) };
-        drop(child.stdin.take());
+        let Some(process) = &mut self.process else { return Ok(()) };
+        process.close_stdin();
         let deadline = Instant::now() + STOP_TIME;
         while Instant::now() < deadline {
-            if let Ok(Some(_)) = child.try_wait() {
-                self.child = None;
+            if process.ended().is_some() {
+                self.process = None;
                 return Ok(());
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -154,7 +119,7 @@ impl Node {
 
     /// Whether the replica runs, and runs this program.
     pub fn is_running_program(&mut self, program: &Path) -> bool {
-        self.child.is_some() && !self.is_dead() && self.binary == program
+        self.process.is_some() && !self.is_dead() && self.binary == program
     }
 
     /// Notes that the replica is removed from its cluster, after which it ends by itself.
@@ -169,8 +134,7 @@ impl Node {
 
     /// Whether the replica has ended by itself, which is an error for a member.
     pub(in crate::cli) fn is_dead(&mut self) -> bool {
-        self.is_member()
-            && self.child.as_mut().is_some_and(|child| matches!(child.try_wait(), Ok(Some(_))))
+        self.is_member() && self.process.as_mut().and_then(Process::ended).is_some()
     }
 
     /// A failure of this replica, with the end of its log.
@@ -180,11 +144,5 @@ impl Node {
         let tail: String = lines.into_iter().rev().map(|line| format!("\n    {line}")).collect();
         let home = self.home.display();
         Failure::new(ExitCode::Error, format!("the replica of {home} {what}; its log ends:{tail}"))
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        self.kill();
     }
 }
