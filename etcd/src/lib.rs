@@ -28,7 +28,9 @@ mod kv;
 mod lease;
 mod maintenance;
 mod memory;
-mod messages;
+// Public for the load of `conclave-compare` alone; any release may change it.
+#[doc(hidden)]
+pub mod messages;
 mod metrics;
 mod routes;
 mod server;

@@ -1,4 +1,4 @@
-//! The program behind `make compare`, with very short runs.
+//! `conclave bench --compare` and the program behind `make compare`, with very short runs.
 #![allow(clippy::unwrap_used, reason = "a test that cannot read the program's files fails")]
 
 use conclave_tests::command::{self, Outcome};
@@ -40,6 +40,23 @@ fn without_etcd_a_row_has_one_side_and_the_saved_figures_give_the_same_table_and
     assert_eq!(compare(&[], again.path(), &from).succeeds().stdout, table);
     let plot = |out: &TempDir| std::fs::read_to_string(out.path().join("replicas.svg")).unwrap();
     assert_eq!(plot(&again), plot(&out));
+}
+
+#[test]
+fn a_turn_of_bench_has_a_step_for_each_number_of_clients_and_an_outage() {
+    let arguments = format!("bench --compare raft,raft --clients 2 {SHORT} -w json");
+    let ended = command::run_with_input(&binaries::conclave(), arguments.split(' '), "", LIMIT);
+    let report = ended.succeeds().json();
+    assert!(report["summary"][0]["ratio"]["median"].as_f64() > Some(0.0), "{report}");
+    for side in 0..2 {
+        let turn = &report["comparison"]["turns"][side];
+        let clients =
+            [&turn["steps"][0], &turn["steps"][1], &turn["degraded"]].map(|it| &it["clients"]);
+        assert_eq!(clients, [1, 2, 2], "{turn}");
+        assert_eq!(turn["side"], side);
+        assert!(turn["outage"]["pause_ms"].as_f64() > Some(0.0), "{turn}");
+        assert!(turn["steps"][1]["per_operation"]["bytes"].as_f64() > Some(512.0), "{turn}");
+    }
 }
 
 #[test]

@@ -1,23 +1,19 @@
-//! A testnet of the built `conclave-node`, under the load of the built `conclave bench`, of etcd's clients through the
-//! built `conclave gateway`, or of the library.
+//! A build of Conclave as a side: its testnets, under the load of `conclave bench`, of etcd's clients through
+//! `conclave gateway`, or of watches, leases and locks.
 
-use conclave_client::cli::for_demo::{self, Shape, find_program};
+use conclave_client::cli::for_demo::{Loops, Process, Testnet, find_program, log_to};
 use conclave_client::cli::output::Failure;
 use conclave_config::{ExitCode, Protocol};
-use conclave_consensus::common::version::ClusterVersion;
-use std::fs::read_to_string;
+use std::fs::{File, read_to_string};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Instant;
+use tempfile::TempDir;
 
 use super::figures::Sample;
-use super::plan::{Case, Load, Sizes, System, VALUE_BYTES};
-use super::process::{POLL_INTERVAL, Process};
-use super::{coordination, etcd};
-
-/// The longest wait for a reply, and for the gateway to start.
-const TIMEOUT: Duration = Duration::from_secs(60);
+use super::plan::{Case, Load, Sizes, System};
+use super::{POLL_INTERVAL, coordination, etcd};
 
 /// The programs that are measured.
 pub(super) struct Programs {
@@ -27,7 +23,7 @@ pub(super) struct Programs {
 
 /// A running testnet.
 pub(super) struct Cluster {
-    testnet: for_demo::Cluster,
+    testnet: Testnet,
     client: PathBuf,
 }
 
@@ -44,24 +40,10 @@ impl Programs {
         Ok(Self { node: find("conclave-node")?, client: find("conclave")? })
     }
 
-    /// Starts a testnet, and waits until it has switched to the newest version.
-    pub(super) async fn start(&self, case: &Case, directory: &Path) -> Result<Cluster, Failure> {
-        let shape = Shape {
-            name: "comparison",
-            protocol: if case.system == System::Raft { Protocol::Raft } else { Protocol::Pbft },
-            replicas: case.replicas,
-            clients: 1,
-            organizations: &[],
-            receipts: false,
-            rejoin_interval_ms: None,
-        };
-        let mut testnet = for_demo::Cluster::start(&self.node, directory, &shape)?;
-        let client = testnet.clients[0].clone();
-        let has_switched =
-            |_: &_| (client.cluster_version() == ClusterVersion::NEWEST).then_some(());
-        testnet.until("the newest version", has_switched).await?;
-        testnet.all_caught_up("the replicas to see each other").await?;
-        client.close().await;
+    /// Starts a testnet, and waits until it is ready for a load.
+    pub(super) async fn start(&self, case: &Case, directory: TempDir) -> Result<Cluster, Failure> {
+        let protocol = if case.system == System::Raft { Protocol::Raft } else { Protocol::Pbft };
+        let testnet = Testnet::start(&self.node, directory, protocol, case.replicas).await?;
         Ok(Cluster { testnet, client: self.client.clone() })
     }
 }
@@ -69,21 +51,19 @@ impl Programs {
 impl Cluster {
     pub(super) async fn load(
         &self,
-        case: &Case,
+        load: Load,
+        loops: &Loops,
         sizes: Sizes,
-        warm_up: Duration,
-        duration: Duration,
     ) -> Result<Sample, Failure> {
-        let client = || self.testnet.new_client(0).map(|client| client.with_timeout(TIMEOUT));
         let run = || -> Result<_, Failure> {
-            Ok(coordination::Run { clients: [client()?, client()?], warm_up, duration })
+            let clients = [self.testnet.connect(false)?, self.testnet.connect(false)?];
+            Ok(coordination::Run { clients, warm_up: loops.warm_up, duration: loops.duration })
         };
-        match case.load {
-            Load::Requests => self.bench(case, warm_up, duration).await,
+        match load {
+            Load::Requests => Sample::of_testnet(&self.testnet.measure(loops).await?),
             Load::Gateway => {
                 let (_gateway, address) = self.start_gateway().await?;
-                let measured = etcd::load(address, case, warm_up, duration).await;
-                measured.map_err(|error| gateway_failed(&error.to_string()))
+                etcd::load(address, loops).await.map_err(|error| gateway_failed(&error.to_string()))
             }
             Load::Watchers => run()?.watchers(sizes).await,
             Load::Leases => run()?.leases(sizes).await,
@@ -91,35 +71,18 @@ impl Cluster {
         }
     }
 
-    async fn bench(
-        &self,
-        case: &Case,
-        warm_up: Duration,
-        duration: Duration,
-    ) -> Result<Sample, Failure> {
-        let mut command = self.command();
-        command.args(["bench", "-w", "json"]).args(options(case));
-        for (option, time) in [("--warm-up", warm_up), ("--duration", duration)] {
-            command.args([option, &format!("{}ms", time.as_millis())]);
-        }
-        let [out, log] =
-            ["bench.json", "bench.log"].map(|it| self.testnet.genesis.with_file_name(it));
-        let succeeded = Process::start(&mut command, &out, &log)?.succeeds().await;
-        let failed = |why: &str| Failure::new(ExitCode::Error, format!("conclave bench: {why}"));
-        if !succeeded {
-            return Err(failed(read(&log)?.trim()));
-        }
-        serde_json::from_str(&read(&out)?).map_err(|error| failed(&error.to_string()))
-    }
-
     /// Starts the gateway, and waits until it has printed its address.
     async fn start_gateway(&self) -> Result<(Process, SocketAddr), Failure> {
-        let mut command = self.command();
-        command.args(["gateway", "--listen", "127.0.0.1:0"]);
-        let [out, log] =
-            ["gateway.out", "gateway.log"].map(|it| self.testnet.genesis.with_file_name(it));
-        let (gateway, started) = (Process::start(&mut command, &out, &log)?, Instant::now());
-        while started.elapsed() < TIMEOUT {
+        let home = self.testnet.home();
+        let [out, log] = ["gateway.out", "gateway.log"].map(|name| home.with_file_name(name));
+        let mut command = Command::new(&self.client);
+        command.arg("--home").arg(&home);
+        command.args(["--timeout", &format!("{}s", Testnet::TIMEOUT.as_secs())]);
+        command.args(["gateway", "--listen", "127.0.0.1:0", "--stop-on-eof"]);
+        log_to(&mut command, &log)?;
+        command.stdout(File::create(&out).map_err(|error| Failure::file("write", &out, &error))?);
+        let (gateway, started) = (Process::start(&mut command)?, Instant::now());
+        while started.elapsed() < Testnet::TIMEOUT {
             let line = read(&out)?;
             let address = line.strip_suffix('\n').and_then(|line| line.rsplit_once("http://"));
             if let Some(address) = address.and_then(|(_, address)| address.parse().ok()) {
@@ -129,14 +92,6 @@ impl Cluster {
         }
         Err(gateway_failed(&format!("it does not serve: {}", read(&log)?.trim())))
     }
-
-    /// `conclave` with the client's home.
-    fn command(&self) -> Command {
-        let mut command = Command::new(&self.client);
-        command.arg("--home").arg(self.testnet.genesis.with_file_name("client0"));
-        command.args(["--timeout", &format!("{}s", TIMEOUT.as_secs())]);
-        command
-    }
 }
 
 fn read(path: &Path) -> Result<String, Failure> {
@@ -145,18 +100,4 @@ fn read(path: &Path) -> Result<String, Failure> {
 
 fn gateway_failed(why: &str) -> Failure {
     Failure::new(ExitCode::Error, format!("conclave gateway: {why}"))
-}
-
-/// The options of `conclave bench` for this load.
-fn options(case: &Case) -> impl Iterator<Item = String> {
-    let Case { clients, puts, identities, receipts, reads, .. } = *case;
-    let options = [
-        (true, format!("--size={VALUE_BYTES}")),
-        (true, format!("--clients={clients}")),
-        (puts > 1, format!("--ops-per-transaction={puts}")),
-        (identities > 1, format!("--identities={identities}")),
-        (receipts, "--receipts".to_owned()),
-        (reads, "--reads=linearizable".to_owned()),
-    ];
-    options.into_iter().filter_map(|(applies, option)| applies.then_some(option))
 }

@@ -15,9 +15,9 @@ use std::cell::{Cell, RefCell};
 use std::time::{Duration, Instant};
 use tokio::time::{sleep, sleep_until, timeout};
 
+use super::POLL_INTERVAL;
 use super::figures::Sample;
 use super::plan::{LEASE_TTL, Sizes, VALUE_BYTES};
-use super::process::POLL_INTERVAL;
 
 /// The most puts or grants in flight.
 const IN_FLIGHT_MAX: usize = 256;

@@ -1,7 +1,7 @@
 //! Everything that a comparison has measured, as `figures.json` keeps it.
 
 use conclave_client::cli::bench::recorder::Recorder;
-use conclave_client::cli::for_demo::{Machine, number};
+use conclave_client::cli::for_demo::{Machine, Measurement, number};
 use conclave_client::cli::output::Failure;
 use conclave_config::ExitCode;
 use serde::{Deserialize, Serialize};
@@ -32,7 +32,7 @@ pub(super) struct Sample {
 }
 
 impl Sample {
-    /// The result of a load that ran in this process.
+    /// The counts and latencies of a load.
     pub(super) fn of(recorder: &Recorder) -> Result<Self, Failure> {
         if recorder.operations() == 0 {
             let message = "no request began during the run; give it a longer --duration";
@@ -44,8 +44,16 @@ impl Sample {
             ops_per_second: recorder.operations_per_second(),
             p50_ms: recorder.latencies().percentile_ms(50.0),
             p99_ms: recorder.latencies().percentile_ms(99.0),
+            errors: recorder.errors(),
             ..Self::default()
         })
+    }
+
+    /// The same with the resources that a testnet used.
+    pub(super) fn of_testnet(measured: &Measurement) -> Result<Self, Failure> {
+        let cpu_us_per_op = measured.per_operation.as_ref().map(|used| used.cpu_us);
+        let mean_bundle = measured.mean_bundle;
+        Ok(Self { cpu_us_per_op, mean_bundle, ..Self::of(&measured.recorder)? })
     }
 
     /// The cores of replicas and client together.
@@ -84,12 +92,12 @@ pub(super) struct Figures {
 }
 
 impl Figures {
-    /// No figures yet, for clusters that run in this directory.
-    pub(super) fn new(plan: Plan, place: &Path, etcd_version: Option<String>) -> Self {
+    /// No figures yet.
+    pub(super) fn new(plan: Plan, machine: Machine, etcd_version: Option<String>) -> Self {
         Self {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             etcd_version,
-            machine: Machine::of(place),
+            machine,
             plan,
             runs: Vec::new(),
             growth: Vec::new(),

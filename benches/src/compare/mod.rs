@@ -1,9 +1,10 @@
 //! `conclave-compare`: measures PBFT, Raft and etcd on this machine, for the table and the plots of
 //! `docs/reference/performance.md`.
 //!
-//! `plan` says which cases each row and plot needs. Every round measures each case once, on a new cluster that is the
-//! only one running, so that a machine whose speed drifts treats all alike. `conclave` and `etcd` start these clusters
-//! and put them under load; `coordination` has the loads on watches, leases and locks. `figures` holds the results, from which alone `table` and `plots` are made.
+//! `plan` says which cases each row and plot needs, and the runner of `conclave bench --compare` measures them: each
+//! once in every round, on a new cluster. `measure` gives a case to its side, which is `conclave` or `etcd`;
+//! `coordination` has the loads on watches, leases and locks. `figures` holds the results, from which alone `table` and
+//! `plots` are made.
 
 mod conclave;
 mod coordination;
@@ -13,10 +14,10 @@ mod grpc;
 mod measure;
 mod plan;
 mod plots;
-mod process;
 mod table;
 
 use clap::{Parser, ValueEnum as _};
+use conclave_client::cli::for_demo::{Runner, alternate};
 use conclave_client::cli::output::{Failure, print};
 use conclave_client::text::parse_duration;
 use conclave_config::ExitCode;
@@ -30,6 +31,9 @@ use plan::{Part, Plan, Sizes};
 
 /// The file with every figure of every run.
 const FIGURES: &str = "figures.json";
+
+/// The time between two looks at something that is awaited.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Measures PBFT, Raft and etcd in alternating runs, prints a table in Markdown, and draws plots.
 #[derive(Debug, Parser)]
@@ -80,10 +84,10 @@ pub fn main() -> std::process::ExitCode {
 
 fn run(arguments: &Arguments) -> Result<(), Failure> {
     let out = &arguments.out;
-    std::fs::create_dir_all(out).map_err(|error| Failure::file("make", out, &error))?;
+    let runner = Runner::new(out)?;
     let figures = match &arguments.from {
         Some(file) => Figures::read(file)?,
-        None => until_interrupted(measure(arguments))?,
+        None => until_interrupted(measure(arguments, &runner))?,
     };
     let table = table::markdown(&figures);
     write(&out.join("table.md"), &table)?;
@@ -102,7 +106,7 @@ fn run(arguments: &Arguments) -> Result<(), Failure> {
 }
 
 /// Measures everything that was asked for. The figures are saved after each run, so an interrupt loses only that one.
-async fn measure(arguments: &Arguments) -> Result<Figures, Failure> {
+async fn measure(arguments: &Arguments, runner: &Runner) -> Result<Figures, Failure> {
     let Arguments { out, only, rounds, duration, warm_up, growth_keys, .. } = arguments;
     if duration.is_zero() {
         return Err(Failure::invalid("--duration must be greater than 0"));
@@ -115,15 +119,14 @@ async fn measure(arguments: &Arguments) -> Result<Figures, Failure> {
         duration_s: duration.as_secs_f64(),
         sizes: arguments.sizes,
     };
-    let bench = Bench::new(out, arguments.etcd.as_deref(), arguments.sizes, *warm_up, *duration)?;
-    let mut figures = Figures::new(plan.clone(), out, bench.etcd_version());
+    let bench =
+        Bench::new(runner, arguments.etcd.as_deref(), arguments.sizes, *warm_up, *duration)?;
+    let mut figures = Figures::new(plan.clone(), runner.machine(), bench.etcd_version());
     let cases: Vec<_> = plan.cases().into_iter().filter(|case| bench.can_run(case)).collect();
-    for round in 1..=*rounds {
-        for case in &cases {
-            eprint!("round {round} of {rounds}: {case}: ");
-            figures.add_run(*case, round, bench.run(case).await);
-            write(&out.join(FIGURES), &figures.json())?;
-        }
+    for (round, case) in alternate(&cases, *rounds) {
+        eprint!("round {round} of {rounds}: {case}: ");
+        figures.add_run(*case, round, bench.run(case).await);
+        write(&out.join(FIGURES), &figures.json())?;
     }
     for case in plan.growth().into_iter().filter(|case| bench.can_run(case)) {
         eprint!("growth to {growth_keys} keys: {case}: ");
@@ -136,7 +139,7 @@ async fn measure(arguments: &Arguments) -> Result<Figures, Failure> {
 /// Runs the work until it ends or a signal drops it, which kills its clusters and removes their files.
 fn until_interrupted<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
     let failed = |error| Failure::new(ExitCode::Io, format!("cannot start: {error}"));
-    // One thread, as `conclave bench` has, so that both loads take the same share of the machine.
+    // One thread, as `conclave bench` has, so that a load takes the same share of the machine.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(failed)?;
     runtime.block_on(async {

@@ -1,15 +1,13 @@
 //! The rows and plots, and the cases that have to be measured for them.
 
 use clap::{Args, ValueEnum, value_parser};
+use conclave_client::cli::for_demo::{CURVE_CLIENTS, Keys, Loops};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::time::Duration;
 
 /// Bytes of each value.
 pub(super) const VALUE_BYTES: usize = 512;
-
-/// The numbers of clients in the plot of latency.
-pub(super) const CLIENTS: [u32; 5] = [1, 4, 16, 64, 256];
 
 /// The time to live of leases and locks.
 pub(super) const LEASE_TTL: Duration = Duration::from_secs(10);
@@ -139,6 +137,13 @@ impl Case {
     pub(super) fn of_replicas(replicas: usize) -> Self {
         Self { replicas, ..System::Pbft.with(256) }
     }
+
+    /// Its puts or reads, for so long.
+    pub(super) fn loops(&self, warm_up: Duration, duration: Duration) -> Loops {
+        let Self { clients, puts, identities, receipts, reads, .. } = *self;
+        let (size, keys) = (VALUE_BYTES, Keys::default());
+        Loops { clients, identities, size, puts, keys, reads, receipts, warm_up, duration }
+    }
 }
 
 impl fmt::Display for Case {
@@ -264,8 +269,9 @@ impl Plan {
     pub(super) fn cases(&self) -> Vec<Case> {
         let mut cases: Vec<Case> = self.rows().flat_map(|row| row.cases).collect();
         if self.has(Part::LatencyPlot) {
-            cases
-                .extend(CLIENTS.iter().flat_map(|clients| System::ALL.map(|it| it.with(*clients))));
+            cases.extend(
+                CURVE_CLIENTS.iter().flat_map(|clients| System::ALL.map(|it| it.with(*clients))),
+            );
         }
         if self.has(Part::ReplicasPlot) {
             cases.extend(self.replicas.iter().copied().map(Case::of_replicas));

@@ -1,10 +1,11 @@
 //! The plots, each an SVG file. The axes reach beyond the points, which leaves space for labels.
 
-use conclave_client::cli::for_demo::{Axis, Chart, median_of, number};
+use conclave_client::cli::for_demo::{
+    Axis, CURVE_CLIENTS, Chart, Point, SIDES, Spread, curve, median_of, number,
+};
 
-use super::figures::{Figures, Sample};
-use super::plan::{CLIENTS, Case, Part, System};
-use super::table::Spread;
+use super::figures::{Figures, Run, Sample};
+use super::plan::{Case, Part, System};
 
 /// The most points of a line in the plot of growth; more would show only noise.
 const POINTS_MAX: usize = 16;
@@ -24,19 +25,20 @@ pub(super) fn all(figures: &Figures) -> Vec<(&'static str, String)> {
 type Series = (System, Vec<(f64, f64)>);
 
 fn latency(figures: &Figures) -> Option<String> {
-    let point = |case| {
-        let median = |value: fn(&Sample) -> f64| {
-            median_of(figures.runs_of(case).map(|run| value(&run.sample)))
+    let runs = |system: System| -> Vec<Point> {
+        let runs = CURVE_CLIENTS.iter().flat_map(|clients| figures.runs_of(system.with(*clients)));
+        let point = |run: &Run| {
+            let Sample { ops_per_second, p50_ms, p99_ms, .. } = run.sample;
+            Point { clients: run.case.clients, ops_per_second, p50_ms, p99_ms }
         };
-        median(|it| it.ops_per_second).zip(median(|it| it.p50_ms))
+        runs.map(point).collect()
     };
-    let points = |system: System| CLIENTS.iter().filter_map(|it| point(system.with(*it))).collect();
-    let series = System::ALL.map(|system| (system, points(system)));
-    let (x, y) = extent(&series)?;
-    let clients = CLIENTS.map(|clients| clients.to_string()).join(", ");
-    let x = Axis::linear(&format!("puts per second with {clients} clients"), 0.0, x.most);
-    let chart = Chart::new(x, Axis::logarithmic("p50 latency, ms", y.least, y.most * 1.5));
-    Some(draw(chart, &series).file("Latency against throughput"))
+    let sides = System::ALL.map(runs);
+    let mut chart = curve(&sides)?;
+    for system in System::ALL.into_iter().filter(|it| !sides[*it as usize].is_empty()) {
+        chart.name(SIDES[system as usize], system.name());
+    }
+    Some(chart.file("Latency against throughput"))
 }
 
 fn growth(figures: &Figures) -> Option<String> {
@@ -86,7 +88,9 @@ fn extent(series: &[Series]) -> Option<(Spread, Spread)> {
 /// Draws a line for each system, which has the same colour in all plots.
 fn draw(mut chart: Chart, series: &[Series]) -> Chart {
     for (system, points) in series.iter().filter(|(_, points)| !points.is_empty()) {
-        chart.series(["a", "b", "c"][*system as usize], system.name(), points);
+        let class = SIDES[*system as usize];
+        chart.series(class, points);
+        chart.name(class, system.name());
     }
     chart
 }

@@ -1,30 +1,12 @@
 //! The table: both sides of each row and their ratio, with the conditions under which they were measured.
 
-use conclave_client::cli::for_demo::{median_of, number};
+use conclave_client::cli::for_demo::{Spread, median_of, number};
 use conclave_client::text::thousands;
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::figures::{Figures, Run};
 use super::plan::{LEASE_TTL, Metric, Part, Row, Sizes, VALUE_BYTES};
-
-/// A figure over all rounds.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
-pub(super) struct Spread {
-    pub(super) median: f64,
-    pub(super) least: f64,
-    pub(super) most: f64,
-}
-
-impl Spread {
-    /// `None` if there are no values.
-    pub(super) fn of(values: impl Iterator<Item = f64>) -> Option<Self> {
-        let values: Vec<f64> = values.collect();
-        let values = || values.iter().copied();
-        let (least, most) = (values().reduce(f64::min)?, values().reduce(f64::max)?);
-        Some(Self { median: median_of(values())?, least, most })
-    }
-}
 
 /// A row with its figures.
 #[derive(Debug, Serialize)]
@@ -59,9 +41,9 @@ impl Line {
         let [first, second] = [0, 1].map(|side| {
             Spread::of(figures.runs_of(cases[side]).filter_map(|run| value(run, side)))
         });
-        let ratio = Spread::of(figures.runs_of(cases[0]).filter_map(|run| {
-            let other = figures.runs_of(cases[1]).find(|other| other.round == run.round)?;
-            Some(value(run, 0)? / value(other, 1)?)
+        let ratio = Spread::of_ratios(figures.runs_of(cases[0]).map(|run| {
+            let other = figures.runs_of(cases[1]).find(|other| other.round == run.round);
+            (value(run, 0), other.and_then(|other| value(other, 1)))
         }));
         let mean_bundle =
             median_of(figures.runs_of(cases[0]).filter_map(|run| run.sample.mean_bundle));
@@ -163,12 +145,13 @@ mod tests {
     use super::super::figures::Sample;
     use super::super::plan::{Case, Load, Plan, System};
     use super::*;
+    use conclave_client::cli::for_demo::Machine;
 
     fn figures(part: Part, runs: &[(Case, u32, f64)]) -> Figures {
         let (parts, replicas) = (vec![part], Vec::new());
         let sizes = Sizes { watchers: 1_000, write_rate: 3_000, leases: 10_000 };
         let plan = Plan { parts, replicas, sizes, rounds: 3, warm_up_s: 1.0, duration_s: 4.0 };
-        let mut figures = Figures::new(plan, std::path::Path::new("."), None);
+        let mut figures = Figures::new(plan, Machine::default(), None);
         for &(case, round, value) in runs {
             let sample =
                 Sample { ops_per_second: value, cpu_us_per_op: Some(value), ..Sample::default() };

@@ -3,9 +3,14 @@
 //! These items are public only because Cargo compiles a program as a crate of its own. They are no part of the
 //! library's interface, and any release may change them.
 
-pub use super::bench::runner::chart::{Axis, Chart};
+pub use super::bench::runner::chart::{Axis, Chart, SIDES};
+pub use super::bench::runner::curve::{CURVE_CLIENTS, Point, curve};
+pub use super::bench::runner::loops::Loops;
 pub use super::bench::runner::machine::Machine;
-pub use super::bench::runner::statistics::{median_of, number};
+pub use super::bench::runner::statistics::{Spread, median_of, number};
+pub use super::bench::runner::testnet::{Measurement, Testnet};
+pub use super::bench::runner::{Runner, alternate};
+pub use super::bench::workload::Keys;
 pub use super::cluster::network::Network;
 pub use super::cluster::node::{as_replica, find_program, run_node};
 pub use super::cluster::process::{Process, log_to};

@@ -23,7 +23,7 @@ pub(crate) struct Member {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct StatusResponse {
+pub struct StatusResponse {
     #[prost(message, optional, tag = "1")]
     pub header: Option<ResponseHeader>,
     #[prost(string, tag = "2")]

@@ -5,7 +5,7 @@ use prost::{Enumeration, Message, Oneof};
 use super::{KeyValue, ResponseHeader};
 
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct RangeRequest {
+pub struct RangeRequest {
     #[prost(bytes = "vec", tag = "1")]
     pub key: Vec<u8>,
     #[prost(bytes = "vec", tag = "2")]
@@ -33,14 +33,14 @@ pub(crate) struct RangeRequest {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Enumeration)]
-pub(crate) enum SortOrder {
+pub enum SortOrder {
     None = 0,
     Ascend = 1,
     Descend = 2,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Enumeration)]
-pub(crate) enum SortTarget {
+pub enum SortTarget {
     Key = 0,
     Version = 1,
     Create = 2,
@@ -49,7 +49,7 @@ pub(crate) enum SortTarget {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct RangeResponse {
+pub struct RangeResponse {
     #[prost(message, optional, tag = "1")]
     pub header: Option<ResponseHeader>,
     #[prost(message, repeated, tag = "2")]
@@ -61,7 +61,7 @@ pub(crate) struct RangeResponse {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct PutRequest {
+pub struct PutRequest {
     #[prost(bytes = "vec", tag = "1")]
     pub key: Vec<u8>,
     #[prost(bytes = "vec", tag = "2")]
@@ -77,7 +77,7 @@ pub(crate) struct PutRequest {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct PutResponse {
+pub struct PutResponse {
     #[prost(message, optional, tag = "1")]
     pub header: Option<ResponseHeader>,
     #[prost(message, optional, tag = "2")]
@@ -85,7 +85,7 @@ pub(crate) struct PutResponse {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct DeleteRangeRequest {
+pub struct DeleteRangeRequest {
     #[prost(bytes = "vec", tag = "1")]
     pub key: Vec<u8>,
     #[prost(bytes = "vec", tag = "2")]
@@ -95,7 +95,7 @@ pub(crate) struct DeleteRangeRequest {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct DeleteRangeResponse {
+pub struct DeleteRangeResponse {
     #[prost(message, optional, tag = "1")]
     pub header: Option<ResponseHeader>,
     #[prost(int64, tag = "2")]
@@ -105,7 +105,7 @@ pub(crate) struct DeleteRangeResponse {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct TxnRequest {
+pub struct TxnRequest {
     #[prost(message, repeated, tag = "1")]
     pub compare: Vec<Compare>,
     #[prost(message, repeated, tag = "2")]
@@ -115,7 +115,7 @@ pub(crate) struct TxnRequest {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct TxnResponse {
+pub struct TxnResponse {
     #[prost(message, optional, tag = "1")]
     pub header: Option<ResponseHeader>,
     #[prost(bool, tag = "2")]
@@ -125,7 +125,7 @@ pub(crate) struct TxnResponse {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct Compare {
+pub struct Compare {
     #[prost(enumeration = "CompareResult", tag = "1")]
     pub result: i32,
     #[prost(enumeration = "CompareTarget", tag = "2")]
@@ -139,7 +139,7 @@ pub(crate) struct Compare {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Enumeration)]
-pub(crate) enum CompareResult {
+pub enum CompareResult {
     Equal = 0,
     Greater = 1,
     Less = 2,
@@ -147,7 +147,7 @@ pub(crate) enum CompareResult {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Enumeration)]
-pub(crate) enum CompareTarget {
+pub enum CompareTarget {
     Version = 0,
     Create = 1,
     Mod = 2,
@@ -156,7 +156,7 @@ pub(crate) enum CompareTarget {
 }
 
 #[derive(Clone, PartialEq, Oneof)]
-pub(crate) enum Operand {
+pub enum Operand {
     #[prost(int64, tag = "4")]
     Version(i64),
     #[prost(int64, tag = "5")]
@@ -170,13 +170,13 @@ pub(crate) enum Operand {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct RequestOp {
+pub struct RequestOp {
     #[prost(oneof = "Request", tags = "1, 2, 3, 4")]
     pub request: Option<Request>,
 }
 
 #[derive(Clone, PartialEq, Oneof)]
-pub(crate) enum Request {
+pub enum Request {
     #[prost(message, tag = "1")]
     Range(RangeRequest),
     #[prost(message, tag = "2")]
@@ -188,13 +188,13 @@ pub(crate) enum Request {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct ResponseOp {
+pub struct ResponseOp {
     #[prost(oneof = "Response", tags = "1, 2, 3, 4")]
     pub response: Option<Response>,
 }
 
 #[derive(Clone, PartialEq, Oneof)]
-pub(crate) enum Response {
+pub enum Response {
     #[prost(message, tag = "1")]
     Range(RangeResponse),
     #[prost(message, tag = "2")]
@@ -206,7 +206,7 @@ pub(crate) enum Response {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct CompactionRequest {
+pub struct CompactionRequest {
     #[prost(int64, tag = "1")]
     pub revision: i64,
 }

@@ -1,15 +1,15 @@
 //! The protobuf messages of etcd's API, under their names and field numbers. Fields that the gateway neither reads nor
 //! writes are left out; protobuf skips them when it decodes.
 
-pub(crate) mod cluster;
-pub(crate) mod kv;
+pub mod cluster;
+pub mod kv;
 pub(crate) mod lease;
 pub(crate) mod watch;
 
 use prost::Message;
 
 #[derive(Clone, Copy, PartialEq, Message)]
-pub(crate) struct ResponseHeader {
+pub struct ResponseHeader {
     #[prost(uint64, tag = "1")]
     pub cluster_id: u64,
     #[prost(uint64, tag = "2")]
@@ -19,7 +19,7 @@ pub(crate) struct ResponseHeader {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct KeyValue {
+pub struct KeyValue {
     #[prost(bytes = "vec", tag = "1")]
     pub key: Vec<u8>,
     #[prost(int64, tag = "2")]
@@ -36,11 +36,11 @@ pub(crate) struct KeyValue {
 
 /// Stands for every message of which the gateway reads no field.
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct Empty {}
+pub struct Empty {}
 
 /// Stands for every response of which the gateway writes only the header.
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct HeaderOnly {
+pub struct HeaderOnly {
     #[prost(message, optional, tag = "1")]
     pub header: Option<ResponseHeader>,
 }

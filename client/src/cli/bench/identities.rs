@@ -29,8 +29,25 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// The longest wait for a replica's status.
 const PATIENCE: Duration = Duration::from_secs(2);
 
+/// Calls `run` with `count` clients: with `admin` alone, or with as many that it adds for that time. `admin` is a client
+/// of `home`.
+pub(super) async fn spread<T>(
+    admin: &Client,
+    home: ClientHome,
+    count: u32,
+    run: impl AsyncFnOnce(Vec<Client>) -> Result<T, Failure>,
+) -> Result<T, Failure> {
+    if count == 1 {
+        return run(vec![admin.clone()]).await;
+    }
+    let mut identities = Identities::new(admin.clone(), home)?;
+    let result = async { run(identities.add(count).await?).await }.await;
+    identities.revoke().await;
+    result
+}
+
 /// The added clients.
-pub(super) struct Identities {
+struct Identities {
     admin: Client,
     home: ClientHome,
     keys: Vec<ClientId>,
@@ -40,15 +57,14 @@ pub(super) struct Identities {
 }
 
 impl Identities {
-    /// Has no clients yet. `admin` is a client of `home`.
-    pub(super) fn new(admin: Client, home: ClientHome) -> Result<Self, Failure> {
+    fn new(admin: Client, home: ClientHome) -> Result<Self, Failure> {
         let directory = TempDir::new()
             .map_err(|error| Failure::file("write", &std::env::temp_dir(), &error))?;
         Ok(Self { admin, home, keys: Vec::new(), clients: Vec::new(), directory })
     }
 
     /// Adds and connects so many clients, which may write only the keys of benchmarks.
-    pub(super) async fn add(&mut self, count: u32) -> Result<Vec<Client>, Failure> {
+    async fn add(&mut self, count: u32) -> Result<Vec<Client>, Failure> {
         let organization = self.organization().await?;
         let prefix = [self.admin.prefix(), b"bench/"].concat();
         self.keys = (0..count).map(|index| self.key(index).public()).collect();
@@ -78,7 +94,7 @@ impl Identities {
     }
 
     /// Closes and revokes the clients.
-    pub(super) async fn revoke(self) {
+    async fn revoke(self) {
         join_all(self.clients.iter().map(Client::close)).await;
         let keys = self.keys.iter();
         let removals = keys.map(|key| Operation::RemoveClient { key: *key, with_added: false });

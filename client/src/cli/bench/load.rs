@@ -63,18 +63,8 @@ pub(super) struct Measured {
 }
 
 impl Load {
+    /// A load whose loops are spread over these identities. `keys` is the number of shared keys in a history.
     pub(super) fn new(
-        client: Client,
-        workload: Workload,
-        window: Window,
-        history: Option<History>,
-        keys: u32,
-    ) -> Self {
-        Self::spread(vec![client], workload, window, history, keys)
-    }
-
-    /// A load whose loops are spread over several identities.
-    pub(super) fn spread(
         identities: Vec<Client>,
         workload: Workload,
         window: Window,
@@ -174,6 +164,28 @@ impl Load {
         let recorder = self.0.recorder.lock().clone();
         Ok(Measured { recorder, first_failure: failures.first.take() })
     }
+}
+
+/// Opens the client's session, and checks that the cluster takes values of this size.
+pub(super) async fn prepare(client: &Client, size: usize) -> Result<(), Failure> {
+    if check_size(client, size).is_err() {
+        // The limit may have been raised.
+        client.catch_up().await;
+        check_size(client, size)?;
+    }
+    // The first transaction opens the session, and fails here if the cluster cannot be reached.
+    client.get(&[client.prefix(), b"bench"].concat()).await?;
+    client.learn_prefix().await?;
+    check_size(client, size)
+}
+
+fn check_size(client: &Client, size: usize) -> Result<(), Failure> {
+    let most = client.limits().value_bytes_max;
+    if size > most as usize {
+        let message = format!("--size {size}: the genesis allows values of {most} bytes");
+        return Err(Failure::invalid(message));
+    }
+    Ok(())
 }
 
 /// The failure of one transaction or call.

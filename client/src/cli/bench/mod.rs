@@ -12,7 +12,7 @@ mod report;
 pub(super) mod runner;
 pub mod schedule;
 mod usage;
-mod workload;
+pub(super) mod workload;
 
 use clap::Args;
 use conclave_config::ExitCode;
@@ -28,8 +28,8 @@ use super::output::{Failure, Format};
 use crate::client::Client;
 use crate::text::parse_duration;
 use compare::plan::{Protocols, parse_faults};
-use identities::{IDENTITIES_MAX, Identities};
-use load::Load;
+use identities::{IDENTITIES_MAX, spread};
+use load::{Load, prepare};
 use recorder::Window;
 use report::Report;
 use usage::Usage;
@@ -55,8 +55,9 @@ far, warm-up included; the interval's puts per second, longest wait, and CPU tim
 per put; and the resident memory of the largest replica. -w json lists them as \"intervals\".
 
 With --compare no home is needed: for each protocol in turn, it starts a new cluster on this machine,
-puts it under the load, kills its leader, and throws it away. The table has the medians of all
-rounds, and each protocol's ratio to the first, with its spread.")]
+puts it under the load, kills its leader, and throws it away; other numbers of clients get new
+clusters too. The table has the medians of all rounds, and each protocol's ratio to the first,
+with its spread.")]
 pub(super) struct Bench {
     /// Number of closed loops, or the most transactions in flight in an open loop
     #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u32).range(1..), value_name = "N")]
@@ -156,17 +157,6 @@ impl Bench {
         Ok(())
     }
 
-    fn check_size(&self, client: &Client) -> Result<(), Failure> {
-        let limits = client.limits();
-        if self.size > limits.value_bytes_max as usize {
-            return Err(Failure::invalid(format!(
-                "--size {}: the genesis allows values of {} bytes",
-                self.size, limits.value_bytes_max
-            )));
-        }
-        Ok(())
-    }
-
     /// Measures with the home's own identity, or with those that it adds.
     async fn measure_spread(
         &self,
@@ -174,36 +164,21 @@ impl Bench {
         consistency: Consistency,
         common: &Common,
     ) -> Result<Report, Failure> {
-        self.prepare(client).await?;
-        if self.identities == 1 {
-            return self.measure(client, vec![client.clone()]).await;
-        }
-        let mut identities = Identities::new(client.clone(), common.home()?)?;
-        let measured = async {
-            let added = identities.add(self.identities).await?.into_iter();
-            self.measure(client, added.map(|it| it.with_consistency(consistency)).collect()).await
+        prepare(client, self.size).await?;
+        let measure = async |senders: Vec<Client>| {
+            let senders = senders.into_iter().map(|it| it.with_consistency(consistency));
+            self.measure(client, senders.collect()).await
         };
-        let measured = measured.await;
-        identities.revoke().await;
-        measured
-    }
-
-    async fn prepare(&self, client: &Client) -> Result<(), Failure> {
-        if self.check_size(client).is_err() {
-            // The limit may have been raised.
-            client.catch_up().await;
-            self.check_size(client)?;
-        }
-        // The first transaction opens the session, and fails here if the cluster cannot be reached.
-        client.get(&[client.prefix(), b"bench"].concat()).await?;
-        client.learn_prefix().await?;
-        self.check_size(client)
+        spread(client, common.home()?, self.identities, measure).await
     }
 
     /// Runs the load on `senders`, and watches the replicas through `client`.
     async fn measure(&self, client: &Client, senders: Vec<Client>) -> Result<Report, Failure> {
         let workload = match self.reads {
-            Some(_) => Workload::reads(client, self.size).await?,
+            Some(_) => {
+                let write = async |puts| client.transact(&puts).await.map(drop);
+                Workload::reads(client.prefix(), self.size, write).await?
+            }
             None => Workload::new(client.prefix(), self.size, self.ops_per_transaction)
                 .with_keys(self.written)
                 .with_call(&self.call),
@@ -220,7 +195,7 @@ impl Bench {
                 Some(run_blocking(create).await?)
             }
         };
-        let load = Load::spread(senders, workload, window, history, self.keys);
+        let load = Load::new(senders, workload, window, history, self.keys);
         let usage = tokio::spawn(usage_at(client.clone(), load.clone(), window.start));
         let (running, ended) = tokio::sync::oneshot::channel();
         let run = async {

@@ -61,9 +61,7 @@ impl Usage {
 
     /// The requests for each signature between `self` and `after`; `None` if nothing was signed.
     pub(super) fn mean_bundle(&self, after: &Self) -> Option<f64> {
-        let requests = after.signing.requests.checked_sub(self.signing.requests)?;
-        let signatures = after.signing.signatures.checked_sub(self.signing.signatures)?;
-        (signatures > 0).then(|| requests as f64 / signatures as f64)
+        mean_bundle(self.signing, after.signing)
     }
 
     /// The sum of what the replicas used between `self` and `after`; `None` if one is missing or
@@ -82,6 +80,13 @@ impl Usage {
         }
         Some(sum)
     }
+}
+
+/// The requests for each signature between two moments; `None` if nothing was signed.
+pub(super) fn mean_bundle(before: Signing, after: Signing) -> Option<f64> {
+    let requests = after.requests.checked_sub(before.requests)?;
+    let signatures = after.signatures.checked_sub(before.signatures)?;
+    (signatures > 0).then(|| requests as f64 / signatures as f64)
 }
 
 /// A number that grows with each change of view. Rounds begin again with each block, so the failed ones count instead.

@@ -6,8 +6,6 @@ use rand::{Rng as _, RngExt as _};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::history::Entry;
-use crate::client::Client;
-use crate::error::ClientError;
 
 /// The number of keys that a load of reads writes first.
 const READ_KEYS: u64 = 256;
@@ -17,7 +15,7 @@ const FILL_BYTES: usize = 128 << 10;
 
 /// Which keys a load of puts writes.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq, Args)]
-pub(super) struct Keys {
+pub struct Keys {
     /// The order in which keys are written; a store has more work with random keys
     #[arg(long = "keys-order", value_enum, default_value_t, conflicts_with_all = ["reads", "history"], value_name = "ORDER")]
     pub(super) order: KeysOrder,
@@ -58,7 +56,7 @@ impl KeysOrder {
 
 /// Makes the transactions of one run, whose keys no other run uses.
 #[derive(Debug)]
-pub(super) struct Workload {
+pub struct Workload {
     prefix: Vec<u8>,
     /// A random number in this run's keys, which tells them from those of other runs.
     run: u64,
@@ -101,29 +99,33 @@ impl Workload {
         ))
     }
 
-    /// A load of reads. This writes the keys, and each transaction then reads one of them.
-    pub(super) async fn reads(client: &Client, size: usize) -> Result<Self, ClientError> {
+    /// A load of reads. This lets `write` store the keys, and each transaction then reads one of them.
+    pub(super) async fn reads<E>(
+        prefix: &[u8],
+        size: usize,
+        write: impl AsyncFn(Transaction) -> Result<(), E>,
+    ) -> Result<Self, E> {
         let together = (FILL_BYTES / size.max(1)).clamp(1, READ_KEYS as usize) as u32;
-        let mut workload = Self::new(client.prefix(), size, together);
+        let mut workload = Self::new(prefix, size, together);
         while workload.next.load(Ordering::Relaxed) < READ_KEYS {
-            client.transact(&workload.puts()).await?;
+            write(workload.puts()).await?;
         }
         (workload.per_transaction, workload.reads) = (1, true);
         Ok(workload)
     }
 
     /// The key to read next, if this load reads.
-    pub(super) fn key_to_read(&self) -> Option<Vec<u8>> {
+    pub fn key_to_read(&self) -> Option<Vec<u8>> {
         self.reads.then(|| self.key(rand::rng().random_range(0..READ_KEYS)))
     }
 
     /// The number of operations in one transaction.
-    pub(super) fn operations(&self) -> u64 {
+    pub fn operations(&self) -> u64 {
         u64::from(self.per_transaction)
     }
 
     /// Puts of random bytes under the next keys.
-    pub(super) fn puts(&self) -> Transaction {
+    pub fn puts(&self) -> Transaction {
         let first = self.next.fetch_add(self.operations(), Ordering::Relaxed);
         let then = (first..first + self.operations()).map(|number| {
             let mut value = vec![0; self.size];

@@ -4,15 +4,14 @@
 //! adds three to a write, then three messages follow each other. The time for signatures and syncs cancels out, since
 //! it is the same at both delays.
 
-use conclave_config::{ExitCode, Protocol};
+use conclave_config::ExitCode;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 use super::result::Decision;
-use super::turn::{http_addresses, shape};
 use crate::cli::bench::runner::counters::Counters;
 use crate::cli::bench::runner::statistics::median_of;
-use crate::cli::cluster::Cluster;
+use crate::cli::bench::runner::testnet::Testnet;
 use crate::cli::cluster::proxy::{Link, Proxies, behind};
 use crate::cli::output::Failure;
 use crate::client::Client;
@@ -23,23 +22,18 @@ const DELAYS: [Duration; 2] = [Duration::from_millis(50), Duration::from_millis(
 /// The writes at each delay.
 const WRITES: usize = 9;
 
-/// Measures a new cluster of `protocol` in `directory`.
-pub(super) async fn measure(
-    (binary, directory): (&Path, &Path),
-    protocol: Protocol,
-    replicas: usize,
-) -> Result<Decision, Failure> {
-    let mut cluster = Cluster::make(binary, directory, &shape(protocol, replicas))?;
+/// Measures a testnet that does not run yet.
+pub(super) async fn measure(mut testnet: Testnet, side: usize) -> Result<Decision, Failure> {
+    let cluster = &testnet.cluster;
     let homes: Vec<&Path> = cluster.nodes.iter().map(|node| node.home.as_path()).collect();
     let proxies = Proxies::before(&cluster.genesis, &homes, |_, front| behind(front))?;
-    cluster.run()?;
-    cluster.all_caught_up("the replicas to see each other").await?;
-    let (client, addresses) = (cluster.clients[0].clone(), http_addresses(&cluster)?);
+    testnet.run().await?;
+    let client = testnet.connect(false)?;
     let counters = async || {
-        let read = Counters::read(&addresses).await;
+        let read = Counters::read(&testnet.metrics).await;
         read.map_err(|error| Failure::new(ExitCode::Unreachable, format!("no metrics: {error}")))
     };
-    // These open the session, and let the switch of the cluster's version pass.
+    // These open the session, and let the blocks pass in which the replicas name their owners.
     latency(&client).await?;
     proxies.set_all(Link { delay: DELAYS[0], ..Link::GOOD });
     let near = latency(&client).await?;
@@ -49,8 +43,8 @@ pub(super) async fn measure(
     let after = counters().await?;
     client.close().await;
     Ok(Decision {
-        side: 0,
-        replicas,
+        side,
+        replicas: testnet.cluster.nodes.len(),
         message_delays: (far - near) / (DELAYS[1] - DELAYS[0]).as_secs_f64(),
         messages: before.messages_per_block(&after),
     })

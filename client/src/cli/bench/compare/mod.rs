@@ -1,6 +1,6 @@
-//! `bench --compare`: measures two or three protocols under the same load on this machine, in alternating turns.
+//! `bench --compare`: measures two or three protocols under the same load on this machine, with the [`Runner`].
 //!
-//! [`turn`] measures one cluster under load and [`decision`] the cost of a single write. [`result`] holds the raw
+//! [`turn`] measures a cluster under load and [`decision`] the cost of a single write. [`result`] holds the raw
 //! figures, [`summary`] puts the sides next to each other, and [`page`] draws them.
 
 mod decision;
@@ -16,12 +16,13 @@ use conclave_config::{ExitCode, Protocol, shell_word};
 use conclave_consensus::common::quorum::Faults;
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::json;
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
-use tempfile::TempDir;
 
 use super::Bench;
-use super::runner::machine::Machine;
+use super::runner::testnet::Testnet;
+use super::runner::{Runner, alternate};
 use crate::cli::cluster::node::node_binary;
 use crate::cli::common::Common;
 use crate::cli::output::{Failure, Format, print, print_json, warn};
@@ -39,19 +40,12 @@ pub(super) async fn run(
     common: &Common,
 ) -> Result<ExitCode, Failure> {
     let binary = node_binary()?;
-    // Create the directory first: if it cannot be written, that should not turn out after minutes of measuring.
-    let place = match &bench.out {
-        Some(out) => {
-            std::fs::create_dir_all(out).map_err(|error| Failure::file("make", out, &error))?;
-            out.clone()
-        }
-        None => std::env::temp_dir(),
-    };
+    let runner = Runner::new(&bench.out.clone().unwrap_or_else(std::env::temp_dir))?;
     let comparison = Comparison {
         version: env!("CARGO_PKG_VERSION"),
         command: command(bench, protocols),
         started: humantime::format_rfc3339_seconds(SystemTime::now()).to_string(),
-        machine: Machine::of(&place),
+        machine: runner.machine(),
         faults: bench.faults,
         load: LoadShape {
             clients: bench.clients,
@@ -61,9 +55,9 @@ pub(super) async fn run(
             duration_s: bench.duration.as_secs_f64(),
         },
         sides: sides(protocols, bench.faults),
-        turns: turns(bench, protocols, &binary, &place).await?,
+        turns: turns(bench, protocols, &binary, &runner).await?,
         decisions: match bench.out {
-            Some(_) => decisions(protocols, &binary, &place).await?,
+            Some(_) => decisions(protocols, &binary, &runner).await?,
             None => Vec::new(),
         },
     };
@@ -83,33 +77,42 @@ pub(super) async fn run(
     Ok(ExitCode::Ok)
 }
 
-/// Measures the sides in alternating turns, so that changes on the machine affect all.
+/// Measures each side with each number of clients. The cluster that had `--clients` then loses its leader.
 async fn turns(
     bench: &Bench,
     protocols: &[Protocol],
     binary: &Path,
-    place: &Path,
+    runner: &Runner,
 ) -> Result<Vec<Turn>, Failure> {
-    let progress = progress(u64::from(bench.rounds) * protocols.len() as u64);
-    let mut turns = Vec::new();
-    for round in 1..=bench.rounds {
-        for (side, protocol) in protocols.iter().enumerate() {
-            let directory = cluster_directory(place)?;
-            let say = |what| progress.set_message(what);
-            let turn = turn::measure(bench, (binary, directory.path()), *protocol, say).await?;
-            turns.push(Turn { round, side, ..turn });
-            progress.inc(1);
+    let steps = plan::steps(bench.clients, bench.out.is_some()).into_iter();
+    let cases: Vec<(u32, usize)> =
+        steps.flat_map(|clients| (0..protocols.len()).map(move |side| (clients, side))).collect();
+    let progress = progress(u64::from(bench.rounds) * cases.len() as u64);
+    let mut turns = BTreeMap::new();
+    for (round, &(clients, side)) in alternate(&cases, bench.rounds) {
+        let protocol = protocols[side];
+        let turn = turns.entry((round, side)).or_insert(Turn { round, side, ..Turn::default() });
+        progress.set_message(format!("{protocol}: {clients} clients"));
+        let (directory, replicas) = (runner.directory()?, replicas(protocol, bench.faults));
+        let mut testnet = Testnet::start(binary, directory, protocol, replicas).await?;
+        turn.steps.push(turn::step(bench, &testnet, clients).await?);
+        if clients == bench.clients {
+            progress.set_message(format!("{protocol}: the leader is killed"));
+            turn.outage = turn::kill_leader(&mut testnet.cluster).await?;
+            progress.set_message(format!("{protocol}: {clients} clients with one replica dead"));
+            turn.degraded = turn::step(bench, &testnet, clients).await.ok();
         }
+        progress.inc(1);
     }
     progress.finish_and_clear();
-    Ok(turns)
+    Ok(turns.into_values().collect())
 }
 
 /// Measures a decision of each side at each size. Once is enough, since the counts do not depend on the machine's speed.
 async fn decisions(
     protocols: &[Protocol],
     binary: &Path,
-    place: &Path,
+    runner: &Runner,
 ) -> Result<Vec<Decision>, Failure> {
     let sizes = plan::sizes(protocols);
     let progress = progress(sizes.len() as u64);
@@ -118,10 +121,13 @@ async fn decisions(
         let protocol = protocols[side];
         let what = format!("{protocol}: one decision of {replicas} replicas");
         progress.set_message(what.clone());
-        let directory = cluster_directory(place)?;
+        let directory = runner.directory()?;
+        let measured = async {
+            decision::measure(Testnet::make(binary, directory, protocol, replicas)?, side).await
+        };
         // A machine that cannot carry the largest cluster still gives all other figures.
-        match decision::measure((binary, directory.path()), protocol, replicas).await {
-            Ok(decision) => decisions.push(Decision { side, ..decision }),
+        match measured.await {
+            Ok(decision) => decisions.push(decision),
             Err(failure) => progress.suspend(|| warn(&format!("{what}: {}", failure.message))),
         }
         progress.inc(1);
@@ -130,15 +136,10 @@ async fn decisions(
     Ok(decisions)
 }
 
-fn cluster_directory(place: &Path) -> Result<TempDir, Failure> {
-    TempDir::with_prefix_in("cluster-", place)
-        .map_err(|error| Failure::file("make a directory in", place, &error))
-}
-
 /// A progress bar, which appears only on a terminal.
-fn progress(turns: u64) -> ProgressBar {
-    let style = ProgressStyle::with_template("{spinner} {pos} of {len} turns, {elapsed}, {msg}");
-    let progress = ProgressBar::new(turns)
+fn progress(runs: u64) -> ProgressBar {
+    let style = ProgressStyle::with_template("{spinner} {pos} of {len} runs, {elapsed}, {msg}");
+    let progress = ProgressBar::new(runs)
         .with_style(style.unwrap_or_else(|_| ProgressStyle::default_spinner()));
     progress.enable_steady_tick(Duration::from_millis(200));
     progress

@@ -4,11 +4,10 @@ use conclave_config::Protocol;
 use conclave_consensus::common::quorum::Faults;
 use std::str::FromStr;
 
+use crate::cli::bench::runner::curve::CURVE_CLIENTS;
+
 /// The most faults that are compared: the largest of the clusters then has 13 replicas on this machine.
 const FAULTS_MAX: usize = 4;
-
-/// The numbers of clients that are measured for the curve of throughput and latency.
-const CURVE: [u32; 5] = [1, 4, 16, 64, 256];
 
 /// The numbers of replicas at which a decision is measured.
 pub(super) const SIZES: [usize; 3] = [4, 7, 16];
@@ -55,7 +54,7 @@ pub(super) fn sizes(protocols: &[Protocol]) -> Vec<(usize, usize)> {
 /// The numbers of clients that are measured one after the other: always 1 and `clients`, and for a page with plots also
 /// those of the curve.
 pub(super) fn steps(clients: u32, with_curve: bool) -> Vec<u32> {
-    let mut steps = if with_curve { CURVE.to_vec() } else { vec![1] };
+    let mut steps = if with_curve { CURVE_CLIENTS.to_vec() } else { vec![1] };
     steps.push(clients);
     steps.sort_unstable();
     steps.dedup();

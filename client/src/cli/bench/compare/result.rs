@@ -19,7 +19,7 @@ pub(super) struct Comparison {
     pub(super) faults: usize,
     pub(super) load: LoadShape,
     pub(super) sides: Vec<Side>,
-    /// In the order in which they were measured.
+    /// By round, and then by side.
     pub(super) turns: Vec<Turn>,
     /// Empty without `--out`.
     pub(super) decisions: Vec<Decision>,
@@ -46,14 +46,14 @@ pub(super) struct Side {
     pub(super) tolerates_lies: bool,
 }
 
-/// The measurement of a new cluster of one side, from its start to the death of its leader.
-#[derive(Clone, Debug, Serialize)]
+/// The measurements of one side in one round.
+#[derive(Clone, Debug, Default, Serialize)]
 pub(super) struct Turn {
     /// The round, counted from 1.
     pub(super) round: u32,
     /// Index into [`Comparison::sides`].
     pub(super) side: usize,
-    /// The measurements by number of clients, ascending.
+    /// The measurements by number of clients, ascending, each on a new cluster.
     pub(super) steps: Vec<Step>,
     pub(super) outage: Outage,
     /// The load again, after the outage and with the killed replica still dead; `None` if no write got a reply.

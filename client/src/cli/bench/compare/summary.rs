@@ -1,15 +1,11 @@
 //! The figures of all sides next to each other, each with its ratio to the first side and the spread of that.
-//!
-//! A round measures one side directly after the other, and a ratio is taken for each round, because whatever slows the
-//! machine for a while then slows all sides. The summary shows the medians of the rounds, and the least and the
-//! greatest ratio.
 
 use serde::Serialize;
 
 use super::plan::SIZES;
 use super::result::{Comparison, Decision, Step, Turn};
 use crate::cli::bench::runner::counters::PerOperation;
-use crate::cli::bench::runner::statistics::{median, median_of, number, sorted};
+use crate::cli::bench::runner::statistics::{Spread, median_of, number};
 use crate::cli::output::Table;
 
 /// A figure of all sides.
@@ -19,23 +15,18 @@ pub(super) struct Row {
     /// Medians of the rounds.
     pub(super) medians: Vec<Option<f64>>,
     /// The second side's figure divided by the first one's.
-    pub(super) ratio: Option<Ratio>,
+    pub(super) ratio: Option<Spread>,
     /// The figure of each side but the first, divided by the first one's.
-    pub(super) ratios: Vec<Option<Ratio>>,
-}
-
-/// Ratios of all rounds.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
-pub(super) struct Ratio {
-    pub(super) median: f64,
-    pub(super) least: f64,
-    pub(super) most: f64,
+    pub(super) ratios: Vec<Option<Spread>>,
 }
 
 impl Row {
     /// Makes a row from the values of a figure: a list for each side, with a value for each round.
     fn new(figure: impl Into<String>, values: &[Vec<Option<f64>>]) -> Self {
-        let ratios: Vec<_> = values[1..].iter().map(|other| Ratio::of(other, &values[0])).collect();
+        let to_first = |other: &Vec<Option<f64>>| {
+            Spread::of_ratios(other.iter().copied().zip(values[0].iter().copied()))
+        };
+        let ratios: Vec<_> = values[1..].iter().map(to_first).collect();
         let medians = values.iter().map(|values| median_of(values.iter().flatten().copied()));
         Self { figure: figure.into(), medians: medians.collect(), ratio: ratios[0], ratios }
     }
@@ -44,16 +35,6 @@ impl Row {
     fn plain(figure: impl Into<String>, medians: Vec<Option<f64>>) -> Self {
         let ratios = vec![None; medians.len() - 1];
         Self { figure: figure.into(), medians, ratio: None, ratios }
-    }
-}
-
-impl Ratio {
-    fn of(numerators: &[Option<f64>], denominators: &[Option<f64>]) -> Option<Self> {
-        let rounds = numerators.iter().zip(denominators);
-        let ratios = sorted(rounds.filter_map(|(numerator, denominator)| {
-            Some((*numerator)? / denominator.filter(|value| *value > 0.0)?)
-        }));
-        Some(Self { median: median(&ratios)?, least: *ratios.first()?, most: *ratios.last()? })
     }
 }
 
@@ -98,7 +79,8 @@ pub(super) fn rows(comparison: &Comparison) -> Vec<Row> {
 /// Each organization's share of the proposals, from the largest to the smallest. Which one leads may differ by round.
 fn shares(comparison: &Comparison) -> impl Iterator<Item = Row> {
     let share = |turn: &Turn, rank: usize| {
-        let proposals = sorted(turn.step(comparison.load.clients)?.proposals.iter().copied());
+        let mut proposals = turn.step(comparison.load.clients)?.proposals.clone();
+        proposals.sort_by(f64::total_cmp);
         let (own, all) = (proposals.iter().nth_back(rank)?, proposals.iter().sum::<f64>());
         (all > 0.0).then(|| 100.0 * own / all)
     };
@@ -141,7 +123,7 @@ pub(super) fn cells(row: &Row) -> Vec<String> {
     let text = |value| if is_count(value) { value.to_string() } else { number(value) };
     let medians = row.medians.iter().map(|median| median.map(text));
     let ratios = row.ratios.iter().map(|ratio| {
-        ratio.map(|Ratio { median, least, most }| format!("{median:.2} ({least:.2} to {most:.2})"))
+        ratio.map(|Spread { median, least, most }| format!("{median:.2} ({least:.2} to {most:.2})"))
     });
     let values = medians.chain(ratios).map(|text| text.unwrap_or_else(|| "-".to_owned()));
     std::iter::once(row.figure.clone()).chain(values).collect()
@@ -173,7 +155,7 @@ mod tests {
         );
         // The ratio of the medians would be 150 / 80.
         assert_eq!(row.medians, [Some(80.0), Some(150.0)]);
-        assert_eq!(row.ratio, Some(Ratio { median: 2.0, least: 1.0, most: 3.0 }));
+        assert_eq!(row.ratio, Some(Spread { median: 2.0, least: 1.0, most: 3.0 }));
         assert_eq!(cells(&row)[1..], ["80", "150", "2.00 (1.00 to 3.00)"]);
     }
 
@@ -181,7 +163,7 @@ mod tests {
     fn an_even_number_of_rounds_has_its_median_between_two() {
         let row = Row::new("x", &[vec![Some(1.0), Some(2.0)], vec![Some(2.0), Some(8.0)]]);
         assert_eq!(row.medians, [Some(1.5), Some(5.0)]);
-        assert_eq!(row.ratio, Some(Ratio { median: 3.0, least: 2.0, most: 4.0 }));
+        assert_eq!(row.ratio, Some(Spread { median: 3.0, least: 2.0, most: 4.0 }));
     }
 
     #[test]

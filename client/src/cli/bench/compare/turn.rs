@@ -1,26 +1,14 @@
-//! One turn of a comparison: starts a new cluster, measures it with each number of clients, kills its leader, and
-//! measures it once more.
-//!
-//! Each turn starts with empty ledgers and is the only cluster that runs, so that no turn is slowed by the data of
-//! another.
+//! The measurements of a turn: a step for each number of clients, and the death of the leader.
 
-use conclave_config::home::node_config::NodeConfig;
-use conclave_config::{ExitCode, Protocol};
-use std::net::SocketAddr;
-use std::path::Path;
 use std::time::{Duration, Instant};
 
-use super::super::Bench;
-use super::super::load::Load;
-use super::super::recorder::Window;
-use super::super::workload::Workload;
-use super::plan::{replicas, steps};
-use super::result::{Outage, Step, Turn};
-use crate::cli::bench::runner::counters::Counters;
+use super::result::{Outage, Step};
+use crate::cli::bench::Bench;
+use crate::cli::bench::runner::loops::Loops;
+use crate::cli::bench::runner::testnet::{Measurement, Testnet};
+use crate::cli::cluster::Cluster;
 use crate::cli::cluster::writers::Writers;
-use crate::cli::cluster::{Cluster, Shape};
 use crate::cli::output::Failure;
-use crate::client::Client;
 
 /// The time for which the writers work before the leader is killed, and after.
 const BEFORE_KILL: Duration = Duration::from_secs(2);
@@ -33,85 +21,21 @@ const INTERVAL: Duration = Duration::from_millis(100);
 const PERCENTILES: [f64; 12] =
     [0.0, 10.0, 25.0, 50.0, 75.0, 90.0, 95.0, 98.0, 99.0, 99.5, 99.8, 99.9];
 
-/// Measures a new cluster of `protocol` in `directory`; `say` gets a message for each step.
-pub(super) async fn measure(
-    bench: &Bench,
-    (binary, directory): (&Path, &Path),
-    protocol: Protocol,
-    say: impl Fn(String),
-) -> Result<Turn, Failure> {
-    let shape = shape(protocol, replicas(protocol, bench.faults));
-    say(format!("{protocol}: {} replicas start", shape.replicas));
-    let mut cluster = Cluster::start(binary, directory, &shape)?;
-    cluster.all_caught_up("the replicas to see each other").await?;
-    let client = cluster.clients[0].clone();
-    bench.check_size(&client)?;
-    let replicas = http_addresses(&cluster)?;
-    let mut measured = Vec::new();
-    for clients in steps(bench.clients, bench.out.is_some()) {
-        say(format!("{protocol}: {clients} clients"));
-        measured.push(step(bench, &client, &replicas, clients).await?);
-    }
-    say(format!("{protocol}: the leader is killed"));
-    let outage = kill_leader(&mut cluster).await?;
-    say(format!("{protocol}: {} clients with one replica dead", bench.clients));
-    let degraded = step(bench, &client, &replicas, bench.clients).await.ok();
-    client.close().await;
-    // Dropping the cluster kills its replicas; nobody needs their files.
-    Ok(Turn { round: 0, side: 0, steps: measured, outage, degraded })
-}
-
-/// A cluster in which each replica has an organization of its own.
-pub(super) fn shape(protocol: Protocol, replicas: usize) -> Shape<'static> {
-    Shape {
-        name: "comparison",
-        protocol,
-        replicas,
-        clients: 1,
-        organizations: &[],
+/// Measures a testnet with this number of clients.
+pub(super) async fn step(bench: &Bench, testnet: &Testnet, clients: u32) -> Result<Step, Failure> {
+    let loops = Loops {
+        clients,
+        identities: 1,
+        size: bench.size,
+        puts: bench.ops_per_transaction,
+        keys: bench.written,
+        reads: false,
         receipts: false,
-        rejoin_interval_ms: None,
-    }
-}
-
-/// The addresses of the replicas' metrics.
-pub(super) fn http_addresses(cluster: &Cluster) -> Result<Vec<SocketAddr>, Failure> {
-    let address = |home: &Path| {
-        NodeConfig::load(home)?.http_address.ok_or_else(|| {
-            Failure::new(ExitCode::Error, format!("{} has no http_address", home.display()))
-        })
+        warm_up: bench.warm_up,
+        duration: bench.duration,
     };
-    cluster.nodes.iter().map(|node| address(&node.home)).collect()
-}
-
-async fn step(
-    bench: &Bench,
-    client: &Client,
-    replicas: &[SocketAddr],
-    clients: u32,
-) -> Result<Step, Failure> {
-    let window = Window::new(Instant::now(), bench.warm_up, bench.duration);
-    let workload = Workload::new(client.prefix(), bench.size, bench.ops_per_transaction)
-        .with_keys(bench.written);
-    let load = Load::new(client.clone(), workload, window, None, bench.keys);
-    let before = tokio::spawn({
-        let replicas = replicas.to_vec();
-        async move {
-            tokio::time::sleep_until(window.start.into()).await;
-            Counters::read(&replicas).await
-        }
-    });
-    load.closed(clients).await;
-    let after = Counters::read(replicas).await;
-    let before = before.await.map_err(std::io::Error::other).and_then(|read| read);
-    let measured = load.finish()?;
-    let recorder = measured.recorder;
+    let Measurement { recorder, per_operation, proposals, .. } = testnet.measure(&loops).await?;
     let latencies = recorder.latencies();
-    if recorder.operations() == 0 {
-        let why = measured.first_failure.unwrap_or_else(|| "give it a longer --duration".into());
-        return Err(Failure::new(ExitCode::Unreachable, format!("no write got a reply: {why}")));
-    }
-    let counters = before.ok().zip(after.ok());
     Ok(Step {
         clients,
         operations: recorder.operations(),
@@ -123,14 +47,13 @@ async fn step(
         p99_ms: latencies.percentile_ms(99.0),
         max_ms: latencies.max_ms(),
         percentiles: PERCENTILES.map(|p| [p, latencies.percentile_ms(p)]).to_vec(),
-        per_operation: counters
-            .as_ref()
-            .and_then(|(before, after)| before.per_operation(after, recorder.operations())),
-        proposals: counters.map_or(Vec::new(), |(before, after)| before.proposals(&after)),
+        per_operation,
+        proposals,
     })
 }
 
-async fn kill_leader(cluster: &mut Cluster) -> Result<Outage, Failure> {
+/// Kills the leader while some writers work, and counts their replies.
+pub(super) async fn kill_leader(cluster: &mut Cluster) -> Result<Outage, Failure> {
     let leader = cluster.primary().await?;
     let writers = Writers::start(&cluster.clients[0], "outage/");
     tokio::time::sleep(BEFORE_KILL).await;

@@ -170,12 +170,16 @@ impl Chart {
         (x, y)
     }
 
-    /// A line with a dot at each point, and its name in the legend below the chart.
-    pub fn series(&mut self, class: &str, name: &str, points: &[(f64, f64)]) {
+    /// A line with a dot at each point.
+    pub fn series(&mut self, class: &str, points: &[(f64, f64)]) {
         self.line(class, points);
         for point in points {
             self.circle(class, *point);
         }
+    }
+
+    /// Adds a name to the legend below the chart.
+    pub fn name(&mut self, class: &str, name: &str) {
         let (x, y, name) = (8 + 40 * self.names, HEIGHT - 6.0, escape(name));
         self.add(&format!("<text class=\"name {class}\" x=\"{x}\" y=\"{y}\">{name}</text>"));
         self.names += 1;
@@ -240,7 +244,7 @@ pub(in crate::cli::bench) fn bars(about: &str, groups: &[(String, Vec<f64>)]) ->
 }
 
 /// The CSS classes of the sides.
-pub(in crate::cli::bench) const SIDES: [&str; 3] = ["a", "b", "c"];
+pub const SIDES: [&str; 3] = ["a", "b", "c"];
 
 fn svg(height: f64, about: &str, content: &str) -> String {
     let about = escape(about);

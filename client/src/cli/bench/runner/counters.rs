@@ -28,8 +28,9 @@ const PROPOSED: &str = "conclave_blocks_proposed_total";
 
 /// The resources used per operation, by all replicas together unless a name says otherwise.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
-pub(in crate::cli::bench) struct PerOperation {
-    pub(in crate::cli::bench) cpu_us: f64,
+pub struct PerOperation {
+    /// Microseconds of the replicas' CPU.
+    pub cpu_us: f64,
     pub(in crate::cli::bench) client_cpu_us: Option<f64>,
     pub(in crate::cli::bench) messages: f64,
     pub(in crate::cli::bench) bytes: f64,

@@ -1,23 +1,42 @@
-//! Medians of the rounds, and how a figure is written.
+//! Medians and ranges over the rounds, and how a figure is written.
+
+use serde::Serialize;
 
 use crate::text::thousands;
 
-pub(in crate::cli::bench) fn sorted(values: impl Iterator<Item = f64>) -> Vec<f64> {
-    let mut values: Vec<f64> = values.collect();
-    values.sort_by(f64::total_cmp);
-    values
+/// A figure over all rounds.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+pub struct Spread {
+    /// The mean of the two values in the middle if their number is even.
+    pub median: f64,
+    /// The minimum.
+    pub least: f64,
+    /// The maximum.
+    pub most: f64,
 }
 
-/// The median of sorted values; the mean of the two in the middle if their number is even.
-pub(in crate::cli::bench) fn median(sorted: &[f64]) -> Option<f64> {
-    let upper = *sorted.get(sorted.len() / 2)?;
-    let lower = sorted[(sorted.len() - 1) / 2];
-    Some((lower + upper) / 2.0)
+impl Spread {
+    /// `None` if there are no values.
+    pub fn of(values: impl Iterator<Item = f64>) -> Option<Self> {
+        let mut values: Vec<f64> = values.collect();
+        values.sort_by(f64::total_cmp);
+        let (least, most) = (*values.first()?, *values.last()?);
+        let median = (values[(values.len() - 1) / 2] + values[values.len() / 2]) / 2.0;
+        Some(Self { median, least, most })
+    }
+
+    /// The ratio of two figures, given as numerator and denominator of each round. It is taken within a round, because
+    /// whatever slows the machine for a while then slows both. A round that lacks one of them is left out.
+    pub fn of_ratios(rounds: impl Iterator<Item = (Option<f64>, Option<f64>)>) -> Option<Self> {
+        Self::of(rounds.filter_map(|(numerator, denominator)| {
+            Some(numerator? / denominator.filter(|value| *value > 0.0)?)
+        }))
+    }
 }
 
-/// The median over one side's rounds.
+/// `None` if there are no values.
 pub fn median_of(values: impl Iterator<Item = f64>) -> Option<f64> {
-    median(&sorted(values))
+    Spread::of(values).map(|spread| spread.median)
 }
 
 /// Formats a number with about three digits.

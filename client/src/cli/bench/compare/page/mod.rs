@@ -127,8 +127,9 @@ pub(super) fn conditions(comparison: &Comparison) -> Vec<String> {
             .to_owned(),
     );
     let rounds = comparison.turns_of(0).count();
-    lines
-        .push(format!("rounds: {rounds}, each with a new cluster of one protocol after the other"));
+    lines.push(format!(
+        "rounds: {rounds}, in which the protocols alternate, with a new cluster for each run"
+    ));
     let steps = comparison.turns.iter().flat_map(|turn| &turn.steps);
     let failed = steps.map(|step| step.errors).sum::<u64>();
     if failed > 0 {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::super::result::{Comparison, Step, Turn};
 use super::listed;
 use crate::cli::bench::runner::chart::{Axis, Chart, SIDES, bars};
+use crate::cli::bench::runner::curve::{Point, curve};
 use crate::cli::bench::runner::statistics::{median_of, number};
 
 /// A drawing with its title and its caption.
@@ -16,15 +17,11 @@ pub(super) struct Plot {
 
 /// All plots for which there are figures.
 pub(super) fn all(comparison: &Comparison) -> Vec<Plot> {
-    let mut plots = vec![curve(comparison), percentiles(comparison)];
+    let mut plots = Vec::from_iter(latency(comparison));
+    plots.push(percentiles(comparison));
     plots.extend(purposes(comparison));
     plots.push(outage(comparison));
     plots
-}
-
-/// The median of a figure over one side's rounds.
-fn median_step(turns: &[&Turn], clients: u32, value: impl Fn(&Step) -> f64) -> Option<f64> {
-    median_of(turns.iter().filter_map(|turn| turn.step(clients)).map(value))
 }
 
 /// Maps the turns of each side.
@@ -37,40 +34,23 @@ fn bounds(values: impl Iterator<Item = f64> + Clone) -> (f64, f64) {
     (values.clone().fold(f64::INFINITY, f64::min), values.fold(0.0, f64::max))
 }
 
-/// Throughput against latency.
-fn curve(comparison: &Comparison) -> Plot {
-    let curves = by_side(comparison, |turns| {
-        let clients = turns.first().map_or(&[][..], |turn| &turn.steps).iter().map(|s| s.clients);
-        let points = clients.filter_map(|clients| {
-            let rate = median_step(&turns, clients, |step| step.ops_per_second)?;
-            let p50 = median_step(&turns, clients, |step| step.p50_ms)?;
-            let p99 = median_step(&turns, clients, |step| step.p99_ms)?;
-            Some((clients, rate, p50, p99))
-        });
-        points.collect::<Vec<_>>()
-    });
-    let points = curves.iter().flatten();
-    let (_, fastest) = bounds(points.clone().map(|(_, rate, ..)| *rate));
-    let (least, most) = bounds(points.flat_map(|(_, _, p50, p99)| [*p50, *p99]));
-    let x = Axis::linear("writes per second", 0.0, fastest);
-    let mut chart = Chart::new(x, Axis::logarithmic("ms", least, most));
-    for (points, class) in curves.iter().zip(SIDES) {
-        let line = |y: fn(&(u32, f64, f64, f64)) -> f64| -> Vec<(f64, f64)> {
-            points.iter().map(|point| (point.1, y(point))).collect()
-        };
-        chart.line(&format!("{class} thin"), &line(|point| point.3));
-        chart.line(class, &line(|point| point.2));
-        for (clients, rate, p50, _) in points {
-            chart.dot(class, (*rate, *p50), &clients.to_string());
-        }
-    }
-    Plot {
+/// Latency against throughput.
+fn latency(comparison: &Comparison) -> Option<Plot> {
+    let point = |&Step { clients, ops_per_second, p50_ms, p99_ms, .. }: &Step| Point {
+        clients,
+        ops_per_second,
+        p50_ms,
+        p99_ms,
+    };
+    let runs = |turns: Vec<&Turn>| turns.iter().flat_map(|turn| &turn.steps).map(point).collect();
+    let chart = curve(&by_side(comparison, runs))?;
+    Some(Plot {
         title: "Throughput and latency",
         svg: chart.finish("Latency of writes against their number per second, for more and more clients"),
         caption: "Each dot is a number of clients that write at the same time. Thick lines are the median, \
                   thin ones the 99th percentile. Lower and further to the right is better."
             .to_owned(),
-    }
+    })
 }
 
 /// Latency percentiles.
