@@ -68,12 +68,27 @@ fn a_bench_prints_every_agreed_field() {
 }
 
 #[test]
+fn a_bench_names_its_build_and_says_once_if_that_is_not_the_production_build() {
+    let cluster = Sequencer::start(CORRECT);
+    let output = run(&cluster, &["bench", "--duration", "300ms", "--warm-up", "0s", "-w", "json"]);
+    // Cargo puts a program into the directory that is named after its profile.
+    let build = env!("CARGO_BIN_EXE_conclave").rsplit('/').nth(1).expect("a directory");
+    let (report, said) = (json(&output), stderr(&output));
+    assert_eq!(report["build"], build);
+    assert!(report["conditions"].to_string().contains(&format!("build of the client: {build}")));
+    let notes = said.matches(&format!("note: this is the {build} build")).count();
+    assert_eq!(notes, usize::from(build != "production"), "{said}");
+}
+
+#[test]
 fn a_bench_that_overwrites_leaves_that_many_keys_and_lists_its_intervals() {
     let cluster = Sequencer::start(CORRECT);
     let bench = "bench --duration 1s --warm-up 0s --clients 2 --ops-per-transaction 10 --keys-order random \
                  --overwrite 7 -w json";
     let output = run(&cluster, &bench.split(' ').collect::<Vec<_>>());
-    assert_eq!((output.status.code(), &*stderr(&output)), (Some(0), ""));
+    let said = stderr(&output);
+    let others = said.lines().filter(|line| !line.starts_with("note: this is the "));
+    assert_eq!((output.status.code(), others.count()), (Some(0), 0), "{said}");
     let report = json(&output);
     assert_eq!((&report["keys_order"], &report["overwrite"]), (&"random".into(), &7.into()));
     let [interval] = &report["intervals"].as_array().expect("a list")[..] else {

@@ -1,7 +1,7 @@
 //! Everything that a comparison has measured, as `figures.json` keeps it.
 
 use conclave_client::cli::bench::recorder::Recorder;
-use conclave_client::cli::for_demo::{Machine, Measurement, number};
+use conclave_client::cli::for_demo::{BUILD, Machine, Measurement, number};
 use conclave_client::cli::output::Failure;
 use conclave_config::ExitCode;
 use serde::{Deserialize, Serialize};
@@ -81,6 +81,8 @@ pub(super) struct Growth {
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Figures {
     pub(super) version: String,
+    /// The Cargo profile of the programs; `None` in the file of a release that did not record it.
+    pub(super) build: Option<String>,
     /// `None` if etcd is not installed.
     pub(super) etcd_version: Option<String>,
     pub(super) machine: Machine,
@@ -96,6 +98,7 @@ impl Figures {
     pub(super) fn new(plan: Plan, machine: Machine, etcd_version: Option<String>) -> Self {
         Self {
             version: env!("CARGO_PKG_VERSION").to_owned(),
+            build: Some(BUILD.to_owned()),
             etcd_version,
             machine,
             plan,

@@ -17,7 +17,7 @@ mod plots;
 mod table;
 
 use clap::{Parser, ValueEnum as _};
-use conclave_client::cli::for_demo::{Runner, alternate};
+use conclave_client::cli::for_demo::{Runner, alternate, note_build};
 use conclave_client::cli::output::{Failure, print};
 use conclave_client::text::parse_duration;
 use conclave_config::ExitCode;
@@ -121,6 +121,7 @@ async fn measure(arguments: &Arguments, runner: &Runner) -> Result<Figures, Fail
     };
     let bench =
         Bench::new(runner, arguments.etcd.as_deref(), arguments.sizes, *warm_up, *duration)?;
+    note_build();
     let mut figures = Figures::new(plan.clone(), runner.machine(), bench.etcd_version());
     let cases: Vec<_> = plan.cases().into_iter().filter(|case| bench.can_run(case)).collect();
     for (round, case) in alternate(&cases, *rounds) {

@@ -70,7 +70,7 @@ fn lines(figures: &Figures) -> Vec<Line> {
 }
 
 pub(super) fn json(figures: &Figures) -> Value {
-    json!({"conditions": conditions(figures), "rows": lines(figures)})
+    json!({"build": figures.build, "conditions": conditions(figures), "rows": lines(figures)})
 }
 
 pub(super) fn markdown(figures: &Figures) -> String {
@@ -107,6 +107,7 @@ fn conditions(figures: &Figures) -> Vec<String> {
             None => "etcd is not installed, so the rows that compare with it have only Conclave's figures.".to_owned(),
         },
     ];
+    sentences.extend(figures.build.iter().map(|build| format!("Conclave was the {build} build.")));
     sentences.extend(coordination(figures));
     let failed = figures.runs.iter().filter(|run| run.sample.errors > 0);
     sentences.extend(

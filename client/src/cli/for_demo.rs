@@ -3,6 +3,7 @@
 //! These items are public only because Cargo compiles a program as a crate of its own. They are no part of the
 //! library's interface, and any release may change them.
 
+pub use super::bench::profile::{BUILD, note_build};
 pub use super::bench::runner::chart::{Axis, Chart, SIDES};
 pub use super::bench::runner::curve::{CURVE_CLIENTS, Point, curve};
 pub use super::bench::runner::loops::Loops;

@@ -6,6 +6,7 @@ pub mod history;
 mod identities;
 mod intervals;
 mod load;
+pub(super) mod profile;
 mod progress;
 pub mod recorder;
 mod report;
@@ -30,6 +31,7 @@ use crate::text::parse_duration;
 use compare::plan::{Protocols, parse_faults};
 use identities::{IDENTITIES_MAX, spread};
 use load::{Load, prepare};
+use profile::note_build;
 use recorder::Window;
 use report::Report;
 use usage::Usage;
@@ -165,6 +167,7 @@ impl Bench {
         common: &Common,
     ) -> Result<Report, Failure> {
         prepare(client, self.size).await?;
+        note_build();
         let measure = async |senders: Vec<Client>| {
             let senders = senders.into_iter().map(|it| it.with_consistency(consistency));
             self.measure(client, senders.collect()).await

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use super::Bench;
 use super::intervals::Interval;
 use super::load::Measured;
+use super::profile::BUILD;
 use super::recorder::Recorder;
 use super::usage::{Counters, Usage};
 use super::workload::Keys;
@@ -133,6 +134,7 @@ impl Report {
         {
             lines.push(format!("machine of the client: {cores} cores, load average {load}"));
         }
+        lines.push(format!("build of the client: {BUILD}"));
         lines
     }
 
@@ -170,6 +172,7 @@ impl Report {
             "client_cpu_us_per_op":
                 self.per_operation(self.client_cpu_ns).map(|ns| rounded(ns / 1000.0)),
             "intervals": self.intervals,
+            "build": BUILD,
             "conditions": self.conditions(),
         })
     }

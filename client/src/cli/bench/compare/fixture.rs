@@ -17,6 +17,7 @@ pub(super) fn comparison() -> Comparison {
     let turns = (1..=2).flat_map(|round| [0, 1, 2].map(|side| turn(round, side))).collect();
     Comparison {
         version: "0",
+        build: "production",
         command: "conclave bench --compare pbft,raft,tendermint".into(),
         started: "2026-01-01T00:00:00Z".into(),
         machine: Machine { cores: 2, ..Machine::default() },

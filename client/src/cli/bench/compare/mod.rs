@@ -21,6 +21,7 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use super::Bench;
+use super::profile::{BUILD, note_build};
 use super::runner::testnet::Testnet;
 use super::runner::{Runner, alternate};
 use crate::cli::cluster::node::node_binary;
@@ -41,8 +42,10 @@ pub(super) async fn run(
 ) -> Result<ExitCode, Failure> {
     let binary = node_binary()?;
     let runner = Runner::new(&bench.out.clone().unwrap_or_else(std::env::temp_dir))?;
+    note_build();
     let comparison = Comparison {
         version: env!("CARGO_PKG_VERSION"),
+        build: BUILD,
         command: command(bench, protocols),
         started: humantime::format_rfc3339_seconds(SystemTime::now()).to_string(),
         machine: runner.machine(),

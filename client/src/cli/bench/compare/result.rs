@@ -10,6 +10,8 @@ use crate::cli::bench::runner::machine::Machine;
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Comparison {
     pub(super) version: &'static str,
+    /// The Cargo profile of the programs.
+    pub(super) build: &'static str,
     /// The command that repeats the comparison.
     pub(super) command: String,
     /// The start of the comparison: UTC, RFC 3339.

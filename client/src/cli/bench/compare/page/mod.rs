@@ -142,6 +142,7 @@ pub(super) fn conditions(comparison: &Comparison) -> Vec<String> {
         processor.unwrap_or("an unknown processor"),
         files.unwrap_or("an unknown file system")
     ));
+    lines.push(format!("build: {}", comparison.build));
     lines
 }
 
