@@ -164,6 +164,25 @@ impl Client {
         self.coordinator.as_mut()?.unfinished(fabric.reference.as_ref()?)
     }
 
+    /// Since when it has waited for its session, microseconds.
+    #[must_use]
+    pub fn opens_since(&self) -> Option<u64> {
+        (self.session.session().is_none() && !self.has_lost_session()).then_some(self.began)
+    }
+
+    /// Everything that it waits for.
+    pub fn waits_for(&mut self, fabric: &Fabric) -> Vec<&'static str> {
+        let waits = [
+            (self.opens_since().is_some(), "its session"),
+            (!self.asked.is_empty(), "the reply to a request"),
+            (self.left > 0, "its turn to make a request"),
+            (self.reader.as_ref().is_some_and(|it| !it.is_content()), "a read"),
+            (self.quorum_reads.as_ref().is_some_and(|it| !it.is_content()), "a quorum read"),
+        ];
+        let waits = waits.into_iter().filter_map(|(waits, what)| waits.then_some(what));
+        waits.chain(self.awaited(fabric).map(|(what, _)| what)).collect()
+    }
+
     /// Whether it has nothing left to ask or to wait for.
     #[must_use]
     pub fn is_content(&self) -> bool {

@@ -115,6 +115,13 @@ impl Operators {
         self.wishes.is_empty() && self.agenda.0.is_empty() && self.errands.is_empty()
     }
 
+    /// Everything that they wait for.
+    pub(crate) fn wait_for(&self) -> Vec<String> {
+        let wishes = self.wishes.iter().map(|(_, wish)| format!("their turn to try {wish:?}"));
+        let agenda = self.agenda.0.front().map(|_| "their turn to govern the application".into());
+        self.errands.iter().map(Errand::to_string).chain(wishes).chain(agenda).collect()
+    }
+
     /// The step that has waited longest, and since when, in microseconds.
     pub(crate) fn longest_wait(&self) -> Option<(u64, String)> {
         let oldest = self.errands.iter().min_by_key(|errand| errand.since)?;

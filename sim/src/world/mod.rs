@@ -8,6 +8,7 @@ pub(crate) mod backups;
 mod members;
 mod quiet;
 mod strikes;
+mod waiters;
 
 use self::members::Changing;
 use super::adversary::{self, HostileClient, Make, Traitor};
@@ -29,10 +30,9 @@ use crate::node::home::Standing;
 use crate::world::backups::Backups;
 use conclave_consensus::agreement::pbft::Pbft;
 use conclave_consensus::common::membership::{Genesis, Limits};
-use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::storage::{Storage, Table};
 use conclave_crypto::simulation;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
@@ -231,7 +231,7 @@ impl<E: Simulated> World<E> {
         while !self.done && (self.fabric.checks.violation().is_none() || self.goes_on()) {
             let Some(event) = self.fabric.next_event() else { break };
             if self.fabric.now > END {
-                self.report("liveness", "the run does not end".to_owned());
+                self.report_waiters("liveness", "the run does not end");
                 break;
             }
             self.dispatch(event);
@@ -576,10 +576,14 @@ impl<E: Simulated> World<E> {
         let bound_ms = liveness::bound_ms(self.f, self.timeout() / 1000) * self.patience;
         self.watch_changes(healed, (bound_ms + CATCH_UP_MS + self.ahead_ms) * 1000);
         for client in &self.clients {
-            let since = client.waits_since();
-            if since.is_some_and(|since| liveness::overdue(since, healed, now, bound_ms)) {
-                let what = format!("c{} waits longer than {bound_ms} ms", client.index);
-                return self.report("liveness", what);
+            // To open a session may take several requests, one after the other.
+            let waits =
+                [(client.waits_since(), bound_ms), (client.opens_since(), bound_ms + CATCH_UP_MS)];
+            for (since, bound_ms) in waits {
+                if since.is_some_and(|since| liveness::overdue(since, healed, now, bound_ms)) {
+                    let what = format!("c{} waits longer than {bound_ms} ms", client.index);
+                    return self.report_waiters("liveness", &what);
+                }
             }
         }
         if self.content_at.is_none()
@@ -592,10 +596,10 @@ impl<E: Simulated> World<E> {
         match self.content_at {
             Some(since) if self.all_caught_up() && self.changes_are_over() => self.rest(since),
             Some(since) if now > since + (bound_ms + CATCH_UP_MS + self.ahead_ms) * 1000 => {
-                self.report("catching up", "a correct replica stays behind or silent".to_owned());
+                self.report_waiters("catching up", "a correct replica stays behind or silent");
             }
             None if now > healed + (bound_ms * 20) * 1000 && self.changes_are_over() => {
-                self.report("liveness", "clients never get all their answers".to_owned());
+                self.report_waiters("liveness", "clients never get all their answers");
             }
             Some(_) | None => {}
         }
@@ -632,21 +636,6 @@ impl<E: Simulated> World<E> {
             Stability::Since(_) if now > since + timeout * 3 / 2 => self.done = true,
             Stability::Settling(_) | Stability::Since(_) => {}
         }
-    }
-
-    /// Whether every correct member votes if it is a voter, is at the same height as all others, and has nothing to fetch.
-    fn all_caught_up(&self) -> bool {
-        let chronicle = &self.fabric.chronicle;
-        let mut correct = self.nodes.iter().filter(|node| {
-            node.traitor.is_none() && !node.is_gone() && chronicle.replica(node.id).is_some()
-        });
-        let voters = correct.clone().filter(|node| chronicle.is_voter(node.id));
-        let voting = voters.clone().filter_map(Node::status).filter(|status| status.normal);
-        let view = voting.map(|status| status.view).max().unwrap_or(u64::MAX);
-        let settled =
-            voters.clone().all(|node| node.is_settled(view)) && correct.clone().all(Node::follows);
-        let heights: BTreeSet<Option<Sequence>> = correct.by_ref().map(Node::height).collect();
-        settled && heights.len() == 1
     }
 
     /// Compares ledgers, rows and histories at the end of a run.
