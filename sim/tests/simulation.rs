@@ -275,6 +275,15 @@ fn a_replica_catches_up_with_peers_that_have_pruned() {
     }
 }
 
+/// A stream reported the progress of a feed that was stuck, after a watch on another feed had reported more.
+#[test]
+fn the_progress_of_a_watch_never_falls() {
+    let (changes, pruning, coordination) = (Changes::Always, Pruning::Always, Coordination::Always);
+    let options =
+        Options { protocol: Protocol::Raft, changes, pruning, coordination, ..Options::default() };
+    assert_eq!(run::seed(8_401_316, &options).violation, None);
+}
+
 /// A liar that asked to rejoin in every epoch filled every block.
 #[test]
 fn changes_of_epoch_do_not_starve_the_requests_of_tendermint() {

@@ -134,6 +134,12 @@ pub(super) const ALL: &[Mistake] = &[
         &[CALM_RAFT],
     ),
     mistake(
+        "progress-falls-back",
+        "a stream reports progress below the progress that it has reported before",
+        &[EVENTS],
+        &[CALM_RAFT],
+    ),
+    mistake(
         "progress-before-a-start",
         "a stream reports progress below the start of one of its watches",
         &[EVENTS],

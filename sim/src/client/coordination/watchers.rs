@@ -84,7 +84,10 @@ impl Watchers {
                 let wants_progress = options.progress_notify;
                 self.add(fabric, stream, options, barrier);
                 if wants_progress {
-                    self.watches.request_progress(stream, tip.revision);
+                    // An old request, which a stuck feed has kept waiting, must not get an old revision.
+                    let is_old = self.added.is_multiple_of(2);
+                    self.watches
+                        .request_progress(stream, if is_old { Revision(1) } else { tip.revision });
                 }
             }
             Purpose::Progress(stream) => self.watches.request_progress(stream, tip.revision),

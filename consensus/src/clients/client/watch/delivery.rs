@@ -109,8 +109,8 @@ impl Watches {
         }
     }
 
-    /// The revision after which every watch of a stream may resume: each has all events up to it, none later, and no
-    /// later start. There is none while their feeds are apart.
+    /// The revision after which every watch of a stream may resume: each has all events up to it, no later event or
+    /// progress, and no later start. There is none while their feeds are apart.
     fn progress(&self, id: StreamId, stream: &Stream) -> Option<Revision> {
         let (mut delivered, mut needed) = (Vec::new(), stream.latest.next());
         for watch in self.watches.range(keys_in(id)).map(|(_, watch)| watch) {
@@ -150,10 +150,8 @@ impl Watches {
         for (key, Share { events, bytes, lacks_previous }) in shares {
             if lacks_previous {
                 self.end_compacted(key, revision.next());
-            } else if let (Some(watch), Some(stream)) =
-                (self.watches.get_mut(&key), self.streams.get_mut(&key.0))
-            {
-                (watch.updated_ms, stream.latest) = (self.now_ms, stream.latest.max(revision));
+            } else if let Some(watch) = self.watches.get_mut(&key) {
+                watch.updated_ms = self.now_ms;
                 self.emit(key.0, Update::Events { watch: key.1, revision, events }, bytes);
             }
         }
@@ -168,6 +166,12 @@ impl Watches {
 
     fn emit(&mut self, id: StreamId, update: Update, event_bytes: u64) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
+        let reached = match update {
+            Update::Progress { .. } if mistake!("progress-falls-back") => None,
+            Update::Events { revision, .. } | Update::Progress { revision, .. } => Some(revision),
+            Update::Compacted { .. } => None,
+        };
+        stream.latest = stream.latest.max(reached.unwrap_or_default());
         let bytes = UPDATE_BYTES + event_bytes;
         stream.unread_bytes += bytes;
         self.out.actions.push_back(Action::Deliver { stream: id, update, bytes });

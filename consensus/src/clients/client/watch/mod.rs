@@ -92,7 +92,7 @@ struct Stream {
     unread_bytes: u64,
     /// Whether its watches have left their feeds until it is read.
     paused: bool,
-    /// The highest revision of its events.
+    /// The highest revision of its events and of its progress.
     latest: Revision,
     /// The revisions that the first and the last unanswered request for progress have to reach.
     requested: Option<(Revision, Revision)>,

@@ -389,3 +389,35 @@ fn progress_waits_for_late_watches_and_for_a_future_start() {
         assert_eq!(world.seen(), expected);
     }
 }
+
+#[test]
+fn the_progress_of_a_stream_never_falls_below_that_of_one_of_its_watches() {
+    let mut world = World::new(4, 2);
+    world.add(0, WatchOptions::key("a").with_progress_notify());
+    (0..3).for_each(|_| world.write(&["other"]));
+    world.pass(5, |world| world.report(&[0, 1]));
+    assert_eq!(world.seen(), "0@4:progress");
+
+    world.add(1, WatchOptions::key("b").starting_at(Revision(2)));
+    // The barrier of this request was taken before the writes.
+    world.watches.request_progress(STREAM, Revision(1));
+    world.carry_out();
+    assert_eq!(world.seen(), "");
+    world.report(&[0, 1]);
+    assert_eq!(world.seen(), "all@4:progress");
+}
+
+#[test]
+fn the_progress_of_a_stream_never_falls_below_its_earlier_progress() {
+    let mut world = World::new(4, 2);
+    world.add(0, WatchOptions::key("a"));
+    (0..3).for_each(|_| world.write(&["other"]));
+    world.report(&[0, 1]);
+    world.watches.request_progress(STREAM, Revision(1));
+    world.add(1, WatchOptions::key("b").starting_at(Revision(2)));
+    world.watches.request_progress(STREAM, Revision(1));
+    world.carry_out();
+    assert_eq!(world.seen(), "all@4:progress");
+    world.report(&[0, 1]);
+    assert_eq!(world.seen(), "all@4:progress");
+}
