@@ -284,6 +284,14 @@ fn the_progress_of_a_watch_never_falls() {
     assert_eq!(run::seed(8_401_316, &options).violation, None);
 }
 
+/// A bit of r1's store flipped, and r1 fell behind before a checkpoint could show that its last blocks were wrong.
+#[test]
+fn blocks_of_a_damaged_ledger_may_stay_below_an_installed_state() {
+    let (changes, coordination) = (Changes::Always, Coordination::Always);
+    let options = Options { changes, coordination, ..Options::default() };
+    assert_eq!(run::seed(8_501_046, &options).violation, None);
+}
+
 /// A liar that asked to rejoin in every epoch filled every block.
 #[test]
 fn changes_of_epoch_do_not_starve_the_requests_of_tendermint() {

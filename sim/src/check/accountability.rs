@@ -58,7 +58,8 @@ impl Check for Accountability {
             Fact::Caught { client, replica, what } if roles.is_correct(*replica) => {
                 return Err(format!("c{client} says that the correct r{replica} lies: {what}"));
             }
-            Fact::Blamed { replica, peer }
+            Fact::Blamed { peer, for_blocks: true, .. } if roles.unchecked.has_any(*peer) => {}
+            Fact::Blamed { replica, peer, .. }
                 if roles.is_correct(*replica) && roles.is_sound(*peer) =>
             {
                 return Err(format!("r{replica} blames the correct r{peer} for false state"));
@@ -136,12 +137,13 @@ mod tests {
             Fact::Halted { replica: 0, reason: "" },
             Fact::Diverged { replica: 0, flipped: false },
             Fact::RolledBack { replica: 0, lost: false, reason: "" },
-            Fact::Blamed { replica: 0, peer: 1 },
+            Fact::Blamed { replica: 0, peer: 1, for_blocks: false },
+            Fact::Blamed { replica: 0, peer: 1, for_blocks: true },
         ];
         for fact in refused {
             assert!(Accountability::default().see(&fact, &roles).is_err());
         }
-        let fair = Fact::Blamed { replica: 0, peer: 3 };
+        let fair = Fact::Blamed { replica: 0, peer: 3, for_blocks: false };
         assert!(Accountability::default().see(&fair, &roles).is_ok());
     }
 }

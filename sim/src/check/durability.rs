@@ -52,7 +52,7 @@ impl Check for Durability {
                     return Err(format!("r{replica} lost block {height}, which answered a client"));
                 }
             }
-            Fact::Final { replica, height, header } if roles.is_sound(*replica) => {
+            Fact::Final { replica, height, lowest, header } if roles.is_sound(*replica) => {
                 if let Some((last, _)) = self.answered.last_key_value()
                     && last > height
                 {
@@ -60,7 +60,9 @@ impl Check for Durability {
                 }
                 for (answered, hash) in &self.answered {
                     // Below a transferred state some blocks may be missing.
-                    if header(*answered).is_some_and(|found| found != *hash) {
+                    let Some(found) = header(*answered) else { continue };
+                    let is_excused = answered < lowest && roles.unchecked.contains(*replica, found);
+                    if found != *hash && !is_excused {
                         return Err(format!("r{replica} lost block {answered}"));
                     }
                 }
@@ -91,14 +93,40 @@ mod tests {
         let completion = completion(&block_one, 0);
         assert!(check.see(&answered(0, &completion), &roles).is_ok());
         assert!(check.see(&executed(1, &block_one), &roles).is_ok());
-        let hash = block_one.hash;
-        let kept = Fact::Final { replica: 1, height: Sequence(1), header: &|_| Some(hash) };
+        let (hash, lowest) = (block_one.hash, Sequence(1));
+        let kept = Fact::Final { replica: 1, height: Sequence(1), lowest, header: &|_| Some(hash) };
         assert!(check.see(&kept, &roles).is_ok());
-        let short = Fact::Final { replica: 1, height: Sequence(0), header: &|_| None };
+        let short = Fact::Final { replica: 1, height: Sequence(0), lowest, header: &|_| None };
         assert!(check.see(&short, &roles).is_err());
-        let other =
-            Fact::Final { replica: 1, height: Sequence(1), header: &|_| Some(Digest::ZERO) };
+        let other = Fact::Final {
+            replica: 1,
+            height: Sequence(1),
+            lowest,
+            header: &|_| Some(Digest::ZERO),
+        };
         assert!(check.see(&other, &roles).is_err());
         assert!(check.see(&executed(2, &block(1, &[(0, 2)])), &roles).is_err());
+    }
+
+    #[test]
+    fn a_wrong_block_is_excused_only_below_a_gap_and_after_damage_that_stayed_unnoticed() {
+        let (right, wrong) = (block(1, &[(0, 1)]), block(1, &[(0, 2)]));
+        let is_excused = |damaged: u16, is_noticed: bool, lowest: u64, found: Digest| {
+            let (mut check, mut roles) = (Durability::default(), roles(4, &[]));
+            check.see(&answered(0, &completion(&right, 0)), &roles).unwrap();
+            let damaged = [damaged].into();
+            roles.unchecked.follow(&executed(1, &wrong), &damaged);
+            if is_noticed {
+                roles.unchecked.follow(&Fact::Diverged { replica: 1, flipped: true }, &damaged);
+            }
+            roles.unchecked.on_installed(1);
+            let (height, lowest, header) = (Sequence(8), Sequence(lowest), &|_| Some(found));
+            check.see(&Fact::Final { replica: 1, height, lowest, header }, &roles).is_ok()
+        };
+        assert!(is_excused(1, false, 8, wrong.hash));
+        assert!(!is_excused(2, false, 8, wrong.hash), "its ledger was not damaged");
+        assert!(!is_excused(1, true, 8, wrong.hash), "it had to set the block aside");
+        assert!(!is_excused(1, false, 1, wrong.hash), "filling had to replace the block");
+        assert!(!is_excused(1, false, 8, Digest::ZERO), "it executed another block");
     }
 }

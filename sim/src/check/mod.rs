@@ -36,10 +36,12 @@ mod switches;
 mod tendermint;
 #[cfg(test)]
 pub(crate) mod testing;
+mod unchecked_blocks;
 mod validity;
 
 pub use conclave_linearizability::linearizable;
 pub use epochs::Epochs;
+pub use unchecked_blocks::UncheckedBlocks;
 
 use super::engine::AnyMessage;
 use super::keys;
@@ -147,8 +149,8 @@ pub enum Fact<'a> {
     Kept { replica: u16, fault: &'a NewFault },
     /// A replica charges a client or peer for useless work; `throttled` if a node would now stop reading from it.
     Charged { replica: u16, key: &'a PublicKey, offence: Offence, throttled: bool },
-    /// A replica blames a peer for state that is not certified.
-    Blamed { replica: u16, peer: u16 },
+    /// A replica blames a peer for state that is not certified, or for older blocks that are not proven.
+    Blamed { replica: u16, peer: u16, for_blocks: bool },
     /// A replica finds that its ledger differs from a certified state.
     Diverged { replica: u16, flipped: bool },
     /// A replica finds that its journal was rolled back.
@@ -177,8 +179,13 @@ pub enum Fact<'a> {
     Answered { client: u16, completion: &'a Completion, links: &'a [EpochLink], called: u64 },
     /// A correct client found a replica lying.
     Caught { client: u16, replica: u16, what: &'a Misbehaviour },
-    /// The run is over, and this replica's ledger ends here. Blocks below a transferred state may be missing.
-    Final { replica: u16, height: Sequence, header: &'a dyn Fn(Sequence) -> Option<Digest> },
+    /// The run is over, and this replica's ledger ends here. From `lowest` on its blocks have no gap.
+    Final {
+        replica: u16,
+        height: Sequence,
+        lowest: Sequence,
+        header: &'a dyn Fn(Sequence) -> Option<Digest>,
+    },
     /// The rows of all replicated tables at the end.
     Rows { replica: u16, height: Sequence, digest: u128 },
 }
@@ -204,6 +211,8 @@ pub struct Roles {
     pub damaged: BTreeSet<u16>,
     /// Replicas whose ledger was ever changed so.
     pub ever_damaged: BTreeSet<u16>,
+    /// The blocks that they may have got wrong without ever noticing it.
+    pub unchecked: UncheckedBlocks,
 }
 
 impl Roles {
@@ -220,6 +229,7 @@ impl Roles {
             forgetful: BTreeSet::new(),
             damaged: BTreeSet::new(),
             ever_damaged: BTreeSet::new(),
+            unchecked: UncheckedBlocks::default(),
         }
     }
 
@@ -420,6 +430,7 @@ impl Checks {
         {
             self.roles.epochs.follow(executed);
         }
+        self.roles.unchecked.follow(fact, &self.roles.damaged);
     }
 
     /// Tells the checks that the run is over, and keeps the first violation.

@@ -100,10 +100,11 @@ impl<E: Simulated> Node<E> {
                 self.send_transfer(fabric, to, &message, frame);
             }
             TransferOutput::Ledger(task) => self.task(fabric, Task::Ledger(task)),
-            TransferOutput::Note(
-                TransferNote::PartRefused { peer, .. } | TransferNote::BlocksRefused { peer, .. },
-            ) => {
-                fabric.saw(&Fact::Blamed { replica: self.id, peer: peer.0 });
+            TransferOutput::Note(TransferNote::PartRefused { peer, .. }) => {
+                fabric.saw(&Fact::Blamed { replica: self.id, peer: peer.0, for_blocks: false });
+            }
+            TransferOutput::Note(TransferNote::BlocksRefused { peer, .. }) => {
+                fabric.saw(&Fact::Blamed { replica: self.id, peer: peer.0, for_blocks: true });
             }
             TransferOutput::Note(_) => {}
         }

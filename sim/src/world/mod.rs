@@ -30,6 +30,7 @@ use crate::node::home::Standing;
 use crate::world::backups::Backups;
 use conclave_consensus::agreement::pbft::Pbft;
 use conclave_consensus::common::membership::{Genesis, Limits};
+use conclave_consensus::execution::ledger;
 use conclave_consensus::execution::storage::{Storage, Table};
 use conclave_crypto::simulation;
 use std::collections::BTreeMap;
@@ -651,7 +652,8 @@ impl<E: Simulated> World<E> {
             let header = |height| {
                 process.reader.header(height).expect("memory can be read").map(|it| it.hash())
             };
-            self.fabric.saw(&Fact::Final { replica, height, header: &header });
+            let lowest = ledger::lowest(&*node.ledger).expect("memory can be read");
+            self.fabric.saw(&Fact::Final { replica, height, lowest, header: &header });
             let digest = rows(&*node.ledger);
             self.fabric.saw(&Fact::Rows { replica, height, digest });
             node.compare_application_rows(&mut self.fabric);

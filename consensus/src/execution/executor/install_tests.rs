@@ -8,6 +8,7 @@ use crate::common::membership::Genesis;
 use crate::common::message::{Checkpoint, CheckpointCertificate, CheckpointVote, SignedRequest};
 use crate::common::types::{Epoch, ReplicaId, Sequence};
 use crate::execution::kv::{KeyValueStore, Operation, Transaction};
+use crate::execution::ledger;
 use crate::execution::memory_storage::MemoryStorage;
 use crate::execution::staging::TransferTarget;
 use crate::execution::storage::{Durability, Storage, Table, TableReader, WriteBatch};
@@ -301,4 +302,23 @@ fn installing_a_state_repairs_a_row_that_was_corrupted_unnoticed() {
         run_to(&mut executor, &storage, next);
         assert_eq!(executor.height(), Sequence(next), "it executes again");
     }
+}
+
+#[test]
+fn a_wrong_block_below_an_installed_state_counts_as_unproven_until_filling_replaces_it() {
+    let (from, target) = source();
+    let storage = Arc::new(MemoryStorage::new());
+    let mut executor = open(&storage);
+    run_to(&mut executor, &storage, 5);
+    run_with_checkpoint(&mut executor, &storage, block(6, 6000, Vec::new()));
+    fetch(&mut executor, &storage, &from, &target);
+    assert!(executor.install_staged(&target).unwrap());
+    let (mine, theirs) = (executor.reader(), open(&Arc::new(from)).reader());
+    let is_right = || mine.block(Sequence(6)).unwrap() == theirs.block(Sequence(6)).unwrap();
+    while let Some(height) = mine.missing().unwrap() {
+        assert!(!is_right() && ledger::lowest(&*storage).unwrap() > Sequence(6));
+        mine.fill(&theirs.block(height).unwrap().unwrap()).unwrap();
+    }
+    assert!(is_right());
+    assert_eq!(ledger::lowest(&*storage).unwrap(), Sequence(1));
 }
