@@ -292,6 +292,14 @@ fn blocks_of_a_damaged_ledger_may_stay_below_an_installed_state() {
     assert_eq!(run::seed(8_501_046, &options).violation, None);
 }
 
+/// An OpenSession was ordered before the switch and again after it, and the session's heir refused the recorded reply.
+#[test]
+fn an_heir_gets_a_session_whichever_epoch_the_records_name() {
+    let options =
+        Options { protocol: Protocol::Raft, changes: Changes::Always, ..Options::default() };
+    assert_eq!(run::seed(7_102_605, &options).violation, None);
+}
+
 /// A liar that asked to rejoin in every epoch filled every block.
 #[test]
 fn changes_of_epoch_do_not_starve_the_requests_of_tendermint() {

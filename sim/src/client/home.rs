@@ -4,6 +4,7 @@
 use crate::random::Random;
 use conclave_consensus::clients::client::client_session::{Handover, SessionState};
 use conclave_consensus::common::message::RequestKey;
+use conclave_consensus::common::types::Epoch;
 use std::collections::BTreeSet;
 
 /// How often a home is restored from its backup between two processes, in a thousand.
@@ -11,6 +12,9 @@ const RESTORE_PERMILLE: u64 = 300;
 
 /// How often a new backup replaces the last one, in a thousand.
 const BACKUP_PERMILLE: u64 = 300;
+
+/// How often a handover names a later epoch than the replicas' records, in a thousand of those that can.
+const REORDERED_PERMILLE: u64 = 100;
 
 /// A client's home.
 pub(crate) struct ClientHome {
@@ -22,6 +26,8 @@ pub(crate) struct ClientHome {
     /// The requests of all its processes.
     requests: BTreeSet<RequestKey>,
     random: Random,
+    /// Decides which handovers name a later epoch.
+    reordering: Random,
 }
 
 impl ClientHome {
@@ -29,11 +35,12 @@ impl ClientHome {
     pub(crate) fn new(client: &Random) -> Self {
         let mut random = Random::new(client.clone().draw() ^ u64::from_le_bytes(*b"handover"));
         let (state, hands_on) = (SessionState::default(), random.chance(700));
-        Self { state, hands_on, backup: None, requests: BTreeSet::new(), random }
+        let reordering = random.clone().fork();
+        Self { state, hands_on, backup: None, requests: BTreeSet::new(), random, reordering }
     }
 
-    /// Takes the handover of a process that ends, and returns the one that the next process finds.
-    pub(crate) fn pass_on(&mut self, left: Option<Handover>) -> Option<Handover> {
+    /// Takes the handover of a process that ends in this epoch, and returns the one that the next process finds.
+    pub(crate) fn pass_on(&mut self, left: Option<Handover>, epoch: Epoch) -> Option<Handover> {
         if !self.hands_on {
             return None;
         }
@@ -46,7 +53,9 @@ impl ClientHome {
         if self.backup.is_none() || self.random.chance(BACKUP_PERMILLE) {
             self.backup = left.map(|handover| (self.state, handover)).or(self.backup);
         }
-        left
+        left.map(|left| {
+            if self.reordering.chance(REORDERED_PERMILLE) { reordered(left, epoch) } else { left }
+        })
     }
 
     /// Notes a request, and returns whether its key differs from those of all earlier ones. If not, an equal transaction
@@ -54,4 +63,12 @@ impl ClientHome {
     pub(crate) fn is_new(&mut self, request: RequestKey) -> bool {
         self.requests.insert(request)
     }
+}
+
+/// The file that a process leaves if its OpenSession was ordered again in this epoch and it missed the first reply.
+/// Faults alone bring that about once in thousands of runs.
+fn reordered(handover: Handover, epoch: Epoch) -> Handover {
+    let mut file = serde_json::to_value(handover).expect("a handover is JSON");
+    file["epoch"] = file["epoch"].as_u64().max(Some(epoch.0)).into();
+    serde_json::from_value(file).expect("only a number has changed")
 }

@@ -283,7 +283,8 @@ impl Client {
             return;
         }
         self.connected.fill(false);
-        let handover = self.home.pass_on(self.session.handover());
+        let handover =
+            self.home.pass_on(self.session.handover(), self.session.epochs().chain().newest());
         self.begin(fabric, history, handover);
         let (client, (soon, late)) = (self.index, CONNECT);
         for replica in 0..fabric.n {

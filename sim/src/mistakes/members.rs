@@ -144,6 +144,12 @@ pub(super) const ALL: &[Mistake] = &[
         CALM,
     ),
     mistake(
+        "heir-waits-for-an-ended-epoch",
+        "a process that inherits a session waits for ever for replies that it can accept",
+        &["liveness"],
+        &[Shape { protocol: Protocol::Raft, replicas: Some(3), ..QUIET }],
+    ),
+    mistake(
         "heir-raises-the-fence",
         "a salted request makes its session forget earlier ones",
         &["homes can be copied"],

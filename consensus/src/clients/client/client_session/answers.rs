@@ -32,6 +32,9 @@ impl ClientSession {
         if replica != from || header.cluster != self.config.cluster {
             return self.misbehaved(from, Misbehaviour::Name);
         }
+        if let Phase::Opening { pending, .. } = &mut self.phase {
+            pending.has_reply = true;
+        }
         let Some(members) = self.attesters(&header, from) else { return };
         let hash = header.hash();
         let signed = self.config.receipts && self.config.faults.replicas_may_lie();

@@ -4,7 +4,8 @@
 //! one, at once or years apart, and none of them can tell. Three rules make that safe:
 //!
 //! 1. The heir first sends the request that opened the session again. While the session is open, replicas reply from
-//!    their records, without a block. Otherwise the heir opens a session of its own, with its own nonce.
+//!    their records, without a block. Otherwise the heir opens a session of its own, with its own nonce. So it does if
+//!    it cannot accept those replies.
 //! 2. The heir [salts](crate::common::salt) its numbers, so its requests are never taken for those of another heir.
 //! 3. If another heir has used a number, the request is refused as a conflict. It has not executed and never will, so
 //!    the caller may submit the transaction in a new session. No other refusal permits that: a session that is closed
@@ -27,7 +28,8 @@ pub struct Handover {
     /// With `nonce`, the rest of the request that opened it.
     close: Option<SessionId>,
     nonce: [u8; 16],
-    /// With `height`, the block that opened it.
+    /// With `height`, the block from which its first process learned that it was open. The request may have been
+    /// ordered before, and then the replicas' records name the earlier block.
     epoch: Epoch,
     height: Sequence,
     /// The highest plain number that was used.
@@ -65,6 +67,25 @@ impl ClientSession {
         let pending = self.launch(OPENING, request, Destination::All, now_ms);
         self.phase = Phase::Opening { pending: Box::new(pending), attempts: 0 };
         self.ask_status(now_ms);
+    }
+
+    /// Whether replicas have replied to the heir's question, and a view-change timeout has passed without a proof. Their
+    /// records may name a block of an epoch that has ended, or whose members are gone. They would then send the same
+    /// reply for ever, and never order the question.
+    pub(super) fn inherits_in_vain(&self, now_ms: u64) -> bool {
+        let Phase::Opening { pending, .. } = &self.phase else { return false };
+        self.inheriting.is_some()
+            && pending.has_reply
+            && now_ms.saturating_sub(pending.sent_ms) >= self.config.view_change_timeout_ms
+            && !mistake!("heir-waits-for-an-ended-epoch")
+    }
+
+    /// Drops the heir's question, whose timer has expired, and opens a session as a process without a handover does.
+    pub(super) fn give_up_inheriting(&mut self, now_ms: u64) {
+        reached!("an heir gets no proof, and opens a session of its own");
+        self.inheriting = None;
+        self.by_digest.retain(|_, number| *number != OPENING);
+        self.open(self.state.session, 0, now_ms);
     }
 
     /// Notes how this process opened its session, for the next one.

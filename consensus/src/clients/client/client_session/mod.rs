@@ -74,6 +74,8 @@ struct Pending {
     busy: u32,
     /// Whether the next send follows a Busy and not a missing answer.
     retry: bool,
+    /// Whether a replica has replied to it, whatever that reply proves. Noted only for an OpenSession.
+    has_reply: bool,
     /// The proven answer that it was executed before, in another block, and the number of resends since.
     duplicate: Option<(Outcome, ResultEntry, Arc<ProvenBlock>, u32)>,
 }

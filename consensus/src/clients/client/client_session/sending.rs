@@ -46,6 +46,7 @@ impl ClientSession {
             resends: 0,
             busy: 0,
             retry: false,
+            has_reply: false,
             duplicate: None,
         }
     }
@@ -57,6 +58,9 @@ impl ClientSession {
                 pending.all_ms = later_ms;
             }
             return self.set_timer(number, later_ms);
+        }
+        if self.inherits_in_vain(now_ms) {
+            return self.give_up_inheriting(now_ms);
         }
         reached!("a client sends a request again");
         let retry_to = self.primary.destination(now_ms);

@@ -114,3 +114,46 @@ fn clients_get_the_end_of_an_epoch_without_a_change_that_released_ones_cannot_de
     let _ = session.on_frame(ReplicaId(0), frame, 5);
     assert_eq!(session.members().members().len(), 7);
 }
+
+/// An heir in epoch 1 of seven members, its question, and the block of epoch 0 that first ordered that request. The
+/// process before the heir had missed this block, and got its session from one of epoch 1.
+fn heir_of_a_session_opened_twice() -> (Cluster, ClientSession, (BlockHeader, Vec<ResultEntry>)) {
+    let mut cluster = Cluster::new();
+    let config = cluster.config();
+    let (mut first, events) =
+        ClientSession::new(config.clone(), SessionState::default(), [1; 16], 0).unwrap();
+    let opening = submitted(&events)[0].digest();
+    let recorded = cluster.block(&[(opening, opened(1))]);
+    let end = grow_to_seven(&mut cluster);
+    let mut again = cluster.block(&[(opening, opened(1))]);
+    (again.0.epoch, again.0.next_epoch, again.0.membership) =
+        (Epoch(1), Epoch(1), end.header.membership);
+    for id in 0..3 {
+        let _ = first.on_announcement(ReplicaId(id), announcement(&end, Limits::default()), 5);
+    }
+    for id in 0..3 {
+        let _ = first.on_frame(ReplicaId(id), cluster.frame(&again, id), 6);
+    }
+    let (epochs, handover) = (first.epochs().clone(), first.handover());
+    let (heir, events) = ClientSession::inherit(config, epochs, first.state, handover, [2; 16], 0);
+    assert_eq!(submitted(&events)[0].digest(), opening);
+    (cluster, heir, recorded)
+}
+
+#[test]
+fn an_heir_whose_session_is_recorded_in_an_ended_epoch_opens_one_of_its_own() {
+    let (cluster, mut heir, recorded) = heir_of_a_session_opened_twice();
+    assert!(!completes(&mut heir, &cluster, &recorded, &[0, 1, 2, 3]));
+    assert_eq!(heir.session(), None);
+    let own = submitted(&heir.on_tick(10 * TIMEOUT_MS))[0].request().body.clone();
+    let close = Some(SessionId(1));
+    assert_eq!(own, RequestBody::OpenSession { opened: 1, close, nonce: [2; 16] });
+    assert!(!completes(&mut heir, &cluster, &recorded, &[0, 1, 2, 3]));
+    assert_eq!(heir.session(), None, "the replies to its question do not count for this request");
+}
+
+#[test]
+fn an_heir_that_reaches_no_replica_repeats_its_question() {
+    let (_, mut heir, (_, results)) = heir_of_a_session_opened_twice();
+    assert_eq!(submitted(&heir.on_tick(10 * TIMEOUT_MS))[0].digest(), results[0].request);
+}
