@@ -372,7 +372,9 @@ mod tests {
     fn the_list_names_every_mark_of_the_product_and_no_other() {
         let mut found = BTreeSet::new();
         names_below("consensus/src", "reached!(\"", &mut found);
-        for part in ["sim/src/observed.rs", "sim/src/coordination", "sim/src/check/store"] {
+        for part in
+            ["sim/src/coverage/observed.rs", "sim/src/client/coordination", "sim/src/check/store"]
+        {
             names_below(part, "reached!(\"", &mut found);
         }
         let listed: BTreeSet<String> = MARKS.iter().map(|mark| mark.name.to_owned()).collect();
