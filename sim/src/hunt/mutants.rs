@@ -8,6 +8,7 @@ use crate::check::Violation;
 use crate::mistakes::{Mistake, Shape};
 use crate::run;
 use parking_lot::Mutex;
+use std::str::FromStr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// How a mistake was caught.
@@ -43,6 +44,37 @@ impl Searched {
         let Catch { seed, shape, .. } = self.caught.as_ref()?;
         let (name, arguments) = (self.mistake.name, shape.arguments());
         Some(format!("conclave-sim run --seed {seed}{arguments} --mistake {name}"))
+    }
+}
+
+/// One of several parts of the mistakes, written `3/8`. Neighbours in the list test the same feature, so a part takes
+/// every n-th mistake and has some of each feature.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Part {
+    /// From 1 to `count`.
+    number: usize,
+    count: usize,
+}
+
+impl Part {
+    /// All mistakes.
+    pub const WHOLE: Self = Self { number: 1, count: 1 };
+
+    /// The items of `all` that belong to this part.
+    pub fn of<T>(self, all: impl Iterator<Item = T>) -> impl Iterator<Item = T> {
+        all.skip(self.number - 1).step_by(self.count)
+    }
+}
+
+impl FromStr for Part {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let numbers = text.split_once('/').and_then(|(k, n)| k.parse().ok().zip(n.parse().ok()));
+        match numbers {
+            Some((number, count)) if (1..=count).contains(&number) => Ok(Self { number, count }),
+            _ => Err("expected K/N with K from 1 to N, such as 3/8"),
+        }
     }
 }
 
@@ -118,6 +150,20 @@ mod tests {
         assert_eq!(caught.seed + 1, searched.seeds);
         assert!(searched.command().unwrap().ends_with("--mistake client-believes-f"));
         assert_eq!(median(std::slice::from_ref(&searched)), Some(searched.seeds));
+    }
+
+    #[test]
+    fn the_parts_together_have_every_mistake_once() {
+        let parts = (1..=8).map(|number| format!("{number}/8").parse::<Part>().unwrap());
+        let mut names: Vec<&str> =
+            parts.flat_map(|part| part.of(mistakes::all())).map(|it| it.name).collect();
+        let mut all: Vec<&str> = mistakes::all().map(|it| it.name).collect();
+        names.sort_unstable();
+        all.sort_unstable();
+        assert_eq!(names, all);
+        for text in ["0/8", "9/8", "0/0", "3", "a/b", ""] {
+            assert!(text.parse::<Part>().is_err(), "{text}");
+        }
     }
 
     #[test]

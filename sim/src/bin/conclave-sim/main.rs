@@ -7,7 +7,7 @@ use conclave_config::program::output;
 use conclave_sim::adversary::{self, catalogue};
 use conclave_sim::application::Workload;
 use conclave_sim::check::Violation;
-use conclave_sim::hunt::mutants::{self, Searched};
+use conclave_sim::hunt::mutants::{self, Part, Searched};
 use conclave_sim::hunt::{self, Found, Hunt, Until};
 use conclave_sim::mistakes::{self, Mistake};
 use conclave_sim::operators::Wish;
@@ -78,6 +78,9 @@ enum Command {
         /// Only the mistakes that are searched for with this protocol
         #[arg(long, conflicts_with = "only")]
         protocol: Option<Protocol>,
+        /// Only one of several equal parts of the mistakes, such as 3/8
+        #[arg(long, value_name = "K/N", conflicts_with = "only")]
+        part: Option<Part>,
         /// The maximum number of seeds for each mistake
         #[arg(long, value_name = "MAX", default_value_t = 2000)]
         seeds: u64,
@@ -275,11 +278,11 @@ fn main() -> ExitCode {
             list_attacks();
             ExitCode::SUCCESS
         }
-        Command::Mutants { only, protocol, seeds, jobs } => {
+        Command::Mutants { only, protocol, part, seeds, jobs } => {
             let is_asked = |it: &&Mistake| protocol.is_none_or(|of| it.shapes[0].protocol == of);
             let all: Vec<&'static Mistake> = match only {
                 Some(mistake) => vec![mistake],
-                None => mistakes::all().filter(is_asked).collect(),
+                None => part.unwrap_or(Part::WHOLE).of(mistakes::all().filter(is_asked)).collect(),
             };
             let found = mutants::search_all(&all, seeds, jobs.unwrap_or_else(cores), &show);
             judge(&found)
