@@ -1,7 +1,7 @@
 # Conclave. `make help` lists what can be asked for.
 #
-# Every cargo command here uses the one release profile, so that dependencies are compiled once. CARGO_TARGET_DIR is
-# respected. Nothing here writes to the source tree outside of `target`.
+# What is measured or shipped is built with the profile `production`, and everything else with `release`, which compiles
+# quickly. CARGO_TARGET_DIR is respected. Nothing here writes to the source tree outside of `target`.
 
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
@@ -13,7 +13,9 @@ MAKEFLAGS += --no-print-directory
 TARGET := $(abspath $(or $(CARGO_TARGET_DIR),target))
 export CARGO_TARGET_DIR := $(TARGET)
 BIN := $(TARGET)/release
+PRODUCTION := $(TARGET)/production
 CARGO := cargo
+SHIPPED := conclave conclave-node conclave-demo conclave-traitor
 # Builds RocksDB unless it is built, and tells the cargo commands of this recipe where it is.
 ROCKSDB := ROCKSDB_LIB_DIR=$$(.ci/rocksdb); export ROCKSDB_LIB_DIR ROCKSDB_STATIC=1
 # Options for `conclave demo`, as in `make demo DEMO=--fast`.
@@ -37,24 +39,32 @@ MEASURE ?=
 COMPARE ?=
 
 # What `make conformance` runs, as in `make conformance SUITES="random etcdctl" PROTOCOLS=raft`; by default everything.
-# With PROGRAMS=DIR it builds nothing, and tests the programs of that directory.
 SUITES ?=
 PROTOCOLS ?= pbft raft
+
+# With PROGRAMS=DIR, `make conformance` and `make dist` build nothing, and take the programs of that directory.
 PROGRAMS ?=
 
-.PHONY: help build test test-long conformance demo screenshots bench compare protocols fuzz sim models siege dist tools
+.PHONY: help build production test test-long conformance demo screenshots bench compare protocols fuzz sim models siege dist tools
 
 ## help: this list
 help:
 	echo "Usage: make TARGET"
 	sed -n 's/^## \([a-z-]*\): \(.*\)/  \1\t\2/p' $(MAKEFILE_LIST) | expand -t 15
 
-## build: all programs, optimized
+## build: all programs, in target/release
 build:
 	.ci/tools build
 	$(ROCKSDB)
 	$(CARGO) build --release --locked --workspace
 	echo "built $(BIN)/conclave-node and $(BIN)/conclave"
+
+## production: the programs that are measured and shipped, fully optimized, in target/production
+production:
+	.ci/tools build
+	$(ROCKSDB)
+	$(CARGO) build --profile production --locked --workspace $(addprefix --bin ,$(SHIPPED) conclave-compare)
+	echo "built $(PRODUCTION)/conclave-node and $(PRODUCTION)/conclave"
 
 ## test: what CI runs: format, build, lints, tests, documentation, licences
 test:
@@ -62,7 +72,7 @@ test:
 	$(ROCKSDB)
 	.ci/gate
 
-## test-long: the suites that take too long for CI: slow sieges, planted mistakes, rare rules, each micro-benchmark once
+## test-long: the suites that take too long for CI: more sieges, all planted mistakes, rare rules, each micro-benchmark once
 test-long:
 	.ci/tools build
 	$(ROCKSDB)
@@ -77,7 +87,7 @@ demo:
 	.ci/tools build
 	.ci/tools demo
 	$(ROCKSDB)
-	$(CARGO) build --release --locked --workspace $(addprefix --bin ,conclave conclave-node conclave-demo conclave-traitor)
+	$(CARGO) build --release --locked --workspace $(addprefix --bin ,$(SHIPPED))
 	exec "$(BIN)/conclave" demo $(DEMO)
 
 ## screenshots: pictures of every screen of the console from real clusters, in target/screenshots
@@ -92,25 +102,25 @@ screenshots: build
 bench:
 	.ci/tools build
 	$(ROCKSDB)
-	$(CARGO) bench --profile release --locked -p conclave-benches -- $(BENCH)
+	$(CARGO) bench --profile production --locked -p conclave-benches -- $(BENCH)
 
 ## compare: PBFT, Raft and etcd, if it is installed: a table and three plots, in ten minutes
 ifeq ($(strip $(COMPARE)),)
-compare: build
-	exec "$(BIN)/conclave-compare" --out "$(TARGET)/compare" $(MEASURE)
+compare: production
+	exec "$(PRODUCTION)/conclave-compare" --out "$(TARGET)/compare" $(MEASURE)
 else
 compare: protocols
 endif
 
 ## protocols: PBFT, Tendermint and Raft under the same load, in ten minutes, with plots
-protocols: build
-	"$(BIN)/conclave" bench --compare pbft,tendermint,raft --rounds 3 --clients 256 --duration 4s --out "$(TARGET)/compare" $(COMPARE)
+protocols: production
+	"$(PRODUCTION)/conclave" bench --compare pbft,tendermint,raft --rounds 3 --clients 256 --duration 4s --out "$(TARGET)/compare" $(COMPARE)
 
 ## fuzz: broken inputs for every decoder, as long as FOR says (make fuzz FOR=10m)
 fuzz:
 	.ci/tools build
 	$(ROCKSDB)
-	$(CARGO) build --release --locked -p conclave-tests --bin conclave-fuzz
+	$(CARGO) build --release --locked --workspace --bin conclave-fuzz
 	exec "$(BIN)/conclave-fuzz" --for $(FOR) --save "$(TARGET)/failing-input" $(FUZZ)
 
 ## sim: attacks a simulated cluster for ten minutes: liars, lost power, split networks
@@ -130,11 +140,9 @@ siege:
 	exec "$(BIN)/conclave-siege" $(SIEGE)
 
 ## dist: a Debian package, an archive for other systems, and their checksums, in target/dist
-# Programs that others install are worth the minutes of link-time optimization.
-dist: export CARGO_PROFILE_RELEASE_LTO ?= thin
-dist: build
+dist: $(if $(PROGRAMS),,production)
 	.ci/tools dist
-	node/packaging/dist
+	node/packaging/dist "$(or $(PROGRAMS),$(PRODUCTION))"
 
 ## tools: checks for what the build needs, and installs what it may
 tools:

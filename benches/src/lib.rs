@@ -1,8 +1,7 @@
 //! Code that the micro-benchmarks share: requests and batches of the sizes that the cluster benchmark sends.
 //!
-//! Run all with `make bench`, one with `make bench BENCH=engine`. They are built with the release
-//! profile (`cargo bench --profile release`), because cargo's own profile for benchmarks would
-//! build RocksDB a second time.
+//! Run all with `make bench`, one with `make bench BENCH=engine`. They are built with the profile
+//! `production`, like all that is measured.
 //!
 //! [`compare`] measures whole clusters, for `make compare`.
 
