@@ -4,8 +4,8 @@
 //! [`membership`] names the replicas and clients of a cluster, and [`quorum`] says how many replicas have to agree. The
 //! membership changes from epoch to epoch: [`epoch_ends`] keeps how the newest epochs ended, and [`epoch_chain`] proves
 //! the members of an epoch from those of genesis. [`authorize`] says what a client may do, and [`outcome`] what it is
-//! told. A [`salt`] tells the processes of one session apart. [`allowance`] limits rates, and [`generations`] bounds
-//! caches.
+//! told. A [`salt`] tells the processes of one session apart. [`allowance`] limits rates, [`generations`] bounds
+//! caches, and `response_time` adapts timeouts to slow links.
 //!
 //! Operators raise the cluster's [`version`] by consent. From version 2 on, [`tagged`] operations change the
 //! [`configuration`] of an epoch, which holds its voters and [`limits`]. A key enters by a [`join`] statement, and the
@@ -27,6 +27,7 @@ pub mod message;
 pub mod outcome;
 pub mod quorum;
 mod request;
+pub(crate) mod response_time;
 pub mod roster;
 pub mod salt;
 pub mod tagged;

@@ -4,6 +4,8 @@
 //! for before it. So late answers are accepted and measured, and the peer then has twice as long as its slowest answer
 //! took. A peer that is silent has twice as long each time, until it answers again.
 
+use crate::common::response_time::ResponseTime;
+
 /// Every peer has at least this long to answer.
 const ANSWER_MS: u64 = 1_000;
 
@@ -16,9 +18,7 @@ const SLOW_MS_MAX: u64 = 30_000;
 /// The time that one peer has to answer, from what its earlier answers took.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct ResponseTimeout {
-    /// The time that the slowest answer took. Each quicker answer lowers it by an eighth, since many answers are small
-    /// and tell little of the link.
-    slowest_ms: u64,
+    response_time: ResponseTime,
     /// The number of requests in a row that were not answered in time.
     missed: u32,
 }
@@ -26,13 +26,13 @@ pub(super) struct ResponseTimeout {
 impl ResponseTimeout {
     /// The peer has this long to answer the next request. Milliseconds.
     pub(super) fn wait_ms(&self) -> u64 {
-        let silent = ANSWER_MS << self.missed.min(DOUBLINGS_MAX);
-        silent.max(self.slowest_ms.saturating_mul(2).min(SLOW_MS_MAX))
+        let silent_ms = ANSWER_MS << self.missed.min(DOUBLINGS_MAX);
+        self.response_time.timeout_ms(silent_ms, 0, SLOW_MS_MAX)
     }
 
     /// Whether answers of this peer take so long that a second request would only wait behind the first.
     pub(super) fn is_slow(&self) -> bool {
-        self.slowest_ms >= ANSWER_MS
+        self.response_time.slowest_ms() >= ANSWER_MS
     }
 
     /// Whether the peer did not answer the last request in time.
@@ -42,7 +42,7 @@ impl ResponseTimeout {
 
     /// Records an answer that took this long, in time or late.
     pub(super) fn answered(&mut self, took_ms: u64) {
-        self.slowest_ms = took_ms.max(self.slowest_ms - self.slowest_ms / 8);
+        self.response_time.record(took_ms);
         self.missed = 0;
     }
 

@@ -20,6 +20,7 @@ use super::message::{Entry, Message};
 use super::proposing::UNEXECUTED_MAX;
 use crate::agreement::engine::{Effect, RUN_BLOCKS, RUN_BYTES, Reject, To};
 use crate::agreement::requests::slow_link_ms;
+use crate::common::response_time::ResponseTime;
 use crate::common::types::{ReplicaId, Sequence};
 use std::collections::BTreeMap;
 
@@ -52,8 +53,8 @@ pub(super) struct Fetching {
     moved_ms: u64,
     /// FETCHes since the last entry came.
     unanswered: u32,
-    /// How long the next entry lately took at most, milliseconds; `None` before the first one.
-    slowest_ms: Option<u64>,
+    /// How long the next entry takes; `None` before the first one. It decays with each run, not with each entry.
+    response_time: Option<ResponseTime>,
     /// The size of the last entry that came.
     last_bytes: usize,
     /// Entries that wait for those before them or for room, each with its sender: one run at most.
@@ -72,15 +73,16 @@ impl Fetching {
     fn patience_ms(&self, timeout_ms: u64) -> u64 {
         let doublings = self.unanswered.saturating_sub(1).min(DOUBLINGS_MAX);
         let least_ms = PATIENCE_MIN_MS + slow_link_ms(self.last_bytes);
-        let once_ms = self.slowest_ms.map_or(timeout_ms, |ms| 2 * ms);
-        (once_ms.max(least_ms) << doublings).min(PATIENCE_MAX_MS)
+        let least_ms =
+            if self.response_time.is_some() { least_ms } else { least_ms.max(timeout_ms) };
+        self.response_time.unwrap_or_default().timeout_ms(least_ms, doublings, PATIENCE_MAX_MS)
     }
 
     /// Notes that an entry came. One that is known already counts too: the next one comes behind it.
     fn moved(&mut self, bytes: usize, now_ms: u64, timeout_ms: u64) {
         // After an outage, the wait was longer than the link needs.
         let took_ms = now_ms.saturating_sub(self.awaited_ms).min(self.patience_ms(timeout_ms));
-        self.slowest_ms = self.slowest_ms.max(Some(took_ms));
+        self.response_time.get_or_insert_default().raise(took_ms);
         self.last_bytes = bytes;
         (self.awaited_ms, self.moved_ms) = (now_ms, now_ms);
         (self.unanswered, self.turn) = (0, 0);
@@ -95,8 +97,10 @@ impl Fetching {
 
     /// Notes that entries above `after` are asked for.
     fn ask(&mut self, after: Sequence, now_ms: u64) {
-        if self.unanswered == 0 {
-            self.slowest_ms = self.slowest_ms.map(|ms| ms - ms / 8);
+        if self.unanswered == 0
+            && let Some(response_time) = &mut self.response_time
+        {
+            response_time.decay();
         }
         self.unanswered += 1;
         (self.asked, self.run_bytes, self.moved_ms) = (after, 0, now_ms);
@@ -304,7 +308,7 @@ impl Raft {
         self.fetching = Fetching {
             from: self.leader,
             awaited_ms: self.now_ms,
-            slowest_ms: self.fetching.slowest_ms,
+            response_time: self.fetching.response_time,
             ..Fetching::default()
         };
         self.fetch_more();

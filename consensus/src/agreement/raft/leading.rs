@@ -13,6 +13,7 @@ use super::{Raft, Role};
 use crate::agreement::engine::{After, Effect, Reject, To};
 use crate::agreement::requests::slow_link_ms;
 use crate::common::message::Batch;
+use crate::common::response_time::ResponseTime;
 use crate::common::types::{ReplicaId, Sequence, Term};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -58,9 +59,8 @@ pub(super) struct Follower {
     pub(super) confirmed_ms: u64,
     /// Since when the leader waits for the follower's next answer.
     awaited_ms: u64,
-    /// How long acknowledgements lately took at most. Entries that are still on a slow link are not lost, and a second
-    /// copy would delay those behind it.
-    slowest_ms: u64,
+    /// How long its acknowledgements take.
+    response_time: ResponseTime,
     /// Up to here the follower knows the log to be decided, as it last reported. It falls if the follower restarts.
     pub(super) decided: Sequence,
     pub(super) query: LogQuery,
@@ -79,7 +79,7 @@ impl Follower {
             heard_ms: now_ms,
             confirmed_ms: 0,
             awaited_ms: now_ms,
-            slowest_ms: 0,
+            response_time: ResponseTime::default(),
             decided: Sequence(0),
             query: LogQuery::default(),
             list_stored: Sequence(0),
@@ -90,25 +90,20 @@ impl Follower {
     /// time that a slow link takes for them.
     fn patience_ms(&self, least_ms: u64) -> u64 {
         let least_ms = least_ms + slow_link_ms(self.in_flight_bytes);
-        (2 * self.slowest_ms).max(least_ms).min(PATIENCE_MAX_MS)
-    }
-
-    /// Notes how long an acknowledgement took.
-    fn waited(&mut self, ms: u64) {
-        self.slowest_ms = ms.max(self.slowest_ms - self.slowest_ms / 8);
+        self.response_time.timeout_ms(least_ms, 0, PATIENCE_MAX_MS)
     }
 
     /// Notes that the answer came for which the leader waited. It counts as no slower than `longest_ms`, after which
     /// the leader sends again to a follower that it hears: a longer wait was an outage, and says nothing of the link.
     fn answered(&mut self, now_ms: u64, longest_ms: u64) {
-        self.waited(now_ms.saturating_sub(self.awaited_ms).min(longest_ms));
+        self.response_time.record(now_ms.saturating_sub(self.awaited_ms).min(longest_ms));
         self.awaited_ms = now_ms;
     }
 
     /// Sends entries again from this one on, since none was acknowledged for `patience_ms`. The next wait is twice as
     /// long.
     fn send_again(&mut self, next: Sequence, patience_ms: u64) {
-        self.waited(patience_ms);
+        self.response_time.record(patience_ms);
         self.probe(next);
     }
 
