@@ -8,5 +8,6 @@ pub mod client_session;
 pub mod epoch_follower;
 pub mod page_reader;
 pub mod quorum_reader;
-pub(crate) mod read_voters;
+mod read_tally;
+mod read_voters;
 pub mod watch;

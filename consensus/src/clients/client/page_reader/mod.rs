@@ -15,11 +15,11 @@
 //!
 //! Where replicas do not lie, one reply decides: see [`trust`].
 
-mod tally;
+mod proof;
 #[cfg(test)]
 mod tests;
 
-use self::tally::Tally;
+use self::proof::PageProof;
 use crate::clients::client::quorum_reader::BATCH_BYTES_MAX;
 use crate::clients::client::read_voters::{Reach, ReadVoters};
 use crate::clients::frames::page_wire::{Page, PageBatch, PageQuery, PageReply, QUERIES_MAX, Tip};
@@ -82,9 +82,9 @@ pub fn trust(
     freshness: Freshness,
     mut reply: PageReply,
 ) -> Option<Result<Paged, CallError>> {
-    let mut tally = Tally::new(query, freshness, (1, 1));
-    tally.add(ReplicaId(0), reply.tip, reply.results.pop()?.1);
-    tally.outcome().or_else(|| tally.refusal().map(Err))
+    let mut proof = PageProof::new(query, freshness, (1, 1));
+    proof.add(ReplicaId(0), reply.tip, reply.results.pop()?.1);
+    proof.outcome().or_else(|| proof.refusal().map(Err))
 }
 
 /// A client's reads of pages where replicas may lie. After some calls, the caller calls [`Self::flush`] and
@@ -105,7 +105,7 @@ pub struct PageReader<T> {
 
 struct Read<T> {
     caller: T,
-    tally: Tally,
+    proof: PageProof,
     latest_ms: u64,
     /// The rounds that have ended.
     rounds: u32,
@@ -171,7 +171,7 @@ impl<T> PageReader<T> {
         self.slow.clear();
         let sizes = self.sizes();
         for read in self.reads.values_mut() {
-            read.tally = Tally::new(read.tally.query.clone(), read.tally.freshness, sizes);
+            read.proof = PageProof::new(read.proof.query.clone(), read.proof.freshness, sizes);
             (read.rounds, read.stage) = (0, Stage::Gathered);
         }
         self.gathered = self.reads.keys().copied().collect();
@@ -186,8 +186,8 @@ impl<T> PageReader<T> {
 
     /// Takes a query, which leaves with the next [`Self::flush`]. It ends at `latest_ms` at the latest.
     pub fn read(&mut self, caller: T, query: PageQuery, freshness: Freshness, latest_ms: u64) {
-        let tally = Tally::new(query, freshness, self.sizes());
-        let read = Read { caller, tally, latest_ms, rounds: 0, stage: Stage::Gathered };
+        let proof = PageProof::new(query, freshness, self.sizes());
+        let read = Read { caller, proof, latest_ms, rounds: 0, stage: Stage::Gathered };
         self.reads.insert(self.next_number, read);
         self.gathered.push(self.next_number);
         self.next_number += 1;
@@ -205,14 +205,14 @@ impl<T> PageReader<T> {
         let mut batches: BTreeMap<(bool, bool), Vec<(u64, PageQuery)>> = BTreeMap::new();
         for number in std::mem::take(&mut self.gathered) {
             let Some(read) = self.reads.get(&number) else { continue };
-            let is_linearizable = read.tally.freshness == Freshness::Linearizable;
+            let is_linearizable = read.proof.freshness == Freshness::Linearizable;
             if is_linearizable && available < quorum {
                 self.give_up(number);
             } else if ready < if is_linearizable { quorum } else { f_plus_one } {
                 self.gathered.push(number);
             } else {
                 let kind = (is_linearizable, read.rounds + 1 >= ROUNDS_MAX);
-                batches.entry(kind).or_default().push((number, read.tally.next_query()));
+                batches.entry(kind).or_default().push((number, read.proof.next_query()));
             }
         }
         for (kind, mut queries) in batches {
@@ -242,7 +242,7 @@ impl<T> PageReader<T> {
         };
         for (number, result) in reply.results {
             let Some(read) = self.reads.get_mut(&number) else { continue };
-            read.tally.add(from, reply.tip, result);
+            read.proof.add(from, reply.tip, result);
             if let Stage::Asked(round) = &mut read.stage
                 && round.has(answer.token)
                 && round.stop_awaiting(from)
@@ -314,7 +314,7 @@ impl<T> PageReader<T> {
             Stage::Paused { until_ms } => *until_ms,
             Stage::Asked(round) => {
                 // A long scan must not cost a block, nor be asked for again and again while it runs.
-                let quarters = if read.tally.query.may_take_long() { 8 } else { 1 };
+                let quarters = if read.proof.query.may_take_long() { 8 } else { 1 };
                 let first_ms = self.voters.view_change_timeout_ms.div_ceil(4) * quarters;
                 let patience_ms = first_ms << read.rounds.min(4);
                 let overdue_ms = self.voters.awaited_since_ms(round.asked_ms) + patience_ms;
@@ -372,12 +372,12 @@ impl<T> PageReader<T> {
     fn review(&mut self, number: u64, now_ms: u64) {
         let ((_, quorum), pause_ms) = (self.sizes(), self.voters.hedge_ms());
         let Some(read) = self.reads.get_mut(&number) else { return };
-        if let Some(outcome) = read.tally.outcome() {
+        if let Some(outcome) = read.proof.outcome() {
             return self.finish(number, outcome);
         }
         let Stage::Asked(round) = &mut read.stage else { return };
         let is_slow = |id: &ReplicaId| self.slow.contains(id);
-        if round.awaited.contains(&round.source) && read.tally.lacks_only_content() {
+        if round.awaited.contains(&round.source) && read.proof.lacks_only_content() {
             round.grace_until_ms = None;
         } else if round.awaited.is_empty()
             || (round.replies >= quorum && round.awaited.iter().all(is_slow))
@@ -396,17 +396,17 @@ impl<T> PageReader<T> {
         let Stage::Asked(round) = std::mem::replace(&mut read.stage, Stage::Gathered) else {
             return;
         };
-        if read.tally.lacks_only_content() {
+        if read.proof.lacks_only_content() {
             self.voters.prefer(|voter| voter != round.source);
         }
         read.rounds = read.rounds.saturating_add(1);
-        let (is_last, has_quorum) = (read.rounds >= ROUNDS_MAX, read.tally.has_quorum());
+        let (is_last, has_quorum) = (read.rounds >= ROUNDS_MAX, read.proof.has_quorum());
         let is_final = is_last
             && (has_quorum || round.awaited.is_empty())
-            && (read.rounds >= ROUNDS_BEHIND_MAX || !read.tally.awaits_catching_up());
-        if let Some(refusal) = read.tally.refusal().filter(|_| is_final) {
+            && (read.rounds >= ROUNDS_BEHIND_MAX || !read.proof.awaits_catching_up());
+        if let Some(refusal) = read.proof.refusal().filter(|_| is_final) {
             self.finish(number, Err(refusal));
-        } else if read.tally.freshness == Freshness::Linearizable && (is_last || !has_quorum) {
+        } else if read.proof.freshness == Freshness::Linearizable && (is_last || !has_quorum) {
             self.give_up(number);
         } else if is_last {
             read.stage = Stage::Paused { until_ms };

@@ -10,13 +10,12 @@
 //! quorum (Berger, Reiser and Bessani, "Making Reads in BFT State Machine Replication Fast, Linearizable, and Live",
 //! SRDS 2021).
 
-mod tally;
 #[cfg(test)]
 mod tests;
 
 pub use super::read_voters::Reach;
 
-use self::tally::Tally;
+use crate::clients::client::read_tally::{Position, Tally, Vote};
 use crate::clients::client::read_voters::ReadVoters;
 use crate::clients::frames::read_batch::{ReadBatch, Results};
 use crate::clients::frames::read_wire::{Answer, Question};
@@ -24,6 +23,7 @@ use crate::common::epoch_chain::MemberKeys;
 use crate::common::outcome::{Found, State};
 use crate::common::types::{ReplicaId, Sequence};
 use crate::common::wire::{self, FRAME_BYTES_MAX};
+use conclave_crypto::digest::Digest;
 use conclave_crypto::{mistake, reached};
 use serde_bytes::Bytes;
 use std::collections::{BTreeMap, VecDeque};
@@ -78,7 +78,7 @@ struct Read<T> {
     transaction: Vec<u8>,
     /// When the read is ordered at the latest.
     latest_ms: u64,
-    tally: Tally,
+    tally: Tally<Position>,
 }
 
 /// A batch in flight.
@@ -309,22 +309,29 @@ impl<T> QuorumReader<T> {
         results: Results,
         now_ms: u64,
     ) -> bool {
-        let (quorum, sizes, mut succeeded) = (self.quorum(), self.members().sizes(), false);
+        let (quorum, mut succeeded) = (self.quorum(), false);
+        let f = if mistake!("read-height-of-one-replica") { 0 } else { self.members().sizes().f() };
         for (read, result) in round.reads[first..].iter_mut().zip(results.results) {
             if read.caller.is_none() {
                 continue;
             }
-            read.tally.add(from, state, result);
-            if let Some(agreed) = read.tally.agreed(quorum, sizes.f())
+            if !read.tally.has(from) {
+                let mut vote = Vote::new(from, (state.height, state.timestamp), Some(result));
+                if mistake!("read-results-not-compared") {
+                    vote.digest = Some(Digest::ZERO);
+                }
+                read.tally.add(vote);
+            }
+            if let Some((state, ceiling)) = read.tally.take_agreed(quorum, f)
                 && let Some(caller) = read.caller.take()
             {
                 reached!("a quorum agrees on a read");
                 if round.asks_all {
                     self.prefer(&read.tally);
                 }
-                self.events.push_back(ReadEvent::Agreed(caller, agreed));
+                self.events.push_back(ReadEvent::Agreed(caller, Agreed { state, ceiling }));
                 succeeded = true;
-            } else if read.tally.replies() >= quorum {
+            } else if read.tally.len() >= quorum {
                 // The others get as long as these took. A silent one must not delay every read of a busy key much.
                 let wait_ms = now_ms.saturating_sub(round.since_ms) + self.voters.hedge_ms();
                 round.split_until_ms.get_or_insert(now_ms + wait_ms);
@@ -359,7 +366,7 @@ impl<T> QuorumReader<T> {
     }
 
     /// Asks the voters first from now on that agreed with the most others.
-    fn prefer(&mut self, tally: &Tally) {
+    fn prefer(&mut self, tally: &Tally<Position>) {
         let majority: Vec<ReplicaId> = tally.majority().collect();
         self.voters.prefer(|voter| majority.contains(&voter));
     }

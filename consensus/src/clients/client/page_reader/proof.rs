@@ -1,54 +1,67 @@
 //! The replies to one query for a page, and what they prove.
 
 use super::{Freshness, Paged};
+use crate::clients::client::read_tally::{Tally, Vote};
 use crate::clients::frames::page_wire::{PageQuery, PageResult, Tip};
-use crate::clients::frames::read_batch::ReadResult;
 use crate::common::types::ReplicaId;
 use crate::common::wire::{self, FRAME_BYTES_MAX};
 use crate::execution::kv::call::{CallError, Revision};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::mistake;
-use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 /// One query with at most one result of each voter.
-pub(super) struct Tally {
+pub(super) struct PageProof {
     pub(super) query: PageQuery,
     pub(super) freshness: Freshness,
     /// The number of voters that include a correct one.
     f_plus_one: usize,
     quorum: usize,
-    votes: BTreeMap<ReplicaId, Vote>,
+    tally: Tally<Claim>,
 }
 
-struct Vote {
+/// What a voter says beside its page.
+struct Claim {
     /// The voter's tip in its first reply.
     first: Tip,
     /// Its tip in its latest reply.
     latest: Tip,
-    result: PageResult,
-    /// The digest of the page in `result`, if there is one.
-    digest: Option<Digest>,
+    coverage: Coverage,
 }
 
-impl Tally {
+/// A [`PageResult`] without its content.
+#[derive(PartialEq, Eq)]
+enum Coverage {
+    /// The voter vouches for its page at these revisions.
+    Revisions(RangeInclusive<Revision>),
+    Behind,
+    Dropped,
+}
+
+impl PageProof {
     pub(super) fn new(
         query: PageQuery,
         freshness: Freshness,
         (f_plus_one, quorum): (usize, usize),
     ) -> Self {
-        Self { query, freshness, f_plus_one, quorum, votes: BTreeMap::new() }
+        Self { query, freshness, f_plus_one, quorum, tally: Tally::default() }
     }
 
     /// Adds a voter's result, in place of its earlier one.
     pub(super) fn add(&mut self, voter: ReplicaId, tip: Tip, result: PageResult) {
-        let first = self.votes.get(&voter).map_or(tip, |vote| vote.first);
-        let digest = match &result {
-            PageResult::Page { .. } if mistake!("pages-not-compared") => Some(Digest::ZERO),
-            PageResult::Page { content, .. } => Some(content.digest()),
-            PageResult::Behind | PageResult::Dropped => None,
+        let first = self.tally.claim(voter).map_or(tip, |claim| claim.first);
+        let (coverage, content) = match result {
+            PageResult::Page { since, revision, content } => {
+                (Coverage::Revisions(since..=revision), Some(content))
+            }
+            PageResult::Behind => (Coverage::Behind, None),
+            PageResult::Dropped => (Coverage::Dropped, None),
         };
-        self.votes.insert(voter, Vote { first, latest: tip, result, digest });
+        let mut vote = Vote::new(voter, Claim { first, latest: tip, coverage }, content);
+        if mistake!("pages-not-compared") {
+            vote.digest = vote.digest.and(Some(Digest::ZERO));
+        }
+        self.tally.add(vote);
     }
 
     /// The outcome of the read, once the replies prove one.
@@ -66,8 +79,7 @@ impl Tally {
             }
         }
         self.agreed(tip).find_map(|(revision, digest)| {
-            let mut equal = self.votes.values().filter(|vote| vote.digest == Some(digest));
-            let page = wire::decode(equal.find_map(Vote::whole)?, FRAME_BYTES_MAX).ok()?;
+            let page = wire::decode(self.tally.whole(digest)?, FRAME_BYTES_MAX).ok()?;
             let current = self.query.revision.map_or(revision, |past| past.max(tip.revision));
             Some(Ok(Paged { tip: Tip { revision: current, ..tip }, revision, page }))
         })
@@ -84,7 +96,7 @@ impl Tally {
             return Some(CallError::FutureRevision { current });
         }
         // Once all correct voters have replied, either f+1 lack the changes or f+1 prove the page.
-        let lacking = self.votes.values().filter(|vote| vote.result == PageResult::Dropped);
+        let lacking = self.tally.claims().filter(|claim| claim.coverage == Coverage::Dropped);
         let is_lost = lacking.count() >= self.f_plus_one && !self.lacks_only_content();
         is_lost.then(|| CallError::Compacted { oldest: current.max(revision.next()) })
     }
@@ -96,12 +108,12 @@ impl Tally {
 
     /// Whether a voter is behind a revision that another one says it has.
     pub(super) fn awaits_catching_up(&self) -> bool {
-        let is_behind = |vote: &Vote| vote.result == PageResult::Behind;
-        self.votes.values().any(is_behind) && !self.votes.values().all(is_behind)
+        let is_behind = |claim: &Claim| claim.coverage == Coverage::Behind;
+        self.tally.claims().any(is_behind) && !self.tally.claims().all(is_behind)
     }
 
     pub(super) fn has_quorum(&self) -> bool {
-        self.votes.len() >= self.quorum
+        self.tally.len() >= self.quorum
     }
 
     /// The query for the next round. It names a revision as soon as one is known, because replicas whose ledgers move
@@ -130,7 +142,7 @@ impl Tally {
     /// because one of any quorum has waited for that. A liar can make it as high as it likes.
     fn barrier(&self) -> Option<Tip> {
         let place = if mistake!("barrier-too-low") { self.f_plus_one } else { self.quorum };
-        let tips = self.votes.values().map(|vote| vote.first);
+        let tips = self.tally.claims().map(|claim| claim.first);
         if mistake!("tips-ranked-by-height") {
             let mut tips: Vec<Tip> = tips.collect();
             tips.sort_by_key(|tip| tip.height);
@@ -141,8 +153,8 @@ impl Tally {
 
     /// The greatest tip that a correct voter has certainly reached.
     fn proven(&self) -> Option<Tip> {
-        let place = self.votes.len().checked_sub(self.f_plus_one)?;
-        Tip::nth_lowest(self.votes.values().map(|vote| vote.latest), place)
+        let place = self.tally.len().checked_sub(self.f_plus_one)?;
+        Tip::nth_lowest(self.tally.claims().map(|claim| claim.latest), place)
     }
 
     /// The revisions that the read may return and at which f+1 voters found the same page, with its digest.
@@ -152,29 +164,23 @@ impl Tally {
             (None, Freshness::Linearizable) => tip.revision..=Revision(u64::MAX),
             (None, Freshness::Stale | Freshness::Decided) => Revision(1)..=Revision(u64::MAX),
         };
-        let pages = || self.votes.values().filter_map(Vote::page);
         let preferred = self.query.revision.unwrap_or(tip.revision);
-        let revisions = [preferred].into_iter().chain(pages().map(|(valid, _)| *valid.end()));
+        let newest = self.tally.claims().filter_map(Claim::revisions).map(|valid| *valid.end());
+        let revisions = [preferred].into_iter().chain(newest);
         revisions.filter(move |revision| wanted.contains(revision)).filter_map(move |revision| {
-            let digests = || pages().filter(|page| page.0.contains(&revision)).map(|page| page.1);
-            let votes = |digest: &Digest| digests().filter(|other| other == digest).count();
-            let digest = digests().find(|digest| votes(digest) >= self.f_plus_one)?;
-            Some((revision, digest))
+            let vouches =
+                |claim: &Claim| claim.revisions().is_some_and(|it| it.contains(&revision));
+            Some((revision, self.tally.agreed(self.f_plus_one, vouches)?))
         })
     }
 }
 
-impl Vote {
-    /// The revisions for which the voter vouches for its page, and the digest of that page.
-    fn page(&self) -> Option<(RangeInclusive<Revision>, Digest)> {
-        let PageResult::Page { since, revision, .. } = self.result else { return None };
-        Some((since..=revision, self.digest?))
-    }
-
-    fn whole(&self) -> Option<&[u8]> {
-        let PageResult::Page { content: ReadResult::Whole(page), .. } = &self.result else {
-            return None;
-        };
-        Some(page)
+impl Claim {
+    /// The revisions at which the voter vouches for its page.
+    fn revisions(&self) -> Option<&RangeInclusive<Revision>> {
+        match &self.coverage {
+            Coverage::Revisions(revisions) => Some(revisions),
+            Coverage::Behind | Coverage::Dropped => None,
+        }
     }
 }

@@ -1,0 +1,149 @@
+//! The replies to one read, as all readers count them: one vote for each voter, and results compared by their digests.
+
+use crate::clients::frames::read_batch::ReadResult;
+use crate::common::outcome::State;
+use crate::common::types::{ReplicaId, Sequence, Timestamp};
+use conclave_crypto::digest::Digest;
+use std::cmp::Reverse;
+
+/// At most one vote of each voter, in the order of their first replies. `C` is what a voter claims about the state that
+/// it has read.
+pub(super) struct Tally<C>(Vec<Vote<C>>);
+
+/// One voter's reply.
+pub(super) struct Vote<C> {
+    pub(super) voter: ReplicaId,
+    pub(super) claim: C,
+    /// The digest of its result; `None` if the voter has no result.
+    pub(super) digest: Option<Digest>,
+    /// The result, unless the voter sent only the digest.
+    whole: Option<Vec<u8>>,
+}
+
+/// The height and the time of a state.
+pub(super) type Position = (Sequence, Timestamp);
+
+impl<C> Vote<C> {
+    pub(super) fn new(voter: ReplicaId, claim: C, result: Option<ReadResult>) -> Self {
+        let digest = result.as_ref().map(ReadResult::digest);
+        let whole = match result {
+            Some(ReadResult::Whole(whole)) => Some(whole),
+            Some(ReadResult::Digest(_)) | None => None,
+        };
+        Self { voter, claim, digest, whole }
+    }
+}
+
+impl<C> Default for Tally<C> {
+    fn default() -> Self {
+        Self(Vec::new())
+    }
+}
+
+impl<C> Tally<C> {
+    /// Adds a vote, in place of its voter's earlier one.
+    pub(super) fn add(&mut self, vote: Vote<C>) {
+        match self.0.iter_mut().find(|earlier| earlier.voter == vote.voter) {
+            Some(earlier) => *earlier = vote,
+            None => self.0.push(vote),
+        }
+    }
+
+    /// The claim of this voter, if it has replied.
+    pub(super) fn claim(&self, voter: ReplicaId) -> Option<&C> {
+        self.0.iter().find(|vote| vote.voter == voter).map(|vote| &vote.claim)
+    }
+
+    pub(super) fn has(&self, voter: ReplicaId) -> bool {
+        self.claim(voter).is_some()
+    }
+
+    /// The number of voters that have replied.
+    pub(super) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    pub(super) fn claims(&self) -> impl Iterator<Item = &C> + Clone {
+        self.0.iter().map(|vote| &vote.claim)
+    }
+
+    /// The digest of a result that `needed` voters have found, of those whose claims count.
+    pub(super) fn agreed(&self, needed: usize, counts: impl Fn(&C) -> bool) -> Option<Digest> {
+        let digests = || self.0.iter().filter(|it| counts(&it.claim)).filter_map(|it| it.digest);
+        digests().find(|digest| digests().filter(|other| other == digest).count() >= needed)
+    }
+
+    /// The result with this digest, if a voter has sent it whole.
+    pub(super) fn whole(&self, digest: Digest) -> Option<&[u8]> {
+        self.equal(digest).find_map(|vote| vote.whole.as_deref())
+    }
+
+    /// The largest group of voters that found the same.
+    pub(super) fn majority(&self) -> impl Iterator<Item = ReplicaId> {
+        let digests = self.0.iter().filter_map(|vote| vote.digest);
+        let digest = digests.max_by_key(|digest| self.equal(*digest).count());
+        digest.into_iter().flat_map(|digest| self.equal(digest)).map(|vote| vote.voter)
+    }
+
+    fn equal(&self, digest: Digest) -> impl Iterator<Item = &Vote<C>> {
+        self.0.iter().filter(move |vote| vote.digest == Some(digest))
+    }
+}
+
+impl Tally<Position> {
+    /// Takes out the result that `needed` voters have found, and returns it with the highest height that one of them
+    /// named.
+    ///
+    /// `f` of these voters may lie, so the state has the greatest height and the greatest time that f+1 of them have
+    /// reached. A liar can make a result look older than it is, but never newer.
+    pub(super) fn take_agreed(&mut self, needed: usize, f: usize) -> Option<(State, Sequence)> {
+        let digest = self.agreed(needed, |_| true)?;
+        let positions = || self.equal(digest).map(|vote| vote.claim);
+        let height = nth_highest(positions().map(|(height, _)| height), f)?;
+        let timestamp = nth_highest(positions().map(|(_, timestamp)| timestamp), f)?;
+        let ceiling = positions().map(|(height, _)| height).max()?;
+        let mut equal = self.0.iter_mut().filter(|vote| vote.digest == Some(digest));
+        let answer = equal.find_map(|vote| vote.whole.take())?;
+        Some((State { height, timestamp, answer }, ceiling))
+    }
+}
+
+fn nth_highest<V: Ord + Copy>(values: impl Iterator<Item = V>, place: usize) -> Option<V> {
+    let mut values: Vec<V> = values.collect();
+    values.sort_unstable_by_key(|value| Reverse(*value));
+    values.get(place).copied()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The result, height and time on which two voters agree. A reply is a voter with these three.
+    fn agreed(replies: &[(u16, u8, u64, u64)]) -> Option<(u8, u64, u64)> {
+        let mut tally = Tally::default();
+        for &(voter, result, height, time) in replies {
+            let (position, result) =
+                ((Sequence(height), Timestamp(time)), ReadResult::Whole(vec![result]));
+            tally.add(Vote::new(ReplicaId(voter), position, Some(result)));
+        }
+        let (state, _) = tally.take_agreed(2, 1)?;
+        Some((state.answer[0], state.height.0, state.timestamp.0))
+    }
+
+    #[test]
+    fn a_result_needs_equal_replies_of_different_voters() {
+        assert_eq!(agreed(&[(0, 1, 500, 50), (1, 2, 501, 51)]), None);
+        assert_eq!(agreed(&[(0, 1, 500, 50), (0, 1, 500, 50)]), None);
+        assert_eq!(agreed(&[(0, 1, 500, 50), (1, 1, 500, 50)]), Some((1, 500, 50)));
+    }
+
+    #[test]
+    fn no_liar_makes_a_result_look_newer_than_a_correct_replica_found_it() {
+        assert_eq!(agreed(&[(0, 1, 500, 50), (1, 1, u64::MAX, 9)]), Some((1, 500, 9)));
+        // The state with the lower height has the later time: height and time are chosen independently.
+        assert_eq!(agreed(&[(0, 1, 500, 50), (1, 1, 499, u64::MAX)]), Some((1, 499, 50)));
+        // Of three equal results, the second greatest height counts rather than the lowest.
+        let replies = [(0, 1, 500, 50), (1, 2, 9, 9), (2, 1, 0, 0), (3, 1, 501, 51)];
+        assert_eq!(agreed(&replies), Some((1, 500, 50)));
+    }
+}
