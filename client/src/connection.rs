@@ -169,12 +169,6 @@ impl Link {
         self.queue.lock().long_transfer_at
     }
 
-    /// Makes the link look as if it carried a long transfer at this time.
-    #[cfg(test)]
-    pub(crate) fn carry_long_transfer_at(&self, at: Instant) {
-        self.queue.lock().long_transfer_at = Some(at);
-    }
-
     /// Closes the connection because the replica broke the protocol. The link connects again after a wait.
     pub(crate) fn reset(&self) {
         self.queue.lock().broken = true;

@@ -98,6 +98,7 @@ impl Driver {
     pub(super) fn follow(&mut self) {
         // A client of an observer trusts that one replica, whoever votes.
         if self.observes {
+            self.update_direct_reader();
             return self.update_watches();
         }
         let members = Arc::clone(self.epochs.chain().members());
@@ -106,13 +107,13 @@ impl Driver {
             self.needed = members.sizes().f_plus_one();
             self.connect_to(members.members());
             self.queries.retain(|(id, _), _| members.key(*id).is_some());
-            self.recount_reads();
             self.stored.store(self.epochs.chain());
         }
         let now_ms = self.now_ms();
         let events = self.session.as_mut().map(|session| session.adopt(&self.epochs, now_ms));
         self.on_events(events.unwrap_or_default());
         self.share_known();
+        self.update_direct_reader();
         self.update_quorum_reader();
         self.update_page_reader();
         self.update_watches();
@@ -139,7 +140,6 @@ impl Driver {
         });
         let timeout_ms = self.known.borrow().limits.view_change_timeout_ms;
         if std::mem::replace(&mut self.view_change_timeout_ms, timeout_ms) != timeout_ms {
-            self.reads.set_timeout(timeout_ms);
             self.quorum_reader.set_timeout(timeout_ms);
         }
     }

@@ -21,6 +21,7 @@ use conclave_consensus::clients::client::client_session::{
     ClientConfig, ClientSession, Completion, Destination, Event, RejectedSubmit, SessionState,
     SubmitError, Ticket,
 };
+use conclave_consensus::clients::client::direct_reader::DirectReader;
 use conclave_consensus::clients::client::epoch_follower::EpochFollower;
 use conclave_consensus::clients::client::page_reader::PageReader;
 use conclave_consensus::clients::client::quorum_reader::QuorumReader;
@@ -60,7 +61,7 @@ pub(crate) use bundling::Signing;
 pub(crate) use epochs::Known;
 pub(crate) use pages::PageRead;
 pub(crate) use reads::Read;
-use reads::{READS_MAX, ReadReply, Reads};
+use reads::{READS_MAX, ReadCaller, ReadReply};
 use replicas::{PendingStatus, Replica};
 pub(crate) use surveys::Survey;
 use surveys::Surveys;
@@ -189,7 +190,7 @@ pub(crate) struct Driver {
     callers: BTreeMap<Ticket, Caller>,
     deadlines: BTreeSet<(Instant, Ticket)>,
     pending_status: BTreeMap<u64, PendingStatus>,
-    reads: Reads,
+    direct_reader: DirectReader<ReadCaller>,
     quorum_reader: QuorumReader<ReadReply>,
     page_reader: PageReader<PageRead>,
     queries: Queries,
@@ -214,6 +215,7 @@ impl Driver {
         let chain = stored.chain().map_err(|error| {
             ClientError::Invalid(format!("the genesis cannot be used: {error}"))
         })?;
+        let direct_reader = reads::reader(&home, &chain, observer.as_ref())?;
         let (faults, observes, voters) =
             (home.genesis.faults(), observer.is_some(), chain.members());
         let (members, needed) = match observer {
@@ -266,7 +268,7 @@ impl Driver {
             callers: BTreeMap::new(),
             deadlines: BTreeSet::new(),
             pending_status: BTreeMap::new(),
-            reads: Reads::new(home.genesis.limits.view_change_timeout_ms),
+            direct_reader,
             quorum_reader,
             page_reader,
             queries: Queries::new(),
@@ -325,6 +327,7 @@ impl Driver {
             }
             self.submit_waiting();
             self.send_gathered();
+            self.serve_direct_reads();
             self.serve_quorum_reads(!commands.is_empty() && !self.dirty && self.takes_commands());
             self.serve_pages(!urgent.is_empty());
             self.serve_watches();
@@ -339,7 +342,7 @@ impl Driver {
     fn takes_commands(&self) -> bool {
         self.waiting.len() < WAITING_MAX
             && self.waiting_bytes < WAITING_BYTES_MAX
-            && self.reads.len() + self.quorum_reader.held() < READS_MAX
+            && self.direct_reader.held() + self.quorum_reader.held() < READS_MAX
     }
 
     /// The cell that is set when an answer shows that the ledger is shorter than it was.
@@ -380,7 +383,11 @@ impl Driver {
 
     fn next_wake(&self) -> Instant {
         let session = self.session.as_ref().and_then(ClientSession::next_tick_ms);
-        let readers = [self.quorum_reader.next_tick_ms(), self.page_reader.next_tick_ms()];
+        let readers = [
+            self.direct_reader.next_tick_ms(),
+            self.quorum_reader.next_tick_ms(),
+            self.page_reader.next_tick_ms(),
+        ];
         let tick = session.into_iter().chain(readers.into_iter().flatten()).min();
         let tick = tick.into_iter().chain(self.watching.watches.next_tick_ms()).min();
         let tick = tick.map(|ms| self.start + Duration::from_millis(ms));
@@ -388,7 +395,7 @@ impl Driver {
         let waiting = self.waiting.iter().map(|transact| transact.deadline).min();
         let question = self.pending_status.values().map(|question| question.deadline).min();
         let nap = Instant::now() + if self.home_busy { HOME_RETRY } else { SLEEP_MAX };
-        [tick, caller, waiting, question, self.copies_due, self.reads.next_due()]
+        [tick, caller, waiting, question, self.copies_due]
             .into_iter()
             .flatten()
             .fold(nap, Instant::min)
@@ -560,9 +567,8 @@ impl Driver {
             Inbound::Connected(id, version) => {
                 let Some(replica) = self.replicas.get_mut(&id) else { return };
                 replica.connected = true;
+                replica.version = Some(version);
                 replica.details_expected = version.has(Feature::StatusDetails);
-                replica.answers_reads = version.has(Feature::Reads);
-                replica.has_leases = version.has(Feature::Leases);
                 replica.has_quorum_reads = version.has(Feature::QuorumReads);
                 replica.can_be_browsed = version.has(Feature::Browsing);
                 replica.decodes_bundles = version.has(Feature::Bundles);
@@ -584,7 +590,6 @@ impl Driver {
                 for token in self.pending_status.keys().copied().collect::<Vec<_>>() {
                     self.send(Destination::One(id), &ClientFrame::Status { token });
                 }
-                self.ask_again(None);
                 self.follow();
             }
             Inbound::Disconnected(id, down) => {
@@ -600,7 +605,6 @@ impl Driver {
                     let events = session.on_disconnected(id, now_ms);
                     self.on_events(events);
                 }
-                self.ask_again(Some(id));
                 self.queries.retain(|(asked, _), _| *asked != id);
                 self.follow();
                 self.on_unreached(id, rejected);
@@ -786,7 +790,6 @@ impl Driver {
             }
         }
         self.reads_on_time(now);
-        self.quorum_reads_on_time(now);
         self.epochs_on_time(now);
         self.watching.watches.on_tick(now_ms);
         let late = self.pending_status.iter().filter(|(_, question)| question.deadline <= now);

@@ -35,16 +35,6 @@ impl Driver {
         }
     }
 
-    pub(super) fn quorum_reads_on_time(&mut self, now: Instant) {
-        let transfers = self.replicas.values().filter_map(|it| it.link.long_transfer_at());
-        if let Some(at) = transfers.max() {
-            self.quorum_reader.on_long_transfer(self.ms_at(at));
-            self.page_reader.on_long_transfer(self.ms_at(at));
-        }
-        self.quorum_reader.on_tick(self.ms_at(now));
-        self.page_reader.on_tick(self.ms_at(now));
-    }
-
     /// Carries out the reader's actions. While `more_follow`, reads go on gathering until a batch is full.
     pub(super) fn serve_quorum_reads(&mut self, more_follow: bool) {
         if !more_follow {

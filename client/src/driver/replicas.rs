@@ -10,7 +10,7 @@ use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::common::wire;
 use conclave_crypto::tls::{client_config, unpinned_client_config};
 use conclave_crypto::transport_limits::TransportLimits;
-use conclave_crypto::versions::WireProtocol;
+use conclave_crypto::versions::{Version, WireProtocol};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -34,13 +34,11 @@ pub(super) struct Replica {
     /// Whether a frame is queued that has to be sent at the next flush.
     pub(super) urgent: bool,
     pub(super) connected: bool,
+    /// The version of its latest connection.
+    pub(super) version: Option<Version>,
     /// Whether the current connection has the feature
     /// [`StatusDetails`](conclave_crypto::versions::Feature::StatusDetails).
     pub(super) details_expected: bool,
-    /// Whether the current connection has the feature [`Reads`](conclave_crypto::versions::Feature::Reads).
-    pub(super) answers_reads: bool,
-    /// Whether the current connection has the feature [`Leases`](conclave_crypto::versions::Feature::Leases).
-    pub(super) has_leases: bool,
     /// Whether the current connection has the feature
     /// [`QuorumReads`](conclave_crypto::versions::Feature::QuorumReads).
     pub(super) has_quorum_reads: bool,
@@ -58,11 +56,6 @@ pub(super) struct Replica {
 }
 
 impl Replica {
-    /// Whether it can be asked for reads that are not ordered.
-    pub(super) fn can_be_read(&self) -> bool {
-        self.connected && self.answers_reads
-    }
-
     /// Whether it can be asked for something that needs a feature, which its connection has or lacks.
     pub(super) fn reach(&self, has_feature: bool) -> Reach {
         if self.connected && has_feature {
@@ -326,9 +319,8 @@ impl Driver {
             will_announce: !self.observes,
             urgent: false,
             connected: false,
+            version: None,
             details_expected: false,
-            answers_reads: false,
-            has_leases: false,
             has_quorum_reads: false,
             can_be_browsed: false,
             decodes_bundles: false,

@@ -1,10 +1,18 @@
 //! The client's side of the protocol: what it sends to whom, and when it accepts a reply.
 //!
-//! A [`client_session`] numbers requests and counts the replicas that vouch for a result. Where replicas may lie, a
-//! [`quorum_reader`] reads without a block, and a [`page_reader`] reads keys at a revision. An [`epoch_follower`] keeps
+//! A [`client_session`] numbers requests and counts the replicas that vouch for a result. An [`epoch_follower`] keeps
 //! track of members and limits, and [`watch`] confirms the changes of keys that replicas push.
+//!
+//! Three readers read without a block. All know the voters by `read_voters`, and count their replies in a `read_tally`.
+//!
+//! | reader            | reads                                                                 |
+//! |-------------------|-----------------------------------------------------------------------|
+//! | [`direct_reader`] | stale reads, and every read where replicas do not lie                 |
+//! | [`quorum_reader`] | linearizable reads where replicas may lie                             |
+//! | [`page_reader`]   | keys at a revision where replicas may lie                             |
 
 pub mod client_session;
+pub mod direct_reader;
 pub mod epoch_follower;
 pub mod page_reader;
 pub mod quorum_reader;

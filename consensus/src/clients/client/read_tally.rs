@@ -49,6 +49,10 @@ impl<C> Tally<C> {
         }
     }
 
+    pub(super) fn remove(&mut self, voter: ReplicaId) {
+        self.0.retain(|vote| vote.voter != voter);
+    }
+
     /// The claim of this voter, if it has replied.
     pub(super) fn claim(&self, voter: ReplicaId) -> Option<&C> {
         self.0.iter().find(|vote| vote.voter == voter).map(|vote| &vote.claim)

@@ -1,5 +1,4 @@
-//! The voters as a client's readers see them where replicas may lie. [`quorum_reader`](super::quorum_reader) and
-//! [`page_reader`](super::page_reader) each ask them by rules of their own.
+//! The voters as a client's readers see them. Each reader asks them by rules of its own.
 
 use crate::common::epoch_chain::MemberKeys;
 use crate::common::types::ReplicaId;
@@ -10,9 +9,9 @@ use std::sync::Arc;
 pub enum Reach {
     /// The first attempt to connect has not ended.
     Connecting,
-    /// It is connected, and knows quorum reads.
+    /// It is connected, and serves these reads.
     Ready,
-    /// It is down, or of a release without quorum reads.
+    /// It is down, or of a release without these reads.
     Unavailable,
 }
 
