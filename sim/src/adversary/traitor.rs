@@ -18,6 +18,7 @@ use conclave_consensus::clients::frames::feed_wire::Report;
 use conclave_consensus::clients::frames::page_wire::PageReply;
 use conclave_consensus::clients::frames::read_batch::{ReadBatch, Results};
 use conclave_consensus::common::membership::{Genesis, Membership};
+use conclave_consensus::common::outcome::State;
 use conclave_consensus::common::roster::Roster;
 use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, Timestamp, View};
 use conclave_consensus::common::wire;
@@ -125,6 +126,11 @@ pub trait Adversary {
     /// Called for the results of each batch of reads, and may change them and their height.
     fn reading(&mut self, batch: &ReadBatch<'_>, height: &mut Sequence, results: &mut Results) {
         let _ = (batch, height, results);
+    }
+
+    /// Called for the result of each stale read of these operations, and may change it.
+    fn reading_stale(&mut self, operations: &[u8], state: &mut State) {
+        let _ = (operations, state);
     }
 
     /// Called for each reply with pages, and may change it.
@@ -359,6 +365,11 @@ impl Traitor {
         results: &mut Results,
     ) {
         self.adversaries.iter_mut().for_each(|mind| mind.reading(batch, height, results));
+    }
+
+    /// Lets the adversaries change the result of a stale read.
+    pub(crate) fn read_stale(&mut self, operations: &[u8], state: &mut State) {
+        self.adversaries.iter_mut().for_each(|mind| mind.reading_stale(operations, state));
     }
 
     /// Lets the adversaries change a reply with pages.

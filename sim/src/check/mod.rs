@@ -30,6 +30,7 @@ mod rejoins;
 mod revisions;
 mod seats;
 mod signatures;
+mod stale_reads;
 mod state;
 pub mod store;
 mod switches;
@@ -46,6 +47,7 @@ pub use unchecked_blocks::UncheckedBlocks;
 use super::engine::AnyMessage;
 use super::keys;
 use crate::engine::signatures::SignedSlot;
+use crate::history::Found;
 use crate::node::disk::JournalDisk;
 use conclave_config::Protocol;
 use conclave_consensus::agreement::engine::{
@@ -62,7 +64,7 @@ use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::message::{
     Batch, BlockHeader, CheckpointCertificate, EpochEnd, SignedRequest,
 };
-use conclave_consensus::common::types::{ClientId, Epoch, Sequence, Term};
+use conclave_consensus::common::types::{ClientId, Epoch, Sequence, Term, Timestamp};
 use conclave_consensus::execution::executor::Executed;
 use conclave_consensus::execution::governance::Governance;
 use conclave_consensus::execution::staging::TransferTarget;
@@ -123,9 +125,17 @@ pub enum Fact<'a> {
     /// The leader of this term may answer reads alone until this time, microseconds; if the time is past, it has no
     /// lease.
     Leased { replica: u16, term: Term, until: u64 },
-    /// A correct client got the answer to a read that was not ordered, from the state at this height.
-    Read { client: u16, replica: u16, consistency: Consistency, height: Sequence },
-    /// A correct client asks for a read that is not ordered.
+    /// A correct client got the leader's result for a linearizable read, from the state at this height.
+    Read { client: u16, consistency: Consistency, height: Sequence },
+    /// A correct client accepts this result of a stale read, with this height and time.
+    StaleRead {
+        client: u16,
+        key: &'a [u8],
+        found: &'a Found,
+        height: Sequence,
+        timestamp: Timestamp,
+    },
+    /// A correct client asks for a linearizable read that is not ordered.
     AsksToRead { client: u16 },
     /// A correct client sends a batch of reads to a voter.
     AsksVoter { client: u16, replica: u16, token: u64 },
@@ -336,6 +346,7 @@ group! {
         encodings: encodings::Encodings,
         governance: governance::Governance,
         revisions: revisions::Revisions,
+        stale_reads: stale_reads::StaleReads,
     }
 }
 

@@ -51,7 +51,10 @@ impl Check for Revisions {
 }
 
 /// The operations that a transaction ran, each with its result.
-fn steps(operations: &[u8], outcome: &[u8]) -> Option<Vec<(Operation, OperationResult)>> {
+pub(super) fn steps(
+    operations: &[u8],
+    outcome: &[u8],
+) -> Option<Vec<(Operation, OperationResult)>> {
     let Outcome::Executed(answer) = wire::decode(outcome, wire::FRAME_BYTES_MAX).ok()? else {
         return None;
     };

@@ -9,9 +9,9 @@
 //! inherits one, and ends with its last answer.
 
 pub(crate) mod coordination;
+mod direct_reads;
 pub(crate) mod home;
 pub(crate) mod quorum_reads;
-pub(crate) mod reader;
 
 use super::adversary::former_members;
 use super::check::Fact;
@@ -21,9 +21,9 @@ use super::keys;
 use super::plan::coordination::CoordinationPlan;
 use super::random::Random;
 use crate::client::coordination::{Connections, Coordinator};
+use crate::client::direct_reads::DirectReads;
 use crate::client::home::ClientHome;
 use crate::client::quorum_reads::QuorumReads;
-use crate::client::reader::Reader;
 use conclave_consensus::clients::client::client_session::{
     COPIES_MS, ClientConfig, ClientSession, Completion, Destination, Event as Told, Handover,
     SessionState, Ticket,
@@ -41,7 +41,7 @@ use conclave_consensus::execution::kv::{Answer, KeyValue, OperationResult, Trans
 use conclave_crypto::PublicKey;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 /// The behaviour of a client.
@@ -59,6 +59,8 @@ pub struct Habit {
     pub life: u64,
     /// Whether it makes quorum reads beside its requests.
     pub quorum_reads: bool,
+    /// Whether it makes stale reads beside its requests.
+    pub stale_reads: bool,
 }
 
 /// Shortest and longest time that a new process takes to connect to each replica, microseconds.
@@ -95,9 +97,9 @@ pub struct Client {
     /// When each long wait ended, and how long it was. Microseconds.
     long_waits: Vec<(u64, u64)>,
     asked: BTreeMap<Ticket, PendingRequest>,
-    /// Reads beside the session, where replicas do not lie and the answer of one is enough.
-    reader: Option<Reader>,
-    /// Reads beside the session, where replicas may lie.
+    /// Reads beside the session, for which the word of one correct replica is enough.
+    direct_reads: Option<DirectReads>,
+    /// Linearizable reads beside the session, where replicas may lie.
     quorum_reads: Option<QuorumReads>,
     /// Calls, pages, watches and leases, in a run that has them.
     coordinator: Option<Coordinator>,
@@ -118,9 +120,9 @@ impl Client {
         let key = keys::client(index);
         let home = ClientHome::new(&random);
         let (session, told) = open(fabric, &key, (home.state, None, None), &mut random);
-        let reader = (!fabric.genesis.faults().replicas_may_lie())
-            .then(|| Reader::new(index, habit.keys, habit.requests, random.fork()));
         let members = session.epochs().chain().members();
+        let direct_reads = (habit.stale_reads || !members.faults().replicas_may_lie())
+            .then(|| DirectReads::new(fabric, index, habit, members, random.fork()));
         let quorum_reads = habit
             .quorum_reads
             .then(|| QuorumReads::new(fabric, index, habit, members, random.fork()));
@@ -138,7 +140,7 @@ impl Client {
             began: 0,
             long_waits: Vec::new(),
             asked: BTreeMap::new(),
-            reader,
+            direct_reads,
             quorum_reads,
             coordinator: None,
             numbered: 0,
@@ -176,7 +178,7 @@ impl Client {
             (self.opens_since().is_some(), "its session"),
             (!self.asked.is_empty(), "the reply to a request"),
             (self.left > 0, "its turn to make a request"),
-            (self.reader.as_ref().is_some_and(|it| !it.is_content()), "a read"),
+            (self.direct_reads.as_ref().is_some_and(|it| !it.is_content()), "a direct read"),
             (self.quorum_reads.as_ref().is_some_and(|it| !it.is_content()), "a quorum read"),
         ];
         let waits = waits.into_iter().filter_map(|(waits, what)| waits.then_some(what));
@@ -186,7 +188,7 @@ impl Client {
     /// Whether it has nothing left to ask or to wait for.
     #[must_use]
     pub fn is_content(&self) -> bool {
-        let reads = self.reader.as_ref().is_none_or(Reader::is_content)
+        let reads = self.direct_reads.as_ref().is_none_or(DirectReads::is_content)
             && self.quorum_reads.as_ref().is_none_or(QuorumReads::is_content);
         self.left == 0 && self.asked.is_empty() && reads
     }
@@ -194,9 +196,9 @@ impl Client {
     /// Since when it has waited for the oldest answer, microseconds.
     #[must_use]
     pub fn waits_since(&self) -> Option<u64> {
-        let reads = self.reader.as_ref().and_then(Reader::waits_since);
-        let reads = reads.or_else(|| self.quorum_reads.as_ref()?.waits_since());
-        self.writes_since().into_iter().chain(reads).min()
+        let direct = self.direct_reads.as_ref().and_then(DirectReads::waits_since);
+        let quorum = self.quorum_reads.as_ref().and_then(QuorumReads::waits_since);
+        [self.writes_since(), direct, quorum].into_iter().flatten().min()
     }
 
     /// Since when it has waited for the oldest answer to a request that is ordered, microseconds.
@@ -218,8 +220,8 @@ impl Client {
     /// Lets it make `more` further requests.
     pub fn ask_for(&mut self, fabric: &mut Fabric, more: u64) {
         self.left += more;
-        if let Some(reader) = &mut self.reader {
-            reader.ask_for(more);
+        if let Some(reads) = &mut self.direct_reads {
+            reads.ask_for(more);
         }
         if let Some(reads) = &mut self.quorum_reads {
             reads.ask_for(more);
@@ -346,6 +348,8 @@ impl Client {
             return;
         }
         self.connected[usize::from(replica)] = true;
+        // The client may not have noticed the end of the connection before.
+        self.direct_reads.iter_mut().for_each(|reads| reads.on_disconnected(replica));
         self.coordinator.iter_mut().for_each(|coordinator| coordinator.on_connected(replica));
         // The clients of a cluster that stays at version 1 are those of a release without announcements.
         if fabric.links.follow_members() {
@@ -354,6 +358,7 @@ impl Client {
         let told = self.session.on_connected(ReplicaId(replica));
         self.carry_out(fabric, history, told);
         self.run_coordinator(fabric, history);
+        self.read_directly(fabric, history);
         self.read_from_quorum(fabric, history);
     }
 
@@ -362,6 +367,7 @@ impl Client {
         if std::mem::take(&mut self.connected[usize::from(replica)]) {
             let told = self.session.on_disconnected(ReplicaId(replica), fabric.now_ms());
             self.carry_out(fabric, history, told);
+            self.read_directly(fabric, history);
         }
     }
 
@@ -374,11 +380,10 @@ impl Client {
         {
             return self.run_coordinator(fabric, history);
         }
-        if let Some(reader) = &mut self.reader
-            && read_wire::is_in(bytes)
+        if let Some(reads) = &mut self.direct_reads
+            && reads.frame(fabric, from, bytes)
         {
-            reader.frame(fabric, history, from, bytes);
-            return self.wake_later(fabric);
+            return self.read_directly(fabric, history);
         }
         if let Some(reads) = &mut self.quorum_reads
             && read_wire::is_in(bytes)
@@ -415,9 +420,7 @@ impl Client {
             self.carry_out(fabric, history, told);
         }
         self.ask(fabric, history);
-        if let Some(reader) = &mut self.reader {
-            reader.wake(fabric, history, self.session.members().members());
-        }
+        self.read_directly(fabric, history);
         self.run_coordinator(fabric, history);
         self.read_from_quorum(fabric, history);
         self.wake_later(fabric);
@@ -457,16 +460,36 @@ impl Client {
         self.wake_later(fabric);
     }
 
+    /// Lets the direct reads go on, and submits those that have to be ordered.
+    fn read_directly(&mut self, fabric: &mut Fabric, history: &mut History) {
+        let Some(reads) = &mut self.direct_reads else { return };
+        reads.run(fabric, history, &self.session, &self.connected);
+        self.order_reads(fabric, history, |client| {
+            Some(&mut client.direct_reads.as_mut()?.to_order)
+        });
+    }
+
     /// Lets the quorum reads go on, and submits those that have to be ordered.
     fn read_from_quorum(&mut self, fabric: &mut Fabric, history: &mut History) {
         let Some(reads) = &mut self.quorum_reads else { return };
         reads.run(fabric, history, self.session.epochs().chain().members(), &self.connected);
-        while let Some(reads) = &mut self.quorum_reads
-            && let Some(&record) = reads.to_order.front()
+        self.order_reads(fabric, history, |client| {
+            Some(&mut client.quorum_reads.as_mut()?.to_order)
+        });
+    }
+
+    /// Submits the reads whose records are in this queue, as far as the session takes them.
+    fn order_reads(
+        &mut self,
+        fabric: &mut Fabric,
+        history: &mut History,
+        queue: fn(&mut Self) -> Option<&mut VecDeque<usize>>,
+    ) {
+        while let Some(record) = queue(self).and_then(|queue| queue.front().copied())
             && let get = Transaction::get(history.operations[record].key.clone())
             && let Ok((ticket, told)) = self.session.submit(get.encode(), fabric.now_ms())
         {
-            reads.to_order.pop_front();
+            queue(self).and_then(VecDeque::pop_front);
             self.asked.insert(ticket, PendingRequest { records: vec![record], called: fabric.now });
             self.carry_out(fabric, history, told);
         }
@@ -477,10 +500,14 @@ impl Client {
         let timer = self.session.next_tick_ms().map(|due| (due * 1000).max(fabric.now + 1));
         let next = (self.may_ask() || self.is_over()).then(|| self.next_at.max(fabric.now + 1));
         let copies = self.copies_due.map(|due| due.max(fabric.now + 1));
-        let read = self.reader.as_ref().and_then(Reader::due);
-        let read = read.or_else(|| self.quorum_reads.as_ref()?.due(fabric.now));
+        let direct = self.direct_reads.as_ref().and_then(|it| it.due(fabric.now));
+        let quorum = self.quorum_reads.as_ref().and_then(|it| it.due(fabric.now));
         let coordination = self.coordinator.as_ref().and_then(|it| it.due(fabric.now));
-        let read = read.into_iter().chain(coordination).min().map(|due| due.max(fabric.now + 1));
+        let read = [direct, quorum, coordination]
+            .into_iter()
+            .flatten()
+            .min()
+            .map(|due| due.max(fabric.now + 1));
         let Some(at) = timer.into_iter().chain(next).chain(copies).chain(read).min() else {
             return;
         };

@@ -60,6 +60,7 @@ fn plan(protocol: Protocol, scene: CrashScene) -> Plan {
         keys: 2,
         life: u64::MAX,
         quorum_reads: false,
+        stale_reads: false,
     }];
     (plan.far, plan.rests) = (Vec::new(), false);
     plan.limits.checkpoint_interval = if scene == CrashScene::Normal { 16 } else { 2 };

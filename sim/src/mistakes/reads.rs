@@ -1,6 +1,6 @@
-//! The mistakes in quorum reads.
+//! The mistakes in quorum reads and direct reads.
 
-use super::{ANY, FAULTS, Mistake, Shape, mistake, told, with};
+use super::{ANY, FAULTS, Mistake, RAFT, Shape, mistake, told, with};
 use crate::plan::members::Changes;
 
 const CHECK: &[&str] = &["quorum reads"];
@@ -57,5 +57,23 @@ pub(super) const ALL: &[Mistake] = &[
         "a read that gets too few replies is never ordered",
         &["liveness"],
         ANY,
+    ),
+    mistake(
+        "stale-read-of-one-replica",
+        "a client accepts a stale read from one replica although replicas may lie",
+        &["stale reads"],
+        LIAR,
+    ),
+    mistake(
+        "stale-read-height-of-one-replica",
+        "a client takes the highest height that a replica names for a stale read",
+        &["stale reads"],
+        LIAR,
+    ),
+    mistake(
+        "read-sent-on-as-stale",
+        "a client that a replica refers to the leader asks for a stale read from then on",
+        &["linearizable reads", "leases"],
+        RAFT,
     ),
 ];

@@ -8,7 +8,7 @@ use crate::fabric::Fabric;
 use conclave_consensus::agreement::engine::{Input, To};
 use conclave_consensus::clients::frames::client_wire::NodeFrame;
 use conclave_consensus::clients::frames::read_batch::{ReadBatch, Results};
-use conclave_consensus::clients::frames::read_wire::{self, Answer};
+use conclave_consensus::clients::frames::read_wire::{self, Answer, Consistency};
 use conclave_consensus::clients::server::reads::Read;
 use conclave_consensus::common::epoch_chain::EpochChain;
 use conclave_consensus::common::message::{BlockReplies, Change, SignedRequest};
@@ -244,8 +244,13 @@ impl<E: Simulated> Node<E> {
             };
             match process.ledger.read(permission)? {
                 None => break,
-                Some(ReadOutput::Found(read, found)) => {
+                Some(ReadOutput::Found(read, mut found)) => {
                     self.charge(fabric, &read.client, Offence::of_read(&read.question, &found));
+                    if let (Some(traitor), Found::State(state)) = (&mut self.traitor, &mut found)
+                        && read.question.consistency == Consistency::Stale
+                    {
+                        traitor.read_stale(&read.question.operations, state);
+                    }
                     self.answer_read_with(fabric, &read, found);
                 }
                 Some(ReadOutput::Batch { read, mut found, charge, .. }) => {

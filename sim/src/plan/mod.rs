@@ -377,10 +377,13 @@ impl Plan {
         if !liars {
             crashes::adapt(seed, n, heal_at, &mut limits, &mut faults);
         }
-        // A generator of its own leaves the other half of the runs without any trace of quorum reads.
+        // Generators of their own leave the other runs without any trace of these reads.
         let quorum_reads =
             liars && Random::new(seed ^ u64::from_be_bytes(*b"readings")).chance(500);
-        clients.iter_mut().for_each(|client| client.quorum_reads = quorum_reads);
+        let stale_reads = Random::new(seed ^ u64::from_be_bytes(*b"stale_rd")).chance(250);
+        for client in &mut clients {
+            (client.quorum_reads, client.stale_reads) = (quorum_reads, stale_reads);
+        }
         let transfers = story.as_ref().is_some_and(|(tale, _)| tale.transfers);
         make_room(n, transfers, &mut limits, &mut traitors);
         Self {
@@ -507,6 +510,7 @@ fn clients(random: &mut Random) -> Vec<Habit> {
             keys,
             life: u64::MAX,
             quorum_reads: false,
+            stale_reads: false,
         })
         .collect()
 }

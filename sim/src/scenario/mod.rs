@@ -114,6 +114,7 @@ fn plan(scenario: &Scenario, seed: u64) -> Plan {
         keys: 1,
         life: u64::MAX,
         quorum_reads: false,
+        stale_reads: false,
     };
     plan.clients = vec![habit; scenario.clients];
     (plan.far, plan.rests) = (Vec::new(), false);

@@ -35,7 +35,7 @@ mod tests {
         let consistency = Consistency::Linearizable;
         let read = |height| {
             let height = Sequence(height);
-            Fact::Read { client: 1, replica: 0, consistency, height }
+            Fact::Read { client: 1, consistency, height }
         };
         see(&Fact::AsksToRead { client: 1 }).unwrap();
         see(&answered(0, &completion)).unwrap();

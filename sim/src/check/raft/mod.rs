@@ -130,12 +130,10 @@ impl Acknowledged {
             Fact::AsksToRead { client } => {
                 self.asked.insert(*client, self.highest);
             }
-            Fact::Read { client, replica, height, .. } => {
+            Fact::Read { client, height, .. } => {
                 let least = self.asked.get(client).copied().unwrap_or_default();
                 if *height < least {
-                    return Err(format!(
-                        "r{replica} lets c{client} read at {height} after {least}"
-                    ));
+                    return Err(format!("c{client} reads at {height} after {least}"));
                 }
                 self.highest = self.highest.max(*height);
             }

@@ -227,6 +227,9 @@ impl<T> DirectReader<T> {
             _ if !read.asked.contains(&from) => {}
             Found::Elsewhere { leader } if is_trusted => {
                 read.asked.clear();
+                if mistake!("read-sent-on-as-stale") {
+                    read.consistency = Consistency::Stale;
+                }
                 self.on_referral(token, leader, now_ms);
             }
             Found::NotReadOnly if is_trusted => self.end(token, DirectEvent::NotReadOnly),
