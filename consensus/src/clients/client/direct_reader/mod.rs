@@ -329,15 +329,17 @@ impl<T> DirectReader<T> {
     }
 
     fn whom_to_ask(&mut self, token: u64, leader: Option<ReplicaId>) -> Vec<ReplicaId> {
-        let ready: Vec<ReplicaId> = self.voters.ready().collect();
+        let mut ready: Vec<ReplicaId> = self.voters.ready().collect();
         let Some(read) = self.reads.get(&token) else { return Vec::new() };
         if self.needed() > 1 || ready.is_empty() {
             return ready;
         }
-        // A leader that was asked last did not reply, so another replica is asked.
-        let needs_leader = read.consistency != Consistency::Stale;
+        // The replica that was asked last did not reply, so another one is asked if there is one.
+        if ready.len() > 1 {
+            ready.retain(|id| !read.asked.contains(id));
+        }
         let leader =
-            leader.filter(|id| needs_leader && ready.contains(id) && !read.asked.contains(id));
+            leader.filter(|id| read.consistency != Consistency::Stale && ready.contains(id));
         vec![leader.unwrap_or_else(|| {
             self.turn = self.turn.wrapping_add(1);
             ready[self.turn % ready.len()]

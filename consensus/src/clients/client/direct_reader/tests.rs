@@ -132,6 +132,13 @@ fn a_read_whose_reply_is_lost_is_repeated_although_replies_to_others_arrive() {
 }
 
 #[test]
+fn no_read_is_sent_again_to_a_silent_replica_while_another_one_is_connected() {
+    let mut client = Client::new(Faults::Crash, &[0, 1]);
+    (0..2).for_each(|_| assert_eq!(client.read(Consistency::Linearizable), [0]));
+    assert_eq!(client.wait(false), [1, 1]);
+}
+
+#[test]
 fn a_result_counts_although_another_replica_was_asked_since() {
     let mut client = Client::new(Faults::Crash, &[0, 1]);
     assert_eq!(client.read(Consistency::Linearizable), [0]);
