@@ -11,7 +11,7 @@ use conclave_sim::plan::coordination::Coordination;
 use conclave_sim::plan::members::Changes;
 use conclave_sim::plan::pruning::Pruning;
 use conclave_sim::plan::{Attackers, Fault, Options, Plan, StoryChoice};
-use conclave_sim::{run, story};
+use conclave_sim::{mistakes, run, story};
 
 /// The options of seeds that were recorded before members could change.
 fn fixed_members() -> Options {
@@ -282,6 +282,8 @@ fn the_progress_of_a_watch_never_falls() {
     let options =
         Options { protocol: Protocol::Raft, changes, pruning, coordination, ..Options::default() };
     assert_eq!(run::seed(8_401_316, &options).violation, None);
+    let mistaken = Options { mistake: Some("progress-falls-back"), ..options };
+    assert!(run::seed(8_401_316, &mistaken).violation.is_some(), "the seed shows the fault");
 }
 
 /// A bit of r1's store flipped, and r1 fell behind before a checkpoint could show that its last blocks were wrong.
@@ -292,12 +294,13 @@ fn blocks_of_a_damaged_ledger_may_stay_below_an_installed_state() {
     assert_eq!(run::seed(8_501_046, &options).violation, None);
 }
 
-/// An OpenSession was ordered before the switch and again after it, and the session's heir refused the recorded reply.
+/// The heir of a session waited for ever, because it refused replies that were recorded in an epoch that had ended.
 #[test]
 fn an_heir_gets_a_session_whichever_epoch_the_records_name() {
-    let options =
-        Options { protocol: Protocol::Raft, changes: Changes::Always, ..Options::default() };
-    assert_eq!(run::seed(7_102_605, &options).violation, None);
+    let mistake = mistakes::named("heir-waits-for-an-ended-epoch").unwrap();
+    let violation = |name| run::seed(27, &mistake.shapes[0].options(name)).violation;
+    assert_eq!(violation(None), None);
+    assert!(violation(Some(mistake.name)).is_some(), "the seed shows the fault");
 }
 
 /// A liar that asked to rejoin in every epoch filled every block.
