@@ -2,10 +2,33 @@
 
 use crate::error::ConfigError;
 use std::fs;
-use std::io;
+use std::io::{self, Write as _};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
+
+/// Writes or replaces a file, whole or not at all, and durably. A crash may leave `PATH.partial`, which the next write
+/// reuses.
+///
+/// # Errors
+/// When the file system refuses; then no partial file stays behind.
+pub fn write_whole(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    write_through(&partial(path), path, bytes)
+}
+
+/// Makes the name of a file durable, by syncing its directory.
+///
+/// # Errors
+/// When the file system refuses.
+pub fn sync_parent(path: &Path) -> io::Result<()> {
+    fs::File::open(directory_of(path))?.sync_all()
+}
+
+/// The directory in which a file lies; `.` for a bare name.
+#[must_use]
+pub fn directory_of(path: &Path) -> &Path {
+    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
 
 /// The paths by which a home's file names the genesis and the key, which may lie outside of the home.
 pub(crate) struct HomePaths {
@@ -14,24 +37,18 @@ pub(crate) struct HomePaths {
 }
 
 pub(crate) fn create_directory(path: &Path) -> Result<(), ConfigError> {
-    fs::create_dir_all(path)
-        .map_err(|source| ConfigError::Write { path: path.to_path_buf(), source })
+    fs::create_dir_all(path).map_err(unwritten(path))
 }
 
 /// Makes a directory that only its user may read, for it will hold keys and values of the whole cluster. An existing
 /// directory keeps its mode.
 pub(crate) fn create_private_directory(path: &Path) -> Result<(), ConfigError> {
-    fs::DirBuilder::new()
-        .recursive(true)
-        .mode(0o700)
-        .create(path)
-        .map_err(|source| ConfigError::Write { path: path.to_path_buf(), source })
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(unwritten(path))
 }
 
-/// Writes a file whole or not at all, and durably.
+/// As [`write_whole`], for a file of the configuration.
 pub(crate) fn write_file(path: &Path, text: &str) -> Result<(), ConfigError> {
-    write_partial(path, text)?;
-    complete(path)
+    write_whole(path, text.as_bytes()).map_err(unwritten(path))
 }
 
 /// As [`write_file`], for a file that several processes may write at once: each has a partial file of its own.
@@ -39,16 +56,7 @@ pub(crate) fn replace_file(path: &Path, text: &str) -> Result<(), ConfigError> {
     static WRITES: AtomicU64 = AtomicU64::new(0);
     let mut own = path.as_os_str().to_owned();
     own.push(format!(".{}-{}", std::process::id(), WRITES.fetch_add(1, Ordering::Relaxed)));
-    let write = || -> io::Result<()> {
-        fs::write(&own, text)?;
-        fs::File::open(&own)?.sync_all()?;
-        fs::rename(&own, path)?;
-        sync_parent(path)
-    };
-    write().map_err(|source| {
-        let _ = fs::remove_file(&own);
-        ConfigError::Write { path: path.to_path_buf(), source }
-    })
+    write_through(own.as_ref(), path, text.as_bytes()).map_err(unwritten(path))
 }
 
 /// The name of a file until it is complete.
@@ -61,33 +69,63 @@ pub(crate) fn partial(path: &Path) -> PathBuf {
 /// Writes a file, durably, under the name that it has until [`complete`].
 pub(crate) fn write_partial(path: &Path, text: &str) -> Result<(), ConfigError> {
     let partial = partial(path);
-    let write = || -> io::Result<()> {
-        fs::write(&partial, text)?;
-        fs::File::open(&partial)?.sync_all()?;
-        sync_parent(path)
-    };
-    write().map_err(|source| {
-        let _ = fs::remove_file(&partial);
-        ConfigError::Write { path: path.to_path_buf(), source }
-    })
+    let written = write_synced(&partial, text.as_bytes()).and_then(|()| sync_parent(path));
+    removing_on_error(&partial, written).map_err(unwritten(path))
 }
 
 /// Gives a file its own name, durably.
 pub(crate) fn complete(path: &Path) -> Result<(), ConfigError> {
     let partial = partial(path);
-    fs::rename(&partial, path).and_then(|()| sync_parent(path)).map_err(|source| {
-        let _ = fs::remove_file(&partial);
-        ConfigError::Write { path: path.to_path_buf(), source }
-    })
+    removing_on_error(&partial, rename_synced(&partial, path)).map_err(unwritten(path))
 }
 
-/// Makes the name of a file durable, by syncing its directory.
-fn sync_parent(path: &Path) -> io::Result<()> {
-    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-    fs::File::open(parent.unwrap_or(Path::new(".")))?.sync_all()
+fn write_through(partial: &Path, path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let written = write_synced(partial, bytes).and_then(|()| rename_synced(partial, path));
+    removing_on_error(partial, written)
+}
+
+fn write_synced(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let mut file = fs::File::create(path)?;
+    file.write_all(bytes)?;
+    file.sync_all()
+}
+
+fn rename_synced(from: &Path, to: &Path) -> io::Result<()> {
+    fs::rename(from, to)?;
+    sync_parent(to)
+}
+
+fn removing_on_error(partial: &Path, result: io::Result<()>) -> io::Result<()> {
+    // The first error is the one that tells the operator something.
+    result.inspect_err(|_| drop(fs::remove_file(partial)))
+}
+
+fn unwritten(path: &Path) -> impl FnOnce(io::Error) -> ConfigError {
+    |source| ConfigError::Write { path: path.to_path_buf(), source }
 }
 
 /// Whether an entry is there because the directory is the root of a new file system, and nobody put it there.
 pub(crate) fn is_of_the_file_system(entry: &fs::DirEntry) -> bool {
     entry.file_name() == "lost+found"
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn neither_a_finished_nor_a_failed_write_leaves_a_partial_file() {
+        let directory = tempfile::tempdir().unwrap();
+        let [file, taken] = ["file", "taken"].map(|name| directory.path().join(name));
+        fs::write(partial(&file), "what a crash left").unwrap();
+        write_whole(&file, b"one").unwrap();
+        assert_eq!(fs::read(&file).unwrap(), b"one");
+        replace_file(&file, "two").unwrap();
+        assert_eq!(fs::read(&file).unwrap(), b"two");
+        // No file can take the name of a directory.
+        fs::create_dir(&taken).unwrap();
+        assert!(write_whole(&taken, b"three").is_err());
+        assert!(replace_file(&taken, "four").is_err());
+        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 2);
+    }
 }

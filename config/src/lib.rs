@@ -35,7 +35,7 @@
 
 pub mod dial;
 mod error;
-mod files;
+pub mod files;
 pub mod genesis;
 pub mod home;
 mod parse;

@@ -3,6 +3,7 @@
 //! A sync that flushes gigabytes holds up the journal's syncs behind it, and with them the replica's votes. So the file
 //! is synced each few MiB, on a thread of its own while the next ones are written.
 
+use conclave_config::files::{directory_of, sync_parent};
 use rustix::fs::fstatvfs;
 use std::fs::File;
 use std::io::{self, ErrorKind, Write};
@@ -72,7 +73,7 @@ impl NewFile {
             Some(draft) => draft.persist_noclobber(&self.path).map_err(|error| error.error)?,
             None => unnamed::link(&self.file, &self.path)?,
         }
-        File::open(directory_of(&self.path)).and_then(|it| it.sync_all()).inspect_err(|_| {
+        sync_parent(&self.path).inspect_err(|_| {
             // A file that a power failure could still take away must not look like a backup.
             let _ = std::fs::remove_file(&self.path);
         })
@@ -135,10 +136,6 @@ fn check_reserve(file: &File, reserve: u64) -> io::Result<()> {
 fn named_draft(directory: &Path) -> io::Result<(File, TempPath)> {
     let open = |path: &Path| File::options().write(true).create_new(true).mode(0o600).open(path);
     Ok(tempfile::Builder::new().make_in(directory, open)?.into_parts())
-}
-
-fn directory_of(path: &Path) -> &Path {
-    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
 /// Files without a name, of which not even a kill leaves anything.

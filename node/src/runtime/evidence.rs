@@ -2,6 +2,7 @@
 
 use super::Shared;
 use crate::storage::RocksStorage;
+use conclave_config::files::write_whole;
 use conclave_consensus::agreement::engine::Evidence;
 use conclave_consensus::agreement::evidence::{Accusation, EVIDENCE_BYTES_MAX, EvidenceFile};
 use conclave_consensus::common::membership::Genesis;
@@ -9,7 +10,7 @@ use conclave_consensus::execution::storage::StorageError;
 use conclave_consensus::host::{EvidenceKeeper, Examined, NewFault};
 use std::collections::BTreeSet;
 use std::fs::File;
-use std::io::{ErrorKind, Read as _, Write as _};
+use std::io::{ErrorKind, Read as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -47,7 +48,8 @@ impl EvidenceFiles {
 
     fn write(&self, fault: NewFault) -> Result<(), StorageError> {
         let path = self.directory.join(fault.accusation.file_name());
-        if let Err(error) = write_whole(&self.directory, &path, &fault.file) {
+        let created = std::fs::create_dir_all(&self.directory);
+        if let Err(error) = created.and_then(|()| write_whole(&path, &fault.file)) {
             // The row holds the proof too; the file is for people.
             tracing::error!(file = %path.display(), %error, "could not write the evidence file");
         }
@@ -114,14 +116,4 @@ fn proven(path: &Path, genesis: &Genesis) -> Result<Accusation, String> {
 /// Whether the operator marked an accusation as explained, by adding `.explained` to the name of its file.
 pub(crate) fn is_explained(data: &Path, accusation: &Accusation) -> bool {
     directory(data).join(accusation.file_name() + ".explained").exists()
-}
-
-/// Writes a file whole or not at all.
-fn write_whole(directory: &Path, path: &Path, bytes: &[u8]) -> std::io::Result<()> {
-    std::fs::create_dir_all(directory)?;
-    let partial = path.with_extension("partial");
-    let mut file = File::create(&partial)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    std::fs::rename(&partial, path)
 }
