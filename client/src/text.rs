@@ -3,11 +3,13 @@
 //! Keys and values are bytes; most are text. JSON carries text as a string and anything else under
 //! a second name, `…_base64`, so that a script never mistakes one for the other (RFC 4648 §4).
 
-use conclave_config::program::terminal::rearranges;
+use conclave_config::program::terminal::in_quotes;
 use data_encoding::BASE64;
 use serde_json::{Map, Value};
 use std::borrow::Cow;
 use std::time::Duration;
+
+pub use conclave_config::program::terminal::printable;
 
 /// The base64 text of some bytes, padded (RFC 4648 §4).
 #[must_use]
@@ -36,37 +38,10 @@ pub fn printable_start(text: &str, characters_max: usize) -> String {
     printable(&text.chars().take(characters_max).collect::<String>())
 }
 
-/// Escapes the characters with which a text could move the cursor of a terminal or reverse the direction of writing.
-#[must_use]
-pub fn printable(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    for character in text.chars() {
-        if rearranges(character) {
-            out.extend(character.escape_default());
-        } else {
-            out.push(character);
-        }
-    }
-    out
-}
-
 /// An untrusted text for a message: in quotes, escaped as by [`printable`], and cut to `characters_max` characters.
 #[must_use]
 pub fn shown(text: &str, characters_max: usize) -> String {
-    let mut out = String::from("'");
-    for (index, character) in text.chars().enumerate() {
-        if index == characters_max {
-            out.push('…');
-            break;
-        }
-        if rearranges(character) {
-            out.extend(character.escape_default());
-        } else {
-            out.push(character);
-        }
-    }
-    out.push('\'');
-    out
+    in_quotes('\'', text, characters_max)
 }
 
 /// Bytes on one line: where they have line breaks, these are shown as `\n` and `\r`, and a backslash as `\\`.

@@ -6,7 +6,7 @@
 
 use crate::error::ConfigError;
 use crate::parse::nearest::nearest;
-use std::fmt::Write as _;
+use crate::program::terminal::in_quotes;
 use std::fs::File;
 use std::io::{ErrorKind, Read as _};
 use std::ops::RangeInclusive;
@@ -366,17 +366,5 @@ fn expected_range(range: &RangeInclusive<u64>) -> String {
 /// A user's text as it is shown in a message: in quotes, without control characters, and not longer than a line.
 pub(crate) fn shown(text: &str) -> String {
     const CHARACTERS_MAX: usize = 80;
-    let mut out = String::from("\"");
-    for (index, character) in text.chars().enumerate() {
-        if index == CHARACTERS_MAX {
-            out.push('…');
-            break;
-        }
-        match character.is_control() {
-            true => write!(out, "{}", character.escape_default()).expect("a String takes any text"),
-            false => out.push(character),
-        }
-    }
-    out.push('"');
-    out
+    in_quotes('"', text, CHARACTERS_MAX)
 }

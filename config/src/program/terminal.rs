@@ -20,6 +20,29 @@ pub fn for_terminal(bytes: &[u8]) -> String {
     out
 }
 
+/// Escapes the characters with which a text could move the cursor of a terminal or reverse the direction of writing.
+#[must_use]
+pub fn printable(text: &str) -> String {
+    let mut out = String::with_capacity(text.len());
+    for character in text.chars() {
+        if rearranges(character) {
+            out.extend(character.escape_default());
+        } else {
+            out.push(character);
+        }
+    }
+    out
+}
+
+/// An untrusted text between two of these quotation marks, as [`printable`] shows it, and cut to `characters_max`
+/// characters.
+#[must_use]
+pub fn in_quotes(quote: char, text: &str, characters_max: usize) -> String {
+    let cut = text.char_indices().nth(characters_max);
+    let (start, rest) = cut.map_or((text, ""), |(end, _)| (&text[..end], "…"));
+    format!("{quote}{}{rest}{quote}", printable(start))
+}
+
 /// Whether a character of an untrusted text could move the cursor of a terminal, or change the order in which the text
 /// around it is shown.
 #[must_use]
@@ -66,6 +89,12 @@ impl<W: Write> Write for Escaping<W> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_quoted_text_is_cut_by_its_own_characters_and_cannot_turn_the_line_around() {
+        assert_eq!(in_quotes('"', "é\n\u{202e}", 3), r#""é\n\u{202e}""#);
+        assert_eq!(in_quotes('\'', "é\n\u{202e}", 2), r"'é\n…'");
+    }
 
     #[test]
     fn a_text_is_escaped_the_same_however_it_is_split_into_writes() {
