@@ -5,13 +5,13 @@ use conclave_config::Protocol;
 use conclave_consensus::common::membership::Limits;
 use conclave_sim::client::Habit;
 use conclave_sim::coverage::Coverage;
-use conclave_sim::hunt::crash_points::{CrashScene, Victim, every};
 use conclave_sim::hunt::{Hunt, Until, hunt};
 use conclave_sim::plan::coordination::Coordination;
 use conclave_sim::plan::members::Changes;
 use conclave_sim::plan::pruning::Pruning;
-use conclave_sim::plan::{Attackers, Fault, Options, Plan, StoryChoice};
+use conclave_sim::plan::{Attackers, Fault, Options, Plan, StoryChoice, long};
 use conclave_sim::{mistakes, run, story};
+use std::ops::RangeInclusive;
 
 /// The options of seeds that were recorded before members could change.
 fn fixed_members() -> Options {
@@ -112,6 +112,31 @@ fn pages_watches_and_leases_keep_their_properties_with_both_protocols() {
             );
         }
     }
+}
+
+/// Runs long plans without attackers, in clusters of these sizes in turn.
+fn recovers_from_long_plans(protocol: Protocol, sizes: RangeInclusive<u16>, seeds: u64) {
+    for (seed, n) in (0..seeds).zip(sizes.cycle()) {
+        let (replicas, attackers) = (Some(n), Attackers::None);
+        let options = Options { protocol, replicas, attackers, ..fixed_members() };
+        let outcome = run::planned(long::plan(seed, &options), None, None);
+        assert_eq!(outcome.violation, None, "seed {seed}, {n} replicas\n{}", outcome.state);
+    }
+}
+
+#[test]
+fn pbft_recovers_from_long_series_of_faults() {
+    recovers_from_long_plans(Protocol::Pbft, 4..=7, 40);
+}
+
+#[test]
+fn tendermint_recovers_from_long_series_of_faults() {
+    recovers_from_long_plans(Protocol::Tendermint, 4..=7, 20);
+}
+
+#[test]
+fn raft_recovers_from_long_series_of_faults() {
+    recovers_from_long_plans(Protocol::Raft, 1..=9, 120);
 }
 
 /// Seeds of each hunt for marks that only one attack or story reaches.
@@ -367,54 +392,5 @@ fn one_seed_has_one_trace() {
             (run::seed(seed, &Options::default()), run::seed(seed, &Options::default()));
         assert_eq!(one.hash, two.hash);
         assert_eq!(one.frames, two.frames);
-    }
-}
-
-/// Runs a scene with a power failure at every `stride`-th boundary, and asserts that there were enough of them.
-fn every_boundary(scene: CrashScene, victim: Victim, stride: u64) {
-    let runs = every(Protocol::Pbft, scene, victim, stride).unwrap();
-    assert!(runs > 60, "only {runs} runs: the scene did not play");
-}
-
-#[test]
-fn the_normal_case_survives_a_power_failure_of_one_replica_between_its_effects() {
-    every_boundary(CrashScene::Normal, Victim::One(0), 1);
-    every_boundary(CrashScene::Normal, Victim::One(2), 2);
-}
-
-#[test]
-fn the_normal_case_survives_a_power_failure_of_all_replicas_between_effects() {
-    every_boundary(CrashScene::Normal, Victim::All, 3);
-}
-
-#[test]
-fn a_view_change_survives_power_failures_between_its_effects() {
-    every_boundary(CrashScene::ViewChange, Victim::One(1), 2);
-    every_boundary(CrashScene::ViewChange, Victim::All, 7);
-}
-
-#[test]
-fn a_checkpoint_survives_power_failures_between_its_effects() {
-    every_boundary(CrashScene::Checkpoint, Victim::One(1), 2);
-    every_boundary(CrashScene::Checkpoint, Victim::All, 7);
-}
-
-#[test]
-fn a_state_transfer_survives_power_failures_between_its_effects() {
-    every_boundary(CrashScene::StateTransfer, Victim::One(3), 1);
-}
-
-#[test]
-fn tendermint_survives_power_failures_between_its_effects() {
-    for (scene, victim, stride) in [
-        (CrashScene::Normal, Victim::One(2), 2),
-        (CrashScene::Normal, Victim::All, 7),
-        (CrashScene::ViewChange, Victim::One(1), 3),
-        (CrashScene::ViewChange, Victim::All, 11),
-        (CrashScene::Checkpoint, Victim::All, 13),
-        (CrashScene::StateTransfer, Victim::One(3), 3),
-    ] {
-        let runs = every(Protocol::Tendermint, scene, victim, stride).unwrap();
-        assert!(runs > 30, "only {runs} runs: {scene:?} did not play");
     }
 }

@@ -145,6 +145,8 @@ pub enum Fact<'a> {
     QuorumRead { client: u16, replied: &'a BTreeSet<u16>, height: Sequence, ceiling: Sequence },
     /// A replica sends a message as the leader of this term. `now` is in microseconds.
     Leads { replica: u16, boot: u64, term: Term, now: u64 },
+    /// A replica has noticed as the leader that a peer lacks entries which it had acknowledged.
+    LostEntries { replica: u16, peer: u16 },
     /// A replica put a transferred state in place.
     Installed { replica: u16, target: &'a TransferTarget },
     /// A replica attested this block to a client.
@@ -387,6 +389,7 @@ group! {
         state_machine_safety: raft::state_machine_safety::StateMachineSafety,
         linearizable_reads: raft::linearizable_reads::LinearizableReads,
         leases: raft::leases::Leases,
+        no_false_alarms: raft::no_false_alarms::NoFalseAlarms,
     }
 }
 

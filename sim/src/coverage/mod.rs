@@ -91,6 +91,7 @@ pub const MARKS: &[Mark] = &[
     rare("a late answer resumes a transfer", "Catching up"),
     rare("blocks that differ were being set aside at the start", "Checkpoints"),
     required("certified state was installed", "Catching up"),
+    required("a ledger takes a whole state", "Catching up"),
     required("decided batches are asked for", "Catching up"),
     required("execution refuses a Rejoin", "Epochs and Rejoin"),
     required("f+1 SUSPECTs are joined", "Suspicion"),

@@ -53,6 +53,7 @@ pub(crate) fn see(fact: &Fact<'_>, interval: u64) {
             Outcome::Refused(_) => reached!("a client believes a refusal"),
             _ => reached!("a client believes f+1 equal answers"),
         },
+        Fact::Installed { .. } => reached!("a ledger takes a whole state"),
         Fact::Kept { .. } => reached!("the file of a proof is kept"),
         Fact::Charged { throttled: true, .. } => reached!("an attacker has spent its budget"),
         Fact::Evidence { evidence, .. } => match evidence.kind {

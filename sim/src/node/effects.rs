@@ -184,6 +184,9 @@ impl<E: Simulated> Node<E> {
         if !fabric.chronicle.is_voter(replica) && process.replica.engine().is_ready_to_vote() {
             fabric.saw(&Fact::Ready { replica, has_journal: self.lost != Some(Loss::Known) });
         }
+        for peer in process.replica.engine().engine().peers_that_lost_entries() {
+            fabric.saw(&Fact::LostEntries { replica, peer: peer.0 });
+        }
         let waiting = process.replica.waiting();
         let height = process.ledger.executor().height();
         fabric.saw(&Fact::Stepped {

@@ -7,6 +7,7 @@
 pub mod coordination;
 mod crashes;
 mod everyday;
+pub mod long;
 pub mod members;
 pub mod pruning;
 pub mod rare;
@@ -141,6 +142,8 @@ pub enum Fault {
     TornLedger { id: u16, writes: u64 },
     /// The power of all replicas fails.
     Blackout { down: u64 },
+    /// The power of all replicas fails after this many boundaries between the effects of any.
+    BlackoutAfter { boundary: u64 },
     /// The leader is asked to let another replica lead.
     TransferLeadership,
     /// The power of the leader fails after this many boundaries.

@@ -122,6 +122,10 @@ pub struct World<E: Simulated = Pbft> {
     /// change.
     settles_from: u64,
     content_at: Option<u64>,
+    /// Whether a leader was seen with a lease while the cluster rested.
+    had_lease: bool,
+    /// The last term whose leader was asked to hand over, and so gave up its lease.
+    handed_over: Option<u64>,
     done: bool,
 }
 
@@ -211,6 +215,8 @@ impl<E: Simulated> World<E> {
             healed_at: None,
             settles_from: 0,
             content_at: None,
+            had_lease: false,
+            handed_over: None,
             done: false,
         };
         if let Some(members) = plan.members {
@@ -634,8 +640,11 @@ impl<E: Simulated> World<E> {
                 self.content_at = None;
                 self.ask_for(AFTER_HEALING);
             }
-            Stability::Since(_) if now > since + timeout * 3 / 2 => self.done = true,
-            Stability::Settling(_) | Stability::Since(_) => {}
+            Stability::Since(_) => {
+                self.done = now > since + timeout * 3 / 2;
+                self.watch_lease();
+            }
+            Stability::Settling(_) => {}
         }
     }
 

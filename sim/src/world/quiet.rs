@@ -1,9 +1,11 @@
-//! The properties of changes in a run in which nothing fails: writes pause only briefly, and clients hear of the new
-//! voters without asking.
+//! The properties of a cluster in which nothing fails: changes pause writes only briefly, clients hear of the new voters
+//! without asking, and the leader has a lease.
 
 use super::World;
 use crate::client::Client;
 use crate::engine::Simulated;
+use crate::node::Node;
+use conclave_config::Protocol;
 
 /// The longest time for which a change may keep the ledger from growing while a request waits, microseconds.
 const PAUSE_MAX: u64 = 300_000;
@@ -20,6 +22,22 @@ impl<E: Simulated> World<E> {
         if self.fabric.now > since.max(chronicle.grew_at) + PAUSE_MAX {
             let what = format!("no block for {} ms, and nothing has failed", PAUSE_MAX / 1000);
             self.report("writes pause briefly", what);
+        }
+    }
+
+    /// Reports a cluster with Raft that ends its rest without ever having had a lease, so that each read costs a round of heartbeats.
+    pub(super) fn watch_lease(&mut self) {
+        let has_lease = |node: &Node<E>| {
+            let until_ms = node.process.as_ref().map_or(0, |process| process.lease_until_ms);
+            until_ms > node.monotonic_ms(&self.fabric)
+        };
+        self.had_lease |= self.nodes.iter().any(has_lease);
+        let term = self.nodes.iter().filter_map(Node::status).map(|status| status.view).max();
+        // A leader that began to hand over has no lease for the rest of its term. A change of members can make it begin.
+        let is_due =
+            E::PROTOCOL == Protocol::Raft && self.changing.is_none() && term > self.handed_over;
+        if self.done && is_due && !self.had_lease {
+            self.report("a leader at rest has a lease", "no replica had one".to_owned());
         }
     }
 

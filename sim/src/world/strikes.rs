@@ -29,6 +29,9 @@ impl<E: Simulated> World<E> {
                     self.strike_down(id, down, false);
                 }
             }
+            Fault::BlackoutAfter { boundary } => {
+                self.fabric.blackout_at = Some(self.fabric.boundaries + boundary);
+            }
             Fault::TornLedger { id, writes } => {
                 if self.is_mine(id) {
                     self.nodes[usize::from(id)].ledger.fail_after(writes);
@@ -90,13 +93,17 @@ impl<E: Simulated> World<E> {
                 let side = places.iter().map(|place| ((id + place) % self.fabric.n).into());
                 self.strike(Fault::Partition { side: side.collect(), one_way: false });
             }
-            _ => self.with(id, Node::transfer_leadership),
+            _ => {
+                let term = self.nodes[usize::from(id)].status().map(|status| status.view);
+                self.handed_over = self.handed_over.max(term);
+                self.with(id, Node::transfer_leadership);
+            }
         }
     }
 
     /// The leader that the replica with the highest view or term names. Views begin again with each epoch, and terms
     /// do not.
-    pub(super) fn leader(&self) -> Option<u16> {
+    pub(crate) fn leader(&self) -> Option<u16> {
         let age = |it: &&EngineStatus| (E::PROTOCOL.rejoins().then_some(it.epoch), it.view);
         let newest = self.nodes.iter().filter_map(Node::status).max_by_key(age)?;
         newest.primary.map(|leader| leader.0)

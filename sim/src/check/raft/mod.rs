@@ -8,6 +8,7 @@ pub(super) mod leader_completeness;
 pub(super) mod leases;
 pub(super) mod linearizable_reads;
 pub(super) mod log_matching;
+pub(super) mod no_false_alarms;
 pub(super) mod pre_vote;
 pub(super) mod state_machine_safety;
 
@@ -113,7 +114,7 @@ impl Logs {
     }
 }
 
-/// The highest block that any client knew of, and for each client the highest when it last asked for a read.
+/// The highest block that any client could know of, and for each client the highest when it last asked for a read.
 #[derive(Default)]
 struct Acknowledged {
     highest: Sequence,
@@ -121,11 +122,15 @@ struct Acknowledged {
 }
 
 impl Acknowledged {
-    /// Takes in a fact. Refuses a read that misses a block which was acknowledged before the client asked.
+    /// Takes in a fact. Refuses a read that misses a block which was executed before the client asked.
     fn see(&mut self, fact: &Fact<'_>) -> Result<(), String> {
         match fact {
             Fact::Answered { completion: Completion { proof, .. }, .. } => {
                 self.highest = self.highest.max(proof.block.header.height);
+            }
+            // The reply may be lost, but another client can read the block at that replica.
+            Fact::Executed { executed, .. } => {
+                self.highest = self.highest.max(executed.header.height)
             }
             Fact::AsksToRead { client } => {
                 self.asked.insert(*client, self.highest);
