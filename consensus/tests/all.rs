@@ -3,7 +3,6 @@
 
 mod common;
 mod pbft_bounds;
-mod pbft_crash;
 mod pbft_epochs;
 mod pbft_evidence;
 mod pbft_golden;
@@ -11,7 +10,6 @@ mod pbft_left_behind;
 mod pbft_members;
 mod pbft_normal;
 mod pbft_paper;
-mod pbft_random;
 mod pbft_requests;
 mod pbft_rules;
 mod pbft_slow;

@@ -481,7 +481,7 @@ fn a_journal_older_than_its_ledger_is_noticed_after_a_rejoin_too() {
         seed: 1,
     };
     let journal = old.journal.into_iter().collect();
-    let recovered = Pbft::recover(config, journal, ledger.tip(), network.wall(2));
+    let recovered = Pbft::recover(config, journal, ledger.tip(), network.wall());
     assert_eq!(recovered.err(), Some(RecoverError::RolledBack));
 }
 

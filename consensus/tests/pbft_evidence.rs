@@ -80,7 +80,7 @@ fn a_replica_that_waits_for_vouching_backups_also_gets_proof_of_equivocation() {
     let forge = network.forge();
     let many = |network: &PbftCluster, client: u64| {
         let requests = (1..=10).map(|it| request(&network.cluster(), client, it)).collect();
-        Arc::new(Batch::new(network.wall(0), false, None, requests))
+        Arc::new(Batch::new(network.wall(), false, None, requests))
     };
     let (one, other) = (many(&network, 1), many(&network, 2));
     for to in [1, 2] {
@@ -120,7 +120,7 @@ fn a_primary_that_proposes_a_request_with_a_forged_signature_is_proven_faulty() 
     let mut network = with_traitor(0, 34);
     let forge = network.forge();
     let other = conclave_crypto::digest::digest("test", &[b"another cluster"]);
-    let batch = Arc::new(Batch::new(network.wall(0), false, None, vec![request(&other, 1, 1)]));
+    let batch = Arc::new(Batch::new(network.wall(), false, None, vec![request(&other, 1, 1)]));
     let vote = forge.vote(0, kind::PRE_PREPARE, 0, 1, batch.digest());
     network.send_all(0, &Message::PrePrepare(PrePrepare::new(vote, batch)));
     network.run_ms(100);

@@ -241,7 +241,7 @@ fn a_replica_signs_nothing_with_its_old_key_and_votes_at_once_with_its_new_one()
     let (key, genesis) = (Arc::new(replica_key(33)), Arc::clone(&network.genesis));
     let config = PbftConfig { id: ReplicaId(3), key, genesis, seed: 1 };
     let started =
-        Pbft::recover(config, journal.into_iter().collect(), ledger.tip(), network.wall(3));
+        Pbft::recover(config, journal.into_iter().collect(), ledger.tip(), network.wall());
     network.nodes.get_mut(&3).unwrap().replica = Driver::new(started.unwrap());
     network.input(3, Input::Roster(Arc::new(ledger.roster)));
     network.run_ms(1_100);

@@ -80,3 +80,25 @@ fn a_forward_to_a_backup_or_of_a_stranger_is_refused_before_signature_checks() {
     assert!(matches!(refused, Some(Reject::Protocol(_))), "of a stranger: {refused:?}");
     assert_eq!(decode(0, vec![request(&cluster, 1, 1)]), None, "the client signed the request");
 }
+
+#[test]
+fn a_clean_stop_of_all_needs_no_view_change() {
+    let mut network = PbftCluster::new(4, 1);
+    network.run_ms(300);
+    for number in 1..=5 {
+        network.ask(0, 1, number);
+        network.run_ms(30);
+    }
+    for id in 0..4 {
+        network.stop(id);
+    }
+    for id in 0..4 {
+        network.start(id);
+    }
+    network.run_ms(300);
+    network.ask(0, 1, 6);
+    network.run_until("the request is executed", |network| {
+        (0..4).all(|id| network.node(id).requests_executed() == 6)
+    });
+    assert!((0..4).all(|id| network.engine(id).status().view == 0));
+}

@@ -115,7 +115,7 @@ fn a_batch_with_a_request_that_its_client_did_not_sign_is_refused() {
         honest.bytes().to_vec(),
         other.signature(),
     );
-    let batch = Batch::new(network.wall(0), false, None, vec![Arc::new(forged.unwrap())]);
+    let batch = Batch::new(network.wall(), false, None, vec![Arc::new(forged.unwrap())]);
     let message = network.forge().pre_prepare(0, 0, 1, &Arc::new(batch));
     network.send_all(0, &message);
     network.run_ms(100);
@@ -130,7 +130,7 @@ fn a_timestamp_far_from_the_own_clock_is_refused_in_a_fresh_pre_prepare() {
     let mut network = with_traitor(0, 5);
     let counts = counted(&mut network);
     for (sequence, off) in [(1, -60_000), (2, 60_000)] {
-        let time = Timestamp(network.wall(0).0.saturating_add_signed(off));
+        let time = Timestamp(network.wall().0.saturating_add_signed(off));
         let requests = vec![request(&network.cluster(), 1, sequence)];
         let batch = Arc::new(Batch::new(time, false, None, requests));
         let message = network.forge().pre_prepare(0, 0, sequence, &batch);

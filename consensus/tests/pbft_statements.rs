@@ -210,13 +210,13 @@ fn epoch_end(network: &PbftCluster, lie: Lie) -> Message {
     let (cluster, members) = (network.cluster(), &network.genesis.membership);
     let change = network.rejoin(2, 0, 1);
     let mut next = change.next(members).unwrap();
-    let batch = Arc::new(Batch::new(network.wall(1), true, Some(change), vec![]));
+    let batch = Arc::new(Batch::new(network.wall(), true, Some(change), vec![]));
     let mut header = BlockHeader {
         cluster,
         epoch: Epoch(0),
         height: Sequence(5),
         parent: cluster,
-        timestamp: network.wall(1),
+        timestamp: network.wall(),
         batch: batch.digest(),
         results_root: cluster,
         membership: next.digest(),

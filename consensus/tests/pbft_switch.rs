@@ -25,7 +25,7 @@ fn has_switched(network: &PbftCluster, ids: &[u16]) -> bool {
 }
 
 fn proposal(network: &PbftCluster, change: Change) -> Message {
-    let batch = Arc::new(Batch::new(network.wall(0), true, Some(change), Vec::new()));
+    let batch = Arc::new(Batch::new(network.wall(), true, Some(change), Vec::new()));
     network.forge().pre_prepare(0, 0, 1, &batch)
 }
 

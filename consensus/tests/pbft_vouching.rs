@@ -31,7 +31,7 @@ fn forged(network: &PbftCluster) -> Arc<Batch> {
         (1..=MANY).map(|number| request(&network.cluster(), 1, number)).collect();
     let parts = (requests[4].bytes().to_vec(), requests[5].signature());
     requests[4] = Arc::new(SignedRequest::from_parts(parts.0, parts.1).unwrap());
-    Arc::new(Batch::new(network.wall(0), false, None, requests))
+    Arc::new(Batch::new(network.wall(), false, None, requests))
 }
 
 /// The replicas that have sent a message of this name so far.
@@ -48,7 +48,7 @@ fn senders(network: &mut PbftCluster, name: &'static str) -> Rc<RefCell<BTreeSet
 
 fn propose_many(network: &mut PbftCluster) {
     let requests = (1..=MANY).map(|number| request(&network.cluster(), 1, number)).collect();
-    let batch = Arc::new(Batch::new(network.wall(0), false, None, requests));
+    let batch = Arc::new(Batch::new(network.wall(), false, None, requests));
     let message = network.forge().pre_prepare(0, 0, 1, &batch);
     network.send_all(0, &message);
 }

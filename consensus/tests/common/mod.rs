@@ -7,7 +7,6 @@
 
 pub mod cluster;
 pub mod driver;
-pub mod faults;
 pub mod fixture;
 pub mod forge;
 pub mod governance;

@@ -9,7 +9,6 @@
 
 mod changing;
 mod consenting;
-mod crash;
 mod elections;
 mod figures;
 mod golden;
@@ -17,7 +16,6 @@ mod governed;
 mod installing;
 mod learners;
 mod lone;
-mod random;
 mod replication;
 mod restored;
 mod rules;

@@ -1,4 +1,4 @@
-//! Slow links: a copy of a large message delays all that comes after it.
+//! Slow links and disks. On a link, a copy of a large message delays all that comes after it.
 
 use super::lone::{Lone, appended, heartbeat};
 use crate::common::cluster::RaftCluster;
@@ -96,4 +96,22 @@ fn an_idle_leader_without_a_checkpoint_asks_for_one_ever_less_often() {
         lone.pass(20);
     }
     assert!((5..=8).contains(&lone.last()), "{} blocks in a minute", lone.last());
+}
+
+#[test]
+fn where_votes_take_longer_than_an_election_timeout_a_leader_is_found_all_the_same() {
+    for seed in 0..8 {
+        let mut cluster = RaftCluster::new(3, seed);
+        // An election timeout is half a second.
+        cluster.wires.sync_ms = (700, 1_200);
+        cluster.wires.delay_ms = (1, 100);
+        cluster.run_ms(60_000);
+        let before = cluster.history.len();
+        for number in 1..=20 {
+            cluster.ask_all(1, number);
+            cluster.run_ms(5_000);
+        }
+        let decided = cluster.history.len() - before;
+        assert!(decided >= 15, "seed {seed}: {decided} blocks in 100 s");
+    }
 }

@@ -6,6 +6,5 @@
     reason = "a test stops at surprises"
 )]
 
-mod faults;
 mod golden;
 mod peers;

@@ -1,5 +1,5 @@
 //! A whole cluster of any engine in memory: journals that lose what was not synced, ledgers that execute by hashing,
-//! and wires that lose, repeat and reorder. One seed gives one run.
+//! and wires that delay and reorder. A test scripts its faults; random faults and crash points are the simulator's.
 //!
 //! Every step is checked: no two replicas execute different batches at a height, and no read misses what was executed
 //! anywhere before it was asked. An engine adds its own checks and helpers in a file beside this one, by [`Clustered`].
@@ -32,7 +32,7 @@ use conclave_consensus::host::{ReplicaEvent, ReplicaOutput};
 use conclave_crypto::digest::{Digest, digest};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The parts of a cluster that depend on its engine.
@@ -136,19 +136,14 @@ pub struct Cluster<E: Clustered> {
     pub history: BTreeMap<Sequence, (Arc<Batch>, u16)>,
     /// For each read, the highest height that was executed anywhere when it was asked.
     reads: BTreeMap<ReadToken, Sequence>,
-    pub reads_served: u64,
     /// No replica has the blocks below this height any more.
     pub blocks_begin_at: Sequence,
     /// How often a transferred state took the place of a ledger.
     pub installs: u64,
-    /// Milliseconds for which some replica had a lease.
-    pub leases_held: u64,
     /// How many ends of epochs ledgers supplied.
     pub ends_supplied: u64,
     /// Whether replicas serve the state of a checkpoint.
     pub serves_states: bool,
-    /// How far each replica's clock is ahead, milliseconds.
-    pub skew_ms: BTreeMap<u16, i64>,
     pub sent: u64,
     /// How many edits of the roster were sent.
     pub edits: u64,
@@ -156,12 +151,6 @@ pub struct Cluster<E: Clustered> {
     free_ms: BTreeMap<u16, u64>,
     /// When each replica's ledger is free for the next block.
     ledger_free_ms: BTreeMap<u16, u64>,
-    /// Boundaries between effects so far, and the one at which the power goes.
-    pub boundaries: u64,
-    pub power_goes_at: Option<u64>,
-    /// Whether all replicas lose their power there, or only the one whose effect it is.
-    pub all_lose_power: bool,
-    powerless: BTreeSet<u16>,
 }
 
 impl<E: Clustered> Cluster<E> {
@@ -188,21 +177,14 @@ impl<E: Clustered> Cluster<E> {
             filter: None,
             checks: E::Checks::default(),
             reads: BTreeMap::new(),
-            reads_served: 0,
             blocks_begin_at: Sequence(0),
             installs: 0,
-            leases_held: 0,
             ends_supplied: 0,
             serves_states: true,
-            skew_ms: BTreeMap::new(),
             sent: 0,
             edits: 0,
             free_ms: BTreeMap::new(),
             ledger_free_ms: BTreeMap::new(),
-            boundaries: 0,
-            power_goes_at: None,
-            all_lose_power: false,
-            powerless: BTreeSet::new(),
         };
         cluster.start_all();
         cluster
@@ -243,7 +225,7 @@ impl<E: Clustered> Cluster<E> {
             journal: disk.journal.clone().into_iter().collect(),
             tip: disk.ledger.tip(),
             seed: E::seed(self, id),
-            wall: self.wall(id),
+            wall: self.wall(),
         });
         let mut node = Node {
             id,
@@ -301,9 +283,8 @@ impl<E: Clustered> Cluster<E> {
         node.ledger.header = digest("corrupt", &[node.ledger.header.as_bytes()]);
     }
 
-    pub fn wall(&self, id: u16) -> Timestamp {
-        let skew = self.skew_ms.get(&id).copied().unwrap_or(0);
-        Timestamp((EPOCH_MS + self.now).saturating_add_signed(skew))
+    pub fn wall(&self) -> Timestamp {
+        Timestamp(EPOCH_MS + self.now)
     }
 
     /// Keeps a replica's ledger from executing for a while. Execution has to take time in this cluster.
@@ -367,14 +348,9 @@ impl<E: Clustered> Cluster<E> {
             self.deliver_due();
             self.finish_writes();
             self.check_leases();
-            for id in std::mem::take(&mut self.powerless) {
-                if self.nodes.contains_key(&id) {
-                    self.kill(id);
-                }
-            }
             if self.now.is_multiple_of(TICK_MS) {
                 for id in self.up() {
-                    let wall = self.wall(id);
+                    let wall = self.wall();
                     self.input(id, Input::Tick { monotonic_ms: self.now, wall });
                 }
             }
@@ -406,7 +382,6 @@ impl<E: Clustered> Cluster<E> {
         for id in self.up() {
             while let Some(node) = self.nodes.get_mut(&id)
                 && !node.disk_hangs
-                && !self.powerless.contains(&id)
                 && let Some(write) = node.writes.pop_synced(self.now)
             {
                 node.disk.journal.extend(journal_of(write.records));
@@ -456,12 +431,11 @@ impl<E: Clustered> Cluster<E> {
 
     /// A replica with a lease must have executed every block that any replica executed: else it would serve a stale
     /// read.
-    fn check_leases(&mut self) {
+    fn check_leases(&self) {
         let Some((last, _)) = self.history.last_key_value() else { return };
         for (id, node) in &self.nodes {
             if node.replica.engine().lease_until_ms() > self.now {
                 assert!(node.ledger.height >= *last, "r{id} would serve a stale read by its lease");
-                self.leases_held += 1;
             }
         }
     }
@@ -481,14 +455,5 @@ impl<E: Clustered> Cluster<E> {
                 assert_eq!(header.batch, batch);
             }
         }
-    }
-
-    /// Checks that all replicas that are up have executed everything that any replica executed.
-    pub fn check_nothing_is_lost(&self) {
-        let last = *self.history.keys().next_back().expect("something was executed");
-        for node in self.nodes.values() {
-            assert!(node.ledger.height >= last, "r{} lacks executed blocks", node.id);
-        }
-        self.check_agreement();
     }
 }

@@ -9,11 +9,9 @@ use conclave_consensus::host::{BackgroundTask, LedgerTask, ReplicaEvent, Replica
 use std::sync::Arc;
 
 impl<E: Clustered> Cluster<E> {
-    /// Runs a replica until it has nothing left to do, or no power.
+    /// Runs a replica until it has nothing left to do.
     pub(super) fn drive(&mut self, id: u16) {
-        while !self.powerless.contains(&id)
-            && let Some(node) = self.nodes.get_mut(&id)
-        {
+        while let Some(node) = self.nodes.get_mut(&id) {
             let output = node.replica.poll();
             node.replica.engine().check_state(&mut self.checks, id);
             let Some(output) = output else { return };
@@ -21,23 +19,7 @@ impl<E: Clustered> Cluster<E> {
         }
     }
 
-    /// Counts one boundary; says whether this replica still has power.
-    fn powered(&mut self, id: u16) -> bool {
-        self.boundaries += 1;
-        if self.power_goes_at == Some(self.boundaries) {
-            let up = self.up();
-            self.powerless.extend(if self.all_lose_power { up } else { vec![id] });
-        }
-        !self.powerless.contains(&id)
-    }
-
     fn carry_out(&mut self, id: u16, output: ReplicaOutput<E::Message>) {
-        // `kill` decides which writes survive, so the journal's outputs need no boundary of their own.
-        let journals =
-            matches!(output, ReplicaOutput::Write(_) | ReplicaOutput::TruncateJournal(_));
-        if !journals && !self.powered(id) {
-            return;
-        }
         E::check_output(&mut self.checks, id, &output);
         let node = self.nodes.get_mut(&id).expect("the replica is up");
         match output {
@@ -87,7 +69,6 @@ impl<E: Clustered> Cluster<E> {
             ReplicaOutput::Ledger(LedgerTask::ReadFrom(token, Some(sequence))) => {
                 let executed = self.reads.remove(&token).expect("it was asked once");
                 assert!(sequence >= executed, "r{id} serves a stale read");
-                self.reads_served += 1;
             }
             ReplicaOutput::Ledger(LedgerTask::ReadFrom(token, None)) => {
                 self.reads.remove(&token);
@@ -157,7 +138,7 @@ impl<E: Clustered> Cluster<E> {
     }
 
     /// Puts a transferred state in the place of a replica's ledger. The engine gets `installed` after the outputs in
-    /// flight, if there is power until then.
+    /// flight.
     pub(super) fn replace_ledger(&mut self, id: u16, ledger: Ledger, installed: Input<E::Message>) {
         self.installs += 1;
         let node = self.nodes.get_mut(&id).expect("the replica is up");

@@ -36,7 +36,7 @@ impl PbftCluster {
     /// A batch of one request.
     pub fn batch(&self, client: u64, number: u64) -> Arc<Batch> {
         let request = request(&self.cluster(), client, number);
-        let wall = self.wall(0);
+        let wall = self.wall();
         Arc::new(Batch::new(wall, false, None, vec![request]))
     }
 
@@ -44,7 +44,7 @@ impl PbftCluster {
     pub fn propose(&mut self, clients: &[u64], number: u64) {
         let cluster = self.cluster();
         let requests = clients.iter().map(|client| request(&cluster, *client, number)).collect();
-        let batch = Arc::new(Batch::new(self.wall(1), false, None, requests));
+        let batch = Arc::new(Batch::new(self.wall(), false, None, requests));
         let message = self.forge().pre_prepare(0, 0, number, &batch);
         self.send_all(0, &message);
     }

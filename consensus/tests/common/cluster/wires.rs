@@ -14,9 +14,6 @@ const VOTE_BYTES_MAX: usize = 4_096;
 #[derive(Clone, Debug)]
 pub struct Wires {
     pub delay_ms: (u64, u64),
-    /// Frames that are lost, of a thousand; `duplicate` counts those that arrive twice.
-    pub loss: u32,
-    pub duplicate: u32,
     /// How long a sync takes.
     pub sync_ms: (u64, u64),
     /// How long the ledger takes for a block.
@@ -31,8 +28,6 @@ impl Default for Wires {
     fn default() -> Self {
         Self {
             delay_ms: (1, 3),
-            loss: 0,
-            duplicate: 0,
             sync_ms: (1, 2),
             execute_ms: 0,
             bytes_per_ms: 0,
@@ -107,21 +102,15 @@ impl<E: Clustered> Cluster<E> {
             *free = (*free).max(self.now) + (bytes.len() / self.wires.bytes_per_ms) as u64;
             queued = *free - self.now;
         }
-        let copies = 1 + usize::from(self.rng.random_range(0..1000) < self.wires.duplicate);
-        for _ in 0..copies {
-            if self.rng.random_range(0..1000) < self.wires.loss {
-                continue;
-            }
-            let (low, high) = self.wires.delay_ms;
-            let mut delay = self.rng.random_range(low..=high);
-            if let Some(link) = self.slow.get_mut(&(from, to)).filter(|_| bulky) {
-                link.bytes += bytes.len() as u64;
-                let takes_ms = bytes.len() as u64 / link.bytes_per_ms;
-                link.free_ms = link.free_ms.max(self.now) + takes_ms;
-                delay += link.free_ms - self.now;
-            }
-            self.schedule(queued + delay, Event::Frame { from, to, bytes: Arc::clone(bytes) });
+        let (low, high) = self.wires.delay_ms;
+        let mut delay = self.rng.random_range(low..=high);
+        if let Some(link) = self.slow.get_mut(&(from, to)).filter(|_| bulky) {
+            link.bytes += bytes.len() as u64;
+            let takes_ms = bytes.len() as u64 / link.bytes_per_ms;
+            link.free_ms = link.free_ms.max(self.now) + takes_ms;
+            delay += link.free_ms - self.now;
         }
+        self.schedule(queued + delay, Event::Frame { from, to, bytes: Arc::clone(bytes) });
     }
 
     pub(super) fn deliver(&mut self, from: u16, to: u16, bytes: &[u8]) {
