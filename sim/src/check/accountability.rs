@@ -58,7 +58,7 @@ impl Check for Accountability {
             Fact::Caught { client, replica, what } if roles.is_correct(*replica) => {
                 return Err(format!("c{client} says that the correct r{replica} lies: {what}"));
             }
-            Fact::Blamed { peer, for_blocks: true, .. } if roles.unchecked.has_any(*peer) => {}
+            Fact::Blamed { peer, for_blocks: true, .. } if roles.unchecked.has_wrong(*peer) => {}
             Fact::Blamed { replica, peer, .. }
                 if roles.is_correct(*replica) && roles.is_sound(*peer) =>
             {

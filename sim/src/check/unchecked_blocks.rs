@@ -15,6 +15,8 @@ pub struct UncheckedBlocks {
     /// Those above the last installed state. A checkpoint may still show that they differ.
     recent: BTreeMap<u16, BTreeSet<Digest>>,
     below_a_state: BTreeMap<u16, BTreeSet<Digest>>,
+    /// The blocks that were executed on sound ledgers.
+    right: BTreeSet<Digest>,
 }
 
 impl UncheckedBlocks {
@@ -24,10 +26,10 @@ impl UncheckedBlocks {
         self.below_a_state.get(&replica).is_some_and(|hashes| hashes.contains(&hash))
     }
 
-    /// Whether it did so with any block.
+    /// Whether it did so with a block that no sound ledger has.
     #[must_use]
-    pub fn has_any(&self, replica: u16) -> bool {
-        self.below_a_state.contains_key(&replica)
+    pub fn has_wrong(&self, replica: u16) -> bool {
+        self.below_a_state.get(&replica).is_some_and(|hashes| !hashes.is_subset(&self.right))
     }
 
     /// Notes a fact, while the ledgers of these replicas are damaged.
@@ -35,6 +37,9 @@ impl UncheckedBlocks {
         match *fact {
             Fact::Executed { replica, executed } if damaged.contains(&replica) => {
                 self.recent.entry(replica).or_default().insert(executed.hash);
+            }
+            Fact::Executed { executed, .. } => {
+                self.right.insert(executed.hash);
             }
             Fact::Diverged { replica, .. } => drop(self.recent.remove(&replica)),
             Fact::Installed { replica, .. } => self.on_installed(replica),
