@@ -72,7 +72,7 @@ test:
 	$(ROCKSDB)
 	.ci/gate
 
-## test-long: the suites that take too long for CI: more sieges, all planted mistakes, rare rules, each micro-benchmark once
+## test-long: the suites that take too long for CI: more sieges, all planted mistakes, rare rules, micro-benchmarks, the production build
 test-long:
 	.ci/tools build
 	$(ROCKSDB)
