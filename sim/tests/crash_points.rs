@@ -21,22 +21,22 @@ fn survives_for(points: CrashPoints, victim: Victim, stride: u64) {
 
 #[test]
 fn the_normal_case_survives_power_failures() {
-    survives(Pbft, 4, Normal, (1, 3));
-    survives(Tendermint, 4, Normal, (1, 3));
-    survives(Raft, 3, Normal, (1, 3));
+    survives(Pbft, 4, Normal, (1, 1));
+    survives(Tendermint, 4, Normal, (1, 1));
+    survives(Raft, 3, Normal, (1, 1));
 }
 
 #[test]
 fn a_change_of_the_leader_survives_power_failures() {
-    survives(Pbft, 4, ViewChange, (2, 5));
-    survives(Tendermint, 4, ViewChange, (2, 5));
-    survives(Raft, 3, ViewChange, (2, 3));
-    survives(Raft, 4, ViewChange, (3, 7));
+    survives(Pbft, 4, ViewChange, (2, 2));
+    survives(Tendermint, 4, ViewChange, (2, 2));
+    survives(Raft, 3, ViewChange, (2, 2));
+    survives(Raft, 4, ViewChange, (2, 2));
 }
 
 #[test]
 fn a_checkpoint_survives_power_failures() {
-    survives(Pbft, 4, Checkpoint, (3, 7));
+    survives(Pbft, 4, Checkpoint, (2, 2));
     survives(Tendermint, 4, Checkpoint, (3, 7));
     survives(Raft, 3, Checkpoint, (3, 7));
     survives(Raft, 1, Checkpoint, (1, 7));
@@ -52,7 +52,7 @@ fn catching_up_survives_power_failures() {
 #[test]
 fn a_rejoin_survives_power_failures() {
     survives(Pbft, 4, Rejoin, (3, 3));
-    survives(Tendermint, 4, Rejoin, (3, 3));
+    survives(Tendermint, 4, Rejoin, (3, 2));
 }
 
 #[test]

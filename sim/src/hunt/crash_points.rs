@@ -215,6 +215,19 @@ impl CrashPoints {
     }
 }
 
+/// [`CrashPoints::every`] for four replicas without a mistake.
+///
+/// # Errors
+/// As there.
+pub fn every(
+    protocol: Protocol,
+    scene: CrashScene,
+    victim: Victim,
+    stride: u64,
+) -> Result<u64, String> {
+    CrashPoints { protocol, replicas: 4, scene, mistake: None }.every(victim, stride)
+}
+
 /// One run of a scene.
 struct Ran {
     outcome: Outcome,
