@@ -1,7 +1,7 @@
 //! Passes reads that are not ordered to their readers, and connects the [`DirectReader`] to the driver's callers, links
 //! and clock.
 
-use conclave_config::client_config::ClientHome;
+use conclave_config::home::client_config::ClientHome;
 use conclave_consensus::clients::client::direct_reader::{self, DirectEvent, DirectReader};
 use conclave_consensus::clients::client::page_reader;
 use conclave_consensus::clients::frames::read_wire::{self, Answer, Consistency};
