@@ -52,10 +52,13 @@ export function sequence({ lanes, arrows, scale, now, width, height }) {
   const heads = scale.phases.map(phase => {
     const [left, right] = [x(phase.left), x(phase.right)];
     const middle = (left + right) / 2;
+    // A short phase may be narrower than its name, which is then squeezed so that it stays clear of its neighbours.
+    const textLength = right - left - 2;
+    const fit = phase.plain.length * (isNarrow ? 7 : 9) > textLength ? { textLength, lengthAdjust: "spacingAndGlyphs" } : {};
     return svg(`g.${phase === current ? "current" : ""}.${isNarrow ? "narrow" : ""}`,
       phase === current && svg("rect", { x: left, y: 0, width: right - left, height, rx: 8 }),
       phase.left > 0 && phase !== current && phase.left !== current.right && svg("path.grid", { d: `M${left} 8V${height - 6}` }),
-      svg("text.b.m", { x: middle, y: 21 }, phase.plain),
+      svg("text.b.m", { x: middle, y: 21, ...fit }, phase.plain),
       !isNarrow && svg("text.s.m", { x: middle, y: 37 }, phase.paper));
   });
   const lines = lanes.map(lane => svg(lane.isAbsent ? "path.lane.absent" : "path.lane", { d: `M0 ${y(lane.id)}H${width}` }));
