@@ -11,6 +11,9 @@ const HEAD = 46;
 /** The share of the axis that is divided evenly among the phases. The rest is divided by their times. */
 const EVEN = 0.72;
 
+/** The width that a phase needs so that its names, in full size, stay clear of its neighbours'. */
+const NAME_WIDTH = 64;
+
 /** The phases that have messages, each with its times and places, and functions that convert between the two. */
 export function axis(allPhases, arrows) {
   const phases = allPhases.filter(phase => arrows.some(arrow => arrow.message === phase.message)).map(phase => ({ ...phase }));
@@ -48,17 +51,16 @@ export function sequence({ lanes, arrows, scale, now, width, height }) {
   const x = place => 8 + (width - 16) * place;
   const y = id => HEAD + ((lanes.findIndex(lane => lane.id === id) + 0.5) * (height - HEAD)) / lanes.length;
   const current = scale.phaseAt(now);
-  const isNarrow = width / scale.phases.length < 72;
-  const heads = scale.phases.map(phase => {
+  const isNarrow = (EVEN * (width - 16)) / scale.phases.length < NAME_WIDTH;
+  const heads = scale.phases.map((phase, i) => {
     const [left, right] = [x(phase.left), x(phase.right)];
     const middle = (left + right) / 2;
-    // A short phase may be narrower than its name, which is then squeezed so that it stays clear of its neighbours.
-    const textLength = right - left - 2;
-    const fit = phase.plain.length * (isNarrow ? 7 : 9) > textLength ? { textLength, lengthAdjust: "spacingAndGlyphs" } : {};
+    // Short phases are narrower than their names, so the names take turns in two rows.
+    const baseline = isNarrow && i % 2 ? 37 : 21;
     return svg(`g.${phase === current ? "current" : ""}.${isNarrow ? "narrow" : ""}`,
       phase === current && svg("rect", { x: left, y: 0, width: right - left, height, rx: 8 }),
       phase.left > 0 && phase !== current && phase.left !== current.right && svg("path.grid", { d: `M${left} 8V${height - 6}` }),
-      svg("text.b.m", { x: middle, y: 21, ...fit }, phase.plain),
+      svg("text.b.m", { x: middle, y: baseline }, phase.plain),
       !isNarrow && svg("text.s.m", { x: middle, y: 37 }, phase.paper));
   });
   const lines = lanes.map(lane => svg(lane.isAbsent ? "path.lane.absent" : "path.lane", { d: `M0 ${y(lane.id)}H${width}` }));
