@@ -59,6 +59,7 @@ mod socket;
 mod status;
 mod stored_members;
 pub mod text;
+mod version;
 pub mod watch;
 
 pub use applications::{ApplicationError, Replied};

@@ -119,6 +119,24 @@ fn a_learner_follows_through_a_view_change_without_signing_and_votes_once_it_is_
 }
 
 #[test]
+fn the_consent_of_a_learner_counts_once_it_votes_and_that_of_a_leaver_no_more() {
+    let mut network = switched(4, 1);
+    admit(&mut network, 4, Stage::CatchingUp);
+    [0, 1, 2, 4].into_iter().for_each(|id| network.consent_to_3(id));
+    network.run_ms(1_500);
+    pend_voters(&mut network, &[1, 2, 3, 4]);
+    all_enter(&mut network, 2);
+    network.run_ms(1_500);
+    let heard = network.engine(3).consents().into_iter().map(|consent| consent.replica.0);
+    assert_eq!(heard.collect::<Vec<_>>(), [1, 2, 4]);
+    network.kill(0);
+    network.consent_to_3(3);
+    all_enter(&mut network, 3);
+    assert_eq!(network.engine(4).decode_context().progress.configuration.version.0, 3);
+    assert_no_suspicion(&network);
+}
+
+#[test]
 fn an_observer_follows_and_its_suspicion_counts_for_nothing() {
     let mut network = switched(4, 2);
     admit(&mut network, 4, Stage::Observing);

@@ -40,6 +40,8 @@ pub enum Feature {
     BulkTransfer,
     /// A replica relays consents, and understands the changes of cluster version 2.
     Governance,
+    /// A replica executes cluster version 3, or halts at the switch to it.
+    ClusterVersion3,
     /// A replica serves blocks, the changes of keys and evidence files to clients.
     Browsing,
     /// A replica announces epochs to a client that asks for it, and accepts a hello that names no replica.
@@ -56,7 +58,7 @@ impl WireProtocol {
     /// The features that versions added, one for each version from the second on.
     const fn added(self) -> &'static [Feature] {
         match self {
-            Self::Peer => &[Feature::BulkTransfer, Feature::Governance],
+            Self::Peer => &[Feature::BulkTransfer, Feature::Governance, Feature::ClusterVersion3],
             Self::Client => &[
                 Feature::StatusDetails,
                 Feature::Reads,

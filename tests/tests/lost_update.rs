@@ -14,7 +14,7 @@ fn a_compare_of_mod_fails_if_the_block_of_the_read_changed_the_key_again() {
     let cluster = Cluster::start();
     wait::until("the switch", || {
         let rows = cluster.conclave(0, &["status", "-w", "json"]).json();
-        let is_governed = rows[0]["governance"]["version"] == ClusterVersion::GOVERNED.0;
+        let is_governed = rows[0]["governance"]["version"] == ClusterVersion::NEWEST.0;
         if is_governed { Ok(()) } else { Err(rows.to_string()) }
     });
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();

@@ -1,6 +1,6 @@
-//! A cluster switches to version 2 when its operators have consented.
+//! A cluster switches its version when its operators have consented.
 
-use conclave_node::storage::{CONSENTED_FORMAT, FORMAT, Kind};
+use conclave_node::storage::{CONSENTED_FORMAT, FORMAT, Kind, NEWEST_FORMAT};
 use conclave_tests::node::Node;
 use conclave_tests::{Cluster, Setup, Workload, audit, wait};
 
@@ -15,10 +15,10 @@ fn formats(node: &Node) -> [u32; 2] {
     })
 }
 
-fn wait_consented(node: &Node) {
+fn wait_consented(node: &Node, least: u32) {
     wait::until("the running node to take its consent", || {
         let version = node.metric("conclave_consented_version")?;
-        if version > 1.0 { Ok(()) } else { Err(version.to_string()) }
+        if version >= f64::from(least) { Ok(()) } else { Err(version.to_string()) }
     });
 }
 
@@ -30,7 +30,7 @@ fn a_running_cluster_switches_with_the_last_consent_and_each_consent_raises_the_
         for replica in 1..cluster.nodes.len() {
             let said = cluster.operator(replica, &["consent", "2"]).succeeds().stdout;
             assert!(said.contains("final") && said.contains("these admins"), "{said}");
-            wait_consented(&cluster.nodes[replica]);
+            wait_consented(&cluster.nodes[replica], 2);
         }
         for (replica, format) in [(1, CONSENTED_FORMAT), (0, FORMAT)] {
             cluster.nodes[replica].kill();
@@ -43,6 +43,26 @@ fn a_running_cluster_switches_with_the_last_consent_and_each_consent_raises_the_
         cluster.operator(0, &["consent", "2"]).succeeds();
         cluster.wait_owned();
         assert_eq!(cluster.nodes[1].status_number("cluster_version"), Ok(2));
+        load.wait_for_more(20);
+
+        for replica in 1..cluster.nodes.len() {
+            cluster.operator(replica, &["consent", "3"]).succeeds();
+            wait_consented(&cluster.nodes[replica], 3);
+        }
+        for (replica, format) in [(1, NEWEST_FORMAT), (0, CONSENTED_FORMAT)] {
+            cluster.nodes[replica].kill();
+            assert_eq!(formats(&cluster.nodes[replica]), [format; 2]);
+            cluster.start_all();
+            cluster.wait_ready();
+        }
+        let status = cluster.conclave(0, &["status"]).stdout;
+        assert!(status.contains("Cluster version 2.\nConsent to version 3"), "{status}");
+        cluster.operator(0, &["consent", "3"]).succeeds();
+        let height = wait::until("the switch to version 3", || {
+            let rows = cluster.conclave(0, &["status", "-w", "json"]).json();
+            rows[0]["governance"]["version_3_height"].as_u64().ok_or_else(|| rows.to_string())
+        });
+        assert!(height > 1);
         load.wait_for_more(20);
         let acknowledged = load.finish();
         audit::every_replica_has(&mut cluster, &acknowledged);
@@ -74,7 +94,7 @@ fn an_invalid_consent_changes_nothing() {
     let not_a_join_file = cluster.genesis().to_string_lossy().into_owned();
     for (words, says) in [
         (&["1"][..], "cannot switch"),
-        (&["3"], "its newest is 2"),
+        (&["4"], "its newest is 3"),
         (&["2", "--leave-behind", "0"], "not one of the other voters"),
         (&["2", "--leave-behind", "9"], "not one of the other voters"),
         (&["2", "--leave-behind", "1,2"], "at most 1"),

@@ -93,6 +93,12 @@ impl Configuration {
         self.version >= ClusterVersion::GOVERNED
     }
 
+    /// Whether the rules of this version hold.
+    #[must_use]
+    pub fn has(&self, version: ClusterVersion) -> bool {
+        self.version >= version
+    }
+
     /// The most bytes that this request may have. The limits spare governance, or a limit that was set too low would
     /// keep its own correction from being ordered.
     #[must_use]

@@ -14,6 +14,7 @@ use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::VerifyingKey;
 use conclave_crypto::mistake;
 use conclave_crypto::signature::{Signable, Signed};
+use conclave_crypto::versions::Feature;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -28,8 +29,20 @@ impl ClusterVersion {
     pub const FIRST: Self = Self(1);
     /// Members, clients and limits change by ordered operations.
     pub const GOVERNED: Self = Self(2);
+    /// Owners' keys are reserved, transactions have budgets, and deployments name their code.
+    pub const THIRD: Self = Self(3);
     /// The highest version that this build executes.
-    pub const NEWEST: Self = Self::GOVERNED;
+    pub const NEWEST: Self = Self::THIRD;
+
+    /// The feature that a peer's connection must have while this version is in force.
+    #[must_use]
+    pub fn feature(self) -> Option<Feature> {
+        match self {
+            Self(..=1) => None,
+            Self::GOVERNED => Some(Feature::Governance),
+            _ => Some(Feature::ClusterVersion3),
+        }
+    }
 
     /// The reason with which a replica halts at a decided switch to this version.
     #[must_use]
@@ -167,7 +180,13 @@ impl Consents {
         self.0.values()
     }
 
-    /// The switch to the next version, if the consents of these voters are enough for it.
+    /// Keeps only the consents that pass this test.
+    pub(crate) fn retain(&mut self, mut keep: impl FnMut(&Signed<Consent>) -> bool) {
+        self.0.retain(|_, consent| keep(consent));
+    }
+
+    /// The switch to the highest version for which the consents of these voters are enough. It may skip versions, so
+    /// that a new cluster switches only once.
     #[must_use]
     pub fn switch(
         &self,
@@ -175,7 +194,17 @@ impl Consents {
         members: &[Member],
         faults: Faults,
     ) -> Option<Switch> {
-        let version = ClusterVersion(current.0.checked_add(1)?);
+        let next = current.0.checked_add(1)?;
+        let mut versions = (next..=ClusterVersion::NEWEST.0.max(next)).rev();
+        versions.find_map(|version| self.switch_to(ClusterVersion(version), members, faults))
+    }
+
+    fn switch_to(
+        &self,
+        version: ClusterVersion,
+        members: &[Member],
+        faults: Faults,
+    ) -> Option<Switch> {
         let given = members.iter().filter_map(|member| self.0.get(&member.id));
         let consents = given.filter(|it| it.value.version >= version).cloned().collect();
         let mut switch = Switch { version, consents };
@@ -259,6 +288,24 @@ mod tests {
         {
             assert_eq!(switch_of(&consents).is_some(), expected, "{consents:?}");
             assert_eq!(is_valid(consents), expected);
+        }
+    }
+
+    #[test]
+    fn a_switch_goes_to_the_highest_version_that_leaves_nobody_behind_against_a_consent() {
+        for (versions, leaves_behind, expected) in [
+            ([3, 3, 3, 3], &[][..], 3),
+            ([3, 3, 3, 2], &[], 2),
+            ([3, 3, 3, 2], &[3], 3),
+            ([9, 9, 9, 9], &[], ClusterVersion::NEWEST.0),
+        ] {
+            let given = (0..4).zip(versions).map(|(id, version)| {
+                let version = ClusterVersion(version);
+                let value = Consent { version, ..consent(id, leaves_behind).value };
+                Signed::sign(value, &key(id), &CLUSTER)
+            });
+            let switch = switch_of(&given.collect::<Vec<_>>()).unwrap();
+            assert_eq!(switch.version.0, expected, "{versions:?} without {leaves_behind:?}");
         }
     }
 

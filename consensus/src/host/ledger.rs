@@ -286,7 +286,7 @@ impl<S: Storage, M: StateMachine, C> LedgerHost<S, M, C> {
     /// Stores proven ends of epochs. They come before any state of a later epoch, so a replica that stops here never
     /// installs a state of a version without its operator's consent.
     fn store_epoch_ends(&mut self, ends: &[EpochEnd]) -> Result<(), StorageError> {
-        match ends.iter().find_map(|end| self.executor.unconsented_switch(&end.batch)) {
+        match ends.iter().find_map(|end| self.executor.unconsented_end(end)) {
             Some(version) => self.halt_at_switch(version),
             None if self.halted => {}
             None => self.executor.store_epoch_ends(ends)?,

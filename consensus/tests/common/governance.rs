@@ -76,6 +76,12 @@ impl<E: Clustered> Cluster<E> {
         self.input(id, Input::Consent(self.consent_of(id, leaves_behind)));
     }
 
+    /// The operator of a running replica consents to version 3, and leaves nobody behind.
+    pub fn consent_to_3(&mut self, id: u16) {
+        let consent = Consent { version: ClusterVersion::THIRD, ..self.consent_of(id, &[]).value };
+        self.input(id, Input::Consent(Signed::sign(consent, &replica_key(id), &self.cluster())));
+    }
+
     /// Hands an edit to this replica.
     pub fn edit(&mut self, id: u16, edit: &Edit) {
         self.edits += 1;

@@ -38,6 +38,9 @@ pub struct ConsentArgs {
 pub fn run(args: ConsentArgs) -> Result<(), CommandError> {
     let home = NodeHome::load(&args.home)?;
     let consent = checked(&args, &home)?;
+    // Whoever gave the earlier consent has been told about the admins.
+    let raises_consent =
+        ConsentFile::of_home(&args.home)?.is_some_and(|it| it.version < consent.version);
     let had_owner = OwnerFile::of_home(&args.home)?.is_some();
     let owner = match &args.owner {
         Some(file) => OwnerFile::name(&args.home, &home.member, join_file::load(file)?)?,
@@ -72,7 +75,10 @@ pub fn run(args: ConsentArgs) -> Result<(), CommandError> {
             "if the cluster knows another owner, that one confirms the change, or it waits 14 days"
         )?;
     }
-    Ok(print_admins(&home, &mut out)?)
+    if !raises_consent {
+        print_admins(&home, &mut out)?;
+    }
+    Ok(())
 }
 
 /// Checks the version and the ids before anything is written.

@@ -21,6 +21,7 @@ use conclave_consensus::common::message::{BlockReplies, SignedRequest};
 use conclave_consensus::common::outcome::{Found, Outcome};
 use conclave_consensus::common::roster::Roster;
 use conclave_consensus::common::types::Sequence;
+use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::common::{tagged, wire};
 use conclave_consensus::execution::executor::Executed;
 use conclave_consensus::execution::storage::StorageError;
@@ -29,7 +30,6 @@ use conclave_consensus::host::{
     ReadOutput, ReadPermission, Recorded, ReplicaEvent, TransferTask,
 };
 use conclave_crypto::cpu_time::Purpose;
-use conclave_crypto::versions::Feature;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -271,24 +271,26 @@ impl<M: Send + 'static> ExecutorThread<M> {
     fn publish(&self, roster: &Arc<Roster>) {
         let Shared { members, metrics, clocks, .. } = &*self.shared;
         let (before, configuration) = (members.roster(), &roster.configuration);
+        let registry = self.ledger.executor().registry();
+        *members.version_3_height.lock() = registry.switch_height(ClusterVersion::THIRD);
         members.set_roster(Arc::clone(roster));
         *clocks.rules.lock() = ClockRules::new(&configuration.limits, members.quorum());
         self.mesh.set_clock_window_ms(configuration.limits.clock_window_ms);
         self.clients.set_frame_max(client_frame_max(configuration));
         let version = configuration.version;
-        if configuration.is_governed() {
+        if let Some(feature) = version.feature() {
             let reason = format!(
                 "the cluster has switched to version {version}, which the release of one side lacks; install a newer \
                  release there and run `conclave-node consent {version}`"
             );
-            self.mesh.require(Feature::Governance, &reason);
+            self.mesh.require(feature, &reason);
         }
         if before.configuration != *configuration {
             let (epoch, voters) = (roster.epoch.0, configuration.members.len());
             tracing::info!(epoch, %version, voters, "the cluster has another configuration");
         }
         metrics.quorum.set(gauge(members.quorum() as u64));
-        metrics.governance.show(roster, self.ledger.executor().registry().governance());
+        metrics.governance.show(roster, registry.governance());
         let peers = roster.replicas().into_iter().filter(|peer| peer.id != self.shared.replica);
         peers.for_each(|peer| metrics.add_peer(peer.id));
         self.home.send(HomeEvent::Changed);

@@ -2,7 +2,7 @@
 
 use conclave_consensus::common::quorum::Faults;
 use conclave_consensus::common::roster::{Roster, Stage};
-use conclave_consensus::common::types::ReplicaId;
+use conclave_consensus::common::types::{ReplicaId, Sequence};
 use conclave_consensus::common::version::Consent;
 use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
@@ -17,6 +17,8 @@ pub(crate) struct Members {
     organizations: Mutex<BTreeMap<ReplicaId, String>>,
     /// The consents that the engine has heard of, as of the last tick.
     pub(crate) consents: Mutex<Vec<Consent>>,
+    /// The height of the block that switched the cluster to version 3.
+    pub(crate) version_3_height: Mutex<Option<Sequence>>,
 }
 
 impl Members {
@@ -27,7 +29,8 @@ impl Members {
         organizations: BTreeMap<ReplicaId, String>,
     ) -> Self {
         let (roster, organizations) = (RwLock::new(roster), Mutex::new(organizations));
-        Self { replica, faults, roster, organizations, consents: Mutex::default() }
+        let (consents, version_3_height) = Default::default();
+        Self { replica, faults, roster, organizations, consents, version_3_height }
     }
 
     pub(crate) fn roster(&self) -> Arc<Roster> {

@@ -433,6 +433,7 @@ impl Shared {
         details.lost_entries =
             self.lost_entries.lock().unwrap_or_else(PoisonError::into_inner).clone();
         details.cluster_version = Some(roster.configuration.version);
+        details.version_3_height = *self.members.version_3_height.lock();
         details.newest_cluster_version = Some(ClusterVersion::NEWEST);
         details.consents = self.members.consents.lock().clone();
         details.learners.clone_from(&roster.learners);

@@ -88,8 +88,9 @@ impl Node {
         instances: &[Arc<RocksStorage>],
     ) -> Result<(), NodeError> {
         let given = ConsentFile::of_home(&self.home)?;
-        if given.is_some() || executor.consent().is_some() {
-            instances.iter().try_for_each(|instance| instance.raise_format())?;
+        let stored = executor.consent().map(|consent| consent.value.version);
+        if let Some(version) = stored.max(given.as_ref().map(|given| given.version)) {
+            instances.iter().try_for_each(|instance| instance.raise_format_for(version))?;
         }
         if let Some(given) = given {
             executor.store_consent(Signed::sign(

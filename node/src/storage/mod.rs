@@ -17,7 +17,7 @@
 //! | fact      | bytes                                               |
 //! |-----------|-----------------------------------------------------|
 //! | `kind`    | `journal` or `ledger`                               |
-//! | `format`  | u32 big endian, [`FORMAT`] or [`CONSENTED_FORMAT`]  |
+//! | `format`  | u32 big endian, [`FORMAT`], [`CONSENTED_FORMAT`] or [`NEWEST_FORMAT`] |
 //! | `cluster` | 32, the cluster id                                  |
 //!
 //! A new instance is filled in another directory (`place`), so that a directory either holds a whole instance or none.
@@ -50,6 +50,7 @@ pub(crate) use layered::Layered;
 pub use open::{OpenError, holder};
 pub use options::SharedResources;
 
+use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::storage::{
     Durability, Entry, Snapshot, Storage, StorageError, Table, TableReader, Visitor, Write,
     WriteBatch,
@@ -72,6 +73,9 @@ pub const FORMAT: u32 = 1;
 /// The format of both instances once their operator has consented to cluster version 2. Only the number differs: it makes
 /// earlier releases refuse data in which they would take a switch for damage.
 pub const CONSENTED_FORMAT: u32 = conclave_consensus::execution::ledger::CONSENTED_FORMAT;
+
+/// The format of both instances once their operator has consented to cluster version 3.
+pub const NEWEST_FORMAT: u32 = conclave_consensus::execution::ledger::NEWEST_FORMAT;
 
 /// The column family of an instance's own facts.
 const FACTS: &str = rocksdb::DEFAULT_COLUMN_FAMILY_NAME;
@@ -262,9 +266,17 @@ impl RocksStorage {
     /// # Errors
     /// When the storage fails.
     pub fn raise_format(&self) -> Result<(), StorageError> {
-        let format = CONSENTED_FORMAT.to_be_bytes();
+        self.raise_format_for(ClusterVersion::GOVERNED)
+    }
+
+    /// Raises the format, durably, so that releases without this cluster version refuse the instance.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn raise_format_for(&self, version: ClusterVersion) -> Result<(), StorageError> {
+        let format = conclave_consensus::execution::ledger::format_of(version).to_be_bytes();
         let found = self.db.get(FACT_FORMAT).map_err(|e| self.failed("read", &e))?;
-        if found.is_some_and(|found| found == format) {
+        if found.is_some_and(|found| found[..] >= format[..]) {
             return Ok(());
         }
         let mut native = rocksdb::WriteBatch::default();

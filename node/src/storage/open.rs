@@ -5,8 +5,8 @@ use super::families::Database;
 use super::options::{self, OpenMode};
 use super::place::{InstanceDraft, is_vacant};
 use super::{
-    CONSENTED_FORMAT, FACT_CLUSTER, FACT_FORMAT, FACT_KIND, FACTS, FORMAT, Kind, RocksStorage,
-    SharedResources,
+    CONSENTED_FORMAT, FACT_CLUSTER, FACT_FORMAT, FACT_KIND, FACTS, FORMAT, Kind, NEWEST_FORMAT,
+    RocksStorage, SharedResources,
 };
 use conclave_consensus::execution::storage::{StorageError, Table};
 use conclave_crypto::digest::Digest;
@@ -58,7 +58,7 @@ pub enum OpenError {
     },
     /// A later build wrote it.
     #[error(
-        "the {kind} at {path} has {found}; this build knows formats {FORMAT} and {CONSENTED_FORMAT}: use a newer one"
+        "the {kind} at {path} has {found}; this build knows formats {FORMAT}, {CONSENTED_FORMAT} and {NEWEST_FORMAT}: use a newer one"
     )]
     NewerFormat {
         /// `journal` or `ledger`.
@@ -359,7 +359,7 @@ impl Named<'_> {
         let format = <[u8; 4]>::try_from(format.as_slice())
             .map_err(|_| self.corrupt("its format is not 4 bytes"))?;
         let format = u32::from_be_bytes(format);
-        if format > FORMAT && format != CONSENTED_FORMAT {
+        if format > FORMAT && !(CONSENTED_FORMAT..=NEWEST_FORMAT).contains(&format) {
             return Err(self.newer(format!("format {format}")));
         }
         if format < FORMAT {

@@ -7,6 +7,8 @@ use super::switches::is_complete;
 use super::{Check, Fact, Roles};
 use conclave_consensus::common::message::{Change, kind};
 use conclave_consensus::common::types::Epoch;
+use conclave_consensus::common::version::ClusterVersion;
+use conclave_consensus::common::wire;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signature;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,7 +16,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The consents, and the changes that were proposed.
 #[derive(Default)]
 pub(super) struct Encodings {
-    consented: BTreeSet<u16>,
+    /// The highest version to which each replica has consented.
+    consented: BTreeMap<u16, ClusterVersion>,
     /// The signature of each consent, by which a switch is recognized in any record.
     signatures: Vec<Signature>,
     /// The changes by the digests of their batches.
@@ -31,8 +34,9 @@ impl Check for Encodings {
 
     fn see(&mut self, fact: &Fact<'_>, roles: &Roles) -> Result<(), String> {
         match *fact {
-            Fact::Consented { replica, signature, .. } => {
-                self.consented.insert(replica);
+            Fact::Consented { replica, version, signature, .. } => {
+                let known = self.consented.entry(replica).or_insert(version);
+                *known = version.max(*known);
                 if !self.signatures.contains(&signature) {
                     self.signatures.push(signature);
                 }
@@ -41,9 +45,8 @@ impl Check for Encodings {
                 self.proposed.extend(batch.change.clone().map(|change| (batch.digest(), change)));
             }
             Fact::Journals { replica, write }
-                if !self.consented.contains(&replica)
-                    && roles.is_correct(replica)
-                    && write.records.iter().any(|record| self.has_a_consent(&record.bytes)) =>
+                if roles.is_correct(replica)
+                    && write.records.iter().any(|it| self.is_unconsented(replica, &it.bytes)) =>
             {
                 return Err(format!("r{replica} journals a switch without its operator's consent"));
             }
@@ -73,9 +76,15 @@ impl Check for Encodings {
 }
 
 impl Encodings {
-    fn has_a_consent(&self, record: &[u8]) -> bool {
-        let mut signatures = self.signatures.iter().map(Signature::as_bytes);
-        signatures.any(|signature| record.windows(signature.len()).any(|it| it == signature))
+    /// Whether this record holds a switch to which the replica's operator has not consented.
+    fn is_unconsented(&self, replica: u16, record: &[u8]) -> bool {
+        let holds = |bytes: &[u8]| record.windows(bytes.len()).any(|it| it == bytes);
+        let Some(consented) = self.consented.get(&replica) else {
+            return self.signatures.iter().any(|signature| holds(signature.as_bytes()));
+        };
+        self.proposed.values().any(|change| {
+            matches!(change, Change::Version(it) if it.version > *consented && holds(&wire::encode(it)))
+        })
     }
 
     fn vote(
@@ -86,8 +95,9 @@ impl Encodings {
         roles: &Roles,
     ) -> Result<(), String> {
         match self.proposed.get(batch) {
-            Some(Change::Version(_))
-                if !self.consented.contains(&replica) && !self.committed.contains(batch) =>
+            Some(Change::Version(switch))
+                if self.consented.get(&replica) < Some(&switch.version)
+                    && !self.committed.contains(batch) =>
             {
                 Err("its operator has not consented".to_owned())
             }

@@ -78,6 +78,12 @@ impl Epochs {
         self.voters.iter().map(|voters| voters.members().len()).min().unwrap_or(0)
     }
 
+    /// The smallest quorum that any epoch had.
+    #[must_use]
+    pub fn smallest_quorum(&self) -> usize {
+        (0..self.voters.len() as u64).map(|epoch| self.quorum(Epoch(epoch))).min().unwrap_or(0)
+    }
+
     /// Whether this epoch is of a version with governance.
     #[must_use]
     pub fn is_governed(&self, epoch: Epoch) -> bool {

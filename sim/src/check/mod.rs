@@ -65,6 +65,7 @@ use conclave_consensus::common::message::{
     Batch, BlockHeader, CheckpointCertificate, EpochEnd, SignedRequest,
 };
 use conclave_consensus::common::types::{ClientId, Epoch, Sequence, Term, Timestamp};
+use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::executor::Executed;
 use conclave_consensus::execution::governance::Governance;
 use conclave_consensus::execution::staging::TransferTarget;
@@ -170,7 +171,7 @@ pub enum Fact<'a> {
     /// A replica stops because more than f faults are proven.
     Halted { replica: u16, reason: &'a str },
     /// A replica's ledger, which has this format, holds its operator's consent.
-    Consented { replica: u16, format: u32, signature: Signature },
+    Consented { replica: u16, version: ClusterVersion, format: u32, signature: Signature },
     /// A replica decoded a proposal with this batch.
     Proposed { batch: &'a Batch },
     /// A replica decoded a VIEW-CHANGE with this certificate.
@@ -182,7 +183,7 @@ pub enum Fact<'a> {
     /// A replica that is no traitor sends these ends of epochs to a client.
     ToldEnds { replica: u16, ends: &'a [EpochEnd] },
     /// A replica halts at a switch to which its operator has not consented.
-    LeftBehind { replica: u16 },
+    LeftBehind { replica: u16, version: ClusterVersion },
     /// The state of governance after the highest block that a sound replica executed.
     Governed { state: &'a Governance },
     /// A correct client sent a request.

@@ -7,17 +7,20 @@ use conclave_consensus::agreement::engine::{JournalKey, Record};
 use conclave_consensus::agreement::raft::message::Entry;
 use conclave_consensus::common::message::Change;
 use conclave_consensus::common::types::Epoch;
-use conclave_consensus::common::version::{LeftBehind, Switch};
+use conclave_consensus::common::version::{ClusterVersion, LeftBehind, Switch};
 use conclave_consensus::common::wire;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-/// The newest format of a ledger that releases without versions open.
-const RELEASED_FORMAT: u32 = 2;
-
-/// The replicas that have consented.
+/// The highest version to which each replica has consented.
 #[derive(Default)]
 pub(super) struct Switches {
-    consented: BTreeSet<u16>,
+    consented: BTreeMap<u16, ClusterVersion>,
+}
+
+impl Switches {
+    fn has_consented(&self, replica: u16, version: ClusterVersion) -> bool {
+        self.consented.get(&replica) >= Some(&version)
+    }
 }
 
 impl Check for Switches {
@@ -27,24 +30,27 @@ impl Check for Switches {
 
     fn see(&mut self, fact: &Fact<'_>, roles: &Roles) -> Result<(), String> {
         match *fact {
-            Fact::Consented { replica, format, .. } => {
-                self.consented.insert(replica);
-                if format <= RELEASED_FORMAT {
+            Fact::Consented { replica, version, format, .. } => {
+                let known = self.consented.entry(replica).or_insert(version);
+                *known = version.max(*known);
+                // Releases without version 2 open format 2, and those without version 3 open format 3.
+                if format <= version.0 {
                     return Err(format!("r{replica} consents with a ledger of format {format}"));
                 }
             }
             Fact::Journals { replica, write } if !roles.genesis.faults().replicas_may_lie() => {
-                let has_consent = self.consented.contains(&replica);
-                let is_switch = write.records.iter().any(is_raft_switch);
-                if is_switch && !has_consent {
+                let mut switches = write.records.iter().filter_map(raft_switch);
+                if switches.any(|version| !self.has_consented(replica, version)) {
                     return Err(format!(
                         "r{replica} journals a switch without its operator's consent"
                     ));
                 }
             }
-            Fact::LeftBehind { replica } if roles.is_correct(replica) => {
-                let willing = self.consented.union(&roles.traitors).count();
-                if willing < roles.epochs.quorum(Epoch(0)) {
+            Fact::LeftBehind { replica, version } if roles.is_correct(replica) => {
+                let wants =
+                    |id: &u16| self.has_consented(*id, version) || roles.traitors.contains(id);
+                let willing = (0..roles.replicas).filter(wants).count();
+                if willing < roles.epochs.smallest_quorum() {
                     return Err(format!("r{replica} halts at a switch that only {willing} want"));
                 }
             }
@@ -53,7 +59,7 @@ impl Check for Switches {
                 if let Some(Change::Version(switch)) = &executed.batch.change
                     && header.next_epoch != header.epoch
                 {
-                    if !self.consented.contains(&replica) {
+                    if !self.has_consented(replica, switch.version) {
                         return Err(format!("r{replica} switches without its operator's consent"));
                     }
                     return is_complete(switch, header.epoch, roles);
@@ -65,10 +71,12 @@ impl Check for Switches {
     }
 }
 
-fn is_raft_switch(record: &Record) -> bool {
-    matches!(record.key, JournalKey::Sequenced(..))
-        && wire::decode::<Entry>(&record.bytes, wire::FRAME_BYTES_MAX)
-            .is_ok_and(|entry| matches!(entry.batch.change, Some(Change::Version(_))))
+/// The version to which the entry in this record switches.
+fn raft_switch(record: &Record) -> Option<ClusterVersion> {
+    let JournalKey::Sequenced(..) = record.key else { return None };
+    let entry = wire::decode::<Entry>(&record.bytes, wire::FRAME_BYTES_MAX).ok()?;
+    let Some(Change::Version(switch)) = &entry.batch.change else { return None };
+    Some(switch.version)
 }
 
 /// Checks the consents of a switch that ends this epoch.

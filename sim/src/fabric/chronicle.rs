@@ -6,6 +6,7 @@ use conclave_consensus::common::membership::{Genesis, Member};
 use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::roster::Roster;
 use conclave_consensus::common::types::{ReplicaId, Sequence};
+use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::common::{tagged, wire};
 use conclave_consensus::execution::executor::{Executed, Executor};
 use conclave_consensus::execution::governance::Governance;
@@ -89,6 +90,12 @@ impl Chronicle {
     #[must_use]
     pub fn is_governed(&self) -> bool {
         self.roster.configuration.is_governed()
+    }
+
+    /// Whether the cluster has made its last switch.
+    #[must_use]
+    pub fn has_newest_version(&self) -> bool {
+        self.roster.configuration.has(ClusterVersion::NEWEST)
     }
 
     /// The voters.

@@ -30,6 +30,24 @@ pub(super) const ALL: &[Mistake] = &[
         CALM,
     ),
     mistake(
+        "consent-keeps-format-3",
+        "a consent to version 3 leaves a ledger that releases without that version open",
+        &["switches need consent"],
+        CALM,
+    ),
+    mistake(
+        "consents-outlast-their-voters",
+        "a replica keeps the consent of a key that votes no more",
+        &["changes take effect"],
+        &[wanting("rotate")],
+    ),
+    mistake(
+        "consent-of-another-epoch-charged",
+        "a peer is charged for relaying the consents of another epoch's voters",
+        &["fair charges"],
+        &[wanting("rotate"), FAULTY],
+    ),
+    mistake(
         "switch-without-consents",
         "a switch takes effect with any consents",
         &["earlier releases can follow", "switches need consent"],

@@ -316,14 +316,15 @@ impl<E: Simulated> Node<E> {
                 fabric.saw(&Fact::RolledBack { replica, lost: self.is_faulty(), reason: &reason });
                 self.end(Ended::RolledBack(reason));
             }
-            ReplicaOutput::Halted { reason }
-                if self.process.as_ref().is_some_and(|process| !process.began_consented)
-                    && reason == ClusterVersion::NEWEST.lacks_consent() =>
-            {
-                fabric.saw(&Fact::LeftBehind { replica });
-                self.end(Ended::LeftBehind);
-            }
             ReplicaOutput::Halted { reason } => {
+                let consented = self.process.as_ref().map(|process| process.consented_at_start);
+                let mut versions = (1..=ClusterVersion::NEWEST.0).map(ClusterVersion);
+                let lacked =
+                    versions.find(|it| Some(*it) > consented && reason == it.lacks_consent());
+                if let Some(version) = lacked {
+                    fabric.saw(&Fact::LeftBehind { replica, version });
+                    return self.end(Ended::LeftBehind);
+                }
                 fabric.saw(&Fact::Halted { replica, reason: &reason });
                 self.end(Ended::Halted(reason));
             }

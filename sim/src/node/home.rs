@@ -3,7 +3,7 @@
 use crate::keys;
 use conclave_consensus::common::join::Join;
 use conclave_consensus::common::membership::Member;
-use conclave_consensus::common::version::Consent;
+use conclave_consensus::common::version::{ClusterVersion, Consent};
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::signature::Signed;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ pub struct Home {
     pub key: Arc<SecretKey>,
     /// The keys that its owner has offered as its next one.
     pub next_keys: Vec<Arc<SecretKey>>,
-    /// The operator's consent to the newest version.
+    /// The operator's consent to a version.
     pub consent: Option<Signed<Consent>>,
     /// Its owner, and the number of that notice.
     pub owner: Option<(u64, Signed<Join>)>,
@@ -47,5 +47,11 @@ impl Home {
             owner: None,
             members: Vec::new(),
         }
+    }
+
+    /// The highest version to which its operator has consented.
+    #[must_use]
+    pub fn consented(&self) -> ClusterVersion {
+        self.consent.as_ref().map_or(ClusterVersion::FIRST, |consent| consent.value.version)
     }
 }

@@ -70,7 +70,8 @@ impl<E: Simulated> Node<E> {
     pub(crate) fn consented(&self, fabric: &mut Fabric, consent: &Signed<Consent>) {
         let format = self.ledger.get(Table::Meta, b"format").expect("memory can be read");
         let format = format.and_then(|bytes| bytes.try_into().ok()).map_or(0, u32::from_le_bytes);
-        fabric.saw(&Fact::Consented { replica: self.id, format, signature: consent.signature });
+        let (version, signature) = (consent.value.version, consent.signature);
+        fabric.saw(&Fact::Consented { replica: self.id, version, format, signature });
     }
 
     /// Writes an owner into the home, unless that has one with this number or a higher one.

@@ -35,6 +35,7 @@ use conclave_consensus::agreement::statements::certificate::Statement;
 use conclave_consensus::clients::server::reads::Reads;
 use conclave_consensus::common::message::SignedRequest;
 use conclave_consensus::common::types::{ClientId, ReplicaId, Sequence};
+use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::executor::{Executor, LedgerHandle};
 use conclave_consensus::execution::kv::KeyValueStore;
 use conclave_consensus::host::{
@@ -160,8 +161,8 @@ pub(super) struct Process<E: Simulated> {
     pub accusations: Vec<Accusation>,
     /// The end of its lease, on its monotonic clock. Until then no other replica leads.
     pub lease_until_ms: u64,
-    /// Whether it started with its operator's consent.
-    pub began_consented: bool,
+    /// The version to which its operator had consented when it started.
+    pub consented_at_start: ClusterVersion,
     pub ended: Option<Ended>,
 }
 
@@ -602,7 +603,7 @@ impl<E: Simulated> Node<E> {
             debts: Debts::default(),
             evidence: None,
             lease_until_ms: 0,
-            began_consented: self.home.consent.is_some(),
+            consented_at_start: self.home.consented(),
             ended: None,
         });
         // An earlier process may have left blocks to be fetched.

@@ -21,6 +21,9 @@ const PERMILLE: u64 = 350;
 /// Seeds of a thousand with changes in which every replica of the genesis is replaced.
 const RENEWALS_PERMILLE: u64 = 120;
 
+/// Seeds of a thousand with changes whose cluster switches to version 2 first, and to the newest version later.
+const TWO_STEPS_PERMILLE: u64 = 350;
+
 /// Seeds of a thousand with changes that have each attack on bundles.
 const FORGERS_PERMILLE: u64 = 120;
 
@@ -68,6 +71,9 @@ pub struct Upgrade {
 pub struct MemberPlan {
     /// The consent of each replica of the genesis.
     pub upgrades: Vec<Upgrade>,
+    /// If the cluster first switches to version 2: the later consent of each replica, spares included, to the newest
+    /// version. Otherwise it is empty, and the first consents name the newest version.
+    pub later_upgrades: Vec<Upgrade>,
     /// The changes that the operators try, in this order, each not before its time in microseconds.
     pub wishes: Vec<(u64, Wish)>,
     /// Their proposals about an application.
@@ -105,6 +111,7 @@ impl MemberPlan {
             let spares = if is_told { STORY_SPARES } else { 1 };
             return Some(Self {
                 upgrades: new_cluster(n),
+                later_upgrades: Vec::new(),
                 wishes: Vec::new(),
                 agenda: Agenda::default(),
                 together: usize::MAX,
@@ -114,7 +121,21 @@ impl MemberPlan {
                 random,
             });
         }
-        changes.then(|| Self::of(random, n, options))
+        changes.then(|| Self::of(random, n, options).in_two_steps(seed, n))
+    }
+
+    /// Now and then lets the cluster run at version 2, and switch again while its members change.
+    fn in_two_steps(mut self, seed: u64, n: u16) -> Self {
+        let mut random = Random::new(seed ^ u64::from_le_bytes(*b"version3"));
+        if random.chance(TWO_STEPS_PERMILLE) {
+            let until = self.wishes.last().map_or(0, |(at, _)| *at) + 1_000_000;
+            let leaves_behind =
+                random.pick(&[LeftBehind::Anybody, LeftBehind::Named(Vec::new())]).clone();
+            let upgrade =
+                |_| Upgrade { at: random.between(1, until), leaves_behind: leaves_behind.clone() };
+            self.later_upgrades = (0..usize::from(n) + self.spares.len()).map(upgrade).collect();
+        }
+        self
     }
 
     fn of(mut random: Random, n: u16, options: &Options) -> Self {
@@ -123,6 +144,7 @@ impl MemberPlan {
         let spares = 1 + wishes.iter().map(|(_, wish)| wish.spares()).sum::<usize>();
         Self {
             upgrades: upgrades(&mut random, n, options.protocol),
+            later_upgrades: Vec::new(),
             wishes,
             agenda: Agenda::default(),
             together: *random.pick(&[1, 1, 2, 3]),

@@ -440,6 +440,7 @@ impl Plan {
             && self.members.as_ref().is_none_or(|members| {
                 members.disturbed == 0
                     && members.upgrades.iter().all(|upgrade| upgrade.at == 0)
+                    && members.later_upgrades.is_empty()
                     && self.speeds.iter().all(|speed| speed.checkpoint == 0)
             })
     }

@@ -8,7 +8,6 @@ use crate::node::disk::LedgerDisk;
 use crate::random::Random;
 use conclave_config::home::restoring;
 use conclave_consensus::common::types::ReplicaId;
-use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::ledger::{LedgerHandle, StateAt};
 use conclave_consensus::execution::snapshot_file::{self, SnapshotWriter};
 use conclave_consensus::execution::staging::TransferTarget;
@@ -86,12 +85,10 @@ impl<E: Simulated> Node<E> {
                 return fabric.checks.report("recovery", format!("a snapshot {error}"), now);
             }
         };
-        let consented =
-            self.home.consent.as_ref().map_or(ClusterVersion::FIRST, |it| it.value.version);
         let has_journal = journal.is_some();
         let fits =
             |records| restoring::check_start(E::PROTOCOL, &genesis, id, records, tip).is_ok();
-        if summary.version > consented || !journal.is_none_or(fits) {
+        if summary.version > self.home.consented() || !journal.is_none_or(fits) {
             return;
         }
         self.ledger = Arc::new(draft.beside(Arc::clone(&self.durable)));

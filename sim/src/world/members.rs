@@ -22,7 +22,6 @@ use conclave_consensus::common::version::{ClusterVersion, Consent, LeftBehind};
 use conclave_consensus::common::wire;
 use conclave_crypto::PublicKey;
 use conclave_crypto::signature::Signed;
-use conclave_crypto::versions::Feature;
 
 /// Time between two turns of the operators and the transports, microseconds.
 const TURN: u64 = 5_000;
@@ -36,6 +35,8 @@ pub(super) struct Changing {
     pub operators: Operators,
     /// The consents of the genesis's operators that are still to come.
     upgrades: Vec<Option<Upgrade>>,
+    /// The consents to the newest version that follow those, if they name an earlier one.
+    later_upgrades: Vec<Option<Upgrade>>,
     /// The peers that each engine named when its process last ran.
     peers: Vec<Vec<Member>>,
     /// When each client last knew the newest voters, microseconds; `None` unless nothing fails in this run.
@@ -54,6 +55,7 @@ impl<E: Simulated> World<E> {
     pub(super) fn prepare_changes(&mut self, mut plan: MemberPlan, is_quiet: bool) {
         let founders = self.fabric.genesis.membership.members.clone();
         let n = founders.len() as u16;
+        let first = first_version(plan.later_upgrades.len());
         for id in 0..self.fabric.n {
             let home = &mut self.nodes[usize::from(id)].home;
             if id >= n {
@@ -63,8 +65,8 @@ impl<E: Simulated> World<E> {
             }
             match plan.upgrades.get(usize::from(id)) {
                 Some(Upgrade { at: 1.., .. }) => self.fabric.run_older(id, &mut plan.random),
-                Some(upgrade) => self.consent(id, upgrade.leaves_behind.clone()),
-                None => self.consent(id, LeftBehind::Anybody),
+                Some(upgrade) => self.consent(id, first, upgrade.leaves_behind.clone()),
+                None => self.consent(id, first, LeftBehind::Anybody),
             }
         }
         // Each epoch begins with another primary, which may be a liar or a replica that is just starting.
@@ -75,6 +77,7 @@ impl<E: Simulated> World<E> {
         self.changing = Some(Changing {
             operators: Operators::new(&mut plan, n),
             upgrades: plan.upgrades.into_iter().map(|it| (it.at > 0).then_some(it)).collect(),
+            later_upgrades: plan.later_upgrades.into_iter().map(Some).collect(),
             peers: vec![Vec::new(); self.nodes.len()],
             informed_at: is_quiet.then(|| vec![0; self.clients.len()]),
             disturbed: plan.disturbed,
@@ -138,7 +141,7 @@ impl<E: Simulated> World<E> {
     pub(super) fn changes_are_over(&self) -> bool {
         let chronicle = &self.fabric.chronicle;
         self.changing.as_ref().is_none_or(|changing| {
-            chronicle.is_governed()
+            chronicle.has_newest_version()
                 && chronicle.governance.pending.is_empty()
                 && changing.operators.are_content()
         })
@@ -148,8 +151,8 @@ impl<E: Simulated> World<E> {
     pub(super) fn watch_changes(&mut self, healed: u64, bound: u64) {
         let Some(changing) = &self.changing else { return };
         let switch = || (0, "the switch of versions".to_owned());
-        let is_governed = self.fabric.chronicle.is_governed();
-        let waits = if is_governed { changing.operators.longest_wait() } else { Some(switch()) };
+        let has_switched = self.fabric.chronicle.has_newest_version();
+        let waits = if has_switched { changing.operators.longest_wait() } else { Some(switch()) };
         if let Some((since, what)) = waits
             && self.fabric.now > since.max(healed) + bound
         {
@@ -181,8 +184,8 @@ impl<E: Simulated> World<E> {
     }
 
     /// Writes a consent into a replica's home, with its owner if it has none.
-    fn consent(&mut self, id: u16, leaves_behind: LeftBehind) {
-        let (replica, version) = (ReplicaId(id), ClusterVersion::NEWEST);
+    fn consent(&mut self, id: u16, version: ClusterVersion, leaves_behind: LeftBehind) {
+        let replica = ReplicaId(id);
         let node = &mut self.nodes[usize::from(id)];
         let consent = Consent { replica, version, leaves_behind };
         let consent = Signed::sign(consent, &node.home.key, &self.fabric.cluster);
@@ -194,16 +197,20 @@ impl<E: Simulated> World<E> {
     /// Gives an operator's consent when it is due, after the newest release is installed.
     fn upgrade(&mut self, id: u16) {
         let (now, is_healed) = (self.fabric.now, self.healed_at.is_some());
-        let upgrade = self.changing.as_mut().and_then(|it| it.upgrades.get_mut(usize::from(id)));
-        let Some(upgrade) = upgrade.and_then(|it| it.take_if(|it| it.at <= now || is_healed))
-        else {
-            return;
+        let Some(Changing { upgrades, later_upgrades, .. }) = &mut self.changing else { return };
+        let first = first_version(later_upgrades.len());
+        let (version, next) = match upgrades.get_mut(usize::from(id)).filter(|it| it.is_some()) {
+            Some(upgrade) => (first, Some(upgrade)),
+            None => (ClusterVersion::NEWEST, later_upgrades.get_mut(usize::from(id))),
         };
-        self.fabric.trace.line(now, format_args!("r{id} consents: {:?}", upgrade.leaves_behind));
+        let due = next.and_then(|it| it.take_if(|it| it.at <= now || is_healed));
+        let Some(Upgrade { leaves_behind, .. }) = due else { return };
+        let line = format_args!("r{id} consents to version {version}: {leaves_behind:?}");
+        self.fabric.trace.line(now, line);
         if self.fabric.run_newest(id) {
             self.restart(id);
         }
-        self.consent(id, upgrade.leaves_behind);
+        self.consent(id, version, leaves_behind);
     }
 
     /// Starts a replica again with its next key, once the epoch with that key has begun.
@@ -224,7 +231,11 @@ impl<E: Simulated> World<E> {
         let now = self.fabric.now;
         self.fabric.trace.line(now, format_args!("r{id} takes its next key"));
         self.restart(id);
-        self.nodes[usize::from(id)].home.key = next;
+        let home = &mut self.nodes[usize::from(id)].home;
+        // A node signs its operator's consent with the key that it starts with.
+        let consent = home.consent.take().map(|it| it.value);
+        home.consent = consent.map(|it| Signed::sign(it, &next, &self.fabric.cluster));
+        home.key = next;
         self.fabric.end_connections(|_, replica| replica == id);
     }
 
@@ -263,11 +274,11 @@ impl<E: Simulated> World<E> {
         }
         changing.help_at = now + HELP_AFTER;
         // A liar may never consent, and a replica without its journal cannot.
-        let is_stuck = !self.fabric.chronicle.is_governed()
+        let is_stuck = !self.fabric.chronicle.has_newest_version()
             && self.nodes.iter().any(|node| node.traitor.is_some() || node.lost.is_some());
         for id in 0..self.fabric.n {
             if is_stuck {
-                self.consent(id, LeftBehind::Anybody);
+                self.consent(id, ClusterVersion::NEWEST, LeftBehind::Anybody);
             }
             if self.is_locked_out(id) {
                 self.fabric.trace.line(now, format_args!("r{id} loads a members file"));
@@ -322,8 +333,8 @@ impl<E: Simulated> World<E> {
             (&self.nodes[usize::from(id)], self.nodes[usize::from(peer)].home.key.public());
         let peers = self.changing.iter().flat_map(|it| &it.peers[usize::from(id)]);
         let knows = peers.chain(&node.home.members).any(|it| it.id.0 == peer && it.key == key);
-        let is_too_old = !self.fabric.version(id, peer).has(Feature::Governance)
-            && node.roster().is_some_and(|roster| roster.configuration.is_governed());
+        let needed = node.roster().and_then(|roster| roster.configuration.version.feature());
+        let is_too_old = !self.fabric.version(id, peer).carries(needed);
         node.home.standing == Standing::Serving
             && !node.is_gone()
             && (node.traitor.is_some() || knows && !is_too_old)
@@ -389,4 +400,9 @@ impl<E: Simulated> World<E> {
             self.faults.push(Some(fault));
         }
     }
+}
+
+/// The version to which operators consent first, if so many consents follow later.
+fn first_version(later_upgrades: usize) -> ClusterVersion {
+    if later_upgrades == 0 { ClusterVersion::NEWEST } else { ClusterVersion::GOVERNED }
 }

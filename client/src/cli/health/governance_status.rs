@@ -16,6 +16,7 @@ use super::findings::{Finding, Severity, names};
 use crate::cli::common::Common;
 use crate::cli::output::{Failure, printable};
 use crate::client::{Client, DetailedStatus};
+use crate::version::version_3_height;
 
 /// The hexadecimal digits that are shown of a proposal's id.
 const ID_DIGITS: usize = 12;
@@ -82,10 +83,14 @@ impl Survey {
         let Some(version) = self.version else { return String::new() };
         let mut text = format!("\nCluster version {version}.");
         if version < ClusterVersion::NEWEST && self.consents().0.is_empty() {
-            let next = ClusterVersion::NEWEST;
-            text += &format!(
-                " Changes of members need version {next}, to which no operator has consented yet."
-            );
+            let (next, governed) = (ClusterVersion::NEWEST, ClusterVersion::GOVERNED);
+            text += &if version < governed {
+                format!(
+                    " Changes of members need version {governed}, to which no operator has consented yet."
+                )
+            } else {
+                format!(" This release has version {next}, to which no operator has consented yet.")
+            };
         }
         for finding in self.findings() {
             text += format!("\n{} {}", finding.problem, finding.advice).trim_end();
@@ -125,6 +130,7 @@ impl Survey {
             });
         json!({
             "version": version,
+            "version_3_height": version_3_height(&self.rows, self.sizes.f_plus_one()),
             "consented": ids(consented),
             "not_consented": ids(missing),
             "learners": learners.collect::<Vec<_>>(),
@@ -179,7 +185,7 @@ impl Survey {
 
     /// Reports a switch to which some operators have consented.
     fn switch(&self) -> Option<Finding> {
-        let (version, next) = (self.version?, ClusterVersion::NEWEST);
+        let (version, next) = (self.version?, self.next_version());
         let (consented, missing) = self.consents();
         if version >= next || consented.is_empty() {
             return None;
@@ -236,15 +242,21 @@ impl Survey {
         self.rows.iter().filter(|row| !has_voted(row.replica.member.id)).collect()
     }
 
-    /// The voters that have consented to the newest version, and the others. A consent counts if its replica reports it,
+    /// The lowest version above the one in force to which a voter has consented, or else the newest.
+    fn next_version(&self) -> ClusterVersion {
+        let heard = self.rows.iter().flat_map(|row| &row.details).flat_map(|it| &it.consents);
+        let higher = heard.map(|it| it.version).filter(|version| Some(*version) > self.version);
+        higher.fold(ClusterVersion::NEWEST, Ord::min)
+    }
+
+    /// The voters that have consented to the next version, and the others. A consent counts if its replica reports it,
     /// or f+1 others do.
     fn consents(&self) -> (Vec<&DetailedStatus>, Vec<&DetailedStatus>) {
+        let next = self.next_version();
         self.rows.iter().partition(|row| {
             let reports = |by: &&DetailedStatus| {
                 let mut consents = by.details.iter().flat_map(|details| &details.consents);
-                consents.any(|it| {
-                    it.replica == row.replica.member.id && it.version >= ClusterVersion::NEWEST
-                })
+                consents.any(|it| it.replica == row.replica.member.id && it.version >= next)
             };
             reports(row) || self.rows.iter().filter(reports).count() >= self.sizes.f_plus_one()
         })

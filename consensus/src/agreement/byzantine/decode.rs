@@ -243,7 +243,10 @@ impl<'a, P> Decoder<'a, P> {
         }
         let checked = self.checked_votes;
         if !consents.iter().all(|it| checked.is_authentic(it, members, &self.context.cluster)) {
-            return Err(Reject::Signature("consent"));
+            // A consent names no epoch. Once voters can change, a correct peer may relay those of another epoch.
+            let is_excused =
+                self.configuration.is_governed() && !mistake!("consent-of-another-epoch-charged");
+            return Err(if is_excused { Reject::Known } else { Reject::Signature("consent") });
         }
         Ok(())
     }

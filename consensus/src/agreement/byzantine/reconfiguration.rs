@@ -61,11 +61,12 @@ impl<E: Hooks> Core<E> {
             reached!("an epoch begins with other limits");
             self.limits = Arc::clone(&configuration.limits);
         }
-        if configuration.version != self.configuration.version {
-            self.switching.switched();
-        }
+        let new_version = configuration.version != self.configuration.version;
         self.membership = Arc::new(membership);
         self.configuration = Arc::new(configuration);
+        if new_version || new_members {
+            self.review_consents();
+        }
         self.take_seat();
         self.restrict_requests();
         Ok(EpochStart { new_members, new_limits })

@@ -10,7 +10,7 @@ use crate::agreement::engine::{Effect, Reject, To};
 use crate::common::message::{Batch, Change, EpochEnd};
 use crate::common::quorum::Faults;
 use crate::common::types::ReplicaId;
-use crate::common::version::{self, ClusterVersion, Consent, Consents, Switch};
+use crate::common::version::{ClusterVersion, Consent, Consents, Switch};
 use conclave_crypto::signature::Signed;
 use conclave_crypto::{mistake, reached};
 
@@ -20,8 +20,9 @@ const RELAY_MS: u64 = 1_000;
 /// The consents that this replica knows, and the switch that they allow.
 #[derive(Default)]
 pub(super) struct Switching {
-    /// The version to which this replica's operator has consented.
-    consented: Option<ClusterVersion>,
+    /// The consent of this replica's operator.
+    own: Option<Signed<Consent>>,
+    /// The present voters' consents to versions above the one in force.
     heard: Consents,
     /// The first complete set, and the time on the request clock from which it has waited.
     complete: Option<(Switch, u64)>,
@@ -29,13 +30,10 @@ pub(super) struct Switching {
 }
 
 impl Switching {
-    /// Forgets the consents of the voters, because the cluster has switched.
-    pub(super) fn switched(&mut self) {
-        *self = Self { consented: self.consented, ..Self::default() };
-    }
-
     fn has_consented(&self, version: ClusterVersion) -> bool {
-        self.consented.is_some_and(|own| version <= own.min(ClusterVersion::NEWEST))
+        self.own
+            .as_ref()
+            .is_some_and(|own| version <= own.value.version.min(ClusterVersion::NEWEST))
     }
 }
 
@@ -45,10 +43,11 @@ impl<E: Hooks> Core<E> {
     pub(crate) fn on_consent(engine: &mut E, consent: Signed<Consent>) {
         let clock = engine.request_clock();
         let core = engine.core_mut();
-        core.switching.consented = core.switching.consented.max(Some(consent.value.version));
-        if core.may_switch()
-            && version::is_authentic(&consent, &core.membership.members, &core.cluster)
-        {
+        let own = &mut core.switching.own;
+        if own.as_ref().is_none_or(|own| own.value.version <= consent.value.version) {
+            *own = Some(consent.clone());
+        }
+        if core.counts(&consent) {
             core.switching.heard.insert(consent);
             core.complete_switch(&core.switching.heard.clone(), clock);
             core.relay_consents(To::Others);
@@ -67,6 +66,10 @@ impl<E: Hooks> Core<E> {
         // itself: if it is complete there, the peer's timer runs.
         let mut theirs = Consents::default();
         for consent in consents {
+            // The voters may have changed since the message was decoded.
+            if !core.counts(&consent) {
+                continue;
+            }
             theirs.insert(consent.clone());
             core.switching.heard.insert(consent);
         }
@@ -79,6 +82,28 @@ impl<E: Hooks> Core<E> {
     /// The voters' consents that this replica has heard of.
     pub(crate) fn consents(&self) -> Vec<Consent> {
         self.switching.heard.iter().map(|consent| consent.value.clone()).collect()
+    }
+
+    /// Drops the consents that count no more under another version or other voters, and offers this replica's own
+    /// again, since it may have become a voter. The next relay of a peer completes the set again.
+    pub(super) fn review_consents(&mut self) {
+        let mut heard = std::mem::take(&mut self.switching.heard);
+        let outlasts = |consent: &Signed<Consent>| {
+            consent.value.version > self.configuration.version
+                && mistake!("consents-outlast-their-voters")
+        };
+        heard.retain(|consent| self.counts(consent) || outlasts(consent));
+        if let Some(own) = self.switching.own.as_ref().filter(|own| self.counts(own)) {
+            heard.insert(own.clone());
+        }
+        (self.switching.heard, self.switching.complete) = (heard, None);
+    }
+
+    /// Whether a present voter has signed this consent, and it may lead to a switch.
+    fn counts(&self, consent: &Signed<Consent>) -> bool {
+        self.may_switch()
+            && consent.value.version > self.configuration.version
+            && self.checked_votes.is_authentic(consent, &self.membership.members, &self.cluster)
     }
 
     /// Whether this build knows a higher version than the one in force.
@@ -113,7 +138,7 @@ impl<E: Hooks> Core<E> {
         if to == To::Others {
             self.switching.relayed_ms = self.now_ms;
         }
-        if !consents.is_empty() {
+        if !consents.is_empty() && self.is_voter() {
             self.send_after(to, Shared::Consents(consents), 0);
         }
     }

@@ -44,14 +44,18 @@ impl CheckedVotes {
         self.0.lock().insert(name(key, covered, signature), ());
     }
 
-    /// Gives the result of [`version::is_authentic`], from memory where it can. The members do not change before a switch.
+    /// Gives the result of [`version::is_authentic`], from memory where it can.
     pub(crate) fn is_authentic(
         &self,
         consent: &Signed<Consent>,
         members: &[Member],
         cluster: &Digest,
     ) -> bool {
-        let name = digest("checked-consent", &[&wire::encode(consent)]);
+        let signer = members.iter().find(|member| member.id == consent.value.replica);
+        let Some(signer) = signer else { return false };
+        // The verdict depends on the signer's key and the number of members, which change between epochs.
+        let name =
+            digest("checked-consent", &[&wire::encode(&(consent, signer.key, members.len()))]);
         if self.0.lock().get(&name).is_some() {
             return true;
         }

@@ -142,6 +142,8 @@ pub struct StatusDetails {
     pub slots: Vec<SlotHistory>,
     /// The version of the cluster at its ledger's tip.
     pub cluster_version: Option<ClusterVersion>,
+    /// The height of the block that switched the cluster to version 3, if its ledger has reached it.
+    pub version_3_height: Option<Sequence>,
     /// The highest version of a cluster that its release executes.
     pub newest_cluster_version: Option<ClusterVersion>,
     /// The consents that it has heard of, its own included, in id order.

@@ -3,14 +3,14 @@
 use super::Executor;
 use crate::common::authorize::Sender;
 use crate::common::configuration::{Configuration, GOVERNANCE_BYTES_MAX};
-use crate::common::message::{Batch, Change, SignedRequest};
+use crate::common::message::{Batch, Change, EpochEnd, SignedRequest};
 use crate::common::roster::Roster;
 use crate::common::types::{Epoch, Sequence, Timestamp};
 use crate::common::version::{ClusterVersion, Consent};
 use crate::common::{tagged, wire};
 use crate::execution::governance::{Denial, Operation, Reply};
 use crate::execution::kv::ANSWER_BYTES_MAX;
-use crate::execution::ledger::{CONSENTED_FORMAT, META_CONSENT, META_FORMAT};
+use crate::execution::ledger::{META_CONSENT, META_FORMAT, format_of, read};
 use crate::execution::overlay::BlockView;
 use crate::execution::state_machine::StateMachine;
 use crate::execution::storage::{Durability, Storage, StorageError, Table, WriteBatch};
@@ -70,8 +70,10 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
             return Ok(());
         }
         let mut write = WriteBatch::default();
-        if !mistake!("consent-without-format") {
-            write.put(Table::Meta, META_FORMAT, wire::encode(&CONSENTED_FORMAT));
+        let format = format_of(consent.value.version);
+        let is_higher = Some(format) > read(&*self.storage, Table::Meta, META_FORMAT)?;
+        if is_higher && !mistake!("consent-without-format") {
+            write.put(Table::Meta, META_FORMAT, wire::encode(&format));
         }
         write.put(Table::Meta, META_CONSENT, wire::encode(&consent));
         self.storage.write(write, Durability::Synced)?;
@@ -82,12 +84,23 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
     /// The version to which this decided batch switches, if the operator has not consented to it.
     pub(crate) fn unconsented_switch(&self, batch: &Batch) -> Option<ClusterVersion> {
         let Some(Change::Version(switch)) = &batch.change else { return None };
-        let consented = self.consent.as_ref().map_or(ClusterVersion::FIRST, |it| it.value.version);
         let Configuration { version, members, .. } = &**self.configuration();
-        let is_refused = switch.version > consented.min(ClusterVersion::NEWEST)
+        let is_refused = self.lacks_consent_to(switch.version)
             && batch.requests.is_empty()
             && switch.is_valid(*version, members, self.reader.faults(), &self.cluster);
         is_refused.then_some(switch.version)
+    }
+
+    /// The version to which this proven end of an epoch switches, if the operator has not consented to it. Its
+    /// consents are not checked again: they may be those of voters that this ledger does not know yet.
+    pub(crate) fn unconsented_end(&self, end: &EpochEnd) -> Option<ClusterVersion> {
+        let Some(Change::Version(switch)) = &end.batch.change else { return None };
+        self.lacks_consent_to(switch.version).then_some(switch.version)
+    }
+
+    fn lacks_consent_to(&self, version: ClusterVersion) -> bool {
+        let consented = self.consent.as_ref().map_or(ClusterVersion::FIRST, |it| it.value.version);
+        version > consented.min(ClusterVersion::NEWEST).max(self.configuration().version)
     }
 
     /// Applies the batch's change if it is permitted, and returns whether it took effect. A batch that carries requests
@@ -98,26 +111,27 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         batch: &Batch,
         height: Sequence,
         timestamp: Timestamp,
-    ) -> bool {
+    ) -> Result<bool, StorageError> {
         let Some(change) = batch.change.as_ref().filter(|_| batch.requests.is_empty()) else {
-            return false;
+            return Ok(false);
         };
         let configuration = Arc::clone(self.configuration());
         if let Change::Version(switch) = change {
             let faults = self.reader.faults();
-            return switch.is_valid(
-                configuration.version,
-                &configuration.members,
-                faults,
-                &self.cluster,
-            ) && self.registry.switch(view, change, (&configuration, faults), height);
+            let Configuration { version, members, .. } = &*configuration;
+            let has_switched = switch.is_valid(*version, members, faults, &self.cluster)
+                && self.registry.switch(view, change, (&configuration, faults), height);
+            if has_switched {
+                self.migrate(view, *version, height)?;
+            }
+            return Ok(has_switched);
         }
         let interval = configuration.limits.rejoin_interval_ms;
         let Some(next) = self.registry.decide(change, timestamp, interval, &self.cluster) else {
-            return false;
+            return Ok(false);
         };
         self.registry.apply(view, change, next, height, timestamp);
-        true
+        Ok(true)
     }
 
     /// Whether these operations are governance, in a cluster that knows it.

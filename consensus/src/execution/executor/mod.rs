@@ -26,6 +26,7 @@ mod governing;
 #[cfg(test)]
 mod install_tests;
 mod leases;
+mod migration;
 mod open;
 mod reading;
 mod replace;
@@ -321,7 +322,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         if self.lacking.is_some() {
             return self.abandon_block().map(|()| None);
         }
-        let changed = self.change(&mut view, &batch, height, timestamp);
+        let changed = self.change(&mut view, &batch, height, timestamp)?;
         self.close_revoked_sessions(&mut view)?;
         self.sessions.flush(&mut view);
         let tree = ledger::results_tree(&results);

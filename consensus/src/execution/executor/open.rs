@@ -121,8 +121,8 @@ fn begun<S: Storage>(storage: &S, cluster: &Digest) -> Result<bool, OpenError> {
     let Some(found) = read::<u32, S>(storage, Table::Meta, META_FORMAT)? else {
         return Ok(false);
     };
-    if found > ledger::CONSENTED_FORMAT {
-        return Err(OpenError::NewerFormat { found, supported: ledger::CONSENTED_FORMAT });
+    if found > ledger::NEWEST_FORMAT {
+        return Err(OpenError::NewerFormat { found, supported: ledger::NEWEST_FORMAT });
     }
     match read::<Digest, S>(storage, Table::Meta, META_CLUSTER)? {
         Some(found) if found == *cluster => Ok(true),

@@ -14,7 +14,7 @@
 //! | [`Table::Checkpoints`] | `e`, epoch (8)            | [`EpochEnd`] of that epoch, wire; all       |
 //! | [`Table::Dirty`]       | first height of the interval (8), height (8) | the block's [`crate::execution::state_trie::DirtyLeaf`]s, wire |
 //! | [`Table::Evidence`]    | `aside/`, height (8), part| what [`Table::Blocks`] (0, 1), Bodies (2) and Commits (3) held of a block set aside |
-//! | [`Table::Meta`]        | `format`                  | [`FORMAT`] or [`CONSENTED_FORMAT`] (4, little endian) |
+//! | [`Table::Meta`]        | `format`                  | see [`format_of`] (4, little endian) |
 //! | [`Table::Meta`]        | `consent`                 | the operator's signed [`Consent`](crate::common::version::Consent), wire |
 //! | [`Table::Meta`]        | `cluster`                 | cluster id (32)                             |
 //! | [`Table::Meta`]        | `tip`                     | [`TipRecord`], wire                         |
@@ -56,10 +56,12 @@ use crate::common::message::{
 };
 use crate::common::quorum::Faults;
 use crate::common::types::{Epoch, ReplicaId, Sequence, Timestamp};
+use crate::common::version::ClusterVersion;
 use crate::common::wire;
 use crate::execution::storage::{Storage, StorageError, Table};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::merkle::{MerklePath, MerkleTree};
+use conclave_crypto::mistake;
 use conclave_crypto::signature::Signature;
 use data_encoding::HEXLOWER;
 use serde::de::DeserializeOwned;
@@ -67,8 +69,21 @@ use serde::{Deserialize, Serialize};
 
 /// The format of a new ledger.
 pub const FORMAT: u32 = 1;
-/// The format of a ledger whose operator has consented to cluster version 2, and the highest that this build reads.
+/// The format of a ledger whose operator has consented to cluster version 2.
 pub const CONSENTED_FORMAT: u32 = 3;
+/// The format of a ledger whose operator has consented to cluster version 3, and the highest that this build reads.
+pub const NEWEST_FORMAT: u32 = 4;
+
+/// The format of a ledger that may hold blocks of this version. Releases that lack the version refuse to open it.
+#[must_use]
+pub fn format_of(version: ClusterVersion) -> u32 {
+    match version {
+        ClusterVersion(..=1) => FORMAT,
+        ClusterVersion::GOVERNED => CONSENTED_FORMAT,
+        _ if mistake!("consent-keeps-format-3") => CONSENTED_FORMAT,
+        _ => NEWEST_FORMAT,
+    }
+}
 
 /// The most bytes in one frame of replies, unless one answer alone is larger.
 const REPLY_BYTES_MAX: usize = 4 << 20;

@@ -17,6 +17,7 @@
 //! | `membership`                       | [`Membership`] in force, wire encoding           |
 //! | `organization/`, index (4, BE)     | the name of an organization of the genesis       |
 //! | `rejoin/`, replica (2, BE)         | ledger time of its last Rejoin (8, little endian)|
+//! | `version/`, version (4, BE)        | the height of the block that switched to it (8, little endian); from version 3 on |
 //!
 //! `governed` dispatches operations to `applications`, `clients`, `owners`, `proposals` and `replicas`; `steps` computes the voters and
 //! limits that follow from a pending change.
@@ -36,6 +37,7 @@ use crate::common::membership::{ClientEntry, Genesis, Membership};
 use crate::common::message::{Change, Rejoin};
 use crate::common::quorum::Faults;
 use crate::common::types::{ClientId, Epoch, ReplicaId, Sequence, Timestamp};
+use crate::common::version::ClusterVersion;
 use crate::common::wire;
 use crate::execution::governance::Deployments;
 use crate::execution::state_machine::StateView;
@@ -61,6 +63,7 @@ const GOVERNANCE: &[u8] = b"governance";
 const MEMBERSHIP: &[u8] = b"membership";
 const ORGANIZATION: &[u8] = b"organization/";
 const REJOIN: &[u8] = b"rejoin/";
+const VERSION: &[u8] = b"version/";
 
 /// The most rows that one read of the table returns; further rows are read in further rounds.
 const ROWS_PER_READ: usize = 128;
@@ -78,6 +81,7 @@ pub struct Registry {
     added_by: BTreeMap<ClientId, ClientId>,
     former_keys: BTreeSet<PublicKey>,
     deployments: Deployments,
+    switches: BTreeMap<ClusterVersion, Sequence>,
     /// Keys that were revoked, and whose sessions the executor has yet to close.
     revoked: Vec<ClientId>,
     /// Whether the roster may differ from the one that was published last.
@@ -161,6 +165,13 @@ impl Registry {
     #[must_use]
     pub fn base(&self) -> Sequence {
         self.base
+    }
+
+    /// The height of the block that switched to this version, whose rules hold above it. `None` until then, and for the
+    /// versions before 3, which do not record it.
+    #[must_use]
+    pub fn switch_height(&self, version: ClusterVersion) -> Option<Sequence> {
+        self.switches.get(&version).copied()
     }
 
     /// The membership after this change, or `None` if the change does not take effect at this time.
@@ -256,6 +267,17 @@ impl Registry {
         true
     }
 
+    /// Notes the block that switched to a version.
+    pub(crate) fn record_switch(
+        &mut self,
+        view: &mut dyn StateView,
+        version: ClusterVersion,
+        height: Sequence,
+    ) {
+        view.set(Table::Registry, switch_key(version), Some(height.0.to_le_bytes().to_vec()));
+        self.switches.insert(version, height);
+    }
+
     fn begin_epoch(&mut self, view: &mut dyn StateView, next: Membership, height: Sequence) {
         view.set(Table::Registry, MEMBERSHIP.to_vec(), Some(wire::encode(&next)));
         view.set(Table::Registry, BASE.to_vec(), Some(height.0.to_le_bytes().to_vec()));
@@ -277,6 +299,7 @@ struct Rows {
     added_by: BTreeMap<ClientId, ClientId>,
     former_keys: BTreeSet<PublicKey>,
     deployments: Deployments,
+    switches: BTreeMap<ClusterVersion, Sequence>,
 }
 
 impl Rows {
@@ -293,6 +316,10 @@ impl Rows {
             let replica = replica.try_into().map_err(|_| corrupt("a rejoin's key"))?;
             let replica = ReplicaId(u16::from_be_bytes(replica));
             self.rejoins.insert(replica, Timestamp(number("a rejoin", value)?));
+        } else if let Some(version) = key.strip_prefix(VERSION) {
+            let version = version.try_into().map_err(|_| corrupt("a version's key"))?;
+            let version = ClusterVersion(u32::from_be_bytes(version));
+            self.switches.insert(version, Sequence(number("the height of a switch", value)?));
         } else if key == BASE {
             self.base = Sequence(number("the base", value)?);
         } else if key == APPLICATIONS {
@@ -321,6 +348,7 @@ impl Rows {
             added_by,
             former_keys,
             deployments,
+            switches,
         } = self;
         let membership = Arc::new(membership.ok_or_else(|| corrupt("the missing membership"))?);
         let membership_digest = governed
@@ -337,6 +365,7 @@ impl Rows {
             added_by,
             former_keys,
             deployments,
+            switches,
             revoked: Vec::new(),
             changed: false,
         })
@@ -366,6 +395,12 @@ pub(crate) fn is_stored_governed(
     storage: &(impl TableReader + ?Sized),
 ) -> Result<bool, StorageError> {
     Ok(storage.get(Table::Registry, GOVERNANCE)?.is_some())
+}
+
+/// The key of the row in [`Table::Registry`] that holds the height of the switch to this version.
+#[must_use]
+pub fn switch_key(version: ClusterVersion) -> Vec<u8> {
+    row_key(VERSION, &version.0.to_be_bytes())
 }
 
 fn row_key(prefix: &[u8], rest: &[u8]) -> Vec<u8> {

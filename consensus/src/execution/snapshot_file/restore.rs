@@ -9,7 +9,7 @@ use crate::common::version::ClusterVersion;
 use crate::common::wire;
 use crate::execution::executor::{Executor, OpenError};
 use crate::execution::kv::KeyValueStore;
-use crate::execution::ledger::{CONSENTED_FORMAT, FillError, META_FORMAT, epoch_end_key};
+use crate::execution::ledger::{FillError, META_FORMAT, epoch_end_key, format_of};
 use crate::execution::registry::Registry;
 use crate::execution::storage::{Durability, Storage, Table, Write, WriteBatch};
 use conclave_crypto::digest::Digest;
@@ -68,7 +68,7 @@ pub fn restore<S: Storage>(
     })?;
     if summary.version > ClusterVersion::FIRST {
         // An earlier release would take the switch for damage.
-        batch.put(Table::Meta, META_FORMAT, wire::encode(&CONSENTED_FORMAT));
+        batch.put(Table::Meta, META_FORMAT, wire::encode(&format_of(summary.version)));
     }
     executor.install(&summary.target.header, &summary.target.certificate, batch)?;
     if let Some(block) = block {

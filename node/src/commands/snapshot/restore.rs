@@ -46,10 +46,8 @@ pub(super) fn run(file: &Path, directory: &Path) -> Result<Facts, CommandError> 
                 restoring::check_start(*protocol, genesis, *replica, records, tip)
                     .map_err(refusal)?;
             }
-            if version > ClusterVersion::FIRST {
-                let raised = draft.raise_format();
-                raised.map_err(|error| CommandError::new(ExitCode::Io, error.to_string()))?;
-            }
+            let raised = draft.raise_format_for(version);
+            raised.map_err(|error| CommandError::new(ExitCode::Io, error.to_string()))?;
             Ok(summary)
         },
     )?;

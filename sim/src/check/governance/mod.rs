@@ -75,7 +75,7 @@ impl Governance {
             }
         }
         match block.batch.change.as_ref().filter(|_| block.header.next_epoch != epoch) {
-            Some(Change::Version(_)) => {
+            Some(Change::Version(_)) if !roles.epochs.is_governed(epoch) => {
                 self.replicas = Replicas::of(&roles.genesis);
                 self.clients = Clients::of(&roles.genesis);
             }
@@ -83,7 +83,7 @@ impl Governance {
                 self.replicas.configure(configure, roles)?;
                 self.owners.retain(|id, _| self.replicas.get(*id).is_some());
             }
-            Some(Change::Rejoin(_)) | None => {}
+            Some(Change::Version(_) | Change::Rejoin(_)) | None => {}
         }
         Ok(())
     }

@@ -145,7 +145,9 @@ impl Reference {
                 Some(_) => {}
             }
         }
-        if matches!(batch.change, Some(Change::Version(_))) && header.next_epoch > header.epoch {
+        let switches =
+            matches!(batch.change, Some(Change::Version(_))) && header.next_epoch > header.epoch;
+        if switches && !roles.epochs.is_governed(header.epoch) {
             self.model.switch(height);
         }
         Ok(())

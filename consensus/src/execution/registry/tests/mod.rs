@@ -61,8 +61,29 @@ impl Consortium {
         Self::of(genesis())
     }
 
+    /// A cluster of version 3.
+    fn third() -> Self {
+        let mut cluster = Self::new();
+        cluster.upgrade();
+        cluster
+    }
+
+    /// Switches to version 3.
+    fn upgrade(&mut self) {
+        let switch = self.switch_to(ClusterVersion::THIRD, &self.voters(), &LeftBehind::Anybody);
+        assert!(self.change(switch));
+    }
+
     fn switch(&self, consenting: &[u8], leaves_behind: &LeftBehind) -> Change {
-        let version = ClusterVersion::GOVERNED;
+        self.switch_to(ClusterVersion::GOVERNED, consenting, leaves_behind)
+    }
+
+    fn switch_to(
+        &self,
+        version: ClusterVersion,
+        consenting: &[u8],
+        leaves_behind: &LeftBehind,
+    ) -> Change {
         let consent = |id: &u8| {
             let (replica, leaves_behind) = (ReplicaId((*id).into()), leaves_behind.clone());
             Signed::sign(

@@ -1,14 +1,14 @@
 //! The switch, and the revisions that version 2 corrects.
 
-use super::{Consortium, genesis, open};
-use crate::common::message::Change;
+use super::{Consortium, genesis, limit, open};
+use crate::common::message::{Change, Checkpoint, CheckpointCertificate, EpochEnd};
 use crate::common::outcome::{Outcome, Refusal};
 use crate::common::types::{ReplicaId, Sequence};
 use crate::common::version::{ClusterVersion, LeftBehind};
 use crate::execution::executor::fixture::{ADMIN, answer, outcomes};
 use crate::execution::governance::Operation;
 use crate::execution::kv::{self, Answer, KeyValue, OperationResult, Transaction};
-use crate::execution::ledger::{CONSENTED_FORMAT, META_FORMAT, read};
+use crate::execution::ledger::{CONSENTED_FORMAT, META_FORMAT, NEWEST_FORMAT, read};
 use crate::execution::storage::Table;
 
 #[test]
@@ -56,6 +56,48 @@ fn only_a_valid_switch_above_the_operators_consent_halts_a_replica() {
     cluster.ledger = open(&cluster.storage, &cluster.genesis);
     assert_eq!(halts(&cluster, &switch), None);
     assert_eq!(read(&*cluster.storage, Table::Meta, META_FORMAT).unwrap(), Some(CONSENTED_FORMAT));
+}
+
+#[test]
+fn a_consent_to_version_3_raises_the_format_again() {
+    let mut cluster = Consortium::third();
+    let switch = cluster.switch_to(ClusterVersion::THIRD, &[0], &LeftBehind::Anybody);
+    let Change::Version(given) = &switch else { unreachable!() };
+    cluster.ledger.store_consent(given.consents[0].clone()).unwrap();
+    assert_eq!(read(&*cluster.storage, Table::Meta, META_FORMAT).unwrap(), Some(NEWEST_FORMAT));
+}
+
+#[test]
+fn the_switch_to_version_3_records_its_height_and_keeps_owners_proposals_and_revisions() {
+    let mut second = Consortium::new();
+    second.submit(ADMIN, Transaction::put("k", "1").encode());
+    second.propose(limit("in_flight_max", 4));
+    let before = (second.state().clone(), second.ledger.revisions());
+    for cluster in [&mut second, &mut Consortium::unswitched(genesis())] {
+        assert_eq!(cluster.ledger.registry().switch_height(ClusterVersion::THIRD), None);
+        cluster.upgrade();
+        let height = cluster.ledger.registry().switch_height(ClusterVersion::THIRD);
+        assert_eq!(height, Some(cluster.ledger.height()));
+        assert!(cluster.ledger.revisions().is_some());
+    }
+    assert_eq!((second.state().clone(), second.ledger.revisions()), before);
+}
+
+#[test]
+fn a_ledger_that_lags_behind_a_change_of_voters_fetches_no_state_above_its_consent() {
+    let (mut cluster, behind) = (Consortium::new(), Consortium::new());
+    cluster.grow(4);
+    let switch = cluster.switch_to(ClusterVersion::THIRD, &cluster.voters(), &LeftBehind::Anybody);
+    let block = cluster.block(Some(switch), Vec::new());
+    let (epoch, height) = (block.header.epoch, block.header.height);
+    let checkpoint = Checkpoint { epoch, height, header: block.hash, state_root: block.hash };
+    let end = EpochEnd {
+        header: block.header,
+        certificate: CheckpointCertificate { checkpoint, signatures: Vec::new() },
+        next: (**cluster.ledger.registry().membership()).clone(),
+        batch: block.batch,
+    };
+    assert_eq!(behind.ledger.unconsented_end(&end), Some(ClusterVersion::THIRD));
 }
 
 /// Runs these transactions in one block, and returns how far below its height the revisions of each read entry lie.

@@ -1,0 +1,36 @@
+//! What the switch to a cluster version writes into the state.
+//!
+//! The block of a switch has no requests, and the new rules hold from the block after it. A switch may skip versions,
+//! and then makes the migration of each.
+
+use super::Executor;
+use crate::common::types::Sequence;
+use crate::common::version::ClusterVersion;
+use crate::execution::overlay::BlockView;
+use crate::execution::state_machine::StateMachine;
+use crate::execution::storage::{Storage, StorageError};
+
+impl<S: Storage, M: StateMachine> Executor<S, M> {
+    /// Brings the state from the version `before` to the one that the block at this height has put into force. The tip
+    /// is still that block's parent.
+    pub(super) fn migrate(
+        &mut self,
+        view: &mut BlockView<'_, S>,
+        before: ClusterVersion,
+        height: Sequence,
+    ) -> Result<(), StorageError> {
+        if before < ClusterVersion::THIRD && self.configuration().has(ClusterVersion::THIRD) {
+            self.begin_version_3(view, height)?;
+        }
+        Ok(())
+    }
+
+    fn begin_version_3(
+        &mut self,
+        view: &mut BlockView<'_, S>,
+        height: Sequence,
+    ) -> Result<(), StorageError> {
+        self.registry.record_switch(view, ClusterVersion::THIRD, height);
+        Ok(())
+    }
+}
