@@ -163,6 +163,7 @@ impl Replied<String> {
         let error = match completion.outcome {
             Outcome::Executed(result) => {
                 let height = completion.proof.block.header.height;
+                let provable = provable && completion.proof.is_attested();
                 let proof = provable.then(|| Box::new((completion.proof, links)));
                 return Self::new(&result, height, proof);
             }

@@ -52,6 +52,7 @@ impl Called {
             }
         };
         let height = proof.block.header.height;
+        let provable = provable && proof.is_attested();
         Ok(Self { response, revision, height, proof: provable.then(|| Box::new((proof, links))) })
     }
 }

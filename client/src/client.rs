@@ -146,7 +146,7 @@ impl Committed {
                 results,
                 height: proof.block.header.height,
                 timestamp: proof.block.header.timestamp,
-                proof: provable.then(|| Box::new((proof, links))),
+                proof: (provable && proof.is_attested()).then(|| Box::new((proof, links))),
             }),
         }
     }

@@ -97,8 +97,8 @@ impl Client {
                 return Err(ClientError::unreadable("a session instead of a result").into());
             }
         };
-        let receipt =
-            self.has_receipts().then(|| Box::new(Receipt::new(&completion.proof, &links)));
+        let is_provable = self.has_receipts() && completion.proof.is_attested();
+        let receipt = is_provable.then(|| Box::new(Receipt::new(&completion.proof, &links)));
         Ok(Governed { receipt, ..governed })
     }
 

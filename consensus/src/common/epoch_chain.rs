@@ -13,7 +13,7 @@
 use crate::common::membership::{Genesis, Member, Membership, membership_change_digest};
 use crate::common::message::{BlockHeader, CheckpointCertificate, CheckpointVote, EpochEnd};
 use crate::common::quorum::{Faults, Quorums};
-use crate::common::types::{Epoch, ReplicaId};
+use crate::common::types::{Epoch, ReplicaId, Sequence};
 use conclave_crypto::digest::{Digest, digest};
 use conclave_crypto::keys::VerifyingKey;
 use conclave_crypto::signature::Signed;
@@ -25,7 +25,7 @@ use std::sync::Arc;
 /// window to where sequence numbers end.
 const HEIGHT_MAX: u64 = 1 << 62;
 
-/// Why an epoch's end or a certificate proves nothing.
+/// Why a header, an epoch's end or a certificate proves nothing.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ChainError {
     /// A member's key cannot verify anything.
@@ -39,7 +39,7 @@ pub enum ChainError {
     Cluster,
     /// The certificate is about another block than the header, or about a height that no block has.
     #[error("the certificate of height {0} does not certify this header")]
-    Header(crate::common::types::Sequence),
+    Header(Sequence),
     /// Too few or too many signers.
     #[error("the certificate has {found} signatures where exactly {expected} are required")]
     Signers {
@@ -71,6 +71,25 @@ pub enum ChainError {
     /// The next members are not those that the header names.
     #[error("the next members are not those that the last header of epoch {0} names")]
     Next(Epoch),
+    /// The header names members that are not proven for its epoch.
+    #[error("the header names other members than are proven for epoch {0}")]
+    UnknownMembers(Epoch),
+    /// The header's height or time does not lie between the changes of members around its epoch.
+    #[error(
+        "block {height} claims a height or time at which the members of epoch {epoch} did not vote"
+    )]
+    OutsideEpoch {
+        /// The header's height.
+        height: Sequence,
+        /// The header's epoch.
+        epoch: Epoch,
+    },
+    /// The header or the state differs from the proven end of its epoch.
+    #[error("epoch {0} is proven to have ended with another block or state")]
+    OtherEnd(Epoch),
+    /// A header is not the parent of the one above it.
+    #[error("the header below block {0} is not its parent")]
+    Parent(Sequence),
 }
 
 /// The members of an epoch with their keys decompressed, and the faults that the cluster tolerates of them.
@@ -124,6 +143,12 @@ impl MemberKeys {
     #[must_use]
     pub fn key(&self, id: ReplicaId) -> Option<&VerifyingKey> {
         self.keys.get(&id)
+    }
+
+    /// Whether this replica is a member, with this key.
+    #[must_use]
+    pub fn contains(&self, replica: &Member) -> bool {
+        self.members.iter().any(|member| (member.id, member.key) == (replica.id, replica.key))
     }
 
     /// The sizes of their quorums.
@@ -267,7 +292,8 @@ impl EpochChain {
         &self.spans.last().expect("the span of genesis is never removed").1
     }
 
-    /// The members of this epoch as far as is known: those of the last proven change before it.
+    /// The members of this epoch as far as is known: those of the last proven change before it. Their signatures alone
+    /// prove no header; see [`Self::signers`].
     #[must_use]
     pub fn members_of(&self, epoch: Epoch) -> &Arc<MemberKeys> {
         let after = self.spans.partition_point(|(from, _)| *from <= epoch);
@@ -279,6 +305,12 @@ impl EpochChain {
     pub fn links_before(&self, epoch: Epoch) -> &[EpochLink] {
         let after = self.links.partition_point(|link| link.header.epoch < epoch);
         &self.links[..after]
+    }
+
+    /// The changes that brought the members of this epoch and that replaced them, as far as they are proven.
+    pub(super) fn changes_around(&self, epoch: Epoch) -> (Option<&EpochLink>, Option<&EpochLink>) {
+        let before = self.links_before(epoch);
+        (before.last(), self.links.get(before.len()))
     }
 
     /// Takes the end of an epoch, and returns whether the members changed. An end that is known already changes
@@ -297,12 +329,8 @@ impl EpochChain {
         if header.next_epoch != header.epoch.next() || header.next_epoch == header.epoch {
             return Err(ChainError::NoEnd(header.epoch));
         }
-        let checkpoint = &certificate.checkpoint;
-        if checkpoint.header != header.hash()
-            || checkpoint.height != header.height
-            || checkpoint.epoch != header.epoch
-        {
-            return Err(ChainError::Header(checkpoint.height));
+        if !certificate.checkpoint.is_of(header) {
+            return Err(ChainError::Header(certificate.checkpoint.height));
         }
         let known = self.members();
         let stay = members == known.members();
@@ -311,7 +339,7 @@ impl EpochChain {
         if digest != header.membership {
             return Err(ChainError::Next(header.epoch));
         }
-        known.verify_certificate(certificate, &self.cluster)?;
+        self.signers(header)?.certified_by(certificate)?;
         if stay {
             self.newest = header.next_epoch;
             return Ok(false);

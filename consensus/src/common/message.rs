@@ -268,6 +268,14 @@ pub struct Checkpoint {
     pub state_root: Digest,
 }
 
+impl Checkpoint {
+    /// Whether this is a checkpoint at the block with this header.
+    #[must_use]
+    pub fn is_of(&self, header: &BlockHeader) -> bool {
+        (self.epoch, self.height, self.header) == (header.epoch, header.height, header.hash())
+    }
+}
+
 /// The signed part of a CHECKPOINT message: the checkpoint and the replica that signs it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CheckpointVote {

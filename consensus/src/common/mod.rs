@@ -3,9 +3,9 @@
 //! [`types`] has the numbers and identifiers, and [`message`] the requests, batches and blocks, which [`wire`] encodes.
 //! [`membership`] names the replicas and clients of a cluster, and [`quorum`] says how many replicas have to agree. The
 //! membership changes from epoch to epoch: [`epoch_ends`] keeps how the newest epochs ended, and [`epoch_chain`] proves
-//! the members of an epoch from those of genesis. [`authorize`] says what a client may do, and [`outcome`] what it is
-//! told. A [`salt`] tells the processes of one session apart. [`allowance`] limits rates, [`generations`] bounds
-//! caches, and `response_time` adapts timeouts to slow links.
+//! the members of an epoch from those of genesis. With them, [`proven_header`] judges every header. [`authorize`] says
+//! what a client may do, and [`outcome`] what it is told. A [`salt`] tells the processes of one session apart.
+//! [`allowance`] limits rates, [`generations`] bounds caches, and `response_time` adapts timeouts to slow links.
 //!
 //! Operators raise the cluster's [`version`] by consent. From version 2 on, [`tagged`] operations change the
 //! [`configuration`] of an epoch, which holds its voters and [`limits`]. A key enters by a [`join`] statement, and the
@@ -25,6 +25,7 @@ pub mod limits;
 pub mod membership;
 pub mod message;
 pub mod outcome;
+pub mod proven_header;
 pub mod quorum;
 mod request;
 pub(crate) mod response_time;

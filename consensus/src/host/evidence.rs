@@ -77,6 +77,7 @@ impl<S: Storage> EvidenceKeeper<S> {
         let Evidence { culprit, epoch, kind, .. } = evidence;
         self.learn_epochs()?;
         let cluster = self.chain.cluster();
+        #[expect(clippy::disallowed_methods, reason = "evidence accuses a key, and has no header")]
         let members = self.chain.members_of(epoch);
         let Some(key) = members.key(culprit) else { return Ok(Examined::Ignored) };
         let subject = match evidence.verify(&cluster, key) {

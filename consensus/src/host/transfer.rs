@@ -334,9 +334,9 @@ impl<S: Storage> TransferHost<S> {
     /// Hands the fetch the targets whose epochs are proven. If that of this peer is not, asks it for the next ends.
     fn follow_targets(&mut self, peer: ReplicaId, now_ms: u64) -> Result<(), StorageError> {
         while let Some((from, target)) = self.epochs.pop_ready() {
-            match self.epochs.certifying(&target) {
-                Ok(members) => {
-                    self.fetch.set_members(members, self.epochs.sizes());
+            match self.epochs.check_height(&target) {
+                Ok(()) => {
+                    self.fetch.follow_epochs(self.epochs.chain());
                     self.pass_to_fetch(from, TransferMessage::Target(Some(target)), now_ms)?;
                 }
                 Err(error) => self.note(TransferNote::TargetRefused { peer: from, error }),

@@ -39,6 +39,8 @@ fn say(host: &mut Host, from: u16, message: TransferMessage) -> Vec<TransferOutp
 }
 
 fn header(epoch: u64, height: u64) -> BlockHeader {
+    let membership =
+        if epoch == 0 { genesis().membership.digest() } else { end(&[]).header.membership };
     let (epoch, zero) = (Epoch(epoch), Digest::ZERO);
     BlockHeader {
         cluster: genesis().cluster(),
@@ -48,7 +50,7 @@ fn header(epoch: u64, height: u64) -> BlockHeader {
         timestamp: Timestamp(0),
         batch: zero,
         results_root: zero,
-        membership: zero,
+        membership,
         next_epoch: epoch,
     }
 }

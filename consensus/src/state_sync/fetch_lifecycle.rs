@@ -11,8 +11,7 @@ use super::response_timeout::ResponseTimeout;
 use super::{
     Blame, OlderAnswer, OlderBlocks, Progress, StateSync, SyncAction, TargetSearch, TransferMessage,
 };
-use crate::common::epoch_chain::{ChainError, MemberKeys};
-use crate::common::quorum::Quorums;
+use crate::common::epoch_chain::{ChainError, EpochChain, MemberKeys};
 use crate::common::types::{ReplicaId, Sequence};
 use crate::common::wire;
 use crate::execution::ledger::{height_key, results_key};
@@ -89,11 +88,8 @@ enum Step {
 
 /// Fetches certified states, one after the other.
 pub struct StateFetch {
-    /// The members that certify the next target.
-    members: Arc<MemberKeys>,
-    /// The quorum sizes of the newest members.
-    sizes: Quorums,
-    cluster: Digest,
+    /// The members that may certify a target.
+    chain: EpochChain,
     peers: Vec<ReplicaId>,
     /// The peers that serve whole subtrees, and rows by key.
     bulk_peers: BTreeSet<ReplicaId>,
@@ -114,9 +110,7 @@ impl StateFetch {
     #[must_use]
     pub fn new(members: Arc<MemberKeys>, cluster: Digest) -> Self {
         Self {
-            sizes: members.sizes(),
-            members,
-            cluster,
+            chain: EpochChain::of_keys(cluster, members),
             peers: Vec::new(),
             bulk_peers: BTreeSet::new(),
             storage: None,
@@ -149,11 +143,13 @@ impl StateFetch {
         }
     }
 
-    /// Names the members that have to certify the next target, and the quorum sizes of the newest members.
-    pub(crate) fn set_members(&mut self, certifying: Arc<MemberKeys>, newest: Quorums) {
-        (self.members, self.sizes) = (certifying, newest);
+    /// Judges the next targets by these proven epochs.
+    pub(crate) fn follow_epochs(&mut self, chain: &EpochChain) {
+        if chain.newest() != self.chain.newest() {
+            self.chain.clone_from(chain);
+        }
         if let Step::Asking(search, _) = &mut self.step {
-            search.set_members(newest);
+            search.set_members(chain.members().sizes());
         }
     }
 
@@ -232,7 +228,7 @@ impl StateFetch {
             Step::Proving(..) | Step::Idle => None,
         };
         self.number = number;
-        self.step = Step::Asking(TargetSearch::new(least, self.sizes), before);
+        self.step = Step::Asking(TargetSearch::new(least, self.chain.members().sizes()), before);
         let mut actions = Vec::new();
         self.ask(now_ms, &mut actions);
         Some(actions)
@@ -354,8 +350,8 @@ impl StateFetch {
         if !search.takes(from, target.height()) {
             return self.give_up_if_hopeless(actions);
         }
-        match target.verify(&self.members, &self.cluster) {
-            Ok(()) => search.offer(from, target),
+        match target.prove(&self.chain) {
+            Ok(_) => search.offer(from, target),
             Err(error) => actions.push(FetchAction::Refused { peer: from, error }),
         }
     }
@@ -369,7 +365,7 @@ impl StateFetch {
     ) -> Result<(), StorageError> {
         let Step::Asking(search, _) = &mut self.step else { return Ok(()) };
         let takes_any = self.tip.is_some_and(|tip| search.least() == tip.next());
-        let compares = takes_any && self.members.faults().replicas_may_lie();
+        let compares = takes_any && self.chain.members().faults().replicas_may_lie();
         let Some((from, target)) = search.choose(compares) else { return Ok(()) };
         let height = target.height();
         let reader = reader()?;
@@ -448,7 +444,7 @@ impl StateFetch {
             progress: sync.progress(),
             difference: sync.first_difference().cloned(),
         });
-        if self.members.sizes().checkpoint_signatures() > 0 {
+        if self.chain.members().sizes().checkpoint_signatures() > 0 {
             return self.complete(fetched, actions);
         }
         let mut block = OlderBlocks::default().numbered_from(now_ms << 20);

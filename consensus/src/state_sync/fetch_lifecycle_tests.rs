@@ -25,7 +25,7 @@ fn fetch() -> StateFetch {
     fetch_among(Faults::Byzantine)
 }
 
-fn fetch_among(faults: Faults) -> StateFetch {
+fn members(faults: Faults) -> MemberKeys {
     let member = |id: u16| Member {
         id: ReplicaId(id),
         organization: String::new(),
@@ -33,8 +33,11 @@ fn fetch_among(faults: Faults) -> StateFetch {
         address: String::new(),
         client_address: String::new(),
     };
-    let members = MemberKeys::new((0..4).map(member).collect(), faults).unwrap();
-    let mut fetch = StateFetch::new(Arc::new(members), Digest::ZERO);
+    MemberKeys::new((0..4).map(member).collect(), faults).unwrap()
+}
+
+fn fetch_among(faults: Faults) -> StateFetch {
+    let mut fetch = StateFetch::new(Arc::new(members(faults)), Digest::ZERO);
     PEERS.into_iter().for_each(|peer| fetch.add_peer(peer));
     fetch
 }
@@ -42,6 +45,8 @@ fn fetch_among(faults: Faults) -> StateFetch {
 /// The state of this storage, certified by the peers.
 fn certified(storage: &MemoryStorage, height: u64) -> TransferTarget {
     let mut target = target_of(storage, height);
+    target.header.membership = members(Faults::Byzantine).digest();
+    target.certificate.checkpoint.header = target.header.hash();
     let checkpoint = &target.certificate.checkpoint;
     let vote = |replica: &ReplicaId| {
         let vote = CheckpointVote { checkpoint: checkpoint.clone(), replica: *replica };

@@ -92,20 +92,20 @@ impl ProvenEpochs {
         Ok(())
     }
 
-    /// The members that have to certify a target for which no end is missing.
-    ///
-    /// # Errors
-    /// If the target lies beyond the end of its epoch, as one does that former members signed with their old keys.
-    pub(crate) fn certifying(
-        &self,
-        target: &TransferTarget,
-    ) -> Result<Arc<MemberKeys>, ChainError> {
-        let found = target.header.epoch;
-        let end = usize::try_from(found.0).ok().and_then(|epoch| self.ends.get(epoch));
-        if end.is_some_and(|end| target.height() > *end) {
-            return Err(ChainError::Epoch { known: self.newest(), found });
+    /// The proven changes of members, by which a target is judged.
+    pub(crate) fn chain(&self) -> &EpochChain {
+        &self.chain
+    }
+
+    /// Checks that a target does not lie beyond the end of its epoch. The chain knows only the ends that changed the
+    /// members.
+    pub(crate) fn check_height(&self, target: &TransferTarget) -> Result<(), ChainError> {
+        let (height, epoch) = (target.height(), target.header.epoch);
+        let end = usize::try_from(epoch.0).ok().and_then(|epoch| self.ends.get(epoch));
+        if end.is_some_and(|end| height > *end) {
+            return Err(ChainError::Epoch { known: self.newest(), found: epoch });
         }
-        Ok(Arc::clone(self.chain.members_of(found)))
+        Ok(())
     }
 
     /// Keeps the target that a peer names, in place of its last one.

@@ -2,6 +2,7 @@
 
 use crate::commands::CommandError;
 use conclave_config::ExitCode;
+use conclave_config::home::members_file::MembersFile;
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::message::LedgerTip;
 use conclave_consensus::execution::snapshot_file::{self, Part, SnapshotError, Summary};
@@ -45,6 +46,20 @@ impl<'a> SnapshotFile<'a> {
         sink: &mut dyn FnMut(Part<'_>) -> Result<(), StorageError>,
     ) -> Result<Summary, CommandError> {
         snapshot_file::read(self.input, genesis, &secret(), sink)
+            .map_err(|error| fault(self.path.display(), error))
+    }
+
+    /// As [`Self::restore`], unless the snapshot contradicts the members file of this home.
+    pub(super) fn restore_in_home(
+        self,
+        home: &Path,
+        genesis: &Genesis,
+        draft: &Arc<impl Storage>,
+    ) -> Result<(Summary, LedgerTip), CommandError> {
+        let known = MembersFile::of_home(home, genesis)?.chain(genesis);
+        let known =
+            known.map_err(|error| CommandError::new(ExitCode::InvalidInput, error.to_string()))?;
+        snapshot_file::restore_against(self.input, genesis, known, &secret(), draft)
             .map_err(|error| fault(self.path.display(), error))
     }
 

@@ -69,7 +69,11 @@ impl ReceiptFile {
 
     /// As [`Self::write`], for the text of a receipt.
     pub(crate) async fn write_text(self, receipt: Option<Vec<u8>>) -> Result<(), Failure> {
-        let unproven = || Failure::new(ExitCode::Error, "the reply came without a proof");
+        let unproven = || {
+            let why = "the request was executed, but too few of the replicas that decided its block are left to sign \
+                       a receipt";
+            Failure::new(ExitCode::Error, why)
+        };
         let receipt = || receipt.ok_or_else(unproven);
         match self {
             Self::None => Ok(()),

@@ -25,7 +25,7 @@ use crate::cli::common::call_text;
 use crate::cli::common::{Common, require_proofs};
 use crate::cli::import::decode;
 use crate::cli::keys::txn::{describe, result_json};
-use crate::cli::output::{Failure, Format, Table, print_json};
+use crate::cli::output::{Failure, Format, Table, print_json, warn};
 use crate::text::insert_bytes;
 
 /// Arguments of `receipt`.
@@ -50,7 +50,7 @@ struct Verify {
     /// The cluster's genesis file, from somebody you trust
     #[arg(long, value_name = "FILE")]
     genesis: PathBuf,
-    /// Another receipt of the same cluster that you trust: one that contradicts it about blocks or members is refused
+    /// Another receipt of the same cluster that you trust: one that contradicts it about blocks, times or members is refused
     #[arg(long, value_name = "RECEIPT")]
     pin: Vec<PathBuf>,
 }
@@ -82,7 +82,17 @@ impl ReceiptCommand {
 
 /// Reads a receipt and checks all of it, also against the receipts in `pins`.
 pub fn check(path: &Path, genesis: &Genesis, pins: &[Receipt]) -> Result<VerifiedReceipt, Failure> {
-    read(path)?.verify_against(genesis, pins).map_err(|error| not_proven(path, error))
+    let receipt = read(path)?;
+    let verified =
+        receipt.verify_against(genesis, pins).map_err(|error| not_proven(path, error))?;
+    if let Some(end) = pins.iter().find_map(|pin| receipt.signers_replaced_at(pin)) {
+        warn(&format!(
+            "the voters that signed this receipt changed in block {}, at {}; it is only as safe as their old keys",
+            end.height,
+            date(end.timestamp)
+        ));
+    }
+    Ok(verified)
 }
 
 /// Reads a pin and verifies it, because a damaged pin could let a forged receipt pass.

@@ -11,7 +11,7 @@
 //! one length and one order, and the text form is refused unless each of its values is what [`Receipt::to_json`]
 //! writes, or wrote in an earlier release. A receipt is only as good as the keys of its epoch: replicas that left long
 //! ago could sign a second history. A verifier that trusts another receipt can pin it ([`Receipt::verify_against`]), and
-//! then refuses receipts that contradict it about blocks, epochs or members.
+//! then refuses receipts that contradict it about blocks, times, epochs or members.
 
 pub mod application_words;
 pub mod call_words;
@@ -21,19 +21,18 @@ mod reading;
 mod tests;
 
 use crate::clients::client::client_session::Proof;
-use crate::common::epoch_chain::{ChainError, EpochChain, EpochLink, MemberKeys};
+use crate::common::epoch_chain::{ChainError, EpochChain, EpochLink};
 use crate::common::membership::{Genesis, Member};
-use crate::common::message::{
-    Attestation, BlockHeader, Request, RequestError, SignedRequest, result_leaf,
-};
+use crate::common::message::{BlockHeader, Request, RequestError, SignedRequest, result_leaf};
 use crate::common::outcome::Outcome;
+use crate::common::proven_header::AttestationError;
 use crate::common::types::{Epoch, ReplicaId, Sequence, Timestamp};
 use crate::common::wire;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::VerifyingKey;
 use conclave_crypto::merkle::MerklePath;
 use conclave_crypto::mistake;
-use conclave_crypto::signature::{Signature, Signed};
+use conclave_crypto::signature::Signature;
 
 /// A receipt's text is no longer than this. Bytes.
 pub const RECEIPT_BYTES_MAX: usize = 64 << 20;
@@ -114,6 +113,9 @@ pub enum ReceiptError {
     /// The header names other members than those proven.
     #[error("the block's header names other members than genesis and the receipt's changes prove")]
     Membership,
+    /// The header does not fit the changes of members.
+    #[error("the block's header does not fit the changes of members: {0}")]
+    Header(ChainError),
     /// The number of attestations is not f+1.
     #[error("the receipt has {found} attestations where exactly {expected} are required")]
     Attestations {
@@ -151,6 +153,17 @@ pub enum ReceiptError {
     },
 }
 
+impl From<AttestationError> for ReceiptError {
+    fn from(error: AttestationError) -> Self {
+        match error {
+            AttestationError::Count { expected, found } => Self::Attestations { expected, found },
+            AttestationError::Order => Self::Order,
+            AttestationError::Stranger(replica) => Self::Stranger(replica),
+            AttestationError::Signature(replica) => Self::Attestation(replica),
+        }
+    }
+}
+
 impl Receipt {
     /// The receipt of a completed request; `links` are the changes of members before its epoch, as
     /// [`crate::clients::client::client_session::ClientSession::links_before`] has them.
@@ -181,16 +194,17 @@ impl Receipt {
         if expected != found {
             return Err(ReceiptError::Cluster { expected, found });
         }
-        let members = self.members(genesis)?;
-        let within = header.next_epoch == header.epoch;
-        let ends = header.epoch < header.next_epoch && header.next_epoch == header.epoch.next();
-        if !(ends || within && header.membership == members.digest()) {
-            return Err(ReceiptError::Membership);
-        }
-        let attested_by = self.attested_by(&members)?;
+        let signers = self.chain(genesis)?.signers(header).map_err(|error| {
+            let is_unknown = matches!(error, ChainError::UnknownMembers(_));
+            if is_unknown { ReceiptError::Membership } else { ReceiptError::Header(error) }
+        })?;
+        let proven = signers.attested_by(&self.attestations)?;
+        let has_attested = |it: &&Member| self.attestations.iter().any(|(id, _)| *id == it.id);
+        let attested_by =
+            signers.members().members().iter().filter(has_attested).cloned().collect();
         self.verify_request()?;
         let leaf = result_leaf(&self.request.digest(), &self.result);
-        if self.path.root_of(leaf) != Ok(header.results_root) {
+        if self.path.root_of(leaf) != Ok(proven.header().results_root) {
             return Err(ReceiptError::Path);
         }
         let outcome =
@@ -202,7 +216,7 @@ impl Receipt {
             request: self.request.request(),
             outcome,
             height: header.height,
-            block: header.hash(),
+            block: proven.hash(),
             epoch: header.epoch,
             timestamp: header.timestamp,
             attested_by,
@@ -227,8 +241,15 @@ impl Receipt {
         }
     }
 
-    /// The members of the block's epoch, by the changes in the receipt.
-    fn members(&self, genesis: &Genesis) -> Result<std::sync::Arc<MemberKeys>, ReceiptError> {
+    /// The last block of the members that signed this receipt, if the pin proves that they have changed since. Whoever
+    /// holds f+1 of their keys can forge a receipt of any block before that one. The caller has verified both receipts.
+    #[must_use]
+    pub fn signers_replaced_at<'a>(&self, pin: &'a Self) -> Option<&'a BlockHeader> {
+        pin.epochs.iter().map(|link| &link.header).find(|end| end.epoch >= self.header.epoch)
+    }
+
+    /// The members of each epoch up to the block's, by the changes in the receipt.
+    fn chain(&self, genesis: &Genesis) -> Result<EpochChain, ReceiptError> {
         let mut chain = EpochChain::new(genesis).map_err(ReceiptError::Genesis)?;
         let mut before = Sequence(0);
         for link in &self.epochs {
@@ -244,35 +265,7 @@ impl Receipt {
             }
             before = height;
         }
-        Ok(chain.members().clone())
-    }
-
-    fn attested_by(&self, members: &MemberKeys) -> Result<Vec<Member>, ReceiptError> {
-        let (expected, found) = (members.sizes().f_plus_one(), self.attestations.len());
-        if !is_fully_attested(found, expected) {
-            return Err(ReceiptError::Attestations { expected, found });
-        }
-        if self.attestations.windows(2).any(|pair| pair[0].0 >= pair[1].0) {
-            return Err(ReceiptError::Order);
-        }
-        let hash = self.header.hash();
-        let mut attested_by = Vec::with_capacity(found);
-        for (replica, signature) in &self.attestations {
-            let stranger = || ReceiptError::Stranger(*replica);
-            let key = members.key(*replica).ok_or_else(stranger)?;
-            let value = Attestation {
-                epoch: self.header.epoch,
-                height: self.header.height,
-                header: hash,
-                replica: *replica,
-            };
-            Signed { value, signature: *signature }
-                .verify(key, &self.header.cluster)
-                .map_err(|_| ReceiptError::Attestation(*replica))?;
-            let member = members.members().iter().find(|member| member.id == *replica);
-            attested_by.push(member.ok_or_else(stranger)?.clone());
-        }
-        Ok(attested_by)
+        Ok(chain)
     }
 
     fn verify_request(&self) -> Result<(), ReceiptError> {
@@ -307,8 +300,8 @@ impl Receipt {
     }
 }
 
-/// Whether two headers can be in one chain: it has one block at each height, its epochs never go back, and its members
-/// change only at the end of an epoch.
+/// Whether two headers can be in one chain: it has one block at each height, its epochs and its time never go back,
+/// and its members change only at the end of an epoch.
 fn can_share_a_chain(one: &BlockHeader, other: &BlockHeader) -> bool {
     if one.height == other.height {
         return one == other;
@@ -316,11 +309,7 @@ fn can_share_a_chain(one: &BlockHeader, other: &BlockHeader) -> bool {
     let (lower, higher) = if one.height < other.height { (one, other) } else { (other, one) };
     lower.cluster == higher.cluster
         && lower.next_epoch <= higher.epoch
+        && (lower.timestamp <= higher.timestamp || mistake!("pin-ignores-time"))
         && (lower.next_epoch != higher.next_epoch || lower.membership == higher.membership)
         && (lower.height.next() != higher.height || lower.hash() == higher.parent)
-}
-
-/// Whether a receipt has exactly f+1 attestations, so that a correct replica made one of them.
-fn is_fully_attested(found: usize, f_plus_one: usize) -> bool {
-    found == f_plus_one || (mistake!("receipt-with-f-attestations") && found + 1 == f_plus_one)
 }

@@ -3,11 +3,14 @@
 use super::*;
 use crate::clients::client::client_session::ProvenBlock;
 use crate::common::membership::{Limits, Membership, membership_change_digest};
-use crate::common::message::{Checkpoint, CheckpointCertificate, CheckpointVote, RequestBody};
+use crate::common::message::{
+    Attestation, Checkpoint, CheckpointCertificate, CheckpointVote, RequestBody,
+};
 use crate::common::types::{RequestNumber, SessionId};
 use crate::execution::kv::{Answer, OperationResult, Transaction};
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::merkle::MerkleTree;
+use conclave_crypto::signature::Signed;
 use std::sync::Arc;
 
 fn key(seed: u8) -> SecretKey {
@@ -397,6 +400,33 @@ fn a_pinned_receipt_tells_the_members_of_every_height_below_it() {
         assert_eq!(against(&honest), Ok(()));
         assert!(pins[0].verify_against(&genesis(), &[honest]).is_ok());
     }
+}
+
+#[test]
+fn former_members_cannot_date_a_block_after_a_pin_or_before_their_own_epoch() {
+    let old = [1, 2, 3, 4];
+    let pins = [after_two_changes()];
+    let dated = |epoch, height, ms| {
+        let timestamp = Timestamp(pins[0].header.timestamp.0.saturating_add_signed(ms));
+        BlockHeader { timestamp, ..header(epoch, height, &old) }
+    };
+    let against = |header| receipt_of(header, &old, &[0, 1]).verify_against(&genesis(), &pins);
+    assert!(against(dated(1, 150, 0)).is_ok() && against(dated(1, 150, -1)).is_ok());
+    assert!(matches!(against(dated(1, 150, 1)), Err(ReceiptError::Pin { .. })));
+
+    let header = BlockHeader { membership: pins[0].header.membership, ..dated(7, 900, -1) };
+    let mut backdated = receipt_of(header, &[6, 7, 8, 5], &[0, 2]);
+    backdated.epochs.clone_from(&pins[0].epochs);
+    let refusal = backdated.verify(&genesis(), &[]);
+    assert!(matches!(refusal, Err(ReceiptError::Header(ChainError::OutsideEpoch { .. }))));
+}
+
+#[test]
+fn a_pin_tells_where_the_signers_of_an_earlier_receipt_were_replaced() {
+    let (early, late) = (plain(), after_two_changes());
+    assert_eq!(early.signers_replaced_at(&late).map(|end| end.height), Some(Sequence(200)));
+    assert_eq!(late.signers_replaced_at(&late), None);
+    assert_eq!(late.signers_replaced_at(&early), None);
 }
 
 #[test]

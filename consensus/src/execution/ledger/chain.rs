@@ -241,8 +241,7 @@ impl<'a> Chain<'a> {
         certificate: &CheckpointCertificate,
         header: &BlockHeader,
     ) -> Result<(), String> {
-        let Checkpoint { height, epoch, header: hash, .. } = &certificate.checkpoint;
-        if (*height, *epoch, *hash) != (header.height, header.epoch, header.hash()) {
+        if !certificate.checkpoint.is_of(header) {
             return Err("the checkpoint certificate is of another block".to_owned());
         }
         MemberKeys::new(self.membership.members.clone(), self.faults)

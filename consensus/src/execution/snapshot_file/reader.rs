@@ -2,6 +2,7 @@
 
 use super::error::{SnapshotError, invalid};
 use super::format::{self, RECORD_BYTES_MAX, Records};
+use crate::common::epoch_chain::{ChainError, EpochChain, EpochLink};
 use crate::common::membership::Genesis;
 use crate::common::message::{Change, EpochEnd};
 use crate::common::types::Sequence;
@@ -58,13 +59,28 @@ pub fn read(
     secret: &Digest,
     sink: Sink<'_>,
 ) -> Result<Summary, SnapshotError> {
+    read_against(input, genesis, EpochChain::new(genesis).map_err(invalid)?, secret, sink)
+}
+
+/// As [`read`], for a caller that knows later members than those of the genesis. It refuses a snapshot that former
+/// members signed after they had left.
+///
+/// # Errors
+/// As [`read`].
+pub fn read_against(
+    input: impl Read,
+    genesis: &Genesis,
+    mut known: EpochChain,
+    secret: &Digest,
+    sink: Sink<'_>,
+) -> Result<Summary, SnapshotError> {
     let mut records = Records::open(input)?;
     let target: TransferTarget = records.value(RECORD_BYTES_MAX)?;
     let (found, expected) = (target.header.cluster, genesis.cluster());
     if found != expected {
         return Err(SnapshotError::OtherCluster { found, expected });
     }
-    let version = prove_target(&mut records, genesis, &target, sink)?;
+    let version = prove_target(&mut records, genesis, &mut known, &target, sink)?;
     let (mut leaves, mut rows) = (SetHash::new(secret), SetHash::new(secret));
     read_trie(&mut records, target.state_root(), &mut leaves, sink)?;
     let keys = read_rows(&mut records, leaves.count, &mut rows, sink)?;
@@ -79,6 +95,7 @@ pub fn read(
 fn prove_target(
     records: &mut Records<impl Read>,
     genesis: &Genesis,
+    known: &mut EpochChain,
     target: &TransferTarget,
     sink: Sink<'_>,
 ) -> Result<ClusterVersion, SnapshotError> {
@@ -93,6 +110,9 @@ fn prove_target(
         }
         chain.skip_epoch(&end).map_err(invalid)?;
         pass_end(&end, &chain, sink)?;
+        if genesis.faults().replicas_may_lie() {
+            follow(known, &end).map_err(contradiction)?;
+        }
         base = end.header.height;
     }
     if header.height <= base {
@@ -111,6 +131,7 @@ fn prove_target(
     chain.start_at(header, header.height);
     if genesis.faults().replicas_may_lie() {
         chain.certified_header(header, certificate, end.as_ref()).map_err(invalid)?;
+        target.prove(known).map_err(contradiction)?;
     } else {
         let block: StoredBlock = records.value(BLOCK_BYTES_MAX)?;
         if block.header != *header {
@@ -121,6 +142,18 @@ fn prove_target(
     }
     end.map_or(Ok(()), |end| pass_end(&end, &chain, sink))?;
     Ok(version)
+}
+
+/// Checks an end against the changes that are known already, or else adds it to them.
+fn follow(known: &mut EpochChain, end: &EpochEnd) -> Result<(), ChainError> {
+    if end.header.epoch < known.newest() {
+        return known.signers(&end.header)?.certified_by(&end.certificate).map(drop);
+    }
+    known.extend(EpochLink::from(end)).map(drop)
+}
+
+fn contradiction(error: ChainError) -> SnapshotError {
+    invalid(format!("it contradicts the known changes of members: {error}"))
 }
 
 /// Reads the next end of an epoch, and notes the version to which it switches.

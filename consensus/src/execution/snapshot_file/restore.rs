@@ -1,7 +1,8 @@
 //! Makes a ledger of a snapshot.
 
 use super::error::{SnapshotError, invalid};
-use super::reader::{Part, Summary, read};
+use super::reader::{Part, Summary, read_against};
+use crate::common::epoch_chain::EpochChain;
 use crate::common::membership::Genesis;
 use crate::common::message::LedgerTip;
 use crate::common::types::ReplicaId;
@@ -20,7 +21,7 @@ use std::sync::Arc;
 /// The size of one write. It is small in tests, so that a restore takes many. Bytes.
 const WRITE_BYTES: usize = if cfg!(test) { 500 } else { 1 << 20 };
 
-/// Checks a snapshot as [`read`] does, and turns an empty storage into the ledger that a transfer of its state would
+/// Checks a snapshot as [`read`](super::read) does, and turns an empty storage into the ledger that a transfer of its state would
 /// leave. Returns the tip from which an engine then starts.
 ///
 /// Rows are written before they are proven. So the caller must discard the storage unless this succeeds, also after a
@@ -37,6 +38,23 @@ pub fn restore<S: Storage>(
     secret: &Digest,
     draft: &Arc<S>,
 ) -> Result<(Summary, LedgerTip), SnapshotError> {
+    restore_against(input, genesis, EpochChain::new(genesis).map_err(invalid)?, secret, draft)
+}
+
+/// As [`restore`], with the checks of [`read_against`].
+///
+/// # Errors
+/// As [`restore`].
+///
+/// # Panics
+/// If the storage is not empty.
+pub fn restore_against<S: Storage>(
+    input: impl Read,
+    genesis: &Genesis,
+    known: EpochChain,
+    secret: &Digest,
+    draft: &Arc<S>,
+) -> Result<(Summary, LedgerTip), SnapshotError> {
     assert!(draft.last(Table::Meta, None)?.is_none(), "a snapshot is restored into a new storage");
     // This executor signs nothing, so any key will do.
     let key = Arc::new(SecretKey::from_seed([0; 32]));
@@ -49,7 +67,7 @@ pub fn restore<S: Storage>(
     for (key, _) in Registry::genesis_rows(genesis) {
         batch.delete(Table::Registry, key);
     }
-    let summary = read(input, genesis, secret, &mut |part| {
+    let summary = read_against(input, genesis, known, secret, &mut |part| {
         match part {
             Part::EpochEnd(end) => {
                 batch.put(Table::Checkpoints, epoch_end_key(end.header.epoch), wire::encode(end));

@@ -1,10 +1,10 @@
 //! The certified state that a fetch aims at, and the number of that fetch.
 
-use crate::common::epoch_chain::{ChainError, MemberKeys};
+use crate::common::epoch_chain::{ChainError, EpochChain, MemberKeys};
 use crate::common::message::{BlockHeader, CheckpointCertificate};
+use crate::common::proven_header::ProvenHeader;
 use crate::common::types::Sequence;
 use conclave_crypto::digest::Digest;
-use conclave_crypto::mistake;
 use serde::{Deserialize, Serialize};
 
 /// A certified state.
@@ -29,28 +29,25 @@ impl TransferTarget {
         self.certificate.checkpoint.state_root
     }
 
-    /// Whether these members certify it; `members` are those of the header's epoch.
+    /// Proves the header and the state root.
+    ///
+    /// # Errors
+    /// [`ChainError`] that says what fails.
+    pub fn prove(&self, chain: &EpochChain) -> Result<ProvenHeader, ChainError> {
+        chain.signers(&self.header)?.certified_by(&self.certificate)
+    }
+
+    /// Whether these members certify it; `members` are those of the header's epoch. Unlike [`Self::prove`], this does
+    /// not notice that they signed after they had left.
     ///
     /// # Errors
     /// [`ChainError`] that says what fails.
     pub fn verify(&self, members: &MemberKeys, cluster: &Digest) -> Result<(), ChainError> {
-        let checkpoint = &self.certificate.checkpoint;
         if self.header.cluster != *cluster {
             return Err(ChainError::Cluster);
         }
-        if checkpoint.header != self.header.hash()
-            || checkpoint.height != self.header.height
-            || checkpoint.epoch != self.header.epoch
-        {
-            return Err(ChainError::Header(checkpoint.height));
-        }
-        self.verify_signatures(members, cluster)
-    }
-
-    /// Checks that these members signed the certificate: one peer's claim proves no state.
-    fn verify_signatures(&self, members: &MemberKeys, cluster: &Digest) -> Result<(), ChainError> {
-        if mistake!("target-from-a-claim") {
-            return Ok(());
+        if !self.certificate.checkpoint.is_of(&self.header) {
+            return Err(ChainError::Header(self.certificate.checkpoint.height));
         }
         members.verify_certificate(&self.certificate, cluster)
     }

@@ -34,7 +34,7 @@ pub(super) fn run(file: &Path, directory: &Path) -> Result<Facts, CommandError> 
         &genesis.cluster(),
         resources,
         |draft| {
-            let (summary, tip) = snapshot.restore(genesis, draft)?;
+            let (summary, tip) = snapshot.restore_in_home(directory, genesis, draft)?;
             let version = summary.version;
             if version > consented {
                 return Err(refusal(format!(

@@ -1,15 +1,16 @@
 //! Checks which of the replicas' answers are proven, and acts on them.
 
 use super::primary_guess::OWN_TOKEN;
-use super::tally::ProvenBlock;
+use super::tally::{Counted, ProvenBlock};
 use super::{
-    ClientSession, Completion, Destination, Event, Misbehaviour, OPENING, Phase, Proof,
+    ClientSession, Completion, Destination, Event, Fallback, Misbehaviour, OPENING, Phase, Proof,
     SessionState, Ticket, WindowEntry,
 };
 use crate::clients::frames::client_wire::{ClientFrame, NodeStatus};
-use crate::common::epoch_chain::MemberKeys;
+use crate::common::epoch_chain::{ChainError, MemberKeys};
 use crate::common::message::{BlockHeader, BlockReplies, RequestBody, ResultEntry, result_leaf};
 use crate::common::outcome::{Outcome, Refusal};
+use crate::common::proven_header::Signers;
 use crate::common::types::{Epoch, ReplicaId};
 use crate::common::wire;
 use conclave_crypto::digest::Digest;
@@ -35,19 +36,12 @@ impl ClientSession {
         if let Phase::Opening { pending, .. } = &mut self.phase {
             pending.has_reply = true;
         }
-        let Some(members) = self.attesters(&header, from) else { return };
-        let hash = header.hash();
+        let Some(signers) = self.signers(&header, from) else { return };
         let signed = self.config.receipts && self.config.faults.replicas_may_lie();
-        let block = match self.tally.count_attestation(
-            hash,
-            &header,
-            from,
-            attestation,
-            &members,
-            signed,
-        ) {
-            Ok(Some(block)) => block,
-            Ok(None) => return self.listening.helped(from),
+        let (block, is_final) = match self.tally.count(signers, from, attestation, signed) {
+            Ok(Counted::Proven(block)) => (block, true),
+            Ok(Counted::Unsigned(block)) => (block, false),
+            Ok(Counted::Unproven) => return self.listening.helped(from),
             Err(_) if header.epoch > self.chain().newest() => {
                 self.ends_wanted = true;
                 return;
@@ -58,25 +52,21 @@ impl ClientSession {
         for entry in results {
             if let Some(number) = self.by_digest.get(&entry.request).copied()
                 && self.can_be_executed_in(number, header.epoch)
-                && let Err(what) = self.on_result(number, entry, &block, now_ms)
+                && let Err(what) = self.on_result(number, entry, &block, is_final, now_ms)
             {
                 return self.misbehaved(from, what);
             }
         }
     }
 
-    /// The members among which this replica's attestation of the header counts, if it counts.
-    fn attesters(&mut self, header: &BlockHeader, from: ReplicaId) -> Option<Arc<MemberKeys>> {
-        let (then, now) = (self.chain().members_of(header.epoch).clone(), self.members().clone());
-        let is_unknown = self.unknown_members(header, &then, from);
-        self.ends_wanted |= is_unknown;
-        if !self.config.faults.replicas_may_lie() {
-            // A replica that does not lie is right about every block, whoever voted for it.
-            return [now, then].into_iter().find(|members| members.key(from).is_some());
-        }
-        // A replica that has joined or has got another key since then was not among the members of that block.
-        let had_key = then.key(from).is_some_and(|key| now.key(from).is_none_or(|it| it == key));
-        (had_key && !is_unknown).then_some(then)
+    /// The empty tally of a header, if this replica's word counts in it. Notes when the ends of epochs are missing.
+    fn signers(&mut self, header: &BlockHeader, from: ReplicaId) -> Option<Signers> {
+        let signers = self.chain().signers(header);
+        self.ends_wanted |= match &signers {
+            Ok(signers) => self.unknown_members(header, signers.members(), from),
+            Err(error) => matches!(error, ChainError::UnknownMembers(_)),
+        };
+        signers.ok().filter(|it| it.has_kept_key(from) || self.members().key(from).is_some())
     }
 
     /// Whether this epoch had not ended when the request was first sent. After four members have grown to seven, two
@@ -93,12 +83,13 @@ impl ClientSession {
             || (members.key(from).is_none() && header.epoch >= self.chain().newest())
     }
 
-    /// Handles a result of a proven block.
+    /// Handles a result of a proven block. Unless the proof `is_final`, the signatures for a receipt may still come.
     fn on_result(
         &mut self,
         number: u64,
         entry: ResultEntry,
         block: &Arc<ProvenBlock>,
+        is_final: bool,
         now_ms: u64,
     ) -> Result<(), Misbehaviour> {
         if self.config.faults.replicas_may_lie() {
@@ -110,13 +101,15 @@ impl ClientSession {
         }
         let outcome: Outcome = wire::decode(&entry.result, wire::FRAME_BYTES_MAX)
             .map_err(|_| Misbehaviour::Outcome)?;
-        if let Outcome::Duplicate { .. } = outcome {
-            // The request stays outstanding: a replica that has the original answer sends it when the request comes
-            // again.
+        if is_duplicate(&outcome) || !(is_final || number == OPENING) {
+            // The request stays outstanding: a replica that has the original answer, or the key of its block, sends it
+            // when the request comes again.
+            let is_better = |it: &Fallback| is_duplicate(&it.outcome) && !is_duplicate(&outcome);
             if let Some(pending) = self.pending_mut(number)
-                && pending.duplicate.is_none()
+                && pending.fallback.as_ref().is_none_or(is_better)
             {
-                pending.duplicate = Some((outcome, entry, block.clone(), 0));
+                let block = block.clone();
+                pending.fallback = Some(Fallback { outcome, entry, block, resends: 0 });
             }
             return Ok(());
         }
@@ -233,6 +226,10 @@ impl ClientSession {
             self.out.push(Event::Status { token, replica: from, status });
         }
     }
+}
+
+fn is_duplicate(outcome: &Outcome) -> bool {
+    matches!(outcome, Outcome::Duplicate { .. })
 }
 
 /// Whether a result's Merkle path, which leads to `root`, proves that the result is in the block with this header.

@@ -82,6 +82,14 @@ pub struct Proof {
     pub block: Arc<ProvenBlock>,
 }
 
+impl Proof {
+    /// Whether it has the attestations that a receipt needs; see [`ProvenBlock::attestations`].
+    #[must_use]
+    pub fn is_attested(&self) -> bool {
+        !self.block.attestations.is_empty()
+    }
+}
+
 /// An answered request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Completion {

@@ -13,7 +13,8 @@
 //! look-up per result, and each completed request one Merkle path.
 //!
 //! The members are those of the block's epoch, and a request is never accepted as executed in an epoch whose end was
-//! proven before it was sent.
+//! proven before it was sent. If too many of them have left or changed their keys while the replies were lost, the word
+//! of f+1 present voters proves the result instead, without a receipt.
 //!
 //! Each request executes exactly once. Requests are numbered from 1 in a session, and `acknowledged` is the number up
 //! to which all are answered. The session resends a request with the same bytes until it is answered, without a time
@@ -76,8 +77,17 @@ struct Pending {
     retry: bool,
     /// Whether a replica has replied to it, whatever that reply proves. Noted only for an OpenSession.
     has_reply: bool,
-    /// The proven answer that it was executed before, in another block, and the number of resends since.
-    duplicate: Option<(Outcome, ResultEntry, Arc<ProvenBlock>, u32)>,
+    fallback: Option<Fallback>,
+}
+
+/// A proven answer that is taken if no better one comes: that the request was executed before, in another block, or its
+/// result without the signatures for a receipt.
+struct Fallback {
+    outcome: Outcome,
+    entry: ResultEntry,
+    block: Arc<ProvenBlock>,
+    /// The number of resends since it came.
+    resends: u32,
 }
 
 enum WindowEntry {

@@ -1,13 +1,13 @@
 //! Sending and resending, and how long to wait in between.
 
-use super::{ClientSession, Destination, OPENING, Pending, Phase, WindowEntry};
+use super::{ClientSession, Destination, Fallback, OPENING, Pending, Phase, WindowEntry};
 use crate::clients::frames::client_wire::ClientFrame;
 use crate::common::message::{Request, RequestBody, SignedRequest};
 use crate::common::types::{ReplicaId, SessionId};
 use conclave_crypto::reached;
 
-/// Resends after a proven Duplicate, before the Duplicate is taken for the answer because the original is lost.
-const DUPLICATE_RESENDS_MAX: u32 = 3;
+/// Resends after which a [`Fallback`] is taken for the answer.
+const FALLBACK_RESENDS_MAX: u32 = 3;
 
 impl ClientSession {
     pub(super) fn open(&mut self, close: Option<SessionId>, attempts: u32, now_ms: u64) {
@@ -47,7 +47,7 @@ impl ClientSession {
             busy: 0,
             retry: false,
             has_reply: false,
-            duplicate: None,
+            fallback: None,
         }
     }
 
@@ -68,10 +68,10 @@ impl ClientSession {
         let to = if std::mem::take(&mut pending.retry) { retry_to } else { Destination::All };
         let unanswered_by = pending.sent_to.filter(|_| to == Destination::All);
         pending.sent_to = single_replica(to);
-        if let Some((.., resends)) = &mut pending.duplicate {
+        if let Some(Fallback { resends, .. }) = &mut pending.fallback {
             *resends += 1;
-            if *resends >= DUPLICATE_RESENDS_MAX {
-                return self.give_up_on_the_original(number, now_ms);
+            if *resends >= FALLBACK_RESENDS_MAX {
+                return self.fall_back(number, now_ms);
             }
         }
         if to == Destination::All {
@@ -126,10 +126,10 @@ impl ClientSession {
         }
     }
 
-    /// Completes a request with its proven Duplicate, because no replica has the original answer any more.
-    fn give_up_on_the_original(&mut self, number: u64, now_ms: u64) {
+    /// Completes a request with its fallback, because no better answer has come.
+    fn fall_back(&mut self, number: u64, now_ms: u64) {
         let Some(pending) = self.pending_mut(number) else { return };
-        if let Some((outcome, entry, block, _)) = pending.duplicate.take() {
+        if let Some(Fallback { outcome, entry, block, .. }) = pending.fallback.take() {
             self.complete(number, outcome, entry, block, now_ms);
         }
     }

@@ -1,12 +1,10 @@
-//! Counts the replicas that attest each block, until f+1 do.
+//! Keeps the tally of each block that answers an outstanding request, until the block is proven.
 
-use crate::common::epoch_chain::MemberKeys;
-use crate::common::message::{Attestation, BlockHeader};
+use crate::common::message::BlockHeader;
+use crate::common::proven_header::{AttestationError, ProvenHeader, Signers};
 use crate::common::types::ReplicaId;
 use conclave_crypto::digest::Digest;
-use conclave_crypto::keys::VerifyingKey;
-use conclave_crypto::mistake;
-use conclave_crypto::signature::{Signature, SignatureError, Signed};
+use conclave_crypto::signature::Signature;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
@@ -19,12 +17,29 @@ pub(super) const BLOCKS_MAX: usize = 2 * crate::common::message::REQUEST_WINDOW 
 pub struct ProvenBlock {
     /// Its header.
     pub header: BlockHeader,
-    /// Exactly f+1 attestations, in id order.
+    /// Exactly f+1 attestations, in id order. There are none if too many members of the block's epoch have left or
+    /// changed their keys, and f+1 of the present voters confirmed the block instead. It has no receipt then.
     pub attestations: Vec<(ReplicaId, Signature)>,
 }
 
+impl ProvenBlock {
+    fn new(proven: &ProvenHeader, signers: &Signers) -> Arc<Self> {
+        Arc::new(Self { header: proven.header().clone(), attestations: signers.attestations() })
+    }
+}
+
+/// What is known of a block after a reply.
+pub(super) enum Counted {
+    /// Too few replicas vouch for it.
+    Unproven,
+    /// The block is true, but the signatures for its receipts are missing and may still come.
+    Unsigned(Arc<ProvenBlock>),
+    /// Nothing more can be expected.
+    Proven(Arc<ProvenBlock>),
+}
+
 enum Block {
-    Gathering { vouchers: BTreeMap<ReplicaId, Signature> },
+    Gathering(Box<Signers>),
     Proven(Arc<ProvenBlock>),
 }
 
@@ -41,52 +56,53 @@ pub(super) struct Tally {
 }
 
 impl Tally {
-    /// Counts a replica's attestation of this header, whose hash is `hash`. Returns the block once f+1 replicas have
-    /// attested it, and at every later call. Where answers are `signed`, a signature is checked only if it can still
-    /// matter: once per block and replica, and never for a proven block.
-    pub(super) fn count_attestation(
+    /// Counts a replica's reply for the header whose empty tally is `signers`. Where answers are `signed`, a signature
+    /// is checked only if it can still matter: once per block and replica, and never for a proven block.
+    pub(super) fn count(
         &mut self,
-        hash: Digest,
-        header: &BlockHeader,
+        mut signers: Signers,
         replica: ReplicaId,
         signature: Signature,
-        members: &MemberKeys,
         signed: bool,
-    ) -> Result<Option<Arc<ProvenBlock>>, SignatureError> {
-        match self.blocks.get(&hash) {
-            Some(Block::Proven(block)) => return Ok(Some(block.clone())),
-            Some(Block::Gathering { vouchers }) if vouchers.contains_key(&replica) => {
-                return Ok(None);
-            }
-            Some(Block::Gathering { .. }) | None => {}
+    ) -> Result<Counted, AttestationError> {
+        let hash = signers.hash();
+        if let Some(Block::Proven(block)) = self.blocks.get(&hash) {
+            return Ok(Counted::Proven(block.clone()));
         }
-        let key = members.key(replica).ok_or(SignatureError)?;
-        // Without signatures, the connection on which the answer came identifies the replica.
-        if signed {
-            let value =
-                Attestation { epoch: header.epoch, height: header.height, header: hash, replica };
-            verify_attestation(&Signed { value, signature }, key, &header.cluster)?;
+        if let Some(Block::Gathering(earlier)) = self.blocks.get(&hash) {
+            signers.take_over(Signers::clone(earlier));
         }
-        self.remember(hash, replica);
-        let block = self
-            .blocks
-            .entry(hash)
-            .or_insert_with(|| Block::Gathering { vouchers: BTreeMap::new() });
-        let Block::Gathering { vouchers } = block else { return Ok(None) };
-        vouchers.insert(replica, signature);
-        if vouchers.len() < attestations_needed(members) {
-            return Ok(None);
+        let is_new = !signers.counts(replica);
+        match (signers.has_kept_key(replica), signed) {
+            (true, true) => signers.attest(replica, signature)?,
+            (true, false) => signers.attest_unchecked(replica, signature),
+            (false, _) => {}
         }
-        let attestations = std::mem::take(vouchers).into_iter().collect();
-        let proven = Arc::new(ProvenBlock { header: header.clone(), attestations });
-        *block = Block::Proven(proven.clone());
+        signers.confirm(replica);
+        if is_new && signers.counts(replica) {
+            self.remember(hash, replica);
+        }
+        let confirmed = || signers.confirmed().filter(|_| !signed || !signers.can_be_attested());
+        if let Some(proven) = signers.attested().or_else(confirmed) {
+            return Ok(Counted::Proven(self.keep(hash, ProvenBlock::new(&proven, &signers))));
+        }
+        let unsigned = signers.confirmed().map(|proven| ProvenBlock::new(&proven, &signers));
+        if signers.counts(replica) {
+            self.blocks.insert(hash, Block::Gathering(Box::new(signers)));
+        }
+        Ok(unsigned.map_or(Counted::Unproven, Counted::Unsigned))
+    }
+
+    /// Keeps a proven block, and forgets the oldest one if there are too many.
+    fn keep(&mut self, hash: Digest, block: Arc<ProvenBlock>) -> Arc<ProvenBlock> {
+        self.blocks.insert(hash, Block::Proven(block.clone()));
         self.proven.push_back(hash);
         if self.proven.len() > BLOCKS_MAX
             && let Some(oldest) = self.proven.pop_front()
         {
             self.blocks.remove(&oldest);
         }
-        Ok(Some(proven))
+        block
     }
 
     /// Notes that this replica attested a block, and forgets its oldest attestation if it has too many.
@@ -97,11 +113,10 @@ impl Tally {
             return;
         }
         let Some(oldest) = words.pop_front() else { return };
-        if let Some(Block::Gathering { vouchers }) = self.blocks.get_mut(&oldest) {
-            vouchers.remove(&replica);
-            if vouchers.is_empty() {
-                self.blocks.remove(&oldest);
-            }
+        if let Some(Block::Gathering(signers)) = self.blocks.get_mut(&oldest)
+            && signers.forget(replica)
+        {
+            self.blocks.remove(&oldest);
         }
     }
 
@@ -109,19 +124,4 @@ impl Tally {
     pub(super) fn len(&self) -> usize {
         self.blocks.len()
     }
-}
-
-/// Checks that the replica with this key signed the attestation.
-fn verify_attestation(
-    attestation: &Signed<Attestation>,
-    key: &VerifyingKey,
-    cluster: &Digest,
-) -> Result<(), SignatureError> {
-    let verified = attestation.verify(key, cluster);
-    if mistake!("client-ignores-signatures") { Ok(()) } else { verified }
-}
-
-/// How many attestations prove a block: f+1, so that a correct replica made one of them.
-fn attestations_needed(members: &MemberKeys) -> usize {
-    members.sizes().f_plus_one() - usize::from(mistake!("client-believes-f"))
 }

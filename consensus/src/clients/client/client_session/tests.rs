@@ -678,6 +678,13 @@ fn end_of_epoch_0(cluster: &Cluster, next: &Membership) -> EpochEnd {
     EpochEnd { header, certificate, next: next.clone(), batch: Arc::new(Batch::null()) }
 }
 
+/// Makes this the first header of the epoch that follows the end.
+fn place_after(header: &mut BlockHeader, end: &EpochEnd) {
+    let BlockHeader { height, membership, next_epoch, .. } = end.header;
+    (header.epoch, header.next_epoch) = (next_epoch, next_epoch);
+    (header.height, header.membership) = (height.next(), membership);
+}
+
 #[test]
 fn members_that_changed_are_believed_after_the_proof_of_the_change_and_not_before() {
     let mut cluster = Cluster::new();
@@ -691,9 +698,7 @@ fn members_that_changed_are_believed_after_the_proof_of_the_change_and_not_befor
     let end = end_of_epoch_0(&before, &cluster.membership);
     let (_, events) = session.submit(b"put".to_vec(), 10).unwrap();
     let mut block = cluster.block(&[(submitted(&events)[0].digest(), executed(7))]);
-    block.0.epoch = Epoch(1);
-    block.0.next_epoch = Epoch(1);
-    block.0.membership = end.header.membership;
+    place_after(&mut block.0, &end);
     for replica in [2, 3] {
         let events = session.on_frame(ReplicaId(replica), cluster.frame(&block, replica), 11);
         assert!(

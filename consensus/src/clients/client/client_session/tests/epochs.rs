@@ -51,8 +51,7 @@ fn two_liars_of_seven_cannot_answer_a_new_request_as_two_of_the_first_four() {
     assert!(!completes(&mut session, &cluster, &forged, &[2, 3]));
 
     let mut block = cluster.block(&[(request, executed(7))]);
-    (block.0.epoch, block.0.next_epoch, block.0.membership) =
-        (Epoch(1), Epoch(1), end.header.membership);
+    place_after(&mut block.0, &end);
     assert!(!completes(&mut session, &cluster, &block, &[2, 3]));
     assert!(completes(&mut session, &cluster, &block, &[6]));
 }
@@ -126,8 +125,7 @@ fn heir_of_a_session_opened_twice() -> (Cluster, ClientSession, (BlockHeader, Ve
     let recorded = cluster.block(&[(opening, opened(1))]);
     let end = grow_to_seven(&mut cluster);
     let mut again = cluster.block(&[(opening, opened(1))]);
-    (again.0.epoch, again.0.next_epoch, again.0.membership) =
-        (Epoch(1), Epoch(1), end.header.membership);
+    place_after(&mut again.0, &end);
     for id in 0..3 {
         let _ = first.on_announcement(ReplicaId(id), announcement(&end, Limits::default()), 5);
     }
@@ -156,4 +154,68 @@ fn an_heir_whose_session_is_recorded_in_an_ended_epoch_opens_one_of_its_own() {
 fn an_heir_that_reaches_no_replica_repeats_its_question() {
     let (_, mut heir, (_, results)) = heir_of_a_session_opened_twice();
     assert_eq!(submitted(&heir.on_tick(10 * TIMEOUT_MS))[0].digest(), results[0].request);
+}
+
+#[test]
+fn the_first_four_cannot_answer_an_old_request_in_a_block_after_their_epoch() {
+    let mut cluster = Cluster::new();
+    let mut session = cluster.open();
+    let request = submitted(&session.submit(b"put".to_vec(), 10).unwrap().1)[0].digest();
+    let mut forged = cluster.block(&[(request, executed(6))]);
+    let end = grow_to_seven(&mut cluster);
+    forged.0.height = end.header.height.next();
+    let _ = session.on_announcement(ReplicaId(0), announcement(&end, Limits::default()), 11);
+    assert!(!completes(&mut session, &cluster, &forged, &[2, 3]));
+}
+
+/// Gives these replicas new keys, and tells the session.
+fn rotate(cluster: &mut Cluster, session: &mut ClientSession, replicas: &[usize]) {
+    for id in replicas.iter().copied() {
+        cluster.keys[id] = SecretKey::from_seed([40 + id as u8; 32]);
+        cluster.membership.members[id].key = cluster.keys[id].public();
+    }
+    let end = end_of_epoch_0(&Cluster::new(), &cluster.membership);
+    let _ = session.on_frame(ReplicaId(0), NodeFrame::EpochEnds(vec![end]), 11);
+}
+
+#[test]
+fn present_voters_prove_a_result_whose_replies_were_lost_until_three_keys_had_changed() {
+    let mut cluster = Cluster::new();
+    let mut session = cluster.open();
+    let request = submitted(&session.submit(b"put".to_vec(), 10).unwrap().1)[0].digest();
+    let block = cluster.block(&[(request, executed(7))]);
+    rotate(&mut cluster, &mut session, &[1, 2, 3]);
+    assert!(!completes(&mut session, &cluster, &block, &[1, 1]));
+    let done = completions(session.on_frame(ReplicaId(2), cluster.frame(&block, 2), 20));
+    assert_eq!((&done[0].outcome, done[0].proof.is_attested()), (&executed(7), false));
+}
+
+#[test]
+fn a_session_waits_for_the_signatures_of_a_receipt_while_they_may_come_but_not_for_ever() {
+    for is_silent in [false, true] {
+        let mut cluster = Cluster::new();
+        let mut session = cluster.open();
+        let request = submitted(&session.submit(b"put".to_vec(), 10).unwrap().1)[0].digest();
+        let block = cluster.block(&[(request, executed(7))]);
+        rotate(&mut cluster, &mut session, &[2, 3]);
+        assert!(!completes(&mut session, &cluster, &block, &[2, 3, 0]));
+        let events = if is_silent {
+            (1..=3).flat_map(|round| session.on_tick(round * 100 * TIMEOUT_MS)).collect()
+        } else {
+            session.on_frame(ReplicaId(1), cluster.frame(&block, 1), 20)
+        };
+        let done = completions(events);
+        assert_eq!((&done[0].outcome, done[0].proof.is_attested()), (&executed(7), !is_silent));
+    }
+}
+
+#[test]
+fn present_voters_prove_the_opening_of_a_session_at_once() {
+    let mut cluster = Cluster::new();
+    let (mut session, events) =
+        ClientSession::new(cluster.config(), SessionState::default(), [1; 16], 0).unwrap();
+    let block = cluster.block(&[(submitted(&events)[0].digest(), opened(1))]);
+    rotate(&mut cluster, &mut session, &[2, 3]);
+    assert!(!completes(&mut session, &cluster, &block, &[2, 3]));
+    assert_eq!(session.session(), Some(SessionId(1)));
 }
