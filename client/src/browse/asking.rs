@@ -106,14 +106,14 @@ impl Browser {
         heard.into_iter().next().map(|(_, reply)| (reply, Mark::Reported))
     }
 
-    /// The mark of a fact that these distinct replicas state, if they are enough to include a correct member.
+    /// The mark of a fact that these distinct replicas state, if they include a correct voter. Observers do not count.
     pub(super) fn agreement<'a>(&self, of: impl Iterator<Item = &'a Member>) -> Option<Mark> {
         let members = self.chain.members();
-        let is_member = |it: &&Member| members.members().iter().any(|member| member.key == it.key);
         if !self.replicas_may_lie() {
             return Some(Mark::Reported);
         }
-        (of.filter(is_member).count() >= members.sizes().f_plus_one()).then_some(Mark::Agreed)
+        (of.filter(|it| members.contains(it)).count() >= members.sizes().f_plus_one())
+            .then_some(Mark::Agreed)
     }
 
     /// Notes why a replica was of no use, and asks it last from now on.

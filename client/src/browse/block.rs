@@ -1,6 +1,7 @@
 //! Fetches blocks with their signers, and the receipts of their requests.
 
 use conclave_config::Protocol;
+use conclave_consensus::clients::client::header_claims::MarkedHeader;
 use conclave_consensus::clients::frames::browse_wire::{Entry, Query, Reply, Unavailable};
 use conclave_consensus::clients::receipt::Receipt;
 use conclave_consensus::common::membership::{Member, Membership};
@@ -11,7 +12,6 @@ use conclave_consensus::execution::sessions::RequestPosition;
 use conclave_crypto::signature::Signature;
 
 use super::asking::NoReply;
-use super::headers::Attested;
 use super::{Author, BrowseError, Browser, Mark};
 use crate::error::ClientError;
 
@@ -69,7 +69,7 @@ impl Browser {
         from: u32,
         limit: u32,
     ) -> Result<Block, BrowseError> {
-        let Attested { header, mark, .. } = self.header(height).await?;
+        let MarkedHeader { header, mark, .. } = self.header(height).await?;
         // The path of the first request proves the count.
         let mut signers = Vec::new();
         let first = self.page(&header, 0, 1, |browser, certificate, _| {
@@ -91,7 +91,7 @@ impl Browser {
             BlockRequest { index: path.index, author, request, result }
         };
         let requests = entries.into_iter().map(request).collect();
-        let members = self.chain.members_of(header.epoch).members().len();
+        let members = self.chain.signers(&header).map_or(0, |it| it.members().members().len());
         Ok(Block { header, mark, signers, members, count, requests })
     }
 
@@ -105,7 +105,7 @@ impl Browser {
             let why = "this cluster has no receipts: its replicas are trusted not to lie";
             return Err(ClientError::Invalid(why.to_owned()).into());
         }
-        let Attested { header, mark, attestations } = self.header(height).await?;
+        let MarkedHeader { header, mark, attestations } = self.header(height).await?;
         if mark == Mark::Agreed {
             return Err(BrowseError::Unavailable(format!(
                 "too few of the replicas that decided block {height} are left to sign a new receipt for it"

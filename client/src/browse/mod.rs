@@ -1,8 +1,8 @@
 //! Fetches blocks, the histories of keys, receipts and evidence from a running cluster, and checks them.
 //!
 //! A [`Browser`] returns each fact with its [`Mark`]. It trusts no single replica: it takes contents from one, checks
-//! them against headers that f+1 attest, and turns to the next replica if they are wrong or incomplete. The replicas
-//! that it caught doing that are its [`Suspect`]s.
+//! them against headers that f+1 voters name, and turns to the next replica if they are wrong or incomplete. The
+//! replicas that it caught doing that are its [`Suspect`]s.
 //!
 //! ```no_run
 //! # async fn example(client: conclave_client::Client) -> Result<(), conclave_client::browse::BrowseError> {
@@ -25,10 +25,12 @@ mod history;
 mod keys;
 
 pub use block::{Block, BlockRequest, Signer};
+pub use conclave_consensus::clients::client::header_claims::Mark;
 pub use history::{Change, EarlierLives, Gap, History, HistoryOptions};
 pub use keys::{Child, Children};
 
 use conclave_config::ExitCode;
+use conclave_consensus::clients::client::header_claims::MarkedHeader;
 use conclave_consensus::common::epoch_chain::EpochChain;
 use conclave_consensus::common::membership::Member;
 use conclave_consensus::common::types::{ClientId, ReplicaId, Sequence};
@@ -38,28 +40,6 @@ use std::fmt;
 use crate::client::Client;
 use crate::error::ClientError;
 use asking::NoReply;
-use headers::Attested;
-
-/// How certain a fact is, from the least certain to the most.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Mark {
-    /// It is one replica's word. Where replicas are trusted not to lie, every fact is.
-    Reported,
-    /// f+1 replicas say the same.
-    Agreed,
-    /// This client checked the signatures.
-    Proven,
-}
-
-impl fmt::Display for Mark {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Reported => "reported",
-            Self::Agreed => "agreed",
-            Self::Proven => "proven",
-        })
-    }
-}
 
 /// The client that signed a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -148,7 +128,7 @@ pub struct Browser {
     replicas: Vec<Member>,
     /// The reason why each replica's last reply was of no use, if it was not.
     failures: BTreeMap<ReplicaId, NoReply>,
-    headers: BTreeMap<Sequence, Attested>,
+    headers: BTreeMap<Sequence, MarkedHeader>,
     organizations: BTreeMap<ClientId, Option<(String, Mark)>>,
     suspects: Vec<Suspect>,
 }

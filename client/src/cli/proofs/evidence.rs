@@ -188,6 +188,7 @@ fn table(protocol: Protocol, proven: &Proven) -> Table {
 
 /// The organization of the accused replica, which may have left since.
 fn organization(epochs: &EpochChain, accusation: &Accusation) -> String {
+    #[expect(clippy::disallowed_methods, reason = "evidence accuses a key, and has no header")]
     let members = epochs.members_of(accusation.epoch).members();
     let member = members.iter().find(|member| member.id == accusation.culprit);
     member.map_or_else(|| "-".to_owned(), |member| member.organization.clone())
