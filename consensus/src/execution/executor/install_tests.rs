@@ -3,6 +3,8 @@
 use super::fixture::{ADMIN, Ledger, block, genesis, key, open, open_session, run_with_checkpoint};
 use super::fixture::{state, submit};
 use super::{Executor, Replay, StateAt};
+use crate::clients::frames::browse_wire::{Query, Reply};
+use crate::clients::server::browse_server::BrowseServer;
 use crate::clients::server::reads::Reads;
 use crate::common::membership::Genesis;
 use crate::common::message::{Checkpoint, CheckpointCertificate, CheckpointVote, SignedRequest};
@@ -315,10 +317,33 @@ fn a_wrong_block_below_an_installed_state_counts_as_unproven_until_filling_repla
     assert!(executor.install_staged(&target).unwrap());
     let (mine, theirs) = (executor.reader(), open(&Arc::new(from)).reader());
     let is_right = || mine.block(Sequence(6)).unwrap() == theirs.block(Sequence(6)).unwrap();
+    let mut server = BrowseServer::open(mine.clone()).unwrap();
+    let mut attests = |height| {
+        let reply = server.serve(&Query::Attest(vec![Sequence(height)]), false).unwrap().reply;
+        reply != Reply::Attest(Vec::new())
+    };
     while let Some(height) = mine.missing().unwrap() {
         assert!(!is_right() && ledger::lowest(&*storage).unwrap() > Sequence(6));
+        assert!(attests(12) && !attests(6));
         mine.fill(&theirs.block(height).unwrap().unwrap()).unwrap();
     }
-    assert!(is_right());
+    assert!(is_right() && attests(6));
     assert_eq!(ledger::lowest(&*storage).unwrap(), Sequence(1));
+}
+
+#[test]
+fn a_request_below_a_gap_is_not_answered_again_until_its_block_is_linked() {
+    let (from, target) = source();
+    let storage = Arc::new(MemoryStorage::new());
+    let mut executor = open(&storage);
+    run_to(&mut executor, &storage, 5);
+    fetch(&mut executor, &storage, &from, &target);
+    assert!(executor.install_staged(&target).unwrap());
+    let (mine, theirs) = (executor.reader(), open(&Arc::new(from)).reader());
+    let is_answered = || mine.lookup(&requests(1)[0]).unwrap().is_some();
+    while let Some(height) = mine.missing().unwrap() {
+        assert!(!is_answered());
+        mine.fill(&theirs.block(height).unwrap().unwrap()).unwrap();
+    }
+    assert!(is_answered());
 }

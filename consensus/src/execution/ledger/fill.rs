@@ -16,6 +16,7 @@ use crate::common::wire::{self, FRAME_BYTES_MAX, WireError};
 use crate::execution::executor::BLOCK_ANSWER_BYTES_MAX;
 use crate::execution::kv::ANSWER_BYTES_MAX;
 use crate::execution::storage::{Durability, Storage, StorageError, Table, WriteBatch};
+use conclave_crypto::mistake;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -142,6 +143,20 @@ impl<S: Storage> LedgerHandle<S> {
         };
         let (batch, certificate) = (committed.batch, committed.proof);
         Ok(Some(StoredBlock { header, results, batch, certificate }))
+    }
+
+    /// A block's header, if the replica can vouch for it. Blocks below a gap are not linked to the transferred state:
+    /// if the state before was damaged, their results are wrong, and no checkpoint has shown that.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn linked_header(&self, height: Sequence) -> Result<Option<BlockHeader>, StorageError> {
+        // The gap is read first, because filling replaces a wrong header and closes the gap above it at once.
+        let first: Option<FirstBlock> = read(self.storage(), Table::Meta, META_FIRST)?;
+        if first.is_some_and(|first| height < first.lowest) && !mistake!("attests-below-a-gap") {
+            return Ok(None);
+        }
+        self.header(height)
     }
 
     /// The height of the block that [`Self::fill`] takes next; `None` when none is missing.

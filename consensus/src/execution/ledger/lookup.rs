@@ -81,7 +81,7 @@ impl<S: Storage> LedgerHandle<S> {
         else {
             return Ok(None);
         };
-        let Some(header) = self.header(height)? else { return Ok(None) };
+        let Some(header) = self.linked_header(height)? else { return Ok(None) };
         let Some((answers, bytes_read)) = self.last_answers.of(self.storage(), &header)? else {
             return Ok(None);
         };
