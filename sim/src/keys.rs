@@ -5,6 +5,7 @@ use conclave_consensus::common::membership::{
     ClientEntry, Genesis, Limits, Member, Membership, Role,
 };
 use conclave_consensus::common::types::{Epoch, ReplicaId};
+use conclave_crypto::PublicKey;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
 use std::cell::RefCell;
@@ -64,6 +65,16 @@ pub fn owner(id: u16) -> Arc<SecretKey> {
 #[must_use]
 pub fn later(number: u16) -> Arc<SecretKey> {
     key(Holder::Later(number))
+}
+
+/// The key that was made with this public half.
+///
+/// # Panics
+/// If this thread has made no such key.
+#[must_use]
+pub fn secret_of(public: &PublicKey) -> Arc<SecretKey> {
+    let found = KEYS.with_borrow(|keys| keys.values().find(|key| key.public() == *public).cloned());
+    found.expect("every key of a run is made here")
 }
 
 /// The name of a replica's own organization.

@@ -40,6 +40,7 @@ mod forged_batch;
 mod fork;
 pub mod former_members;
 mod hidden_polka;
+pub mod history_forgers;
 mod hostile;
 mod hostile_sessions;
 mod kept_view_change;

@@ -34,10 +34,7 @@ impl Check for Agreement {
             Fact::Executed { replica, executed, .. } if roles.is_sound(*replica) => {
                 self.block(*replica, executed.header.height, executed.hash)
             }
-            Fact::Attested { replica, header }
-                if roles.is_sound(*replica)
-                    && !roles.unchecked.contains(*replica, header.hash()) =>
-            {
+            Fact::Attested { replica, header } if roles.is_sound(*replica) => {
                 self.block(*replica, header.height, header.hash())
             }
             Fact::Installed { replica, target } if roles.is_correct(*replica) => {

@@ -150,7 +150,7 @@ pub enum Fact<'a> {
     LostEntries { replica: u16, peer: u16 },
     /// A replica put a transferred state in place.
     Installed { replica: u16, target: &'a TransferTarget },
-    /// A replica attested this block to a client.
+    /// A replica attested this block to a client, in a reply or to a browser.
     Attested { replica: u16, header: &'a BlockHeader },
     /// A replica decoded a peer's frame.
     Decoded { replica: u16, from: u16, bytes: usize, verifications: u64, accepted: bool },

@@ -39,7 +39,10 @@ impl Check for Receipts {
     fn see(&mut self, fact: &Fact<'_>, roles: &Roles) -> Result<(), String> {
         let Fact::Answered { completion, links, .. } = fact else { return Ok(()) };
         let epoch = completion.proof.block.header.epoch;
-        if self.kept.contains_key(&epoch) || self.kept.len() >= KEPT_MAX {
+        if !completion.proof.is_attested()
+            || self.kept.contains_key(&epoch)
+            || self.kept.len() >= KEPT_MAX
+        {
             return Ok(());
         }
         let receipt = Receipt::new(&completion.proof, links);

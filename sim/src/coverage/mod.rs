@@ -39,6 +39,9 @@ pub const MARKS: &[Mark] = &[
     required("a VIEW-CHANGE that NEW-VIEW names is fetched", "View change"),
     required("a batch is fetched by its digest", "Normal case"),
     required("a block that differs is set aside", "Checkpoints"),
+    required("a browser makes a receipt", "Proofs"),
+    required("f+1 earlier members attest a forged block", "Proofs"),
+    required("former members sign outside their epoch", "Proofs"),
     required("a past revision is read", "Coordination"),
     required("a barrier is ordered", "Coordination"),
     required("a watcher gets events", "Coordination"),
@@ -376,9 +379,12 @@ mod tests {
     fn the_list_names_every_mark_of_the_product_and_no_other() {
         let mut found = BTreeSet::new();
         names_below("consensus/src", "reached!(\"", &mut found);
-        for part in
-            ["sim/src/coverage/observed.rs", "sim/src/client/coordination", "sim/src/check/store"]
-        {
+        for part in [
+            "sim/src/coverage/observed.rs",
+            "sim/src/client/coordination",
+            "sim/src/check/store",
+            "sim/src/world/browsing.rs",
+        ] {
             names_below(part, "reached!(\"", &mut found);
         }
         let listed: BTreeSet<String> = MARKS.iter().map(|mark| mark.name.to_owned()).collect();

@@ -6,6 +6,7 @@
 mod applications;
 mod bundles;
 mod coordination;
+mod headers;
 mod members;
 mod pruning;
 mod reads;
@@ -213,6 +214,7 @@ pub fn named(name: &str) -> Option<&'static Mistake> {
 pub fn all() -> impl Iterator<Item = &'static Mistake> {
     ALL.iter()
         .chain(members::ALL)
+        .chain(headers::ALL)
         .chain(voters::ALL)
         .chain(reads::ALL)
         .chain(pruning::ALL)

@@ -13,6 +13,7 @@ use conclave_consensus::clients::server::reads::Read;
 use conclave_consensus::common::epoch_chain::EpochChain;
 use conclave_consensus::common::message::{BlockReplies, Change, SignedRequest};
 use conclave_consensus::common::outcome::{Found, State};
+use conclave_consensus::common::types::Sequence;
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::executor::{Executed, LedgerHandle};
 use conclave_consensus::execution::staging::TransferTarget;
@@ -24,7 +25,7 @@ use conclave_consensus::host::{
 use std::sync::Arc;
 
 impl<E: Simulated> Process<E> {
-    fn is_rejoining(&self) -> bool {
+    pub(crate) fn is_rejoining(&self) -> bool {
         self.status.is_rejoining()
     }
 }
@@ -131,6 +132,10 @@ impl<E: Simulated> Node<E> {
         self.process.iter().for_each(|process| process.feeds.recent.clear());
         let (replica, height, now) = (self.id, target.height(), fabric.now);
         fabric.saw(&Fact::Installed { replica, target });
+        if fabric.checks.roles().unchecked.has_wrong(replica) {
+            // Filling may replace the wrong blocks before the next visit.
+            (1..height.0).for_each(|below| drop(self.attest(fabric, vec![Sequence(below)])));
+        }
         let (ends, epoch) = (self.epoch_ends().len() as u64, target.header.next_epoch);
         if ends < epoch.0 && self.traitor.is_none() {
             let what = format!(

@@ -6,6 +6,7 @@
 //! does what links, disks and schedulers may do to any replica, and the checks treat its faults like all others.
 
 mod claimed_state;
+mod damage_below_a_gap;
 mod elections;
 mod figure_8;
 mod forgets_twice;
@@ -83,7 +84,7 @@ pub const ALL: &[StoryEntry] =
     &[forgets_twice::TALE, two_certificates::TALE, claimed_state::TALE, liar_leads::TALE];
 
 /// The stories of PBFT that are told only on request.
-pub const UNDRAWN: &[StoryEntry] = &[newer_snapshot::TALE];
+pub const UNDRAWN: &[StoryEntry] = &[newer_snapshot::TALE, damage_below_a_gap::TALE];
 
 /// All stories of Raft. Seeds draw the first only.
 pub const OF_RAFT: &[StoryEntry] = &[elections::TALE, figure_8::TALE, old_replies::TALE];

@@ -5,11 +5,13 @@
 //! [`liveness::bound_ms`], and every correct replica must catch up.
 
 pub(crate) mod backups;
+pub(crate) mod browsing;
 mod members;
 mod quiet;
 mod strikes;
 mod waiters;
 
+use self::browsing::Visitor;
 use self::members::Changing;
 use super::adversary::{self, HostileClient, Make, Traitor};
 use super::check::keeping::{self, Stability};
@@ -92,6 +94,7 @@ pub struct World<E: Simulated = Pbft> {
     pub nodes: Vec<Node<E>>,
     clients: Vec<Client>,
     hostile: Vec<HostileClient>,
+    visitor: Option<Visitor>,
     /// The operators and their plans, in a run whose members change.
     changing: Option<Changing>,
     /// The operations of correct clients.
@@ -194,6 +197,7 @@ impl<E: Simulated> World<E> {
         let told_by = plan.heal_at + STORY;
         let story = plan.story.and_then(|(tale, random)| E::told(tale.tell, random));
         let mut world = Self {
+            visitor: Visitor::of(plan.seed, &fabric.genesis),
             fabric,
             nodes,
             clients,
@@ -244,6 +248,9 @@ impl<E: Simulated> World<E> {
             self.dispatch(event);
             self.keep_primary();
             self.tell();
+            if let Some(visitor) = self.visitor.as_mut().filter(|it| it.is_due(self.fabric.now)) {
+                visitor.visit(&mut self.fabric, &self.nodes);
+            }
             if self.fabric.blackout_at.is_some_and(|at| self.fabric.boundaries > at) {
                 self.fabric.blackout_at = None;
                 self.fabric.power_went = true;
@@ -650,6 +657,7 @@ impl<E: Simulated> World<E> {
 
     /// Compares ledgers, rows and histories at the end of a run.
     fn judge(&mut self) {
+        self.visitor.iter_mut().for_each(|visitor| visitor.visit(&mut self.fabric, &self.nodes));
         for node in &self.nodes {
             let is_judged =
                 node.traitor.is_none() && self.fabric.chronicle.replica(node.id).is_some();

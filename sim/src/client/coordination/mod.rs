@@ -222,7 +222,9 @@ impl Coordinator {
                 let height = done.proof.block.header.height;
                 self.reads.on_barrier(fabric, Tip { height, revision, compacted });
             }
-            (Intent::Claim(claim), _) if fabric.genesis.faults().replicas_may_lie() => {
+            (Intent::Claim(claim), _)
+                if fabric.genesis.faults().replicas_may_lie() && done.proof.is_attested() =>
+            {
                 let receipt = Receipt::new(&done.proof, links).verify(&fabric.genesis, &[]).ok();
                 let token = receipt.and_then(|it| FencingToken::of(&it, LOCK.0).ok());
                 let token = token.map(|token| token.revision);

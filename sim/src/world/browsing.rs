@@ -1,0 +1,228 @@
+//! A client that visits the ledger now and then: it asks the replicas' real [`BrowseServer`]s for headers, weighs their
+//! replies with the real [`HeaderClaims`], and makes receipts. The [`history_forgers`] reply first.
+//!
+//! A visit takes no time and has a generator of its own, so it changes no run.
+
+use crate::adversary::history_forgers;
+use crate::check::Fact;
+use crate::engine::Simulated;
+use crate::fabric::Fabric;
+use crate::node::Node;
+use crate::random::Random;
+use conclave_consensus::clients::client::header_claims::{HeaderClaims, Mark, MarkedHeader};
+use conclave_consensus::clients::frames::browse_wire::{Entry, Query, Reply};
+use conclave_consensus::clients::receipt::Receipt;
+use conclave_consensus::clients::server::browse_server::BrowseServer;
+use conclave_consensus::common::epoch_chain::{EpochChain, EpochLink};
+use conclave_consensus::common::membership::{Genesis, Member};
+use conclave_consensus::common::message::BlockHeader;
+use conclave_consensus::common::types::{Epoch, Sequence, Timestamp};
+use conclave_consensus::execution::sessions::RequestPosition;
+use conclave_crypto::reached;
+use conclave_crypto::signature::Signature;
+
+/// The name of the property that the visits check.
+pub(crate) const NAME: &str = "proven means true";
+
+/// Shortest and longest time between two visits, microseconds.
+const PAUSE: (u64, u64) = (200_000, 2_000_000);
+
+/// The receipts that are kept as pins for later ones.
+const PINS_MAX: usize = 4;
+
+/// The visits of a run.
+pub(super) struct Visitor {
+    random: Random,
+    next_at: u64,
+    chain: EpochChain,
+    pins: Vec<Receipt>,
+}
+
+impl Visitor {
+    /// The visitor of this seed; `None` where replicas do not lie.
+    pub(super) fn of(seed: u64, genesis: &Genesis) -> Option<Self> {
+        let chain = genesis.faults().replicas_may_lie().then(|| EpochChain::new(genesis))?;
+        let chain = chain.expect("keys made from seeds are usable");
+        let random = Random::new(seed ^ u64::from_le_bytes(*b"browsing"));
+        Some(Self { random, next_at: PAUSE.0, chain, pins: Vec::new() })
+    }
+
+    pub(super) fn is_due(&self, now: u64) -> bool {
+        now >= self.next_at
+    }
+
+    /// Looks at one block, and reports what is wrong.
+    pub(super) fn visit<E: Simulated>(&mut self, fabric: &mut Fabric, nodes: &[Node<E>]) {
+        self.next_at = fabric.now + self.random.between(PAUSE.0, PAUSE.1);
+        let roles = fabric.checks.roles();
+        let sound: Vec<_> = nodes.iter().filter(|it| it.is_up() && roles.is_sound(it.id)).collect();
+        if let Err(what) = self.look(fabric, &sound) {
+            fabric.checks.report(NAME, what, fabric.now);
+        }
+    }
+
+    fn look<E: Simulated>(
+        &mut self,
+        fabric: &mut Fabric,
+        sound: &[&Node<E>],
+    ) -> Result<(), String> {
+        for node in sound {
+            self.learn_epochs(node)?;
+        }
+        let Some(tip) = sound.iter().filter_map(|it| it.height()).max().filter(|it| it.0 > 0)
+        else {
+            return Ok(());
+        };
+        let height = Sequence(1 + self.random.below(tip.0));
+        let replies = sound.iter().filter_map(|node| {
+            let (header, signature) = node.attest(fabric, vec![height]).pop()?;
+            Some((node.id, header, signature))
+        });
+        let replies: Vec<_> = replies.collect();
+        // The check of agreement has compared each of these headers with the true ledger.
+        let Some((_, truth, _)) = replies.first() else { return Ok(()) };
+        let members = self.voters_in(fabric, truth.epoch);
+        if let Some(proven) = self.weigh(&replies, &members)? {
+            self.make_receipt(&fabric.genesis, sound, proven, &members)?;
+        }
+        self.refuse_misplaced(truth, &members)
+    }
+
+    fn learn_epochs<E: Simulated>(&mut self, node: &Node<E>) -> Result<(), String> {
+        let Some(Reply::EpochEnds(ends)) = node.browse(&Query::EpochEnds(self.chain.newest()))
+        else {
+            return Ok(());
+        };
+        let taken = ends.iter().try_for_each(|end| self.chain.extend(end.into()).map(drop));
+        taken.map_err(|error| format!("an end of an epoch of r{} is refused: {error}", node.id))
+    }
+
+    /// The members of an epoch, as the checks derive them.
+    fn voters_in(&self, fabric: &Fabric, epoch: Epoch) -> Vec<Member> {
+        fabric.checks.roles().epochs.voters(epoch.min(self.chain.newest())).members().to_vec()
+    }
+
+    /// Counts the forgers' replies and then the true ones. Returns the header if it is proven.
+    fn weigh(
+        &mut self,
+        replies: &[(u16, BlockHeader, Signature)],
+        members: &[Member],
+    ) -> Result<Option<MarkedHeader>, String> {
+        let (voters, truth) = (self.chain.members(), &replies[0].1);
+        let (present, former): (Vec<_>, Vec<_>) =
+            members.iter().partition(|it| voters.contains(it));
+        let f = (voters.members().len() - 1) / 3;
+        let lying = &present[..self.random.index(f.min(present.len()) + 1)];
+        let (forged, mut claims) =
+            (history_forgers::with_other_results(truth), HeaderClaims::default());
+        for liar in former.iter().chain(lying) {
+            let signature = history_forgers::attestation(&forged, liar);
+            claims.count(&self.chain, liar, forged.clone(), signature);
+        }
+        if former.len() + lying.len() > (members.len() - 1) / 3 {
+            reached!("f+1 earlier members attest a forged block");
+        }
+        let is_honest = |it: &&Member| !former.iter().chain(lying).any(|liar| liar.id == it.id);
+        let mut honest = 0;
+        for voter in voters.members().iter().filter(is_honest) {
+            if let Some((_, header, signature)) = replies.iter().find(|it| it.0 == voter.id.0) {
+                claims.count(&self.chain, voter, header.clone(), *signature);
+                honest += 1;
+            }
+        }
+        let (height, best) = (truth.height, claims.best().filter(|it| it.mark > Mark::Reported));
+        if let Some(forged) = best.as_ref().filter(|it| it.header != *truth) {
+            return Err(format!("a forged block {height} is {}", forged.mark));
+        }
+        if let Some(accused) = claims.liars().find(is_honest) {
+            return Err(format!("r{} is a suspect for the true block {height}", accused.id));
+        }
+        if best.is_none() && honest > f && truth.epoch <= self.chain.newest() {
+            return Err(format!("{honest} voters name block {height}, and it is not agreed"));
+        }
+        Ok(best.filter(|it| it.mark == Mark::Proven))
+    }
+
+    /// Makes the receipt of a block's first request, which has to agree with all earlier ones, while a copy that its
+    /// signers date after a later receipt must not.
+    fn make_receipt<E: Simulated>(
+        &mut self,
+        genesis: &Genesis,
+        sound: &[&Node<E>],
+        MarkedHeader { header, attestations, .. }: MarkedHeader,
+        members: &[Member],
+    ) -> Result<(), String> {
+        let height = header.height;
+        let query = Query::Block { from: RequestPosition { height, index: 0 }, limit: 1 };
+        let entry = sound.iter().find_map(|node| match node.browse(&query)? {
+            Reply::Block { mut entries, .. } => entries.pop(),
+            _ => None,
+        });
+        let Some(Entry { request, result, path, .. }) = entry else { return Ok(()) };
+        let epochs = self.chain.links_before(header.epoch).to_vec();
+        let receipt = Receipt { request, result, path, header, attestations, epochs };
+        let verified = receipt.verify_against(genesis, &self.pins);
+        verified.map_err(|error| format!("the receipt of block {height} is refused: {error}"))?;
+        reached!("a browser makes a receipt");
+        if let Some(pin) = self.pins.iter().find(|pin| pin.header.height > height.next()) {
+            let mut late = receipt.clone();
+            late.header.timestamp = Timestamp(pin.header.timestamp.0 + 1);
+            let signers = members.iter().take(receipt.attestations.len());
+            let attest = |it: &Member| (it.id, history_forgers::attestation(&late.header, it));
+            late.attestations = signers.map(attest).collect();
+            if late.verify_against(genesis, std::slice::from_ref(pin)).is_ok() {
+                return Err(format!("a receipt of block {height} may be dated after a later pin"));
+            }
+        }
+        if self.pins.len() == PINS_MAX {
+            self.pins.remove(self.random.index(PINS_MAX));
+        }
+        self.pins.push(receipt);
+        Ok(())
+    }
+
+    /// Lets all members of a true header, if they have been replaced since, sign what cannot be true.
+    fn refuse_misplaced(&self, truth: &BlockHeader, members: &[Member]) -> Result<(), String> {
+        let links = self.chain.links_before(Epoch(u64::MAX));
+        let end: Option<&EpochLink> = links.iter().find(|it| it.header.epoch >= truth.epoch);
+        let Some(end) = end.filter(|_| truth.next_epoch == truth.epoch) else { return Ok(()) };
+        reached!("former members sign outside their epoch");
+        for (fault, header) in history_forgers::misplaced(truth, &end.header) {
+            let Ok(mut signers) = self.chain.signers(&header) else { continue };
+            for member in members {
+                let _ = signers.attest(member.id, history_forgers::attestation(&header, member));
+            }
+            if signers.attested().is_some() {
+                return Err(format!("former members prove a header {fault}"));
+            }
+        }
+        if history_forgers::with_other_state(end, members).prove(&self.chain).is_ok() {
+            return Err("former members prove another state at their end".to_owned());
+        }
+        Ok(())
+    }
+}
+
+impl<E: Simulated> Node<E> {
+    /// The headers that it attests to a browser, after the checks have seen them.
+    pub(crate) fn attest(
+        &self,
+        fabric: &mut Fabric,
+        heights: Vec<Sequence>,
+    ) -> Vec<(BlockHeader, Signature)> {
+        let Some(Reply::Attest(attested)) = self.browse(&Query::Attest(heights)) else {
+            return Vec::new();
+        };
+        for (header, _) in &attested {
+            fabric.saw(&Fact::Attested { replica: self.id, header });
+        }
+        attested
+    }
+
+    /// Its reply to a query, while it runs.
+    fn browse(&self, query: &Query) -> Option<Reply> {
+        let process = self.process.as_ref()?;
+        let mut server = BrowseServer::open(process.reader.clone()).expect("memory can be read");
+        Some(server.serve(query, process.is_rejoining()).expect("memory can be read").reply)
+    }
+}
