@@ -117,6 +117,33 @@ fn a_raft_snapshot_taken_under_load_replaces_a_lost_ledger() {
 }
 
 #[test]
+fn under_a_light_load_and_after_a_restart_a_snapshot_has_every_write_from_before_it_began() {
+    let mut cluster = Cluster::start();
+    let put = |cluster: &Cluster| {
+        number(&cluster.conclave(0, &["put", "key", "v", "-w", "json"]).succeeds().json(), "height")
+    };
+    let (written, home) = (put(&cluster), cluster.nodes[2].home.clone());
+    let words = arguments("save", &cluster.scratch("light"), ("--home", &home));
+    let saving = std::thread::spawn(|| command::run(&binaries::conclave_node(), words));
+    let mut last = written;
+    while !saving.is_finished() {
+        last = put(&cluster);
+        // This is the pace of the load: the cluster is never idle for a second.
+        std::thread::sleep(std::time::Duration::from_millis(300));
+    }
+    let saved = saving.join().expect("the command ends").succeeds().json();
+    assert!(number(&saved, "height") >= written && saved["up_to_date"] == true, "{saved}");
+    assert!(last < 64, "the snapshot waited for a regular checkpoint");
+
+    cluster.nodes[2].stop();
+    let missed = put(&cluster);
+    cluster.nodes[2].start();
+    wait::until("the replica's status", || cluster.nodes[2].status_number("height"));
+    let saved = save(&cluster.nodes[2], &cluster.scratch("restarted")).succeeds().json();
+    assert!(number(&saved, "height") >= missed && saved["up_to_date"] == true, "{saved}");
+}
+
+#[test]
 fn after_a_change_of_members_a_snapshot_verifies_and_a_wiped_replica_rejoins_from_it() {
     let mut cluster = Cluster::start();
     cluster.nodes[2].stop();

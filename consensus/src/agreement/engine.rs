@@ -34,13 +34,6 @@ pub const RUN_BLOCKS: usize = 64;
 /// The batch with which a run reaches so many bytes is its last one.
 pub const RUN_BYTES: usize = 6 << 20;
 
-/// How long an idle primary or leader waits before it asks for a checkpoint of the last blocks, milliseconds. The
-/// ledger makes none while its time stands still, because clocks were ahead. So the wait doubles with each request that
-/// was in vain, up to about an hour.
-pub(crate) fn idle_mark_pause_ms(in_vain: u32) -> u64 {
-    1_000 << in_vain.min(12)
-}
-
 /// An event that an engine handles.
 #[derive(Debug, Clone)]
 #[allow(

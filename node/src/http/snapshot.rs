@@ -23,7 +23,7 @@ use tokio::task::spawn_blocking;
 /// The path to which the request is posted.
 pub(crate) const PATH: &str = "/snapshot";
 
-/// The header with the highest block that the replica knew to be decided when the request came.
+/// The header with the highest block that may have been acknowledged when the request came, as far as the replica knows.
 pub(crate) const DECIDED_HEADER: &str = "conclave-decided-height";
 
 /// The header that says whether the replica was ready. One that is not may not know of the last blocks.
@@ -35,12 +35,16 @@ pub(crate) const WAIT_MAX_S: u64 = 3600;
 /// A transfer ends when one chunk takes this long, so that a stopped receiver does not pin the state for ever.
 pub(crate) const STALL_MAX: Duration = Duration::from_secs(60);
 
+/// Other replicas may acknowledge a write before this one knows that it is decided. A ready replica learns it within a
+/// round trip, or with Raft by its leader's next heartbeat.
+const NEWS_DELAY_MAX: Duration = Duration::from_millis(500);
+
 /// The request for a snapshot.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Request {
     #[serde(flatten)]
     pub(crate) order: Order<{ kind::SAVE_SNAPSHOT }>,
-    /// How long to wait for a checkpoint that covers all blocks that are decided now.
+    /// How long to wait until the replica is ready, and has a checkpoint that covers all blocks that are decided now.
     pub(crate) wait_s: u64,
 }
 
@@ -53,13 +57,13 @@ pub(super) async fn save(
     request.order.check(&shared)?;
     let wait = Duration::from_secs(request.wait_s.min(WAIT_MAX_S));
     deadline.set_after(wait + STALL_MAX);
+    let end = Instant::now() + wait;
+    // A replica that has just started knows only its own blocks, and may offer the state of its pruning snapshot.
+    let was_ready = wait_until(end, || shared.not_ready().is_none()).await;
+    tokio::time::sleep_until(end.min(Instant::now() + NEWS_DELAY_MAX).into()).await;
     let decided = shared.decided_height();
-    let start = Instant::now();
-    // An idle cluster makes a checkpoint a second after its last block.
-    while shared.snapshots.height() < Some(decided) && start.elapsed() < wait {
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-    let is_ready = shared.not_ready().is_none();
+    wait_until(end, || shared.snapshots.height() >= Some(decided)).await;
+    let is_ready = was_ready && shared.not_ready().is_none();
     let stream = match spawn_blocking(move || shared.snapshots.begin()).await {
         Ok(Ok(Some(stream))) => stream,
         Ok(Ok(None)) => return Err((StatusCode::CONFLICT, why_none(decided).to_owned())),
@@ -74,6 +78,17 @@ pub(super) async fn save(
     let headers = [(DECIDED_HEADER, decided.to_string()), (READY_HEADER, is_ready.to_string())];
     let bytes = [(CONTENT_TYPE, "application/octet-stream")];
     Ok((bytes, headers, Body::from_stream(chunks)).into_response())
+}
+
+/// Returns whether the condition came to hold before `end`.
+async fn wait_until(end: Instant, holds: impl Fn() -> bool) -> bool {
+    while !holds() {
+        if Instant::now() >= end {
+            return false;
+        }
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    true
 }
 
 async fn next_chunk(stream: Arc<SnapshotStream>) -> Option<Result<Vec<u8>, StorageError>> {

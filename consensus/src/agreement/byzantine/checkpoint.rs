@@ -7,8 +7,9 @@
 use super::accusing::two_values;
 use super::message::Shared;
 use super::{Core, Hooks, record};
-use crate::agreement::engine::{Checkpointed, Effect, Reject, To, idle_mark_pause_ms};
+use crate::agreement::engine::{Checkpointed, Effect, Reject, To};
 use crate::agreement::installation::Installation;
+use crate::agreement::marks::idle_mark_pause_ms;
 use crate::agreement::statements::certificate::checkpoints_needed;
 use crate::common::message::{Checkpoint, CheckpointCertificate, CheckpointVote};
 use crate::common::types::{Epoch, ReplicaId, Sequence};
@@ -103,6 +104,7 @@ impl<E: Hooks> Core<E> {
         let own = Checkpoint { epoch, height, header, state_root };
         core.checkpoints.last = core.checkpoints.last.max(height);
         core.checkpoints.marks_in_vain = 0;
+        core.marks.on_checkpointed(height, core.now_ms);
         core.keep_until_stable(own);
         if core.awaiting_change.is_some_and(|awaiting_change| awaiting_change <= height) {
             core.awaiting_change = None;
@@ -315,6 +317,7 @@ impl<E: Hooks> Core<E> {
         core.delivered = height;
         core.awaiting_change = None;
         core.checkpoints.last = height;
+        core.marks.on_checkpointed(height, core.now_ms);
         core.checkpoints.own.clear();
         core.checkpoints.own.insert(height, certificate.checkpoint.clone());
         let certificate = Arc::new(certificate);

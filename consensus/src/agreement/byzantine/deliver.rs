@@ -145,6 +145,7 @@ impl<E: Hooks> Core<E> {
         core.delivered = sequence;
         core.delivered_ms = core.now_ms;
         core.epochs.ledger_time = core.epochs.ledger_time.max(committed.batch.timestamp);
+        core.marks.on_delivered(sequence, &committed.batch, core.now_ms);
         core.queue.sample_demand();
         core.change_delivered(&committed);
         core.out.push(Effect::Commit { committed: committed.clone(), after });

@@ -52,6 +52,7 @@ use crate::agreement::engine::{
     After, Committed, DecodeContext, Effect, Engine, JournalKey, Record, Reject, To, Verifier,
 };
 use crate::agreement::evidence::Subject;
+use crate::agreement::marks::Marks;
 use crate::agreement::requests::RequestQueue;
 use crate::agreement::statements::certificate::{CommitCertificate, Keys};
 use crate::common::configuration::Configuration;
@@ -206,6 +207,7 @@ pub(crate) struct Core<E: Hooks> {
 
     pub(crate) queue: RequestQueue,
     pub(crate) checkpoints: Checkpoints,
+    pub(crate) marks: Marks,
     catch_up: CatchUp,
     early: BTreeMap<ReplicaId, Early<E::Message>>,
     epochs: Epochs,

@@ -13,6 +13,7 @@ use super::switch::Switching;
 use super::{Core, Due, Hooks};
 use crate::agreement::engine::{Effect, JournalKey, Verifier};
 use crate::agreement::journaled::{Journaled, JournaledBatch};
+use crate::agreement::marks::Marks;
 use crate::agreement::requests::RequestQueue;
 use crate::agreement::statements::certificate::{CertificateError, keys_of};
 use crate::common::epoch_ends::EpochEnds;
@@ -172,6 +173,7 @@ impl<E: Hooks> Core<E> {
             backlog: Backlog::default(),
             queue: RequestQueue::new(),
             checkpoints: Checkpoints::recovered(tip.checkpoint.clone()),
+            marks: Marks::new(genesis.limits.checkpoint_interval, tip.height),
             catch_up: CatchUp::default(),
             early: BTreeMap::new(),
             epochs: Epochs::default(),

@@ -142,7 +142,8 @@ impl Pbft {
         if may_leave && self.worth_a_batch() {
             let requests = self.core.queue.take(items, bytes);
             if !requests.is_empty() {
-                return Some(Arc::new(Batch::new(self.core.wall, false, None, requests)));
+                let is_marked = self.core.marks.is_due(self.next, self.core.now_ms);
+                return Some(Arc::new(Batch::new(self.core.wall, is_marked, None, requests)));
             }
         }
         let is_idle = self.next == self.decided_through.next();

@@ -69,7 +69,8 @@ impl Raft {
         let checkpoint =
             Checkpoint { epoch: self.epochs.deciding(height), height, header, state_root };
         self.checkpoints.remember(&checkpoint);
-        self.marks = 0;
+        self.idle_marks = 0;
+        self.marks.on_checkpointed(height, self.now_ms);
         self.compact_log_through(checkpoint);
         self.on_executed(height);
         self.count_checkpoints(height);

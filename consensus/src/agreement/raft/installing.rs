@@ -61,6 +61,7 @@ impl Raft {
         // The state may contain the pending requests already; clients without an answer send theirs again.
         self.queue.forget_pending();
         self.checkpoints.remember(&certificate.checkpoint);
+        self.marks.on_checkpointed(height, self.now_ms);
         (self.delivered, self.executed, self.delivering) = (height, height, next);
         let entry = Position { term, index: height };
         // If the ledger was lost, the log may begin above the state. The blocks between them are fetched.

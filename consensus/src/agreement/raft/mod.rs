@@ -85,6 +85,7 @@ use crate::agreement::engine::{
     Reject, ReplicaRole, SlotStep, StepKind, To, Verifier, ViewStep,
 };
 use crate::agreement::installation::Installation;
+use crate::agreement::marks::Marks;
 use crate::agreement::requests::RequestQueue;
 use crate::common::membership::{Genesis, Member, Membership};
 use crate::common::roster::{Roster, Stage};
@@ -167,10 +168,11 @@ pub struct Raft {
     forward_again_ms: u64,
     /// When the ledger last executed something, or had nothing to execute.
     executed_ms: u64,
-    /// When this leader last asked for a checkpoint.
+    /// When this leader last asked for a checkpoint because it was idle.
     marked_ms: u64,
     /// How often it did so since the newest checkpoint.
-    marks: u32,
+    idle_marks: u32,
+    marks: Marks,
     random: Random,
     elections: u64,
     /// Terms that executed nothing. Each but the first doubles the election timeout, and progress lowers the number

@@ -3,7 +3,8 @@
 use super::message::{Entry, Message, change_of};
 use super::rules::bytes;
 use super::{Raft, Role};
-use crate::agreement::engine::{After, Committed, Effect, Reject, To, idle_mark_pause_ms};
+use crate::agreement::engine::{After, Committed, Effect, Reject, To};
+use crate::agreement::marks::idle_mark_pause_ms;
 use crate::agreement::requests::{self, Offered, Origin};
 use crate::common::message::{Batch, SignedRequest};
 use crate::common::types::{ReplicaId, Sequence};
@@ -124,12 +125,13 @@ impl Raft {
             if requests.is_empty() {
                 break;
             }
-            self.append_batch(Arc::new(Batch::new(self.wall, false, None, requests)));
+            let is_marked = self.marks.is_due(self.log.last().index.next(), self.now_ms);
+            self.append_batch(Arc::new(Batch::new(self.wall, is_marked, None, requests)));
             self.checkpoint_lag.on_proposed(self.log.last().index, self.now_ms);
         }
-        if self.mark_due() {
+        if self.idle_mark_due() {
             self.marked_ms = self.now_ms;
-            self.marks += 1;
+            self.idle_marks += 1;
             self.append_batch(Arc::new(Batch::new(self.wall, true, None, Vec::new())));
         }
         self.replicate();
@@ -143,13 +145,13 @@ impl Raft {
 
     /// Whether an idle leader appends an empty batch that asks for a checkpoint, so that a checkpoint covers the last
     /// blocks too.
-    fn mark_due(&self) -> bool {
+    fn idle_mark_due(&self) -> bool {
         let Role::Leader(leadership) = &self.role else { return false };
         let idle_ms = self.now_ms.saturating_sub(self.executed_ms.max(self.marked_ms));
         leadership.transfer.is_none()
             && self.log.last().index == self.executed
             && self.checkpoints.newest().is_none_or(|(height, _)| height < self.executed)
-            && idle_ms >= idle_mark_pause_ms(self.marks)
+            && idle_ms >= idle_mark_pause_ms(self.idle_marks)
     }
 
     fn may_propose(&self) -> bool {
@@ -224,6 +226,7 @@ impl Raft {
         for request in &batch.requests {
             self.queue.decided(request, index, self.now_ms, timeout_ms);
         }
+        self.marks.on_delivered(index, &batch, self.now_ms);
         self.queue.sample_demand();
         let epoch = self.delivering;
         if change_of(&batch).is_some() {

@@ -16,6 +16,7 @@ use super::{Raft, RaftConfig};
 use crate::agreement::checkpoint_lag::CheckpointLag;
 use crate::agreement::engine::{Effect, JournalKey, Record, Verifier};
 use crate::agreement::installation::Installation;
+use crate::agreement::marks::Marks;
 use crate::agreement::requests::RequestQueue;
 use crate::common::configuration::Configuration;
 use crate::common::membership::Genesis;
@@ -226,7 +227,8 @@ impl Raft {
             executed_ms: 0,
             marked_ms: 0,
             checkpoint_lag: CheckpointLag::new(&limits, CHECKPOINTS_BEHIND_MAX * limits.window),
-            marks: 0,
+            idle_marks: 0,
+            marks: Marks::new(limits.checkpoint_interval, tip.height),
             random: Random::new(seed, id),
             elections: 0,
             terms_in_vain: 0,

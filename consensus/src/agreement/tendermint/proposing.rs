@@ -120,7 +120,8 @@ impl Tendermint {
         core.queue.suspend_shares(is_behind);
         let bytes = self.pace.room(0).min(core.limits.batch_bytes_max as usize);
         let requests = core.queue.take(core.limits.batch_requests_max as usize, bytes);
-        Batch::new(core.wall, requests.is_empty(), None, requests)
+        let is_marked = requests.is_empty() || core.marks.is_due(self.height.number, core.now_ms);
+        Batch::new(core.wall, is_marked, None, requests)
     }
 
     /// Makes the requests wait again that this replica proposed in the round that ends. Returns whether it had proposed.

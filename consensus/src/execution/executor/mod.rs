@@ -39,6 +39,7 @@ pub(crate) mod switched;
 mod tests;
 
 use crate::agreement::engine::{Committed, NextEpoch};
+use crate::agreement::marks;
 use crate::common::authorize::{self, Sender};
 use crate::common::configuration::Configuration;
 use crate::common::epoch_ends::EpochEnds;
@@ -85,7 +86,7 @@ pub use replay::Replay;
 pub const BLOCK_ANSWER_BYTES_MAX: usize = 64 << 20;
 
 /// A marked batch is a checkpoint if the last checkpoint is at least this much older, milliseconds.
-pub const MARKED_CHECKPOINT_INTERVAL_MS: u64 = 1000;
+pub const MARKED_CHECKPOINT_INTERVAL_MS: u64 = marks::HONOURED_AFTER_MS;
 
 /// The most ends of epochs that one read of the ledger returns.
 const EPOCH_ENDS_PER_READ: usize = 1024;
