@@ -16,7 +16,7 @@ use crate::error::ConfigError;
 use crate::files::{self, HomePaths};
 use crate::genesis::text::render;
 use crate::genesis::{CLIENTS_MAX, ORGANIZATIONS_MAX};
-use crate::home::client_home::{write_client, write_with_new_key};
+use crate::home::client_home::{sign_for_any_use, write_client, write_with_new_key};
 use crate::home::consent_file::ConsentFile;
 use crate::home::owner_file::{self, OwnerFile};
 use crate::home::{self, NewReplica};
@@ -324,8 +324,8 @@ fn write_governance(
 ) -> Result<(), ConfigError> {
     ConsentFile { version, leaves_behind: LeftBehind::Anybody }.give(home)?;
     let (directory, cluster) = (home.join(owner_file::HOME_NAME), genesis.cluster());
-    let owner =
-        write_with_new_key(&directory, cluster, "../../genesis.toml", &member.organization)?;
+    let (path, organization) = ("../../genesis.toml", &member.organization);
+    let owner = write_with_new_key(&directory, cluster, path, organization, sign_for_any_use)?;
     OwnerFile::first(home, member, owner).map(drop)
 }
 

@@ -13,7 +13,7 @@ use conclave_config::home::{self, InitOptions, JoinOptions, NewReplica};
 use conclave_config::testnet::{Testnet, TestnetOptions, testnet, testnet_at};
 use conclave_config::{ConfigError, ExitCode, Protocol, genesis};
 use conclave_consensus::common::epoch_chain::EpochLink;
-use conclave_consensus::common::join::Seat;
+use conclave_consensus::common::join::{Join, Seat};
 use conclave_consensus::common::membership::{Limits, Member, membership_change_digest};
 use conclave_consensus::common::message::{
     BlockHeader, Checkpoint, CheckpointCertificate, CheckpointVote,
@@ -211,10 +211,26 @@ fn a_home_keeps_both_keys_until_its_rotation_ends() {
     members[3].key = next.public();
     changed_to(&net, members.clone()).store(home, &net.genesis).unwrap();
     assert_eq!(key(), next.public());
+    let thief = Join::sign_for_owner(&SecretKey::generate(), &members[3].organization);
+    assert!(OwnerFile::name(home, &members[3], thief).unwrap().number > 1);
     assert!(replica_keys::finish_rotation(home, &members[3]).unwrap());
+    let number = OwnerFile::of_home(home).unwrap().unwrap().number;
+    assert_eq!(number, 1, "the new key would send the thief's notice again");
     fs::remove_file(home.join("members.json")).unwrap();
     assert_eq!(key(), next.public());
     assert!(replica_keys::next_key(home).unwrap().is_none());
+}
+
+#[test]
+fn the_join_file_of_an_owner_is_refused_for_any_other_use_and_cannot_be_edited_into_one() {
+    let directory = tempfile::tempdir().unwrap();
+    let (path, join) =
+        (directory.path().join("join"), Join::sign_for_owner(&SecretKey::generate(), "eve"));
+    join_file::save(&path, &join).unwrap();
+    assert_eq!(join_file::load_owner(&path).unwrap(), join);
+    assert_refused(&join_file::load(&path).unwrap_err(), "can only become an owner");
+    let edited = join_file::render(&join).replace("role = \"owner\"\n", "");
+    assert_refused(&join_file::parse(&path, &edited).unwrap_err(), "not a join file");
 }
 
 #[test]

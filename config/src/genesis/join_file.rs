@@ -7,6 +7,7 @@
 //! id = 4                              # only a new replica has these three
 //! address = "192.0.2.9:27100"
 //! client_address = "192.0.2.9:27101"
+//! role = "owner"                      # only if the key can become nothing else
 //! signature = "…128 hexadecimal digits…"
 //! ```
 //!
@@ -71,10 +72,19 @@ pub fn save(path: impl AsRef<Path>, join: &Signed<Join>) -> Result<(), ConfigErr
 /// Reads a join file and verifies its signature.
 ///
 /// # Errors
-/// When it cannot be read, is not a join file, or was altered.
+/// When it cannot be read, is not a join file, was altered, or is valid only for an owner.
 pub fn load(path: impl AsRef<Path>) -> Result<Signed<Join>, ConfigError> {
     let path = path.as_ref();
     parse(path, &document::read(path)?)
+}
+
+/// Reads the join file of a key that is to become an owner's, and verifies its signature.
+///
+/// # Errors
+/// When it cannot be read, is not a join file, or was altered.
+pub fn load_owner(path: impl AsRef<Path>) -> Result<Signed<Join>, ConfigError> {
+    let path = path.as_ref();
+    parse_any(path, &document::read(path)?)
 }
 
 /// Verifies the text of a join file. Messages call the file `path`.
@@ -82,8 +92,17 @@ pub fn load(path: impl AsRef<Path>) -> Result<Signed<Join>, ConfigError> {
 /// # Errors
 /// As [`load`], but for errors of reading.
 pub fn parse(path: &Path, text: &str) -> Result<Signed<Join>, ConfigError> {
+    let join = parse_any(path, text)?;
+    if Join::is_for_owner(&join) {
+        let message = "this key was made with `conclave init --owner`, so it can only become an owner; make another key";
+        return Err(Source::new(path, text).error(None, message));
+    }
+    Ok(join)
+}
+
+fn parse_any(path: &Path, text: &str) -> Result<Signed<Join>, ConfigError> {
     let source = Source::new(path, text);
-    let keys = ["organization", "key", "id", "address", "client_address", "signature"];
+    let keys = ["organization", "key", "id", "address", "client_address", "role", "signature"];
     let table = source.parse().ok();
     let file = table.as_ref().and_then(|table| Section::root(source, table, &keys).ok());
     let join = file.and_then(|file| statement(&file)).filter(|join| render(join) == text);
@@ -103,7 +122,10 @@ pub(crate) fn fields(join: &Signed<Join>) -> String {
         format!("id = {id}\naddress = {address}\nclient_address = {client_address}\n")
     });
     let (organization, signature) = (quoted(organization), join.signature);
-    format!("organization = {organization}\nkey = \"{key}\"\n{seat}signature = \"{signature}\"\n")
+    let role = if Join::is_for_owner(join) { "role = \"owner\"\n" } else { "" };
+    format!(
+        "organization = {organization}\nkey = \"{key}\"\n{seat}{role}signature = \"{signature}\"\n"
+    )
 }
 
 /// Reads what [`fields`] wrote; `None` unless it is valid, canonical and signed by its key.
@@ -117,7 +139,8 @@ pub(crate) fn statement(file: &Section<'_>) -> Option<Signed<Join>> {
     };
     let organization = name::checked(&field::<String>(file, "organization")?).ok()?;
     let value = Join { key: field(file, "key")?, organization, seat };
-    Some(Signed { value, signature: field(file, "signature")? }).filter(Join::is_authentic)
+    let is_signed = if file.has("role") { Join::is_for_owner } else { Join::is_authentic };
+    Some(Signed { value, signature: field(file, "signature")? }).filter(is_signed)
 }
 
 fn field<T: FromStr>(file: &Section<'_>, key: &str) -> Option<T> {

@@ -44,6 +44,29 @@ pub struct ClientOptions<'a> {
 /// # Errors
 /// When the organization's name is not valid, the directory is not empty, or something cannot be written.
 pub fn create(home: &Path, options: &ClientOptions<'_>) -> Result<Signed<Join>, ConfigError> {
+    create_with(home, options, sign_for_any_use)
+}
+
+/// As [`create`], for a key that can only become an owner.
+///
+/// # Errors
+/// As [`create`].
+pub fn create_owner(home: &Path, options: &ClientOptions<'_>) -> Result<Signed<Join>, ConfigError> {
+    create_with(home, options, Join::sign_for_owner)
+}
+
+/// Signs the statement of a key and its organization.
+type Sign = fn(&SecretKey, &str) -> Signed<Join>;
+
+pub(crate) fn sign_for_any_use(key: &SecretKey, organization: &str) -> Signed<Join> {
+    Join::sign(key, organization, None)
+}
+
+fn create_with(
+    home: &Path,
+    options: &ClientOptions<'_>,
+    sign: Sign,
+) -> Result<Signed<Join>, ConfigError> {
     let ClientOptions { genesis, members, organization } = *options;
     let organization = join_file::organization_name(organization)?;
     let mut entries = fs::read_dir(home).into_iter().flatten().flatten();
@@ -57,7 +80,7 @@ pub fn create(home: &Path, options: &ClientOptions<'_>) -> Result<Signed<Join>, 
     create_private_directory(home)?;
     write_file(&home.join("genesis.toml"), &render(genesis))?;
     members.store(home, genesis)?;
-    write_with_new_key(home, genesis.cluster(), "genesis.toml", &organization)
+    write_with_new_key(home, genesis.cluster(), "genesis.toml", &organization, sign)
 }
 
 /// Makes a key, its join file and `client.toml`, which finds the genesis at the path `genesis`.
@@ -66,9 +89,10 @@ pub(crate) fn write_with_new_key(
     cluster: Digest,
     genesis: &str,
     organization: &str,
+    sign: Sign,
 ) -> Result<Signed<Join>, ConfigError> {
     let key = SecretKey::generate();
-    let join = Join::sign(&key, organization, None);
+    let join = sign(&key, organization);
     create_private_directory(home)?;
     key.write_pem(home.join("key"))?;
     join_file::save(home.join(JOIN_FILE_NAME), &join)?;

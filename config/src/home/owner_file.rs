@@ -7,7 +7,7 @@
 //! signature = "…128 hexadecimal digits…"
 //! ```
 //!
-//! The last three lines are those of the owner's [join file](crate::genesis::join_file). The cluster takes each number once, so
+//! The lines after the first are those of the owner's [join file](crate::genesis::join_file). The cluster takes each number once, so
 //! nobody can bring back an earlier owner by repeating the node's notice.
 
 use crate::error::ConfigError;
@@ -49,7 +49,8 @@ impl OwnerFile {
         let text = document::read(&path)?;
         let source = Source::new(&path, &text);
         let table = source.parse()?;
-        let file = Section::root(source, &table, &["number", "organization", "key", "signature"])?;
+        let file =
+            Section::root(source, &table, &["number", "organization", "key", "role", "signature"])?;
         let owner = join_file::statement(&file).ok_or_else(|| {
             file.error(
                 "the owner's signature does not verify; remove this file and name the owner again",
@@ -91,7 +92,7 @@ impl OwnerFile {
         let directory = home.join(HOME_NAME);
         // A crash may have come between the owner's home and the file that names it.
         let owner = if directory.join(crate::home::client_config::FILE_NAME).exists() {
-            join_file::load(directory.join(client_home::JOIN_FILE_NAME))?
+            join_file::load_owner(directory.join(client_home::JOIN_FILE_NAME))?
         } else {
             let members = &MembersFile::of_home(home, genesis)?;
             let organization = &member.organization;
@@ -108,6 +109,14 @@ impl OwnerFile {
     ) -> Result<Self, ConfigError> {
         check(member, &owner.value)?;
         Self { number: 1, owner }.write(home)
+    }
+
+    /// Lowers the number to that of a first owner, so that the node does not send its notice again. A rotation makes the
+    /// cluster forget the notices of the old key, and a thief of that key may have written this file.
+    pub(crate) fn withdraw(home: &Path) -> Result<(), ConfigError> {
+        // The node sends no notice for a file that is invalid.
+        let Ok(Some(file @ Self { number: 2.., .. })) = Self::of_home(home) else { return Ok(()) };
+        Self { number: 1, ..file }.write(home).map(drop)
     }
 
     fn write(self, home: &Path) -> Result<Self, ConfigError> {

@@ -10,6 +10,7 @@ use crate::files::{complete, partial};
 use crate::genesis::join_file;
 use crate::home::file_names;
 use crate::home::node_config::{self, NodeConfig};
+use crate::home::owner_file::OwnerFile;
 use conclave_consensus::common::join::{Join, Seat};
 use conclave_consensus::common::membership::Member;
 use conclave_crypto::SecretKey;
@@ -29,7 +30,7 @@ pub fn next_key(home: impl AsRef<Path>) -> Result<Option<SecretKey>, ConfigError
     node_config::next_key(home.as_ref())
 }
 
-/// Ends a rotation: the next key takes the place of the old one. `member` is the replica's entry in the epoch that has
+/// Ends a rotation: the next key takes the place of the old one, whose owner notice is withdrawn. `member` is the replica's entry in the epoch that has
 /// begun. Returns whether that entry has the home's next key; if not, nothing changes.
 ///
 /// The home loads after a crash at any point, and with the new key even if the old one cannot be overwritten.
@@ -41,6 +42,7 @@ pub fn finish_rotation(home: impl AsRef<Path>, member: &Member) -> Result<bool, 
     let Some(key) = next_key(home)?.filter(|key| key.public() == member.key) else {
         return Ok(false);
     };
+    OwnerFile::withdraw(home)?;
     let Member { id, address, client_address, .. } = member.clone();
     let join = Join::sign(&key, &member.organization, Some(Seat { id, address, client_address }));
     join_file::save(home.join(JOIN_FILE_NAME), &join)?;

@@ -3,6 +3,9 @@
 //! A key becomes a replica's, an owner's or a client's only with its own signature. Otherwise a liar could register the
 //! keys of others before they do. The signature covers no cluster id, because a genesis is assembled from such
 //! statements.
+//!
+//! Whoever sees a statement can submit it. So a key that is to be an owner's signs it as another kind, with which
+//! nobody can register the key as a client's first.
 
 use super::kind;
 use super::membership::Member;
@@ -11,7 +14,7 @@ use super::wire;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::{PublicKey, SecretKey, VerifyingKey};
 use conclave_crypto::mistake;
-use conclave_crypto::signature::{Signable, Signed};
+use conclave_crypto::signature::{Signable, Signed, signing_bytes};
 use serde::{Deserialize, Serialize};
 
 /// A key's statement that it belongs to an organization. A join file holds it with its signature.
@@ -55,7 +58,21 @@ impl Join {
         Signed::sign(join, key, &Digest::ZERO)
     }
 
-    /// Whether the key is usable and has signed the statement.
+    /// Signs a statement by which this key can only become an owner, from cluster version 3 on.
+    #[must_use]
+    pub fn sign_for_owner(key: &SecretKey, organization: &str) -> Signed<Self> {
+        let value = Self { key: key.public(), organization: organization.to_owned(), seat: None };
+        Signed { signature: key.sign(&value.owner_bytes()), value }
+    }
+
+    /// Whether the key is usable and has signed the statement [for an owner](Self::sign_for_owner).
+    #[must_use]
+    pub fn is_for_owner(signed: &Signed<Self>) -> bool {
+        VerifyingKey::try_from(&signed.value.key)
+            .is_ok_and(|key| key.verify(&signed.value.owner_bytes(), &signed.signature).is_ok())
+    }
+
+    /// Whether the key is usable and has signed the statement for any use.
     #[must_use]
     pub fn is_authentic(signed: &Signed<Self>) -> bool {
         VerifyingKey::try_from(&signed.value.key).is_ok_and(|key| {
@@ -69,5 +86,9 @@ impl Join {
         let Seat { id, address, client_address } = self.seat.clone()?;
         let organization = self.organization.clone();
         Some(Member { id, organization, key: self.key, address, client_address })
+    }
+
+    fn owner_bytes(&self) -> Vec<u8> {
+        signing_bytes(&Digest::ZERO, 0, kind::OWNER_JOIN, &self.body())
     }
 }

@@ -29,3 +29,5 @@ pub const JOIN: u8 = 12;
 pub const BUNDLE: u8 = 13;
 /// An operator's order to its own replica to send a snapshot.
 pub const SAVE_SNAPSHOT: u8 = 14;
+/// As [`JOIN`], of a key that may become nothing but an owner.
+pub const OWNER_JOIN: u8 = 15;

@@ -9,6 +9,7 @@ use crate::common::message::{Request, RequestBody, SignedRequest};
 use crate::common::quorum::Faults;
 use crate::common::roster::{Roster, Stage};
 use crate::common::types::{ReplicaId, RequestNumber, SessionId, Timestamp};
+use crate::common::version::ClusterVersion;
 use crate::execution::governance::{Notice, Operation};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
@@ -27,6 +28,8 @@ pub struct Notices {
     cluster: Digest,
     faults: Faults,
     owner: Option<(u64, Signed<Join>)>,
+    /// The first version that accepts the owner's join. An earlier one would use up the notice's number to deny it.
+    owner_since: ClusterVersion,
     /// The notice that was sent last, when it is due again, and the wait before that.
     sent: Option<(Notice, u64, u64)>,
     number: RequestNumber,
@@ -36,11 +39,17 @@ impl Notices {
     /// The notices of the replica with this id and key.
     #[must_use]
     pub fn new(id: ReplicaId, key: Arc<SecretKey>, cluster: Digest, faults: Faults) -> Self {
-        Self { id, key, cluster, faults, owner: None, sent: None, number: RequestNumber(0) }
+        let (owner_since, number) = (ClusterVersion::GOVERNED, RequestNumber(0));
+        Self { id, key, cluster, faults, owner: None, owner_since, sent: None, number }
     }
 
     /// Names the replica's owner. `number` is higher than it was for each earlier owner.
     pub(super) fn set_owner(&mut self, number: u64, owner: Signed<Join>) {
+        self.owner_since = if Join::is_for_owner(&owner) {
+            ClusterVersion::THIRD
+        } else {
+            ClusterVersion::GOVERNED
+        };
         self.owner = Some((number, owner));
     }
 
@@ -87,10 +96,31 @@ impl Notices {
             return None;
         }
         let known = roster.owner_notices.get(&self.id).copied().unwrap_or(0);
-        if let Some((number, owner)) = self.owner.as_ref().filter(|(number, _)| *number > known) {
+        if let Some((number, owner)) = self.owner.as_ref().filter(|(number, _)| *number > known)
+            && roster.configuration.has(self.owner_since)
+        {
             return Some(Notice::Owner { number: *number, owner: Box::new(owner.clone()) });
         }
         let catches_up = roster.learner(self.id).is_some_and(|it| it.stage == Stage::CatchingUp);
         (catches_up && may_vote).then_some(Notice::Ready)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::execution::executor::fixture::{genesis, key};
+
+    #[test]
+    fn the_join_of_an_owner_is_sent_only_to_a_cluster_that_accepts_it() {
+        let mut notices = Notices::new(ReplicaId(0), Arc::new(key(0)), Digest::ZERO, Faults::Crash);
+        notices.set_owner(1, Join::sign_for_owner(&key(9), "organization-0"));
+        let mut roster = Roster::of_genesis(&genesis());
+        Arc::make_mut(&mut roster.senders).insert(key(0).public());
+        let is_sent = [ClusterVersion::GOVERNED, ClusterVersion::THIRD].map(|version| {
+            Arc::make_mut(&mut roster.configuration).version = version;
+            notices.missing(&roster, false).is_some()
+        });
+        assert_eq!(is_sent, [false, true]);
     }
 }

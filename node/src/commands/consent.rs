@@ -8,6 +8,7 @@ use conclave_config::home::node_config::NodeHome;
 use conclave_config::home::owner_file::{self, OwnerFile};
 use conclave_config::program::terminal::for_terminal;
 use conclave_config::{ExitCode, shell_word};
+use conclave_consensus::common::join::Join;
 use conclave_consensus::common::membership::Role;
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::common::version::{ClusterVersion, LeftBehind};
@@ -43,7 +44,7 @@ pub fn run(args: ConsentArgs) -> Result<(), CommandError> {
         ConsentFile::of_home(&args.home)?.is_some_and(|it| it.version < consent.version);
     let had_owner = OwnerFile::of_home(&args.home)?.is_some();
     let owner = match &args.owner {
-        Some(file) => OwnerFile::name(&args.home, &home.member, join_file::load(file)?)?,
+        Some(file) => OwnerFile::name(&args.home, &home.member, join_file::load_owner(file)?)?,
         None => OwnerFile::ensure(&args.home, &home.genesis, &home.member)?,
     };
     let ConsentFile { version, leaves_behind } = consent.give(&args.home)?;
@@ -63,7 +64,12 @@ pub fn run(args: ConsentArgs) -> Result<(), CommandError> {
     )?;
     writeln!(out, "the consent is final: earlier releases can no longer run this replica")?;
     writeln!(out, "its owner is the key {}", owner.owner.value.key)?;
-    if args.owner.is_none() && !had_owner {
+    if version < ClusterVersion::THIRD && Join::is_for_owner(&owner.owner) {
+        writeln!(
+            out,
+            "the replica names that key only once the cluster has switched to version 3"
+        )?;
+    } else if args.owner.is_none() && !had_owner {
         let directory = shell_word(&args.home.join(owner_file::HOME_NAME));
         writeln!(
             out,

@@ -76,7 +76,7 @@ fn refuse_to_return(options: &InitOptions) -> Result<(), CommandError> {
 /// # Errors
 /// When the key is not in the genesis, the place is taken, or something cannot be written.
 pub fn run(args: InitArgs) -> Result<(), CommandError> {
-    let owner = args.owner.map(join_file::load).transpose()?;
+    let owner = args.owner.map(join_file::load_owner).transpose()?;
     let InitArgs { genesis, home, http_address, members, .. } = args;
     if let (Some(seat), Some(organization)) = (args.seat.seat(), args.organization) {
         let options =

@@ -134,7 +134,7 @@ struct Limit {
 struct Owner {
     /// The replica
     id: u16,
-    /// The join file of its next owner, which `conclave init` has made
+    /// The join file of its next owner, which `conclave init --owner` has made
     file: PathBuf,
     #[command(flatten)]
     receipt: ReceiptTo,
@@ -243,7 +243,7 @@ impl Subject {
                     name: join_file::organization_name(name)?,
                     prefixes: (*no_prefix || !prefix.is_empty()).then(|| prefixes.collect()),
                     quota: *quota,
-                    owner: owner.as_ref().map(join_file::load).transpose()?,
+                    owner: owner.as_ref().map(join_file::load_owner).transpose()?,
                 }
             }
             Self::RemoveOrganization(RemoveOrganization { name, .. }) => {
@@ -256,7 +256,7 @@ impl Subject {
                 Motion::SetLimit { name: limit.key.to_owned(), value }
             }
             Self::Owner(Owner { id, file, .. }) => {
-                Motion::SetOwner { replica: ReplicaId(*id), owner: join_file::load(file)? }
+                Motion::SetOwner { replica: ReplicaId(*id), owner: join_file::load_owner(file)? }
             }
             Self::Deploy(DeployVersion { name, number, setup, prefix, without, .. }) => {
                 Motion::Deploy(Deploy {

@@ -1,6 +1,9 @@
 //! Proposing and approving. Each takes two steps, so that the owner can read the warnings before the vote is sent.
 
+use conclave_config::ExitCode;
 use conclave_consensus::agreement::evidence::Proven;
+use conclave_consensus::common::join::Join;
+use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::governance::{
     EVIDENCE_BYTES_MAX, Motion, Operation, Overview, Proposal, Reply,
 };
@@ -72,6 +75,14 @@ async fn check(
     motion: &Motion,
     force: bool,
 ) -> Result<Vec<String>, Failure> {
+    if motion.owner_join().is_some_and(Join::is_for_owner)
+        && !overview.configuration.has(ClusterVersion::THIRD)
+    {
+        return Err(Failure::new(
+            ExitCode::Refused,
+            "a key of `conclave init --owner` needs cluster version 3; until the switch, make one without --owner",
+        ));
+    }
     if !force && checks::next_voters(overview, motion).is_some() {
         checks::require_live_voters(client, overview, checks::leaver(motion)).await?;
     }

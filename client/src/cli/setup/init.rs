@@ -26,6 +26,9 @@ pub(crate) struct Init {
     /// A members file, if the replicas have changed since the genesis
     #[arg(long, value_name = "FILE")]
     members: Option<PathBuf>,
+    /// Makes a key that can only become an owner, so that nobody can register it as a client first
+    #[arg(long)]
+    owner: bool,
 }
 
 impl Init {
@@ -36,8 +39,8 @@ impl Init {
         let genesis = &genesis::load(&self.genesis)?;
         let members = self.members.map(|path| MembersFile::load(path, genesis)).transpose()?;
         let (members, organization) = (&members.unwrap_or_default(), &self.organization);
-        let join =
-            client_home::create(home, &ClientOptions { genesis, members, organization })?.value;
+        let create = if self.owner { client_home::create_owner } else { client_home::create };
+        let join = create(home, &ClientOptions { genesis, members, organization })?.value;
         let (file, cluster) = (home.join(client_home::JOIN_FILE_NAME), genesis.cluster());
         match common.format(Format::Simple) {
             Format::Json => print_json(&json!({
@@ -47,12 +50,16 @@ impl Init {
                 "cluster": cluster,
             }))?,
             Format::Simple | Format::Table => {
+                let whom = if self.owner {
+                    "an owner who proposes it, or to the replica's operator".to_owned()
+                } else {
+                    format!("an admin or owner of {}", join.organization)
+                };
                 note(&format!(
                     "made a key and a home for the cluster with the fingerprint {}\n\
-                     send {} to an admin or owner of {}; it holds no secret",
+                     send {} to {whom}; it holds no secret",
                     fingerprint(&cluster),
                     shell_word(&file),
-                    join.organization
                 ));
                 print(format!("{}\n", join.key).as_bytes())?;
             }

@@ -146,4 +146,7 @@ pub enum Denial {
     /// The setup is too large.
     #[error("a setup may have at most {} bytes; load more data by calls", SETUP_BYTES_MAX)]
     SetupTooLarge,
+    /// An open proposal names this key.
+    #[error("an open proposal names this key; wait until that is closed, or make a new key")]
+    KeyProposed,
 }

@@ -183,6 +183,12 @@ pub enum Motion {
 }
 
 impl Motion {
+    /// The join file of the owner that it names.
+    #[must_use]
+    pub fn owner_join(&self) -> Option<&Signed<Join>> {
+        self.join().filter(|_| !matches!(self, Self::AddReplica { .. }))
+    }
+
     /// The join file that it carries.
     #[must_use]
     pub fn join(&self) -> Option<&Signed<Join>> {

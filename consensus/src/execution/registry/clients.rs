@@ -33,6 +33,7 @@ impl Update<'_> {
         let entry = ClientEntry { key, organization, role, prefix };
         self.authorize((by, sender), &entry)?;
         self.check_new_key(&key)?;
+        self.check_unproposed(&key)?;
         let quota = self.organization(&entry.organization)?.quota;
         let own = self.clients.values().filter(|it| it.organization == entry.organization);
         if own.count() >= quota as usize {

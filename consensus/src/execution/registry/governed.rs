@@ -8,6 +8,7 @@ use crate::common::membership::{ClientEntry, Member, Role};
 use crate::common::quorum::Faults;
 use crate::common::roster::Roster;
 use crate::common::types::{ClientId, ReplicaId, Sequence, Timestamp};
+use crate::common::version::ClusterVersion;
 use crate::common::wire;
 use crate::execution::governance::{
     Admitted, CLIENTS_PER_PAGE, ClientRow, Denial, Deployments, Governance, Motion, Operation,
@@ -324,6 +325,27 @@ impl Update<'_> {
             || self.state.pending.iter().any(|pending| is_next(&pending.step))
             || (self.former_keys.contains(key) && !mistake!("former-replica-returns"));
         if taken { Err(Denial::KeyTaken) } else { Ok(()) }
+    }
+
+    /// Checks that no open proposal names this key. Otherwise the thief of an owner's key could void each vote on its
+    /// successor, by registering that key first.
+    pub(super) fn check_unproposed(&self, key: &PublicKey) -> Result<(), Denial> {
+        let mut joins = self.state.proposals.iter().filter_map(|proposal| proposal.motion.join());
+        let is_proposed =
+            self.configuration.has(ClusterVersion::THIRD) && joins.any(|it| it.value.key == *key);
+        if is_proposed { Err(Denial::KeyProposed) } else { Ok(()) }
+    }
+
+    /// As [`check_join`], for a key that is to become an owner's.
+    pub(super) fn check_owner_join(&self, join: &Signed<Join>) -> Result<(), Denial> {
+        match check_join(join) {
+            Err(Denial::JoinSignature)
+                if self.configuration.has(ClusterVersion::THIRD) && Join::is_for_owner(join) =>
+            {
+                Ok(())
+            }
+            checked => checked,
+        }
     }
 
     /// Notes that no replica may ever have this key again.

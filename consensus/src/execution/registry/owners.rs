@@ -1,6 +1,6 @@
 //! The owners of replicas.
 
-use super::governed::{Update, check_join, check_plain_join};
+use super::governed::{Update, check_plain_join};
 use crate::common::join::Join;
 use crate::common::types::{ClientId, ReplicaId};
 use crate::execution::governance::{Denial, Notice, OWNER_NOTICE_WAIT_MS, Reply, WaitingOwner};
@@ -24,7 +24,8 @@ impl Update<'_> {
         if number <= self.state.ownerships.get(&replica).map_or(0, |it| it.last_notice) {
             return Err(Denial::NoChange);
         }
-        let checked = check_join(join).and_then(|()| self.check_owner(replica, &join.value));
+        let checked =
+            self.check_owner_join(join).and_then(|()| self.check_owner(replica, &join.value));
         let (owner, due) = (join.value.key, self.now.plus(OWNER_NOTICE_WAIT_MS));
         let ownership = self.state.ownerships.entry(replica).or_default();
         // The number of a denied notice counts too, or its replica would send it for ever.

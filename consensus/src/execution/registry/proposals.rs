@@ -3,6 +3,7 @@
 use super::governed::{Update, check_join, check_text};
 use super::{EVIDENCE, row_key};
 use crate::common::types::ClientId;
+use crate::common::version::ClusterVersion;
 use crate::execution::governance::{
     Closed, Closing, Denial, EVIDENCE_BYTES_MAX, Motion, OPEN_PROPOSALS_MAX, PROPOSAL_LIFE_MS,
     Proposal, Reply, Step,
@@ -32,7 +33,10 @@ impl Update<'_> {
         if evidence.len() > EVIDENCE_BYTES_MAX {
             return Err(Denial::Malformed);
         }
-        motion.join().map_or(Ok(()), check_join)?;
+        match motion.owner_join() {
+            Some(owner) => self.check_owner_join(owner)?,
+            None => motion.join().map_or(Ok(()), check_join)?,
+        }
         self.check_motion(&motion)?;
         let has_evidence = !evidence.is_empty();
         if has_evidence {
@@ -53,6 +57,10 @@ impl Update<'_> {
     pub(super) fn approve(&mut self, owner: ClientId, id: Digest) -> Result<Reply, Denial> {
         self.check_has_vote(owner)?;
         let at = self.find(id)?;
+        // In version 2 a new client may have taken the proposal's key, which voids it only with the next vote.
+        if self.configuration.has(ClusterVersion::THIRD) {
+            self.check_motion(&self.state.proposals[at].motion)?;
+        }
         // A proposal may have come to have enough votes because the voters or their owners changed. Approving it again
         // passes it then, so that each decision has a request and a receipt.
         let is_new = self.state.proposals[at].approvals.insert(owner);

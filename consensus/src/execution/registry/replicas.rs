@@ -93,6 +93,7 @@ impl Update<'_> {
             check_join(join)?;
             check_plain_join(&join.value, &present.organization)?;
             self.check_new_key(&join.value.key)?;
+            self.check_unproposed(&join.value.key)?;
             next.key = join.value.key;
         }
         address.iter().chain(&client_address).try_for_each(|address| check_text(address))?;

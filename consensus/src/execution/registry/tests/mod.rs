@@ -3,6 +3,7 @@
 mod applications;
 mod clients;
 mod leases;
+mod owners;
 mod proposals;
 mod replicas;
 mod versions;
