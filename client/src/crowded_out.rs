@@ -1,12 +1,13 @@
-//! Recognizes a transaction that was refused because of the reads before it in its block.
+//! Recognizes a transaction that was refused because of the requests before it in its block.
 //!
 //! The results of a block share [`BLOCK_ANSWER_BYTES_MAX`]. Once large reads have used that up, every further read in
-//! the block is refused as too large. A refused transaction has no effect, so it is safe to submit it again.
+//! the block is refused as too large. The same holds for the rows that an organization's requests
+//! examine. A refused transaction has no effect, so it is safe to submit it again.
 
 use conclave_consensus::clients::client::client_session::Completion;
 use conclave_consensus::common::outcome::{Outcome, Refusal};
 use conclave_consensus::execution::executor::BLOCK_ANSWER_BYTES_MAX;
-use conclave_consensus::execution::kv::{ANSWER_BYTES_MAX, Answer};
+use conclave_consensus::execution::kv::{ANSWER_BYTES_MAX, Answer, is_refused_by_full_block};
 
 /// How often a transaction is submitted at most. A refusal does not say whose reads used up the capacity, so one that
 /// reads too much by itself may be repeated too.
@@ -21,6 +22,9 @@ const REFUSAL_BYTES_MAX: usize = 256;
 /// Whether this transaction may succeed in another block.
 pub(crate) fn may_be_crowded_out(completion: &Completion) -> bool {
     let Outcome::Executed(result) = &completion.outcome else { return false };
+    if is_refused_by_full_block(result) {
+        return true;
+    }
     completion.proof.path.index as usize >= CROWD_MIN
         && result.len() <= REFUSAL_BYTES_MAX
         && matches!(

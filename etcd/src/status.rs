@@ -99,8 +99,9 @@ fn refused(error: &CallError) -> Status {
         CallError::LeaseTtlTooLarge => TTL_TOO_LARGE.into(),
         CallError::NotSwitched => own(Code::FailedPrecondition, error),
         CallError::PastRevision => own(Code::Unimplemented, error),
-        CallError::TooMuchWork | CallError::TooManyLeases | CallError::LeaseFull(_) => {
-            own(Code::ResourceExhausted, error)
-        }
+        CallError::TooMuchWork
+        | CallError::TooManyLeases
+        | CallError::OrganizationHasTooManyLeases
+        | CallError::LeaseFull(_) => own(Code::ResourceExhausted, error),
     }
 }

@@ -81,7 +81,7 @@ pub enum Refusal {
     /// Larger than the genesis allows.
     #[error("the {what} has {bytes} bytes, more than the {limit} the genesis allows")]
     TooLarge {
-        /// `key`, `value`, `request` or `answer`.
+        /// `key`, `value`, `request`, `answer`, or the data that a transaction examines.
         what: String,
         /// The size found.
         bytes: u64,

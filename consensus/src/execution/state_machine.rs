@@ -7,6 +7,7 @@
 use crate::common::membership::{ClientEntry, Limits};
 use crate::common::types::{Sequence, Timestamp};
 use crate::execution::changelog::Recording;
+use crate::execution::kv::Budget;
 use crate::execution::storage::{StorageError, Table, TableReader};
 
 /// The facts about its block, its client and the cluster that a transaction may use.
@@ -51,6 +52,20 @@ pub trait StateMachine: Send + Sync + 'static {
         context: &Context<'_>,
         operations: &[u8],
     ) -> Result<Vec<u8>, StorageError>;
+
+    /// As [`Self::execute`], and charges the transaction's work to a budget; from cluster version 3 on.
+    ///
+    /// # Errors
+    /// Only when the storage fails.
+    fn execute_within(
+        &self,
+        view: &mut dyn StateView,
+        context: &Context<'_>,
+        operations: &[u8],
+        _budget: &mut Budget,
+    ) -> Result<Vec<u8>, StorageError> {
+        self.execute(view, context, operations)
+    }
 
     /// Amends the results of a block's transactions, in order, once all of them have run; from cluster version 2 on. A
     /// result keeps its length.

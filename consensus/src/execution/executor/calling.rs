@@ -4,6 +4,7 @@
 use super::Executor;
 use crate::common::message::{Batch, Change};
 use crate::common::types::Sequence;
+use crate::common::version::ClusterVersion;
 use crate::execution::applications::refusal_of_trespass;
 use crate::execution::changelog::BlockChanges;
 use crate::execution::kv::call::Call;
@@ -40,12 +41,15 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         if let Some(refusal) = refusal_of_trespass(deployments, request.client, operations) {
             return Ok(refusal);
         }
-        if !(Call::is_in(operations) && self.configuration().is_governed()) {
-            return self.machine.execute(view, request, operations);
-        }
         let budget = work.begin(request.answer_bytes_max);
         let mut context = CallContext { request, position, budget };
-        let result = execute_call(view, &mut context, operations)?;
+        let result = if Call::is_in(operations) && self.configuration().is_governed() {
+            execute_call(view, &mut context, operations)?
+        } else if self.configuration().has(ClusterVersion::THIRD) {
+            self.machine.execute_within(view, request, operations, &mut context.budget)?
+        } else {
+            self.machine.execute(view, request, operations)?
+        };
         work.end(&context.budget);
         Ok(result)
     }

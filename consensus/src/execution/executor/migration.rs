@@ -6,6 +6,7 @@
 use super::Executor;
 use crate::common::types::Sequence;
 use crate::common::version::ClusterVersion;
+use crate::execution::leases;
 use crate::execution::overlay::BlockView;
 use crate::execution::state_machine::StateMachine;
 use crate::execution::storage::{Storage, StorageError};
@@ -31,6 +32,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         height: Sequence,
     ) -> Result<(), StorageError> {
         self.registry.record_switch(view, ClusterVersion::THIRD, height);
+        leases::count_by_organization(view)?;
         Ok(())
     }
 }

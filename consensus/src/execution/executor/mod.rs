@@ -51,11 +51,11 @@ use crate::common::message::{
 use crate::common::outcome::{Outcome, Refusal};
 use crate::common::tagged;
 use crate::common::types::{ReplicaId, Sequence, Timestamp};
-use crate::common::version::Consent;
+use crate::common::version::{ClusterVersion, Consent};
 use crate::common::wire;
 use crate::execution::applications::{Activity, BlockFuel, Version};
 use crate::execution::changelog::{BlockChanges, Log};
-use crate::execution::kv::BlockBudget;
+use crate::execution::kv::BlockBudgets;
 use crate::execution::leases::Record;
 use crate::execution::ledger::{
     self, BlockResult, META_CHECKPOINT, META_EPOCH, META_PENDING, META_TIP, PendingCheckpoint,
@@ -119,7 +119,7 @@ struct Block {
     timestamp: Timestamp,
     /// The bytes that its answers may still take.
     answer_bytes_max: usize,
-    work: BlockBudget,
+    work: BlockBudgets,
     fuel: BlockFuel,
 }
 
@@ -421,7 +421,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
     ) -> Result<Vec<BlockResult>, StorageError> {
         self.sessions.follow(self.configuration().version);
         let (requests, work, fuel) =
-            (&batch.requests, BlockBudget::default(), BlockFuel::default());
+            (&batch.requests, BlockBudgets::default(), BlockFuel::default());
         let mut block = Block { timestamp, answer_bytes_max: BLOCK_ANSWER_BYTES_MAX, work, fuel };
         let mut outcomes = Vec::with_capacity(requests.len());
         for ((index, request), offset) in (0u32..).zip(requests).zip(batch.operations_offsets()) {
@@ -508,7 +508,10 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
             let result = self.call_application(view, &context, &mut block.fuel, operations);
             return result.map(Outcome::Executed);
         }
-        self.run(view, &context, place, &mut block.work, operations).map(Outcome::Executed)
+        // Before version 3 all organizations share one budget.
+        let is_shared = !self.configuration().has(ClusterVersion::THIRD);
+        let work = block.work.of(if is_shared { "" } else { &client.organization });
+        self.run(view, &context, place, work, operations).map(Outcome::Executed)
     }
 
     /// Makes this block the tip, in memory and in `write`. Returns the pending checkpoint if the block is a checkpoint.

@@ -9,7 +9,7 @@ use crate::common::wire;
 use crate::execution::applications::{Kind, Request};
 use crate::execution::governance::Operation;
 use crate::execution::kv::call::{Call, CallError, Reply};
-use crate::execution::kv::{Answer, BlockBudget};
+use crate::execution::kv::{Answer, BlockBudget, is_refused_by_full_block};
 use crate::execution::overlay::BlockView;
 use crate::execution::sessions::RequestPosition;
 use crate::execution::state_machine::{Context, StateMachine};
@@ -18,7 +18,7 @@ use crate::execution::storage::{Storage, StorageError};
 impl<S: Storage, M: StateMachine> Executor<S, M> {
     /// Runs a read-only transaction or call, a query of an application, or a read of governance, at the tip.
     ///
-    /// The answer is [`Found::NotReadOnly`] if the transaction would change something, or if the call needs the
+    /// The answer is [`Found::NotReadOnly`] if the transaction would change something, or if it needs the
     /// budget of a block, and [`Found::Elsewhere`] if this ledger has diverged or does not know the client.
     ///
     /// # Errors
@@ -72,8 +72,11 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         }
         let (position, mut work) = (RequestPosition { height, index: 0 }, BlockBudget::of_a_read());
         let answer = self.run(&mut view, &context, position, &mut work, operations)?;
-        let is_too_long =
-            Call::is_in(operations) && answer == Reply::encode(&Err(CallError::BlockFull));
+        let is_too_long = if Call::is_in(operations) {
+            answer == Reply::encode(&Err(CallError::BlockFull))
+        } else {
+            is_refused_by_full_block(&answer)
+        };
         let changes = view.into_overlay().into_writes().next().is_some();
         Ok(if changes || is_too_long { Found::NotReadOnly } else { found(answer) })
     }

@@ -1,9 +1,21 @@
-//! Bounds on the work of calls. A call of a few bytes can name every key, so it is charged for the rows that it
-//! examines, and refused once they exceed its budget. All replicas count alike, so a refusal is part of the ledger.
+//! Bounds on the work of calls and transactions. A call of a few bytes can name every key, so it is charged for the
+//! rows that it examines, and refused once they exceed its budget. All replicas count alike, so a refusal is part of the
+//! ledger.
+//!
+//! From cluster version 3 on a transaction is charged too. Its request and its answer bound the number of its rows, so
+//! it pays only for their bytes.
 
-use super::ANSWER_BYTES_MAX;
 use super::call::CallError;
+use super::{ANSWER_BYTES_MAX, Answer};
 use crate::common::outcome::Refusal;
+use std::collections::BTreeMap;
+
+/// What [`Refusal::TooLarge`] names if a transaction examines more than any may.
+const EXAMINED: &str = "data that the transaction examines";
+
+/// What [`Refusal::TooLarge`] names if earlier requests have used up the budget of the block. The same transaction may
+/// succeed in a later one.
+const EXAMINED_IN_FULL_BLOCK: &str = "data that the transaction examines in a full block";
 
 /// The most that one call examines.
 const CALL_MAX: Work = Work { rows: 65_536, bytes: 64 << 20 };
@@ -29,6 +41,10 @@ pub struct BlockBudget {
     left: Work,
 }
 
+/// The budgets of a block by organization, so that no client can starve those of the others.
+#[derive(Debug, Default)]
+pub(crate) struct BlockBudgets(BTreeMap<String, BlockBudget>);
+
 /// The budget of one call.
 #[derive(Debug)]
 pub struct Budget {
@@ -38,6 +54,17 @@ pub struct Budget {
     answered_bytes: usize,
     /// The bytes that the block's answers could still take when the call began.
     block_answer_bytes: usize,
+}
+
+/// Whether this answer refuses a transaction because earlier requests have used up the budget of its block.
+#[must_use]
+pub fn is_refused_by_full_block(answer: &[u8]) -> bool {
+    // Decoding a long answer would copy it, and such a refusal has its text and little else.
+    answer.len() < 2 * EXAMINED_IN_FULL_BLOCK.len()
+        && matches!(
+            Answer::decode(answer),
+            Ok(Answer::Refused(Refusal::TooLarge { what, .. })) if what == EXAMINED_IN_FULL_BLOCK
+        )
 }
 
 impl Work {
@@ -89,6 +116,16 @@ impl BlockBudget {
     }
 }
 
+impl BlockBudgets {
+    /// The budget that is left for this organization.
+    pub(crate) fn of(&mut self, organization: &str) -> &mut BlockBudget {
+        if !self.0.contains_key(organization) {
+            self.0.insert(organization.to_owned(), BlockBudget::default());
+        }
+        self.0.get_mut(organization).expect("the budget was just made")
+    }
+}
+
 impl Budget {
     /// Counts one row that has so many bytes with its key. A look-up that finds none counts as a row of 0 bytes.
     ///
@@ -96,6 +133,29 @@ impl Budget {
     /// [`CallError::TooMuchWork`] or [`CallError::BlockFull`].
     pub fn examine(&mut self, bytes: usize) -> Result<(), CallError> {
         self.examined.rows += 1;
+        self.examine_bytes(bytes)
+    }
+
+    /// Counts bytes that a transaction examines.
+    pub(super) fn examine_in_transaction(&mut self, bytes: usize) -> Result<(), Refusal> {
+        self.examine_bytes(bytes).map_err(|error| {
+            let (what, limit) = if error == CallError::BlockFull {
+                (EXAMINED_IN_FULL_BLOCK, FREE.bytes + self.block.bytes)
+            } else {
+                (EXAMINED, CALL_MAX.bytes)
+            };
+            let (bytes, limit) = (self.examined.bytes as u64, limit as u64);
+            Refusal::TooLarge { what: what.to_owned(), bytes, limit }
+        })
+    }
+
+    /// Whether so many more bytes can be examined without a refusal.
+    pub(super) fn suffices_for(&self, bytes: usize) -> bool {
+        self.examined.bytes.saturating_add(bytes) <= CALL_MAX.bytes.min(self.block.bytes)
+    }
+
+    /// Counts the bytes of a row that was counted before it was read.
+    pub(crate) fn examine_bytes(&mut self, bytes: usize) -> Result<(), CallError> {
         self.examined.bytes = self.examined.bytes.saturating_add(bytes);
         if self.examined.exceeds(CALL_MAX) {
             Err(CallError::TooMuchWork)

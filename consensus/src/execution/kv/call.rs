@@ -311,6 +311,9 @@ pub enum CallError {
     /// The lease has as many keys as it may have.
     #[error("lease {0} is full: the limit is 16,384 keys, or fewer if they are long")]
     LeaseFull(LeaseId),
+    /// The client's organization has as many leases as it may have.
+    #[error("this client's organization has 262,144 leases, which is the limit; revoke some")]
+    OrganizationHasTooManyLeases,
 }
 
 /// A key with its value and its revisions.

@@ -21,7 +21,8 @@ mod store;
 mod tests;
 mod writer;
 
-pub use budget::{BlockBudget, Budget};
+pub(crate) use budget::BlockBudgets;
+pub use budget::{BlockBudget, Budget, is_refused_by_full_block};
 pub use build::prefix_end;
 pub use calls::{CallContext, Stop, execute_call};
 pub use changes::{KeyChange, changes, changes_of};

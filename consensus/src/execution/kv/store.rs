@@ -1,13 +1,13 @@
 //! Executing transactions.
 //!
 //! Permissions and sizes are checked before a transaction runs, and on both branches, so that a refusal does not depend
-//! on the state. After that only the size of the rows that it reads can lead to a refusal, and then none of its writes
-//! remain.
+//! on the state. After that only the size of the rows that it examines can lead to a refusal, and then none of its
+//! writes remain.
 //!
 //! A row may be a thousand times as large as the operation that names it. So rows are copied only into the answer and
 //! the changelog, whose sizes are capped. Beyond the rows in the answer, an operation looks at one row at most.
 
-use super::{Answer, KeyValue, OperationResult, Relation, Stored, Writer};
+use super::{Answer, Budget, KeyValue, OperationResult, Relation, Stored, Writer};
 use crate::common::authorize;
 use crate::common::outcome::Refusal;
 use crate::common::types::Sequence;
@@ -90,6 +90,20 @@ enum Operation<'a> {
     },
 }
 
+/// What a transaction may still read and examine.
+struct Left<'a> {
+    answer_bytes: usize,
+    /// `None` before cluster version 3, which does not charge for it.
+    work: Option<&'a mut Budget>,
+}
+
+impl Left<'_> {
+    /// Charges for a row whose key and value have so many bytes.
+    fn examine(&mut self, bytes: usize) -> Result<(), Refusal> {
+        self.work.as_mut().map_or(Ok(()), |work| work.examine_in_transaction(bytes))
+    }
+}
+
 /// Why a transaction ends without effect.
 enum Stop {
     Refused(Refusal),
@@ -115,11 +129,17 @@ impl StateMachine for KeyValueStore {
         context: &Context<'_>,
         operations: &[u8],
     ) -> Result<Vec<u8>, StorageError> {
-        match run(view, context, operations) {
-            Ok(answer) => Ok(wire::encode(&answer)),
-            Err(Stop::Refused(refusal)) => Ok(wire::encode(&Answer::Refused(refusal))),
-            Err(Stop::Storage(error)) => Err(error),
-        }
+        encoded(run(view, context, operations, None))
+    }
+
+    fn execute_within(
+        &self,
+        view: &mut dyn StateView,
+        context: &Context<'_>,
+        operations: &[u8],
+        budget: &mut Budget,
+    ) -> Result<Vec<u8>, StorageError> {
+        encoded(run(view, context, operations, Some(budget)))
     }
 
     fn finish_block(&self, height: Sequence, transactions: &mut [Finished<'_>]) {
@@ -127,17 +147,32 @@ impl StateMachine for KeyValueStore {
     }
 }
 
-fn run(view: &mut dyn StateView, context: &Context<'_>, operations: &[u8]) -> Result<Answer, Stop> {
+fn encoded(result: Result<Answer, Stop>) -> Result<Vec<u8>, StorageError> {
+    match result {
+        Ok(answer) => Ok(wire::encode(&answer)),
+        Err(Stop::Refused(refusal)) => Ok(wire::encode(&Answer::Refused(refusal))),
+        Err(Stop::Storage(error)) => Err(error),
+    }
+}
+
+fn run(
+    view: &mut dyn StateView,
+    context: &Context<'_>,
+    operations: &[u8],
+    work: Option<&mut Budget>,
+) -> Result<Answer, Stop> {
     let transaction: Transaction<'_> = wire::decode_borrowed(operations, wire::FRAME_BYTES_MAX)
         // The refusal is replicated, and the decoder's own message may differ between releases.
         .map_err(|_| Refusal::Malformed("the operations are no transaction".to_owned()))?;
     permit(&transaction, context)?;
-    let succeeded = all_hold(view, &transaction.compares)?;
+    let mut budget = Left { answer_bytes: context.answer_bytes_max.min(ANSWER_BYTES_MAX), work };
+    let succeeded = all_hold(view, &transaction.compares, &mut budget)?;
     let branch = if succeeded { &transaction.then } else { &transaction.otherwise };
-    let mut budget = context.answer_bytes_max.min(ANSWER_BYTES_MAX);
-    // From here on only a read can be refused. A layer that can be dropped is needed only if other operations may have
-    // written before that read.
-    if branch.len() > 1 && branch.iter().any(Operation::reads) {
+    // A layer that can be dropped is needed only if the transaction may be refused after it has written: at a later
+    // read, or for the rows that its writes replace. No row is larger than a frame.
+    let replaced_bytes_max = branch.len() * wire::FRAME_BYTES_MAX;
+    let may_run_out = budget.work.as_ref().is_some_and(|it| !it.suffices_for(replaced_bytes_max));
+    if may_run_out || (branch.len() > 1 && branch.iter().any(Operation::reads)) {
         let mut layer = TransactionView::new(view);
         let results = steps(&mut layer, context, operations, branch, &mut budget)?;
         layer.commit();
@@ -153,7 +188,7 @@ fn steps(
     context: &Context<'_>,
     operations: &[u8],
     branch: &[Operation<'_>],
-    budget: &mut usize,
+    budget: &mut Left<'_>,
 ) -> Result<Vec<OperationResult>, Stop> {
     let mut writer = Writer::new(view, context.height);
     let results = branch.iter().map(|operation| step(&mut writer, operations, operation, budget));
@@ -213,13 +248,21 @@ pub(super) fn too_large(what: &str, bytes: usize, limit: usize) -> Result<(), Re
 }
 
 /// Whether all compares hold. Each key's row is read once, however many compares name it.
-fn all_hold(view: &dyn StateView, compares: &[Compare<'_>]) -> Result<bool, StorageError> {
+fn all_hold(
+    view: &dyn StateView,
+    compares: &[Compare<'_>],
+    budget: &mut Left<'_>,
+) -> Result<bool, Stop> {
     let mut by_key: Vec<&Compare<'_>> = compares.iter().collect();
     by_key.sort_by_key(|compare| compare.key);
     for compares in by_key.chunk_by(|one, other| one.key == other.key) {
-        let hold =
-            |stored: Option<Stored<'_>>| compares.iter().all(|compare| compare.holds(stored));
-        if !inspect(view, compares[0].key, hold)? {
+        let key = compares[0].key;
+        let (hold, bytes) = inspect(view, key, |stored| {
+            let bytes = stored.as_ref().map_or(0, |stored| key.len() + stored.value.len());
+            (compares.iter().all(|compare| compare.holds(stored)), bytes)
+        })?;
+        budget.examine(bytes)?;
+        if !hold {
             return Ok(false);
         }
     }
@@ -277,12 +320,14 @@ fn step(
     writer: &mut Writer<'_>,
     operations: &[u8],
     operation: &Operation<'_>,
-    budget: &mut usize,
+    budget: &mut Left<'_>,
 ) -> Result<OperationResult, Stop> {
     match operation {
         Operation::Put { key, value } => {
             let offset = value.as_ptr().addr() - operations.as_ptr().addr();
-            Ok(OperationResult::Put { version: writer.put_from(key, value, Some(offset), None)? })
+            let version = writer.put_from(key, value, Some(offset), None)?;
+            budget.examine(writer.replaced_bytes())?;
+            Ok(OperationResult::Put { version })
         }
         Operation::Get { key } => {
             let mut found = None;
@@ -291,7 +336,11 @@ fn step(
             })?;
             Ok(OperationResult::Get(found.transpose()?))
         }
-        Operation::Delete { key } => Ok(OperationResult::Delete { deleted: writer.delete(key)? }),
+        Operation::Delete { key } => {
+            let deleted = writer.delete(key)?;
+            budget.examine(writer.replaced_bytes())?;
+            Ok(OperationResult::Delete { deleted })
+        }
         Operation::Range { from, to, limit } => {
             let limit = if *limit == 0 { usize::MAX } else { *limit as usize };
             range(writer.view(), from, to.map(|to| &**to), limit, budget)
@@ -304,9 +353,9 @@ fn range(
     from: &[u8],
     to: Option<&[u8]>,
     limit: usize,
-    budget: &mut usize,
+    budget: &mut Left<'_>,
 ) -> Result<OperationResult, Stop> {
-    let mut cap = RANGE_BYTES_MAX.min(*budget);
+    let mut cap = RANGE_BYTES_MAX.min(budget.answer_bytes);
     let mut entries: Vec<KeyValue> = Vec::new();
     let mut more = false;
     let mut stop = None;
@@ -314,6 +363,7 @@ fn range(
         let bytes = entry_bytes(key, row);
         more = !entries.is_empty() && (entries.len() >= limit || bytes > cap);
         if more {
+            stop = budget.examine(bytes - ENTRY_OVERHEAD).err().map(Stop::from);
             return ControlFlow::Break(());
         }
         cap = cap.saturating_sub(bytes);
@@ -331,11 +381,12 @@ fn entry_bytes(key: &[u8], row: &[u8]) -> usize {
 }
 
 /// Copies an entry into the answer, if the rest of the budget allows it.
-fn read(key: &[u8], row: &[u8], budget: &mut usize) -> Result<KeyValue, Stop> {
+fn read(key: &[u8], row: &[u8], budget: &mut Left<'_>) -> Result<KeyValue, Stop> {
     let bytes = entry_bytes(key, row);
-    too_large("answer", bytes, *budget)?;
+    budget.examine(bytes - ENTRY_OVERHEAD)?;
+    too_large("answer", bytes, budget.answer_bytes)?;
     let Stored { create_revision, mod_revision, version, value } = Stored::parse(row)?;
-    *budget -= bytes;
+    budget.answer_bytes -= bytes;
     Ok(KeyValue {
         key: key.to_vec(),
         value: value.to_vec(),

@@ -18,6 +18,8 @@ pub struct Writer<'a> {
     height: Sequence,
     counter: Counter,
     recording: Recording,
+    /// The bytes of the key and the value that the last write replaced.
+    replaced_bytes: usize,
 }
 
 /// The counter before the writes. Most reads do not need it, so it is loaded on demand.
@@ -32,7 +34,8 @@ impl<'a> Writer<'a> {
     /// A writer in the block of this height.
     #[must_use]
     pub fn new(view: &'a mut dyn StateView, height: Sequence) -> Self {
-        Self { view, height, counter: Counter::NotLoaded, recording: Recording::default() }
+        let (counter, recording) = (Counter::NotLoaded, Recording::default());
+        Self { view, height, counter, recording, replaced_bytes: 0 }
     }
 
     /// The state with the writes so far. Rows of [`Table::Store`] must not be set through it.
@@ -117,6 +120,11 @@ impl<'a> Writer<'a> {
         Ok(true)
     }
 
+    /// The bytes of the key and the value that the last write replaced or removed; 0 if the key was absent.
+    pub(crate) fn replaced_bytes(&self) -> usize {
+        self.replaced_bytes
+    }
+
     /// Whether a key was set or removed.
     #[must_use]
     pub fn has_written(&self) -> bool {
@@ -152,8 +160,11 @@ impl<'a> Writer<'a> {
     ) -> Result<(Option<Row<'static>>, Previous), StorageError> {
         let (mut found, mut previous) = (None, Previous::Absent);
         let kept_bytes = self.view.replaced_bytes();
+        self.replaced_bytes = 0;
         self.view.inspect(Table::Store, key, &mut |row| {
-            found = Some(Row::parse(row).map(without_value));
+            let parsed = Row::parse(row);
+            self.replaced_bytes = key.len() + parsed.as_ref().map_or(0, |row| row.value.len());
+            found = Some(parsed.map(without_value));
             if keep {
                 previous = self.recording.keep(row, kept_bytes);
             }

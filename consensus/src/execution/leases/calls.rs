@@ -1,15 +1,17 @@
 //! Clients' calls on leases.
 
 use super::{
-    CLIENT_LEASES_MAX, KEY, LEASE_KEYS_MAX, RECORD, RENEWALS_MAX, Record, TTL_S_MAX, TTL_S_MIN,
-    end, granted_by, id_in, keys_of, row_key, set_granted, weight,
+    KEY, LEASE_KEYS_MAX, RECORD, RENEWALS_MAX, Record, TTL_S_MAX, TTL_S_MIN, counts, end, id_in,
+    keys_of, row_key, weight,
 };
 use crate::common::membership::ClientEntry;
 use crate::common::outcome::Refusal;
+use crate::common::version::ClusterVersion;
 use crate::common::{authorize, wire};
 use crate::execution::kv::call::{CallError, LeaseCall, LeaseId, LeaseResponse, Renewal};
 use crate::execution::kv::{CallContext, Stop, Writer};
 use crate::execution::overlay::after;
+use crate::execution::registry::has_stored_switch;
 use crate::execution::state_machine::StateView;
 use crate::execution::storage::{Table, TableReader};
 use conclave_crypto::digest::digest;
@@ -70,11 +72,7 @@ fn grant(
     if Record::read(&*view, lease)?.is_some() {
         return Err(CallError::LeaseExists(lease).into());
     }
-    let granted = granted_by(&*view, &client.key)?;
-    if granted >= CLIENT_LEASES_MAX {
-        return Err(CallError::TooManyLeases.into());
-    }
-    set_granted(view, &client.key, granted + 1);
+    counts::add(view, client)?;
     let ttl_s = ttl_s.max(TTL_S_MIN);
     let (granter, prefix, renewal) = (client.key, client.prefix.clone(), context.position);
     Record { ttl_s, granter, prefix, keys: 0, renewal, tally: None }.write(view, lease);
@@ -128,7 +126,10 @@ fn revoke(
     let record = existing(&*writer.view(), lease)?;
     authorize::lease(client, &record.prefix)?;
     charge_rows(context, record.keys as usize)?;
-    end(writer, lease, &record)?;
+    let pays_for_bytes = has_stored_switch(&*writer.view(), ClusterVersion::THIRD)?;
+    end(writer, lease, &record, |bytes| {
+        context.budget.examine_bytes(if pays_for_bytes { bytes } else { 0 }).map_err(Stop::from)
+    })?;
     Ok(LeaseResponse::Revoked)
 }
 

@@ -11,8 +11,10 @@
 //! | `l`, lease (8)         | its [`Record`], canonical encoding               |
 //! | `k`, lease (8), key    | 1; one row for each key of the lease             |
 //! | `c`, client's key (32) | the leases that it has granted and that exist (4) |
+//! | `o`, organization      | those of its clients, revoked ones included (4); from cluster version 3 on |
 
 mod calls;
+mod counts;
 #[cfg(test)]
 pub(crate) mod fixture;
 #[cfg(test)]
@@ -34,6 +36,7 @@ use serde::{Deserialize, Serialize};
 use std::ops::ControlFlow;
 
 pub(crate) use calls::{execute, permit_attach};
+pub(crate) use counts::count_by_organization;
 pub(crate) use votes::Electorate;
 pub use votes::{Tally, VOTE_LEASES_MAX, Vote};
 
@@ -46,6 +49,10 @@ pub const TTL_S_MAX: u64 = 9_000_000_000;
 /// The most leases that one client has granted and that still exist.
 pub const CLIENT_LEASES_MAX: u32 = 65_536;
 
+/// The most leases that the clients of one organization have granted and that still exist, from cluster version 3 on.
+/// Those of revoked clients count, or an admin could add one client after another.
+pub const ORGANIZATION_LEASES_MAX: u32 = 4 * CLIENT_LEASES_MAX;
+
 /// The most keys of one lease. A key counts once more for each 128 bytes that it has.
 pub const LEASE_KEYS_MAX: u32 = 16_384;
 
@@ -57,7 +64,6 @@ pub const RENEWALS_MAX: usize = 4_096;
 
 const RECORD: u8 = b'l';
 const KEY: u8 = b'k';
-const COUNT: u8 = b'c';
 
 /// A lease.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -153,18 +159,24 @@ fn count_keys(view: &mut dyn StateView, lease: LeaseId, more: i32) -> Result<(),
     Ok(())
 }
 
-/// Removes a lease, and its keys in the writer's revision. Keys that an application has taken over since stay.
-fn end(writer: &mut Writer<'_>, lease: LeaseId, record: &Record) -> Result<(), StorageError> {
+/// Removes a lease, and its keys in the writer's revision. Keys that an application has taken over since stay. `charge`
+/// gets the bytes of each removed row.
+fn end<E: From<StorageError>>(
+    writer: &mut Writer<'_>,
+    lease: LeaseId,
+    record: &Record,
+    mut charge: impl FnMut(usize) -> Result<(), E>,
+) -> Result<(), E> {
     let view = writer.view();
     view.set(Table::Coordination, row_key(RECORD, lease, &[]), None);
-    let granted = granted_by(&*view, &record.granter)?;
-    set_granted(view, &record.granter, granted.saturating_sub(1));
+    counts::subtract(view, &record.granter)?;
     let (keys, deployments) = (keys_of(&*view, lease, record)?, stored_deployments(&*view)?);
     for key in keys {
         if deployments.guards(&key) && !mistake!("lease-deletes-application-rows") {
             detach(writer.view(), lease, &key)?;
         } else {
             writer.delete(&key)?;
+            charge(writer.replaced_bytes())?;
         }
     }
     Ok(())
@@ -193,20 +205,6 @@ fn keys_of(
         return Err(damaged(Table::Coordination, &from, "a lease lacks some of its keys"));
     }
     Ok(keys)
-}
-
-fn granted_by(state: &dyn TableReader, client: &ClientId) -> Result<u32, StorageError> {
-    let key = count_key(client);
-    let row = state.get(Table::Coordination, &key)?;
-    row.map_or(Ok(0), |row| parse(Table::Coordination, &key, &row))
-}
-
-fn set_granted(view: &mut dyn StateView, client: &ClientId, leases: u32) {
-    view.set(Table::Coordination, count_key(client), (leases > 0).then(|| wire::encode(&leases)));
-}
-
-fn count_key(client: &ClientId) -> Vec<u8> {
-    [&[COUNT][..], client.as_bytes()].concat()
 }
 
 fn row_key(kind: u8, lease: LeaseId, key: &[u8]) -> Vec<u8> {

@@ -72,7 +72,7 @@ fn a_client_at_its_limit_gets_another_lease_when_one_has_ended() {
     let mut write = WriteBatch::default();
     write.put(
         Table::Coordination,
-        count_key(&key(WRITER).public()),
+        counts::client_key(&key(WRITER).public()),
         wire::encode(&CLIENT_LEASES_MAX),
     );
     leasing.storage.write(write, Durability::Buffered).unwrap();

@@ -123,7 +123,7 @@ impl Electorate<'_> {
             } else if *deleted + record.keys <= LEASE_KEYS_MAX {
                 *deleted += record.keys;
                 let mut writer = Writer::new(view, self.height);
-                end(&mut writer, lease, &record)?;
+                end::<StorageError>(&mut writer, lease, &record, |_| Ok(()))?;
                 implied.add_removed(writer.removed(), budget);
                 writer.finish();
                 ended.push(lease);

@@ -397,6 +397,14 @@ pub(crate) fn is_stored_governed(
     Ok(storage.get(Table::Registry, GOVERNANCE)?.is_some())
 }
 
+/// Whether these tables are those of a cluster that has switched to this version, which is 3 or a later one.
+pub(crate) fn has_stored_switch(
+    storage: &(impl TableReader + ?Sized),
+    version: ClusterVersion,
+) -> Result<bool, StorageError> {
+    Ok(storage.get(Table::Registry, &switch_key(version))?.is_some())
+}
+
 /// The key of the row in [`Table::Registry`] that holds the height of the switch to this version.
 #[must_use]
 pub fn switch_key(version: ClusterVersion) -> Vec<u8> {

@@ -1,6 +1,7 @@
 //! Governance, executed block by block on the fixture's ledger.
 
 mod applications;
+mod budgets;
 mod clients;
 mod leases;
 mod owners;
