@@ -100,6 +100,8 @@ pub struct Code {
     pub name: &'static str,
     /// [`Application::VERSION`].
     pub version: u32,
+    /// [`Application::SOURCE`].
+    pub source: &'static [&'static str],
     invoke: fn(&mut State<'_>, Invocation<'_>) -> Result<String, Fault>,
 }
 
@@ -107,7 +109,7 @@ impl Code {
     /// The code of an application.
     #[must_use]
     pub fn of<A: Application>() -> Self {
-        Self { name: A::NAME, version: A::VERSION, invoke: invoke::<A> }
+        Self { name: A::NAME, version: A::VERSION, source: A::SOURCE, invoke: invoke::<A> }
     }
 
     /// Runs one function of the application. It changes no row, and catches a panic.

@@ -70,6 +70,10 @@ pub trait Application {
     const NAME: &str;
     /// Its version. An upgrade needs a higher one.
     const VERSION: u32;
+    /// The texts that make up this version, as in `&[include_str!("lib.rs")]`. From cluster version 3 on, the owners
+    /// vote on their digest, and a replica whose build has other texts does not run it. So these files must never change
+    /// once the version is deployed. The digest does not cover what they do not hold, such as dependencies.
+    const SOURCE: &[&str] = &[];
     /// The settings that the proposal to deploy it carries.
     type Setup: Json;
     /// A request that may change the state.

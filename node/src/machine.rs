@@ -6,18 +6,21 @@
 use conclave_application::{Applications, host};
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::types::ReplicaId;
-use conclave_consensus::execution::applications::Version;
+use conclave_consensus::execution::applications::{Build, Version};
 use conclave_consensus::execution::executor::{Executor, OpenError, Replay};
 use conclave_consensus::execution::kv::KeyValueStore;
 use conclave_consensus::execution::storage::Storage;
 use conclave_crypto::SecretKey;
 use std::panic;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 /// The state machine beside which the applications run.
 pub(crate) type Machine = KeyValueStore;
 
 static APPLICATIONS: OnceLock<Applications> = OnceLock::new();
+static BUILDS: OnceLock<Vec<Build>> = OnceLock::new();
+static ACCEPTS_BUILDS: AtomicBool = AtomicBool::new(false);
 
 /// Makes these the applications of the process, before it has further threads.
 ///
@@ -42,6 +45,20 @@ pub(crate) fn versions() -> Vec<Version> {
     APPLICATIONS.get().map_or_else(Vec::new, Version::all_in)
 }
 
+/// The digests of those versions that name their source.
+pub(crate) fn builds() -> Vec<Build> {
+    BUILDS.get_or_init(|| Build::all_in(&table())).clone()
+}
+
+/// Lets the executors that are opened from now on [accept this program's builds](Executor::accepting_builds).
+pub(crate) fn accept_builds() {
+    tracing::warn!(
+        "this replica runs its applications even if the owners voted on other sources; remove --accept-build after \
+         the next upgrade"
+    );
+    ACCEPTS_BUILDS.store(true, Ordering::Relaxed);
+}
+
 /// Sends the panics of applications to the log. Any client may cause them, and the usual hook would make the executor
 /// wait for standard error. A command without a log, such as an audit, meets them again and stays silent.
 pub(crate) fn log_panics_of_applications() {
@@ -63,7 +80,9 @@ pub(crate) fn executor<S: Storage>(
     replica: ReplicaId,
     key: Arc<SecretKey>,
 ) -> Result<Executor<S, Machine>, OpenError> {
-    Ok(Executor::open(storage, KeyValueStore, genesis, replica, key)?.with_applications(table()))
+    let executor = Executor::open(storage, KeyValueStore, genesis, replica, key)?;
+    let executor = executor.with_applications(table());
+    Ok(if ACCEPTS_BUILDS.load(Ordering::Relaxed) { executor.accepting_builds() } else { executor })
 }
 
 /// As [`Replay::new`].

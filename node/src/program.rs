@@ -88,6 +88,9 @@ struct StartArgs {
     /// The log format; by default node.toml decides.
     #[arg(long, value_enum)]
     log_format: Option<Format>,
+    /// Run this program's applications even if the owners voted on other sources; for an emergency fix.
+    #[arg(long)]
+    accept_build: bool,
 }
 
 #[derive(Clone, Copy, clap::ValueEnum)]
@@ -165,6 +168,9 @@ fn start(args: StartArgs) -> Result<(), CommandError> {
     }
     let home = NodeHome::load(&args.home)?;
     let _log = log_to_stderr(args.log_format, &home)?;
+    if args.accept_build {
+        machine::accept_builds();
+    }
     let files = process::raise_open_files_max();
     if files < OPEN_FILES_LEAST {
         tracing::warn!(

@@ -276,7 +276,7 @@ impl<S: Storage, M: StateMachine, C> LedgerHost<S, M, C> {
                 self.tell_of_leases(news);
                 self.outputs.extend(job.map(LedgerOutput::Checkpoint));
             } else if let Some(version) = self.executor.lacking() {
-                let reason = version.is_needed_by(self.executor.height().next());
+                let reason = self.executor.why_lacking(version, self.executor.height().next());
                 self.halted = true;
                 self.tell(LedgerNews::Halted(reason));
             }

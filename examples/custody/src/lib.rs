@@ -32,6 +32,7 @@ pub enum Call {
 impl Application for Custody {
     const NAME: &str = "custody";
     const VERSION: u32 = 1;
+    const SOURCE: &[&str] = &[include_str!("lib.rs")];
     type Setup = ();
     type Call = Call;
     /// The name of a shipment.

@@ -438,6 +438,7 @@ impl Shared {
         details.consents = self.members.consents.lock().clone();
         details.learners.clone_from(&roster.learners);
         details.applications = crate::machine::versions();
+        details.builds = crate::machine::builds();
         details.disk_low = self.metrics.disk.is_low();
         details.floor = Some(self.metrics.pruning.floor());
         details.small_socket_buffers = self.small_socket_buffers;

@@ -40,7 +40,9 @@ pub(super) fn leaver(motion: &Motion) -> Option<ReplicaId> {
         | Motion::SetOwner { .. }
         | Motion::ReservePrefix { .. }
         | Motion::Deploy(_)
-        | Motion::Suspend { .. } => None,
+        | Motion::Suspend { .. }
+        | Motion::Unassigned(_)
+        | Motion::DeployBuild { .. } => None,
     }
 }
 
@@ -77,7 +79,7 @@ pub(super) fn verify_evidence(
 
 /// The consequences of a motion that its words do not show.
 pub(super) fn warnings(genesis: &Genesis, overview: &Overview, motion: &Motion) -> Vec<String> {
-    if let Motion::Deploy(deploy) = motion {
+    if let Some((deploy, _)) = motion.deployment() {
         return warnings_of_deployment(genesis, deploy);
     }
     let next = next_voters(overview, motion);

@@ -8,7 +8,7 @@ use conclave_consensus::execution::governance::{Deploy, Motion, Seating};
 use std::path::PathBuf;
 
 use super::decision::{Decision, decide};
-use super::deploying::RowReader;
+use super::deploying::{self, RowReader};
 use super::settings::parse_limit;
 use super::{ask, vote};
 use crate::cli::common::json_input::read_json;
@@ -212,6 +212,7 @@ impl Propose {
             {
                 deploy.prefix = known.prefix;
             }
+            let motion = deploying::with_digest(client, overview, motion).await?;
             let subject = motion.to_string();
             let vote = vote::proposal(client, overview, (motion, evidence), force).await?;
             rows.show(vote.taken_over.as_deref(), common).await?;

@@ -87,8 +87,8 @@ async fn check(
         checks::require_live_voters(client, overview, checks::leaver(motion)).await?;
     }
     let mut warnings = checks::warnings(client.genesis(), overview, motion);
-    if let Motion::Deploy(deploy) = motion {
-        warnings.extend(deploying::require_code(client, overview, deploy).await?);
+    if let Some(deployment) = motion.deployment() {
+        warnings.extend(deploying::require_code(client, overview, deployment).await?);
     }
     Ok(warnings)
 }

@@ -160,6 +160,8 @@ pub struct StatusDetails {
     pub floor: Option<Sequence>,
     /// The versions of applications that its program can run.
     pub applications: Vec<crate::execution::applications::Version>,
+    /// The digests of those versions that name their source.
+    pub builds: Vec<crate::execution::applications::Build>,
 }
 
 /// A change of primary or leader, as one replica saw it. Times are microseconds since it first heard of the change.

@@ -11,12 +11,14 @@
 //! `docs/internals/application-rules.md` has the rules and their reasons, and `registry/tests/applications.rs` their tests.
 
 mod activity;
+mod builds;
 mod fuel;
 mod guard;
 mod message;
 mod running;
 
 pub use activity::{Activity, Running};
+pub use builds::Build;
 pub(crate) use fuel::BlockFuel;
 pub use fuel::ORGANIZATION_FUEL_MAX;
 pub(crate) use guard::refusal_of_trespass;

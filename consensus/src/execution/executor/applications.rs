@@ -4,13 +4,13 @@ use super::Executor;
 use super::leases::LeaseChanges;
 use crate::common::types::{ClientId, Sequence, Timestamp};
 use crate::execution::applications::{
-    Activity, Answer, BlockFuel, Failure, Kind, Request, Site, Version, caller,
+    Activity, Answer, BlockFuel, Build, Failure, Kind, Request, Site, Version, caller,
 };
-use crate::execution::governance::{Deploy, Motion, Operation, Reply};
+use crate::execution::governance::{Deploy, Operation, Reply};
 use crate::execution::kv::ANSWER_BYTES_MAX;
 use crate::execution::overlay::BlockView;
 use crate::execution::registry::Registry;
-use crate::execution::sessions::SessionTable;
+use crate::execution::sessions::{RequestPosition, SessionTable};
 use crate::execution::state_machine::{Context, StateMachine};
 use crate::execution::storage::{Storage, StorageError};
 use conclave_application::Applications;
@@ -22,7 +22,8 @@ use std::sync::Arc;
 impl<S: Storage, M: StateMachine> Executor<S, M> {
     /// The same executor with the code of these applications. Without this it has none.
     #[must_use]
-    pub fn with_applications(self, applications: Applications) -> Self {
+    pub fn with_applications(mut self, applications: Applications) -> Self {
+        self.builds.own = Build::all_in(&applications);
         Self { applications, ..self }
     }
 
@@ -120,7 +121,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
 
     /// Whether this operation could run an application's `deploy`, whose answer may be large.
     pub(super) fn may_deploy(&self, operation: &Operation) -> bool {
-        matches!(operation, Operation::Propose { motion: Motion::Deploy(_), .. })
+        matches!(operation, Operation::Propose { motion, .. } if motion.deployment().is_some())
             || matches!(operation, Operation::Approve(id) if self.registry.proposed_deployment(id).is_some())
     }
 
@@ -129,33 +130,42 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         &mut self,
         view: &mut BlockView<'_, S>,
         (owner, reply): (ClientId, Reply),
-        timestamp: Timestamp,
+        (position, timestamp): (RequestPosition, Timestamp),
     ) -> Result<Reply, StorageError> {
-        let Some((proposal, deploy)) = self.approved_deployment(&reply) else { return Ok(reply) };
+        let Some((proposal, deploy, digest)) = self.approved_deployment(&reply) else {
+            return Ok(reply);
+        };
         let Deploy { application, version, prefix, setup, .. } = &deploy;
+        let needed = Version { application: application.clone(), number: *version };
+        let is_other = self.is_other_build(application, *version, digest);
+        let code = self.applications.find(application, *version).copied();
+        let mut ran = None;
         let answer = if self.registry.finds_foreign_keys(&*view, &deploy)? {
             Failure::PrefixHasKeys.into()
-        } else if let Some(code) = self.applications.find(application, *version) {
+        } else if let Some(code) = code.filter(|_| !is_other || self.builds.are_accepted) {
+            ran = Some(position);
+            self.note_other_build(is_other.then_some(needed));
             reached!("an application is deployed");
             let previous = self.registry.deployments().0.get(application).and_then(|it| it.version);
             let site = self.site(prefix, (self.tip.height.next(), timestamp), owner);
-            site.run(view, code, Invocation::Deploy(previous, setup))?.0
+            site.run(view, &code, Invocation::Deploy(previous, setup))?.0
         } else {
             // The block is abandoned, so nobody sees this answer.
-            self.note_lacking(Some(Version { application: application.clone(), number: *version }));
+            self.note_lacking(Some(needed));
             Answer::from(Failure::Unknown)
         };
-        self.registry.conclude_deployment(view, timestamp, proposal, answer.reply.is_ok());
+        self.registry.conclude_deployment(view, timestamp, proposal, (ran, answer.reply.is_ok()));
         Ok(Reply::Deployed { proposal, answer })
     }
 
     /// A version that is in force and not in this program, as after a state transfer or a restart with another program.
     pub(super) fn absent_version(&self) -> Option<Version> {
-        self.registry.deployments().0.iter().find_map(|(name, deployment)| {
+        let absent = self.registry.deployments().0.iter().find_map(|(name, deployment)| {
             let number = deployment.version?;
             let is_absent = self.applications.find(name, number).is_none();
             is_absent.then(|| Version { application: name.clone(), number })
-        })
+        });
+        absent.or_else(|| self.other_build_in_force().filter(|_| !self.builds.are_accepted))
     }
 
     /// Stops execution at a version that this program lacks. A refusal in its place would be this replica's alone.
@@ -174,10 +184,11 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         Ok(())
     }
 
-    fn approved_deployment(&self, reply: &Reply) -> Option<(Digest, Deploy)> {
+    fn approved_deployment(&self, reply: &Reply) -> Option<(Digest, Deploy, Option<Digest>)> {
         let Reply::Voted { proposal, votes, quorum } = reply else { return None };
-        let deploy = self.registry.proposed_deployment(proposal).filter(|_| votes >= quorum)?;
-        Some((*proposal, deploy.clone()))
+        let (deploy, digest) =
+            self.registry.proposed_deployment(proposal).filter(|_| votes >= quorum)?;
+        Some((*proposal, deploy.clone(), digest))
     }
 
     fn site<'a>(

@@ -12,6 +12,7 @@ use crate::execution::governance::{Denial, Operation, Reply};
 use crate::execution::kv::ANSWER_BYTES_MAX;
 use crate::execution::ledger::{META_CONSENT, META_FORMAT, format_of, read};
 use crate::execution::overlay::BlockView;
+use crate::execution::sessions::RequestPosition;
 use crate::execution::state_machine::StateMachine;
 use crate::execution::storage::{Durability, Storage, StorageError, Table, WriteBatch};
 use conclave_crypto::mistake;
@@ -145,11 +146,12 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         view: &mut BlockView<'_, S>,
         sender: &Sender,
         request: &SignedRequest,
-        timestamp: Timestamp,
+        (position, timestamp): (RequestPosition, Timestamp),
         bytes_max: usize,
     ) -> Result<Vec<u8>, StorageError> {
         let operations = request.operations().filter(|it| it.len() <= GOVERNANCE_BYTES_MAX);
-        let Some(operation) = operations.and_then(Operation::decode) else {
+        let is_known = |operation: &Operation| self.configuration().has(operation.since());
+        let Some(operation) = operations.and_then(Operation::decode).filter(is_known) else {
             return Ok(Reply::Denied(Denial::Malformed).encode());
         };
         // A full block refuses reads and deployments before they cost anything.
@@ -158,7 +160,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         }
         let sender = (request.key().client, sender);
         let reply = self.registry.govern(view, sender, (request.digest(), operation), timestamp)?;
-        let reply = self.deploy_if_approved(view, (sender.0, reply), timestamp)?;
+        let reply = self.deploy_if_approved(view, (sender.0, reply), (position, timestamp))?;
         self.close_revoked_sessions(view)?;
         Ok(bounded(&reply))
     }

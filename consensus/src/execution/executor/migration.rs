@@ -32,6 +32,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         height: Sequence,
     ) -> Result<(), StorageError> {
         self.registry.record_switch(view, ClusterVersion::THIRD, height);
+        self.registry.record_versions_in_force(view, height);
         leases::count_by_organization(view)?;
         Ok(())
     }

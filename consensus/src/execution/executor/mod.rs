@@ -14,6 +14,7 @@
 //! may then honour other marks than its peers, until the next multiple of K. Headers and states do not depend on that.
 
 mod applications;
+mod builds;
 mod calling;
 #[cfg(test)]
 mod crash_tests;
@@ -67,6 +68,7 @@ use crate::execution::sessions::{Admission, RequestPosition, SessionTable};
 use crate::execution::state_machine::{Context, Finished, StateMachine};
 use crate::execution::state_trie::DirtyLeaf;
 use crate::execution::storage::{Durability, Snapshot, Storage, StorageError, Table, WriteBatch};
+use builds::Builds;
 use conclave_application::Applications;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::merkle::MerkleTree;
@@ -128,6 +130,7 @@ pub struct Executor<S, M> {
     storage: Arc<S>,
     machine: M,
     applications: Applications,
+    builds: Builds,
     activity: Arc<Activity>,
     /// The version of an application without which the next block cannot be executed.
     lacking: Option<Version>,
@@ -276,6 +279,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
             return Ok(None);
         }
         self.note_lacking(self.absent_version());
+        self.note_other_build(self.other_build_in_force());
         if self.lacking.is_some() {
             return Ok(None);
         }
@@ -463,7 +467,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
             let result = if request.has_tag(tagged::LEASES) {
                 self.count_lease_vote(view, replica, request, place.height, answer_bytes_max)
             } else {
-                self.govern(view, &sender, request, timestamp, 0)
+                self.govern(view, &sender, request, (place, timestamp), 0)
             };
             return result.map(Outcome::Executed);
         }
@@ -490,7 +494,8 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
             Admission::Fresh => self.sessions.record(request, place),
         }
         if self.is_governance(operations) {
-            let result = self.govern(view, &sender, request, timestamp, answer_bytes_max)?;
+            let result =
+                self.govern(view, &sender, request, (place, timestamp), answer_bytes_max)?;
             return Ok(Outcome::Executed(result));
         }
         let client = match authorize::transaction(&sender) {

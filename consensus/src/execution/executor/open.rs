@@ -1,5 +1,6 @@
 //! Opening a ledger, and finishing what a kill or a power loss interrupted.
 
+use super::builds::Builds;
 use super::leases::LeaseChanges;
 use super::{Executor, Fetching, write_state};
 use crate::common::configuration::Configuration;
@@ -85,6 +86,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         let mut executor = Self {
             machine,
             applications: Applications::default(),
+            builds: Builds::default(),
             activity: Arc::default(),
             lacking: None,
             first_configuration: Arc::new(Configuration::of_genesis(genesis)),

@@ -43,16 +43,23 @@ impl<S: Storage, M: StateMachine> Replay<S, M> {
         Ok(Self { executor, state, root: Digest::ZERO })
     }
 
-    /// The same replay with the code of these applications.
+    /// The same replay with the code of these applications. It also runs other builds than the ledger names, such as an
+    /// emergency fix, for as long as they give the same blocks.
     #[must_use]
     pub fn with_applications(self, applications: Applications) -> Self {
-        Self { executor: self.executor.with_applications(applications), ..self }
+        Self { executor: self.executor.with_applications(applications).accepting_builds(), ..self }
     }
 
     /// The version of an application that the last block needs and this program lacks. The block itself may be valid.
     #[must_use]
     pub fn lacking(&self) -> Option<&Version> {
         self.executor.lacking()
+    }
+
+    /// Says why this program cannot execute the block at this height, if it is [lacking](Self::lacking) a version.
+    #[must_use]
+    pub fn why_lacking(&self, height: Sequence) -> Option<String> {
+        self.lacking().map(|version| self.executor.why_lacking(version, height))
     }
 
     /// Moves a replay that has executed nothing to a certified state, whose rows `tables` shows. The caller must have
@@ -135,14 +142,26 @@ impl<S: Storage, M: StateMachine> Replay<S, M> {
         block: &StoredBlock,
         certificate: Option<&CheckpointCertificate>,
     ) -> Result<Option<String>, StorageError> {
+        let difference = self.compare(block, certificate)?;
+        if difference.is_some() {
+            // Other results of another build say nothing against the ledger.
+            self.executor.note_lacking(self.executor.other_build().cloned());
+        }
+        Ok(self.why_lacking(block.header.height).or(difference))
+    }
+
+    fn compare(
+        &mut self,
+        block: &StoredBlock,
+        certificate: Option<&CheckpointCertificate>,
+    ) -> Result<Option<String>, StorageError> {
         let epoch = self.executor.registry().membership().epoch;
         let next = self.executor.height().next();
         if (block.header.height, block.header.epoch) != (next, epoch) {
             return Ok(Some(format!("block {next} of epoch {epoch} has to come here")));
         }
         let Some(executed) = self.executor.execute(block.committed())? else {
-            let lacking = self.lacking().map(|version| version.is_needed_by(next));
-            return Ok(lacking.or_else(|| Some("the block was executed before".to_owned())));
+            return Ok(Some("the block was executed before".to_owned()));
         };
         if executed.header != block.header {
             return Ok(Some("executing the batch leads to another header".to_owned()));

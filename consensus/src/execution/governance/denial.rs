@@ -149,4 +149,7 @@ pub enum Denial {
     /// An open proposal names this key.
     #[error("an open proposal names this key; wait until that is closed, or make a new key")]
     KeyProposed,
+    /// The version's `deploy` has run and failed, with another digest than the motion's.
+    #[error("version {0} has run before with another source; give the new code a higher version")]
+    VersionRan(u32),
 }

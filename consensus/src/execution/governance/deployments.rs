@@ -1,6 +1,8 @@
 //! The applications of a cluster, as proposals have decided them.
 
 use crate::common::types::ReplicaId;
+use crate::execution::sessions::RequestPosition;
+use conclave_crypto::digest::Digest;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -32,6 +34,20 @@ pub struct Deploy {
     pub setup: String,
     /// The voters whose votes are not waited for. A replica stops if it lacks the code, so all others have to approve.
     pub without: Vec<ReplicaId>,
+}
+
+/// One run of an application's `deploy`, as the registry records it from cluster version 3 on.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct DeployRun {
+    /// The version.
+    pub version: u32,
+    /// The digest of its source, if the motion named one.
+    pub digest: Option<Digest>,
+    /// The last vote. For a version that was in force at the switch, index 0 of the switch's block.
+    pub position: RequestPosition,
+    /// Whether the version came into force.
+    pub succeeded: bool,
 }
 
 impl Deployments {

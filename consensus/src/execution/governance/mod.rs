@@ -22,7 +22,7 @@ mod state;
 mod words;
 
 pub use denial::Denial;
-pub use deployments::{Deploy, Deployment, Deployments};
+pub use deployments::{Deploy, DeployRun, Deployment, Deployments};
 pub use operation::{Motion, Notice, Operation, Seating};
 pub use reply::{ClientRow, Overview, Reply};
 pub use state::{

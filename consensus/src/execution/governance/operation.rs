@@ -4,6 +4,7 @@ use super::deployments::Deploy;
 use crate::common::join::Join;
 use crate::common::membership::Role;
 use crate::common::types::{ClientId, ReplicaId};
+use crate::common::version::ClusterVersion;
 use crate::common::{tagged, wire};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signed;
@@ -77,6 +78,11 @@ pub enum Operation {
     ListApplications,
 }
 
+/// The content of a variant that only keeps its number free.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Unassigned {}
+
 impl Operation {
     /// The operations of a request that carries this.
     #[must_use]
@@ -88,6 +94,13 @@ impl Operation {
     #[must_use]
     pub fn decode(operations: &[u8]) -> Option<Self> {
         wire::decode(tagged::body(tagged::GOVERNANCE, operations)?, wire::FRAME_BYTES_MAX).ok()
+    }
+
+    /// The first cluster version that knows it. Earlier ones deny it as malformed.
+    #[must_use]
+    pub fn since(&self) -> ClusterVersion {
+        let is_new = matches!(self, Self::Propose { motion: Motion::DeployBuild { .. }, .. });
+        if is_new { ClusterVersion::THIRD } else { ClusterVersion::GOVERNED }
     }
 
     /// Whether it changes nothing, and so need not be ordered.
@@ -180,6 +193,16 @@ pub enum Motion {
         /// Whether its calls and queries are refused from now on.
         suspended: bool,
     },
+    /// No motion has this number yet, and no bytes decode as it.
+    #[doc(hidden)]
+    Unassigned(Unassigned),
+    /// As [`Self::Deploy`], for one build of the version; from cluster version 3 on.
+    DeployBuild {
+        /// The deployment.
+        deploy: Deploy,
+        /// The [digest](crate::execution::applications::Build) of the version's source.
+        digest: Digest,
+    },
 }
 
 impl Motion {
@@ -200,7 +223,27 @@ impl Motion {
             | Self::SetLimit { .. }
             | Self::ReservePrefix { .. }
             | Self::Deploy(_)
-            | Self::Suspend { .. } => None,
+            | Self::Suspend { .. }
+            | Self::Unassigned(_)
+            | Self::DeployBuild { .. } => None,
+        }
+    }
+
+    /// The deployment that it asks for, with the digest of the source if it names one.
+    #[must_use]
+    pub fn deployment(&self) -> Option<(&Deploy, Option<Digest>)> {
+        match self {
+            Self::Deploy(deploy) => Some((deploy, None)),
+            Self::DeployBuild { deploy, digest } => Some((deploy, Some(*digest))),
+            Self::AddReplica { .. }
+            | Self::RemoveReplica { .. }
+            | Self::SetOrganization { .. }
+            | Self::RemoveOrganization { .. }
+            | Self::SetLimit { .. }
+            | Self::SetOwner { .. }
+            | Self::ReservePrefix { .. }
+            | Self::Suspend { .. }
+            | Self::Unassigned(_) => None,
         }
     }
 }

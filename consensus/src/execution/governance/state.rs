@@ -64,7 +64,7 @@ impl Governance {
     /// every voter that it does not name: a quorum alone could put code into force that stops the other replicas.
     #[must_use]
     pub fn votes_needed(&self, proposal: &Proposal, voters: &[Member], quorum: usize) -> usize {
-        let Motion::Deploy(deploy) = &proposal.motion else { return quorum };
+        let Some((deploy, _)) = proposal.motion.deployment() else { return quorum };
         if mistake!("deployment-by-quorum-alone") {
             return quorum;
         }

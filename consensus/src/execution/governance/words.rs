@@ -10,6 +10,7 @@ use super::{
 use crate::common::join::Join;
 use crate::common::limits::REPLICAS_MAX;
 use crate::common::membership::Role;
+use conclave_crypto::digest::Digest;
 use std::fmt::{self, Display, Formatter};
 
 impl Display for Operation {
@@ -112,18 +113,27 @@ impl Display for Motion {
                 let verb = if *suspended { "suspend" } else { "resume" };
                 write!(f, "{verb} the application {}", Quoted(application.as_bytes()))
             }
+            Self::Unassigned(never) => match *never {},
+            Self::DeployBuild { deploy, digest } => deploy.describe(f, Some(digest)),
         }
     }
 }
 
 impl Display for Deploy {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        self.describe(f, None)
+    }
+}
+
+impl Deploy {
+    fn describe(&self, f: &mut Formatter<'_>, digest: Option<&Digest>) -> fmt::Result {
         let Self { application, version, prefix, setup, without } = self;
         let (application, prefix) = (Quoted(application.as_bytes()), Quoted(prefix.as_bytes()));
         write!(
             f,
             "deploy version {version} of the application {application} under the prefix {prefix}"
         )?;
+        digest.map_or(Ok(()), |digest| write!(f, ", from the source with the digest {digest}"))?;
         for (index, replica) in without.iter().take(REPLICAS_MAX).enumerate() {
             write!(f, "{} replica {replica}", if index == 0 { ", without" } else { " and" })?;
         }
@@ -249,7 +259,6 @@ mod tests {
     use super::*;
     use crate::common::join::Seat;
     use crate::common::types::ReplicaId;
-    use conclave_crypto::digest::Digest;
     use conclave_crypto::keys::SecretKey;
 
     #[test]

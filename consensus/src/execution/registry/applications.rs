@@ -1,18 +1,21 @@
 //! Reserving prefixes for applications, and deploying and suspending them. The executor runs their code.
 
 use super::governed::{Update, check_text};
-use super::{APPLICATIONS, Registry, parse};
-use crate::common::types::Timestamp;
+use super::{APPLICATIONS, DEPLOYED, Registry, parse, row_key};
+use crate::common::types::{Sequence, Timestamp};
+use crate::common::version::ClusterVersion;
 use crate::common::wire;
 use crate::execution::governance::{
-    APPLICATIONS_MAX, Closing, Denial, Deploy, Deployment, Deployments, Motion, SETUP_BYTES_MAX,
+    APPLICATIONS_MAX, Closing, Denial, Deploy, DeployRun, Deployment, Deployments, SETUP_BYTES_MAX,
 };
 use crate::execution::kv::prefix_end;
+use crate::execution::sessions::RequestPosition;
 use crate::execution::state_machine::StateView;
 use crate::execution::storage::{StorageError, Table, TableReader};
 use conclave_application::host::is_valid_name;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::mistake;
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 impl Registry {
@@ -22,11 +25,35 @@ impl Registry {
         &self.deployments
     }
 
-    /// The motion of this open proposal, if it deploys an application.
-    pub(crate) fn proposed_deployment(&self, proposal: &Digest) -> Option<&Deploy> {
+    /// Each run of this application's `deploy` since the switch to version 3, the oldest first.
+    #[must_use]
+    pub fn deploy_runs(&self, application: &str) -> &[DeployRun] {
+        self.runs.get(application).map_or(&[], Vec::as_slice)
+    }
+
+    /// The digest of the source of this application's version in force, if its motion named one.
+    pub(crate) fn digest_in_force(&self, application: &str) -> Option<Digest> {
+        self.deploy_runs(application).iter().rfind(|run| run.succeeded)?.digest
+    }
+
+    /// Records the versions that are in force at the switch to version 3. They get no digest, since the replicas' builds
+    /// may differ.
+    pub(crate) fn record_versions_in_force(&mut self, view: &mut dyn StateView, height: Sequence) {
+        let position = RequestPosition { height, index: 0 };
+        for (name, deployment) in &self.deployments.0 {
+            let Some(version) = deployment.version else { continue };
+            let run = DeployRun { version, digest: None, position, succeeded: true };
+            record_run(&mut self.runs, view, name, run);
+        }
+    }
+
+    /// The deployment that this open proposal asks for, and its digest.
+    pub(crate) fn proposed_deployment(
+        &self,
+        proposal: &Digest,
+    ) -> Option<(&Deploy, Option<Digest>)> {
         let proposal = self.governance()?.proposals.iter().find(|it| it.id == *proposal)?;
-        let Motion::Deploy(deploy) = &proposal.motion else { return None };
-        Some(deploy)
+        proposal.motion.deployment()
     }
 
     /// Whether the application would find rows that clients wrote, and that its voters may not have seen.
@@ -46,16 +73,23 @@ impl Registry {
         Ok(found)
     }
 
-    /// Closes a proposal to deploy that has its votes, once the application's `deploy` has succeeded or failed.
+    /// Closes a proposal to deploy that has its votes, once the application's `deploy` has succeeded or failed. `ran`
+    /// is the position of the last vote, unless the deployment failed before any code ran.
     pub(crate) fn conclude_deployment(
         &mut self,
         view: &mut dyn StateView,
         now: Timestamp,
         proposal: Digest,
-        succeeded: bool,
+        (ran, succeeded): (Option<RequestPosition>, bool),
     ) {
         self.update(view, now, |update| {
             let Ok(at) = update.find(proposal) else { return };
+            if let Some(position) = ran.filter(|_| update.configuration.has(ClusterVersion::THIRD))
+                && let Some((deploy, digest)) = update.state.proposals[at].motion.deployment()
+            {
+                let run = DeployRun { version: deploy.version, digest, position, succeeded };
+                record_run(update.runs, update.view, &deploy.application, run);
+            }
             if succeeded { update.pass(at) } else { update.close(at, Closing::Failed) }
         });
     }
@@ -70,7 +104,11 @@ impl Update<'_> {
         }
     }
 
-    pub(super) fn check_deployment(&self, deploy: &Deploy) -> Result<(), Denial> {
+    pub(super) fn check_deployment(
+        &self,
+        deploy: &Deploy,
+        digest: Option<Digest>,
+    ) -> Result<(), Denial> {
         let Deploy { application, version, prefix, setup, without } = deploy;
         if setup.len() > SETUP_BYTES_MAX {
             return Err(Denial::SetupTooLarge);
@@ -92,7 +130,13 @@ impl Update<'_> {
             }
             Some(_) => Ok(()),
             None => self.check_new_application(application, prefix),
+        }?;
+        // An audit has one build of each version, with which it also executes the deployments that failed.
+        let mut runs = self.runs.get(application).into_iter().flatten();
+        if runs.any(|run| run.version == *version && run.digest != digest) {
+            return Err(Denial::VersionRan(*version));
         }
+        Ok(())
     }
 
     pub(super) fn check_suspension(&self, name: &str, suspended: bool) -> Result<(), Denial> {
@@ -137,6 +181,24 @@ impl Update<'_> {
         let row = wire::encode(&*self.deployments);
         self.view.set(Table::Registry, APPLICATIONS.to_vec(), Some(row));
     }
+}
+
+/// The key of the row in [`Table::Registry`] that lists each [`DeployRun`] of this application.
+#[must_use]
+pub fn deployed_key(application: &str) -> Vec<u8> {
+    row_key(DEPLOYED, application.as_bytes())
+}
+
+/// Adds a run to its application's list, which therefore grows only with the votes of a quorum.
+fn record_run(
+    runs: &mut BTreeMap<String, Vec<DeployRun>>,
+    view: &mut dyn StateView,
+    application: &str,
+    run: DeployRun,
+) {
+    let runs = runs.entry(application.to_owned()).or_default();
+    runs.push(run);
+    view.set(Table::Registry, deployed_key(application), Some(wire::encode(runs)));
 }
 
 /// The applications in these tables. Needs no [`Registry`].

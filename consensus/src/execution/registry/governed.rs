@@ -11,7 +11,7 @@ use crate::common::types::{ClientId, ReplicaId, Sequence, Timestamp};
 use crate::common::version::ClusterVersion;
 use crate::common::wire;
 use crate::execution::governance::{
-    Admitted, CLIENTS_PER_PAGE, ClientRow, Denial, Deployments, Governance, Motion, Operation,
+    Admitted, CLIENTS_PER_PAGE, ClientRow, Denial, DeployRun, Deployments, Governance, Operation,
     Organization, Overview, QUOTA_HEADROOM, Reply, Step, TEXT_BYTES_MAX,
 };
 use crate::execution::state_machine::StateView;
@@ -47,6 +47,7 @@ pub(super) struct Update<'a> {
     former_keys: &'a mut BTreeSet<PublicKey>,
     pub(super) revoked: &'a mut Vec<ClientId>,
     pub(super) deployments: &'a mut Deployments,
+    pub(super) runs: &'a mut BTreeMap<String, Vec<DeployRun>>,
 }
 
 impl Governed {
@@ -154,8 +155,8 @@ impl Registry {
         {
             return Ok(Reply::Denied(Denial::KeyTaken));
         }
-        if let (Sender::Owner, Operation::Propose { motion: Motion::Deploy(deploy), .. }) =
-            (sender, &operation)
+        if let (Sender::Owner, Operation::Propose { motion, .. }) = (sender, &operation)
+            && let Some((deploy, _)) = motion.deployment()
             && deploy.prefix.ends_with('/')
             && !self.deployments.overlaps(deploy.prefix.as_bytes())
             && self.finds_foreign_keys(&*view, deploy)?
@@ -250,6 +251,7 @@ impl Registry {
             former_keys: &mut self.former_keys,
             revoked: &mut self.revoked,
             deployments: &mut self.deployments,
+            runs: &mut self.runs,
         };
         let result = change(&mut update);
         if *update.state != before {

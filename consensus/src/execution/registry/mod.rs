@@ -10,6 +10,7 @@
 //! | `applications`                     | [`Deployments`], wire encoding; absent until there is one |
 //! | `base`                             | the block after which the epoch in force began (8, little endian) |
 //! | `client/`, key (32)                | [`ClientEntry`], wire encoding                   |
+//! | `deployed/`, application's name    | the list of each [`DeployRun`], wire encoding; from version 3 on |
 //! | `evidence/`, proposal (32)         | the evidence file of an open proposal            |
 //! | `former-client/`, key (32)         | the organization of a client that was revoked    |
 //! | `former-key/`, key (32)            | 1; the key was a replica's                       |
@@ -39,7 +40,7 @@ use crate::common::quorum::Faults;
 use crate::common::types::{ClientId, Epoch, ReplicaId, Sequence, Timestamp};
 use crate::common::version::ClusterVersion;
 use crate::common::wire;
-use crate::execution::governance::Deployments;
+use crate::execution::governance::{DeployRun, Deployments};
 use crate::execution::state_machine::StateView;
 use crate::execution::storage::{Entry, Storage, StorageError, Table, TableReader};
 use conclave_crypto::digest::Digest;
@@ -50,12 +51,14 @@ use governed::Governed;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+pub use applications::deployed_key;
 pub(crate) use applications::stored_deployments;
 
 const ADDED_BY: &[u8] = b"added-by/";
 const APPLICATIONS: &[u8] = b"applications";
 const BASE: &[u8] = b"base";
 const CLIENT: &[u8] = b"client/";
+const DEPLOYED: &[u8] = b"deployed/";
 const EVIDENCE: &[u8] = b"evidence/";
 const FORMER_CLIENT: &[u8] = b"former-client/";
 const FORMER_KEY: &[u8] = b"former-key/";
@@ -81,6 +84,7 @@ pub struct Registry {
     added_by: BTreeMap<ClientId, ClientId>,
     former_keys: BTreeSet<PublicKey>,
     deployments: Deployments,
+    runs: BTreeMap<String, Vec<DeployRun>>,
     switches: BTreeMap<ClusterVersion, Sequence>,
     /// Keys that were revoked, and whose sessions the executor has yet to close.
     revoked: Vec<ClientId>,
@@ -299,6 +303,7 @@ struct Rows {
     added_by: BTreeMap<ClientId, ClientId>,
     former_keys: BTreeSet<PublicKey>,
     deployments: Deployments,
+    runs: BTreeMap<String, Vec<DeployRun>>,
     switches: BTreeMap<ClusterVersion, Sequence>,
 }
 
@@ -324,6 +329,9 @@ impl Rows {
             self.base = Sequence(number("the base", value)?);
         } else if key == APPLICATIONS {
             self.deployments = parse("the applications", &value)?;
+        } else if let Some(name) = key.strip_prefix(DEPLOYED) {
+            let name = str::from_utf8(name).map_err(|_| corrupt("an application's name"))?;
+            self.runs.insert(name.to_owned(), parse("a list of deployments", &value)?);
         } else if key == GOVERNANCE {
             self.governed = Some(parse("the state of governance", &value)?);
         } else if let Some(client) = key.strip_prefix(ADDED_BY) {
@@ -348,6 +356,7 @@ impl Rows {
             added_by,
             former_keys,
             deployments,
+            runs,
             switches,
         } = self;
         let membership = Arc::new(membership.ok_or_else(|| corrupt("the missing membership"))?);
@@ -365,6 +374,7 @@ impl Rows {
             added_by,
             former_keys,
             deployments,
+            runs,
             switches,
             revoked: Vec::new(),
             changed: false,

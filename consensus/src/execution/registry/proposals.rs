@@ -130,7 +130,9 @@ impl Update<'_> {
             Motion::ReservePrefix { application, prefix } => {
                 self.check_reservation(application, prefix)
             }
-            Motion::Deploy(deploy) => self.check_deployment(deploy),
+            Motion::Deploy(deploy) => self.check_deployment(deploy, None),
+            Motion::DeployBuild { deploy, digest } => self.check_deployment(deploy, Some(*digest)),
+            Motion::Unassigned(never) => match *never {},
             Motion::Suspend { application, suspended } => {
                 self.check_suspension(application, *suspended)
             }
@@ -141,7 +143,7 @@ impl Update<'_> {
     fn count_votes(&mut self, at: usize) -> Reply {
         let (votes, quorum) = (self.votes(at), self.votes_needed(at));
         let proposal = self.state.proposals[at].id;
-        if votes >= quorum && !matches!(self.state.proposals[at].motion, Motion::Deploy(_)) {
+        if votes >= quorum && self.state.proposals[at].motion.deployment().is_none() {
             self.pass(at);
         }
         Reply::Voted { proposal, votes: count(votes), quorum: count(quorum) }
@@ -169,7 +171,8 @@ impl Update<'_> {
             Motion::ReservePrefix { application, prefix } => {
                 self.set_application(application, prefix, None);
             }
-            Motion::Deploy(deploy) => {
+            Motion::Unassigned(never) => match never {},
+            Motion::Deploy(deploy) | Motion::DeployBuild { deploy, .. } => {
                 self.set_application(deploy.application, deploy.prefix, Some(deploy.version));
             }
             Motion::Suspend { application, suspended } => self.suspend(&application, suspended),

@@ -163,8 +163,7 @@ impl Audit<'_> {
         self.decisions.before(&block, self.replay.registry());
         let differs =
             self.replay.execute(&block, certificate.as_ref()).map_err(scratch::refused)?;
-        if let Some(version) = self.replay.lacking() {
-            let reason = version.is_needed_by(block.header.height);
+        if let Some(reason) = self.replay.why_lacking(block.header.height) {
             return Err(CommandError::new(ExitCode::InvalidInput, reason));
         }
         if differs.is_none() {

@@ -40,6 +40,8 @@ impl<'a> Extension<'a> {
         let key = Arc::new(SecretKey::from_seed([0; 32]));
         let executor = machine::executor(ledger, &home.genesis, ReplicaId(0), key)
             .map_err(|error| CommandError::new(ExitCode::Error, error.to_string()))?;
+        // After an emergency fix, only another build than the ledger names can execute the blocks.
+        let executor = executor.accepting_builds();
         Ok(Self { home, executor, slots: BTreeMap::new() })
     }
 
@@ -84,7 +86,13 @@ impl<'a> Extension<'a> {
             let committed = next.committed.clone();
             let sequence = committed.sequence;
             requests += committed.batch.requests.len();
+            let has_warned = self.executor.other_build().is_some();
             self.executor.execute(committed).map_err(unreadable)?;
+            if let Some(version) = self.executor.other_build().filter(|_| !has_warned) {
+                tell(&format!(
+                    "warning: from block {sequence} on, this program runs another build of {version} than the owners voted on"
+                ));
+            }
             if let Some(version) = self.executor.lacking() {
                 let reason = version.is_needed_by(sequence);
                 return Err(CommandError::new(ExitCode::InvalidInput, reason));

@@ -158,8 +158,7 @@ fn check_ledger(
         if let Err(error) = execute_again_on(storage, found, &mut replay) {
             verified = Err(error);
         }
-        if let Some(version) = replay.lacking() {
-            let reason = version.is_needed_by(replay.height().next());
+        if let Some(reason) = replay.why_lacking(replay.height().next()) {
             tell(&format!("warning: the blocks were not executed again: {reason}"));
         }
     }

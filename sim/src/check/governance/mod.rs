@@ -193,7 +193,7 @@ impl Governance {
         let owners = voters.clone().filter_map(|voter| self.owners.get(&voter.id));
         let counted = owners.filter(|owner| approvals.contains(owner)).count();
         let mut needed = roles.epochs.quorum(epoch);
-        if let Some((Motion::Deploy(deploy), _)) = self.proposals.get(&id) {
+        if let Some((deploy, _)) = self.proposals.get(&id).and_then(|it| it.0.deployment()) {
             let has_voted = |id| self.owners.get(id).is_some_and(|it| approvals.contains(it));
             let awaited =
                 voters.filter(|it| !deploy.without.contains(&it.id) && !has_voted(&it.id));
@@ -231,7 +231,11 @@ impl Governance {
             Motion::SetLimit { name, value } => self.replicas.set_limit(name, value),
             Motion::SetOwner { replica, owner } => _ = self.owners.insert(replica, owner.value.key),
             // The application's model judges these.
-            Motion::ReservePrefix { .. } | Motion::Deploy(_) | Motion::Suspend { .. } => {}
+            Motion::ReservePrefix { .. }
+            | Motion::Deploy(_)
+            | Motion::Suspend { .. }
+            | Motion::DeployBuild { .. }
+            | Motion::Unassigned(_) => {}
         }
         Ok(())
     }

@@ -17,6 +17,8 @@ use conclave_application::{Application, Applications, Caller, Refused, State, fu
 use serde::{Deserialize, Serialize};
 use serde_bytes::Bytes;
 
+mod builds;
+
 /// Runs the steps that it is given, and replies with the keys that it listed.
 struct Script<const VERSION: u32>;
 
