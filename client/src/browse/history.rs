@@ -12,9 +12,13 @@ use conclave_consensus::clients::frames::browse_wire::{Entry, PageEnd, Query, Re
 use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::clients::receipt::application_words;
 use conclave_consensus::common::membership::Member;
+use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::types::{ClientId, Sequence, Timestamp};
+use conclave_consensus::common::{tagged, wire};
+use conclave_consensus::execution::governance;
 use conclave_consensus::execution::kv::{KeyChange, KeyValue, changes_of};
 use conclave_consensus::execution::sessions::RequestPosition;
+use conclave_crypto::Digest;
 use serde_bytes::ByteBuf;
 
 use super::asking::NoReply;
@@ -106,6 +110,7 @@ struct Found {
     position: RequestPosition,
     client: ClientId,
     call: Option<String>,
+    proposal: Option<Digest>,
 }
 
 /// The walk through the present life of a key.
@@ -327,10 +332,11 @@ impl Browser {
 
     async fn described(&mut self, found: Vec<Found>) -> Vec<Change> {
         self.learn_clients(Vec::from_iter(found.iter().map(|found| found.client))).await;
-        let describe = |Found { change, position, client, call }| {
+        let describe = |Found { change, position, client, call, proposal }| {
             let attested = self.headers.get(&position.height)?;
             let (timestamp, mark) = (attested.header.timestamp, attested.mark);
-            Some(Change { change, position, timestamp, author: self.author(client), call, mark })
+            let author = Author { proposal, ..self.author(client) };
+            Some(Change { change, position, timestamp, author, call, mark })
         };
         found.into_iter().filter_map(describe).collect()
     }
@@ -362,7 +368,19 @@ fn found_in_entry(key: &[u8], entry: &Entry) -> Vec<Found> {
     let (position, client) = (entry.position(), entry.request.key().client);
     let changes = changes_of(key, &entry.request, &entry.result).into_iter();
     let call = || entry.request.operations().and_then(application_words::asked);
-    changes.rev().map(|change| Found { change, position, client, call: call() }).collect()
+    let proposal = deployed_proposal(entry);
+    changes.rev().map(|change| Found { change, position, client, call: call(), proposal }).collect()
+}
+
+/// The proposal whose deployment this request completed.
+fn deployed_proposal(entry: &Entry) -> Option<Digest> {
+    tagged::body(tagged::GOVERNANCE, entry.request.operations()?)?;
+    let outcome = wire::decode(&entry.result, wire::FRAME_BYTES_MAX).ok()?;
+    let Outcome::Executed(result) = outcome else { return None };
+    let governance::Reply::Deployed { proposal, .. } = governance::Reply::decode(&result)? else {
+        return None;
+    };
+    Some(proposal)
 }
 
 fn end_of(height: Sequence) -> RequestPosition {

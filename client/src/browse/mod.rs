@@ -34,6 +34,7 @@ use conclave_consensus::clients::client::header_claims::MarkedHeader;
 use conclave_consensus::common::epoch_chain::EpochChain;
 use conclave_consensus::common::membership::Member;
 use conclave_consensus::common::types::{ClientId, ReplicaId, Sequence};
+use conclave_crypto::Digest;
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -51,6 +52,8 @@ pub struct Author {
     pub organization: Option<(String, Mark)>,
     /// The current replica that has this key, if any. Replicas sign notices, and the votes that end leases.
     pub replica: Option<ReplicaId>,
+    /// For a change that a deployment made, the proposal on which the owners voted. `client` only cast the last vote.
+    pub proposal: Option<Digest>,
 }
 
 /// A replica whose reply contradicts what was proven or agreed. Its reply was not used. Replies are not signed, so

@@ -43,6 +43,11 @@ pub(crate) fn application_results(asked: String, outcome: &Outcome) -> Vec<(Stri
         }
         Err(why) => (json!({"refused": why}), Vec::new()),
     };
+    std::iter::once((asked, result)).chain(application_writes(writes)).collect()
+}
+
+/// Each write of a call or a deployment, in words and with its result.
+pub(crate) fn application_writes(writes: Vec<Write>) -> impl Iterator<Item = (String, Value)> {
     let write = |Write { key, put }| {
         let verb = if put.is_some() { "put" } else { "del" };
         let put = put
@@ -50,7 +55,7 @@ pub(crate) fn application_results(asked: String, outcome: &Outcome) -> Vec<(Stri
         let words = format!("{verb} {}", String::from_utf8_lossy(&key));
         (words, merged([bytes("key", &key), put.unwrap_or_default()]))
     };
-    std::iter::once((asked, result)).chain(writes.into_iter().map(write)).collect()
+    writes.into_iter().map(write)
 }
 
 /// A reply as a value, or as text if parsing would round one of its numbers.

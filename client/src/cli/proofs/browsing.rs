@@ -12,6 +12,9 @@ use crate::text::shown;
 /// The characters of a key that a message shows.
 const KEY_SHOWN_MAX: usize = 100;
 
+/// The hexadecimal digits that are shown of a proposal's id.
+const PROPOSAL_DIGITS: usize = 12;
+
 impl From<BrowseError> for Failure {
     fn from(error: BrowseError) -> Self {
         Self::new(error.exit_code(), error.to_string())
@@ -39,8 +42,11 @@ pub(crate) fn gap_text(Gap { newest, reason }: &Gap) -> String {
     }
 }
 
-/// The organization of a client, the number of a replica, or else the key.
+/// The vote on a deployment, the organization of a client, the number of a replica, or else the key.
 pub(crate) fn author_text(author: &Author) -> String {
+    if let Some(proposal) = author.proposal {
+        return format!("the vote on proposal {}", &proposal.to_string()[..PROPOSAL_DIGITS]);
+    }
     let organization = author.organization.as_ref().map(|(name, _)| name.clone());
     let replica = author.replica.map(|id| format!("replica {id}"));
     organization.or(replica).unwrap_or_else(|| format!("client {}", author.client))
@@ -52,6 +58,9 @@ pub(crate) fn insert_author(object: &mut Map<String, Value>, author: &Author) {
     object.insert("client".into(), author.client.to_string().into());
     object.insert("organization".into(), name.into());
     object.insert("organization_mark".into(), mark.map(|mark| mark.to_string()).into());
+    if let Some(proposal) = author.proposal {
+        object.insert("proposal".into(), proposal.to_string().into());
+    }
 }
 
 /// The replicas that were caught, as JSON.

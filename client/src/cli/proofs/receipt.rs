@@ -139,7 +139,13 @@ impl Contents {
         let transaction = match body {
             RequestBody::Submit { operations, .. } => {
                 if let Some(operation) = governance::Operation::decode(operations) {
-                    return only(&operation.to_string(), decision(outcome).into());
+                    let mut contents = only(&operation.to_string(), decision(outcome).into());
+                    if let Outcome::Executed(result) = outcome
+                        && let Some(Reply::Deployed { answer, .. }) = Reply::decode(result)
+                    {
+                        contents.results.extend(call_text::application_writes(answer.writes));
+                    }
+                    return contents;
                 }
                 if let Some(asked) = application_words::asked(operations) {
                     let results = call_text::application_results(asked, outcome);
