@@ -20,6 +20,12 @@ pub fn conclave_fuzz() -> PathBuf {
     beside_this_test("conclave-fuzz")
 }
 
+/// A node's program with the bank.
+#[must_use]
+pub fn conclave_bank_node() -> PathBuf {
+    beside_this_test("conclave-bank-node")
+}
+
 /// The program of the sieges.
 #[must_use]
 pub fn conclave_siege() -> PathBuf {

@@ -166,11 +166,38 @@ impl Cluster {
     pub fn released(archive: &Path) -> Self {
         let network = hosts::take_released();
         let turn = Turn::take();
-        let directory = TempDir::with_prefix("conclave-test-").expect("a temporary directory");
-        let packed = File::open(archive).unwrap_or_else(|e| panic!("{}: {e}", archive.display()));
-        tar::Archive::new(XzReader::new(BufReader::new(packed), false))
-            .unpack(directory.path())
-            .unwrap_or_else(|e| panic!("{}: {e}", archive.display()));
+        Self::in_directory(unpack(archive), network, turn)
+    }
+
+    /// As [`Self::released`], for four replicas whose genesis names addresses that no test may use. Their homes and
+    /// those of their clients and owners are told other addresses.
+    ///
+    /// # Panics
+    /// If it cannot be unpacked or changed.
+    #[must_use]
+    pub fn released_elsewhere(archive: &Path) -> Self {
+        let turn = Turn::take();
+        let (directory, network) = (unpack(archive), Network::take());
+        let address =
+            |id: usize, offset: u16| format!("\"{}:{}\"", network.host(id), BASE_PORT + offset);
+        let table = |offset| {
+            let lines = (0..4).map(|id| format!("{id} = {}\n", address(id, offset)));
+            format!("\n[addresses]\n{}", lines.collect::<String>())
+        };
+        let edit = |path: String, before: &str, after: &str| {
+            let path = directory.path().join("net").join(path);
+            let text = fs::read_to_string(&path).expect("a home");
+            let text = text.replace("\nhttp_address", "\n# http_address");
+            fs::write(path, [before, &text, after].concat()).expect("a home");
+        };
+        for id in 0..4 {
+            let keys = ["listen_address", "client_listen_address", "http_address"];
+            let lines =
+                keys.iter().zip(0..).map(|(key, at)| format!("{key} = {}\n", address(id, at)));
+            edit(format!("node{id}/node.toml"), &lines.collect::<String>(), &table(0));
+            edit(format!("node{id}/owner/client.toml"), "", &table(1));
+            edit(format!("client{id}/client.toml"), "", &table(1));
+        }
         Self::in_directory(directory, network, turn)
     }
 
@@ -467,4 +494,13 @@ impl Drop for Turn {
         *RUNNING.lock() -= 1;
         ENDED.notify_one();
     }
+}
+
+fn unpack(archive: &Path) -> TempDir {
+    let directory = TempDir::with_prefix("conclave-test-").expect("a temporary directory");
+    let packed = File::open(archive).unwrap_or_else(|e| panic!("{}: {e}", archive.display()));
+    tar::Archive::new(XzReader::new(BufReader::new(packed), false))
+        .unpack(directory.path())
+        .unwrap_or_else(|e| panic!("{}: {e}", archive.display()));
+    directory
 }

@@ -92,6 +92,22 @@ impl Node {
         self.spawn(shell, &[], None);
     }
 
+    /// Starts it with another program than `conclave-node`, such as one with applications.
+    ///
+    /// # Panics
+    /// If it runs already or cannot be started.
+    pub fn start_program(&mut self, program: Command) {
+        self.spawn(program, &[], None);
+    }
+
+    /// As [`Self::start_program`], with further options of `start`.
+    ///
+    /// # Panics
+    /// If it runs already or cannot be started.
+    pub fn start_program_with(&mut self, program: Command, options: &[&str]) {
+        self.spawn(program, options, None);
+    }
+
     fn run(&mut self, program: &Path, more: &[&str]) {
         self.spawn(Command::new(program), more, None);
     }

@@ -35,6 +35,7 @@ mod quorum_reads;
 mod raft;
 mod recovery;
 mod released;
+mod released_bank;
 mod request_window;
 mod revisions;
 mod short_commands;
