@@ -223,8 +223,9 @@ impl Consents {
 }
 
 fn goes_further(new: &Consent, known: &Consent) -> bool {
-    // This build cannot use a version above its own, so such consents are all alike.
-    let usable = |consent: &Consent| consent.version.min(ClusterVersion::NEWEST);
+    // This build cannot execute a version above its own, so such consents are all alike. It still has to hear of one:
+    // a Raft leader that they leave behind hands over.
+    let usable = |consent: &Consent| consent.version.0.min(ClusterVersion::NEWEST.0 + 1);
     let leaves_more = match (&new.leaves_behind, &known.leaves_behind) {
         (_, LeftBehind::Anybody) => false,
         (LeftBehind::Anybody, LeftBehind::Named(_)) => true,
@@ -323,5 +324,11 @@ mod tests {
         let offered = [&[][..], &[3], &[], &[2], &[3], &[2, 3]];
         let kept = offered.map(|leaves| consents.insert(consent(0, leaves)));
         assert_eq!(kept, [true, true, false, false, false, true]);
+        let kept = [0, 1, 2].map(|above| {
+            let version = ClusterVersion(ClusterVersion::NEWEST.0 + above);
+            let value = Consent { version, ..consent(0, &[]).value };
+            consents.insert(Signed::sign(value, &key(0), &CLUSTER))
+        });
+        assert_eq!(kept, [true, true, false]);
     }
 }
