@@ -109,6 +109,15 @@ groups:
           runbook: docs/operate/incidents.md#a-replica-lies
           action: "`conclave evidence list` names the organization. Count that replica as failed until it is explained."
 
+      - alert: ConclaveLedgerDisputed
+        # A single wrong ledger is disputed only until it is replaced, and ConclaveLedgerDiffers reports that.
+        expr: conclave_ledger_disputed > 0 and conclave_ledger_differs == 0
+        labels: { severity: critical }
+        annotations:
+          summary: "Other replicas computed another ledger than {{ $labels.instance }}, which serves no clients"
+          runbook: docs/operate/incidents.md#replicas-dispute-their-ledgers
+          action: Run `conclave doctor`, which names the groups of replicas and their builds. Delete no data.
+
       - alert: ConclaveLedgerDiffers
         # The replica repairs it within seconds, possibly between two scrapes, so this alert lasts until it is started again.
         expr: conclave_ledger_differences_total > 0

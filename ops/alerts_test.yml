@@ -2,6 +2,17 @@
 rule_files: [alerts.yml]
 evaluation_interval: 15s
 tests:
+  - interval: 15s
+    input_series:
+      - { series: 'conclave_ledger_disputed{instance="a"}', values: '0 1x4' }
+      - { series: 'conclave_ledger_differs{instance="a"}', values: '0x5' }
+      - { series: 'conclave_ledger_disputed{instance="b"}', values: '0 1x4' }
+      - { series: 'conclave_ledger_differs{instance="b"}', values: '0 1x4' }
+    promql_expr_test:
+      - expr: ALERTS{alertname="ConclaveLedgerDisputed", alertstate="firing"}
+        eval_time: 30s
+        exp_samples:
+          - { labels: 'ALERTS{alertname="ConclaveLedgerDisputed", alertstate="firing", instance="a", severity="critical"}', value: 1 }
   - interval: 1m
     input_series:
       - { series: 'conclave_consented_version{instance="a"}', values: '2x1500' }

@@ -2,6 +2,7 @@
 //! whole.
 
 mod common;
+mod disputes;
 mod marks;
 mod pbft_bounds;
 mod pbft_epochs;

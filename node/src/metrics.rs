@@ -124,6 +124,8 @@ pub struct Metrics {
     pub differs: Gauge,
     /// How often the ledger was found to differ from the certified state.
     pub differences: Counter,
+    /// Whether the ledger is disputed.
+    pub(crate) disputed: Gauge,
     /// Requests refused before ordering, for example because their signature failed or a queue was full.
     pub requests_refused: Counter,
     /// Batches whose clients' signatures this replica checked late: it had left them to others, who did not vouch for
@@ -190,6 +192,7 @@ impl Default for Metrics {
             quorum: Gauge::default(),
             differs: Gauge::default(),
             differences: Counter::default(),
+            disputed: Gauge::default(),
             requests_refused: Counter::default(),
             checked_late: Counter::default(),
             blocks: Counter::default(),
@@ -285,6 +288,8 @@ impl Metrics {
         );
         let help = "Times that this ledger was found to differ from the certified state";
         conclave.register("ledger_differences", help, m.differences.clone());
+        let help = "1 while f+1 voters have signed other checkpoints than this replica, else 0";
+        conclave.register("ledger_disputed", help, m.disputed.clone());
         conclave.register(
             "request_outcomes",
             "Requests that the ledger processed, by outcome",

@@ -9,6 +9,7 @@
 pub use crate::agreement::evidence::Evidence;
 
 use super::checked_bundles::{BundleChecker, CheckedBundles};
+use crate::common::dispute::Dispute;
 use crate::common::generations::Generations;
 use crate::common::membership::{Member, Membership};
 use crate::common::message::{Batch, CheckpointCertificate, EpochEnd, SignedRequest};
@@ -194,6 +195,9 @@ pub enum Effect<M> {
     Check(Arc<Batch>),
     /// This replica wants to leave a view. Emitted once for each view and reason, for people and metrics.
     Suspected(Suspicion),
+    /// f+1 voters differ from a checkpoint of the ledger: store that, and serve no clients until a checkpoint at or above
+    /// it is stable.
+    Disputed(Dispute),
 }
 
 impl<M> Effect<M> {
@@ -218,6 +222,7 @@ impl<M> Effect<M> {
             Self::Evidence(evidence) => Effect::Evidence(evidence),
             Self::Check(batch) => Effect::Check(batch),
             Self::Suspected(suspicion) => Effect::Suspected(suspicion),
+            Self::Disputed(dispute) => Effect::Disputed(dispute),
         })
     }
 }

@@ -108,7 +108,7 @@ mod tests {
             let batch = Batch::new(Timestamp(now_ms), is_due, None, Vec::new());
             marks.on_delivered(sequence, &batch, now_ms);
             marked.extend(is_due.then_some(now_ms));
-            if is_due || sequence.0 % INTERVAL == 0 {
+            if is_due || sequence.0.is_multiple_of(INTERVAL) {
                 let free_ms = jobs.back().map_or(now_ms, |(_, end)| *end);
                 jobs.push_back((sequence, free_ms + job_ms));
             }

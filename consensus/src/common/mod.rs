@@ -6,6 +6,7 @@
 //! the members of an epoch from those of genesis. With them, [`proven_header`] judges every header. [`authorize`] says
 //! what a client may do, and [`outcome`] what it is told. A [`salt`] tells the processes of one session apart.
 //! [`allowance`] limits rates, [`generations`] bounds caches, and `response_time` adapts timeouts to slow links.
+//! A [`dispute`] says that a ledger may be wrong.
 //!
 //! Operators raise the cluster's [`version`] by consent. From version 2 on, [`tagged`] operations change the
 //! [`configuration`] of an epoch, which holds its voters and [`limits`]. A key enters by a [`join`] statement, and the
@@ -16,6 +17,7 @@ pub mod allowance;
 pub mod authorize;
 pub mod bundle;
 pub mod configuration;
+pub mod dispute;
 pub mod epoch_chain;
 pub mod epoch_ends;
 pub mod generations;

@@ -21,7 +21,9 @@ use crate::execution::executor::{Executed, Executor};
 use crate::execution::state_machine::StateMachine;
 use crate::execution::storage::{Storage, StorageError};
 use conclave_crypto::digest::Digest;
+use conclave_crypto::mistake;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The bytes that a frame may have beside its request: a variant, a flag and lengths.
 const ENVELOPE_BYTES_MAX: usize = 1024;
@@ -62,6 +64,8 @@ pub struct IngressHost<C> {
     announcer: Announcer<C>,
     /// The limit until the first call of [`Self::announce`].
     request_bytes_max: usize,
+    /// Whether the ledger was disputed at the last call of [`Self::announce`].
+    is_disputed: AtomicBool,
 }
 
 impl<C: Copy + Ord> IngressHost<C> {
@@ -74,6 +78,7 @@ impl<C: Copy + Ord> IngressHost<C> {
             reads,
             announcer: Announcer::new(),
             request_bytes_max: limits.request_bytes_max as usize,
+            is_disputed: AtomicBool::new(false),
         }
     }
 
@@ -88,8 +93,8 @@ impl<C: Copy + Ord> IngressHost<C> {
         self.announcer.down(connection);
     }
 
-    /// Takes the limits of the ledger's epoch, and returns the announcement of that epoch when it is due. The ledger's
-    /// owner calls this when it begins, after each task, and before it sends the replies of a block.
+    /// Takes the limits of the ledger's epoch and its dispute, and returns the announcement of that epoch when it is due.
+    /// The ledger's owner calls this when it begins, after each task, and before it sends the replies of a block.
     ///
     /// # Errors
     /// When the storage fails.
@@ -97,6 +102,7 @@ impl<C: Copy + Ord> IngressHost<C> {
         &self,
         executor: &Executor<S, M>,
     ) -> Result<Option<Announce<C>>, StorageError> {
+        self.is_disputed.store(executor.is_disputed(), Ordering::Relaxed);
         self.announcer.update(executor)
     }
 
@@ -153,13 +159,15 @@ impl<C: Copy + Ord> IngressHost<C> {
         sent_here.into_iter().filter_map(charge).collect()
     }
 
-    /// The answers of this block, each with the connection that waits for it.
+    /// The answers of this block, each with the connection that waits for it. A disputed ledger gives none.
     pub fn replies<S: Storage, M: StateMachine>(
         &self,
         executor: &Executor<S, M>,
         block: &Executed,
     ) -> impl Iterator<Item = (C, BlockReplies)> {
-        let wanted = self.routes.wanted(block.keys.iter()).into_iter();
+        let is_disputed = executor.is_disputed() && !mistake!("disputed-replica-attests");
+        let keys = if is_disputed { &[] } else { block.keys.as_slice() };
+        let wanted = self.routes.wanted(keys.iter()).into_iter();
         wanted.flat_map(|(connection, Wanted { positions, signatures })| {
             let replies = if signatures {
                 executor.replies(block, &positions)
@@ -227,6 +235,16 @@ impl<C: Copy + Ord> IngressHost<C> {
         }
         if resent {
             self.routes.attach(connection, request.key().session);
+        }
+        if self.is_disputed.load(Ordering::Relaxed) && !mistake!("disputed-replica-takes-requests")
+        {
+            let reason = "this replica's ledger is disputed; run `conclave doctor`";
+            return (
+                IngressOutput::Refuse(busy(digest, reason)),
+                resent.then_some(Offence::Resent),
+            );
+        }
+        if resent {
             return (IngressOutput::Lookup(request), Some(Offence::Resent));
         }
         match self.recent.sent(digest) {

@@ -7,6 +7,7 @@ use crate::agreement::engine::{Checkpointed, Committed, Input};
 use crate::clients::frames::read_batch::{Part, ReadBatch};
 use crate::clients::frames::read_wire::Consistency;
 use crate::clients::server::reads::{Read, Reads};
+use crate::common::dispute::Dispute;
 use crate::common::message::{CheckpointCertificate, EpochEnd, SignedRequest};
 use crate::common::outcome::Found;
 use crate::common::roster::Roster;
@@ -56,6 +57,8 @@ pub enum LedgerTask {
     Prune(Sequence),
     /// Advance the timers of leases to this monotonic time, milliseconds.
     Tick(u64),
+    /// Store a dispute about this ledger, synced.
+    Disputed(Box<Dispute>),
 }
 
 /// News of the ledger for the replica.
@@ -164,8 +167,8 @@ pub enum ReadOutput<C> {
 pub enum Recorded {
     /// It was executed, and this is the answer.
     Answer(Box<Lookup>),
-    /// The ledger has no answer to it up to this height; 0 while this replica rejoins or its ledger has diverged. The
-    /// request may have been executed all the same, if the answer was forgotten.
+    /// The ledger has no answer to it up to this height; 0 while this replica rejoins, or its ledger has diverged or
+    /// is disputed. The request may have been executed all the same, if the answer was forgotten.
     NoAnswerThrough(Sequence),
 }
 
@@ -224,6 +227,7 @@ impl<S: Storage, M: StateMachine, C> LedgerHost<S, M, C> {
                 self.executor.set_aside(&certificate)?;
                 self.fetch(certificate.checkpoint.height)?;
             }
+            LedgerTask::Disputed(dispute) => self.executor.store_dispute(*dispute)?,
             LedgerTask::Fetch(least) => self.fetch(least)?,
             LedgerTask::Unserved(number) => {
                 if let Some(held) = self.executor.give_up_fetch(number) {
@@ -448,7 +452,7 @@ impl<S: Storage, M: StateMachine, C> LedgerHost<S, M, C> {
         request: &SignedRequest,
         rejoining: bool,
     ) -> Result<Recorded, StorageError> {
-        if rejoining || self.executor.diverged().is_some() {
+        if rejoining || self.executor.diverged().is_some() || self.executor.is_disputed() {
             return Ok(Recorded::NoAnswerThrough(Sequence(0)));
         }
         let found = self.executor.lookup_measured(request)?;
@@ -464,8 +468,8 @@ impl<S: Storage, M: StateMachine, C> LedgerHost<S, M, C> {
         self.reads.is_due(self.executor.height())
     }
 
-    /// Runs the next read that is due, if there is one. While a state is being fetched or this replica rejoins, reads
-    /// are referred to other replicas.
+    /// Runs the next read that is due, if there is one. While a state is being fetched, this replica rejoins or its
+    /// ledger is disputed, reads are referred to other replicas.
     ///
     /// # Errors
     /// When the storage fails.
@@ -479,7 +483,8 @@ impl<S: Storage, M: StateMachine, C> LedgerHost<S, M, C> {
         let Some(mut read) = self.reads.next_at(self.executor.height()) else { return Ok(None) };
         let permission = permission();
         let rejoining = permission.rejoining && !mistake!("read-served-without-journal");
-        Ok(Some(if self.executor.is_fetching() || rejoining {
+        let is_disputed = self.executor.is_disputed() && !mistake!("disputed-replica-serves-reads");
+        Ok(Some(if self.executor.is_fetching() || rejoining || is_disputed {
             ReadOutput::Elsewhere(read)
         } else if read.question.consistency == Consistency::Lease && !permission.holds_lease {
             // Without a lease a read costs a round of heartbeats.

@@ -298,6 +298,9 @@ impl<E: Engine> ReplicaHost<E> {
             Effect::Diverged(certificate) => {
                 ReplicaOutput::Ledger(LedgerTask::Diverged(Box::new(certificate)))
             }
+            Effect::Disputed(dispute) => {
+                ReplicaOutput::Ledger(LedgerTask::Disputed(Box::new(dispute)))
+            }
             Effect::Supply { to, after } => {
                 ReplicaOutput::Background(BackgroundTask::Supply { to, after })
             }

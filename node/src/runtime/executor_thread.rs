@@ -13,11 +13,11 @@ use crate::metrics::gauge;
 use crate::storage::RocksStorage;
 use crate::transport::{ClientEndpointHandle, ConnectionId, PeerMeshHandle, client_frame_max};
 use bytes::Bytes;
-use conclave_consensus::agreement::engine::Input;
+use conclave_consensus::agreement::engine::{Checkpointed, Input};
 use conclave_consensus::clients::frames::client_wire::NodeFrame;
 use conclave_consensus::clients::frames::read_wire::{self, Answer};
 use conclave_consensus::clients::server::reads::Read;
-use conclave_consensus::common::message::{BlockReplies, SignedRequest};
+use conclave_consensus::common::message::{BlockHeader, BlockReplies, Checkpoint, SignedRequest};
 use conclave_consensus::common::outcome::{Found, Outcome};
 use conclave_consensus::common::roster::Roster;
 use conclave_consensus::common::types::Sequence;
@@ -117,7 +117,8 @@ impl<M: Send + 'static> ExecutorThread<M> {
     pub(crate) fn begin(&mut self) -> bool {
         // Otherwise metrics and status would show height 0 until the first block is executed.
         self.show();
-        let begun = self.ledger.begin().and_then(|()| self.carry_out_outputs());
+        let begun = self.show_ledger().and_then(|()| self.ledger.begin());
+        let begun = begun.and_then(|()| self.carry_out_outputs());
         if let Err(error) = &begun {
             self.failure.storage(error);
         }
@@ -184,7 +185,11 @@ impl<M: Send + 'static> ExecutorThread<M> {
             Task::Ledger(task) => {
                 let ends_epoch = matches!(task, LedgerTask::Stable(_) | LedgerTask::EpochEnds(_));
                 let prunes = matches!(task, LedgerTask::Prune(_));
+                let is_commit = matches!(task, LedgerTask::Commit(_));
                 self.ledger.handle(task)?;
+                if !is_commit {
+                    self.shared.ledger.set_dispute(self.ledger.executor().dispute());
+                }
                 if prunes {
                     self.show_floor()?;
                 }
@@ -215,7 +220,7 @@ impl<M: Send + 'static> ExecutorThread<M> {
                     let _ =
                         self.background.push(Source::Internal, 0, BackgroundTask::Checkpoint(job));
                 }
-                LedgerOutput::News(news) => self.tell_news(news),
+                LedgerOutput::News(news) => self.tell_news(news)?,
                 LedgerOutput::Transfer(task) => self.transfer_task(task),
                 LedgerOutput::Elsewhere(read) => self.send_elsewhere(&read),
             }
@@ -256,15 +261,23 @@ impl<M: Send + 'static> ExecutorThread<M> {
         }
     }
 
-    fn tell_news(&self, news: LedgerNews) {
+    fn tell_news(&self, news: LedgerNews) -> Result<(), StorageError> {
         self.share_news(&news);
         if let LedgerNews::Installed { target, .. } = &news {
             tracing::info!(height = target.height().0, "the certified state is in place");
+            self.show_ledger()?;
             self.failure.recovered();
             self.feeds.installed();
             self.show();
+        } else if let LedgerNews::Checkpointed(done) = &news
+            && let Some(BlockHeader { epoch, .. }) =
+                self.ledger.executor().reader().header(done.height)?
+        {
+            let Checkpointed { height, header, state_root, .. } = **done;
+            self.shared.ledger.add_checkpoint(Checkpoint { epoch, height, header, state_root });
         }
         self.tell(news.into());
+        Ok(())
     }
 
     /// Brings the endpoints, the clocks and the metrics in line with a roster.
@@ -431,6 +444,17 @@ impl<M: Send + 'static> ExecutorThread<M> {
         self.shared.clocks.executed(self.ledger.executor().timestamp());
         self.shared.progress.height.store(height, Ordering::Relaxed);
         self.shared.metrics.height.set(i64::try_from(height).unwrap_or(i64::MAX));
+    }
+
+    /// Publishes the soundness of a ledger that was opened or replaced. A replica that lacks an application in force must
+    /// not be ready: an idle cluster would let a rolling restart pass, and all would halt at the next block.
+    fn show_ledger(&self) -> Result<(), StorageError> {
+        let executor = self.ledger.executor();
+        let obstacle =
+            executor.absent_version().map(|it| executor.why_lacking(&it, executor.height().next()));
+        self.shared.ledger.reset(executor.reader().checkpoint()?, obstacle);
+        self.shared.ledger.set_dispute(executor.dispute());
+        Ok(())
     }
 
     fn show_floor(&self) -> Result<(), StorageError> {

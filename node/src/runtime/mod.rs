@@ -36,6 +36,7 @@ pub(crate) mod home_queue;
 pub(crate) mod inbox;
 pub(crate) mod ingress;
 pub(crate) mod lease;
+pub(crate) mod ledger_report;
 pub(crate) mod members;
 pub(crate) mod own_proposals;
 pub(crate) mod peer_directory;
@@ -69,6 +70,7 @@ use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::storage::StorageError;
 use conclave_crypto::{Digest, VerifyingKey};
 use lease::Lease;
+use ledger_report::LedgerReport;
 use members::Members;
 use slots::Slots;
 use snapshot_source::SnapshotSource;
@@ -250,6 +252,8 @@ pub struct Shared {
     pub leadership: Option<Leadership>,
     /// The newest certified state.
     pub(crate) snapshots: SnapshotSource,
+    /// The soundness of the ledger.
+    pub(crate) ledger: LedgerReport,
     /// The lease under which this replica leads.
     pub(crate) lease: Arc<Lease>,
     /// The history of the latest slots.
@@ -320,6 +324,9 @@ impl Shared {
                 "this ledger differs from the certified state at height {diverged}; fetching the certified state"
             ));
         }
+        if let Some(trouble) = self.ledger.trouble() {
+            return Some(trouble);
+        }
         if self.rejoining() {
             let waits = self.clocks.rejoin_waits().unwrap_or_default();
             let (why, quorum) = (&self.why_rejoining, self.members.quorum());
@@ -378,6 +385,7 @@ impl Shared {
         self.metrics.ready.set(i64::from(self.not_ready().is_none()));
         let diverged = self.failure.diverged.load(Ordering::Relaxed);
         self.metrics.differs.set(i64::from(diverged > 0));
+        self.metrics.disputed.set(i64::from(self.ledger.disputed_height().is_some()));
         set_total(&self.metrics.differences, self.failure.divergences.load(Ordering::Relaxed));
         let peers = (self.peers)();
         self.metrics.peers.show(&peers);
@@ -439,6 +447,8 @@ impl Shared {
         details.learners.clone_from(&roster.learners);
         details.applications = crate::machine::versions();
         details.builds = crate::machine::builds();
+        details.checkpoints = self.ledger.checkpoints();
+        details.dispute = self.ledger.dispute();
         details.disk_low = self.metrics.disk.is_low();
         details.floor = Some(self.metrics.pruning.floor());
         details.small_socket_buffers = self.small_socket_buffers;
@@ -497,6 +507,7 @@ impl Shared {
             "floor": self.metrics.pruning.floor().0,
             "decided": status.engine.decided.0,
             "checkpoint": status.engine.stable.0,
+            "disputed_height": self.ledger.disputed_height(),
             "lag": lag,
             "pending": status.engine.pending,
             "peers_up": status.peers_up,

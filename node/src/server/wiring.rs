@@ -19,6 +19,7 @@ use crate::runtime::home_queue::HomeEvent;
 use crate::runtime::inbox::Source;
 use crate::runtime::ingress::Ingress;
 use crate::runtime::lease::Lease;
+use crate::runtime::ledger_report::LedgerReport;
 use crate::runtime::members::Members;
 use crate::runtime::own_proposals::OwnProposals;
 use crate::runtime::peer_directory::PeerDirectory;
@@ -396,6 +397,7 @@ pub(super) fn share(
         failure: failure.clone(),
         leadership,
         snapshots,
+        ledger: LedgerReport::default(),
         watchdog,
         lease: Arc::new(Lease::none()),
         slots: Arc::new(Slots::new(node.id)),

@@ -43,6 +43,8 @@ pub(crate) struct Checkpoints {
     marks_in_vain: u32,
     pub(super) installation: Installation,
     diverged: bool,
+    /// The highest checkpoint of this ledger that was reported as disputed since the start.
+    pub(super) disputed: Sequence,
 }
 
 impl Checkpoints {
@@ -67,10 +69,17 @@ impl Checkpoints {
         self.diverged || self.installing()
     }
 
+    /// The ledger's checkpoint at this height, and the members whose CHECKPOINTs differ from it.
+    pub(super) fn differing(&self, height: Sequence) -> Option<(&Checkpoint, Vec<ReplicaId>)> {
+        let (own, votes) = self.own.get(&height).zip(self.votes.get(&height))?;
+        let differing = votes.iter().filter(|(_, vote)| vote.value.checkpoint != *own);
+        Some((own, differing.map(|(member, _)| *member).collect()))
+    }
+
     fn keep(&mut self, member: ReplicaId, vote: Signed<CheckpointVote>) {
         let height = vote.value.checkpoint.height;
         let newest = self.newest.get(&member);
-        if newest.is_none_or(|known| known.value.checkpoint.height < height) {
+        if newest.is_none_or(|known| known.value.checkpoint.height <= height) {
             self.newest.insert(member, vote.clone());
         }
         self.votes.entry(height).or_default().insert(member, vote);
@@ -115,6 +124,7 @@ impl<E: Hooks> Core<E> {
         }
         let core = engine.core_mut();
         core.compare_with_ledger();
+        core.look_for_dispute(height);
         core.due.sign_checkpoints = true;
         core.on_executed(height);
     }
@@ -170,10 +180,13 @@ impl<E: Hooks> Core<E> {
             reached!("two CHECKPOINTs for one height");
             let evidence = two_values(from, known, &vote);
             core.accuse(evidence);
-            return core.reject(from, Reject::Protocol("two CHECKPOINTs for one height"));
+            // The second one counts all the same: its sender may have rebuilt a wrong ledger. A liar gains nothing, since
+            // it could have sent that one first.
+            core.reject(from, Reject::Protocol("two CHECKPOINTs for one height"));
         }
         core.checkpoints.keep(from, vote);
         Self::count_checkpoints(engine, height);
+        engine.core_mut().look_for_dispute(height);
     }
 
     /// OSDI'99 §4.3: a quorum of equal CHECKPOINTs is the proof of a stable checkpoint.
@@ -310,6 +323,7 @@ impl<E: Hooks> Core<E> {
         }
         core.checkpoints.installation.installed();
         core.checkpoints.diverged = false;
+        core.checkpoints.disputed = Sequence(0);
         core.queue.forget_pending();
         // Exactly this height, even if the ledger was higher: one that had differed is handed the blocks above once
         // more.

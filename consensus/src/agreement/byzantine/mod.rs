@@ -8,6 +8,7 @@
 //! |---------------------------|---------------------------------------------------------------------------|
 //! | `deliver`                 | decided batches, in order, for the ledger                                 |
 //! | `checkpoint`              | OSDI'99 §4.3 CHECKPOINT, stable certificates, the window, when to fetch a state |
+//! | `dispute`                 | CHECKPOINTs of f+1 voters that differ from the own ledger                 |
 //! | `catch_up`, `fetching`    | STATUS, what replicas that are behind are sent and ask for                |
 //! | `early`                   | votes that cannot be counted yet                                          |
 //! | `left_behind`             | a state in place of blocks that the peers have pruned                     |
@@ -26,6 +27,7 @@ mod catch_up;
 mod checkpoint;
 pub(crate) mod decode;
 mod deliver;
+mod dispute;
 mod early;
 mod epoch;
 mod fetching;

@@ -163,7 +163,7 @@ pub enum Unavailable {
     /// The replica is still deriving the links of blocks that it did not execute with this release.
     #[error("has not indexed its older blocks yet")]
     NotIndexed,
-    /// The replica is rejoining, or its ledger differs from the certified state.
+    /// The replica is rejoining, or its ledger is disputed or differs from the certified state.
     #[error("is recovering")]
     Recovering,
     /// The replica does not have the evidence file.

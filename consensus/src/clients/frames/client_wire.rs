@@ -9,7 +9,8 @@
 
 use crate::agreement::engine::EngineStatus;
 use crate::agreement::evidence::Accusation;
-use crate::common::message::{BlockReplies, EpochEnd, SignedRequest};
+use crate::common::dispute::Dispute;
+use crate::common::message::{BlockReplies, Checkpoint, EpochEnd, SignedRequest};
 use crate::common::roster::Learner;
 use crate::common::types::{ReplicaId, Sequence, SessionId};
 use crate::common::version::{ClusterVersion, Consent};
@@ -158,6 +159,10 @@ pub struct StatusDetails {
     pub view_change: Option<ViewChangeHistory>,
     /// The lowest height that it has not pruned.
     pub floor: Option<Sequence>,
+    /// The latest checkpoints of its ledger, stable or not, the oldest first.
+    pub checkpoints: Vec<Checkpoint>,
+    /// The dispute about its ledger, while that lasts.
+    pub dispute: Option<Dispute>,
     /// The versions of applications that its program can run.
     pub applications: Vec<crate::execution::applications::Version>,
     /// The digests of those versions that name their source.

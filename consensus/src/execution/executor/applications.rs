@@ -159,7 +159,8 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
     }
 
     /// A version that is in force and not in this program, as after a state transfer or a restart with another program.
-    pub(super) fn absent_version(&self) -> Option<Version> {
+    #[must_use]
+    pub fn absent_version(&self) -> Option<Version> {
         let absent = self.registry.deployments().0.iter().find_map(|(name, deployment)| {
             let number = deployment.version?;
             let is_absent = self.applications.find(name, number).is_none();

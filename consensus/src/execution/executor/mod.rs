@@ -18,6 +18,7 @@ mod builds;
 mod calling;
 #[cfg(test)]
 mod crash_tests;
+mod disputes;
 #[cfg(test)]
 mod epoch_tests;
 mod fetching;

@@ -9,8 +9,8 @@ use crate::common::types::{ReplicaId, Sequence, Timestamp};
 use crate::common::wire;
 use crate::execution::changelog::Log;
 use crate::execution::ledger::{
-    self, LedgerHandle, META_CLUSTER, META_CONSENT, META_DIVERGED, META_EPOCH, META_FORMAT,
-    META_TIP, TipRecord, TrieLock, dirty_key, read,
+    self, LedgerHandle, META_CLUSTER, META_CONSENT, META_DISPUTED, META_DIVERGED, META_EPOCH,
+    META_FORMAT, META_TIP, TipRecord, TrieLock, dirty_key, read,
 };
 use crate::execution::overlay::Overlay;
 use crate::execution::registry::Registry;
@@ -105,6 +105,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
             broken: false,
             storage,
         };
+        *executor.reader.dispute.lock() = read(&*executor.storage, Table::Meta, META_DISPUTED)?;
         if let Some(swap) = interrupted {
             reached!("a swap of state that was cut off goes on");
             executor.swap(swap)?;

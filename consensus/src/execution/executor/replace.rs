@@ -143,7 +143,8 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         write.delete(Table::Meta, META_EPOCH);
         write.delete(Table::Meta, META_DIVERGED);
         write.delete(Table::Meta, META_TRIE_AHEAD);
-        self.storage.write(write, Durability::Synced)?;
+        // The state that was disputed is gone, even if the certified one is lower.
+        self.write_proof(write, |_| true)?;
         self.registry = Registry::load(&*self.storage)?;
         self.sessions = SessionTable::default();
         self.changelog = Log::open(&*self.storage)?;

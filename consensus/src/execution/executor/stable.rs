@@ -2,12 +2,13 @@
 
 use super::Executor;
 use crate::agreement::engine::NextEpoch;
+use crate::common::dispute::Dispute;
 use crate::common::message::{CheckpointCertificate, EpochEnd};
 use crate::common::types::Sequence;
 use crate::common::wire;
 use crate::execution::ledger::{META_EPOCH, certificate_key, epoch_end_key};
 use crate::execution::state_machine::StateMachine;
-use crate::execution::storage::{Durability, Storage, StorageError, Table, WriteBatch};
+use crate::execution::storage::{Storage, StorageError, Table, WriteBatch};
 
 /// The most certificates that are read from the table. It holds at most two: the newest that the ledger has reached,
 /// and one above the tip.
@@ -16,19 +17,20 @@ const CERTIFICATES_MAX: usize = 16;
 impl<S: Storage, M: StateMachine> Executor<S, M> {
     /// Stores the certificate of a stable checkpoint, and the end of the epoch if the certificate proves it; durable
     /// when this returns. Only the newest certificate is kept, and beside it the newest one that the ledger has
-    /// reached. Ends of epochs are kept for ever.
+    /// reached. Ends of epochs are kept for ever. A dispute at or below the checkpoint ends.
     ///
     /// # Errors
     /// When the storage fails.
     pub fn stable(&mut self, certificate: &CheckpointCertificate) -> Result<(), StorageError> {
         let height = certificate.checkpoint.height;
+        let settles = |dispute: &Dispute| dispute.checkpoint.height <= height;
         let mut write = WriteBatch::default();
         let (first, end) = (certificate_key(Sequence(0)), certificate_key(Sequence(u64::MAX)));
         let known = self.storage.scan(Table::Checkpoints, &first, Some(&end), CERTIFICATES_MAX)?;
         if known.iter().any(|(key, _)| key.as_slice() > &certificate_key(height)[..]) {
             // A newer one is known. This one may still prove how an epoch ended.
             self.end_epoch(&mut write, certificate);
-            return self.storage.write(write, Durability::Synced);
+            return self.write_proof(write, settles);
         }
         // The newest that the ledger has reached stays until the ledger reaches this one.
         let reached = self.reader.stable(self.tip.height)?.map(|known| known.checkpoint.height);
@@ -40,7 +42,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         }
         write.put(Table::Checkpoints, certificate_key(height), wire::encode(certificate));
         self.end_epoch(&mut write, certificate);
-        self.storage.write(write, Durability::Synced)
+        self.write_proof(write, settles)
     }
 
     /// Adds the end of the epoch before the pending one to `write`, if this certificate proves it.
@@ -68,6 +70,9 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         for end in ends {
             write.put(Table::Checkpoints, epoch_end_key(end.header.epoch), wire::encode(end));
         }
-        self.storage.write(write, Durability::Synced)
+        // A replica that takes the end of an epoch from a peer is not told that its last checkpoint is stable.
+        self.write_proof(write, |dispute| {
+            ends.iter().any(|end| end.certificate.checkpoint == dispute.checkpoint)
+        })
     }
 }

@@ -25,6 +25,7 @@
 //! | [`Table::Meta`]        | `pending/`, height (8)    | a checkpoint job that has not ended, wire   |
 //! | [`Table::Meta`]        | `folded`                  | a height (8); present while the trie may contain changes made after `checkpoint` |
 //! | [`Table::Meta`]        | `diverged`                | [`CheckpointCertificate`] that this ledger differs from, wire |
+//! | [`Table::Meta`]        | `disputed`                | the highest [`Dispute`](crate::common::dispute::Dispute) that no stable checkpoint has ended, wire |
 //!
 //! [`crate::execution::history`] adds rows to [`Table::Commits`] and [`Table::Meta`], and
 //! [`crate::execution::own_snapshot`] to [`Table::Staging`] and [`Table::Meta`].
@@ -99,6 +100,7 @@ pub(crate) const META_EPOCH: &[u8] = b"epoch";
 pub(crate) const META_PENDING: &[u8] = b"pending/";
 pub(crate) const META_TRIE_AHEAD: &[u8] = b"folded";
 pub(crate) const META_DIVERGED: &[u8] = b"diverged";
+pub(crate) const META_DISPUTED: &[u8] = b"disputed";
 pub(crate) const ASIDE: &[u8] = b"aside/";
 /// The first key above all that start with [`ASIDE`].
 pub(crate) const ASIDE_END: &[u8] = b"aside0";

@@ -3,13 +3,15 @@
 //! Each block is written in one atomic batch, so a reader never finds a part of a block that is being written.
 
 use super::{
-    ASIDE, ASIDE_END, META_TIP, TipRecord, damaged, header, height_key, lookup::LastAnswers, read,
+    ASIDE, ASIDE_END, META_CHECKPOINT, META_TIP, TipRecord, damaged, header, height_key,
+    lookup::LastAnswers, read,
 };
 use crate::agreement::engine::Committed;
 use crate::agreement::evidence::{Accusation, EvidenceFile};
+use crate::common::dispute::Dispute;
 use crate::common::membership::{Genesis, Member};
 use crate::common::message::{
-    Attestation, Batch, BlockHeader, CheckpointCertificate, EpochEnd, unsigned,
+    Attestation, Batch, BlockHeader, Checkpoint, CheckpointCertificate, EpochEnd, unsigned,
 };
 use crate::common::quorum::Faults;
 use crate::common::types::{Epoch, ReplicaId, Sequence};
@@ -33,6 +35,8 @@ pub struct LedgerHandle<S> {
     /// The epoch that was last attested, and whether this replica votes in it with this key.
     attested: Arc<Mutex<Option<(Epoch, bool)>>>,
     pub(super) last_answers: Arc<LastAnswers>,
+    /// A copy of the stored dispute, which only the executor changes.
+    pub(crate) dispute: Arc<Mutex<Option<Dispute>>>,
 }
 
 impl<S> Clone for LedgerHandle<S> {
@@ -46,6 +50,7 @@ impl<S> Clone for LedgerHandle<S> {
             is_of_genesis: self.is_of_genesis,
             attested: self.attested.clone(),
             last_answers: self.last_answers.clone(),
+            dispute: self.dispute.clone(),
         }
     }
 }
@@ -62,7 +67,24 @@ impl<S: Storage> LedgerHandle<S> {
         let is_of_genesis =
             genesis.membership.member(replica).is_some_and(|it| it.key == key.public());
         let (faults, attested, last_answers) = (genesis.faults(), Arc::default(), Arc::default());
-        Self { storage, cluster, replica, key, faults, is_of_genesis, attested, last_answers }
+        let dispute = Arc::default();
+        Self {
+            storage,
+            cluster,
+            replica,
+            key,
+            faults,
+            is_of_genesis,
+            attested,
+            last_answers,
+            dispute,
+        }
+    }
+
+    /// Whether the ledger is [disputed](crate::common::dispute), so that clients must be told nothing of its content.
+    #[must_use]
+    pub fn is_disputed(&self) -> bool {
+        self.dispute.lock().is_some()
     }
 
     /// The kind of faults that the cluster tolerates.
@@ -89,6 +111,14 @@ impl<S: Storage> LedgerHandle<S> {
     /// When the storage fails.
     pub fn header(&self, height: Sequence) -> Result<Option<BlockHeader>, StorageError> {
         header(&*self.storage, height)
+    }
+
+    /// The newest checkpoint that the ledger has finished, stable or not.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn checkpoint(&self) -> Result<Option<Checkpoint>, StorageError> {
+        read(&*self.storage, Table::Meta, META_CHECKPOINT)
     }
 
     /// The newest stable checkpoint's certificate at or below a height.

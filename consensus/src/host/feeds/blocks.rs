@@ -36,7 +36,7 @@ struct Recent {
 
 /// The sources of changes.
 pub(super) struct Blocks<S> {
-    ledger: LedgerHandle<S>,
+    pub(super) ledger: LedgerHandle<S>,
     recent: Arc<RecentChanges>,
     /// The ledger's revision when it was last read.
     read: Revision,

@@ -131,6 +131,11 @@ impl<S: Storage, C: Copy + Ord> FeedHost<S, C> {
         if self.feeds.is_empty() {
             return None;
         }
+        if self.blocks.ledger.is_disputed() {
+            // The feeds pause without a word, so that their clients turn to other replicas.
+            self.feeds.retain(|(connection, _), _| links.has_capacity(*connection).is_some());
+            return Some(now_ms + self.heartbeat_ms);
+        }
         let is_heartbeat = now_ms >= self.next_heartbeat_ms;
         if is_heartbeat {
             self.next_heartbeat_ms = now_ms + self.heartbeat_ms;

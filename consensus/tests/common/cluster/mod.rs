@@ -21,6 +21,7 @@ use crate::common::fixture::{EPOCH_MS, TICK_MS, client_key, genesis, limits, req
 use crate::common::start::{Start, Startable};
 use conclave_consensus::agreement::engine::{Committed, Engine, Evidence, Input, Suspicion, To};
 use conclave_consensus::agreement::replica::Replica;
+use conclave_consensus::common::dispute::Dispute;
 use conclave_consensus::common::membership::{Genesis, Limits};
 use conclave_consensus::common::message::{
     Batch, CheckpointCertificate, Request, RequestBody, SignedRequest,
@@ -89,6 +90,8 @@ pub struct Node<E: Engine> {
     pub halted: Option<String>,
     pub rolled_back: Option<String>,
     pub diverged: bool,
+    /// The disputes that its engine has reported.
+    pub disputes: Vec<Dispute>,
     /// How often it asked for a state.
     pub installs: u64,
     pub rejects: BTreeMap<String, u64>,
@@ -240,6 +243,7 @@ impl<E: Clustered> Cluster<E> {
             halted: None,
             rolled_back: None,
             diverged: false,
+            disputes: Vec::new(),
             installs: 0,
             rejects: BTreeMap::new(),
         };

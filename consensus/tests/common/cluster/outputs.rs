@@ -66,6 +66,7 @@ impl<E: Clustered> Cluster<E> {
                 node.installs += 1;
                 E::repair(self, id, *certificate);
             }
+            ReplicaOutput::Ledger(LedgerTask::Disputed(dispute)) => node.disputes.push(*dispute),
             ReplicaOutput::Ledger(LedgerTask::ReadFrom(token, Some(sequence))) => {
                 let executed = self.reads.remove(&token).expect("it was asked once");
                 assert!(sequence >= executed, "r{id} serves a stale read");

@@ -85,7 +85,8 @@ impl<S: Storage> BrowseServer<S> {
         self.work_bytes = STEP_BYTES;
         let mut reply = self.reply(query, is_rejoining)?;
         // This check comes last, so that it also covers a ledger that diverged while it was read.
-        if self.ledger.storage().get(Table::Meta, META_DIVERGED)?.is_some() {
+        let has_diverged = self.ledger.storage().get(Table::Meta, META_DIVERGED)?.is_some();
+        if has_diverged || self.ledger.is_disputed() {
             reply = Reply::Unavailable(Unavailable::Recovering);
         }
         Ok(Served { reply, work_bytes: self.work_bytes })

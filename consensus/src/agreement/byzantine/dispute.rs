@@ -1,0 +1,28 @@
+//! Finds out from the peers' CHECKPOINTs that this replica's ledger is [disputed](crate::common::dispute).
+//!
+//! The engine only reports it. The ledger keeps the dispute, because it has to outlive the process and to end with the
+//! ledger that it is about.
+
+use super::{Core, Hooks};
+use crate::agreement::engine::Effect;
+use crate::common::dispute::Dispute;
+use crate::common::types::Sequence;
+use conclave_crypto::{mistake, reached};
+
+impl<E: Hooks> Core<E> {
+    /// Reports a dispute if f+1 voters differ from the ledger's checkpoint at this height. One of them follows the
+    /// protocol, so liars alone cannot silence a replica.
+    pub(super) fn look_for_dispute(&mut self, height: Sequence) {
+        if height <= self.checkpoints.disputed || self.checkpoints.diverged() {
+            return;
+        }
+        let Some((own, mut others)) = self.checkpoints.differing(height) else { return };
+        others.retain(|voter| *voter != self.id);
+        let needed = if mistake!("one-voter-disputes") { 1 } else { self.sizes().f_plus_one() };
+        if others.len() >= needed && !mistake!("dispute-unnoticed") {
+            reached!("a ledger is disputed");
+            self.out.push(Effect::Disputed(Dispute { checkpoint: own.clone(), others }));
+            self.checkpoints.disputed = height;
+        }
+    }
+}
