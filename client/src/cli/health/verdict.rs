@@ -32,6 +32,7 @@ pub(crate) fn verdict(rows: &[DetailedStatus], faults: Faults) -> Result<(), Fai
     let forgot =
         answers().filter(|status| FORGOT.iter().any(|role| status.engine.has_role(*role))).count();
     let working = answers().filter(|status| status.engine.normal).count();
+    let disputed = rows.iter().filter(|row| is_disputed(row)).count();
     let connectivity = Connectivity::new(rows, faults);
     // Replicas that only this client cannot reach may complete the quorum.
     let cut_off = |among: fn(&DetailedStatus, &NodeStatus) -> bool| {
@@ -43,6 +44,9 @@ pub(crate) fn verdict(rows: &[DetailedStatus], faults: Faults) -> Result<(), Fai
              waiting does not help; the operators have to start a new cluster from the highest ledger, see \"More \
              journals are lost than replicas may fail\" in docs/operate/incidents.md"
         )
+    } else if all - disputed < faults.of(all).f_plus_one() {
+        // Disputed replicas still vote, but a write needs the replies of f+1 others.
+        format!("the ledgers of {disputed} of {all} replicas are disputed")
     } else if cut_off(|_, _| true) {
         format!(
             "{answered} of {all} replicas reply, but no {quorum} of them are connected to each other"
@@ -77,6 +81,11 @@ pub(crate) fn verdict(rows: &[DetailedStatus], faults: Faults) -> Result<(), Fai
 pub(crate) fn reached_by_enough(mut heights: Vec<u64>, sizes: Quorums) -> u64 {
     heights.sort_unstable_by(|a, b| b.cmp(a));
     heights.get(sizes.f_plus_one() - 1).copied().unwrap_or(0)
+}
+
+/// Whether a replica says that its ledger is disputed.
+pub(super) fn is_disputed(row: &DetailedStatus) -> bool {
+    row.details.as_ref().is_some_and(|details| details.dispute.is_some())
 }
 
 /// A replica's report that nothing can be decided because too few clocks agree.

@@ -3,6 +3,7 @@
 //! A replica may lie. A finding about the whole cluster therefore rests on how many replicas report the same, a height
 //! counts as reached if f+1 replicas report it, and texts from replicas are cut.
 
+mod ledgers;
 mod machines;
 mod writes;
 
@@ -16,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use crate::cli::health::connectivity::Connectivity;
-use crate::cli::health::verdict::reached_by_enough;
+use crate::cli::health::verdict::{is_disputed, reached_by_enough};
 use crate::cli::output::printable_start;
 use crate::client::DetailedStatus;
 
@@ -103,9 +104,12 @@ pub(crate) fn examine(cluster: &Cluster<'_>) -> Diagnosis {
         None => (Some(true), Vec::new()),
         Some(obstacle) => (obstacle.is_certain.then_some(false), vec![obstacle.finding]),
     };
+    let groups = ledgers::groups(cluster);
+    let has_groups = groups.is_some();
+    findings.extend(groups);
     findings.extend(silent(cluster));
     findings.extend(mismatched(cluster));
-    findings.extend(not_voting(cluster));
+    findings.extend(not_voting(cluster, has_groups));
     findings.extend(behind(cluster));
     findings.extend(partly_connected(cluster));
     findings.extend(accused(cluster));
@@ -257,8 +261,9 @@ fn mismatched(cluster: &Cluster<'_>) -> Vec<Finding> {
     cluster.rows.iter().filter(|row| row.mismatched).filter_map(finding).collect()
 }
 
-/// Reports replicas that answer but cast no votes, with the reason that each gives.
-fn not_voting(cluster: &Cluster<'_>) -> Vec<Finding> {
+/// Reports replicas that answer but cast no votes, with the reason that each gives. Disputed replicas are left out if
+/// a finding names the groups of ledgers.
+fn not_voting(cluster: &Cluster<'_>, has_groups: bool) -> Vec<Finding> {
     let reason = |row: &DetailedStatus, status: &NodeStatus| {
         let told = row.details.as_ref().and_then(|details| details.not_ready.as_deref());
         match told {
@@ -275,7 +280,8 @@ fn not_voting(cluster: &Cluster<'_>) -> Vec<Finding> {
             advice: "If this persists, see its log.".into(),
         })
     };
-    cluster.answers().filter_map(finding).collect()
+    let unexplained = cluster.answers().filter(|(row, _)| !(has_groups && is_disputed(row)));
+    unexplained.filter_map(finding).collect()
 }
 
 /// Reports replicas whose ledgers are far behind.
