@@ -93,6 +93,14 @@ pub(crate) fn replay<S: Storage>(
     Ok(Replay::new(empty, KeyValueStore, genesis)?.with_applications(table()))
 }
 
+/// As [`Replay::keeping_blocks`].
+pub(crate) fn replay_keeping_blocks<S: Storage>(
+    empty: Arc<S>,
+    genesis: &Genesis,
+) -> Result<Replay<S, Machine>, OpenError> {
+    Ok(Replay::keeping_blocks(empty, KeyValueStore, genesis)?.with_applications(table()))
+}
+
 fn table() -> Applications {
     APPLICATIONS.get().cloned().unwrap_or_default()
 }

@@ -40,6 +40,7 @@ pub(crate) mod place;
 #[cfg(test)]
 mod power_loss_tests;
 mod reclaiming;
+pub(crate) mod replacement;
 mod snapshot;
 mod write_buffer;
 
@@ -249,6 +250,17 @@ impl RocksStorage {
     pub fn is_copied(&self, replica: &PublicKey) -> Result<bool, StorageError> {
         let writer = self.db.get(FACT_REPLICA).map_err(|e| self.failed("read", &e))?;
         Ok(writer.is_some_and(|writer| writer != replica.as_bytes()))
+    }
+
+    /// Takes over the facts of the instance that this one is to replace: its format, its replica and its journal's number.
+    pub(crate) fn copy_facts(&self, old: &Self) -> Result<(), StorageError> {
+        old.drain_buffer()?;
+        let mut native = rocksdb::WriteBatch::default();
+        for fact in old.db.iterator(rocksdb::IteratorMode::Start) {
+            let (name, value) = fact.map_err(|e| old.failed("read", &e))?;
+            native.put(name, value);
+        }
+        self.put(native, Durability::Buffered)
     }
 
     /// Records that the replica with this key writes this ledger from now on.

@@ -3,7 +3,7 @@
 use super::cause::Cause;
 use super::families::Database;
 use super::options::{self, OpenMode};
-use super::place::{InstanceDraft, is_vacant};
+use super::place::{InstanceDraft, is_half_replaced, is_vacant};
 use super::{
     CONSENTED_FORMAT, FACT_CLUSTER, FACT_FORMAT, FACT_KIND, FACTS, FORMAT, Kind, NEWEST_FORMAT,
     RocksStorage, SharedResources,
@@ -331,6 +331,11 @@ impl Named<'_> {
     /// The tables of the instance. Refuses one that is not there, one with tables that this build does not know, and one
     /// that lacks a table with which it was created.
     fn tables(&self, resources: &SharedResources) -> Result<Vec<Table>, OpenError> {
+        if is_half_replaced(self.path) {
+            return Err(self.io(
+                "its rebuild has not ended; if that was interrupted, run `ledger rebuild` again",
+            ));
+        }
         if is_vacant(self.path).map_err(|e| self.io(&e.to_string()))? {
             return Err(OpenError::Missing { kind: self.kind.name(), path: self.path.to_owned() });
         }

@@ -10,16 +10,24 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 /// The file that names RocksDB's list of files.
-const CURRENT: &str = "CURRENT";
+pub(super) const CURRENT: &str = "CURRENT";
 
 /// The directory in which a new instance is made, if the directory that is to hold it existed before.
 const DRAFT: &str = "creating";
+
+/// The directory in which a ledger is rebuilt, inside its own. `replacement` describes it and its two stages.
+pub(super) const REPLACEMENT: &str = "rebuild";
+pub(super) const NEW: &str = "new";
+pub(super) const INCOMING: &str = "incoming";
 
 /// The prefix of directories that hold an older instance, inside the directory where it was.
 pub(crate) const ASIDE: &str = "set-aside-";
 
 /// Whether there is no instance at this path, but room for one: no directory, or one that holds nothing of an instance.
 pub(crate) fn is_vacant(path: &Path) -> io::Result<bool> {
+    if is_half_replaced(path) {
+        return Ok(false);
+    }
     if is_unfinished(path) {
         return Ok(true);
     }
@@ -32,9 +40,17 @@ pub(crate) fn is_vacant(path: &Path) -> io::Result<bool> {
 
 /// Whether an entry is no part of the instance: a directory that a file system makes in its root, or one of this
 /// module.
-fn is_foreign(entry: &fs::DirEntry) -> bool {
+pub(super) fn is_foreign(entry: &fs::DirEntry) -> bool {
     let name = entry.file_name();
-    name == "lost+found" || name == DRAFT || name.to_string_lossy().starts_with(ASIDE)
+    name == "lost+found"
+        || name == DRAFT
+        || name == REPLACEMENT
+        || name.to_string_lossy().starts_with(ASIDE)
+}
+
+/// Whether a rebuilt ledger is complete, and has not yet taken the place of the one at this path.
+pub(super) fn is_half_replaced(path: &Path) -> bool {
+    [NEW, INCOMING].iter().any(|stage| path.join(REPLACEMENT).join(stage).exists())
 }
 
 /// Whether the process ended while the files of a new instance were being moved into their place.
@@ -152,7 +168,7 @@ fn behind_broken_link(path: &Path) -> PathBuf {
     }
 }
 
-fn sync_directory(path: &Path) -> io::Result<()> {
+pub(super) fn sync_directory(path: &Path) -> io::Result<()> {
     fs::File::open(path)?.sync_all()
 }
 

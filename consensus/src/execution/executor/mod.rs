@@ -31,6 +31,9 @@ mod leases;
 mod migration;
 mod open;
 mod reading;
+mod rebuild;
+#[cfg(test)]
+mod rebuild_tests;
 mod replace;
 mod replay;
 mod stable;
@@ -82,6 +85,7 @@ use std::sync::Arc;
 
 pub use crate::execution::ledger::{CheckpointJob, LedgerHandle, Lookup, StateAt};
 pub use open::OpenError;
+pub use rebuild::{RebuildError, Rebuilt};
 pub use replay::Replay;
 
 /// The most bytes that the reads of one block may add to its answers; a transaction that reads more is refused. Answers

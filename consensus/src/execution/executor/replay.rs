@@ -21,12 +21,12 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 /// The rows of a state that are copied by one write. Bytes.
-const COPIED_BYTES: usize = 16 << 20;
+pub(super) const COPIED_BYTES: usize = 16 << 20;
 
 /// A state that begins with the genesis or a snapshot, and changes only by executing batches.
 pub struct Replay<S, M> {
-    executor: Executor<StateOnly<S>, M>,
-    state: Arc<StateOnly<S>>,
+    pub(super) executor: Executor<Unsynced<S>, M>,
+    pub(super) state: Arc<Unsynced<S>>,
     root: Digest,
 }
 
@@ -36,7 +36,19 @@ impl<S: Storage, M: StateMachine> Replay<S, M> {
     /// # Errors
     /// When the storage fails, or holds a ledger of another cluster or of a newer format.
     pub fn new(empty: S, machine: M, genesis: &Genesis) -> Result<Self, OpenError> {
-        let state = Arc::new(StateOnly(empty));
+        Self::over(Unsynced { storage: Arc::new(empty), keeps_blocks: false }, machine, genesis)
+    }
+
+    /// Begins in an empty storage, which will hold the blocks too, for [`Self::rebuild`].
+    ///
+    /// # Errors
+    /// As [`Self::new`].
+    pub fn keeping_blocks(empty: Arc<S>, machine: M, genesis: &Genesis) -> Result<Self, OpenError> {
+        Self::over(Unsynced { storage: empty, keeps_blocks: true }, machine, genesis)
+    }
+
+    fn over(state: Unsynced<S>, machine: M, genesis: &Genesis) -> Result<Self, OpenError> {
+        let state = Arc::new(state);
         // This executor signs nothing, so any key will do.
         let key = Arc::new(SecretKey::from_seed([0; 32]));
         let executor = Executor::open(state.clone(), machine, genesis, ReplicaId(0), key)?;
@@ -207,13 +219,16 @@ impl<S: Storage, M: StateMachine> Replay<S, M> {
     }
 }
 
-/// A storage that keeps no blocks and never syncs: the blocks are in the ledger that is checked, and after a crash the
-/// replay begins again.
-struct StateOnly<S>(S);
+/// A storage that never syncs, since after a crash the replay begins again.
+pub(super) struct Unsynced<S> {
+    storage: Arc<S>,
+    /// A check needs no blocks, since they are in the ledger that is checked.
+    keeps_blocks: bool,
+}
 
-impl<S: Storage> TableReader for StateOnly<S> {
+impl<S: Storage> TableReader for Unsynced<S> {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError> {
-        self.0.get(table, key)
+        self.storage.get(table, key)
     }
 
     fn inspect(
@@ -222,7 +237,7 @@ impl<S: Storage> TableReader for StateOnly<S> {
         key: &[u8],
         look: &mut dyn FnMut(&[u8]),
     ) -> Result<(), StorageError> {
-        self.0.inspect(table, key, look)
+        self.storage.inspect(table, key, look)
     }
 
     fn visit(
@@ -232,25 +247,26 @@ impl<S: Storage> TableReader for StateOnly<S> {
         to: Option<&[u8]>,
         visitor: Visitor<'_>,
     ) -> Result<(), StorageError> {
-        self.0.visit(table, from, to, visitor)
+        self.storage.visit(table, from, to, visitor)
     }
 }
 
-impl<S: Storage> Storage for StateOnly<S> {
+impl<S: Storage> Storage for Unsynced<S> {
     fn snapshot(&self) -> Result<Arc<dyn Snapshot>, StorageError> {
-        self.0.snapshot()
+        self.storage.snapshot()
     }
 
     fn last(&self, table: Table, below: Option<&[u8]>) -> Result<Option<Entry>, StorageError> {
-        self.0.last(table, below)
+        self.storage.last(table, below)
     }
 
     fn write(&self, mut batch: WriteBatch, _: Durability) -> Result<(), StorageError> {
         batch.writes.retain(|write| {
             use Table::{Blocks, Bodies, Changelog, Commits};
-            !matches!(write, Write::Put(Blocks | Bodies | Commits | Changelog, ..))
+            self.keeps_blocks
+                || !matches!(write, Write::Put(Blocks | Bodies | Commits | Changelog, ..))
         });
-        self.0.write(batch, Durability::Buffered)
+        self.storage.write(batch, Durability::Buffered)
     }
 
     fn sync(&self) -> Result<(), StorageError> {

@@ -97,6 +97,11 @@ pub(crate) fn delete_below(
     Ok(row.and_then(|(row, _)| row.strip_prefix(escaped(key).as_slice()).and_then(parse_height)))
 }
 
+/// The height of the block that a row of [`Table::Meta`] names, if that row belongs to the index of deletes.
+pub(crate) fn deleted_at(row: &[u8]) -> Option<Sequence> {
+    row.strip_prefix(DELETED)?.last_chunk::<8>().and_then(parse_height)
+}
+
 /// The lowest key from `from` on that has ever been deleted.
 pub(crate) fn next_deleted(
     storage: &impl Storage,

@@ -23,4 +23,4 @@ mod indexer;
 mod links;
 
 pub use indexer::Indexer;
-pub(crate) use links::{Replaced, delete_below, link, links_key, next_deleted};
+pub(crate) use links::{Replaced, delete_below, deleted_at, link, links_key, next_deleted};

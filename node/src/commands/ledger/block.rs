@@ -274,7 +274,7 @@ fn change(change: &Change) -> Value {
     }
 }
 
-fn request((signed, result): (&Arc<SignedRequest>, &BlockResult)) -> Value {
+pub(super) fn request((signed, result): (&Arc<SignedRequest>, &BlockResult)) -> Value {
     let request = signed.request();
     let mut value = match request.body {
         RequestBody::OpenSession { opened, close, nonce } => json!({

@@ -1,5 +1,5 @@
-//! `conclave-node ledger`: looks at the ledger of a stopped node, and changes nothing in it. After a crash the last
-//! decided blocks are only in the journal, and the commands take them from there (`extended`).
+//! `conclave-node ledger`: looks at the ledger of a stopped node, which only `rebuild` changes. After a crash the last
+//! decided blocks are only in the journal, and the other commands take them from there (`extended`).
 
 mod applications;
 mod audit;
@@ -9,6 +9,7 @@ mod decisions;
 mod diff;
 mod extended;
 mod governance;
+mod rebuild;
 mod scratch;
 mod start;
 mod verify;
@@ -93,6 +94,14 @@ enum LedgerCommand {
         #[arg(long, value_name = "DIR")]
         other: PathBuf,
     },
+    /// Execute the blocks again with this program and replace the ledger, after a wrong build has run. The old one is kept.
+    Rebuild {
+        #[command(flatten)]
+        of: Of,
+        /// Begin at the state in this snapshot file [default: at the genesis, or at the pruning snapshot].
+        #[arg(long, value_name = "FILE")]
+        snapshot: Option<PathBuf>,
+    },
 }
 
 #[derive(Clone, Debug, clap::Args)]
@@ -157,6 +166,9 @@ pub fn run_to(args: LedgerArgs, out: &mut impl Write) -> Result<ExitCode, Comman
         LedgerCommand::Audit { export, genesis, home, snapshot, output } => {
             let home = home.as_deref().map(Home::load).transpose()?;
             audit::run(&export, &genesis, home.as_ref(), snapshot.as_deref(), output, out)
+        }
+        LedgerCommand::Rebuild { of, snapshot } => {
+            rebuild::run(&Home::load(&of.home)?, snapshot.as_deref(), of.output, out)
         }
         LedgerCommand::Diff { of, other } => {
             diff::run(&Home::load(&of.home)?, &Home::load(&other)?, of.output, out)
