@@ -201,6 +201,19 @@ fn aimed_hunts_reach_the_marks_that_few_seeds_reach() {
     }
 }
 
+#[test]
+fn halves_whose_ledgers_differ_serve_nobody_until_two_are_rebuilt() {
+    let jobs = std::thread::available_parallelism().map_or(1, usize::from);
+    let (story, attackers) = (StoryChoice::Story("split-ledgers"), Attackers::None);
+    let calm = Options { story, attackers, calm: true, replicas: Some(4), ..fixed_members() };
+    for protocol in [Protocol::Pbft, Protocol::Tendermint] {
+        let (options, until) = (Options { protocol, ..calm.clone() }, Until::Seeds(12));
+        let found = hunt(&Hunt { from: 0, until, jobs, options, stop_at_first: false }, &|_| ());
+        assert!(found.findings.is_empty(), "{protocol}: {:?}", found.findings);
+        assert!(found.coverage.reached().contains_key("a dispute ends"), "{protocol}");
+    }
+}
+
 /// Seeds at which hunts found a property broken. The same seed leads to other runs when the simulator's clients or
 /// faults change, so none of them need meet the same fault again: they are a fixed sample of runs far from those of the
 /// suite.

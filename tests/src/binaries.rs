@@ -14,6 +14,12 @@ pub fn conclave_traitor() -> PathBuf {
     beside_this_test("conclave-traitor")
 }
 
+/// A node's program with an application.
+#[must_use]
+pub fn conclave_greeter() -> PathBuf {
+    beside_this_test("conclave-greeter")
+}
+
 /// The program of the fuzzer.
 #[must_use]
 pub fn conclave_fuzz() -> PathBuf {

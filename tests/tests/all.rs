@@ -11,6 +11,7 @@ mod compare;
 mod console;
 mod crashes;
 mod demo;
+mod disputes;
 mod doctor;
 mod etcd;
 mod fairness;

@@ -31,13 +31,13 @@ fn verify(genesis: &Path, file: &Path) -> Outcome {
 
 /// Requires this exit code, and one sentence with these words.
 #[track_caller]
-fn refused(outcome: Outcome, code: i32, words: &str) {
+pub(crate) fn refused(outcome: Outcome, code: i32, words: &str) {
     let outcome = outcome.exits(code).says(&[words]);
     assert_eq!((outcome.stderr.lines().count(), outcome.stdout.as_str()), (1, ""), "{outcome:?}");
 }
 
 /// Every file below a directory with its content, and every directory.
-fn tree(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+pub(crate) fn tree(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut found = BTreeMap::new();
     for entry in fs::read_dir(directory).expect("a directory") {
         let path = entry.expect("an entry").path();

@@ -12,6 +12,7 @@ mod caps;
 mod certificates;
 mod charges;
 mod checkpoints;
+mod disputes;
 mod durability;
 mod encodings;
 mod epochs;
@@ -41,6 +42,7 @@ mod unchecked_blocks;
 mod validity;
 
 pub use conclave_linearizability::linearizable;
+pub use disputes::NAME as DISPUTES;
 pub use epochs::Epochs;
 pub use unchecked_blocks::UncheckedBlocks;
 
@@ -59,6 +61,7 @@ use conclave_consensus::agreement::statements::certificate::Statement;
 use conclave_consensus::agreement::tendermint::message::Message as TendermintMessage;
 use conclave_consensus::clients::client::client_session::{Completion, Misbehaviour};
 use conclave_consensus::clients::frames::read_wire::Consistency;
+use conclave_consensus::common::dispute::Dispute;
 use conclave_consensus::common::epoch_chain::EpochLink;
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::message::{
@@ -166,6 +169,14 @@ pub enum Fact<'a> {
     Blamed { replica: u16, peer: u16, for_blocks: bool },
     /// A replica finds that its ledger differs from a certified state.
     Diverged { replica: u16, flipped: bool },
+    /// A replica has stored a dispute about its ledger.
+    Disputed { replica: u16, dispute: &'a Dispute },
+    /// A replica's disks were lost, or replaced by copies.
+    DisksReplaced { replica: u16 },
+    /// A replica's ledger was rebuilt, so that it may sign other CHECKPOINTs than before.
+    Rebuilt { replica: u16 },
+    /// A replica takes a client's request, to order it or to look it up.
+    TookRequest { replica: u16 },
     /// A replica finds that its journal was rolled back.
     RolledBack { replica: u16, lost: bool, reason: &'a str },
     /// A replica stops because more than f faults are proven.
@@ -357,6 +368,7 @@ group! {
     /// The further properties of the protocols that tolerate liars.
     ByzantineChecks {
         certificates: certificates::Certificates,
+        disputes: disputes::Disputes,
         leaving: leaving::Leaving,
         seats: seats::Seats,
         forwards: forwards::Forwards,

@@ -5,10 +5,12 @@
 //! It signs only with the key that a voter has in that epoch.
 //!
 //! A replica that knows that it lost its journal signs nothing but its Rejoin until the epoch that this begins. A
-//! replica whose disk was replaced by an old copy unnoticed counts among the f until then, and is not judged.
+//! replica whose disk was replaced by an old copy unnoticed counts among the f until then, and is not judged. One
+//! whose ledger was rebuilt may replace its CHECKPOINTs, and nothing else.
 
 use super::{Check, Fact, Roles};
 use crate::engine::signatures::SignedSlot;
+use conclave_consensus::common::message::kind;
 use conclave_consensus::common::types::Epoch;
 use conclave_crypto::digest::Digest;
 use std::collections::BTreeMap;
@@ -28,6 +30,10 @@ impl Check for OneSignature {
     }
 
     fn see(&mut self, fact: &Fact<'_>, roles: &Roles) -> Result<(), String> {
+        if let Fact::Rebuilt { replica } = fact {
+            self.signed
+                .retain(|(signer, .., signed), _| signer != replica || *signed != kind::CHECKPOINT);
+        }
         let Fact::Signed { replica, key, signed } = fact else { return Ok(()) };
         if !roles.is_correct(*replica) {
             return Ok(());

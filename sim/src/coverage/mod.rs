@@ -39,6 +39,8 @@ pub const MARKS: &[Mark] = &[
     required("a VIEW-CHANGE that NEW-VIEW names is fetched", "View change"),
     required("a batch is fetched by its digest", "Normal case"),
     required("a block that differs is set aside", "Checkpoints"),
+    required("a ledger is disputed", "Checkpoints"),
+    required("a dispute ends", "Checkpoints"),
     required("a browser makes a receipt", "Proofs"),
     required("f+1 earlier members attest a forged block", "Proofs"),
     required("former members sign outside their epoch", "Proofs"),

@@ -6,6 +6,7 @@
 mod applications;
 mod bundles;
 mod coordination;
+mod disputes;
 mod headers;
 mod members;
 mod pruning;
@@ -217,6 +218,7 @@ pub fn all() -> impl Iterator<Item = &'static Mistake> {
         .chain(headers::ALL)
         .chain(voters::ALL)
         .chain(reads::ALL)
+        .chain(disputes::ALL)
         .chain(pruning::ALL)
         .chain(bundles::ALL)
         .chain(coordination::ALL)

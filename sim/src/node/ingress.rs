@@ -43,6 +43,9 @@ impl<E: Simulated> Node<E> {
         }
         let (output, offence) = process.ingress.frame(client, id, frame, || true);
         let full = process.inbox.len().max(process.tasks.len()) >= REQUESTS_MAX;
+        if matches!(output, IngressOutput::Verify(_) | IngressOutput::Lookup(_)) {
+            fabric.saw(&Fact::TookRequest { replica: self.id });
+        }
         match output {
             IngressOutput::Done | IngressOutput::Malformed(_) => {}
             IngressOutput::Verify(request) | IngressOutput::Lookup(request) if full => {

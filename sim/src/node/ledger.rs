@@ -72,7 +72,12 @@ impl<E: Simulated> Node<E> {
         }
         let Some(process) = &mut self.process else { return Ok(()) };
         let prunes = matches!(task, LedgerTask::Prune(_));
+        let dispute = if let LedgerTask::Disputed(it) = &task { Some(it.clone()) } else { None };
         process.ledger.handle(task)?;
+        if let Some(dispute) = &dispute {
+            fabric.saw(&Fact::Disputed { replica, dispute });
+            fabric.trace.line(fabric.now, format_args!("r{replica}: {dispute}"));
+        }
         if prunes {
             let (now, floor) = (fabric.now, process.reader.floor()?);
             fabric.trace.line(now, format_args!("r{replica} pruned the blocks below {floor}"));
@@ -126,6 +131,7 @@ impl<E: Simulated> Node<E> {
             // A replica that has not noticed its damage keeps the rows of subtrees that seem to be equal.
             self.flipped = self.ledger.differs_from_trie();
         }
+        self.miscomputes &= self.flipped;
         if !self.flipped {
             fabric.checks.roles_mut().damaged.remove(&self.id);
         }

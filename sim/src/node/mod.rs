@@ -12,6 +12,7 @@ pub mod home;
 pub(crate) mod ingress;
 pub(crate) mod ledger;
 mod membership;
+mod miscomputing;
 pub(crate) mod order;
 pub(crate) mod transfer;
 
@@ -223,6 +224,8 @@ pub struct Node<E: Simulated = Pbft> {
     pub votes: VecDeque<(u8, Statement)>,
     /// Whether a value in its ledger was changed unnoticed. The replica may find out that its ledger differs.
     pub flipped: bool,
+    /// Whether it computes wrong state roots, until its ledger is rebuilt or replaced.
+    pub(crate) miscomputes: bool,
     /// The traitor through which its messages pass, if it is one.
     pub traitor: Option<Traitor>,
     /// The reason for which its last process ended by itself.
@@ -271,6 +274,7 @@ impl<E: Simulated> Node<E> {
             left: (0, 0),
             votes: VecDeque::new(),
             flipped: false,
+            miscomputes: false,
             traitor: None,
             last_end: None,
         }

@@ -186,6 +186,10 @@ pub enum Fault {
     RestoreSnapshot { id: u16 },
     /// A bit of the ledger changes unnoticed.
     FlipBit { id: u16, choice: u64 },
+    /// The replica restarts, and computes wrong state roots from then on. Any number of replicas may.
+    Miscompute { id: u16 },
+    /// If the replica computes wrong state roots, it is stopped and its ledger is rebuilt.
+    Rebuild { id: u16 },
     /// The disks are copied.
     Copy { id: u16 },
     /// The copy is put back, of the journal alone or of both disks.

@@ -14,6 +14,7 @@ mod liar_leads;
 mod newer_snapshot;
 mod old_replies;
 pub(super) mod rounds;
+mod split_ledgers;
 mod two_certificates;
 mod voters;
 
@@ -84,7 +85,8 @@ pub const ALL: &[StoryEntry] =
     &[forgets_twice::TALE, two_certificates::TALE, claimed_state::TALE, liar_leads::TALE];
 
 /// The stories of PBFT that are told only on request.
-pub const UNDRAWN: &[StoryEntry] = &[newer_snapshot::TALE, damage_below_a_gap::TALE];
+pub const UNDRAWN: &[StoryEntry] =
+    &[newer_snapshot::TALE, damage_below_a_gap::TALE, split_ledgers::TALE];
 
 /// All stories of Raft. Seeds draw the first only.
 pub const OF_RAFT: &[StoryEntry] = &[elections::TALE, figure_8::TALE, old_replies::TALE];

@@ -574,6 +574,7 @@ impl<E: Simulated> World<E> {
             node.heal(now, skew);
         }
         for id in 0..self.fabric.n {
+            self.rebuild(id);
             let after = self.fabric.random.between(0, 20) * 1000;
             self.fabric.schedule(after, Event::Start { id });
         }

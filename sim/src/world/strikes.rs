@@ -1,11 +1,13 @@
 //! The effects of faults on replicas, disks and links.
 
 use super::{PATIENCE, World};
+use crate::check::{DISPUTES, Fact};
 use crate::engine::Simulated;
 use crate::fabric::Event;
 use crate::node::{Node, Speed};
 use crate::plan::Fault;
 use conclave_consensus::agreement::engine::EngineStatus;
+use conclave_consensus::execution::executor::RebuildError;
 
 impl<E: Simulated> World<E> {
     /// Causes a fault.
@@ -78,6 +80,8 @@ impl<E: Simulated> World<E> {
             | Fault::LoseLedger { .. }
             | Fault::RestoreSnapshot { .. }
             | Fault::FlipBit { .. }
+            | Fault::Miscompute { .. }
+            | Fault::Rebuild { .. }
             | Fault::Copy { .. }
             | Fault::Restore { .. } => self.strike_disk(fault),
         }
@@ -212,13 +216,40 @@ impl<E: Simulated> World<E> {
                 roles.damaged.insert(id);
                 roles.ever_damaged.insert(id);
             }
+            Fault::Miscompute { id } => {
+                self.strike_down(id, 1_000, true);
+                self.nodes[usize::from(id)].miscompute();
+                let roles = self.fabric.checks.roles_mut();
+                roles.damaged.insert(id);
+                roles.ever_damaged.insert(id);
+            }
+            Fault::Rebuild { id } => self.rebuild(id),
             _ => {}
+        }
+    }
+
+    /// Rebuilds the ledger of a replica that computes wrong state roots.
+    pub(super) fn rebuild(&mut self, id: u16) {
+        if !self.nodes[usize::from(id)].miscomputes {
+            return;
+        }
+        self.strike_down(id, 1_000, true);
+        let rebuilt = self.nodes[usize::from(id)].rebuild(&self.fabric);
+        self.fabric.saw(&Fact::Rebuilt { replica: id });
+        let roles = self.fabric.checks.roles_mut();
+        // Its second CHECKPOINTs are evidence against it.
+        roles.forgetful.insert(id);
+        match rebuilt {
+            Ok(()) => drop(roles.damaged.remove(&id)),
+            Err(RebuildError::AwaitsState) => {}
+            Err(error) => self.report(DISPUTES, format!("r{id} is not rebuilt: {error}")),
         }
     }
 
     /// Notes that this replica may contradict itself from now on, and lets it start again.
     fn forget(&mut self, id: u16) {
         self.fabric.checks.roles_mut().forgetful.insert(id);
+        self.fabric.saw(&Fact::DisksReplaced { replica: id });
         let after = self.fabric.random.between(1, 200) * 1000;
         self.fabric.schedule(after, Event::Start { id });
     }
