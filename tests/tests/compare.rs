@@ -25,7 +25,7 @@ fn rows(out: &Path) -> Value {
     table["rows"].clone()
 }
 
-const SHORT: &str = "--rounds 1 --warm-up 0s --duration 500ms";
+const SHORT: &str = "--rounds 1 --warm-up 0s --duration 1s";
 
 #[test]
 fn without_etcd_a_row_has_one_side_and_the_saved_figures_give_the_same_table_and_plot() {

@@ -31,6 +31,7 @@ fn alerts_and_dashboard_use_only_metrics_that_replicas_export() {
         }
         if missing.is_empty() { Ok(()) } else { Err(format!("{missing:?}")) }
     });
+    cluster.wait_settled(1);
     let of = |name: &str| cluster.nodes[0].metric(name).expect("a number");
     assert_eq!(of("conclave_quorum"), 3.0);
     assert_eq!(of("conclave_peer_connected{peer=\"1\"}"), 1.0);

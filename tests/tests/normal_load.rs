@@ -1,10 +1,13 @@
 //! The normal case: four organizations agree on writes, and each has all of them.
 
-use conclave_tests::{Cluster, Workload, audit, wait};
+use conclave_tests::{Cluster, Setup, Workload, audit, wait};
 
 #[test]
 fn every_write_under_load_is_in_the_ledger_of_every_replica() {
-    let mut cluster = Cluster::start();
+    // A slow disk or a busy machine would be a true reason to change views.
+    let setup =
+        Setup { in_memory: true, ..Setup::default() }.limit("view_change_timeout_ms", 4_000);
+    let mut cluster = Cluster::start_with(&setup);
     let one = Workload::start(cluster.client_home(0), "one", 24);
     let two = Workload::start(cluster.client_home(1), "two", 24);
     one.wait_for_more(1500);

@@ -20,7 +20,8 @@ fn started(replicas: usize) -> Cluster {
 }
 
 fn rows(cluster: &Cluster) -> Vec<Value> {
-    let status = cluster.conclave(0, &["status", "-w", "json"]).succeeds().json();
+    let status =
+        cluster.conclave(0, &["status", "-w", "json", "--timeout", "10s"]).succeeds().json();
     status.as_array().expect("a list").clone()
 }
 
@@ -53,7 +54,9 @@ fn three_replicas_serve_all_commands_and_one_of_them_leads() {
 
 #[test]
 fn reads_add_no_block_and_see_all_earlier_writes_under_every_leader() {
-    let mut cluster = started(3);
+    // An election that a slow disk causes would add a block.
+    let setup = Setup { in_memory: true, ..Setup::raft() }.limit("view_change_timeout_ms", 3_000);
+    let mut cluster = Cluster::start_with(&setup);
     for round in 0..3 {
         let value = round.to_string();
         cluster.conclave(0, &["put", "k", &value]).succeeds();

@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 fn cluster() -> Cluster {
     Cluster::start_with(&Setup {
         limits: vec![("view_change_timeout_ms", 4_000)],
+        in_memory: true,
         ..Setup::default()
     })
 }

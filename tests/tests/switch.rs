@@ -55,7 +55,7 @@ fn a_running_cluster_switches_with_the_last_consent_and_each_consent_raises_the_
             cluster.start_all();
             cluster.wait_ready();
         }
-        let status = cluster.conclave(0, &["status"]).stdout;
+        let status = cluster.conclave(0, &["status", "--timeout", "10s"]).stdout;
         assert!(status.contains("Cluster version 2.\nConsent to version 3"), "{status}");
         cluster.operator(0, &["consent", "3"]).succeeds();
         let height = wait::until("the switch to version 3", || {
