@@ -104,7 +104,7 @@ bench:
 	$(ROCKSDB)
 	$(CARGO) bench --profile production --locked -p conclave-benches -- $(BENCH)
 
-## compare: PBFT, Raft and etcd, if it is installed: a table and three plots, in ten minutes
+## compare: PBFT, Raft and etcd, if it is installed: a table and three plots, in ten to twenty minutes
 ifeq ($(strip $(COMPARE)),)
 compare: production
 	exec "$(PRODUCTION)/conclave-compare" --out "$(TARGET)/compare" $(MEASURE)
