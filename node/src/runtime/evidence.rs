@@ -2,7 +2,7 @@
 
 use super::Shared;
 use crate::storage::RocksStorage;
-use conclave_config::files::write_whole;
+use conclave_config::files::{sync_parent, write_whole};
 use conclave_consensus::agreement::engine::Evidence;
 use conclave_consensus::agreement::evidence::{Accusation, EVIDENCE_BYTES_MAX, EvidenceFile};
 use conclave_consensus::common::membership::Genesis;
@@ -48,7 +48,8 @@ impl EvidenceFiles {
 
     fn write(&self, fault: NewFault) -> Result<(), StorageError> {
         let path = self.directory.join(fault.accusation.file_name());
-        let created = std::fs::create_dir_all(&self.directory);
+        let created =
+            std::fs::create_dir_all(&self.directory).and_then(|()| sync_parent(&self.directory));
         if let Err(error) = created.and_then(|()| write_whole(&path, &fault.file)) {
             // The row holds the proof too; the file is for people.
             tracing::error!(file = %path.display(), %error, "could not write the evidence file");
