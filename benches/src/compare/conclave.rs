@@ -33,7 +33,8 @@ impl Programs {
         let own = std::env::current_exe().unwrap_or_default();
         let find = |name| {
             find_program(&own, name).ok_or_else(|| {
-                let message = format!("there is no {name} beside this program; run `make build`");
+                let message =
+                    format!("there is no {name} beside this program; run `make production`");
                 Failure::new(ExitCode::Io, message)
             })
         };

@@ -340,7 +340,7 @@ impl Shared {
         if connected < quorum {
             let included = if observes { "" } else { ", this one included" };
             return Some(format!(
-                "{connected} of {} replicas are connected{included}, and {quorum} decide",
+                "{connected} of {} replicas are connected{included}, and {quorum} are needed",
                 self.members.voters()
             ));
         }

@@ -90,7 +90,8 @@ pub(super) struct Bench {
     /// Reads instead of writing, at this level: see `conclave get --help`
     #[arg(long, value_enum, value_name = "LEVEL", conflicts_with_all = ["history", "compare", "ops_per_transaction"])]
     reads: Option<Level>,
-    /// Calls an application instead of writing; {n} in the JSON becomes the number of the call, below --overwrite
+    /// Calls an application instead of writing; an n between curly braces in the JSON becomes the number of the call,
+    /// modulo N with --overwrite N
     #[arg(long, num_args = 2, value_names = ["NAME", "JSON"], action = clap::ArgAction::Set, conflicts_with_all = ["reads", "history", "compare", "ops_per_transaction", "size", "order"])]
     call: Vec<String>,
     /// Mixed operations on shared keys, recorded as JSON lines

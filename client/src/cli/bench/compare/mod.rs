@@ -103,7 +103,12 @@ async fn turns(
             progress.set_message(format!("{protocol}: the leader is killed"));
             turn.outage = turn::kill_leader(&mut testnet.cluster).await?;
             progress.set_message(format!("{protocol}: {clients} clients with one replica dead"));
-            turn.degraded = turn::step(bench, &testnet, clients).await.ok();
+            match turn::step(bench, &testnet, clients).await {
+                Ok(step) => turn.degraded = Some(step),
+                Err(failure) => progress.suspend(|| {
+                    warn(&format!("{protocol} with one replica dead: {}", failure.message))
+                }),
+            }
         }
         progress.inc(1);
     }
