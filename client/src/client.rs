@@ -26,6 +26,7 @@ use crate::gathering::Gathering;
 use crate::proven_height::LedgerWentBack;
 use crate::renewal::WaitingRenewal;
 use crate::request_size::request_overhead;
+use crate::shared_home::SharedHome;
 use crate::text::DURATION_MAX;
 
 pub use crate::status::{DetailedStatus, ReplicaStatus};
@@ -55,11 +56,10 @@ pub struct Client {
 
 #[derive(Debug)]
 struct ClientInfo {
-    genesis: Genesis,
-    cluster: Digest,
+    home: SharedHome,
     key: ClientId,
-    /// The entry in the genesis, and the one that the cluster has reported since.
-    entry: (Option<ClientEntry>, OnceLock<ClientEntry>),
+    /// The entry that the cluster has reported, which replaces the one in the genesis.
+    entry: OnceLock<ClientEntry>,
     receipts: bool,
     /// The bytes of a request without its operations.
     request_overhead: usize,
@@ -169,7 +169,7 @@ impl Client {
     /// # Errors
     /// When the home's key cannot be used.
     pub fn connect(home: ClientHome) -> Result<Self, ClientError> {
-        Self::start(home, true, None)
+        Self::start(home.into(), true, None)
     }
 
     /// As [`Self::connect`], for a program that needs no receipts. A result is still believed only when f+1 replicas
@@ -179,7 +179,7 @@ impl Client {
     /// # Errors
     /// As [`Self::connect`].
     pub fn connect_without_receipts(home: ClientHome) -> Result<Self, ClientError> {
-        Self::start(home, false, None)
+        Self::start(home.into(), false, None)
     }
 
     /// Starts to connect to one observer, and to no voter. Every read is [stale](Consistency::Stale), and its result is
@@ -188,30 +188,33 @@ impl Client {
     /// # Errors
     /// As [`Self::connect`].
     pub fn connect_to_observer(home: ClientHome, observer: Member) -> Result<Self, ClientError> {
-        Ok(Self::start(home, false, Some(observer))?.with_consistency(Consistency::Stale))
+        Ok(Self::start(home.into(), false, Some(observer))?.with_consistency(Consistency::Stale))
+    }
+
+    /// Another client of the same home, which connects to this observer alone.
+    pub(crate) fn of_observer(&self, observer: Member) -> Result<Self, ClientError> {
+        Self::start(self.about.home.clone(), false, Some(observer))
     }
 
     fn start(
-        home: ClientHome,
+        home: SharedHome,
         receipts: bool,
         observer: Option<Member>,
     ) -> Result<Self, ClientError> {
         let (commands, receiver) = mpsc::channel(COMMANDS_MAX);
         let (urgent, urgent_receiver) = mpsc::channel(COMMANDS_MAX);
         let timeout = home.config.timeout;
-        let (genesis, cluster, entry) = (home.genesis.clone(), home.cluster, home.entry.clone());
         let request_overhead = request_overhead(&home.key);
         let key = home.key.public();
         let observes = observer.is_some();
-        let driver = Driver::new(home, receipts, observer)?;
+        let driver = Driver::new(home.clone(), receipts, observer)?;
         let about = ClientInfo {
             request_overhead,
             known: driver.known(),
-            receipts: receipts && genesis.faults().replicas_may_lie(),
-            genesis,
-            cluster,
+            receipts: receipts && home.genesis.faults().replicas_may_lie(),
+            home,
             key,
-            entry: (entry, OnceLock::new()),
+            entry: OnceLock::new(),
             went_back: driver.went_back(),
             watch_commands: driver.watch_commands(),
             observes,
@@ -261,7 +264,7 @@ impl Client {
     /// The genesis of the home.
     #[must_use]
     pub fn genesis(&self) -> &Genesis {
-        &self.about.genesis
+        &self.about.home.genesis
     }
 
     /// The voters of each epoch, as far as they are proven to this client. It follows changes by itself.
@@ -339,7 +342,7 @@ impl Client {
     /// The cluster id.
     #[must_use]
     pub fn cluster(&self) -> Digest {
-        self.about.cluster
+        self.about.home.cluster
     }
 
     /// Returns a warning once an answer has shown that the ledger is shorter than when a process of this home last used
@@ -353,7 +356,7 @@ impl Client {
     /// in the genesis it is known only after [`Self::learn_prefix`].
     #[must_use]
     pub fn prefix(&self) -> &[u8] {
-        let (in_genesis, reported) = &self.about.entry;
+        let (in_genesis, reported) = (&self.about.home.entry, &self.about.entry);
         reported.get().or(in_genesis.as_ref()).map_or(&[], |entry| &entry.prefix)
     }
 
@@ -364,7 +367,7 @@ impl Client {
     /// As [`Self::transact`].
     pub async fn learn_prefix(&self) -> Result<(), ClientError> {
         self.catch_up().await;
-        let (in_genesis, reported) = &self.about.entry;
+        let (in_genesis, reported) = (&self.about.home.entry, &self.about.entry);
         if in_genesis.is_none() || self.cluster_version() >= ClusterVersion::GOVERNED {
             let entry = self.entry_of(self.about.key).await?;
             // An earlier call may have set it.
@@ -414,7 +417,7 @@ impl Client {
 
     /// Whether reads go through the log without an attempt to serve them at once.
     pub(crate) fn orders_reads(&self) -> bool {
-        self.about.genesis.faults().replicas_may_lie()
+        self.about.home.genesis.faults().replicas_may_lie()
             && self.consistency != Consistency::Stale
             && (!self.quorum_reads || self.about.observes)
     }

@@ -55,6 +55,7 @@ mod proven_height;
 mod renewal;
 mod request_size;
 pub mod script;
+mod shared_home;
 mod socket;
 mod status;
 mod stored_members;

@@ -4,7 +4,7 @@
 //! deceive it after they have left. So every proven change is stored. A home that cannot be written works without.
 
 use conclave_config::ConfigError;
-use conclave_config::home::client_config::ClientHome;
+use conclave_config::home::client_config::ClientConfig;
 use conclave_config::home::members_file::MembersFile;
 use conclave_consensus::common::epoch_chain::{ChainError, EpochChain};
 use conclave_consensus::common::membership::Genesis;
@@ -24,18 +24,17 @@ pub(crate) struct StoredMembers {
 impl StoredMembers {
     /// Reads and verifies the file beside the key and the one beside the session file, and takes the newer one. Usually
     /// both are the same file.
-    pub(crate) fn load(home: &ClientHome) -> Result<Self, ConfigError> {
+    pub(crate) fn load(config: &ClientConfig, genesis: &Genesis) -> Result<Self, ConfigError> {
         let directory_of = |file: &Path| file.parent().map(Path::to_owned).unwrap_or_default();
-        let (directory, of_key) =
-            (directory_of(&home.config.session), directory_of(&home.config.key));
-        let mut file = MembersFile::of_home(&directory, &home.genesis)?;
+        let (directory, of_key) = (directory_of(&config.session), directory_of(&config.key));
+        let mut file = MembersFile::of_home(&directory, genesis)?;
         if of_key != directory {
-            let other = MembersFile::of_home(of_key, &home.genesis)?;
+            let other = MembersFile::of_home(of_key, genesis)?;
             if other.links.len() > file.links.len() || file == MembersFile::default() {
                 file = other;
             }
         }
-        Ok(Self { directory, genesis: home.genesis.clone(), file })
+        Ok(Self { directory, genesis: genesis.clone(), file })
     }
 
     /// The members that the file proves.

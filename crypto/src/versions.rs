@@ -52,6 +52,8 @@ pub enum Feature {
     Bundles,
     /// A replica serves pages at a revision, feeds of changes and the timers of leases.
     Coordination,
+    /// A replica proves rows of its certified state, and serves runs of headers.
+    StateProofs,
 }
 
 impl WireProtocol {
@@ -69,6 +71,7 @@ impl WireProtocol {
                 Feature::QuorumReads,
                 Feature::Bundles,
                 Feature::Coordination,
+                Feature::StateProofs,
             ],
         }
     }
@@ -164,6 +167,7 @@ mod tests {
             (Feature::QuorumReads, 8),
             (Feature::Bundles, 9),
             (Feature::Coordination, 10),
+            (Feature::StateProofs, 11),
         ] {
             let has = |version: Version| version.has(feature);
             assert!(WireProtocol::Client.versions().all(|it| has(it) == (it.number() >= since)));

@@ -24,6 +24,9 @@ const CONNECTING: Duration = Duration::from_millis(2);
 /// a block a moment after the f+1 that proved it.
 const RETRIES: (u32, Duration) = (10, Duration::from_millis(20));
 
+/// The wait before a replica is asked again for a checkpoint that is not stable yet.
+const CHECKPOINT_POLL: Duration = Duration::from_millis(50);
+
 /// The characters that are kept of an organization's name, which a faulty replica may choose freely.
 const NAME_MAX: usize = 200;
 
@@ -34,6 +37,8 @@ pub(super) enum NoReply {
     Silent,
     OlderRelease,
     Unavailable(Unavailable),
+    /// Its checkpoint is forged, or of members that are not proven yet.
+    Unproven,
     /// The reply is wrong, as this text says.
     Wrong(String),
 }
@@ -42,6 +47,14 @@ impl NoReply {
     /// The reply is of another kind than the query.
     pub(super) fn unfitting() -> Self {
         Self::Wrong("sent a reply that does not fit the query".to_owned())
+    }
+
+    /// Whether it may help to ask this replica again a little later.
+    pub(super) fn may_pass(&self) -> bool {
+        !matches!(
+            self,
+            Self::OlderRelease | Self::Unavailable(Unavailable::Pruned(_) | Unavailable::Refused)
+        )
     }
 }
 
@@ -52,6 +65,7 @@ impl fmt::Display for NoReply {
             Self::Silent => f.write_str("did not reply in time"),
             Self::OlderRelease => f.write_str("runs an older release"),
             Self::Unavailable(why) => why.fmt(f),
+            Self::Unproven => f.write_str("sent a checkpoint that cannot be verified"),
             Self::Wrong(fault) => f.write_str(fault),
         }
     }
@@ -63,16 +77,22 @@ pub(super) type Replies = JoinSet<(Member, Result<Reply, NoReply>)>;
 impl Browser {
     /// Asks one replica. It has half of the client's timeout, so that there is time to ask another one.
     pub(super) async fn ask(&self, replica: &Member, query: &Query) -> Result<Reply, NoReply> {
-        ask(&self.client, replica, query, self.client.timeout() / 2).await
+        ask(self.client_of(replica), replica, query, self.client.timeout() / 2).await
     }
 
     /// Asks all replicas at once.
     pub(super) fn ask_all(&self, query: &Query) -> Replies {
+        self.ask_each(self.replicas.clone(), query)
+    }
+
+    /// Asks these replicas at once.
+    pub(super) fn ask_each(&self, replicas: Vec<Member>, query: &Query) -> Replies {
+        let patience = self.client.timeout() / if awaits_checkpoint(query) { 1 } else { 2 };
         let mut replies = JoinSet::new();
-        for replica in self.replicas.iter().cloned() {
-            let (client, query) = (self.client.clone(), query.clone());
+        for replica in replicas {
+            let (client, query) = (self.client_of(&replica).clone(), query.clone());
             replies.spawn(async move {
-                let reply = ask(&client, &replica, &query, client.timeout() / 2).await;
+                let reply = ask(&client, &replica, &query, patience).await;
                 (replica, reply)
             });
         }
@@ -110,7 +130,7 @@ impl Browser {
     pub(super) fn agreement<'a>(&self, of: impl Iterator<Item = &'a Member>) -> Option<Mark> {
         let members = self.chain.members();
         if !self.replicas_may_lie() {
-            return Some(Mark::Reported);
+            return (of.count() > 0).then_some(Mark::Reported);
         }
         (of.filter(|it| members.contains(it)).count() >= members.sizes().f_plus_one())
             .then_some(Mark::Agreed)
@@ -130,12 +150,16 @@ impl Browser {
     /// The error after no replica gave a usable reply. `what` is the object of "cannot fetch".
     pub(super) fn unavailable(&self, what: &str) -> BrowseError {
         let message = format!("cannot fetch {what}: {}", self.reasons());
-        let is_pruned = |why| matches!(why, &NoReply::Unavailable(Unavailable::Pruned(_)));
-        // Waiting or asking again does not help then.
-        if !self.failures.is_empty() && self.failures.values().all(is_pruned) {
-            return BrowseError::NotFound(message);
+        if self.is_hopeless() {
+            BrowseError::NotFound(message)
+        } else {
+            BrowseError::Unavailable(message)
         }
-        BrowseError::Unavailable(message)
+    }
+
+    /// Whether waiting or asking again does not help with any of the replicas that failed.
+    pub(super) fn is_hopeless(&self) -> bool {
+        !self.failures.is_empty() && !self.failures.values().any(NoReply::may_pass)
     }
 
     /// The error after no replica replied at all.
@@ -201,6 +225,7 @@ async fn ask(
     patience: Duration,
 ) -> Result<Reply, NoReply> {
     let lost = || NoReply::Down(Down::Lost("the connection ended".to_owned()));
+    let mut at_timeout = NoReply::Silent;
     let attempts = async {
         let mut retries = 0;
         loop {
@@ -214,6 +239,12 @@ async fn ask(
                     retries += 1;
                     sleep(RETRIES.1).await;
                 }
+                Ok(Reply::Unavailable(why @ Unavailable::Uncertified))
+                    if awaits_checkpoint(query) =>
+                {
+                    at_timeout = NoReply::Unavailable(why);
+                    sleep(CHECKPOINT_POLL).await;
+                }
                 Ok(Reply::Unavailable(why)) => return Err(NoReply::Unavailable(why)),
                 Ok(reply) => return Ok(reply),
                 Err(NotAsked::Connecting) => sleep(CONNECTING).await,
@@ -222,5 +253,9 @@ async fn ask(
             }
         }
     };
-    timeout(patience, attempts).await.unwrap_or(Err(NoReply::Silent))
+    timeout(patience, attempts).await.unwrap_or(Err(at_timeout))
+}
+
+fn awaits_checkpoint(query: &Query) -> bool {
+    matches!(query, Query::Prove { least, .. } if least.0 > 0)
 }

@@ -1,19 +1,18 @@
-//! Fetches blocks with their signers, and the receipts of their requests.
+//! Fetches blocks with their signers.
 
 use conclave_config::Protocol;
 use conclave_consensus::clients::client::header_claims::MarkedHeader;
 use conclave_consensus::clients::frames::browse_wire::{Entry, Query, Reply, Unavailable};
-use conclave_consensus::clients::receipt::Receipt;
 use conclave_consensus::common::membership::{Member, Membership};
 use conclave_consensus::common::message::{BlockHeader, SignedRequest};
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::ledger::results_tree;
 use conclave_consensus::execution::sessions::RequestPosition;
 use conclave_crypto::signature::Signature;
+use std::collections::BTreeSet;
 
 use super::asking::NoReply;
 use super::{Author, BrowseError, Browser, Mark};
-use crate::error::ClientError;
 
 /// A block, with all of its requests or some of them.
 #[derive(Clone, Debug)]
@@ -95,45 +94,6 @@ impl Browser {
         Ok(Block { header, mark, signers, members, count, requests })
     }
 
-    /// Assembles and verifies the receipt of a request of any block. It discloses the whole transaction.
-    ///
-    /// # Errors
-    /// When the cluster has no receipts, or fewer than f+1 members of the block's epoch attest the block.
-    pub async fn receipt(&mut self, position: RequestPosition) -> Result<Receipt, BrowseError> {
-        let RequestPosition { height, index } = position;
-        if !self.replicas_may_lie() {
-            let why = "this cluster has no receipts: its replicas are trusted not to lie";
-            return Err(ClientError::Invalid(why.to_owned()).into());
-        }
-        let MarkedHeader { header, mark, attestations } = self.header(height).await?;
-        if mark == Mark::Agreed {
-            return Err(BrowseError::Unavailable(format!(
-                "too few of the replicas that decided block {height} are left to sign a new receipt for it"
-            )));
-        }
-        if mark == Mark::Reported {
-            return Err(self.unavailable(&format!("enough attestations of block {height}")));
-        }
-        let epochs = self.chain.links_before(header.epoch).to_vec();
-        let mut receipt = None;
-        let page = self.page(&header, index, 1, |browser, _, entries| {
-            let Some(Entry { request, result, path, .. }) = entries.first().cloned() else {
-                return Err(NoReply::Unavailable(Unavailable::Missing(height)));
-            };
-            let (header, attestations) = (header.clone(), attestations.clone());
-            let made =
-                Receipt { request, result, path, header, attestations, epochs: epochs.clone() };
-            // The path does not cover the client's signature, which the replica may have changed.
-            made.verify(browser.client.genesis(), &[]).map_err(|error| {
-                NoReply::Wrong(format!("sent a request that makes no receipt ({error})"))
-            })?;
-            receipt = Some(made);
-            Ok(())
-        });
-        page.await?;
-        receipt.ok_or_else(|| self.unavailable(&format!("request {index} of block {height}")))
-    }
-
     /// All requests of a block, one page at a time, so that a large block is never in memory as a whole.
     pub(super) async fn visit(
         &mut self,
@@ -155,7 +115,7 @@ impl Browser {
 
     /// Asks one replica after another for consecutive requests of a block until a reply is right. It has at least one
     /// request unless the block is empty. `accept` makes further checks of the certificate and the entries.
-    async fn page(
+    pub(super) async fn page(
         &mut self,
         header: &BlockHeader,
         index: u32,
@@ -165,7 +125,8 @@ impl Browser {
         let height = header.height;
         let query = Query::Block { from: RequestPosition { height, index }, limit };
         let is_empty = header.results_root == results_tree(&[]).root();
-        for replica in self.replicas.clone() {
+        let mut asked = BTreeSet::new();
+        while let Some(replica) = self.next_source(&mut asked).await {
             let why = match self.ask(&replica, &query).await {
                 Ok(Reply::Block { certificate, mut entries }) => {
                     entries.truncate(limit as usize);

@@ -1,13 +1,17 @@
 //! Establishes the members of each epoch and the headers of blocks, against which all contents are checked.
 
+use conclave_consensus::clients::client::header_chain::HeaderChain;
 use conclave_consensus::clients::client::header_claims::{HeaderClaims, MarkedHeader};
 use conclave_consensus::clients::frames::browse_wire::{
     Entry, ITEMS_MAX, Query, Reply, Unavailable,
 };
+use conclave_consensus::clients::receipt::HEADERS_MAX;
 use conclave_consensus::common::epoch_chain::{EpochLink, MemberKeys};
 use conclave_consensus::common::membership::Member;
 use conclave_consensus::common::message::BlockHeader;
 use conclave_consensus::common::types::Sequence;
+use conclave_consensus::execution::anchors;
+use conclave_consensus::execution::state_proof::RowName;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -49,7 +53,7 @@ impl Browser {
         if height == Sequence(0) {
             return Err(BrowseError::NoBlock { height, tip: None });
         }
-        self.attest([height]).await;
+        self.establish([height]).await;
         let attested = self.headers.get(&height);
         // Where f+1 replicas are below a block that only one replica names, that one may have invented it.
         let mut tips = self.tips();
@@ -65,7 +69,7 @@ impl Browser {
     /// Checks entries against the headers of their blocks, and returns how many of them hold, from the first on, with
     /// the reason why the next one does not.
     pub(super) async fn check(&mut self, entries: &[Entry]) -> (usize, Option<NoReply>) {
-        self.attest(Vec::from_iter(entries.iter().map(|entry| entry.height))).await;
+        self.establish(Vec::from_iter(entries.iter().map(|entry| entry.height))).await;
         for (count, entry) in entries.iter().enumerate() {
             let height = entry.height;
             let why = match self.headers.get(&height) {
@@ -89,32 +93,81 @@ impl Browser {
             .then_some(members)
     }
 
-    /// Asks all replicas for the headers at these heights, and waits until each is proven or all have replied.
-    async fn attest(&mut self, heights: impl IntoIterator<Item = Sequence>) {
+    /// Establishes the headers at these heights as well as it can: by attestations, then by the present voters'
+    /// checkpoint, and last by an observer's word.
+    async fn establish(&mut self, heights: impl IntoIterator<Item = Sequence>) {
         let unknown = heights.into_iter().filter(|height| !self.headers.contains_key(height));
         let unknown = Vec::from_iter(unknown.collect::<BTreeSet<_>>());
-        let best = if self.replicas_may_lie() { Mark::Proven } else { Mark::Reported };
         for heights in unknown.chunks(ITEMS_MAX) {
-            let mut open: BTreeMap<Sequence, HeaderClaims> =
-                heights.iter().map(|height| (*height, HeaderClaims::default())).collect();
-            let mut replies = self.ask_all(&Query::Attest(heights.to_vec()));
-            while !open.is_empty()
-                && let Some((replica, reply)) = self.next(&mut replies).await
-            {
-                let Reply::Attest(headers) = reply else {
-                    self.pass_over(&replica, NoReply::unfitting());
-                    continue;
-                };
-                for (header, signature) in headers {
-                    let height = header.height;
-                    let Some(claims) = open.get_mut(&height) else { continue };
-                    claims.count(&self.chain, &replica, header, signature);
-                    if self.note(height, claims) == Some(best) {
-                        open.remove(&height);
-                    }
+            let mut open = self.attest(self.replicas.clone(), heights).await;
+            // Blocks that do not exist yet, and voters that are down, are not waited for a second time.
+            let has_replied =
+                |it: &&Member| self.failures.get(&it.id).is_none_or(|it| !it.may_pass());
+            let replied = self.replicas.iter().filter(has_replied);
+            if open.is_empty() || self.agreement(replied).is_none() {
+                continue;
+            }
+            if self.replicas_may_lie() {
+                let failures = self.failures.clone();
+                self.prove_by_checkpoint(&open).await;
+                self.failures = failures;
+            }
+            open.retain(|height| !self.headers.contains_key(height));
+            if !open.is_empty() {
+                self.add_observers().await;
+                self.attest(self.observers(), &open).await;
+            }
+        }
+    }
+
+    /// Asks these replicas for headers until each is proven or all have replied. Returns the heights that are not proven.
+    async fn attest(&mut self, replicas: Vec<Member>, heights: &[Sequence]) -> Vec<Sequence> {
+        let best = if self.replicas_may_lie() { Mark::Proven } else { Mark::Reported };
+        let mut open: BTreeMap<Sequence, HeaderClaims> =
+            heights.iter().map(|height| (*height, HeaderClaims::default())).collect();
+        let mut replies = self.ask_each(replicas, &Query::Attest(heights.to_vec()));
+        while !open.is_empty()
+            && let Some((replica, reply)) = self.next(&mut replies).await
+        {
+            let Reply::Attest(headers) = reply else {
+                self.pass_over(&replica, NoReply::unfitting());
+                continue;
+            };
+            for (header, signature) in headers {
+                let height = header.height;
+                let Some(claims) = open.get_mut(&height) else { continue };
+                claims.count(&self.chain, &replica, header, signature);
+                if self.note(height, claims) == Some(best) {
+                    open.remove(&height);
                 }
             }
         }
+        open.into_keys().collect()
+    }
+
+    /// Proves the headers at these ascending heights by their hashes, from the highest on and until one fails.
+    async fn prove_by_checkpoint(&mut self, heights: &[Sequence]) -> Option<()> {
+        let mut last: Option<HeaderChain> = None;
+        for height in heights.iter().copied().rev() {
+            let mut chain = match last.take() {
+                Some(near) if near.top().minus(anchors::INTERVAL) < height => near,
+                far => {
+                    let names = RowName::anchors_above(height);
+                    let state =
+                        self.state(&names, Sequence(0), |it| it.is_near(height)).await.ok()?;
+                    let new = HeaderChain::above(height, &state);
+                    far.filter(|it| (height..=new.top()).contains(&it.top())).unwrap_or(new)
+                }
+            };
+            if chain.top().minus(HEADERS_MAX) > height {
+                return None;
+            }
+            self.extend(&mut chain, height).await.ok()?;
+            // A block above the checkpoint has to do without.
+            self.headers.extend(chain.get(height).map(|it| (height, MarkedHeader::of(it))));
+            last = Some(chain);
+        }
+        Some(())
     }
 
     /// Keeps the most certain header of a height, notes who contradicts it, and returns its mark.

@@ -20,6 +20,7 @@ use conclave_consensus::execution::kv::{KeyChange, KeyValue, changes_of};
 use conclave_consensus::execution::sessions::RequestPosition;
 use conclave_crypto::Digest;
 use serde_bytes::ByteBuf;
+use std::collections::BTreeSet;
 
 use super::asking::NoReply;
 use super::{Author, BrowseError, Browser, Mark};
@@ -69,6 +70,8 @@ pub struct Gap {
     pub newest: u64,
     /// The reason, for each replica.
     pub reason: String,
+    /// Whether asking again does not help, as when all replicas have pruned the blocks.
+    pub is_permanent: bool,
 }
 
 /// The changes of a key before its present life.
@@ -144,7 +147,7 @@ impl Browser {
         // The read may have shown the client new members.
         let members = super::asking::members(&client).await?;
         if members.iter().any(|member| !self.replicas.contains(member)) {
-            self.replicas = members;
+            (self.replicas, self.observers) = (members, None);
             self.learn_epochs().await?;
         }
         let mut walk = self.begin(key, row, height).await?;
@@ -152,7 +155,11 @@ impl Browser {
         let fitting = version.saturating_sub(options.versions_max).saturating_add(1);
         walk.oldest = options.oldest_version.max(fitting);
         self.walk(&mut walk).await;
-        let gap = (!walk.is_done()).then(|| Gap { newest: walk.next, reason: self.reasons() });
+        let gap = (!walk.is_done()).then(|| Gap {
+            newest: walk.next,
+            reason: self.reasons(),
+            is_permanent: self.is_hopeless(),
+        });
         let earlier = if walk.next == 0 && options.earlier_max > 0 {
             let including = |RequestPosition { height, index }| RequestPosition {
                 height,
@@ -213,7 +220,8 @@ impl Browser {
     /// Takes versions from one replica for as long as they hold, and then from the next one.
     async fn walk(&mut self, walk: &mut Walk<'_>) {
         let mut creating: Option<Vec<Found>> = None;
-        for replica in self.replicas.clone() {
+        let mut asked = BTreeSet::new();
+        while let Some(replica) = self.next_source(&mut asked).await {
             let stopped = self.follow(&replica, walk).await;
             if walk.is_done() {
                 return;
@@ -285,7 +293,9 @@ impl Browser {
             let limit = u32::try_from(changes_max - found.len()).unwrap_or(u32::MAX);
             let (key_bytes, limit) = (ByteBuf::from(key), limit.saturating_add(1));
             let query = Query::Changes { key: key_bytes, before, limit, earlier_lives: true };
-            let Some((Reply::Changes { entries, end }, agreed)) = self.agreed(&query).await else {
+            let Some((Reply::Changes { entries, end }, agreed)) =
+                self.page_of_changes(&query, changes_max > 1).await
+            else {
                 return Err(self.reasons());
             };
             let unproven = || "the replicas do not agree on them".to_owned();
@@ -319,6 +329,31 @@ impl Browser {
         more |= found.len() > changes_max || pruned_below.is_some();
         found.truncate(changes_max);
         Ok(EarlierLives { changes: self.described(found).await, mark, more, pruned_below })
+    }
+
+    /// The page on which the voters agree. If it ends at their floor, an observer's longer page is taken, as its word.
+    /// Only a caller that `needs_all` waits for connections to the observers.
+    async fn page_of_changes(&mut self, query: &Query, needs_all: bool) -> Option<(Reply, Mark)> {
+        let agreed = self.agreed(query).await?;
+        let Reply::Changes { entries: known, end: PageEnd::Unavailable(Unavailable::Pruned(_)) } =
+            &agreed.0
+        else {
+            return Some(agreed);
+        };
+        if needs_all {
+            self.add_observers().await;
+        }
+        let mut replies = self.ask_each(self.observers(), query);
+        while let Some((_, reply)) = self.next(&mut replies).await {
+            if let Reply::Changes { entries, end } = &reply
+                && entries.starts_with(known)
+                && (entries.len() > known.len() || *end == PageEnd::Complete)
+                && self.check(entries).await.1.is_none()
+            {
+                return Some((reply, Mark::Reported));
+            }
+        }
+        Some(agreed)
     }
 
     /// Reads a whole block, and returns its changes of a key, the newest first.

@@ -1,8 +1,8 @@
-//! Fetches blocks, the histories of keys, receipts and evidence from a running cluster, and checks them.
+//! Fetches blocks, the histories of keys, receipts, proofs of values and evidence from a running cluster, and checks them.
 //!
 //! A [`Browser`] returns each fact with its [`Mark`]. It trusts no single replica: it takes contents from one, checks
-//! them against headers that f+1 voters name, and turns to the next replica if they are wrong or incomplete. The
-//! replicas that it caught doing that are its [`Suspect`]s.
+//! them against headers that f+1 voters name or that hang on their checkpoint, and turns to the next replica if they are
+//! wrong or incomplete, at last to the observers. The replicas that it caught doing that are its [`Suspect`]s.
 //!
 //! ```no_run
 //! # async fn example(client: conclave_client::Client) -> Result<(), conclave_client::browse::BrowseError> {
@@ -23,11 +23,16 @@ mod evidence;
 mod headers;
 mod history;
 mod keys;
+mod observers;
+pub(crate) mod receipts;
+mod state;
 
 pub use block::{Block, BlockRequest, Signer};
 pub use conclave_consensus::clients::client::header_claims::Mark;
 pub use history::{Change, EarlierLives, Gap, History, HistoryOptions};
 pub use keys::{Child, Children};
+pub use receipts::{FetchedReceipt, ReceiptVersion};
+pub use state::Unanchored;
 
 use conclave_config::ExitCode;
 use conclave_consensus::clients::client::header_claims::MarkedHeader;
@@ -129,6 +134,8 @@ pub struct Browser {
     chain: EpochChain,
     /// The replicas, in the order in which they are asked for contents.
     replicas: Vec<Member>,
+    /// The connections to those of them that are observers; `None` until they are needed.
+    observers: Option<BTreeMap<ReplicaId, Client>>,
     /// The reason why each replica's last reply was of no use, if it was not.
     failures: BTreeMap<ReplicaId, NoReply>,
     headers: BTreeMap<Sequence, MarkedHeader>,
@@ -142,24 +149,30 @@ impl Browser {
     /// # Errors
     /// When no replica serves queries.
     pub async fn open(client: &Client) -> Result<Self, BrowseError> {
-        let genesis = client.genesis();
         client.catch_up().await;
+        let mut browser = Self::new(client).await?;
+        browser.learn_epochs().await?;
+        Ok(browser)
+    }
+
+    /// A browser with the members that the client knows.
+    async fn new(client: &Client) -> Result<Self, BrowseError> {
+        let genesis = client.genesis();
         let chain = client.epochs();
         let mark = if genesis.faults().replicas_may_lie() { Mark::Proven } else { Mark::Reported };
         let clients = genesis.clients.iter();
         let organizations =
             clients.map(|entry| (entry.key, Some((entry.organization.clone(), mark)))).collect();
-        let mut browser = Self {
+        Ok(Self {
             client: client.clone(),
             chain,
             replicas: asking::members(client).await?,
+            observers: None,
             failures: BTreeMap::new(),
             headers: BTreeMap::new(),
             organizations,
             suspects: Vec::new(),
-        };
-        browser.learn_epochs().await?;
-        Ok(browser)
+        })
     }
 
     /// The replicas that were caught omitting or inventing something so far, each with its first fault.

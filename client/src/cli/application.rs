@@ -33,13 +33,13 @@ impl Invoke {
     pub(super) async fn run(self, kind: Kind, common: &Common) -> Result<ExitCode, Failure> {
         let json = read_json("input", self.json).await?;
         let client = common.connect_for(&self.receipt)?;
-        let receipt = self.receipt.open(client.genesis()).await?;
+        let mut receipt = self.receipt.open(client.genesis()).await?;
         let result = match kind {
             Kind::Call => {
                 common.writes();
-                client.call_json(&self.name, &json).await
+                receipt.beside(&client, client.call_json(&self.name, &json)).await
             }
-            Kind::Query => client.query_json(&self.name, &json).await,
+            Kind::Query => receipt.beside(&client, client.query_json(&self.name, &json)).await,
         };
         close(&client).await;
         let replied = match result {

@@ -14,7 +14,7 @@ const GROUPS: [(&str, &[&str]); 10] = [
         "Change members, clients and limits",
         &["propose", "proposals", "approve", "withdraw", "replica", "init", "clients"],
     ),
-    ("Browse the ledger and check proofs", &["history", "block", "receipt", "evidence"]),
+    ("Browse the ledger and check proofs", &["history", "block", "receipt", "anchor", "evidence"]),
     ("Measure and try", &["bench", "demo"]),
     ("Set up a cluster", &["genesis"]),
     ("Help", &["completions", "manual"]),

@@ -125,6 +125,8 @@ enum Command {
     Genesis(setup::genesis::GenesisCommand),
     /// Fetches the receipt of any version of a key, or checks a receipt offline
     Receipt(proofs::receipt::ReceiptCommand),
+    /// Anchors the blocks from before cluster version 3, so that their receipts stay small; an owner runs it once
+    Anchor,
     /// Checks the fencing token of a lock offline
     Token(proofs::token::TokenCommand),
     /// Lists, fetches and checks proofs that a replica misbehaved
@@ -234,6 +236,7 @@ fn dispatch(arguments: Arguments) -> Result<ExitCode, Failure> {
         Command::Init(command) => command.run(common),
         Command::Genesis(command) => command.run(common),
         Command::Receipt(command) => command.run(common),
+        Command::Anchor => common.block_on(governance::anchor::run(common)),
         Command::Token(command) => command.run(common),
         Command::Evidence(command) => command.run(common),
         Command::Bench(command) => common.block_on(command.run(common)),

@@ -59,7 +59,7 @@ impl Driver {
         if !replica.connected {
             return Err(replica.down.clone().map_or(NotAsked::Connecting, NotAsked::Down));
         }
-        if !replica.can_be_browsed {
+        if !replica.version.is_some_and(|it| it.has(query.feature())) {
             return Err(NotAsked::OlderRelease);
         }
         let token = self.next_token;

@@ -16,7 +16,6 @@ mod surveys;
 mod watching;
 
 use conclave_config::Addresses;
-use conclave_config::home::client_config::ClientHome;
 use conclave_consensus::clients::client::client_session::{
     ClientConfig, ClientSession, Completion, Destination, Event, RejectedSubmit, SessionState,
     SubmitError, Ticket,
@@ -52,6 +51,7 @@ use crate::error::ClientError;
 use crate::home::{Earlier, SLOTS_MAX, SessionFile, Turn};
 use crate::proven_height::{LedgerWentBack, ProvenHeight};
 use crate::request_size::request_overhead;
+use crate::shared_home::SharedHome;
 use crate::socket::Sockets;
 use crate::status::DetailedStatus;
 use crate::stored_members::StoredMembers;
@@ -206,12 +206,12 @@ pub(crate) struct Driver {
 impl Driver {
     /// Starts to connect to the voters, or else to this observer. Must be called within a tokio runtime.
     pub(crate) fn new(
-        home: ClientHome,
+        home: SharedHome,
         receipts: bool,
         observer: Option<Member>,
     ) -> Result<Self, ClientError> {
         let (inbound_sender, inbound) = mpsc::channel(INBOUND_MAX);
-        let stored = StoredMembers::load(&home)?;
+        let stored = StoredMembers::load(&home.config, &home.genesis)?;
         let chain = stored.chain().map_err(|error| {
             ClientError::Invalid(format!("the genesis cannot be used: {error}"))
         })?;
@@ -244,7 +244,7 @@ impl Driver {
             ask_ends_at: Instant::now(),
             observes,
             request_overhead: request_overhead(&home.key),
-            key: Arc::new(home.key),
+            key: home.key,
             view_change_timeout_ms: home.genesis.limits.view_change_timeout_ms,
             session_file: home.config.session,
             slot: None,
@@ -570,7 +570,6 @@ impl Driver {
                 replica.version = Some(version);
                 replica.details_expected = version.has(Feature::StatusDetails);
                 replica.has_quorum_reads = version.has(Feature::QuorumReads);
-                replica.can_be_browsed = version.has(Feature::Browsing);
                 replica.decodes_bundles = version.has(Feature::Bundles);
                 replica.coordinates = version.has(Feature::Coordination);
                 replica.details = None;

@@ -1,6 +1,5 @@
 //! Connects the [`PageReader`] to the driver's callers, links and clock.
 
-use conclave_config::home::client_config::ClientHome;
 use conclave_consensus::clients::client::page_reader::{Freshness, PageEvent, PageReader, Paged};
 use conclave_consensus::clients::frames::page_wire::PageQuery;
 use conclave_consensus::clients::frames::read_wire;
@@ -12,6 +11,7 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use super::Driver;
 use crate::call_failure::CallFailure;
 use crate::error::ClientError;
+use crate::shared_home::SharedHome;
 
 /// The read of one page, with the channel to the caller that waits for it.
 #[derive(Debug)]
@@ -26,7 +26,7 @@ pub(crate) struct PageRead {
 }
 
 /// A reader for the newest voters of this chain.
-pub(super) fn reader(home: &ClientHome, chain: &EpochChain) -> PageReader<PageRead> {
+pub(super) fn reader(home: &SharedHome, chain: &EpochChain) -> PageReader<PageRead> {
     let timeout_ms = home.genesis.limits.view_change_timeout_ms;
     PageReader::new(Arc::clone(chain.members()), timeout_ms, rand::random::<u16>().into())
 }

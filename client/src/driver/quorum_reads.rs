@@ -1,6 +1,5 @@
 //! Connects the [`QuorumReader`] to the driver's callers, links and clock.
 
-use conclave_config::home::client_config::ClientHome;
 use conclave_consensus::clients::client::quorum_reader::{Agreed, QuorumReader, ReadEvent};
 use conclave_consensus::clients::frames::read_wire;
 use conclave_consensus::common::epoch_chain::EpochChain;
@@ -9,9 +8,10 @@ use std::time::Instant;
 
 use super::Driver;
 use super::reads::{Read, ReadReply};
+use crate::shared_home::SharedHome;
 
 /// A reader for the newest voters of this chain.
-pub(super) fn reader(home: &ClientHome, chain: &EpochChain) -> QuorumReader<ReadReply> {
+pub(super) fn reader(home: &SharedHome, chain: &EpochChain) -> QuorumReader<ReadReply> {
     let timeout_ms = home.genesis.limits.view_change_timeout_ms;
     QuorumReader::new(Arc::clone(chain.members()), timeout_ms, rand::random::<u16>().into())
 }

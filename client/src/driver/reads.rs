@@ -1,7 +1,6 @@
 //! Passes reads that are not ordered to their readers, and connects the [`DirectReader`] to the driver's callers, links
 //! and clock.
 
-use conclave_config::home::client_config::ClientHome;
 use conclave_consensus::clients::client::direct_reader::{self, DirectEvent, DirectReader};
 use conclave_consensus::clients::client::page_reader;
 use conclave_consensus::clients::frames::read_wire::{self, Answer, Consistency};
@@ -17,6 +16,7 @@ use tracing::warn;
 
 use super::Driver;
 use crate::error::ClientError;
+use crate::shared_home::SharedHome;
 
 /// Reads in flight; more wait in the channel of commands.
 pub(super) const READS_MAX: usize = 1024;
@@ -44,7 +44,7 @@ pub(super) struct ReadCaller {
 
 /// A reader for the newest voters of this chain, or else for this observer.
 pub(super) fn reader(
-    home: &ClientHome,
+    home: &SharedHome,
     chain: &EpochChain,
     observer: Option<&Member>,
 ) -> Result<DirectReader<ReadCaller>, ClientError> {

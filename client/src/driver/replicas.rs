@@ -42,8 +42,6 @@ pub(super) struct Replica {
     /// Whether the current connection has the feature
     /// [`QuorumReads`](conclave_crypto::versions::Feature::QuorumReads).
     pub(super) has_quorum_reads: bool,
-    /// Whether the current connection has the feature [`Browsing`](conclave_crypto::versions::Feature::Browsing).
-    pub(super) can_be_browsed: bool,
     /// Whether the current connection has the feature [`Bundles`](conclave_crypto::versions::Feature::Bundles).
     pub(super) decodes_bundles: bool,
     /// Whether the current connection has the feature
@@ -322,7 +320,6 @@ impl Driver {
             version: None,
             details_expected: false,
             has_quorum_reads: false,
-            can_be_browsed: false,
             decodes_bundles: false,
             coordinates: false,
             details: None,

@@ -339,8 +339,9 @@ impl<S: Storage, M: StateMachine, C> LedgerHost<S, M, C> {
     }
 
     fn offer(&mut self, state: Option<(TransferTarget, StateAt)>) {
-        let task = state.map(Box::new).map(TransferTask::Serve);
-        self.outputs.extend(task.map(LedgerOutput::Transfer));
+        let Some(state) = state else { return };
+        self.executor.reader().keep_certified(&state);
+        self.outputs.push_back(LedgerOutput::Transfer(TransferTask::Serve(Box::new(state))));
     }
 
     /// Begins to fetch a certified state of height `least` or above it. Nothing is executed until the fetch ends. If a

@@ -246,8 +246,7 @@ impl<M: Send + 'static> ExecutorThread<M> {
                 let first = highest.map_or(self.shared.metrics.pruning.floor(), Sequence::next);
                 self.shared.progress.first_block.store(first.0, Ordering::Relaxed);
             }
-            TransferTask::Serve(state) => self.shared.snapshots.offer(state),
-            TransferTask::Fetch(..) => {}
+            TransferTask::Serve(_) | TransferTask::Fetch(..) => {}
         }
         self.transfer.task(task);
     }

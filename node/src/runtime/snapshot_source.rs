@@ -1,12 +1,11 @@
 //! The newest certified state of a running replica, from which its operator saves snapshots.
 //!
-//! The executor only swaps a pointer here. The rows are read by whichever thread asks for the next chunk.
+//! The rows are read by whichever thread asks for the next chunk.
 
 use crate::storage::RocksStorage;
 use conclave_consensus::common::types::Sequence;
-use conclave_consensus::execution::ledger::{LedgerHandle, StateAt};
+use conclave_consensus::execution::ledger::LedgerHandle;
 use conclave_consensus::execution::snapshot_file::SnapshotWriter;
-use conclave_consensus::execution::staging::TransferTarget;
 use conclave_consensus::execution::storage::StorageError;
 use parking_lot::Mutex;
 use std::sync::{Arc, Weak};
@@ -16,7 +15,6 @@ pub(crate) struct SnapshotSource(Mutex<Option<Source>>);
 
 struct Source {
     ledger: LedgerHandle<RocksStorage>,
-    newest: Option<(TransferTarget, StateAt)>,
     /// The snapshots that are being read, at most one for each HTTP connection.
     streams: Vec<Weak<SnapshotStream>>,
 }
@@ -27,21 +25,12 @@ pub(crate) struct SnapshotStream(Mutex<Option<SnapshotWriter<RocksStorage>>>);
 
 impl SnapshotSource {
     pub(crate) fn new(ledger: LedgerHandle<RocksStorage>) -> Self {
-        Self(Mutex::new(Some(Source { ledger, newest: None, streams: Vec::new() })))
-    }
-
-    /// Keeps this state in place of an older one.
-    pub(crate) fn offer(&self, state: &(TransferTarget, StateAt)) {
-        if let Some(Source { newest, .. }) = &mut *self.0.lock()
-            && newest.as_ref().is_none_or(|(known, _)| known.height() <= state.0.height())
-        {
-            *newest = Some(state.clone());
-        }
+        Self(Mutex::new(Some(Source { ledger, streams: Vec::new() })))
     }
 
     /// The height of the newest state.
     pub(crate) fn height(&self) -> Option<Sequence> {
-        self.0.lock().as_ref()?.newest.as_ref().map(|(target, _)| target.height())
+        self.0.lock().as_ref()?.ledger.certified_state().map(|(target, _)| target.height())
     }
 
     /// Begins a snapshot of the newest state, if there is one. Reads the disk.
@@ -52,7 +41,7 @@ impl SnapshotSource {
         let found = self.0.lock().as_mut().and_then(|source| {
             source.streams.retain(|stream| stream.strong_count() > 0);
             source.streams.push(Arc::downgrade(&stream));
-            Some((source.ledger.clone(), source.newest.clone()?))
+            Some((source.ledger.clone(), source.ledger.certified_state()?))
         });
         let Some((ledger, (target, state))) = found else { return Ok(None) };
         *writer = Some(SnapshotWriter::new(ledger, target, state)?);

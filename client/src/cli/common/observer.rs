@@ -14,7 +14,7 @@ use crate::stored_members::StoredMembers;
 /// asked and the file is updated, so that later reads need no voter.
 pub(crate) async fn connect_to_observer(common: &Common, id: ReplicaId) -> Result<Client, Failure> {
     let home = common.home()?;
-    let mut stored = StoredMembers::load(&home)?;
+    let mut stored = StoredMembers::load(&home.config, &home.genesis)?;
     let find = |stored: &StoredMembers| {
         let mut learners = stored.learners().iter();
         learners.find(|it| it.member.id == id && it.stage == Stage::Observing).cloned()

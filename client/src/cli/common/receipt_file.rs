@@ -2,14 +2,26 @@
 
 use clap::Args;
 use conclave_config::ExitCode;
+use conclave_consensus::clients::receipt::{AnyReceipt, CertifiedReceipt, Receipt};
 use conclave_consensus::common::membership::Genesis;
+use conclave_consensus::execution::state_proof::ProvenState;
 use std::fs::File;
 use std::io::{ErrorKind, Write as _};
 use std::path::PathBuf;
+use std::time::Duration;
+use tokio::time::timeout;
 
-use super::{print_aside, require_proofs, run_blocking};
-use crate::cli::output::Failure;
-use crate::client::Committed;
+use super::{closing, print_aside, require_proofs, run_blocking};
+use crate::browse::receipts::BEFORE_VERSION_3;
+use crate::browse::{Browser, ReceiptVersion};
+use crate::cli::output::{Failure, warn};
+use crate::client::{Client, Committed};
+
+/// The longest wait for the client's row once its request is answered. The row is usually there first.
+const ROW_GRACE: Duration = Duration::from_millis(250);
+
+/// Why a receipt lacks the row of a client that was added a moment ago, or just after a change of members.
+const NO_CHECKPOINT: &str = "no stable checkpoint of the present voters lists this client yet; for a write, `conclave receipt get` waits for one";
 
 /// Names of standard output. It is not opened a second time: if it is redirected to a file, a second handle would write
 /// from the start of that file.
@@ -20,36 +32,60 @@ pub(crate) const STDOUT: [&str; 4] = ["-", "/dev/stdout", "/dev/fd/1", "/proc/se
 pub(crate) struct ReceiptTo {
     /// Writes the receipt of this transaction to a file: proof for anyone who has the genesis. With - it
     /// goes to standard output, in place of the result, which it contains
-    #[arg(long = "receipt", value_name = "FILE")]
-    file: Option<PathBuf>,
+    #[arg(long, value_name = "FILE")]
+    receipt: Option<PathBuf>,
+    #[command(flatten)]
+    version: VersionOption,
+}
+
+/// The option `--receipt-version`.
+#[derive(Debug, Args)]
+pub(crate) struct VersionOption {
+    /// The newest format that the receipt may have: 2 for verifiers before release 0.5, or 3
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(2..=3))]
+    receipt_version: Option<u8>,
+}
+
+impl VersionOption {
+    pub(crate) fn get(&self) -> ReceiptVersion {
+        match self.receipt_version {
+            None => ReceiptVersion::OfCluster,
+            Some(2) => ReceiptVersion::Second,
+            Some(_) => ReceiptVersion::Third,
+        }
+    }
 }
 
 impl ReceiptTo {
     /// Whether a receipt was asked for.
     pub(crate) fn is_wanted(&self) -> bool {
-        self.file.is_some()
+        self.receipt.is_some()
     }
 
     /// Opens the file before the transaction is sent, because the transaction is final even if the receipt cannot be
     /// written.
     pub(crate) async fn open(&self, genesis: &Genesis) -> Result<ReceiptFile, Failure> {
-        let Some(path) = self.file.clone() else { return Ok(ReceiptFile::None) };
+        let Some(path) = self.receipt.clone() else { return Ok(ReceiptFile::default()) };
         require_proofs(genesis, "receipts")?;
-        if STDOUT.iter().any(|name| path.as_os_str() == *name) {
-            return Ok(ReceiptFile::Stdout);
-        }
-        run_blocking(|| Opened::new(path)).await.map(ReceiptFile::File)
+        Ok(ReceiptFile { version: self.version.get(), ..ReceiptFile::open(path).await? })
     }
 }
 
 /// The destination of the receipt, ready to be written.
-pub(crate) enum ReceiptFile {
-    None,
+#[derive(Default)]
+pub(crate) struct ReceiptFile {
+    destination: Option<Destination>,
+    version: ReceiptVersion,
+    /// The state with the client's row or the reason why there is none, if the receipt needs that row.
+    row: Option<(Client, Result<ProvenState, String>)>,
+}
+
+enum Destination {
     Stdout,
     File(Opened),
 }
 
-pub(crate) struct Opened {
+struct Opened {
     path: PathBuf,
     file: File,
     /// Whether the file was created for this receipt and has not been written yet.
@@ -57,9 +93,54 @@ pub(crate) struct Opened {
 }
 
 impl ReceiptFile {
+    pub(crate) async fn open(path: PathBuf) -> Result<Self, Failure> {
+        let destination = if STDOUT.iter().any(|name| path.as_os_str() == *name) {
+            Destination::Stdout
+        } else {
+            Destination::File(run_blocking(|| Opened::new(path)).await?)
+        };
+        Ok(Self { destination: Some(destination), ..Self::default() })
+    }
+
+    /// Awaits a request as [`Self::beside`] does, and closes the client as [`closing`] does.
+    pub(crate) async fn closing<T, E: Into<Failure>>(
+        &mut self,
+        client: &Client,
+        request: impl Future<Output = Result<T, E>>,
+    ) -> Result<T, Failure> {
+        closing(client, self.beside(client, request)).await
+    }
+
+    /// Awaits a request, and meanwhile fetches the row that proves the organization of a client that the genesis lacks.
+    pub(crate) async fn beside<T>(
+        &mut self,
+        client: &Client,
+        request: impl Future<Output = T>,
+    ) -> T {
+        let is_listed = client.genesis().clients.iter().any(|it| it.key == client.key());
+        if self.destination.is_none() || is_listed || self.version == ReceiptVersion::Second {
+            return request.await;
+        }
+        let version = self.version;
+        let fetch = async {
+            client.catch_up().await;
+            if !version.certifies(client) {
+                return Err(BEFORE_VERSION_3.to_owned());
+            }
+            Browser::own_row(client).await.map_err(|error| error.to_string())
+        };
+        tokio::pin!(fetch, request);
+        let (answer, row) = tokio::select! {
+            row = &mut fetch => (request.await, Ok(row)),
+            answer = &mut request => (answer, timeout(ROW_GRACE, fetch).await),
+        };
+        self.row = Some((client.clone(), row.unwrap_or_else(|_| Err(NO_CHECKPOINT.to_owned()))));
+        answer
+    }
+
     /// Whether standard output belongs to the receipt.
     pub(crate) fn takes_stdout(&self) -> bool {
-        matches!(self, Self::Stdout)
+        matches!(self.destination, Some(Destination::Stdout))
     }
 
     /// Writes the receipt, if one was asked for.
@@ -71,15 +152,21 @@ impl ReceiptFile {
     pub(crate) async fn write_text(self, receipt: Option<Vec<u8>>) -> Result<(), Failure> {
         let unproven = || {
             let why = "the request was executed, but too few of the replicas that decided its block are left to sign \
-                       a receipt";
+                       a receipt; for a write, `conclave receipt get` makes one";
             Failure::new(ExitCode::Error, why)
         };
-        let receipt = || receipt.ok_or_else(unproven);
-        match self {
-            Self::None => Ok(()),
-            Self::Stdout => print_aside(receipt()?).await.map(|_| ()),
-            Self::File(mut opened) => {
-                let receipt = receipt()?;
+        let Some(destination) = self.destination else { return Ok(()) };
+        let mut receipt = receipt.ok_or_else(unproven)?;
+        if let Some((client, row)) = self.row {
+            let add = |state| with_row(&receipt, &state, client.genesis());
+            match row.and_then(|state| add(state).ok_or_else(|| NO_CHECKPOINT.to_owned())) {
+                Ok(certified) => receipt = certified,
+                Err(why) => warn(&format!("the receipt does not name the organization: {why}")),
+            }
+        }
+        match destination {
+            Destination::Stdout => print_aside(receipt).await.map(|_| ()),
+            Destination::File(mut opened) => {
                 opened.unused = false;
                 run_blocking(move || {
                     let written = opened.write(&receipt);
@@ -91,6 +178,13 @@ impl ReceiptFile {
             }
         }
     }
+}
+
+/// The text of a receipt with its client's row; `None` if the members changed between the state and the block.
+fn with_row(text: &[u8], state: &ProvenState, genesis: &Genesis) -> Option<Vec<u8>> {
+    let receipt = Receipt::from_json(str::from_utf8(text).ok()?).ok()?;
+    let certified = AnyReceipt::Certified(CertifiedReceipt::attested(receipt, state));
+    certified.verify(genesis, &[]).ok().map(|_| certified.to_json().into_bytes())
 }
 
 impl Opened {

@@ -11,6 +11,7 @@
 //!
 //! `deploying` has the precautions for applications, and each of the others a command or two.
 
+pub(super) mod anchor;
 pub(super) mod ask;
 mod checks;
 pub(super) mod clients;

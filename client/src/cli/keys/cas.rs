@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use crate::cli::common::receipt_file::ReceiptTo;
 use crate::cli::common::typed::Typed;
 use crate::cli::common::{
-    Common, ENTRY_HEADER, closing, entry_json, entry_row, print_aside, read_file, read_stdin,
+    Common, ENTRY_HEADER, entry_json, entry_row, print_aside, read_file, read_stdin,
 };
 use crate::cli::output::{Failure, Format, Table, json_line};
 use crate::client::Swapped;
@@ -73,11 +73,11 @@ impl Cas {
         let key = self.typed.key(&self.key)?;
         let (expected, new) = self.values(common).await?;
         let client = common.connect_for(&self.receipt)?;
-        let receipt = self.receipt.open(client.genesis()).await?;
+        let mut receipt = self.receipt.open(client.genesis()).await?;
         let printed = !receipt.takes_stdout();
         common.writes();
         let swap = client.compare_and_swap(&key, expected.as_deref(), &new);
-        let (swapped, committed) = closing(&client, swap).await?;
+        let (swapped, committed) = receipt.closing(&client, swap).await?;
         let done = swapped == Swapped::Yes;
         if done {
             common.written(committed.height.0);

@@ -5,8 +5,8 @@ use conclave_config::ExitCode;
 use conclave_consensus::execution::kv::call::Revision;
 use serde_json::json;
 
+use crate::cli::common::Common;
 use crate::cli::common::receipt_file::ReceiptTo;
-use crate::cli::common::{Common, closing};
 use crate::cli::output::{Failure, Format, Table, print, print_json};
 
 /// Arguments of `compact`.
@@ -24,10 +24,10 @@ pub(crate) struct Compact {
 impl Compact {
     pub(crate) async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
         let client = common.connect_for(&self.receipt)?;
-        let receipt = self.receipt.open(client.genesis()).await?;
+        let mut receipt = self.receipt.open(client.genesis()).await?;
         let printed = !receipt.takes_stdout();
         common.writes();
-        let called = closing(&client, client.compact(Revision(self.revision))).await?;
+        let called = receipt.closing(&client, client.compact(Revision(self.revision))).await?;
         let (compacted, revision, height) = (self.revision, called.revision.0, called.height.0);
         common.written(height);
         receipt.write_text(called.receipt()).await?;

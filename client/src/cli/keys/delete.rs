@@ -7,9 +7,9 @@ use serde_json::{Map, Value};
 use std::ffi::OsString;
 
 use super::pages::Pages;
+use crate::cli::common::Common;
 use crate::cli::common::receipt_file::ReceiptTo;
 use crate::cli::common::typed::Typed;
-use crate::cli::common::{Common, closing};
 use crate::cli::output::{Failure, Format, Table, print, print_json};
 use crate::client::Client;
 use crate::error::ClientError;
@@ -24,7 +24,7 @@ pub(crate) struct Delete {
     /// The key
     key: OsString,
     /// All keys that start with KEY, up to 1,000 in one transaction; keys that others add meanwhile may remain
-    #[arg(long, conflicts_with = "file")]
+    #[arg(long, conflicts_with = "receipt")]
     prefix: bool,
     #[command(flatten)]
     typed: Typed,
@@ -36,15 +36,15 @@ impl Delete {
     pub(crate) async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
         let key = self.typed.key(&self.key)?;
         let client = common.connect_for(&self.receipt)?;
-        let receipt = self.receipt.open(client.genesis()).await?;
+        let mut receipt = self.receipt.open(client.genesis()).await?;
         let printed = !receipt.takes_stdout();
         common.writes();
         let (count, height) = if self.prefix {
-            let deleted = closing(&client, delete_prefixed(&client, &key)).await?;
+            let deleted = receipt.closing(&client, delete_prefixed(&client, &key)).await?;
             common.written(deleted.1);
             deleted
         } else {
-            let (deleted, committed) = closing(&client, client.delete(&key)).await?;
+            let (deleted, committed) = receipt.closing(&client, client.delete(&key)).await?;
             common.written(committed.height.0);
             receipt.write(&committed).await?;
             (u64::from(deleted), committed.height.0)

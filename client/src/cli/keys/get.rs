@@ -11,6 +11,7 @@ use conclave_consensus::execution::kv::prefix_end;
 use serde_json::{Value, json};
 use std::ffi::OsString;
 use std::ops::RangeInclusive;
+use std::path::PathBuf;
 use std::time::Instant;
 
 use super::key_source::{Key, KeySource, Origin, Part, has_revisions};
@@ -19,7 +20,9 @@ use crate::calls::CallFailure;
 use crate::cli::common::observer::connect_to_observer;
 use crate::cli::common::receipt_file::{ReceiptFile, ReceiptTo};
 use crate::cli::common::typed::Typed;
-use crate::cli::common::{Common, ENTRY_HEADER, closing, entry_row, found_json, print_aside};
+use crate::cli::common::{
+    Common, ENTRY_HEADER, closing, entry_row, found_json, print_aside, require_proofs,
+};
 use crate::cli::output::{Failure, Format, Table, json_line, warn};
 use crate::client::Client;
 use crate::script::range_end;
@@ -45,7 +48,7 @@ pub(crate) struct Get {
     #[arg(long, conflicts_with = "prefix")]
     from_key: bool,
     /// Reads the keys as they were at this revision; 0 means the current one, which -w json shows
-    #[arg(long, value_name = "N", conflicts_with = "file")]
+    #[arg(long, value_name = "N", conflicts_with = "receipt")]
     rev: Option<u64>,
     /// The maximum number of keys; 0 means no limit
     #[arg(long, value_name = "N")]
@@ -74,6 +77,10 @@ pub(crate) struct Get {
     /// Reads from this observer alone, and trusts its reply. Such a read is stale
     #[arg(long, value_name = "ID", conflicts_with = "consistency")]
     observer: Option<u16>,
+    /// Writes a proof of the key's value, or of its absence, for anyone who has the genesis; - is standard output
+    #[arg(long, value_name = "FILE")]
+    #[arg(conflicts_with_all = ["end", "prefix", "from_key", "rev", "receipt", "receipt_version"])]
+    proof: Option<PathBuf>,
     #[command(flatten)]
     typed: Typed,
     #[command(flatten)]
@@ -105,10 +112,10 @@ pub(crate) enum Level {
     Linearizable,
     /// Sees the state of some height, which may be old: any replica replies, even one that is cut off from the
     /// others; where replicas may lie, f+1 replies have to match
-    #[value(alias = "s")]
+    #[value(alias = "s", alias = "serializable")]
     Stale,
     /// As linearizable, without asking the other replicas, as long as clocks are accurate: a leader whose virtual machine was paused
-    /// may miss the newest writes. Only where replicas do not lie
+    /// may miss the newest writes. Raft only
     Lease,
 }
 
@@ -118,7 +125,7 @@ impl Level {
             Self::Linearizable => Ok(Consistency::Linearizable),
             Self::Stale => Ok(Consistency::Stale),
             Self::Lease if genesis.faults().replicas_may_lie() => Err(Failure::invalid(format!(
-                "a cluster of protocol {} has no leases: its primary may lie; use linearizable or stale",
+                "lease reads need Raft, because with protocol {} the leader may lie; use linearizable or stale",
                 genesis.protocol
             ))),
             Self::Lease => Ok(Consistency::Lease),
@@ -144,8 +151,8 @@ impl Get {
         };
         let consistency = level.consistency(client.genesis())?;
         let client = client.with_consistency(consistency);
-        let receipt = self.receipt.open(client.genesis()).await?;
-        if consistency == Consistency::Stale && !matches!(receipt, ReceiptFile::None) {
+        let mut receipt = self.receipt.open(client.genesis()).await?;
+        if consistency == Consistency::Stale && self.receipt.is_wanted() {
             return Err(Failure::invalid(
                 "a stale read has no receipt; leave out one of the two options",
             ));
@@ -168,13 +175,20 @@ impl Get {
         // Learning the cluster's version is part of the wait for the reply.
         let timeout = client.timeout().saturating_sub(started.elapsed());
         let client = client.with_timeout(timeout);
-        let count = match range {
-            Some(to) => {
+        let count = match (range, self.proof.clone()) {
+            (_, Some(path)) => {
+                require_proofs(client.genesis(), "proofs")?;
+                let file = ReceiptFile::open(path).await?;
+                let part = closing(&client, Part::proven(&client, &key)).await?;
+                self.print_key(format, file, &key, part).await?
+            }
+            (Some(to), None) => {
                 let source = self.source(&client, KeyRange { from: key.clone(), to }, at_revision);
                 self.run_range(format, &client, receipt, source).await?
             }
-            None => {
-                let part = closing(&client, self.read_key(&client, &key, at_revision)).await?;
+            (None, None) => {
+                let part =
+                    receipt.closing(&client, self.read_key(&client, &key, at_revision)).await?;
                 self.print_key(format, receipt, &key, part).await?
             }
         };
@@ -279,12 +293,12 @@ impl Get {
         &self,
         format: Format,
         client: &Client,
-        receipt: ReceiptFile,
+        mut receipt: ReceiptFile,
         source: KeySource<'_>,
     ) -> Result<usize, Failure> {
         let printed = !receipt.takes_stdout();
         let Read { count, heights, last } = if self.count_only || !printed {
-            let read = closing(client, read(source, |_| None)).await?;
+            let read = receipt.closing(client, read(source, |_| None)).await?;
             if printed {
                 print_aside(count_text(format, &read)).await?;
             }
@@ -295,7 +309,7 @@ impl Get {
                 keys.extend(page);
                 None
             });
-            let mut read = closing(client, reading).await?;
+            let mut read = receipt.closing(client, reading).await?;
             if self.is_sorted() {
                 read.last.more |= self.sort(&mut keys);
             }
@@ -308,7 +322,7 @@ impl Get {
             print_aside(text).await?;
             read
         } else {
-            self.stream(format, client, source).await?
+            receipt.closing(client, self.stream(format, source)).await?
         };
         if heights.start() != heights.end() {
             warn(&format!(
@@ -322,12 +336,7 @@ impl Get {
     }
 
     /// Prints each page as it arrives, so that only one page is in memory.
-    async fn stream(
-        &self,
-        format: Format,
-        client: &Client,
-        source: KeySource<'_>,
-    ) -> Result<Read, Failure> {
+    async fn stream(&self, format: Format, source: KeySource<'_>) -> Result<Read, Failure> {
         let mut first = true;
         let reading = read(source, |page| {
             let start = std::mem::take(&mut first);
@@ -337,7 +346,7 @@ impl Get {
             let opening = if start { START_JSON } else { b"" };
             Some([opening, &self.json(&page, start)].concat())
         });
-        let read = closing(client, reading).await?;
+        let read = reading.await?;
         if format == Format::Json {
             print_aside(end_json(&read)).await?;
         }

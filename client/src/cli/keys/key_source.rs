@@ -3,14 +3,17 @@
 
 use conclave_consensus::clients::client::page_reader::Paged;
 use conclave_consensus::clients::frames::page_wire::{PageEntry, PageQuery};
+use conclave_consensus::clients::receipt::AnyReceipt;
 use conclave_consensus::execution::kv::KeyValue;
 use conclave_consensus::execution::kv::call::{LeaseId, Revision};
 use serde_json::{Map, Value, json};
 
 use super::pages::{Page, Pages};
+use crate::browse::{BrowseError, Browser};
 use crate::calls::CallFailure;
 use crate::cli::common::entry_json;
 use crate::client::{Client, Committed};
+use crate::error::ClientError;
 use crate::listing;
 
 /// The keys that are still to be read.
@@ -85,9 +88,22 @@ impl Part {
         more: bool,
         committed: &Committed,
     ) -> Self {
-        let key = |entry| Key { entry, revisions: None, lease: None };
         let (height, receipt) = (committed.height.0, committed.receipt());
-        let origin = Origin { height, revision: None, more, receipt };
+        Self::of_entries(entries, Origin { height, revision: None, more, receipt })
+    }
+
+    /// One key as a checkpoint proves it, with that proof in place of a receipt.
+    pub(crate) async fn proven(client: &Client, key: &[u8]) -> Result<Self, BrowseError> {
+        let proof = Browser::open(client).await?.value_proof(key).await?;
+        let facts = proof.verify(client.genesis()).map_err(ClientError::unreadable)?;
+        let height = facts.block.header().height.0;
+        let receipt = Some(AnyReceipt::Value(proof).to_json().into_bytes());
+        let origin = Origin { height, revision: None, more: false, receipt };
+        Ok(Self::of_entries(Vec::from_iter(facts.entry), origin))
+    }
+
+    fn of_entries(entries: Vec<KeyValue>, origin: Origin) -> Self {
+        let key = |entry| Key { entry, revisions: None, lease: None };
         Self { count: entries.len(), keys: entries.into_iter().map(key).collect(), origin }
     }
 

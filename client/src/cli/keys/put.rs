@@ -10,7 +10,7 @@ use std::io::IsTerminal as _;
 use crate::cli::application::explain_refusal;
 use crate::cli::common::receipt_file::ReceiptTo;
 use crate::cli::common::typed::Typed;
-use crate::cli::common::{Common, closing, read_stdin};
+use crate::cli::common::{Common, read_stdin};
 use crate::cli::coordination::lease::parse_id;
 use crate::cli::output::{Failure, Format, Table, print, print_json};
 use crate::client::Client;
@@ -55,7 +55,7 @@ impl Put {
             None => self.read_value().await?,
         };
         let client = common.connect_for(&self.receipt)?;
-        let receipt = self.receipt.open(client.genesis()).await?;
+        let mut receipt = self.receipt.open(client.genesis()).await?;
         let printed = !receipt.takes_stdout();
         common.writes();
         let written = async {
@@ -64,7 +64,7 @@ impl Put {
                 written => written,
             }
         };
-        let Written { version, height, proof } = closing(&client, written).await?;
+        let Written { version, height, proof } = receipt.closing(&client, written).await?;
         common.written(height);
         receipt.write_text(proof).await?;
         if !printed {

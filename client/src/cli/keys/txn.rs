@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 
 use crate::cli::common::call_text;
 use crate::cli::common::receipt_file::ReceiptTo;
-use crate::cli::common::{Common, closing, entry_json, found_json, print_aside, read_stdin};
+use crate::cli::common::{Common, entry_json, found_json, print_aside, read_stdin};
 use crate::cli::output::{Failure, Format, Table, json_line, warn};
 use crate::client::writes;
 use crate::script;
@@ -64,12 +64,12 @@ impl Txn {
             warn(warning);
         }
         let client = common.connect_for(&self.receipt)?;
-        let receipt = self.receipt.open(client.genesis()).await?;
+        let mut receipt = self.receipt.open(client.genesis()).await?;
         let printed = !receipt.takes_stdout();
         if writes(&transaction.then) || writes(&transaction.otherwise) {
             common.writes();
         }
-        let committed = closing(&client, client.transact(&transaction)).await?;
+        let committed = receipt.closing(&client, client.transact(&transaction)).await?;
         let ran = if committed.succeeded { &transaction.then } else { &transaction.otherwise };
         if writes(ran) {
             common.written(committed.height.0);
@@ -121,13 +121,13 @@ impl Txn {
     /// Runs a script that compares revisions.
     async fn call(self, common: &Common, txn: call::Txn) -> Result<ExitCode, Failure> {
         let client = common.connect_for(&self.receipt)?;
-        let receipt = self.receipt.open(client.genesis()).await?;
+        let mut receipt = self.receipt.open(client.genesis()).await?;
         let printed = !receipt.takes_stdout();
         let op = Op::Txn(txn);
         if !op.is_read() {
             common.writes();
         }
-        let called = closing(&client, client.call(&Call::Op(op.clone()))).await?;
+        let called = receipt.closing(&client, client.call(&Call::Op(op.clone()))).await?;
         let (Op::Txn(txn), Response::Op(result @ OpResult::Txn(ran))) = (&op, &called.response)
         else {
             return Err(Failure::new(ExitCode::Error, "the reply is not that of a transaction"));

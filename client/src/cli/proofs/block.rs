@@ -7,7 +7,7 @@ use conclave_consensus::common::wire;
 use serde_json::{Map, Value, json};
 
 use super::browsing::{author_text, insert_author, suspects_json, warn_of_suspects};
-use super::receipt::Contents;
+use super::contents::Contents;
 use crate::browse::{Block, BlockRequest, BrowseError, Browser, Signer};
 use crate::cli::common::{Common, closing, print_aside};
 use crate::cli::output::{Failure, Format, Table, json_line};

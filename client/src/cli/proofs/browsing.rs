@@ -35,7 +35,7 @@ pub(crate) fn no_key(key: &[u8], deleted: Option<Sequence>) -> BrowseError {
 }
 
 /// Says which versions are missing from a history, and why.
-pub(crate) fn gap_text(Gap { newest, reason }: &Gap) -> String {
+pub(crate) fn gap_text(Gap { newest, reason, .. }: &Gap) -> String {
     match newest {
         1 => format!("version 1 is missing: {reason}"),
         _ => format!("versions 1 to {newest} are missing: {reason}"),

@@ -2,6 +2,7 @@
 
 use clap::Args;
 use conclave_config::ExitCode;
+use conclave_consensus::clients::receipt::Facts;
 use conclave_consensus::common::types::Sequence;
 use serde_json::Value;
 use std::ffi::OsString;
@@ -12,9 +13,10 @@ use super::browsing::{
 };
 use super::history::{change_json, last_delete};
 use crate::browse::{BrowseError, Browser, Change, HistoryOptions};
+use crate::cli::common::receipt_file::VersionOption;
 use crate::cli::common::typed::Typed;
 use crate::cli::common::{Common, closing, require_proofs};
-use crate::cli::output::{Failure, Format, print, print_json, printable};
+use crate::cli::output::{Failure, Format, print, print_json, printable, warn};
 use crate::text::insert_bytes;
 
 /// Arguments of `receipt get`.
@@ -32,6 +34,8 @@ pub(crate) struct GetReceipt {
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
     #[command(flatten)]
+    format: VersionOption,
+    #[command(flatten)]
     typed: Typed,
 }
 
@@ -46,12 +50,18 @@ impl GetReceipt {
                 Some(height) => self.in_block(&mut browser, &key, Sequence(height)).await?,
                 None => self.in_history(&mut browser, &key).await?,
             };
-            let receipt = browser.receipt(change.position).await?;
+            let receipt = browser.fetch_receipt(change.position, self.format.get()).await?;
             Ok::<_, BrowseError>((browser, change, receipt))
         };
-        let (browser, change, receipt) = closing(&client, fetch).await?;
+        let (browser, change, fetched) = closing(&client, fetch).await?;
         warn_of_suspects(&browser);
-        if !write_out(&self.out, receipt.to_json().into_bytes()).await? {
+        if let Some(why) = &fetched.incomplete {
+            warn(&format!(
+                "the receipt proves no application's version, and an organization only if the genesis lists the \
+                 client: {why}"
+            ));
+        }
+        if !write_out(&self.out, fetched.receipt.to_json().into_bytes()).await? {
             return Ok(ExitCode::Ok);
         }
         if common.format(Format::Simple) == Format::Json {
@@ -62,7 +72,13 @@ impl GetReceipt {
         } else {
             let version = change.change.version();
             let did = version.map_or("deleted".to_owned(), |it| format!("wrote version {it} of"));
-            let (file, author) = (self.out.display(), printable(&author_text(&change.author)));
+            // The sentence names no more than the file proves.
+            let mut author = change.author.clone();
+            let facts = fetched.receipt.verify(client.genesis(), &[]);
+            author
+                .organization
+                .take_if(|_| !matches!(facts, Ok(Facts::Request(it)) if it.organization.is_some()));
+            let (file, author) = (self.out.display(), printable(&author_text(&author)));
             let (key, height) = (quoted(&key), change.position.height);
             print(
                 format!("{file} proves that {author} {did} {key} in block {height}\n").as_bytes(),
@@ -97,7 +113,9 @@ impl GetReceipt {
             return Err(no_key(key, last_delete(&history).map(|it| it.position.height)));
         }
         if let Some(gap) = &history.gap {
-            return Err(BrowseError::Unavailable(gap_text(gap)));
+            let error =
+                if gap.is_permanent { BrowseError::NotFound } else { BrowseError::Unavailable };
+            return Err(error(gap_text(gap)));
         }
         history.current.pop().ok_or_else(|| {
             let (key, newest) = (quoted(key), history.version);

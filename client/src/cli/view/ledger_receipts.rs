@@ -4,7 +4,9 @@ use axum::body::{Body, to_bytes};
 use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
-use conclave_consensus::clients::receipt::{RECEIPT_BYTES_MAX, Receipt};
+use conclave_consensus::clients::receipt::{
+    AnyReceipt, Facts, RECEIPT_BYTES_MAX, Receipt, RequestFacts,
+};
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::execution::kv::{KeyChange, changes};
 use conclave_consensus::execution::sessions::RequestPosition;
@@ -12,17 +14,19 @@ use serde_json::{Value, json};
 
 use super::ledger::{call_json, text};
 use super::site::{Problem, Reply, Site};
-use crate::browse::Browser;
+use crate::browse::{Browser, ReceiptVersion};
 use crate::cli::common::require_proofs;
 use crate::cli::import::decode;
-use crate::cli::proofs::receipt::Contents;
+use crate::cli::proofs::contents::Contents;
+use crate::cli::proofs::facts::Place;
 
 pub(super) fn routes() -> Router<Site> {
     Router::new().route("/ledger/receipt", post(fetch)).route("/ledger/check", post(check))
 }
 
 async fn fetch(State(site): State<Site>, Json(position): Json<RequestPosition>) -> Reply {
-    let receipt = Browser::open(&site.client).await?.receipt(position).await?;
+    let mut browser = Browser::open(&site.client).await?;
+    let receipt = browser.fetch_receipt(position, ReceiptVersion::OfCluster).await?.receipt;
     Ok(Json(json!({"text": receipt.to_json()})))
 }
 
@@ -39,14 +43,31 @@ async fn check(State(site): State<Site>, body: Body) -> Reply {
 fn verdict(bytes: &[u8], genesis: &Genesis) -> Result<Value, Problem> {
     let file = decode(bytes).ok().filter(|text| text.contains("conclave receipt"));
     let file = file.ok_or("this file is not a receipt")?;
-    let checked =
-        Receipt::from_json(&file).and_then(|receipt| Ok((receipt.verify(genesis, &[])?, receipt)));
-    let (verified, receipt) = match checked {
+    let checked = AnyReceipt::from_json(&file)
+        .and_then(|receipt| Ok((receipt.verify(genesis, &[])?, receipt)));
+    let (facts, receipt) = match checked {
         Ok(both) => both,
         Err(error) => {
             return Ok(json!({"genuine": false, "reason": text(error.to_string().as_bytes())}));
         }
     };
+    let mut verdict = match &facts {
+        Facts::Request(facts) => request_json(facts, receipt.request().expect("it proves one")),
+        Facts::Value(facts) => {
+            let value = facts.entry.as_ref().map(|entry| text(&entry.value));
+            json!({"state": {"key": text(&facts.key), "value": value}})
+        }
+    };
+    let place = Place::of(&facts);
+    verdict["genuine"] = true.into();
+    verdict["height"] = place.height.0.into();
+    verdict["time_ms"] = place.timestamp.0.into();
+    verdict["attested_by"] = place.attested_by.iter().map(|it| it.organization.as_str()).collect();
+    Ok(verdict)
+}
+
+fn request_json(facts: &RequestFacts, receipt: &Receipt) -> Value {
+    let verified = &facts.receipt;
     let changed = changes(&receipt.request, &receipt.result);
     let (first, count) = match changed.first() {
         Some((key, KeyChange::Put { value, .. })) => {
@@ -59,17 +80,10 @@ fn verdict(bytes: &[u8], genesis: &Genesis) -> Result<Value, Problem> {
             (json!({"other": first}), others.len())
         }
     };
-    let client = verified.request.client;
-    let entry = genesis.clients.iter().find(|entry| entry.key == client);
-    let attested_by = verified.attested_by.iter().map(|member| member.organization.as_str());
-    Ok(json!({
-        "genuine": true,
-        "author": {"client": client.to_string(), "organization": entry.map(|it| &it.organization)},
+    json!({
+        "author": {"client": verified.request.client.to_string(), "organization": facts.organization},
         "call": call_json(&receipt.request, &receipt.result),
         "first": first,
         "more": count.saturating_sub(1),
-        "height": verified.height.0,
-        "time_ms": verified.timestamp.0,
-        "attested_by": Value::from_iter(attested_by),
-    }))
+    })
 }

@@ -7,7 +7,7 @@
 use crate::common::epoch_chain::EpochChain;
 use crate::common::membership::Member;
 use crate::common::message::BlockHeader;
-use crate::common::proven_header::Signers;
+use crate::common::proven_header::{ProvenHeader, Signers};
 use crate::common::types::ReplicaId;
 use conclave_crypto::mistake;
 use conclave_crypto::signature::Signature;
@@ -20,7 +20,8 @@ pub enum Mark {
     Reported,
     /// f+1 of the present voters say the same.
     Agreed,
-    /// They do, and this client also checked the signatures of the members at the time.
+    /// They do, and this client also checked the signatures of the members at the time. Or it followed hashes from a
+    /// checkpoint of the present voters.
     Proven,
 }
 
@@ -41,8 +42,16 @@ pub struct MarkedHeader {
     pub header: BlockHeader,
     /// Its mark.
     pub mark: Mark,
-    /// Exactly f+1 attestations in id order if the header is proven.
+    /// Exactly f+1 attestations in id order if the members of its time have signed it.
     pub attestations: Vec<(ReplicaId, Signature)>,
+}
+
+impl MarkedHeader {
+    /// A header that hangs on a checkpoint of the present voters.
+    #[must_use]
+    pub fn of(proven: &ProvenHeader) -> Self {
+        Self { header: proven.header().clone(), mark: Mark::Proven, attestations: Vec::new() }
+    }
 }
 
 /// The headers that replicas have named for one height.

@@ -2,7 +2,7 @@
 //!
 //! A [`client_session`] numbers requests and counts the replicas that vouch for a result. An [`epoch_follower`] keeps
 //! track of members and limits, and [`watch`] confirms the changes of keys that replicas push. [`header_claims`] weighs
-//! the headers that replicas name for an earlier block.
+//! the headers that replicas name for an earlier block, and a [`header_chain`] proves those that too few can attest.
 //!
 //! Three readers read without a block. All know the voters by `read_voters`, and count their replies in a `read_tally`.
 //!
@@ -15,6 +15,7 @@
 pub mod client_session;
 pub mod direct_reader;
 pub mod epoch_follower;
+pub mod header_chain;
 pub mod header_claims;
 pub mod page_reader;
 pub mod quorum_reader;

@@ -1,6 +1,6 @@
-//! The frames by which a client fetches blocks, the changes of a key and evidence files from one replica.
+//! The frames by which a client fetches blocks, the changes of a key, proofs of rows and evidence files from one replica.
 //!
-//! These frames go only where a connection has the feature [`Browsing`](conclave_crypto::versions::Feature::Browsing).
+//! These frames go only where a connection has the [feature of the query](Query::feature).
 //! Each is the byte `B`, with which no other frame begins, and a [`Frame`] in canonical encoding.
 //!
 //! A reply is one replica's word. A client checks it in two steps: the attestations of f+1 replicas prove a header
@@ -12,8 +12,10 @@ use crate::common::message::{BlockHeader, EpochEnd, SignedRequest, result_leaf};
 use crate::common::types::{ClientId, Epoch, Sequence};
 use crate::common::wire::{self, WireError};
 use crate::execution::sessions::RequestPosition;
+use crate::execution::state_proof::{RowName, StateProof};
 use conclave_crypto::merkle::MerklePath;
 use conclave_crypto::signature::Signature;
+use conclave_crypto::versions::Feature;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
@@ -23,6 +25,12 @@ pub const ITEMS_MAX: usize = 256;
 
 /// A page ends before it exceeds this size, unless it has only one item. Bytes.
 pub const PAGE_BYTES_MAX: usize = 1 << 20;
+
+/// The most rows in a [`Query::Prove`].
+pub const ROWS_MAX: usize = 8;
+
+/// The most headers in a [`Reply::Headers`].
+pub const HEADERS_PER_PAGE: u32 = 1024;
 
 /// Separates the levels of the tree of keys.
 pub const SEPARATOR: u8 = b'/';
@@ -83,6 +91,20 @@ pub enum Query {
         /// The first byte that is wanted.
         offset: u32,
     },
+    /// Asks for rows of the state at the newest stable checkpoint.
+    Prove {
+        /// At most [`ROWS_MAX`] rows, and at most one of the store, which owners are refused.
+        rows: Vec<RowName>,
+        /// The lowest checkpoint that is of use.
+        least: Sequence,
+    },
+    /// Asks for consecutive headers, without attestations.
+    Headers {
+        /// The first height; the others lie below it.
+        highest: Sequence,
+        /// The most headers.
+        limit: u32,
+    },
 }
 
 /// A replica's reply to a [`Query`].
@@ -124,6 +146,10 @@ pub enum Reply {
         /// Whether the file goes on.
         more: bool,
     },
+    /// The checkpoint and the rows.
+    Prove(Box<StateProof>),
+    /// At least one header, the highest first.
+    Headers(Vec<BlockHeader>),
 }
 
 /// A request of a block with its result and the proof of both.
@@ -178,6 +204,21 @@ pub enum Unavailable {
     /// The query needs a block below this one, which is the replica's floor.
     #[error("has pruned the blocks below {0}")]
     Pruned(Sequence),
+    /// The replica has no stable checkpoint that is high enough.
+    #[error("has no recent stable checkpoint")]
+    Uncertified,
+    /// The query names too many rows, or a row that this key is not authorized to read.
+    #[error("proves values only to clients, and not to owners")]
+    Refused,
+}
+
+impl Query {
+    /// The feature that a connection needs to carry it.
+    #[must_use]
+    pub fn feature(&self) -> Feature {
+        let proves = matches!(self, Self::Prove { .. } | Self::Headers { .. });
+        if proves { Feature::StateProofs } else { Feature::Browsing }
+    }
 }
 
 impl<T: Serialize + DeserializeOwned> Frame<T> {

@@ -8,7 +8,7 @@
 //! | [`lease_timers`] | the time that a lease has left                            |
 //! | [`feed_wire`]    | changes of keys, which replicas push                      |
 //! | [`epoch_wire`]   | changes of members and limits                             |
-//! | [`browse_wire`]  | blocks, histories and evidence                            |
+//! | [`browse_wire`]  | blocks, histories, evidence and proofs of rows            |
 
 pub mod browse_wire;
 pub mod client_wire;

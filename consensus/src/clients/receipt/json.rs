@@ -17,7 +17,7 @@
 //! strings are free, because databases and tools write JSON anew. Every field and value has to be what `to_json`
 //! writes, or wrote in an earlier release.
 
-use super::{RECEIPT_BYTES_MAX, Receipt, ReceiptError, reading};
+use super::{AnyReceipt, RECEIPT_BYTES_MAX, Receipt, ReceiptError, reading};
 use crate::common::bundle::BundlePath;
 use crate::common::epoch_chain::EpochLink;
 use crate::common::message::{BlockHeader, Request, RequestBody, SignedRequest};
@@ -26,6 +26,7 @@ use crate::common::types::{ClientId, ReplicaId, RequestNumber, SessionId};
 use crate::common::wire;
 use conclave_crypto::merkle::MerklePath;
 use conclave_crypto::signature::Signature;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -37,8 +38,8 @@ const SECOND_FORMAT: &str = "conclave receipt, version 2";
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Text {
-    format: String,
+pub(super) struct Text {
+    pub(super) format: String,
     reading: reading::Reading,
     request: RequestText,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -86,21 +87,16 @@ enum BodyText {
 
 impl Receipt {
     /// The text form.
-    ///
-    /// # Panics
-    /// Never: all of it can be written as JSON.
     #[must_use]
     pub fn to_json(&self) -> String {
         let mut text = self.text();
         if text.format == FORMAT {
             text.reading = text.reading.for_earlier_releases();
         }
-        let mut json = serde_json::to_string_pretty(&text).expect("strings, numbers and lists");
-        json.push('\n');
-        json
+        pretty(&text)
     }
 
-    fn text(&self) -> Text {
+    pub(super) fn text(&self) -> Text {
         let Request { client, body } = self.request.request();
         let body = match body {
             RequestBody::Submit { session, number, acknowledged, operations } => {
@@ -135,21 +131,47 @@ impl Receipt {
     }
 
     /// Reads the text form. Checks that its fields agree with each other; only [`Self::verify`] checks what they prove.
+    /// Of version 3 it reads the part that attestations prove; [`AnyReceipt::from_json`] reads all of it.
     ///
     /// # Errors
     /// [`ReceiptError::Text`] when the text is no receipt, [`ReceiptError::NotCanonical`] when a value is not what
     /// follows from the signed parts, [`ReceiptError::Request`] when the request is malformed.
     pub fn from_json(json: &str) -> Result<Self, ReceiptError> {
-        if json.len() > RECEIPT_BYTES_MAX {
-            return Err(ReceiptError::Text(format!("longer than {RECEIPT_BYTES_MAX} bytes")));
+        match AnyReceipt::from_json(json)? {
+            AnyReceipt::Attested(receipt) => Ok(receipt),
+            AnyReceipt::Certified(it) if it.is_attested() => Ok(it.receipt),
+            AnyReceipt::Certified(_) | AnyReceipt::Value(_) => Err(ReceiptError::Text(
+                "it rests on a checkpoint, and attestations are needed here".to_owned(),
+            )),
         }
-        let text: Text =
-            serde_json::from_str(json).map_err(|error| ReceiptError::Text(error.to_string()))?;
-        if text.format != FORMAT && text.format != SECOND_FORMAT {
-            let known = format!("the format is not {FORMAT:?} or {SECOND_FORMAT:?}");
+    }
+
+    /// Reads version 1 or 2.
+    pub(super) fn from_attested_json(json: &str, format: &str) -> Result<Self, ReceiptError> {
+        if format != FORMAT && format != SECOND_FORMAT {
+            let known = format!("the format is not {FORMAT:?}, 2 or 3");
             return Err(ReceiptError::Text(known));
         }
-        let body = match text.request.body {
+        let text: Text = parse(json)?;
+        let given = text.reading.clone();
+        let receipt = text.read()?;
+        let mut written = receipt.text();
+        if format == FORMAT
+            && written.format != FORMAT
+            && let Some(reading) = reading::Reading::before_tags(&receipt)
+        {
+            (written.format, written.reading) = (format.to_owned(), reading);
+        }
+        if given.says_the_same_as(&written.reading) {
+            written.reading = given;
+        }
+        check_canonical(json, &written).map(|()| receipt)
+    }
+}
+
+impl Text {
+    pub(super) fn read(self) -> Result<Receipt, ReceiptError> {
+        let body = match self.request.body {
             BodyText::Submit { session, number, acknowledged, operations } => {
                 RequestBody::Submit { session, number, acknowledged, operations }
             }
@@ -160,39 +182,42 @@ impl Receipt {
                 RequestBody::OpenSession { opened, close, nonce }
             }
         };
-        let request = wire::encode(&Request { client: text.request.client, body });
-        let receipt = Self {
-            request: SignedRequest::from_parts_in(text.bundle.as_ref(), request, text.signature)?,
-            result: text.result,
-            path: text.path,
-            header: text.block,
-            attestations: text
-                .attestations
-                .into_iter()
-                .map(|attestation| (attestation.replica, attestation.signature))
-                .collect(),
-            epochs: text.epochs,
-        };
-        let mut written = receipt.text();
-        if text.format == FORMAT
-            && written.format != FORMAT
-            && let Some(reading) = reading::Reading::before_tags(&receipt)
-        {
-            (written.format, written.reading) = (text.format, reading);
-        }
-        if text.reading.says_the_same_as(&written.reading) {
-            written.reading = text.reading;
-        }
-        let written = serde_json::to_value(written).expect("strings, numbers and lists");
-        let given: Value =
-            serde_json::from_str(json).map_err(|error| ReceiptError::Text(error.to_string()))?;
-        if written != given {
-            return Err(ReceiptError::NotCanonical {
-                line: first_difference(json, &given, &written),
-            });
-        }
-        Ok(receipt)
+        let request = wire::encode(&Request { client: self.request.client, body });
+        Ok(Receipt {
+            request: SignedRequest::from_parts_in(self.bundle.as_ref(), request, self.signature)?,
+            result: self.result,
+            path: self.path,
+            header: self.block,
+            attestations: self.attestations.iter().map(|it| (it.replica, it.signature)).collect(),
+            epochs: self.epochs,
+        })
     }
+}
+
+pub(super) fn pretty(text: &impl Serialize) -> String {
+    serde_json::to_string_pretty(text).expect("strings, numbers and lists") + "\n"
+}
+
+pub(super) fn parse<T: DeserializeOwned>(json: &str) -> Result<T, ReceiptError> {
+    if json.len() > RECEIPT_BYTES_MAX {
+        return Err(ReceiptError::Text(format!("longer than {RECEIPT_BYTES_MAX} bytes")));
+    }
+    serde_json::from_str(json).map_err(|error| {
+        ReceiptError::Text(match error.line() {
+            line if error.is_eof() => format!("the text is cut off at line {line}"),
+            _ => error.to_string(),
+        })
+    })
+}
+
+/// Checks that the text has the fields and values of `written`, and no others.
+pub(super) fn check_canonical(json: &str, written: &impl Serialize) -> Result<(), ReceiptError> {
+    let written = serde_json::to_value(written).expect("strings, numbers and lists");
+    let given: Value = parse(json)?;
+    if written == given {
+        return Ok(());
+    }
+    Err(ReceiptError::NotCanonical { line: first_difference(json, &given, &written) })
 }
 
 /// The line of the first field that differs.
@@ -206,15 +231,15 @@ fn first_difference(json: &str, given: &Value, written: &Value) -> usize {
 }
 
 /// Bytes as lower-case hexadecimal text.
-mod hex_bytes {
+pub(super) mod hex_bytes {
     use data_encoding::{DecodeKind, HEXLOWER};
     use serde::{Deserialize, Deserializer, Serializer, de::Error};
 
-    pub(super) fn serialize<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
+    pub(crate) fn serialize<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_str(&HEXLOWER.encode(bytes))
     }
 
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(
         deserializer: D,
     ) -> Result<Vec<u8>, D::Error> {
         let text = String::deserialize(deserializer)?;

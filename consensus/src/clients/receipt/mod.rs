@@ -12,27 +12,45 @@
 //! writes, or wrote in an earlier release. A receipt is only as good as the keys of its epoch: replicas that left long
 //! ago could sign a second history. A verifier that trusts another receipt can pin it ([`Receipt::verify_against`]), and
 //! then refuses receipts that contradict it about blocks, times, epochs or members.
+//!
+//! A [`Receipt`] has version 1 or 2. Version 3 rests on a checkpoint: a [`CertifiedReceipt`] also proves the client's
+//! organization, and blocks that their members cannot attest any more; a [`ValueProof`] proves a key's value.
+//! [`AnyReceipt`] reads and verifies all of them.
 
+mod any;
 pub mod application_words;
 pub mod call_words;
+mod certified;
+mod error;
+mod facts;
 mod json;
+mod pin;
 mod reading;
+mod state_json;
 #[cfg(test)]
 mod tests;
+mod value;
+
+pub use any::AnyReceipt;
+pub use certified::{CertifiedReceipt, HEADERS_MAX, RowKind};
+pub use error::{ProofFault, ReceiptError};
+pub use facts::{Facts, RequestFacts, ValueFacts};
+pub use value::ValueProof;
 
 use crate::clients::client::client_session::Proof;
 use crate::common::epoch_chain::{ChainError, EpochChain, EpochLink};
 use crate::common::membership::{Genesis, Member};
 use crate::common::message::{BlockHeader, Request, RequestError, SignedRequest, result_leaf};
 use crate::common::outcome::Outcome;
-use crate::common::proven_header::AttestationError;
+use crate::common::proven_header::{ProvenHeader, Signers};
 use crate::common::types::{Epoch, ReplicaId, Sequence, Timestamp};
 use crate::common::wire;
+use crate::execution::staging::TransferTarget;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::VerifyingKey;
 use conclave_crypto::merkle::MerklePath;
-use conclave_crypto::mistake;
 use conclave_crypto::signature::Signature;
+use pin::Excerpt;
 
 /// A receipt's text is no longer than this. Bytes.
 pub const RECEIPT_BYTES_MAX: usize = 64 << 20;
@@ -73,97 +91,6 @@ pub struct VerifiedReceipt {
     pub attested_by: Vec<Member>,
 }
 
-/// Why a receipt is refused.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum ReceiptError {
-    /// Not a receipt's text.
-    #[error("this is not a valid receipt: {0}")]
-    Text(String),
-    /// A text that says something else than what follows from its signed parts.
-    #[error("the text was altered at line {line}: it does not say what the signed parts say")]
-    NotCanonical {
-        /// The line of the first field that differs, from 1.
-        line: usize,
-    },
-    /// The request is malformed, or the client's signature does not verify.
-    #[error("the receipt's request: {0}")]
-    Request(#[from] RequestError),
-    /// The receipt belongs to another cluster.
-    #[error("the receipt is of cluster {found}, but this genesis is of cluster {expected}")]
-    Cluster {
-        /// The cluster of the genesis.
-        expected: Digest,
-        /// The cluster of the receipt.
-        found: Digest,
-    },
-    /// A genesis whose keys are unusable.
-    #[error("the genesis cannot verify anything: {0}")]
-    Genesis(ChainError),
-    /// A change of members that proves nothing.
-    #[error("the change of members at the end of epoch {epoch}: {error}")]
-    Epoch {
-        /// The epoch that ends.
-        epoch: Epoch,
-        /// Why the change proves nothing.
-        error: ChainError,
-    },
-    /// The end of an epoch that this receipt does not need.
-    #[error("the end of epoch {0} changes no members, or does not lie before the block")]
-    SpareEpoch(Epoch),
-    /// The header names other members than those proven.
-    #[error("the block's header names other members than genesis and the receipt's changes prove")]
-    Membership,
-    /// The header does not fit the changes of members.
-    #[error("the block's header does not fit the changes of members: {0}")]
-    Header(ChainError),
-    /// The number of attestations is not f+1.
-    #[error("the receipt has {found} attestations where exactly {expected} are required")]
-    Attestations {
-        /// f+1 of the members.
-        expected: usize,
-        /// The receipt's number.
-        found: usize,
-    },
-    /// Two attestations are of one replica, or they are out of order.
-    #[error("the attestations are not of distinct replicas in id order")]
-    Order,
-    /// A replica that attests the block is not a member.
-    #[error("replica {0} attests the block but is not a member of its epoch")]
-    Stranger(ReplicaId),
-    /// A signature that does not verify.
-    #[error("the attestation of replica {0} does not verify")]
-    Attestation(ReplicaId),
-    /// The result or the request is not what the block holds.
-    #[error("the result is not what the block holds for this request")]
-    Path,
-    /// The result is not an [`Outcome`].
-    #[error("the result is not in the expected encoding")]
-    Outcome,
-    /// The block contradicts a pinned one.
-    #[error(
-        "the block of height {height} and epoch {epoch} contradicts the pinned one of height {pinned}"
-    )]
-    Pin {
-        /// The height of the receipt's block.
-        height: Sequence,
-        /// The epoch of the receipt's block.
-        epoch: Epoch,
-        /// The pinned header's height.
-        pinned: Sequence,
-    },
-}
-
-impl From<AttestationError> for ReceiptError {
-    fn from(error: AttestationError) -> Self {
-        match error {
-            AttestationError::Count { expected, found } => Self::Attestations { expected, found },
-            AttestationError::Order => Self::Order,
-            AttestationError::Stranger(replica) => Self::Stranger(replica),
-            AttestationError::Signature(replica) => Self::Attestation(replica),
-        }
-    }
-}
-
 impl Receipt {
     /// The receipt of a completed request; `links` are the changes of members before its epoch, as
     /// [`crate::clients::client::client_session::ClientSession::links_before`] has them.
@@ -190,37 +117,16 @@ impl Receipt {
         pins: &[BlockHeader],
     ) -> Result<VerifiedReceipt, ReceiptError> {
         let header = &self.header;
-        let (expected, found) = (genesis.cluster(), header.cluster);
-        if expected != found {
-            return Err(ReceiptError::Cluster { expected, found });
-        }
-        let signers = self.chain(genesis)?.signers(header).map_err(|error| {
+        let chain = members_up_to(genesis, &self.epochs, header)?;
+        let signers = chain.signers(header).map_err(|error| {
             let is_unknown = matches!(error, ChainError::UnknownMembers(_));
             if is_unknown { ReceiptError::Membership } else { ReceiptError::Header(error) }
         })?;
-        let proven = signers.attested_by(&self.attestations)?;
-        let has_attested = |it: &&Member| self.attestations.iter().any(|(id, _)| *id == it.id);
-        let attested_by =
-            signers.members().members().iter().filter(has_attested).cloned().collect();
-        self.verify_request()?;
-        let leaf = result_leaf(&self.request.digest(), &self.result);
-        if self.path.root_of(leaf) != Ok(proven.header().results_root) {
-            return Err(ReceiptError::Path);
-        }
-        let outcome =
-            wire::decode(&self.result, wire::FRAME_BYTES_MAX).map_err(|_| ReceiptError::Outcome)?;
-        if let Some(pin) = pins.iter().find(|pin| !self.agrees_with(genesis, pin)) {
-            return Err(self.contradicts(pin));
-        }
-        Ok(VerifiedReceipt {
-            request: self.request.request(),
-            outcome,
-            height: header.height,
-            block: proven.hash(),
-            epoch: header.epoch,
-            timestamp: header.timestamp,
-            attested_by,
-        })
+        let block = signers.attested_by(&self.attestations)?;
+        let verified = self.verify_in(&block, named(&signers, &self.attestations))?;
+        let own = self.excerpt();
+        pins.iter().try_for_each(|pin| own.check_header(genesis, pin))?;
+        Ok(verified)
     }
 
     /// As [`Self::verify`], with whole receipts as pins, which the caller has verified and trusts. A later header alone
@@ -233,83 +139,89 @@ impl Receipt {
         genesis: &Genesis,
         pins: &[Self],
     ) -> Result<VerifiedReceipt, ReceiptError> {
-        let headers: Vec<BlockHeader> = pins.iter().flat_map(Self::headers).cloned().collect();
-        let verified = self.verify(genesis, &headers)?;
-        match pins.iter().find(|pin| !self.headers().all(|own| pin.agrees_with(genesis, own))) {
-            Some(pin) => Err(self.contradicts(&pin.header)),
-            None => Ok(verified),
-        }
+        let (verified, own) = (self.verify(genesis, &[])?, self.excerpt());
+        pins.iter().try_for_each(|pin| own.check_pin(genesis, &pin.excerpt()))?;
+        Ok(verified)
     }
 
-    /// The last block of the members that signed this receipt, if the pin proves that they have changed since. Whoever
-    /// holds f+1 of their keys can forge a receipt of any block before that one. The caller has verified both receipts.
-    #[must_use]
-    pub fn signers_replaced_at<'a>(&self, pin: &'a Self) -> Option<&'a BlockHeader> {
-        pin.epochs.iter().map(|link| &link.header).find(|end| end.epoch >= self.header.epoch)
-    }
-
-    /// The members of each epoch up to the block's, by the changes in the receipt.
-    fn chain(&self, genesis: &Genesis) -> Result<EpochChain, ReceiptError> {
-        let mut chain = EpochChain::new(genesis).map_err(ReceiptError::Genesis)?;
-        let mut before = Sequence(0);
-        for link in &self.epochs {
-            let (epoch, height) = (link.header.epoch, link.header.height);
-            let ordered = before < height && height < self.header.height;
-            if !ordered || epoch >= self.header.epoch {
-                return Err(ReceiptError::SpareEpoch(epoch));
-            }
-            let changed =
-                chain.extend(link.clone()).map_err(|error| ReceiptError::Epoch { epoch, error })?;
-            if !changed {
-                return Err(ReceiptError::SpareEpoch(epoch));
-            }
-            before = height;
-        }
-        Ok(chain)
-    }
-
-    fn verify_request(&self) -> Result<(), ReceiptError> {
+    /// Checks the client's signature, which the block's Merkle tree does not cover.
+    ///
+    /// # Errors
+    /// [`ReceiptError::Request`].
+    pub fn verify_request(&self) -> Result<(), ReceiptError> {
         let key = VerifyingKey::try_from(&self.request.key().client);
         let key = key.map_err(|_| RequestError::Signature)?;
         Ok(self.request.verify_with(&key, &self.header.cluster)?)
     }
 
-    /// The headers in this receipt, in order: those that changed the members, and that of its block.
-    fn headers(&self) -> impl Iterator<Item = &BlockHeader> {
-        self.epochs.iter().map(|link| &link.header).chain([&self.header])
-    }
-
-    /// Whether this receipt and a header can both be true. A receipt lists every change of members below its block, so
-    /// it tells the members of each lower height, and a header of that height must name the same.
-    fn agrees_with(&self, genesis: &Genesis, other: &BlockHeader) -> bool {
-        let last_change = self.epochs.iter().rfind(|link| link.header.height <= other.height);
-        let members =
-            last_change.map_or_else(|| genesis.membership.digest(), |link| link.header.membership);
-        let has_its_changes =
-            other.membership == members || mistake!("receipt-skips-pinned-changes");
-        (other.height >= self.header.height || has_its_changes)
-            && self.headers().all(|header| can_share_a_chain(header, other))
-    }
-
-    fn contradicts(&self, pin: &BlockHeader) -> ReceiptError {
-        ReceiptError::Pin {
-            height: self.header.height,
-            epoch: self.header.epoch,
-            pinned: pin.height,
+    /// Checks the request and its result against their block.
+    fn verify_in(
+        &self,
+        block: &ProvenHeader,
+        attested_by: Vec<Member>,
+    ) -> Result<VerifiedReceipt, ReceiptError> {
+        self.verify_request()?;
+        let BlockHeader { height, epoch, timestamp, results_root, .. } = *block.header();
+        if self.path.root_of(result_leaf(&self.request.digest(), &self.result)) != Ok(results_root)
+        {
+            return Err(ReceiptError::Path);
         }
+        let outcome =
+            wire::decode(&self.result, wire::FRAME_BYTES_MAX).map_err(|_| ReceiptError::Outcome)?;
+        let (request, block) = (self.request.request(), block.hash());
+        Ok(VerifiedReceipt { request, outcome, height, block, epoch, timestamp, attested_by })
+    }
+
+    fn excerpt(&self) -> Excerpt<'_> {
+        Excerpt::new(&self.header, &self.epochs)
     }
 }
 
-/// Whether two headers can be in one chain: it has one block at each height, its epochs and its time never go back,
-/// and its members change only at the end of an epoch.
-fn can_share_a_chain(one: &BlockHeader, other: &BlockHeader) -> bool {
-    if one.height == other.height {
-        return one == other;
+/// The members of each epoch up to that of the `signed` header, by the changes in a receipt.
+fn members_up_to(
+    genesis: &Genesis,
+    epochs: &[EpochLink],
+    signed: &BlockHeader,
+) -> Result<EpochChain, ReceiptError> {
+    let (expected, found) = (genesis.cluster(), signed.cluster);
+    if expected != found {
+        return Err(ReceiptError::Cluster { expected, found });
     }
-    let (lower, higher) = if one.height < other.height { (one, other) } else { (other, one) };
-    lower.cluster == higher.cluster
-        && lower.next_epoch <= higher.epoch
-        && (lower.timestamp <= higher.timestamp || mistake!("pin-ignores-time"))
-        && (lower.next_epoch != higher.next_epoch || lower.membership == higher.membership)
-        && (lower.height.next() != higher.height || lower.hash() == higher.parent)
+    let mut chain = EpochChain::new(genesis).map_err(ReceiptError::Genesis)?;
+    let mut before = Sequence(0);
+    for link in epochs {
+        let (epoch, height) = (link.header.epoch, link.header.height);
+        let ordered = before < height && height < signed.height;
+        if !ordered || epoch >= signed.epoch {
+            return Err(ReceiptError::SpareEpoch(epoch));
+        }
+        let changed =
+            chain.extend(link.clone()).map_err(|error| ReceiptError::Epoch { epoch, error })?;
+        if !changed {
+            return Err(ReceiptError::SpareEpoch(epoch));
+        }
+        before = height;
+    }
+    Ok(chain)
+}
+
+/// Proves a checkpoint, and names its signers.
+fn certify(
+    chain: &EpochChain,
+    TransferTarget { header, certificate }: &TransferTarget,
+) -> Result<(ProvenHeader, Vec<Member>), ProofFault> {
+    // Where replicas do not lie, a certificate without signatures is valid, and anybody can write one.
+    if certificate.signatures.is_empty() {
+        let expected = chain.members().sizes().quorum();
+        return Err(ProofFault::Checkpoint(ChainError::Signers { expected, found: 0 }));
+    }
+    let signers = chain.signers(header).map_err(ProofFault::Checkpoint)?;
+    let proven = signers.certified_by(certificate).map_err(ProofFault::Checkpoint)?;
+    Ok((proven, named(&signers, &certificate.signatures)))
+}
+
+/// The members that made these signatures.
+fn named(signers: &Signers, signatures: &[(ReplicaId, Signature)]) -> Vec<Member> {
+    let has_signed = |it: &&Member| signatures.iter().any(|(id, _)| *id == it.id);
+    signers.members().members().iter().filter(has_signed).cloned().collect()
 }

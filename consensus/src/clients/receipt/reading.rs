@@ -6,12 +6,12 @@
 //! refuse every other text. So that they can verify new receipts, [`with_characters`] writes the text as they do. In a
 //! receipt that is read, each such character may be shown or written as a number.
 
-use super::{Receipt, application_words, call_words};
+use super::{Receipt, ValueProof, application_words, call_words};
 use crate::common::outcome::Outcome;
 use crate::common::{tagged, wire};
 use crate::execution::applications;
 use crate::execution::governance::{self, Reply};
-use crate::execution::kv::{Answer, Operation, OperationResult, Transaction, call};
+use crate::execution::kv::{Answer, Operation, OperationResult, Row, Transaction, call};
 use serde::{Deserialize, Serialize};
 use std::ops::RangeInclusive;
 
@@ -37,7 +37,7 @@ const HIDDEN: [RangeInclusive<char>; 12] = [
     '\u{e0000}'..='\u{e007f}',
 ];
 
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Reading {
     asked: Vec<String>,
@@ -72,6 +72,15 @@ impl Reading {
             };
         }
         Self::of_transaction(receipt)
+    }
+
+    pub(super) fn of_value(ValueProof { key, row, .. }: &ValueProof) -> Self {
+        let answered = match row.value.as_ref().map(|it| Row::parse(it)) {
+            Some(Ok(row)) => format!("version {}: {}", row.version, shown(row.value)),
+            Some(Err(_)) => "a malformed row".to_owned(),
+            None => "no such key".to_owned(),
+        };
+        Self { asked: vec![format!("get {}", shown(key))], answered: vec![answered] }
     }
 
     /// The words that releases without tagged operations wrote, if one of them can have written this receipt: they take

@@ -424,6 +424,7 @@ fn former_members_cannot_date_a_block_after_a_pin_or_before_their_own_epoch() {
 #[test]
 fn a_pin_tells_where_the_signers_of_an_earlier_receipt_were_replaced() {
     let (early, late) = (plain(), after_two_changes());
+    let [early, late] = [early, late].map(AnyReceipt::Attested);
     assert_eq!(early.signers_replaced_at(&late).map(|end| end.height), Some(Sequence(200)));
     assert_eq!(late.signers_replaced_at(&late), None);
     assert_eq!(late.signers_replaced_at(&early), None);

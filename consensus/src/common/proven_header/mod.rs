@@ -9,7 +9,7 @@
 //! | a certificate | CHECKPOINTs of a quorum of those members | the same, and also of the state after the block |
 //! | confirmations | the word of f+1 of the newest voters, on their connections | only the client that heard them |
 //!
-//! A proven header in turn proves its ancestors, by their hashes.
+//! A proven header in turn proves its ancestors, by the hashes in their children or by the anchors in its state.
 //!
 //! Former members keep their keys, and f+1 of a small set may be fewer than f+1 of today's voters. The proven changes
 //! confine what they can forge to the heights and times of their own epochs. Only confirmations, or a header of the
@@ -327,6 +327,21 @@ impl ProvenHeader {
     /// [`ChainError::Parent`] at the highest block whose parent is wrong.
     pub fn ancestor(&self, below: &[BlockHeader]) -> Result<Self, ChainError> {
         below.iter().rev().try_fold(self.clone(), |child, parent| child.parent(parent))
+    }
+
+    /// Proves the header with this hash, which is this one's own or is proven to be an anchor in the state after it.
+    pub(crate) fn anchored(&self, header: &BlockHeader, hash: Digest) -> Option<Self> {
+        // Former members could certify a state with any anchor, so the header must also lie in this one's past.
+        let is_earlier = header.cluster == self.header.cluster
+            && header.height < self.header.height
+            && header.next_epoch <= self.header.epoch
+            && header.timestamp <= self.header.timestamp;
+        let has_hash = header.hash() == hash || mistake!("header-beside-its-anchor");
+        (has_hash && (is_earlier || hash == self.hash)).then(|| Self {
+            header: header.clone(),
+            hash,
+            state_root: None,
+        })
     }
 
     /// Former members could sign a header whose parent's hash is that of a header dated today. So the hash is not all

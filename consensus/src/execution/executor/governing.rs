@@ -8,6 +8,7 @@ use crate::common::roster::Roster;
 use crate::common::types::{Epoch, Sequence, Timestamp};
 use crate::common::version::{ClusterVersion, Consent};
 use crate::common::{tagged, wire};
+use crate::execution::anchors;
 use crate::execution::governance::{Denial, Operation, Reply};
 use crate::execution::kv::ANSWER_BYTES_MAX;
 use crate::execution::ledger::{META_CONSENT, META_FORMAT, format_of, read};
@@ -157,6 +158,9 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         // A full block refuses reads and deployments before they cost anything.
         if (operation.is_read() || self.may_deploy(&operation)) && bytes_max < ANSWER_BYTES_MAX {
             return Ok(Reply::Denied(Denial::BlockFull).encode());
+        }
+        if let (Sender::Owner, Operation::Anchor(headers)) = (sender, &operation) {
+            return Ok(anchors::extend(view, headers)?.encode());
         }
         let sender = (request.key().client, sender);
         let reply = self.registry.govern(view, sender, (request.digest(), operation), timestamp)?;

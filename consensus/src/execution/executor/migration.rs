@@ -34,6 +34,9 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         self.registry.record_switch(view, ClusterVersion::THIRD, height);
         self.registry.record_versions_in_force(view, height);
         leases::count_by_organization(view)?;
+        if let Some(parent) = self.anchor_of_tip() {
+            parent.store_as_lowest(view);
+        }
         Ok(())
     }
 }

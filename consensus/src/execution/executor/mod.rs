@@ -58,6 +58,7 @@ use crate::common::tagged;
 use crate::common::types::{ReplicaId, Sequence, Timestamp};
 use crate::common::version::{ClusterVersion, Consent};
 use crate::common::wire;
+use crate::execution::anchors::Anchor;
 use crate::execution::applications::{Activity, BlockFuel, Version};
 use crate::execution::changelog::{BlockChanges, Log};
 use crate::execution::kv::BlockBudgets;
@@ -335,6 +336,9 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         let changed = self.change(&mut view, &batch, height, timestamp)?;
         self.close_revoked_sessions(&mut view)?;
         self.sessions.flush(&mut view);
+        if let Some(parent) = self.anchor_of_tip() {
+            parent.store_if_due(&mut view);
+        }
         let tree = ledger::results_tree(&results);
         let header = BlockHeader {
             cluster: self.cluster,
@@ -375,6 +379,12 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         let executed =
             Executed { header, hash, batch, keys, results, tree, changes, checkpoint, attestation };
         Ok(Some(executed))
+    }
+
+    /// The anchor of the last executed block, if this cluster keeps anchors.
+    fn anchor_of_tip(&self) -> Option<Anchor> {
+        (self.configuration().has(ClusterVersion::THIRD) && self.reader.faults().replicas_may_lie())
+            .then_some(Anchor { height: self.tip.height, hash: self.tip.header })
     }
 
     /// Whether the ledger has executed this sequence already. An engine may hand a batch over twice.

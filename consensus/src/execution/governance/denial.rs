@@ -152,4 +152,9 @@ pub enum Denial {
     /// The version's `deploy` has run and failed, with another digest than the motion's.
     #[error("version {0} has run before with another source; give the new code a higher version")]
     VersionRan(u32),
+    /// The headers are not a chain that ends at the lowest anchor.
+    #[error(
+        "the headers do not lead to the lowest anchor; another owner may just have anchored them"
+    )]
+    Unanchored,
 }

@@ -3,6 +3,7 @@
 use super::deployments::Deploy;
 use crate::common::join::Join;
 use crate::common::membership::Role;
+use crate::common::message::BlockHeader;
 use crate::common::types::{ClientId, ReplicaId};
 use crate::common::version::ClusterVersion;
 use crate::common::{tagged, wire};
@@ -76,6 +77,12 @@ pub enum Operation {
     },
     /// Reads the applications.
     ListApplications,
+    /// No operation has this number yet, and no bytes decode as it.
+    #[doc(hidden)]
+    Unassigned(Unassigned),
+    /// An owner adds [anchors](crate::execution::anchors) for blocks from before cluster version 3. The headers are
+    /// consecutive, the lowest first, and end with that of the lowest anchor.
+    Anchor(Vec<BlockHeader>),
 }
 
 /// The content of a variant that only keeps its number free.
@@ -99,7 +106,10 @@ impl Operation {
     /// The first cluster version that knows it. Earlier ones deny it as malformed.
     #[must_use]
     pub fn since(&self) -> ClusterVersion {
-        let is_new = matches!(self, Self::Propose { motion: Motion::DeployBuild { .. }, .. });
+        let is_new = matches!(
+            self,
+            Self::Propose { motion: Motion::DeployBuild { .. }, .. } | Self::Anchor(_)
+        );
         if is_new { ClusterVersion::THIRD } else { ClusterVersion::GOVERNED }
     }
 

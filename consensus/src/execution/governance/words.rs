@@ -58,6 +58,8 @@ impl Display for Operation {
             Self::ListClients { after: None } => f.write_str("list the clients"),
             Self::ListClients { after: Some(key) } => write!(f, "list the clients after {key}"),
             Self::ListApplications => f.write_str("list the applications"),
+            Self::Unassigned(never) => match *never {},
+            Self::Anchor(headers) => write!(f, "anchor {} earlier headers", headers.len()),
         }
     }
 }

@@ -3,7 +3,7 @@
 //! Each block is written in one atomic batch, so a reader never finds a part of a block that is being written.
 
 use super::{
-    ASIDE, ASIDE_END, META_CHECKPOINT, META_TIP, TipRecord, damaged, header, height_key,
+    ASIDE, ASIDE_END, META_CHECKPOINT, META_TIP, StateAt, TipRecord, damaged, header, height_key,
     lookup::LastAnswers, read,
 };
 use crate::agreement::engine::Committed;
@@ -16,6 +16,7 @@ use crate::common::message::{
 use crate::common::quorum::Faults;
 use crate::common::types::{Epoch, ReplicaId, Sequence};
 use crate::common::wire;
+use crate::execution::staging::TransferTarget;
 use crate::execution::storage::{Storage, StorageError, Table};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
@@ -37,6 +38,7 @@ pub struct LedgerHandle<S> {
     pub(super) last_answers: Arc<LastAnswers>,
     /// A copy of the stored dispute, which only the executor changes.
     pub(crate) dispute: Arc<Mutex<Option<Dispute>>>,
+    certified: Arc<Mutex<Option<(TransferTarget, StateAt)>>>,
 }
 
 impl<S> Clone for LedgerHandle<S> {
@@ -51,6 +53,7 @@ impl<S> Clone for LedgerHandle<S> {
             attested: self.attested.clone(),
             last_answers: self.last_answers.clone(),
             dispute: self.dispute.clone(),
+            certified: self.certified.clone(),
         }
     }
 }
@@ -78,6 +81,7 @@ impl<S: Storage> LedgerHandle<S> {
             attested,
             last_answers,
             dispute,
+            certified: Arc::default(),
         }
     }
 
@@ -85,6 +89,20 @@ impl<S: Storage> LedgerHandle<S> {
     #[must_use]
     pub fn is_disputed(&self) -> bool {
         self.dispute.lock().is_some()
+    }
+
+    /// The newest state at a stable checkpoint that this process has kept.
+    #[must_use]
+    pub fn certified_state(&self) -> Option<(TransferTarget, StateAt)> {
+        self.certified.lock().clone()
+    }
+
+    /// Keeps this state in place of an older one.
+    pub(crate) fn keep_certified(&self, state: &(TransferTarget, StateAt)) {
+        let mut newest = self.certified.lock();
+        if newest.as_ref().is_none_or(|(known, _)| known.height() <= state.0.height()) {
+            *newest = Some(state.clone());
+        }
     }
 
     /// The kind of faults that the cluster tolerates.

@@ -1,7 +1,7 @@
 //! Organizations and their clients.
 
 use super::governed::{Update, check_join, check_plain_join, check_text};
-use super::{CLIENT, FORMER_CLIENT, row_key};
+use super::{client_key, former_client_key};
 use crate::common::authorize::{self, Management, Sender};
 use crate::common::join::Join;
 use crate::common::limits::ORGANIZATIONS_MAX;
@@ -40,7 +40,7 @@ impl Update<'_> {
             return Err(Denial::Quota(quota));
         }
         reached!("a client is added");
-        self.view.set(Table::Registry, row_key(CLIENT, key.as_bytes()), Some(wire::encode(&entry)));
+        self.view.set(Table::Registry, client_key(&key), Some(wire::encode(&entry)));
         self.clients.insert(key, Arc::new(entry));
         self.set_added_by(key, Some(by));
         Ok(Reply::Done)
@@ -88,9 +88,9 @@ impl Update<'_> {
 
     fn revoke(&mut self, key: ClientId) {
         reached!("a client is revoked");
-        self.view.set(Table::Registry, row_key(CLIENT, key.as_bytes()), None);
+        self.view.set(Table::Registry, client_key(&key), None);
         let organization = self.clients.remove(&key).map(|it| it.organization.clone().into_bytes());
-        self.view.set(Table::Registry, row_key(FORMER_CLIENT, key.as_bytes()), organization);
+        self.view.set(Table::Registry, former_client_key(&key), organization);
         self.set_added_by(key, None);
         self.revoked.push(key);
     }

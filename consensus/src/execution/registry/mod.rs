@@ -101,7 +101,7 @@ impl Registry {
             (MEMBERSHIP.to_vec(), wire::encode(&genesis.membership)),
         ];
         for client in &genesis.clients {
-            rows.push((row_key(CLIENT, client.key.as_bytes()), wire::encode(client)));
+            rows.push((client_key(&client.key), wire::encode(client)));
         }
         for (index, organization) in (0u32..).zip(&genesis.organizations) {
             let key = row_key(ORGANIZATION, &index.to_be_bytes());
@@ -391,12 +391,12 @@ pub(crate) fn stored_organization(
     storage: &(impl TableReader + ?Sized),
     client: &ClientId,
 ) -> Result<Option<String>, StorageError> {
-    let row = storage.get(Table::Registry, &row_key(CLIENT, client.as_bytes()))?;
+    let row = storage.get(Table::Registry, &client_key(client))?;
     let entry = row.and_then(|row| wire::decode_stored::<ClientEntry>(&row).ok());
     if let Some(entry) = entry {
         return Ok(Some(entry.organization));
     }
-    let former = storage.get(Table::Registry, &row_key(FORMER_CLIENT, client.as_bytes()))?;
+    let former = storage.get(Table::Registry, &former_client_key(client))?;
     Ok(former.and_then(|name| String::from_utf8(name).ok()))
 }
 
@@ -419,6 +419,14 @@ pub(crate) fn has_stored_switch(
 #[must_use]
 pub fn switch_key(version: ClusterVersion) -> Vec<u8> {
     row_key(VERSION, &version.0.to_be_bytes())
+}
+
+pub(crate) fn client_key(client: &ClientId) -> Vec<u8> {
+    row_key(CLIENT, client.as_bytes())
+}
+
+pub(crate) fn former_client_key(client: &ClientId) -> Vec<u8> {
+    row_key(FORMER_CLIENT, client.as_bytes())
 }
 
 fn row_key(prefix: &[u8], rest: &[u8]) -> Vec<u8> {

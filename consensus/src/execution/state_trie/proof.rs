@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ProofError {
     /// Not the shape of a path through the trie.
-    #[error("the proof has not the shape of a path through the state trie")]
+    #[error("the proof is not a path to this row in the state trie")]
     Shape,
     /// The nodes do not lead to the root.
     #[error("the proof does not lead to this state root")]
@@ -111,6 +111,10 @@ impl TrieProof {
             let mut inner = Inner::default();
             for (nibble, child) in children {
                 let slot = inner.children.get_mut(usize::from(*nibble)).ok_or(ProofError::Shape)?;
+                // An empty child hashes like none, so the same proof could be written in two ways.
+                if child.count == 0 {
+                    return Err(ProofError::Shape);
+                }
                 *slot = Some(*child);
             }
             // The child on the path must be the node just computed, or absent if the proof shows that the row is

@@ -159,6 +159,8 @@ fn needs_no_vote(operation: &Operation) -> bool {
         | Operation::Show
         | Operation::ShowEvidence(_)
         | Operation::ListClients { .. }
-        | Operation::ListApplications => false,
+        | Operation::ListApplications
+        | Operation::Unassigned(_)
+        | Operation::Anchor(_) => false,
     }
 }

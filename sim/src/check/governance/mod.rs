@@ -159,7 +159,9 @@ impl Governance {
             Operation::Show
             | Operation::ShowEvidence(_)
             | Operation::ListClients { .. }
-            | Operation::ListApplications => {}
+            | Operation::ListApplications
+            | Operation::Unassigned(_)
+            | Operation::Anchor(_) => {}
         }
         Ok(())
     }

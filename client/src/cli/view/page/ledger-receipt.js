@@ -70,13 +70,22 @@ export function receiptCard() {
   return { element: frame.element, accept, get };
 }
 
-function contents({ author: by, call: called, first, more, time_ms, attested_by }) {
+function contents(checked) {
+  const { state, time_ms, attested_by } = checked;
+  const witnesses = attested_by.length > 2 ? `${attested_by.length} replicas` : foreign(attested_by.map(it => cut(it, 24)).join(" and "));
+  return [...state ? held(state) : asked(checked), ` on ${day(time_ms, "long")} at ${clock(time_ms)}. `, witnesses, " attest it."];
+}
+
+function held({ key, value }) {
+  return [foreign(cut(key, 28)), value === null ? " did not exist" : [" was ", h("b", "“", foreign(cut(value, 28)), "”")]];
+}
+
+function asked({ author: by, call: called, first, more }) {
   const key = first.key !== undefined && foreign(cut(first.key, 28));
   const did = called ? [" asked to ", foreign(cut(called.text, 56)), called.refused && [" in vain (", foreign(cut(called.refused, 56)), ")"]]
     : first.value !== undefined ? [" set ", key, " to ", h("b", "“", foreign(cut(first.value, 28)), "”")]
     : key ? [" deleted ", key] : [" changed no key", first.other && [" (", foreign(cut(first.other, 28)), ")"]];
-  const witnesses = attested_by.length > 2 ? `${attested_by.length} replicas` : foreign(attested_by.map(it => cut(it, 24)).join(" and "));
-  return [h("b", author(by)), did, more > 0 && !called && ` and ran ${counted(more, "more operation")}`, ` on ${day(time_ms, "long")} at ${clock(time_ms)}. `, witnesses, " attest it."];
+  return [h("b", author(by)), did, more > 0 && !called && ` and ran ${counted(more, "more operation")}`];
 }
 
 /** A copy of a receipt in which the last letter or digit of the request's first line is another one. */

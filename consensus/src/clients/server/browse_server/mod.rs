@@ -1,5 +1,6 @@
 //! Replies to clients' queries from a ledger, on any thread.
 
+mod proving;
 #[cfg(test)]
 mod tests;
 
@@ -77,13 +78,26 @@ impl<S: Storage> BrowseServer<S> {
         self.last = None;
     }
 
-    /// Replies to a query. A replica that `is_rejoining` signs nothing.
+    /// As [`Self::serve_to`], for a key that is not authorized to read the store.
     ///
     /// # Errors
     /// When a read fails.
     pub fn serve(&mut self, query: &Query, is_rejoining: bool) -> Result<Served, StorageError> {
+        self.serve_to(None, query, is_rejoining)
+    }
+
+    /// Replies to a query of this key. A replica that `is_rejoining` signs nothing.
+    ///
+    /// # Errors
+    /// When a read fails.
+    pub fn serve_to(
+        &mut self,
+        asker: Option<&ClientId>,
+        query: &Query,
+        is_rejoining: bool,
+    ) -> Result<Served, StorageError> {
         self.work_bytes = STEP_BYTES;
-        let mut reply = self.reply(query, is_rejoining)?;
+        let mut reply = self.reply(asker, query, is_rejoining)?;
         // This check comes last, so that it also covers a ledger that diverged while it was read.
         let has_diverged = self.ledger.storage().get(Table::Meta, META_DIVERGED)?.is_some();
         if has_diverged || self.ledger.is_disputed() {
@@ -92,7 +106,12 @@ impl<S: Storage> BrowseServer<S> {
         Ok(Served { reply, work_bytes: self.work_bytes })
     }
 
-    fn reply(&mut self, query: &Query, is_rejoining: bool) -> Result<Reply, StorageError> {
+    fn reply(
+        &mut self,
+        asker: Option<&ClientId>,
+        query: &Query,
+        is_rejoining: bool,
+    ) -> Result<Reply, StorageError> {
         let tip = self.ledger.height()?;
         if highest_block(query) > tip {
             return Ok(Reply::Unavailable(Unavailable::Behind(tip)));
@@ -120,6 +139,8 @@ impl<S: Storage> BrowseServer<S> {
                 Ok(Reply::EpochEnds(ends))
             }
             Query::Evidence { accusation, offset } => self.evidence(accusation, *offset as usize),
+            Query::Prove { rows, least } => self.prove(asker, rows, *least),
+            Query::Headers { highest, limit } => self.headers(*highest, *limit),
         }
     }
 
@@ -328,7 +349,9 @@ fn highest_block(query: &Query) -> Sequence {
         Query::Block { from: position, .. } | Query::Changes { before: position, .. } => {
             position.height
         }
+        Query::Headers { highest, .. } => *highest,
         Query::Deleted { .. }
+        | Query::Prove { .. }
         | Query::Organizations(_)
         | Query::EpochEnds(_)
         | Query::Evidence { .. } => Sequence(0),

@@ -90,6 +90,8 @@ fn walk(
             | Reply::Deleted { .. }
             | Reply::Organizations(_)
             | Reply::EpochEnds(_)
+            | Reply::Prove(_)
+            | Reply::Headers(_)
             | Reply::Evidence { .. }) => panic!("{other:?}"),
         };
         for entry in entries {

@@ -1,5 +1,6 @@
 //! Governance, executed block by block on the fixture's ledger.
 
+mod anchors;
 mod applications;
 mod budgets;
 mod clients;

@@ -1,0 +1,53 @@
+//! Turns to the observers when the voters cannot help, as after they have pruned a block.
+//!
+//! An observer only supplies contents. They are checked like a voter's, and its word counts for no agreement.
+
+use conclave_consensus::clients::frames::read_wire::Consistency;
+use conclave_consensus::common::membership::Member;
+use conclave_consensus::common::types::ReplicaId;
+use conclave_consensus::execution::governance::Seating;
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Browser;
+use crate::client::Client;
+
+impl Browser {
+    /// The next replica to ask for contents, which is added to those that were `asked`.
+    pub(super) async fn next_source(&mut self, asked: &mut BTreeSet<ReplicaId>) -> Option<Member> {
+        if self.replicas.iter().all(|replica| asked.contains(&replica.id)) {
+            self.add_observers().await;
+        }
+        self.replicas.iter().find(|replica| asked.insert(replica.id)).cloned()
+    }
+
+    /// Connects to the observers that the voters name, once in a visit.
+    pub(super) async fn add_observers(&mut self) {
+        if self.observers.is_some() {
+            return;
+        }
+        let observers = self.observers.insert(BTreeMap::new());
+        let client = self.client.clone().with_consistency(Consistency::Stale);
+        let client = client.with_timeout(self.client.timeout() / 2);
+        if client.observes() || !client.has_switched().await {
+            return;
+        }
+        let Ok(overview) = client.overview().await else { return };
+        let learners = overview.governance.learners.into_values();
+        for observer in learners.filter(|it| it.seating == Seating::Observer).map(|it| it.member) {
+            if let Ok(connected) = client.of_observer(observer.clone()) {
+                observers.insert(observer.id, connected);
+                self.replicas.push(observer);
+            }
+        }
+    }
+
+    /// The observers that have been added.
+    pub(super) fn observers(&self) -> Vec<Member> {
+        self.replicas.iter().filter(|it| self.client_of(it).observes()).cloned().collect()
+    }
+
+    /// The client that is connected to this replica.
+    pub(super) fn client_of(&self, replica: &Member) -> &Client {
+        self.observers.as_ref().and_then(|it| it.get(&replica.id)).unwrap_or(&self.client)
+    }
+}

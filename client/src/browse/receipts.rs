@@ -1,0 +1,176 @@
+//! Assembles the receipt of any request, and adds a checkpoint where that proves more.
+
+use conclave_consensus::clients::client::header_claims::MarkedHeader;
+use conclave_consensus::clients::frames::browse_wire::{Entry, Unavailable};
+use conclave_consensus::clients::receipt::{AnyReceipt, CertifiedReceipt, HEADERS_MAX, Receipt};
+use conclave_consensus::common::version::ClusterVersion;
+use conclave_consensus::execution::anchors;
+use conclave_consensus::execution::sessions::RequestPosition;
+use conclave_consensus::execution::state_proof::{ProvenState, RowName};
+
+use super::asking::NoReply;
+use super::{BrowseError, Browser, Mark};
+use crate::client::Client;
+use crate::error::ClientError;
+
+/// Why a receipt has an earlier version by default.
+pub(crate) const BEFORE_VERSION_3: &str = "the cluster has not switched to version 3";
+
+/// The newest version that a receipt may have. Releases before 0.5 refuse version 3.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ReceiptVersion {
+    /// Version 3 once the cluster has switched to its version 3, or where no other receipt can be had.
+    #[default]
+    OfCluster,
+    /// Version 2.
+    Second,
+    /// Version 3.
+    Third,
+}
+
+/// A receipt that a [`Browser`] has assembled and verified.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct FetchedReceipt {
+    /// The receipt.
+    pub receipt: AnyReceipt,
+    /// The reason why it lacks the client's organization or the application's version, unless that was asked for.
+    pub incomplete: Option<String>,
+}
+
+impl ReceiptVersion {
+    /// Whether a receipt that has attestations gets a checkpoint too.
+    pub(crate) fn certifies(self, client: &Client) -> bool {
+        match self {
+            Self::OfCluster => client.cluster_version() >= ClusterVersion::THIRD,
+            Self::Second => false,
+            Self::Third => true,
+        }
+    }
+}
+
+impl Browser {
+    /// Assembles and verifies the receipt of a request of any block that a voter or an observer holds. It discloses the
+    /// whole transaction. For a block of the last seconds this may wait for a checkpoint.
+    ///
+    /// # Errors
+    /// When the cluster has no receipts, no replica holds the block, or it can be proven neither by attestations nor by
+    /// a checkpoint.
+    pub async fn fetch_receipt(
+        &mut self,
+        position: RequestPosition,
+        version: ReceiptVersion,
+    ) -> Result<FetchedReceipt, BrowseError> {
+        let whole = |receipt| FetchedReceipt { receipt, incomplete: None };
+        if version == ReceiptVersion::Second {
+            return self.receipt(position).await.map(AnyReceipt::Attested).map(whole);
+        }
+        let receipt = self.request_at(position).await?;
+        if receipt.attestations.is_empty() {
+            return self.certify(receipt).await.map(whole);
+        }
+        let clients = &self.client.genesis().clients;
+        let is_listed = clients.iter().any(|it| it.key == receipt.request.key().client);
+        let adds = |name: &RowName| !is_listed || matches!(name, RowName::Deployed(_));
+        let lacks_rows = receipt.row_names().iter().any(adds);
+        let mut why = BEFORE_VERSION_3.to_owned();
+        if version.certifies(&self.client) && (lacks_rows || position.height <= self.last_change())
+        {
+            match self.certify(receipt.clone()).await {
+                Ok(certified) => return Ok(whole(certified)),
+                Err(error) => why = error.to_string(),
+            }
+        }
+        let receipt = AnyReceipt::Attested(receipt);
+        Ok(FetchedReceipt { receipt, incomplete: lacks_rows.then_some(why) })
+    }
+
+    /// As [`Self::fetch_receipt`], in version 1 or 2.
+    ///
+    /// # Errors
+    /// When the cluster has no receipts, or fewer than f+1 members of the block's epoch attest the block.
+    pub async fn receipt(&mut self, position: RequestPosition) -> Result<Receipt, BrowseError> {
+        let (receipt, height) = (self.request_at(position).await?, position.height);
+        if !receipt.attestations.is_empty() {
+            return Ok(receipt);
+        }
+        if self.failures.values().any(NoReply::may_pass) {
+            return Err(self.unavailable(&format!("enough attestations of block {height}")));
+        }
+        Err(BrowseError::NotFound(format!(
+            "too few of the replicas that decided block {height} still have it and their keys, so only a receipt of \
+             version 3 can prove it"
+        )))
+    }
+
+    /// A state of the present members with the row of this client itself. It can be fetched while a request is in flight.
+    #[cfg(feature = "cli")]
+    pub(crate) async fn own_row(client: &Client) -> Result<ProvenState, BrowseError> {
+        let mut browser = Self::new(client).await?;
+        let names = [RowName::Client(client.key())];
+        let has_row = |state: &ProvenState| state.existing_row(&names[0]).is_some();
+        let mut least = browser.last_change().next();
+        // Each round waits for a later checkpoint. The caller ends the wait.
+        loop {
+            let state = browser.state(&names, least, has_row).await?;
+            if has_row(&state) {
+                return Ok(state);
+            }
+            least = state.checkpoint().height().next();
+        }
+    }
+
+    /// A request with its block, and with attestations if they prove the block.
+    async fn request_at(&mut self, position: RequestPosition) -> Result<Receipt, BrowseError> {
+        self.require_signatures()?;
+        let RequestPosition { height, index } = position;
+        let MarkedHeader { header, mark, attestations } = self.header(height).await?;
+        let attestations = if mark == Mark::Proven { attestations } else { Vec::new() };
+        let epochs = self.chain.links_before(header.epoch).to_vec();
+        let mut receipt = None;
+        let page = self.page(&header, index, 1, |_, _, entries| {
+            let Some(Entry { request, result, path, .. }) = entries.first().cloned() else {
+                return Err(NoReply::Unavailable(Unavailable::Missing(height)));
+            };
+            let (header, attestations) = (header.clone(), attestations.clone());
+            let made =
+                Receipt { request, result, path, header, attestations, epochs: epochs.clone() };
+            made.verify_request().map_err(|error| {
+                NoReply::Wrong(format!("sent a request that makes no receipt ({error})"))
+            })?;
+            receipt = Some(made);
+            Ok(())
+        });
+        page.await?;
+        receipt.ok_or_else(|| self.unavailable(&format!("request {index} of block {height}")))
+    }
+
+    /// Adds rows to a receipt, and hangs its block on the checkpoint unless the present members attest it.
+    async fn certify(&mut self, receipt: Receipt) -> Result<AnyReceipt, BrowseError> {
+        let (height, is_attested) = (receipt.header.height, !receipt.attestations.is_empty());
+        let names = [receipt.row_names(), RowName::anchors_above(height).to_vec()].concat();
+        let state = self.state(&names, height, |state| state.is_near(height)).await?;
+        let certified = if is_attested && height > self.last_change() {
+            CertifiedReceipt::attested(receipt, &state)
+        } else {
+            // Megabytes of headers are worth it only where there is no other receipt.
+            let headers_max = if is_attested { anchors::INTERVAL } else { HEADERS_MAX };
+            let chain = self.chain_down_to(height, &state, headers_max).await?;
+            CertifiedReceipt::chained(receipt, chain.headers_above(height), &state, &self.chain)
+        };
+        let certified = AnyReceipt::Certified(certified);
+        // The header may have been one replica's word so far.
+        certified.verify(self.client.genesis(), &[]).map_err(|error| {
+            BrowseError::Unavailable(format!(
+                "the receipt of block {height} does not hold: {error}"
+            ))
+        })?;
+        Ok(certified)
+    }
+
+    pub(super) fn require_signatures(&self) -> Result<(), ClientError> {
+        let why = "this cluster has no receipts: its replicas are trusted not to lie";
+        if self.replicas_may_lie() { Ok(()) } else { Err(ClientError::Invalid(why.to_owned())) }
+    }
+}

@@ -1,0 +1,196 @@
+//! Fetches rows of a certified state, and the old headers that hang on it.
+
+use conclave_consensus::clients::client::header_chain::HeaderChain;
+use conclave_consensus::clients::frames::browse_wire::{Query, Reply};
+use conclave_consensus::clients::frames::read_wire::Consistency;
+use conclave_consensus::clients::receipt::ValueProof;
+use conclave_consensus::common::membership::Member;
+use conclave_consensus::common::message::BlockHeader;
+use conclave_consensus::common::types::Sequence;
+use conclave_consensus::execution::anchors::SUBMITTED_MAX;
+use conclave_consensus::execution::kv::Transaction;
+use conclave_consensus::execution::state_proof::{
+    ProvenState, RowName, StateProof, StateProofError,
+};
+use std::collections::BTreeSet;
+
+use super::asking::NoReply;
+use super::{BrowseError, Browser};
+use crate::error::ClientError;
+
+/// The headers with which an owner can lower the lowest anchor.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Unanchored {
+    /// The height of the lowest anchor.
+    pub lowest: Sequence,
+    /// The content of one `Operation::Anchor`; empty if no lower header can be had.
+    pub headers: Vec<BlockHeader>,
+    /// The reason why no replica supplied the header below these.
+    pub missing: Option<BrowseError>,
+}
+
+impl Browser {
+    /// Fetches the proof of a key's value, or of its absence.
+    ///
+    /// The proof shows every write that was acknowledged before the call: this orders a read, and waits a few seconds
+    /// for a checkpoint above it. With a client whose reads are [stale](Consistency::Stale), it may be of any age.
+    ///
+    /// # Errors
+    /// When the cluster has no proofs, the key cannot be read, or no checkpoint becomes stable in time.
+    pub async fn value_proof(&mut self, key: &[u8]) -> Result<ValueProof, BrowseError> {
+        self.require_signatures()?;
+        let (bytes, limit) = (key.len(), self.client.limits().key_bytes_max as usize);
+        if bytes > limit {
+            let why = format!("the key has {bytes} bytes; at most {limit} are allowed");
+            return Err(ClientError::Invalid(why).into());
+        }
+        let mut least = Sequence(1);
+        if self.client.consistency() != Consistency::Stale {
+            // A liar could lower the height of a quorum read.
+            let client = self.client.clone().with_quorum_reads(false);
+            least = client.transact(&Transaction::default()).await?.height;
+        }
+        let state = self.state(&[RowName::Store(key.to_vec())], least, |_| true).await?;
+        Ok(ValueProof::new(key, &state, &self.chain).expect("the row was asked for"))
+    }
+
+    /// Fetches the next headers below the lowest anchor, as the state after the block `least` or a later one has it.
+    ///
+    /// # Errors
+    /// When that state cannot be had, or has no anchors.
+    pub async fn unanchored(&mut self, least: Sequence) -> Result<Unanchored, BrowseError> {
+        self.require_signatures()?;
+        let state = self.state(&[RowName::LowestAnchor], least, |_| true).await?;
+        if state.anchor_above(Sequence(0)).is_none() {
+            return Err(BrowseError::NotFound(
+                "the cluster has no anchors before version 3".into(),
+            ));
+        }
+        let mut chain = HeaderChain::above(Sequence(0), &state);
+        let lowest = chain.top();
+        if lowest <= Sequence(1) {
+            return Ok(Unanchored { lowest, headers: Vec::new(), missing: None });
+        }
+        let missing = self.extend(&mut chain, lowest.minus(SUBMITTED_MAX as u64 - 1)).await.err();
+        let headers = Some(chain.headers_above(Sequence(0))).filter(|it| it.len() > 1);
+        Ok(Unanchored { lowest, headers: headers.unwrap_or_default(), missing })
+    }
+
+    /// Proves rows at a checkpoint of at least this height, for which it waits unless that is 0. A liar may reply first
+    /// and with an old state, so one that does not `suffice` is returned only as the newest of a quorum's.
+    pub(super) async fn state(
+        &mut self,
+        names: &[RowName],
+        least: Sequence,
+        suffices: impl Fn(&ProvenState) -> bool,
+    ) -> Result<ProvenState, BrowseError> {
+        let mut replies = self.ask_all(&Query::Prove { rows: names.to_vec(), least });
+        let (mut heard, mut newest) = (Vec::new(), None::<ProvenState>);
+        while let Some((replica, reply)) = self.next(&mut replies).await {
+            let Reply::Prove(proof) = reply else {
+                self.pass_over(&replica, NoReply::unfitting());
+                continue;
+            };
+            let Some(state) = self.verified(&replica, *proof, names, least).await else { continue };
+            heard.push((replica, state.header().clone()));
+            // Former members can certify any state of their time, so the present voters have to name theirs too.
+            let same = heard.iter().filter(|(_, it)| it == state.header()).map(|(by, _)| by);
+            let is_trusted = state.checkpoint().height() > self.last_change()
+                || self.agreement(same).is_some()
+                || self.client.observes();
+            if is_trusted && suffices(&state) {
+                return Ok(state);
+            }
+            let trusted = newest.into_iter().chain(is_trusted.then_some(state));
+            newest = trusted.max_by_key(|it| it.checkpoint().height());
+            if newest.is_some() && heard.len() >= self.chain.members().sizes().quorum() {
+                break;
+            }
+        }
+        newest.ok_or_else(|| self.unavailable("a proof of the state"))
+    }
+
+    async fn verified(
+        &mut self,
+        replica: &Member,
+        proof: StateProof,
+        names: &[RowName],
+        least: Sequence,
+    ) -> Option<ProvenState> {
+        if proof.checkpoint.header.membership != self.chain.members().digest() {
+            // The members may have changed during the wait. If they cannot be learned, the proof fails below.
+            let _ = self.learn_epochs().await;
+        }
+        let why = match proof.verify(&self.chain, names, least) {
+            Ok(state) => return Some(state),
+            Err(StateProofError::Checkpoint(_)) => NoReply::Unproven,
+            Err(error) => NoReply::Wrong(format!("sent a false proof ({error})")),
+        };
+        self.pass_over(replica, why);
+        None
+    }
+
+    /// The chain of headers from this block up to the state's nearest anchor or its checkpoint.
+    pub(super) async fn chain_down_to(
+        &mut self,
+        height: Sequence,
+        state: &ProvenState,
+        headers_max: u64,
+    ) -> Result<HeaderChain, BrowseError> {
+        let mut chain = HeaderChain::above(height, state);
+        if chain.top().minus(headers_max) > height {
+            return Err(BrowseError::NotFound(format!(
+                "block {height} has no anchor within {headers_max} blocks; once the cluster has version 3, an owner \
+                 adds the anchors with `conclave anchor`"
+            )));
+        }
+        self.extend(&mut chain, height).await.map(|()| chain)
+    }
+
+    /// Takes headers down to this height from one replica for as long as they hold, and then from the next one.
+    pub(super) async fn extend(
+        &mut self,
+        chain: &mut HeaderChain,
+        lowest: Sequence,
+    ) -> Result<(), BrowseError> {
+        let mut asked = BTreeSet::new();
+        while let Some(Query::Headers { highest, .. }) = chain.query(lowest) {
+            let Some(replica) = self.next_source(&mut asked).await else {
+                return Err(self.unavailable(&format!("the header of block {highest}")));
+            };
+            if let Err(why) = self.extend_from(&replica, chain, lowest).await {
+                self.pass_over(&replica, why);
+            }
+        }
+        Ok(())
+    }
+
+    async fn extend_from(
+        &self,
+        replica: &Member,
+        chain: &mut HeaderChain,
+        lowest: Sequence,
+    ) -> Result<(), NoReply> {
+        let mut was_short = false;
+        while let Some(query @ Query::Headers { limit, .. }) = chain.query(lowest) {
+            let Reply::Headers(headers) = self.ask(replica, &query).await? else {
+                return Err(NoReply::unfitting());
+            };
+            // A page is short only where the replica's blocks end. A liar must not drag out the fetch header by header.
+            if std::mem::replace(&mut was_short, headers.len() < limit as usize) {
+                return Err(NoReply::Silent);
+            }
+            if !headers.iter().take(limit as usize).all(|header| chain.push(header)) {
+                return Err(NoReply::Wrong("sent a header that is not in the chain".to_owned()));
+            }
+        }
+        Ok(())
+    }
+
+    /// The last block of the members before the present ones; 0 if they never changed.
+    pub(super) fn last_change(&self) -> Sequence {
+        let changes = self.chain.links_before(self.chain.newest());
+        changes.last().map_or(Sequence(0), |link| link.header.height)
+    }
+}

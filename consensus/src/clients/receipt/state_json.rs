@@ -1,0 +1,185 @@
+//! The text form of version 3. A request has the fields of the earlier versions, and these:
+//!
+//! | field        | content                                                            |
+//! |--------------|--------------------------------------------------------------------|
+//! | `headers`    | the encoding of each header above the block                        |
+//! | `checkpoint` | its header and its certificate                                     |
+//! | `rows`       | by their kind: the row's value, and the encoding of the trie's nodes |
+//!
+//! The proof of a value has `format`, `reading`, `key`, `row`, `checkpoint` and `epochs`.
+
+use super::json::{Text, check_canonical, hex_bytes, parse, pretty};
+use super::reading::Reading;
+use super::{
+    AnyReceipt, CertifiedReceipt, HEADERS_MAX, Receipt, ReceiptError, RowKind, ValueProof,
+};
+use crate::common::epoch_chain::EpochLink;
+use crate::common::wire;
+use crate::execution::staging::TransferTarget;
+use crate::execution::state_proof::RowProof;
+use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+const FORMAT: &str = "conclave receipt, version 3";
+
+/// The fields that tell the kinds of receipts apart.
+#[derive(Deserialize)]
+struct Outline {
+    format: String,
+    key: Option<IgnoredAny>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct CertifiedText {
+    #[serde(flatten)]
+    request: Text,
+    headers: Vec<Hex>,
+    checkpoint: TransferTarget,
+    rows: Rows,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ValueText {
+    format: String,
+    reading: Reading,
+    key: Hex,
+    row: RowText,
+    checkpoint: TransferTarget,
+    epochs: Vec<EpochLink>,
+}
+
+/// A map would accept a name twice, and other programs might then read the row that was not checked.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Rows {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    client: Option<RowText>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    former_client: Option<RowText>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    deployed: Option<RowText>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    anchor: Option<RowText>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lowest_anchor: Option<RowText>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct RowText {
+    value: Option<Hex>,
+    nodes: Hex,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Hex(#[serde(with = "hex_bytes")] Vec<u8>);
+
+impl AnyReceipt {
+    /// The text form.
+    #[must_use]
+    pub fn to_json(&self) -> String {
+        match self {
+            Self::Attested(it) => it.to_json(),
+            Self::Certified(it) => pretty(&CertifiedText::of(it)),
+            Self::Value(it) => pretty(&ValueText::of(it)),
+        }
+    }
+
+    /// Reads the text form. Checks that its fields agree with each other; only [`Self::verify`] checks what they prove.
+    ///
+    /// # Errors
+    /// As [`Receipt::from_json`].
+    pub fn from_json(json: &str) -> Result<Self, ReceiptError> {
+        let outline: Outline = parse(json)?;
+        if outline.format != FORMAT {
+            Receipt::from_attested_json(json, &outline.format).map(Self::Attested)
+        } else if outline.key.is_some() {
+            let proof = parse::<ValueText>(json)?.read()?;
+            check_canonical(json, &ValueText::of(&proof)).map(|()| Self::Value(proof))
+        } else {
+            let receipt = parse::<CertifiedText>(json)?.read()?;
+            check_canonical(json, &CertifiedText::of(&receipt)).map(|()| Self::Certified(receipt))
+        }
+    }
+}
+
+impl CertifiedText {
+    fn of(certified: &CertifiedReceipt) -> Self {
+        let mut rows = Rows::default();
+        for (kind, field) in rows.fields() {
+            *field = certified.rows.get(&kind).map(RowText::of);
+        }
+        let mut request = certified.receipt.text();
+        request.format = FORMAT.to_owned();
+        let headers = certified.headers.iter().map(Hex::of).collect();
+        Self { request, headers, checkpoint: certified.checkpoint.clone(), rows }
+    }
+
+    fn read(mut self) -> Result<CertifiedReceipt, ReceiptError> {
+        if self.headers.len() as u64 > HEADERS_MAX {
+            return Err(ReceiptError::Text(format!("it has more than {HEADERS_MAX} headers")));
+        }
+        let mut rows = BTreeMap::new();
+        for (kind, field) in self.rows.fields() {
+            rows.extend(field.take().map(RowText::read).transpose()?.map(|row| (kind, row)));
+        }
+        let headers =
+            self.headers.iter().map(|it| it.read("a header")).collect::<Result<_, _>>()?;
+        let (receipt, checkpoint) = (self.request.read()?, self.checkpoint);
+        Ok(CertifiedReceipt { receipt, headers, checkpoint, rows })
+    }
+}
+
+impl ValueText {
+    fn of(proof: &ValueProof) -> Self {
+        Self {
+            format: FORMAT.to_owned(),
+            reading: Reading::of_value(proof),
+            key: Hex(proof.key.clone()),
+            row: RowText::of(&proof.row),
+            checkpoint: proof.checkpoint.clone(),
+            epochs: proof.epochs.clone(),
+        }
+    }
+
+    fn read(self) -> Result<ValueProof, ReceiptError> {
+        let Self { key, row, checkpoint, epochs, .. } = self;
+        Ok(ValueProof { key: key.0, row: row.read()?, checkpoint, epochs })
+    }
+}
+
+impl Rows {
+    fn fields(&mut self) -> [(RowKind, &mut Option<RowText>); 5] {
+        [
+            (RowKind::Client, &mut self.client),
+            (RowKind::FormerClient, &mut self.former_client),
+            (RowKind::Deployed, &mut self.deployed),
+            (RowKind::Anchor, &mut self.anchor),
+            (RowKind::LowestAnchor, &mut self.lowest_anchor),
+        ]
+    }
+}
+
+impl RowText {
+    fn of(row: &RowProof) -> Self {
+        Self { value: row.value.as_ref().map(|it| Hex(it.to_vec())), nodes: Hex::of(&row.nodes) }
+    }
+
+    fn read(self) -> Result<RowProof, ReceiptError> {
+        let nodes = self.nodes.read("the proof of a row")?;
+        Ok(RowProof { value: self.value.map(|it| it.0.into()), nodes })
+    }
+}
+
+impl Hex {
+    fn of(value: &impl Serialize) -> Self {
+        Self(wire::encode(value))
+    }
+
+    fn read<T: Serialize + DeserializeOwned>(&self, what: &str) -> Result<T, ReceiptError> {
+        let decoded = wire::decode(&self.0, wire::CONTROL_BYTES_MAX);
+        decoded.map_err(|_| ReceiptError::Text(format!("{what} is not in the expected encoding")))
+    }
+}
