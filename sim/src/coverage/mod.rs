@@ -41,6 +41,8 @@ pub const MARKS: &[Mark] = &[
     required("a block that differs is set aside", "Checkpoints"),
     required("a ledger is disputed", "Checkpoints"),
     required("a dispute ends", "Checkpoints"),
+    required("a value is proven", "Proofs"),
+    required("a receipt hangs on an anchor", "Proofs"),
     required("a browser makes a receipt", "Proofs"),
     required("f+1 earlier members attest a forged block", "Proofs"),
     required("former members sign outside their epoch", "Proofs"),

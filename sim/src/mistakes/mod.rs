@@ -9,6 +9,7 @@ mod coordination;
 mod disputes;
 mod headers;
 mod members;
+mod proofs;
 mod pruning;
 mod reads;
 mod tendermint;
@@ -216,6 +217,7 @@ pub fn all() -> impl Iterator<Item = &'static Mistake> {
     ALL.iter()
         .chain(members::ALL)
         .chain(headers::ALL)
+        .chain(proofs::ALL)
         .chain(voters::ALL)
         .chain(reads::ALL)
         .chain(disputes::ALL)

@@ -1,12 +1,17 @@
 //! Changes that governance has to deny. Operators try them like any others, and the checks judge what is accepted.
 
-use super::errand::Errand;
+use super::errand::{Errand, Step};
 use super::wishes::{decide, join_replica, set_limit};
 use super::{Operators, Scene, Whom};
+use crate::adversary::history_forgers;
 use crate::engine::Simulated;
 use crate::keys;
-use conclave_consensus::common::types::ReplicaId;
-use conclave_consensus::execution::governance::{Motion, Seating};
+use conclave_consensus::clients::frames::browse_wire::{Query, Reply};
+use conclave_consensus::common::types::{ReplicaId, Sequence};
+use conclave_consensus::common::wire;
+use conclave_consensus::execution::anchors::Anchor;
+use conclave_consensus::execution::governance::{Motion, Operation, Seating};
+use conclave_consensus::execution::state_proof::RowName;
 
 /// An id that no replica of a simulation has.
 const UNUSED_ID: u16 = 900;
@@ -24,6 +29,8 @@ pub enum Abuse {
     ShortTimeout,
     /// A replica gets two new keys on one day.
     TwoRotations,
+    /// An owner anchors forged headers, and then the true ones.
+    InventedPast,
 }
 
 impl Abuse {
@@ -34,6 +41,7 @@ impl Abuse {
         Self::Concentration,
         Self::ShortTimeout,
         Self::TwoRotations,
+        Self::InventedPast,
     ];
 }
 
@@ -73,6 +81,7 @@ impl Operators {
                 let present = scene.chronicle().roster.configuration.limits.view_change_timeout_ms;
                 (present > 100).then(|| set_limit("view_change_timeout_ms", 50, 0))?
             }
+            Abuse::InventedPast => anchor_the_past(scene)?,
             Abuse::TwoRotations => {
                 let id = self.subject(Whom::Anybody, scene)?;
                 [self.rotation(id, scene)?, self.rotation(id, scene)?]
@@ -83,4 +92,21 @@ impl Operators {
         };
         Some(Errand::new(steps, scene.fabric.now))
     }
+}
+
+/// The steps that submit the headers below the lowest anchor twice, first with a forged one among them.
+fn anchor_the_past<E: Simulated>(scene: &Scene<'_, E>) -> Option<Vec<Step>> {
+    let mut truth = scene.nodes.iter().find_map(|node| {
+        let query = Query::Prove { rows: vec![RowName::LowestAnchor], least: Sequence(0) };
+        let Reply::Prove(proof) = node.browse(&query)? else { return None };
+        let lowest: Anchor = wire::decode_stored(proof.rows[0].value.as_ref()?).ok()?;
+        let query = Query::Headers { highest: lowest.height, limit: 32 };
+        let Reply::Headers(headers) = node.browse(&query)? else { return None };
+        Some(headers)
+    })?;
+    truth.reverse();
+    let mut forged = truth.clone();
+    forged[0] = history_forgers::with_other_results(&truth[0]);
+    let send = |headers| Step::Send(keys::owner(0).public(), Operation::Anchor(headers).encode());
+    Some(vec![send(forged), send(truth)])
 }

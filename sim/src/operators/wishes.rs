@@ -71,6 +71,7 @@ const NAMED: &[(&str, Wish)] = &[
     ("return", Wish::Abuse(Abuse::Return)),
     ("concentration", Wish::Abuse(Abuse::Concentration)),
     ("short-timeout", Wish::Abuse(Abuse::ShortTimeout)),
+    ("invented-past", Wish::Abuse(Abuse::InventedPast)),
     ("two-rotations", Wish::Abuse(Abuse::TwoRotations)),
 ];
 

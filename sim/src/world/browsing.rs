@@ -3,10 +3,12 @@
 //!
 //! A visit takes no time and has a generator of its own, so it changes no run.
 
+use super::proving::Prover;
 use crate::adversary::history_forgers;
 use crate::check::Fact;
 use crate::engine::Simulated;
 use crate::fabric::Fabric;
+use crate::keys;
 use crate::node::Node;
 use crate::random::Random;
 use conclave_consensus::clients::client::header_claims::{HeaderClaims, Mark, MarkedHeader};
@@ -16,8 +18,9 @@ use conclave_consensus::clients::server::browse_server::BrowseServer;
 use conclave_consensus::common::epoch_chain::{EpochChain, EpochLink};
 use conclave_consensus::common::membership::{Genesis, Member};
 use conclave_consensus::common::message::BlockHeader;
-use conclave_consensus::common::types::{Epoch, Sequence, Timestamp};
+use conclave_consensus::common::types::{ClientId, Epoch, Sequence, Timestamp};
 use conclave_consensus::execution::sessions::RequestPosition;
+use conclave_consensus::execution::state_proof::ProvenState;
 use conclave_crypto::reached;
 use conclave_crypto::signature::Signature;
 
@@ -30,12 +33,16 @@ const PAUSE: (u64, u64) = (200_000, 2_000_000);
 /// The receipts that are kept as pins for later ones.
 const PINS_MAX: usize = 4;
 
+/// The blocks that one visit hangs on a checkpoint.
+const RECEIPTS_PER_VISIT: usize = 3;
+
 /// The visits of a run.
 pub(super) struct Visitor {
     random: Random,
     next_at: u64,
     chain: EpochChain,
     pins: Vec<Receipt>,
+    states: Vec<ProvenState>,
 }
 
 impl Visitor {
@@ -44,7 +51,7 @@ impl Visitor {
         let chain = genesis.faults().replicas_may_lie().then(|| EpochChain::new(genesis))?;
         let chain = chain.expect("keys made from seeds are usable");
         let random = Random::new(seed ^ u64::from_le_bytes(*b"browsing"));
-        Some(Self { random, next_at: PAUSE.0, chain, pins: Vec::new() })
+        Some(Self { random, next_at: PAUSE.0, chain, pins: Vec::new(), states: Vec::new() })
     }
 
     pub(super) fn is_due(&self, now: u64) -> bool {
@@ -85,7 +92,28 @@ impl Visitor {
         if let Some(proven) = self.weigh(&replies, &members)? {
             self.make_receipt(&fabric.genesis, sound, proven, &members)?;
         }
-        self.refuse_misplaced(truth, &members)
+        self.refuse_misplaced(truth, &members)?;
+        let node = sound[self.random.index(sound.len())];
+        self.prove(&fabric.genesis, node, tip)
+    }
+
+    /// Asks one replica for proofs of values, and for receipts that hang on its checkpoint.
+    fn prove<E: Simulated>(
+        &mut self,
+        genesis: &Genesis,
+        node: &Node<E>,
+        tip: Sequence,
+    ) -> Result<(), String> {
+        let prover = Prover { genesis, chain: &self.chain, node };
+        prover.prove_values(&mut self.random)?;
+        prover.check_lowest_anchor()?;
+        for _ in 0..RECEIPTS_PER_VISIT {
+            if let Some(receipt) = node.unattested(Sequence(1 + self.random.below(tip.0))) {
+                prover.chain_receipt(&receipt, &self.pins, &mut self.states)?;
+            }
+        }
+        let Some(newest) = self.pins.last() else { return Ok(()) };
+        self.states.iter().try_for_each(|state| prover.attach(newest, state))
     }
 
     fn learn_epochs<E: Simulated>(&mut self, node: &Node<E>) -> Result<(), String> {
@@ -153,14 +181,11 @@ impl Visitor {
         members: &[Member],
     ) -> Result<(), String> {
         let height = header.height;
-        let query = Query::Block { from: RequestPosition { height, index: 0 }, limit: 1 };
-        let entry = sound.iter().find_map(|node| match node.browse(&query)? {
-            Reply::Block { mut entries, .. } => entries.pop(),
-            _ => None,
-        });
-        let Some(Entry { request, result, path, .. }) = entry else { return Ok(()) };
+        let Some(bare) = sound.iter().find_map(|node| node.unattested(height)) else {
+            return Ok(());
+        };
         let epochs = self.chain.links_before(header.epoch).to_vec();
-        let receipt = Receipt { request, result, path, header, attestations, epochs };
+        let receipt = Receipt { header, attestations, epochs, ..bare };
         let verified = receipt.verify_against(genesis, &self.pins);
         verified.map_err(|error| format!("the receipt of block {height} is refused: {error}"))?;
         reached!("a browser makes a receipt");
@@ -219,10 +244,35 @@ impl<E: Simulated> Node<E> {
         attested
     }
 
-    /// Its reply to a query, while it runs.
-    fn browse(&self, query: &Query) -> Option<Reply> {
+    /// The first request of a block, as a receipt that nothing proves yet.
+    fn unattested(&self, height: Sequence) -> Option<Receipt> {
+        let query = Query::Block { from: RequestPosition { height, index: 0 }, limit: 1 };
+        let Reply::Block { mut entries, .. } = self.browse(&query)? else { return None };
+        let Entry { request, result, path, .. } = entries.pop()?;
+        let header = self.process.as_ref()?.reader.header(height).expect("memory can be read")?;
+        Some(Receipt {
+            request,
+            result,
+            path,
+            header,
+            attestations: Vec::new(),
+            epochs: Vec::new(),
+        })
+    }
+
+    /// Its reply to a client's query, while it runs.
+    pub(crate) fn browse(&self, query: &Query) -> Option<Reply> {
+        self.browse_as(&keys::client(0).public(), query)
+    }
+
+    pub(super) fn browse_as(&self, asker: &ClientId, query: &Query) -> Option<Reply> {
         let process = self.process.as_ref()?;
         let mut server = BrowseServer::open(process.reader.clone()).expect("memory can be read");
-        Some(server.serve(query, process.is_rejoining()).expect("memory can be read").reply)
+        Some(
+            server
+                .serve_to(Some(asker), query, process.is_rejoining())
+                .expect("memory can be read")
+                .reply,
+        )
     }
 }

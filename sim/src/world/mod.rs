@@ -7,6 +7,7 @@
 pub(crate) mod backups;
 pub(crate) mod browsing;
 mod members;
+mod proving;
 mod quiet;
 mod strikes;
 mod waiters;

@@ -1,0 +1,43 @@
+//! The mistakes in proofs of rows and in anchors.
+
+use super::members::QUIET;
+use super::{Mistake, Shape, mistake};
+use crate::world::browsing;
+
+const PROVEN: &[&str] = &[browsing::NAME];
+
+pub(super) const ALL: &[Mistake] = &[
+    mistake(
+        "proof-of-an-old-state",
+        "a checkpoint below the read proves a value",
+        PROVEN,
+        &[QUIET],
+    ),
+    mistake("row-of-another-key", "any row passes for the one that is meant", PROVEN, &[QUIET]),
+    mistake("value-proven-to-an-owner", "an owner gets rows of the store", PROVEN, &[QUIET]),
+    mistake("header-beside-its-anchor", "an anchor proves any header", PROVEN, &[QUIET]),
+    mistake(
+        "vote-of-a-client",
+        "a client's row names the organization behind an operation of governance",
+        PROVEN,
+        &[Shape { wish: Some("clients"), ..QUIET }],
+    ),
+    mistake(
+        "rows-of-earlier-members",
+        "a checkpoint of former members may stand beside attestations",
+        PROVEN,
+        &[Shape { wish: Some("rotate"), ..QUIET }],
+    ),
+    mistake(
+        "version-of-an-old-state",
+        "a state before a call proves the application's version",
+        PROVEN,
+        &[Shape { application: Some("probe"), ..QUIET }],
+    ),
+    mistake(
+        "invented-past-anchored",
+        "an owner's headers need not lead to the lowest anchor",
+        PROVEN,
+        &[Shape { wish: Some("invented-past"), ..QUIET }],
+    ),
+];
