@@ -1,9 +1,13 @@
 //! The console's screen "Ledger" in a browser.
 
+use conclave_client::{Client, browse};
+use conclave_config::home::client_config::ClientHome;
+use conclave_consensus::common::types::Sequence;
 use conclave_tests::browser::Browser;
 use conclave_tests::cluster::{Cluster, Setup};
 use conclave_tests::wait;
 use serde_json::json;
+use std::collections::BTreeSet;
 
 use crate::view::open;
 
@@ -28,6 +32,24 @@ fn transact(cluster: &Cluster, client: usize, lines: &[String]) {
     cluster
         .conclave_with_input(client, &["txn"], &format!("\n{}\n\n", lines.join("\n")))
         .succeeds();
+}
+
+/// The number of different requests in the ledger. Neither its height nor the replicas' counter tells that: an idle
+/// primary adds empty blocks, and orders a request again if a backup's copy arrives after the decision.
+fn distinct_requests(cluster: &Cluster) -> usize {
+    let home = ClientHome::load(cluster.client_home(1)).expect("a home");
+    let tip = cluster.wait_settled(1);
+    tokio::runtime::Runtime::new().expect("a runtime").block_on(async {
+        let client = Client::connect(home).expect("a client").with_timeout(wait::DEADLINE);
+        let mut ledger = browse::Browser::open(&client).await.expect("the replicas run");
+        let mut digests = BTreeSet::new();
+        for height in (1..=tip).map(Sequence) {
+            let block = ledger.block(height, 0, u32::MAX).await.expect("nothing is pruned");
+            digests.extend(block.requests.iter().map(|it| it.request.digest()));
+        }
+        client.close().await;
+        digests.len()
+    })
 }
 
 fn write_shipments(cluster: &Cluster) {
@@ -55,13 +77,11 @@ fn write_shipments(cluster: &Cluster) {
 #[test]
 fn a_key_is_found_in_the_tree_and_each_version_has_its_block_and_receipt() {
     let Some(browser) = Browser::start(1280, 720) else { return };
-    // A client orders a read after a quarter of this timeout and sends a request again after half of it, and either
-    // would add a request.
+    // A client orders a read after a quarter of this timeout, which would add a request.
     let cluster = Cluster::start_with(&Setup::default().limit("view_change_timeout_ms", 40_000));
     write_shipments(&cluster);
     cluster.wait_settled(1);
-    // An idle primary adds empty blocks for checkpoints, so the height cannot tell what browsing adds.
-    let requests = || cluster.nodes[0].metric("conclave_requests_total").expect("a metric") as u64;
+    let requests = || distinct_requests(&cluster);
     let before = requests();
     let page = open(&cluster);
     browser.open(&format!("{}#ledger", page.url()));
@@ -96,6 +116,9 @@ fn a_key_is_found_in_the_tree_and_each_version_has_its_block_and_receipt() {
     let receipt = cluster.conclave(0, &["receipt", "get", "shipment/7", "--out", "-"]).succeeds();
     drop_file(&browser, "mine.json", &json!(receipt.stdout).to_string());
     browser.until_text(".result", "set shipment/7 to “delivered”");
+    let proof = cluster.conclave(0, &["get", "shipment/3", "--proof", "-"]).succeeds();
+    drop_file(&browser, "value.json", &json!(proof.stdout).to_string());
+    browser.until_text(".result", "shipment/3 was “sailing”");
     drop_file(&browser, "photo.png", "new Uint8Array([137, 80, 78, 71, 0, 255])");
     browser.until_text(".result", "This file is not a receipt.");
     drop_file(&browser, "film.mp4", "new Uint8Array(100e6)");
