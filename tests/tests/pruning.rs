@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use std::fs;
 
 /// Makes a cluster that has switched and is stopped, and whose replicas will keep no more blocks than they have to.
-fn pruning(setup: Setup) -> Cluster {
+pub(crate) fn pruning(setup: Setup) -> Cluster {
     let mut cluster =
         Cluster::start_with(&setup.limit("checkpoint_interval", 16).limit("window", 32));
     cluster.wait_owned();
@@ -30,10 +30,11 @@ fn wait_for_floor_above(node: &Node, height: u64) {
     });
 }
 
-/// Runs a load until all replicas that run have pruned this block.
-fn prune_through(cluster: &Cluster, name: &str, height: u64) {
+/// Runs a load until all voters that run have pruned this block.
+pub(crate) fn prune_through(cluster: &Cluster, name: &str, height: u64) {
     let load = Workload::start(cluster.client_home(1), name, 2);
-    let running = cluster.nodes.iter().filter(|node| node.is_running());
+    let running =
+        cluster.voters.iter().map(|id| &cluster.nodes[*id]).filter(|node| node.is_running());
     running.for_each(|node| wait_for_floor_above(node, height));
     assert!(load.finish().failed.is_empty());
 }
