@@ -18,7 +18,8 @@ const LENGTH_BYTES: usize = 8;
 pub struct Implied {
     /// The keys that were removed, in that order. A vote lists them only as far as its result has capacity.
     pub removed: Vec<ByteBuf>,
-    /// The value of each put that ran and named none, in order.
+    /// The value of each put that ran and named none, in order. From cluster version 3 on, the stamp of a claim on a
+    /// lock may follow them (`stamp.rs`).
     pub kept: Vec<ByteBuf>,
 }
 

@@ -16,6 +16,7 @@ mod changes;
 mod implied;
 mod revisions;
 mod row;
+pub(crate) mod stamp;
 mod store;
 #[cfg(test)]
 mod tests;

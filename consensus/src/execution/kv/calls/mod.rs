@@ -9,7 +9,7 @@ mod tests;
 
 use super::call::{Call, CallError, Reply, Response, Revision};
 use super::implied::charged;
-use super::{Budget, Implied, Revisions, Writer};
+use super::{Budget, Implied, Revisions, Writer, stamp};
 use crate::common::outcome::Refusal;
 use crate::execution::leases;
 use crate::execution::overlay::TransactionView;
@@ -88,7 +88,11 @@ fn run(
     let response = match &call {
         Call::Barrier => Response::Barrier { compacted: before.compacted },
         Call::Op(op) => {
-            Response::Op(ops::execute(&mut writer, context, &mut implied, before, op, &offsets)?)
+            let result = ops::execute(&mut writer, context, &mut implied, before, op, &offsets)?;
+            if let Some(stamp) = stamp::make(writer.view(), op, &result)? {
+                implied.kept.push(charged(&stamp, &mut context.budget)?);
+            }
+            Response::Op(result)
         }
         Call::Compact(revision) => {
             compacted(before, *revision)?.store(writer.view());
