@@ -15,6 +15,7 @@ use conclave_consensus::execution::kv::{
     Answer, KeyValue, Operation, OperationResult, Target, Transaction, prefix_end,
 };
 use conclave_crypto::digest::Digest;
+use conclave_crypto::keys::SecretKey;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
@@ -224,6 +225,11 @@ impl Client {
         tokio::spawn(driver.run(receiver, urgent_receiver));
         let (about, consistency) = (Arc::new(about), Consistency::default());
         Ok(Self { commands, urgent, about, timeout, consistency, quorum_reads: !receipts })
+    }
+
+    /// The key with which this client signs its fencing tokens.
+    pub(crate) fn secret_key(&self) -> &SecretKey {
+        &self.about.home.key
     }
 
     /// The same client, with another limit on how long a call waits for its answer; a year at most.

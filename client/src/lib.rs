@@ -67,7 +67,9 @@ pub use applications::{ApplicationError, Replied};
 pub use calls::{CallFailure, Called};
 pub use client::{Client, Committed, DetailedStatus, ReplicaStatus, Swapped};
 pub use conclave_consensus::clients::client::watch::{Update, WatchId, WatchOptions};
-pub use conclave_consensus::clients::lock::{Fence, FencingToken, TokenError};
+pub use conclave_consensus::clients::lock::{
+    Fence, FenceError, FencingToken, TokenError, VerifiedToken,
+};
 pub use error::ClientError;
 pub use governing::{GovernError, Governed};
 pub use lease::{KeepAlive, Lease, LeaseLost, TimeToLive};

@@ -2,8 +2,9 @@
 
 use conclave_consensus::clients::client::watch::WatchOptions;
 use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::clients::lock::{Claim, Standing};
-use conclave_consensus::execution::kv::call::{Call, CallError, KeyRange, Range, Revision};
+use conclave_consensus::clients::lock::{Claim, Standing, token_text};
+use conclave_consensus::clients::receipt::Receipt;
+use conclave_consensus::execution::kv::call::{Call, CallError, Delete, KeyRange, Range, Revision};
 use std::convert::Infallible;
 use std::time::Duration;
 use tokio::runtime::Handle;
@@ -14,6 +15,10 @@ use crate::client::Client;
 use crate::error::ClientError;
 use crate::lease::KeepAlive;
 use crate::watch::WatchError;
+
+/// How often a call is made to get a receipt that proves the token. A reply lacks its attestations only if most members
+/// were replaced while it was in flight.
+const PROOF_ATTEMPTS_MAX: usize = 3;
 
 /// A lease that is kept alive, and its claim on a lock. Dropping it revokes the lease in the background.
 #[derive(Debug)]
@@ -49,18 +54,18 @@ impl Contender {
     /// Gets in line with this value, and waits until it is first.
     pub(crate) async fn acquire(&self, value: &[u8]) -> Result<Acquired, LockError> {
         self.while_leased(async {
-            let mut called = self.client.call(&self.claim.enqueue(value)).await?;
+            let mut called = self.enqueue(value).await?;
+            let creation = receipt(&called);
             loop {
                 let (created, predecessor) = match standing(&called)? {
-                    Standing::Holds { token } => return Ok(Acquired::new(token, &called)),
+                    Standing::Holds { token } => return Ok(self.acquired(token, creation, &called)),
                     Standing::Waits { created, predecessor } => (created, predecessor),
                     Standing::Removed => return Err(LockError::Removed),
                 };
                 let (predecessor, revision) = (KeyRange::key(predecessor), called.revision);
                 retrying(|| until_changed(&self.client, predecessor.clone(), revision)).await?;
                 // The predecessor may have been a waiter that left, and our own key may be gone.
-                let inspect = self.claim.inspect(created);
-                called = retrying(|| self.client.call(&inspect)).await?;
+                called = self.inspect(created).await?;
             }
         })
         .await
@@ -69,9 +74,11 @@ impl Contender {
     /// Gets in line with this value; `None` unless it is first.
     pub(crate) async fn try_acquire(&self, value: &[u8]) -> Result<Option<Acquired>, LockError> {
         self.while_leased(async {
-            let called = self.client.call(&self.claim.enqueue(value)).await?;
+            let called = self.enqueue(value).await?;
             match standing(&called)? {
-                Standing::Holds { token } => Ok(Some(Acquired::new(token, &called))),
+                Standing::Holds { token } => {
+                    Ok(Some(self.acquired(token, receipt(&called), &called)))
+                }
                 Standing::Waits { .. } => Ok(None),
                 Standing::Removed => Err(LockError::Removed),
             }
@@ -124,6 +131,40 @@ impl Contender {
         self.client.call(call).await
     }
 
+    /// Creates the key. Only the receipt of its creation lets this client sign the token. So it starts again if the
+    /// reply has no attestations, or if somebody else had put the key first.
+    async fn enqueue(&self, value: &[u8]) -> Result<Called, CallFailure> {
+        let enqueue = self.claim.enqueue(value);
+        for _ in 1..PROOF_ATTEMPTS_MAX {
+            let called = self.client.call(&enqueue).await?;
+            if !self.client.has_receipts() || (called.proof.is_some() && has_created(&called)?) {
+                return Ok(called);
+            }
+            self.client.call(&Delete::new(KeyRange::key(self.claim.key())).into()).await?;
+        }
+        self.client.call(&enqueue).await
+    }
+
+    /// Finds the standing of the key, again if the reply has no attestations.
+    async fn inspect(&self, created: Revision) -> Result<Called, CallFailure> {
+        let call = self.claim.inspect(created);
+        let inspect = || retrying(|| self.client.call(&call));
+        for _ in 1..PROOF_ATTEMPTS_MAX {
+            let called = inspect().await?;
+            if !self.client.has_receipts() || called.proof.is_some() {
+                return Ok(called);
+            }
+        }
+        inspect().await
+    }
+
+    fn acquired(&self, token: Revision, creation: Option<Receipt>, held: &Called) -> Acquired {
+        let text = creation
+            .zip(receipt(held))
+            .map(|(created, held)| token_text(created, held, self.client.secret_key()));
+        Acquired { token, receipt: text.map(String::into_bytes), revision: held.revision }
+    }
+
     /// Runs `work` until the lease is lost. Its result counts only if the lease is still valid: a reply may be old.
     async fn while_leased<T>(
         &self,
@@ -146,12 +187,6 @@ impl Drop for Contender {
             // If this fails, the lease ends by itself.
             runtime.spawn(async move { drop(client.revoke_lease(lease).await) });
         }
-    }
-}
-
-impl Acquired {
-    fn new(token: Revision, called: &Called) -> Self {
-        Self { token, receipt: called.receipt(), revision: called.revision }
     }
 }
 
@@ -178,6 +213,20 @@ pub(super) async fn retrying<T, F: Future<Output = Result<T, CallFailure>>>(
             result => return result,
         }
     }
+}
+
+fn receipt(called: &Called) -> Option<Receipt> {
+    called.proof.as_deref().map(|(proof, links)| Receipt::new(proof, links))
+}
+
+/// Whether the key that a call has put did not exist before.
+fn has_created(enqueued: &Called) -> Result<bool, CallFailure> {
+    Ok(match standing(enqueued)? {
+        Standing::Holds { token: created } | Standing::Waits { created, .. } => {
+            created == enqueued.revision
+        }
+        Standing::Removed => false,
+    })
 }
 
 fn standing(called: &Called) -> Result<Standing, CallFailure> {

@@ -31,3 +31,5 @@ pub const BUNDLE: u8 = 13;
 pub const SAVE_SNAPSHOT: u8 = 14;
 /// As [`JOIN`], of a key that may become nothing but an owner.
 pub const OWNER_JOIN: u8 = 15;
+/// The statement of a lock's holder that a fencing token is its own. It is signed for epoch 0, and no replica sees it.
+pub const TOKEN: u8 = 16;

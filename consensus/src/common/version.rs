@@ -29,7 +29,8 @@ impl ClusterVersion {
     pub const FIRST: Self = Self(1);
     /// Members, clients and limits change by ordered operations.
     pub const GOVERNED: Self = Self(2);
-    /// Owners' keys are reserved, transactions have budgets, and deployments name their code.
+    /// Owners' keys are reserved, transactions have budgets, deployments name their code, and holders sign their
+    /// fencing tokens.
     pub const THIRD: Self = Self(3);
     /// The highest version that this build executes.
     pub const NEWEST: Self = Self::THIRD;

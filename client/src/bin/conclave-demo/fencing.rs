@@ -16,7 +16,7 @@ use super::story::{ORGANIZATIONS, Story, wrong};
 
 const LOCK: &str = "crane/7";
 
-/// The job that runs under the lock. For each line of its input it gives the crane an order, which carries its receipt.
+/// The job that runs under the lock. For each line of its input it gives the crane an order, with its token file.
 const JOB: &str = r#"while read -r _; do echo "$$ $CONCLAVE_LOCK_RECEIPT"; done"#;
 
 /// On a busy machine a short lease may end before the job has begun. Each further attempt doubles it.
@@ -39,12 +39,14 @@ impl Story {
     pub(super) async fn fence(&mut self, cluster: &Cluster) -> Result<(), Failure> {
         let (first, second) = (ORGANIZATIONS[0], ORGANIZATIONS[1]);
         self.stage.step(slides::FENCE, "The holder of a lock is paused beyond its lease").await?;
-        let mut crane = Fence::new(genesis::load(&cluster.genesis)?, LOCK.as_bytes(), Revision(0));
+        let genesis = genesis::load(&cluster.genesis)?;
+        let mut crane = Fence::new(genesis, LOCK.as_bytes(), Revision(0)).strict();
         let (mut holder, order, ttl_s) = self.pause_a_holder().await?;
         let paused = Instant::now();
         let stale = crane.admit(&order.receipt).map_err(refused)?.revision;
-        self.stage
-            .say(&format!("{first} locks {LOCK}, and the crane accepts its token {stale}"))?;
+        self.stage.say(&format!(
+            "{first} locks {LOCK}, and the crane accepts its signed token {stale}"
+        ))?;
         self.stage.say(&format!("its processes get SIGSTOP; the lease lasts {ttl_s} s"))?;
 
         self.stage.waiting("the replicas vote to end the lease");

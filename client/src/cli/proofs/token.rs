@@ -2,17 +2,22 @@
 
 use clap::{Args, Subcommand};
 use conclave_config::{ExitCode, genesis};
-use conclave_consensus::clients::lock::FencingToken;
+use conclave_consensus::clients::lock::{
+    Fence, FenceError, FencingToken, TokenError, VerifiedToken,
+};
+use conclave_consensus::clients::receipt::RECEIPT_BYTES_MAX;
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::execution::kv::call::Revision;
 use serde_json::{Map, Value, json};
 use std::ffi::OsString;
+use std::fs::File;
+use std::io::Read as _;
 use std::os::unix::ffi::OsStrExt as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use super::receipt::check;
 use crate::cli::common::{Common, require_proofs};
-use crate::cli::output::{Failure, Format, Table, print, print_json};
+use crate::cli::import::decode;
+use crate::cli::output::{Failure, Format, Table, print, print_json, warn};
 use crate::text::insert_bytes;
 
 /// Arguments of `token`.
@@ -24,13 +29,13 @@ pub(crate) struct TokenCommand {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Prints the token that a receipt proves; exits 0 only if its owner held the lock, and it is not stale
+    /// Prints the token that a token file proves; exits 0 only if its signer held the lock, and it is not stale
     Verify(Verify),
 }
 
 #[derive(Debug, Args)]
 struct Verify {
-    /// The holder's receipt, which `conclave lock` names in CONCLAVE_LOCK_RECEIPT
+    /// The holder's token file or receipt, which `conclave lock` names in CONCLAVE_LOCK_RECEIPT
     receipt: PathBuf,
     /// The name of the lock or election
     #[arg(long, value_name = "NAME")]
@@ -41,6 +46,12 @@ struct Verify {
     /// The highest token that you have accepted; a lower one is stale
     #[arg(long, default_value_t = 0, value_name = "TOKEN")]
     at_least: u64,
+    /// A receipt of the same cluster that you trust: earlier members than its own cannot prove a token above --at-least
+    #[arg(long, value_name = "RECEIPT")]
+    pin: Vec<PathBuf>,
+    /// Refuses a receipt without the holder's signature even if it is from before cluster version 3
+    #[arg(long)]
+    strict: bool,
 }
 
 impl TokenCommand {
@@ -49,7 +60,7 @@ impl TokenCommand {
         let genesis = genesis::load(&verify.genesis)?;
         require_proofs(&genesis, "receipts")?;
         let format = common.format(Format::Simple);
-        let token = match verify.token(&genesis) {
+        let token = match verify.token(genesis) {
             Ok(token) => token,
             Err(failure) => {
                 if format == Format::Json && failure.code == ExitCode::Error {
@@ -58,21 +69,56 @@ impl TokenCommand {
                 return Err(failure);
             }
         };
+        warn_of_weak_proof(&token);
         print_token(&token, format).map(|()| ExitCode::Ok)
     }
 }
 
 impl Verify {
-    fn token(&self, genesis: &Genesis) -> Result<FencingToken, Failure> {
-        let receipt = check(&self.receipt, genesis, &[])?;
-        FencingToken::of(&receipt, self.lock.as_bytes())
-            .and_then(|token| token.at_least(Revision(self.at_least)))
-            .map_err(|error| Failure::new(ExitCode::Error, error.to_string()))
+    fn token(&self, genesis: Genesis) -> Result<VerifiedToken, Failure> {
+        let fence = Fence::new(genesis, self.lock.as_bytes(), Revision(self.at_least));
+        let mut fence = if self.strict { fence.strict() } else { fence };
+        for path in &self.pin {
+            fence.pin(read(path)?.as_bytes()).map_err(|error| not_proven(path, error))?;
+        }
+        fence.verify(read(&self.receipt)?.as_bytes()).map_err(|error| {
+            if matches!(error, FenceError::Token(TokenError::Receipt(_))) {
+                return not_proven(&self.receipt, error);
+            }
+            Failure::new(ExitCode::Error, error.to_string())
+        })
     }
 }
 
-fn print_token(token: &FencingToken, format: Format) -> Result<(), Failure> {
-    let FencingToken { revision, key, client, height } = token;
+fn read(path: &Path) -> Result<String, Failure> {
+    let mut bytes = Vec::new();
+    File::open(path)
+        .and_then(|file| file.take(RECEIPT_BYTES_MAX as u64 + 1).read_to_end(&mut bytes))
+        .map_err(|error| Failure::file("read", path, &error))?;
+    decode(&bytes).map_err(|_| not_proven(path, "it is not text"))
+}
+
+fn not_proven(path: &Path, reason: impl std::fmt::Display) -> Failure {
+    Failure::new(ExitCode::Error, format!("{} proves nothing: {reason}", path.display()))
+}
+
+fn warn_of_weak_proof(verified: &VerifiedToken) {
+    if !verified.is_signed {
+        warn(
+            "this receipt is from before cluster version 3 and lacks the holder's signature, so any client could \
+             present it; --strict refuses it",
+        );
+    }
+    if let Some(height) = verified.signers_replaced {
+        warn(&format!(
+            "the voters that attest this token are from before the change in block {height}; it is only as safe as \
+             their old keys"
+        ));
+    }
+}
+
+fn print_token(verified: &VerifiedToken, format: Format) -> Result<(), Failure> {
+    let FencingToken { revision, key, client, height } = &verified.token;
     match format {
         Format::Simple => print(format!("{revision}\n").as_bytes()),
         Format::Table => {
@@ -88,6 +134,7 @@ fn print_token(token: &FencingToken, format: Format) -> Result<(), Failure> {
             insert_bytes(&mut object, "key", key);
             object.insert("client".into(), client.to_string().into());
             object.insert("height".into(), height.0.into());
+            object.insert("signed".into(), verified.is_signed.into());
             print_json(&Value::from(object))
         }
     }

@@ -2,13 +2,13 @@
 
 use conclave_crypto::mistake;
 
-use super::{evidence, first_entry};
+use super::TokenFile;
+use super::proven_call::ProvenCall;
 use crate::clients::receipt::{Receipt, ReceiptError, VerifiedReceipt};
 use crate::common::membership::Genesis;
-use crate::common::message::RequestBody;
-use crate::common::outcome::Outcome;
+use crate::common::message::BlockHeader;
 use crate::common::types::{ClientId, Sequence};
-use crate::execution::kv::call::{Call, Entry, Op, OpResult, Reply, Response, Revision};
+use crate::execution::kv::call::{Entry, Revision};
 
 /// Guards a resource against former holders of a lock: it admits a token only if it has seen no higher one.
 ///
@@ -19,6 +19,11 @@ pub struct Fence {
     genesis: Genesis,
     name: Vec<u8>,
     highest: Revision,
+    is_strict: bool,
+    /// The headers in its pins.
+    pinned: Vec<BlockHeader>,
+    /// The height of the last change of members in its pins.
+    members_changed: Option<Sequence>,
 }
 
 /// Proof that a key held a lock. It does not say that the key still does.
@@ -28,16 +33,67 @@ pub struct FencingToken {
     pub revision: Revision,
     /// The key.
     pub key: Vec<u8>,
-    /// The client that asked for the proof.
+    /// The holder, if it has signed the token. For a bare receipt, the client that asked for the proof.
     pub client: ClientId,
     /// The height at which the key held the lock.
     pub height: Sequence,
 }
 
+/// A token that a [`Fence`] would admit, and how well it is proven.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct VerifiedToken {
+    /// The token.
+    pub token: FencingToken,
+    /// Whether the holder has signed it. If not, it is a bare receipt from before cluster version 3, which any client
+    /// can get.
+    pub is_signed: bool,
+    /// The height of a pinned change of members, if members from before it attest that the key held the lock.
+    pub signers_replaced: Option<Sequence>,
+}
+
+/// Why [`Fence::verify`] refuses a token.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum FenceError {
+    /// The text proves no token of this lock, or a stale one.
+    #[error(transparent)]
+    Token(#[from] TokenError),
+    /// A bare receipt of cluster version 3 or later.
+    #[error(
+        "the receipt lacks the holder's signature, which cluster version 3 requires; the holder must present its token \
+         file, made by release 0.5 or later"
+    )]
+    Unsigned,
+    /// A bare receipt from before cluster version 3, at a strict fence.
+    #[error(
+        "the receipt is from before cluster version 3 and lacks the holder's signature, which a strict fence requires"
+    )]
+    Strict,
+    /// The first receipt of a token file did not create the key.
+    #[error("the token file lacks the receipt of the call that created the holder's key")]
+    NotTheCreation,
+    /// Somebody else has signed the token file, or its receipts were exchanged.
+    #[error("the token file is not signed by the client that created the holder's key")]
+    Signature,
+    /// Former members attest a token above the highest one.
+    #[error(
+        "token {token} is attested by the voters from before the pinned change in block {changed}, who may not raise \
+         the highest token; the holder must take the lock again"
+    )]
+    FormerMembers {
+        /// The token.
+        token: Revision,
+        /// The height of the change.
+        changed: Sequence,
+    },
+}
+
 /// Why a token is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
-    /// The receipt is damaged, forged, or of another cluster.
+    /// The receipt is damaged, forged, or of another cluster. [`Fence::admit`] also reports in this way the reasons
+    /// that only [`FenceError`] has.
     #[error(transparent)]
     Receipt(#[from] ReceiptError),
     /// The receipt is of another lock, or of a request that claims none.
@@ -60,20 +116,60 @@ impl Fence {
     /// A fence for the lock `name` of this cluster. `highest` is the highest token admitted so far; 0 at first.
     #[must_use]
     pub fn new(genesis: Genesis, name: &[u8], highest: Revision) -> Self {
-        Self { genesis, name: name.to_vec(), highest }
+        let (name, pinned) = (name.to_vec(), Vec::new());
+        Self { genesis, name, highest, is_strict: false, pinned, members_changed: None }
     }
 
-    /// Checks the text of a holder's receipt, and from then on refuses all earlier holders.
+    /// Refuses all bare receipts, also those from before cluster version 3.
+    #[must_use]
+    pub fn strict(self) -> Self {
+        Self { is_strict: true, ..self }
+    }
+
+    /// Trusts the text of a receipt of this cluster. From now on the fence refuses tokens that contradict it, and lets
+    /// no earlier members than those of this receipt raise [`Self::highest`]. The fence keeps the headers of all its
+    /// pins.
     ///
     /// # Errors
-    /// If the receipt proves no token of this lock, or the token is stale. The fence is then unchanged.
+    /// If the receipt does not verify, or contradicts an earlier pin. The fence is then unchanged.
+    pub fn pin(&mut self, receipt: &[u8]) -> Result<(), ReceiptError> {
+        let (mut headers, changed) = self.read_pin(as_text(receipt)?)?;
+        headers.retain(|header| !self.pinned.contains(header));
+        self.pinned.append(&mut headers);
+        self.members_changed = self.members_changed.max(changed);
+        Ok(())
+    }
+
+    /// Checks the text that a holder presents, and from then on refuses all earlier holders. The text is a
+    /// [`TokenFile`], or a bare receipt from before cluster version 3.
+    ///
+    /// # Errors
+    /// If the text proves no token of this lock, or the token is stale. The fence is then unchanged.
     pub fn admit(&mut self, receipt: &[u8]) -> Result<FencingToken, TokenError> {
-        let text =
-            str::from_utf8(receipt).map_err(|_| ReceiptError::Text("it is not text".to_owned()))?;
-        let verified = Receipt::from_json(text)?.verify(&self.genesis, &[])?;
-        let token = FencingToken::of(&verified, &self.name)?.at_least(self.highest)?;
+        let token = self.verify(receipt)?.token;
         self.highest = token.revision;
         Ok(token)
+    }
+
+    /// Checks as [`Self::admit`] does, but leaves the fence unchanged, and tells how well the token is proven.
+    ///
+    /// # Errors
+    /// [`FenceError`] that names what fails first.
+    pub fn verify(&self, text: &[u8]) -> Result<VerifiedToken, FenceError> {
+        let text = as_text(text)?;
+        let file = TokenFile::from_json(text)?;
+        let token = match &file {
+            Some(file) => self.verify_signed(file)?,
+            None => self.verify_bare(&Receipt::from_json(text)?)?,
+        };
+        let token = token.at_least(self.highest)?;
+        // A holder that was admitted before the change goes on. But with a higher token, former members could fence
+        // out every holder for ever.
+        let signers_replaced = self.members_changed.filter(|changed| token.height <= *changed);
+        if let Some(changed) = signers_replaced.filter(|_| token.revision > self.highest) {
+            return Err(FenceError::FormerMembers { token: token.revision, changed });
+        }
+        Ok(VerifiedToken { token, is_signed: file.is_some(), signers_replaced })
     }
 
     /// The highest token admitted so far.
@@ -81,24 +177,58 @@ impl Fence {
     pub fn highest(&self) -> Revision {
         self.highest
     }
+
+    /// Verifies a pin. Returns all its headers, and the height of its last change of members.
+    fn read_pin(&self, text: &str) -> Result<(Vec<BlockHeader>, Option<Sequence>), ReceiptError> {
+        let pin = Receipt::from_json(text)?;
+        pin.verify(&self.genesis, &self.pinned)?;
+        let headers = pin.epochs.iter().map(|link| &link.header).chain([&pin.header]);
+        Ok((headers.cloned().collect(), pin.epochs.last().map(|link| link.header.height)))
+    }
+
+    fn verify_signed(&self, file: &TokenFile) -> Result<FencingToken, FenceError> {
+        let held = file.held.verify(&self.genesis, &self.pinned)?;
+        let (token, stamp) = read_token(&held, &self.name)?;
+        // A claim may wait through changes of members, so former members may attest its creation. The stamp and the
+        // changes in the later receipt confine them to the keys that were created while they voted.
+        let created = if file.created == file.held {
+            held
+        } else {
+            file.created.verify_against(&self.genesis, std::slice::from_ref(&file.held))?
+        };
+        let is_creation = stamp.is_none_or(|height| height == created.height)
+            && ProvenCall::of(&created).is_some_and(|it| it.has_put(&token.key, token.revision));
+        if !is_creation && !mistake!("token-without-creation") {
+            return Err(FenceError::NotTheCreation);
+        }
+        if !file.is_signed_by_creator() && !mistake!("token-signed-by-anybody") {
+            return Err(FenceError::Signature);
+        }
+        Ok(FencingToken { client: created.request.client, ..token })
+    }
+
+    fn verify_bare(&self, receipt: &Receipt) -> Result<FencingToken, FenceError> {
+        let (token, stamp) = read_token(&receipt.verify(&self.genesis, &self.pinned)?, &self.name)?;
+        if stamp.is_some() && !mistake!("token-is-a-bare-receipt") {
+            return Err(FenceError::Unsigned);
+        }
+        if self.is_strict {
+            return Err(FenceError::Strict);
+        }
+        Ok(token)
+    }
 }
 
 impl FencingToken {
-    /// The token that a receipt proves for the lock `name`.
+    /// The token that a receipt proves for the lock `name`, whoever presents it.
     ///
     /// # Errors
     /// [`TokenError::NotAClaim`] or [`TokenError::NotTheHolder`].
+    #[deprecated(
+        note = "it cannot see the holder's signature, so any client can pass for the holder; use `Fence`"
+    )]
     pub fn of(receipt: &VerifiedReceipt, name: &[u8]) -> Result<Self, TokenError> {
-        let (oldest, own) = read_evidence(receipt, name).ok_or(TokenError::NotAClaim)?;
-        let own = first_entry(&own).filter(|own| is_oldest(own, first_entry(&oldest)));
-        let own = own.ok_or(TokenError::NotTheHolder)?;
-        let height = Revision(receipt.height.0);
-        Ok(Self {
-            revision: if mistake!("token-is-a-height") { height } else { own.create_revision },
-            key: own.key.clone(),
-            client: receipt.request.client,
-            height: receipt.height,
-        })
+        read_token(receipt, name).map(|(token, _)| token)
     }
 
     /// The same token, unless it is lower than the highest one that was seen.
@@ -113,22 +243,42 @@ impl FencingToken {
     }
 }
 
-/// The results of a claim's [`evidence`], if the receipt's call ends with exactly those reads. With a filter on
-/// revisions or a narrower range, any waiter could show its key as the oldest.
-fn read_evidence(receipt: &VerifiedReceipt, name: &[u8]) -> Option<(OpResult, OpResult)> {
-    let RequestBody::Submit { operations, .. } = &receipt.request.body else { return None };
-    let Outcome::Executed(result) = &receipt.outcome else { return None };
-    let Call::Op(Op::Txn(txn)) = Call::decode(operations).ok()? else { return None };
-    let Response::Op(OpResult::Txn(mut ran)) = Reply::decode(result).ok()?.ok()?.response else {
-        return None;
-    };
-    let branch = txn.branch(ran.succeeded);
-    let Op::Range(own) = branch.last()? else { return None };
-    if !branch.ends_with(&evidence(name, own.keys.single()?)) {
-        return None;
+impl From<ReceiptError> for FenceError {
+    fn from(error: ReceiptError) -> Self {
+        Self::Token(error.into())
     }
-    let own = ran.results.pop()?;
-    Some((ran.results.pop()?, own))
+}
+
+/// Released programs may match on all variants of [`TokenError`], so it gains none.
+impl From<FenceError> for TokenError {
+    fn from(error: FenceError) -> Self {
+        if let FenceError::Token(error) = error {
+            return error;
+        }
+        ReceiptError::Text(error.to_string()).into()
+    }
+}
+
+fn as_text(bytes: &[u8]) -> Result<&str, ReceiptError> {
+    str::from_utf8(bytes).map_err(|_| ReceiptError::Text("it is not text".to_owned()))
+}
+
+/// The token of the key that a receipt shows as the holder of the lock `name`, and the stamp of its call.
+fn read_token(
+    receipt: &VerifiedReceipt,
+    name: &[u8],
+) -> Result<(FencingToken, Option<Sequence>), TokenError> {
+    let call = ProvenCall::of(receipt).ok_or(TokenError::NotAClaim)?;
+    let [oldest, own] = call.evidence(name).ok_or(TokenError::NotAClaim)?;
+    let own = own.filter(|own| is_oldest(own, oldest)).ok_or(TokenError::NotTheHolder)?;
+    let height = Revision(receipt.height.0);
+    let token = FencingToken {
+        revision: if mistake!("token-is-a-height") { height } else { own.create_revision },
+        key: own.key.clone(),
+        client: receipt.request.client,
+        height: receipt.height,
+    };
+    Ok((token, call.stamp))
 }
 
 /// A waiter's key is newer than the holder's, so its token would fence out the holder.

@@ -1,22 +1,32 @@
 //! Locks and elections by the recipe of etcd's `concurrency` package, so that its clients and ours exclude each other.
 //!
-//! Replicas know nothing of locks. Each contender puts a key `NAME/LEASE` under a lease of its own: its [`Claim`]. The
+//! Replicas keep no state for locks. Each contender puts a key `NAME/LEASE` under a lease of its own: its [`Claim`]. The
 //! key with the least create revision holds the lock, and every other contender waits until the key before its own is
 //! removed. An election is a lock whose keys have values.
 //!
 //! The create revision of the holder's key is its [`FencingToken`], which rises from each holder to the next. The receipt
-//! of the call that found the key to be the oldest proves the token to a [`Fence`], offline.
+//! of the call that found the key to be the oldest proves the token to a [`Fence`], offline. Any client can get such a
+//! receipt, so from cluster version 3 on a fence demands a [`TokenFile`], which the creator of the key has signed.
 
 mod fence;
 #[cfg(test)]
+mod fence_tests;
+mod proven_call;
+#[cfg(test)]
 mod tests;
+mod token_file;
 
+use conclave_crypto::keys::SecretKey;
+
+use self::proven_call::ProvenCall;
+use crate::clients::receipt::Receipt;
 use crate::execution::kv::call::{
     Bounds, Call, Entry, KeyRange, LeaseId, Op, OpResult, Put, PutLease, Range, Response, Revision,
     SortBy, Txn,
 };
 
-pub use fence::{Fence, FencingToken, TokenError};
+pub use fence::{Fence, FenceError, FencingToken, TokenError, VerifiedToken};
+pub use token_file::TokenFile;
 
 /// The key with which one contender waits for a lock, and then holds it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -123,6 +133,17 @@ pub fn claims(name: &[u8]) -> KeyRange {
 #[must_use]
 pub fn holder(name: &[u8]) -> Range {
     Range { sort_by: SortBy::CreateRevision, limit: 1, ..Range::new(claims(name)) }
+}
+
+/// The text that a holder presents to fences: a [`TokenFile`] of these receipts, signed with `key`. Before cluster
+/// version 3 it is the bare receipt `held`, because fences of earlier releases read nothing else.
+#[must_use]
+pub fn token_text(created: Receipt, held: Receipt, key: &SecretKey) -> String {
+    if ProvenCall::of_own(&held).is_some_and(|call| call.stamp.is_some()) {
+        TokenFile::sign(created, held, key).to_json()
+    } else {
+        held.to_json()
+    }
 }
 
 /// The reads with which each call of a claim ends: the oldest key of the lock, and the claim's own. They are equal if,

@@ -48,6 +48,7 @@ impl Store {
     }
 
     /// The token that the receipt of this call proves for a lock.
+    #[expect(deprecated, reason = "released programs call it")]
     fn token(&mut self, call: &Call, name: &str) -> Result<Revision, TokenError> {
         let reply = Reply { response: self.run(call), revision: self.revision };
         let body = RequestBody::Submit {

@@ -23,7 +23,10 @@ pub(crate) struct Store {
 
 /// The switch to which all four replicas have consented.
 pub(crate) fn switch() -> Change {
-    let version = ClusterVersion::GOVERNED;
+    switch_to(ClusterVersion::GOVERNED)
+}
+
+fn switch_to(version: ClusterVersion) -> Change {
     let consent = |id: u8| {
         let (replica, leaves_behind) = (ReplicaId(id.into()), LeftBehind::Anybody);
         Signed::sign(Consent { replica, version, leaves_behind }, &key(id), &genesis().cluster())
@@ -48,6 +51,10 @@ impl Store {
 
     pub(crate) fn switch(&mut self) {
         self.execute(Some(switch()), Vec::new());
+    }
+
+    pub(crate) fn switch_to(&mut self, version: ClusterVersion) {
+        self.execute(Some(switch_to(version)), Vec::new());
     }
 
     pub(crate) fn restart(&mut self) {

@@ -1,0 +1,63 @@
+//! What the call in a receipt shows about a claim.
+
+use super::{evidence, first_entry};
+use crate::clients::receipt::{Receipt, VerifiedReceipt};
+use crate::common::message::RequestBody;
+use crate::common::outcome::Outcome;
+use crate::common::types::Sequence;
+use crate::common::wire;
+use crate::execution::kv::call::{Call, Entry, Op, OpResult, Reply, Response, Revision};
+use crate::execution::kv::{Implied, stamp};
+
+/// An operation on keys that ran, with its result.
+pub(super) struct ProvenCall {
+    op: Op,
+    result: OpResult,
+    /// The revision of the store after it.
+    revision: Revision,
+    /// The height in its [`stamp`]. A claim's call has one if, and only if, it ran in cluster version 3 or later.
+    pub(super) stamp: Option<Sequence>,
+}
+
+impl ProvenCall {
+    /// The call in a receipt; `None` if it has another request, or the call was refused.
+    pub(super) fn of(receipt: &VerifiedReceipt) -> Option<Self> {
+        let RequestBody::Submit { operations, .. } = &receipt.request.body else { return None };
+        Self::decode(operations, &receipt.outcome)
+    }
+
+    /// As [`Self::of`], for a receipt that the caller's own session has proven.
+    pub(super) fn of_own(receipt: &Receipt) -> Option<Self> {
+        let outcome = wire::decode(&receipt.result, wire::FRAME_BYTES_MAX).ok()?;
+        Self::decode(receipt.request.operations()?, &outcome)
+    }
+
+    /// The oldest entry of the lock and the claim's own, if the call ends with exactly the reads of [`evidence`]. With a
+    /// filter on revisions or a narrower range, any waiter could show its key as the oldest.
+    pub(super) fn evidence(&self, name: &[u8]) -> Option<[Option<&Entry>; 2]> {
+        let (Op::Txn(txn), OpResult::Txn(ran)) = (&self.op, &self.result) else { return None };
+        let branch = txn.branch(ran.succeeded);
+        let Op::Range(own) = branch.last()? else { return None };
+        if !branch.ends_with(&evidence(name, own.keys.single()?)) {
+            return None;
+        }
+        Some(ran.results.last_chunk()?.each_ref().map(first_entry))
+    }
+
+    /// Whether the call put this key at this revision. Only one request writes at each revision, but every read until
+    /// the next write names it too.
+    pub(super) fn has_put(&self, key: &[u8], revision: Revision) -> bool {
+        let ran = self.op.ran(&self.result);
+        self.revision == revision
+            && ran.iter().any(|(op, _)| matches!(op, Op::Put(put) if put.key == key))
+    }
+
+    fn decode(operations: &[u8], outcome: &Outcome) -> Option<Self> {
+        let Outcome::Executed(bytes) = outcome else { return None };
+        let Call::Op(op) = Call::decode(operations).ok()? else { return None };
+        let Reply { revision, response } = Reply::decode(bytes).ok()?.ok()?;
+        let Response::Op(result) = response else { return None };
+        let stamp = stamp::read(&Implied::of(bytes)?, &op, &result);
+        Some(Self { op, result, revision, stamp })
+    }
+}
