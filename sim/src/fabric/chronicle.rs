@@ -28,6 +28,8 @@ pub struct Chronicle {
     pub longest_timeout_ms: u64,
     /// The fewest voters that any epoch had.
     pub fewest_voters: usize,
+    /// The block that switched the cluster to version 3 or beyond.
+    pub version_3_height: Option<Sequence>,
     /// The requests that operators wait for, with their outcomes once they are executed.
     awaited: BTreeMap<Digest, Option<Outcome>>,
 }
@@ -43,6 +45,7 @@ impl Chronicle {
             governance: Governance::default(),
             longest_timeout_ms: genesis.limits.view_change_timeout_ms,
             fewest_voters: genesis.membership.members.len(),
+            version_3_height: None,
             awaited: BTreeMap::new(),
         }
     }
@@ -69,6 +72,9 @@ impl Chronicle {
             return false;
         }
         self.roster = executor.roster();
+        if self.roster.configuration.has(ClusterVersion::THIRD) {
+            self.version_3_height.get_or_insert(self.height);
+        }
         self.governance = executor.registry().governance().cloned().unwrap_or_default();
         let timeout_ms = self.roster.configuration.limits.view_change_timeout_ms;
         self.longest_timeout_ms = self.longest_timeout_ms.max(timeout_ms);

@@ -241,4 +241,28 @@ pub(super) const ALL: &[Mistake] = &[
         &[TOKENS],
         &[CALM],
     ),
+    mistake(
+        "token-without-creation",
+        "whoever repeats a claim's reads or puts its key again can sign its token",
+        &[TOKENS],
+        &[CALM],
+    ),
+    mistake(
+        "token-signed-by-anybody",
+        "a fence does not check who has signed a token file",
+        &[TOKENS],
+        &[CALM],
+    ),
+    mistake(
+        "token-is-a-bare-receipt",
+        "a fence admits a receipt of version 3 without the holder's signature",
+        &[TOKENS],
+        &[CALM],
+    ),
+    mistake(
+        "claim-without-stamp",
+        "the result of a claim in version 3 looks like one from before",
+        &[TOKENS],
+        &[CALM],
+    ),
 ];

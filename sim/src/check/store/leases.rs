@@ -17,19 +17,25 @@ impl Reference {
         !self.model.leases.is_empty()
     }
 
+    /// The create revision of a key, if it was the oldest under `prefix` at this revision.
+    #[must_use]
+    pub fn token_of(&self, (prefix, key): (&[u8], &[u8]), revision: Revision) -> Option<Revision> {
+        let claims = self.model.at(revision, &KeyRange::prefix(prefix));
+        let oldest = claims.iter().min_by_key(|entry| entry.create_revision);
+        oldest.filter(|entry| entry.key == key).map(|entry| entry.create_revision)
+    }
+
     /// Judges the token that a receipt proves for the key of a lock, after a call that left the store at `revision`.
     ///
     /// # Errors
-    /// Unless there is one exactly if the key is the oldest under `prefix`, and it is the key's create revision.
+    /// Unless it is [`Self::token_of`] that key.
     pub fn judge_token(
         &self,
-        (prefix, key): (&[u8], &[u8]),
+        claim: (&[u8], &[u8]),
         revision: Revision,
         token: Option<Revision>,
     ) -> Result<(), Broken> {
-        let claims = self.model.at(revision, &KeyRange::prefix(prefix));
-        let oldest = claims.iter().min_by_key(|entry| entry.create_revision);
-        let expected = oldest.filter(|entry| entry.key == key).map(|entry| entry.create_revision);
+        let expected = self.token_of(claim, revision);
         if token == expected {
             return Ok(());
         }

@@ -44,7 +44,8 @@ pub const LEASES_LAST: &str = "leases last";
 /// Once the faults have ended, reads end, watchers catch up and abandoned leases end.
 pub const GOES_ON: &str = "coordination goes on";
 
-/// A receipt proves a fencing token if, and only if, its key was the oldest of the lock.
+/// A fence admits a token if, and only if, its key was the oldest of the lock and the key's creator has signed it. Before
+/// cluster version 3 a bare receipt is enough.
 pub const TOKENS: &str = "only holders have tokens";
 
 /// A property that is broken, and a description of how.

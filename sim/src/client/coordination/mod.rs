@@ -5,12 +5,14 @@
 
 mod invent;
 mod reads;
+mod tokens;
 mod watchers;
 
 pub(crate) use watchers::HEARTBEAT_MS;
 
 use self::invent::Inventor;
 use self::reads::{Purpose, Reads};
+use self::tokens::{ClaimCall, LOCK};
 use self::watchers::Watchers;
 use crate::check::Roles;
 use crate::check::store::{Broken, Reference};
@@ -23,7 +25,7 @@ use conclave_consensus::clients::client::watch::StreamId;
 use conclave_consensus::clients::frames::feed_wire::Report;
 use conclave_consensus::clients::frames::page_wire::Tip;
 use conclave_consensus::clients::frames::read_wire::{self, Answer};
-use conclave_consensus::clients::lock::{Claim, FencingToken};
+use conclave_consensus::clients::lock::Claim;
 use conclave_consensus::clients::receipt::Receipt;
 use conclave_consensus::common::epoch_chain::{EpochLink, MemberKeys};
 use conclave_consensus::common::membership::Genesis;
@@ -36,9 +38,6 @@ use conclave_consensus::execution::kv::call::{
 };
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
-
-/// The name of the lock, and the prefix of its keys.
-const LOCK: (&[u8], &[u8]) = (b"k/lock", b"k/lock/");
 
 /// The time to live of all leases, seconds. Replicas vote a second after it.
 const TTL_S: u64 = 2;
@@ -65,6 +64,11 @@ enum Intent {
     Barrier,
     /// It may prove that this key holds the lock.
     Claim(Claim),
+    /// It follows this first call of a claim, and may put the key again.
+    ClaimAgain {
+        first: Box<ClaimCall>,
+        puts: bool,
+    },
 }
 
 /// One client's coordination.
@@ -217,20 +221,33 @@ impl Coordinator {
             return;
         };
         self.inventor.revision = self.inventor.revision.max(revision);
+        let has_receipt = fabric.genesis.faults().replicas_may_lie() && done.proof.is_attested();
+        let claim_call = |claim, puts| ClaimCall {
+            claim,
+            puts,
+            revision,
+            receipt: Receipt::new(&done.proof, links),
+        };
         match (order.intent, response) {
             (Intent::Barrier, Response::Barrier { compacted }) => {
                 let height = done.proof.block.header.height;
                 self.reads.on_barrier(fabric, Tip { height, revision, compacted });
             }
-            (Intent::Claim(claim), _)
-                if fabric.genesis.faults().replicas_may_lie() && done.proof.is_attested() =>
-            {
-                let receipt = Receipt::new(&done.proof, links).verify(&fabric.genesis, &[]).ok();
-                let token = receipt.and_then(|it| FencingToken::of(&it, LOCK.0).ok());
-                let token = token.map(|token| token.revision);
-                judge(fabric, self.client, |reference, _| {
-                    reference.judge_token((LOCK.1, claim.key()), revision, token)
-                });
+            (Intent::Claim(claim), _) if has_receipt => {
+                let puts = revision.0.is_multiple_of(2);
+                let again = if puts { claim.enqueue(b"again") } else { claim.inspect(revision) };
+                let first = Box::new(claim_call(claim, true));
+                let verdict = first.present(&first, self.client, fabric);
+                judge(fabric, self.client, |_, _| verdict);
+                self.order(&again, Intent::ClaimAgain { first, puts });
+            }
+            (Intent::ClaimAgain { first, puts }, _) if has_receipt => {
+                let again = claim_call(first.claim.clone(), puts);
+                // The second call alone is what a bystander has, who repeats the reads or puts the key again.
+                for created in [&*first, &again] {
+                    let verdict = again.present(created, self.client, fabric);
+                    judge(fabric, self.client, |_, _| verdict);
+                }
             }
             (_, Response::Lease(LeaseResponse::Granted { lease, .. })) => {
                 self.hold(lease, fabric.now)
