@@ -45,6 +45,7 @@ mod snapshots;
 mod steady_views;
 mod switch;
 mod tendermint;
+mod tokens;
 mod traitors;
 mod vectors;
 mod view;

@@ -39,7 +39,7 @@ pub(super) fn key(id: u16) -> SecretKey {
     SecretKey::from_seed([u8::try_from(id % 256).unwrap_or(0); 32])
 }
 
-const CLIENT: u16 = 100;
+pub(super) const CLIENT: u16 = 100;
 
 /// The cluster whose messages these are.
 pub(super) fn genesis() -> Genesis {
@@ -91,11 +91,15 @@ impl Maker {
 
     pub(super) fn request(&self, number: u64) -> SignedRequest {
         let transaction = Transaction::put(format!("key {number}"), "value");
+        self.request_for(number, transaction.encode())
+    }
+
+    pub(super) fn request_for(&self, number: u64, operations: Vec<u8>) -> SignedRequest {
         let body = RequestBody::Submit {
             session: SessionId(1),
             number: RequestNumber(number),
             acknowledged: RequestNumber(number - 1),
-            operations: transaction.encode(),
+            operations,
         };
         let request = Request { client: key(CLIENT).public(), body };
         SignedRequest::sign(&request, &key(CLIENT), &self.cluster)
@@ -262,12 +266,20 @@ impl Maker {
     }
 
     pub(super) fn receipt(&self) -> Receipt {
-        let request = self.request(1);
         let answer =
             Answer::Done { succeeded: true, results: vec![OperationResult::Put { version: 1 }] };
-        let result = wire::encode(&Outcome::Executed(wire::encode(&answer)));
+        self.receipt_for(self.request(1), wire::encode(&answer), Sequence(1))
+    }
+
+    pub(super) fn receipt_for(
+        &self,
+        request: SignedRequest,
+        answer: Vec<u8>,
+        height: Sequence,
+    ) -> Receipt {
+        let result = wire::encode(&Outcome::Executed(answer));
         let tree = MerkleTree::new(vec![result_leaf(&request.digest(), &result)]);
-        let header = self.header(tree.root(), &self.batches()[1]);
+        let header = BlockHeader { height, ..self.header(tree.root(), &self.batches()[1]) };
         let attestations = Self::signatures(&[1, 3], |by| {
             let value = Attestation {
                 epoch: Epoch(0),

@@ -16,6 +16,7 @@ mod mutate;
 mod snapshots;
 mod targets;
 mod tendermint;
+mod tokens;
 
 pub use targets::{Target, targets};
 

@@ -112,6 +112,7 @@ pub fn targets() -> Vec<Target> {
         commit_certificates(&maker),
         journal_records(&maker),
         receipts(&maker),
+        super::tokens::target(&maker),
         evidence(&maker),
         transfer(),
         snapshot(),
