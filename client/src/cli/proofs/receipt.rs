@@ -133,17 +133,20 @@ fn read_pin(path: &Path, genesis: &Genesis) -> Result<AnyReceipt, Failure> {
     Ok(pin)
 }
 
-fn not_proven(path: &Path, reason: impl std::fmt::Display) -> Failure {
+pub(super) fn not_proven(path: &Path, reason: impl std::fmt::Display) -> Failure {
     Failure::new(ExitCode::Error, format!("{} proves nothing: {reason}", path.display()))
 }
 
 fn read(path: &Path) -> Result<AnyReceipt, Failure> {
+    AnyReceipt::from_json(&read_text(path)?).map_err(|error| not_proven(path, error))
+}
+
+pub(super) fn read_text(path: &Path) -> Result<String, Failure> {
     let failed = |error| Failure::file("read", path, &error);
     let mut bytes = Vec::new();
     let file = File::open(path).map_err(failed)?;
     file.take(RECEIPT_BYTES_MAX as u64 + 1).read_to_end(&mut bytes).map_err(failed)?;
-    let text = decode(&bytes).map_err(|_| not_proven(path, "it is not text"))?;
-    AnyReceipt::from_json(&text).map_err(|error| not_proven(path, error))
+    decode(&bytes).map_err(|_| not_proven(path, "it is not text"))
 }
 
 #[cfg(test)]

@@ -5,18 +5,15 @@ use conclave_config::{ExitCode, genesis};
 use conclave_consensus::clients::lock::{
     Fence, FenceError, FencingToken, TokenError, VerifiedToken,
 };
-use conclave_consensus::clients::receipt::RECEIPT_BYTES_MAX;
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::execution::kv::call::Revision;
 use serde_json::{Map, Value, json};
 use std::ffi::OsString;
-use std::fs::File;
-use std::io::Read as _;
 use std::os::unix::ffi::OsStrExt as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
+use super::receipt::{not_proven, read_text};
 use crate::cli::common::{Common, require_proofs};
-use crate::cli::import::decode;
 use crate::cli::output::{Failure, Format, Table, print, print_json, warn};
 use crate::text::insert_bytes;
 
@@ -79,27 +76,15 @@ impl Verify {
         let fence = Fence::new(genesis, self.lock.as_bytes(), Revision(self.at_least));
         let mut fence = if self.strict { fence.strict() } else { fence };
         for path in &self.pin {
-            fence.pin(read(path)?.as_bytes()).map_err(|error| not_proven(path, error))?;
+            fence.pin(read_text(path)?.as_bytes()).map_err(|error| not_proven(path, error))?;
         }
-        fence.verify(read(&self.receipt)?.as_bytes()).map_err(|error| {
+        fence.verify(read_text(&self.receipt)?.as_bytes()).map_err(|error| {
             if matches!(error, FenceError::Token(TokenError::Receipt(_))) {
                 return not_proven(&self.receipt, error);
             }
             Failure::new(ExitCode::Error, error.to_string())
         })
     }
-}
-
-fn read(path: &Path) -> Result<String, Failure> {
-    let mut bytes = Vec::new();
-    File::open(path)
-        .and_then(|file| file.take(RECEIPT_BYTES_MAX as u64 + 1).read_to_end(&mut bytes))
-        .map_err(|error| Failure::file("read", path, &error))?;
-    decode(&bytes).map_err(|_| not_proven(path, "it is not text"))
-}
-
-fn not_proven(path: &Path, reason: impl std::fmt::Display) -> Failure {
-    Failure::new(ExitCode::Error, format!("{} proves nothing: {reason}", path.display()))
 }
 
 fn warn_of_weak_proof(verified: &VerifiedToken) {

@@ -4,9 +4,8 @@ use conclave_crypto::mistake;
 
 use super::TokenFile;
 use super::proven_call::ProvenCall;
-use crate::clients::receipt::{Receipt, ReceiptError, VerifiedReceipt};
+use crate::clients::receipt::{AnyReceipt, Receipt, ReceiptError, VerifiedReceipt};
 use crate::common::membership::Genesis;
-use crate::common::message::BlockHeader;
 use crate::common::types::{ClientId, Sequence};
 use crate::execution::kv::call::{Entry, Revision};
 
@@ -20,10 +19,7 @@ pub struct Fence {
     name: Vec<u8>,
     highest: Revision,
     is_strict: bool,
-    /// The headers in its pins.
-    pinned: Vec<BlockHeader>,
-    /// The height of the last change of members in its pins.
-    members_changed: Option<Sequence>,
+    pins: Vec<AnyReceipt>,
 }
 
 /// Proof that a key held a lock. It does not say that the key still does.
@@ -116,8 +112,7 @@ impl Fence {
     /// A fence for the lock `name` of this cluster. `highest` is the highest token admitted so far; 0 at first.
     #[must_use]
     pub fn new(genesis: Genesis, name: &[u8], highest: Revision) -> Self {
-        let (name, pinned) = (name.to_vec(), Vec::new());
-        Self { genesis, name, highest, is_strict: false, pinned, members_changed: None }
+        Self { genesis, name: name.to_vec(), highest, is_strict: false, pins: Vec::new() }
     }
 
     /// Refuses all bare receipts, also those from before cluster version 3.
@@ -127,16 +122,16 @@ impl Fence {
     }
 
     /// Trusts the text of a receipt of this cluster. From now on the fence refuses tokens that contradict it, and lets
-    /// no earlier members than those of this receipt raise [`Self::highest`]. The fence keeps the headers of all its
-    /// pins.
+    /// no earlier members than those of this receipt raise [`Self::highest`]. The fence keeps all its pins.
     ///
     /// # Errors
     /// If the receipt does not verify, or contradicts an earlier pin. The fence is then unchanged.
     pub fn pin(&mut self, receipt: &[u8]) -> Result<(), ReceiptError> {
-        let (mut headers, changed) = self.read_pin(as_text(receipt)?)?;
-        headers.retain(|header| !self.pinned.contains(header));
-        self.pinned.append(&mut headers);
-        self.members_changed = self.members_changed.max(changed);
+        let pin = AnyReceipt::from_json(as_text(receipt)?)?;
+        pin.verify(&self.genesis, &self.pins)?;
+        if !self.pins.contains(&pin) {
+            self.pins.push(pin);
+        }
         Ok(())
     }
 
@@ -165,7 +160,7 @@ impl Fence {
         let token = token.at_least(self.highest)?;
         // A holder that was admitted before the change goes on. But with a higher token, former members could fence
         // out every holder for ever.
-        let signers_replaced = self.members_changed.filter(|changed| token.height <= *changed);
+        let signers_replaced = self.members_changed().filter(|changed| token.height <= *changed);
         if let Some(changed) = signers_replaced.filter(|_| token.revision > self.highest) {
             return Err(FenceError::FormerMembers { token: token.revision, changed });
         }
@@ -178,16 +173,13 @@ impl Fence {
         self.highest
     }
 
-    /// Verifies a pin. Returns all its headers, and the height of its last change of members.
-    fn read_pin(&self, text: &str) -> Result<(Vec<BlockHeader>, Option<Sequence>), ReceiptError> {
-        let pin = Receipt::from_json(text)?;
-        pin.verify(&self.genesis, &self.pinned)?;
-        let headers = pin.epochs.iter().map(|link| &link.header).chain([&pin.header]);
-        Ok((headers.cloned().collect(), pin.epochs.last().map(|link| link.header.height)))
+    /// The height of the last change of members in its pins.
+    fn members_changed(&self) -> Option<Sequence> {
+        self.pins.iter().filter_map(|pin| Some(pin.epochs().last()?.header.height)).max()
     }
 
     fn verify_signed(&self, file: &TokenFile) -> Result<FencingToken, FenceError> {
-        let held = file.held.verify(&self.genesis, &self.pinned)?;
+        let held = file.held.verify_pinned(&self.genesis, &self.pins)?;
         let (token, stamp) = read_token(&held, &self.name)?;
         // A claim may wait through changes of members, so former members may attest its creation. The stamp and the
         // changes in the later receipt confine them to the keys that were created while they voted.
@@ -208,7 +200,8 @@ impl Fence {
     }
 
     fn verify_bare(&self, receipt: &Receipt) -> Result<FencingToken, FenceError> {
-        let (token, stamp) = read_token(&receipt.verify(&self.genesis, &self.pinned)?, &self.name)?;
+        let (token, stamp) =
+            read_token(&receipt.verify_pinned(&self.genesis, &self.pins)?, &self.name)?;
         if stamp.is_some() && !mistake!("token-is-a-bare-receipt") {
             return Err(FenceError::Unsigned);
         }

@@ -229,13 +229,22 @@ fn a_token_file_may_be_laid_out_again_and_its_damage_is_named() {
     let mut nested = json.clone();
     nested["held"] = json;
     for (damaged, reason) in [
-        (text[..text.len() / 2].to_owned(), "EOF"),
+        (text[..text.len() / 2].to_owned(), "cut off"),
         (text.replace("token, version 1", "token, version 2"), "the format is not"),
         (text.replacen('{', r#"{"more": 1,"#, 1), "unknown field"),
         (text.replace("jobs", "mobs"), "altered at line 5"),
-        (nested.to_string(), "contains another"),
+        (nested.to_string(), "the format is not"),
     ] {
         let error = verify(&fence(), &damaged).unwrap_err().to_string();
         assert!(error.contains(reason), "{error}");
     }
+}
+
+#[test]
+fn readers_of_receipts_take_a_token_file() {
+    let mut store = version_3();
+    let (claim, token, created) = enqueue(&mut store, WRITER, 1);
+    let held = run(&mut store, WRITER, &claim.inspect(token));
+    assert!(Receipt::from_json(&signed(&created, &held, ADMIN)).is_err());
+    assert_eq!(Receipt::from_json(&signed(&created, &held, WRITER)), Ok(held));
 }

@@ -14,7 +14,6 @@ mod fence_tests;
 mod proven_call;
 #[cfg(test)]
 mod tests;
-mod token_file;
 
 use conclave_crypto::keys::SecretKey;
 
@@ -25,8 +24,8 @@ use crate::execution::kv::call::{
     SortBy, Txn,
 };
 
+pub use crate::clients::receipt::token_file::TokenFile;
 pub use fence::{Fence, FenceError, FencingToken, TokenError, VerifiedToken};
-pub use token_file::TokenFile;
 
 /// The key with which one contender waits for a lock, and then holds it.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,7 +1,12 @@
 //! A receipt of any version.
 
+use super::json::{Outline, parse};
 use super::pin::Excerpt;
-use super::{CertifiedReceipt, Facts, Receipt, ReceiptError, RequestFacts, ValueProof};
+use super::state_json;
+use super::token_file::TokenFile;
+use super::{
+    CertifiedReceipt, Facts, Receipt, ReceiptError, RequestFacts, ValueProof, VerifiedReceipt,
+};
 use crate::common::epoch_chain::EpochLink;
 use crate::common::membership::Genesis;
 use crate::common::message::BlockHeader;
@@ -16,9 +21,39 @@ pub enum AnyReceipt {
     Certified(CertifiedReceipt),
     /// A key's value or absence, in version 3.
     Value(ValueProof),
+    /// The token file of a lock, which stands for the receipt that shows the lock as held.
+    Token(Box<TokenFile>),
 }
 
 impl AnyReceipt {
+    /// The text form.
+    #[must_use]
+    pub fn to_json(&self) -> String {
+        match self {
+            Self::Attested(it) => it.to_json(),
+            Self::Certified(it) => it.to_json(),
+            Self::Value(it) => it.to_json(),
+            Self::Token(it) => it.to_json(),
+        }
+    }
+
+    /// Reads the text form. Checks that its fields agree with each other; only [`Self::verify`] checks what they prove.
+    ///
+    /// # Errors
+    /// As [`Receipt::from_json`].
+    pub fn from_json(json: &str) -> Result<Self, ReceiptError> {
+        let Outline { format, key } = parse(json)?;
+        if format == state_json::FORMAT && key.is_some() {
+            ValueProof::from_json(json).map(Self::Value)
+        } else if format == state_json::FORMAT {
+            CertifiedReceipt::from_json(json).map(Self::Certified)
+        } else if let Some(file) = TokenFile::from_json(json)? {
+            Ok(Self::Token(Box::new(file)))
+        } else {
+            Receipt::from_attested_json(json).map(Self::Attested)
+        }
+    }
+
     /// Checks everything, from genesis on, and that it contradicts none of the `pins`, which the caller has verified
     /// and trusts.
     ///
@@ -31,9 +66,13 @@ impl AnyReceipt {
             }
             Self::Certified(it) => Facts::Request(it.verify(genesis)?),
             Self::Value(it) => Facts::Value(it.verify(genesis)?),
+            Self::Token(it) => {
+                let held = it.receipt()?.verify(genesis, &[])?;
+                it.created.verify_against(genesis, std::slice::from_ref(&it.held))?;
+                Facts::Request(RequestFacts::new(held, genesis))
+            }
         };
-        let own = self.excerpt();
-        pins.iter().try_for_each(|pin| own.check_pin(genesis, &pin.excerpt()))?;
+        check_pins(&self.excerpt(), genesis, pins)?;
         Ok(facts)
     }
 
@@ -51,6 +90,7 @@ impl AnyReceipt {
             Self::Attested(receipt) | Self::Certified(CertifiedReceipt { receipt, .. }) => {
                 Some(receipt)
             }
+            Self::Token(it) => Some(&it.held),
             Self::Value(_) => None,
         }
     }
@@ -62,6 +102,7 @@ impl AnyReceipt {
             Self::Attested(it) => &it.epochs,
             Self::Certified(it) => &it.receipt.epochs,
             Self::Value(it) => &it.epochs,
+            Self::Token(it) => &it.held.epochs,
         }
     }
 
@@ -70,6 +111,45 @@ impl AnyReceipt {
             Self::Attested(it) => it.excerpt(),
             Self::Certified(it) => it.excerpt(),
             Self::Value(it) => it.excerpt(),
+            Self::Token(it) => it.held.excerpt(),
         }
     }
+}
+
+impl Receipt {
+    /// Reads the text form. Checks that its fields agree with each other; only [`Self::verify`] checks what they prove.
+    /// Of version 3 it reads the part that attestations prove, and of a token file the receipt that shows the lock as
+    /// held; [`AnyReceipt::from_json`] reads all.
+    ///
+    /// # Errors
+    /// [`ReceiptError::Text`] when the text is no receipt, [`ReceiptError::NotCanonical`] when a value is not what
+    /// follows from the signed parts, [`ReceiptError::Request`] when the request is malformed.
+    pub fn from_json(json: &str) -> Result<Self, ReceiptError> {
+        match AnyReceipt::from_json(json)? {
+            AnyReceipt::Attested(receipt) => Ok(receipt),
+            AnyReceipt::Token(file) => file.receipt().cloned(),
+            AnyReceipt::Certified(it) if it.is_attested() => Ok(it.receipt),
+            AnyReceipt::Certified(_) | AnyReceipt::Value(_) => Err(ReceiptError::Text(
+                "it rests on a checkpoint, and attestations are needed here".to_owned(),
+            )),
+        }
+    }
+
+    /// As [`Self::verify_against`], with pins of any version.
+    pub(crate) fn verify_pinned(
+        &self,
+        genesis: &Genesis,
+        pins: &[AnyReceipt],
+    ) -> Result<VerifiedReceipt, ReceiptError> {
+        let verified = self.verify(genesis, &[])?;
+        check_pins(&self.excerpt(), genesis, pins).map(|()| verified)
+    }
+}
+
+fn check_pins(
+    own: &Excerpt<'_>,
+    genesis: &Genesis,
+    pins: &[AnyReceipt],
+) -> Result<(), ReceiptError> {
+    pins.iter().try_for_each(|pin| own.check_pin(genesis, &pin.excerpt()))
 }

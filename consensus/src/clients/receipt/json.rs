@@ -17,7 +17,7 @@
 //! strings are free, because databases and tools write JSON anew. Every field and value has to be what `to_json`
 //! writes, or wrote in an earlier release.
 
-use super::{AnyReceipt, RECEIPT_BYTES_MAX, Receipt, ReceiptError, reading};
+use super::{RECEIPT_BYTES_MAX, Receipt, ReceiptError, reading};
 use crate::common::bundle::BundlePath;
 use crate::common::epoch_chain::EpochLink;
 use crate::common::message::{BlockHeader, Request, RequestBody, SignedRequest};
@@ -26,7 +26,7 @@ use crate::common::types::{ClientId, ReplicaId, RequestNumber, SessionId};
 use crate::common::wire;
 use conclave_crypto::merkle::MerklePath;
 use conclave_crypto::signature::Signature;
-use serde::de::DeserializeOwned;
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -35,6 +35,16 @@ const FORMAT: &str = "conclave receipt, version 1";
 
 /// The format of receipts of bundled requests and [`tagged`] operations, which earlier releases would take for altered.
 const SECOND_FORMAT: &str = "conclave receipt, version 2";
+
+/// A receipt has fewer values and lists than this. Each takes memory when it is compared, even in an unknown field.
+const VALUES_MAX: usize = RECEIPT_BYTES_MAX / 32;
+
+/// The fields that tell the kinds of files apart.
+#[derive(Deserialize)]
+pub(super) struct Outline {
+    pub(super) format: String,
+    pub(super) key: Option<IgnoredAny>,
+}
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -130,24 +140,9 @@ impl Receipt {
         }
     }
 
-    /// Reads the text form. Checks that its fields agree with each other; only [`Self::verify`] checks what they prove.
-    /// Of version 3 it reads the part that attestations prove; [`AnyReceipt::from_json`] reads all of it.
-    ///
-    /// # Errors
-    /// [`ReceiptError::Text`] when the text is no receipt, [`ReceiptError::NotCanonical`] when a value is not what
-    /// follows from the signed parts, [`ReceiptError::Request`] when the request is malformed.
-    pub fn from_json(json: &str) -> Result<Self, ReceiptError> {
-        match AnyReceipt::from_json(json)? {
-            AnyReceipt::Attested(receipt) => Ok(receipt),
-            AnyReceipt::Certified(it) if it.is_attested() => Ok(it.receipt),
-            AnyReceipt::Certified(_) | AnyReceipt::Value(_) => Err(ReceiptError::Text(
-                "it rests on a checkpoint, and attestations are needed here".to_owned(),
-            )),
-        }
-    }
-
     /// Reads version 1 or 2.
-    pub(super) fn from_attested_json(json: &str, format: &str) -> Result<Self, ReceiptError> {
+    pub(super) fn from_attested_json(json: &str) -> Result<Self, ReceiptError> {
+        let Outline { format, .. } = parse(json)?;
         if format != FORMAT && format != SECOND_FORMAT {
             let known = format!("the format is not {FORMAT:?}, 2 or 3");
             return Err(ReceiptError::Text(known));
@@ -160,7 +155,7 @@ impl Receipt {
             && written.format != FORMAT
             && let Some(reading) = reading::Reading::before_tags(&receipt)
         {
-            (written.format, written.reading) = (format.to_owned(), reading);
+            (written.format, written.reading) = (format, reading);
         }
         if given.says_the_same_as(&written.reading) {
             written.reading = given;
@@ -198,9 +193,12 @@ pub(super) fn pretty(text: &impl Serialize) -> String {
     serde_json::to_string_pretty(text).expect("strings, numbers and lists") + "\n"
 }
 
-pub(super) fn parse<T: DeserializeOwned>(json: &str) -> Result<T, ReceiptError> {
+pub(super) fn parse<'a, T: Deserialize<'a>>(json: &'a str) -> Result<T, ReceiptError> {
     if json.len() > RECEIPT_BYTES_MAX {
         return Err(ReceiptError::Text(format!("longer than {RECEIPT_BYTES_MAX} bytes")));
+    }
+    if json.bytes().filter(|byte| matches!(byte, b',' | b'[' | b'{')).count() > VALUES_MAX {
+        return Err(ReceiptError::Text(format!("it has more than {VALUES_MAX} values")));
     }
     serde_json::from_str(json).map_err(|error| {
         ReceiptError::Text(match error.line() {

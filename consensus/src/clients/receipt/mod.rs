@@ -29,6 +29,7 @@ mod reading;
 mod state_json;
 #[cfg(test)]
 mod tests;
+pub(super) mod token_file;
 mod value;
 
 pub use any::AnyReceipt;

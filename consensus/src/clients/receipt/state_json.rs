@@ -10,25 +10,16 @@
 
 use super::json::{Text, check_canonical, hex_bytes, parse, pretty};
 use super::reading::Reading;
-use super::{
-    AnyReceipt, CertifiedReceipt, HEADERS_MAX, Receipt, ReceiptError, RowKind, ValueProof,
-};
+use super::{CertifiedReceipt, HEADERS_MAX, ReceiptError, RowKind, ValueProof};
 use crate::common::epoch_chain::EpochLink;
 use crate::common::wire;
 use crate::execution::staging::TransferTarget;
 use crate::execution::state_proof::RowProof;
-use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-const FORMAT: &str = "conclave receipt, version 3";
-
-/// The fields that tell the kinds of receipts apart.
-#[derive(Deserialize)]
-struct Outline {
-    format: String,
-    key: Option<IgnoredAny>,
-}
+pub(super) const FORMAT: &str = "conclave receipt, version 3";
 
 #[derive(Serialize, Deserialize)]
 struct CertifiedText {
@@ -76,32 +67,25 @@ struct RowText {
 #[derive(Serialize, Deserialize)]
 struct Hex(#[serde(with = "hex_bytes")] Vec<u8>);
 
-impl AnyReceipt {
-    /// The text form.
-    #[must_use]
-    pub fn to_json(&self) -> String {
-        match self {
-            Self::Attested(it) => it.to_json(),
-            Self::Certified(it) => pretty(&CertifiedText::of(it)),
-            Self::Value(it) => pretty(&ValueText::of(it)),
-        }
+impl CertifiedReceipt {
+    pub(super) fn to_json(&self) -> String {
+        pretty(&CertifiedText::of(self))
     }
 
-    /// Reads the text form. Checks that its fields agree with each other; only [`Self::verify`] checks what they prove.
-    ///
-    /// # Errors
-    /// As [`Receipt::from_json`].
-    pub fn from_json(json: &str) -> Result<Self, ReceiptError> {
-        let outline: Outline = parse(json)?;
-        if outline.format != FORMAT {
-            Receipt::from_attested_json(json, &outline.format).map(Self::Attested)
-        } else if outline.key.is_some() {
-            let proof = parse::<ValueText>(json)?.read()?;
-            check_canonical(json, &ValueText::of(&proof)).map(|()| Self::Value(proof))
-        } else {
-            let receipt = parse::<CertifiedText>(json)?.read()?;
-            check_canonical(json, &CertifiedText::of(&receipt)).map(|()| Self::Certified(receipt))
-        }
+    pub(super) fn from_json(json: &str) -> Result<Self, ReceiptError> {
+        let receipt = parse::<CertifiedText>(json)?.read()?;
+        check_canonical(json, &CertifiedText::of(&receipt)).map(|()| receipt)
+    }
+}
+
+impl ValueProof {
+    pub(super) fn to_json(&self) -> String {
+        pretty(&ValueText::of(self))
+    }
+
+    pub(super) fn from_json(json: &str) -> Result<Self, ReceiptError> {
+        let proof = parse::<ValueText>(json)?.read()?;
+        check_canonical(json, &ValueText::of(&proof)).map(|()| proof)
     }
 }
 

@@ -20,7 +20,8 @@ use conclave_crypto::signature::{Signable, Signature, Signed};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use crate::clients::receipt::{RECEIPT_BYTES_MAX, Receipt, ReceiptError};
+use super::json::{Outline, parse, pretty};
+use super::{Receipt, ReceiptError};
 use crate::common::kind;
 use crate::common::message::result_leaf;
 
@@ -53,7 +54,7 @@ struct Text<'a> {
     signature: Signature,
 }
 
-/// What the holder signs.
+/// The digests that the holder signs.
 struct Statement([[Digest; 2]; 2]);
 
 impl TokenFile {
@@ -77,13 +78,13 @@ impl TokenFile {
     ///
     /// # Errors
     /// If the signature does not verify.
-    pub fn into_receipt(self) -> Result<Receipt, ReceiptError> {
+    pub fn receipt(&self) -> Result<&Receipt, ReceiptError> {
         if !self.is_signed_by_creator() {
             return Err(ReceiptError::Text(
                 "the token file's signature does not verify".to_owned(),
             ));
         }
-        Ok(self.held)
+        Ok(&self.held)
     }
 
     /// The text form.
@@ -103,7 +104,7 @@ impl TokenFile {
             held: &embed(&self.held),
             signature: self.signature,
         };
-        serde_json::to_string_pretty(&text).expect("strings and JSON") + "\n"
+        pretty(&text)
     }
 
     /// Reads the text form; `None` if the text does not name itself a token file, and so may be a receipt.
@@ -111,12 +112,14 @@ impl TokenFile {
     /// # Errors
     /// As [`Receipt::from_json`], for the file and for each receipt in it.
     pub fn from_json(json: &str) -> Result<Option<Self>, ReceiptError> {
-        let Some(format) = token_format(json)? else { return Ok(None) };
+        let Outline { format, .. } = parse(json)?;
+        if !format.starts_with(FORMAT_PREFIX) {
+            return Ok(None);
+        }
         if format != FORMAT {
             return Err(ReceiptError::Text(format!("the format is not {FORMAT:?}")));
         }
-        let text: Text<'_> =
-            serde_json::from_str(json).map_err(|error| ReceiptError::Text(error.to_string()))?;
+        let text: Text<'_> = parse(json)?;
         let held = read_embedded(json, text.held.get())?;
         let created = match text.created {
             Some(created) => read_embedded(json, created.get())?,
@@ -143,29 +146,8 @@ impl Signable for Statement {
     }
 }
 
-/// The format that a text names, if it is that of a token file of any version.
-fn token_format(json: &str) -> Result<Option<String>, ReceiptError> {
-    #[derive(Deserialize)]
-    struct Named {
-        format: String,
-    }
-    if json.len() > RECEIPT_BYTES_MAX {
-        return Err(ReceiptError::Text(format!("longer than {RECEIPT_BYTES_MAX} bytes")));
-    }
-    match serde_json::from_str(json) {
-        Ok(Named { format }) => Ok(format.starts_with(FORMAT_PREFIX).then_some(format)),
-        Err(error) if error.is_data() => Ok(None),
-        // The reader of receipts would blame the first field of a token file that is cut short.
-        Err(error) => Err(ReceiptError::Text(error.to_string())),
-    }
-}
-
 /// Reads a receipt that is a slice of `file`, so that its errors name the lines of the file.
 fn read_embedded(file: &str, receipt: &str) -> Result<Receipt, ReceiptError> {
-    // Readers of receipts also read token files, and would follow nested ones until the stack overflows.
-    if token_format(receipt)?.is_some() {
-        return Err(ReceiptError::Text("a token file contains another one".to_owned()));
-    }
     let before = &file[..receipt.as_ptr().addr() - file.as_ptr().addr()];
-    Receipt::from_json(&("\n".repeat(before.matches('\n').count()) + receipt))
+    Receipt::from_attested_json(&("\n".repeat(before.matches('\n').count()) + receipt))
 }
