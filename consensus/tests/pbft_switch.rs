@@ -69,6 +69,14 @@ fn backups_refuse_a_void_switch_a_forged_consent_and_a_change_above_the_version(
 }
 
 #[test]
+fn a_replica_before_the_first_switch_charges_no_peer_for_the_consent_of_a_later_voter() {
+    let network = started(2);
+    let mut later = network.consent_of(0, &[]);
+    (later.value.replica, later.value.version) = (ReplicaId(4), ClusterVersion::THIRD);
+    assert_eq!(decode(&network, 0, &Message::Consents(vec![later])), Err(Reject::Known));
+}
+
+#[test]
 fn released_replicas_are_sent_no_consent_and_no_switch() {
     let network = started(3);
     let consents = Message::Consents(vec![network.consent_of(0, &[])]);

@@ -244,8 +244,11 @@ impl<'a, P> Decoder<'a, P> {
         let checked = self.checked_votes;
         if !consents.iter().all(|it| checked.is_authentic(it, members, &self.context.cluster)) {
             // A consent names no epoch. Once voters can change, a correct peer may relay those of another epoch.
-            let is_excused =
-                self.configuration.is_governed() && !mistake!("consent-of-another-epoch-charged");
+            // This replica may not have reached the first switch yet, as when it joins with an empty ledger.
+            let may_be_later =
+                consents.iter().all(|it| it.value.version > ClusterVersion::GOVERNED);
+            let is_excused = (self.configuration.is_governed() || may_be_later)
+                && !mistake!("consent-of-another-epoch-charged");
             return Err(if is_excused { Reject::Known } else { Reject::Signature("consent") });
         }
         Ok(())
