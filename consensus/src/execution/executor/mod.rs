@@ -13,6 +13,7 @@
 //! An installed state counts as a checkpoint. Where replicas do not lie it may be that of any block, and its receiver
 //! may then honour other marks than its peers, until the next multiple of K. Headers and states do not depend on that.
 
+mod answer_budget;
 mod applications;
 mod builds;
 mod calling;
@@ -73,6 +74,7 @@ use crate::execution::sessions::{Admission, RequestPosition, SessionTable};
 use crate::execution::state_machine::{Context, Finished, StateMachine};
 use crate::execution::state_trie::DirtyLeaf;
 use crate::execution::storage::{Durability, Snapshot, Storage, StorageError, Table, WriteBatch};
+use answer_budget::AnswerBudget;
 use builds::Builds;
 use conclave_application::Applications;
 use conclave_crypto::digest::Digest;
@@ -125,7 +127,7 @@ pub struct Executed {
 /// The facts and the budgets that the requests of a block share.
 struct Block {
     timestamp: Timestamp,
-    /// The bytes that its answers may still take.
+    /// The bytes that the next answer may take.
     answer_bytes_max: usize,
     work: BlockBudgets,
     fuel: BlockFuel,
@@ -442,12 +444,18 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         let (requests, work, fuel) =
             (&batch.requests, BlockBudgets::default(), BlockFuel::default());
         let mut block = Block { timestamp, answer_bytes_max: BLOCK_ANSWER_BYTES_MAX, work, fuel };
+        let mut answers = AnswerBudget::default();
+        let has_shares = self.configuration().has(ClusterVersion::THIRD);
         let mut outcomes = Vec::with_capacity(requests.len());
         for ((index, request), offset) in (0u32..).zip(requests).zip(batch.operations_offsets()) {
             view.begin_request(offset);
             let place = RequestPosition { height, index };
+            let client =
+                self.registry.client(&request.key().client).filter(|_| has_shares).map(Arc::clone);
+            let organization = client.as_ref().map(|client| client.organization.as_str());
+            block.answer_bytes_max = answers.left(organization);
             let outcome = self.request(view, request, place, &mut block)?;
-            block.answer_bytes_max = block.answer_bytes_max.saturating_sub(outcome.encoded_bytes());
+            answers.charge(organization, outcome.encoded_bytes());
             outcomes.push(outcome);
         }
         if self.configuration().is_governed() && !mistake!("ambiguous-revision-reported") {

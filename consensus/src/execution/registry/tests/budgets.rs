@@ -124,6 +124,27 @@ fn a_reader_uses_up_only_its_own_organizations_budget_and_starves_no_small_write
 }
 
 #[test]
+fn the_answers_of_one_organization_leave_capacity_for_the_reads_of_others() {
+    let mut cluster = Consortium::with_large_rows();
+    let others_are_served = |cluster: &mut Consortium| {
+        let read = Transaction::get(large(0)).encode();
+        let mut block = vec![(READER, read.clone()); LARGE_ROWS];
+        // A read of governance needs as much capacity as a deployment or the call of an application.
+        block.extend([(FOREIGNER, read), (OWNER + 1, governance::Operation::Show.encode())]);
+        let block = block.into_iter().map(|(seed, it)| cluster.request(seed, it)).collect();
+        let outcomes = outcomes(&cluster.block(None, block));
+        let [.., read, Outcome::Executed(shown)] = &outcomes[..] else { panic!("not executed") };
+        [
+            matches!(answer(read), Answer::Done { .. }),
+            matches!(Reply::decode(shown), Some(Reply::Overview(_))),
+        ]
+    };
+    assert_eq!(others_are_served(&mut cluster), [false; 2]);
+    cluster.upgrade();
+    assert_eq!(others_are_served(&mut cluster), [true; 2]);
+}
+
+#[test]
 fn a_read_that_examines_much_has_to_be_ordered() {
     let mut cluster = Consortium::with_large_rows();
     cluster.upgrade();
