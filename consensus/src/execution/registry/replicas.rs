@@ -5,9 +5,11 @@ use super::steps::Rules;
 use crate::common::join::Join;
 use crate::common::membership::Member;
 use crate::common::types::{ClientId, ReplicaId, Timestamp};
+use crate::common::version::ClusterVersion;
 use crate::execution::governance::{
     Admitted, DAY_MS, Denial, LEARNER_LIFE_MS, LEARNERS_MAX, Pending, Reply, Seating, Step,
 };
+use conclave_crypto::keys::PublicKey;
 use conclave_crypto::signature::Signed;
 use conclave_crypto::{mistake, reached};
 
@@ -92,7 +94,7 @@ impl Update<'_> {
         if let Some(join) = key {
             check_join(join)?;
             check_plain_join(&join.value, &present.organization)?;
-            self.check_new_key(&join.value.key)?;
+            self.check_next_key(replica, &join.value.key)?;
             self.check_unproposed(&join.value.key)?;
             next.key = join.value.key;
         }
@@ -108,6 +110,9 @@ impl Update<'_> {
             return Err(Denial::InProgress(replica));
         }
         self.note_change(&present, &next)?;
+        if self.yields_to_rotation(replica, &next.key) {
+            self.state.ownerships.entry(replica).or_default().waiting = None;
+        }
         if let Some(learner) = self.state.learners.get_mut(&replica) {
             learner.member = next.clone();
             self.retire_replaced_key(&present, &next);
@@ -116,6 +121,28 @@ impl Update<'_> {
             self.enqueue(Step::Update { replica, key, address, client_address });
         }
         Ok(Reply::Done)
+    }
+
+    /// As [`Self::check_new_key`], for the next key of this replica.
+    fn check_next_key(&self, replica: ReplicaId, key: &PublicKey) -> Result<(), Denial> {
+        if self.yields_to_rotation(replica, key) {
+            self.check_owner_key(key)
+        } else {
+            self.check_new_key(key)
+        }
+    }
+
+    /// Whether this key's only part is that this replica has named it as its next owner. The thief of a replica's key
+    /// sees each rotation before it is ordered, and could otherwise defeat it by such a notice.
+    fn yields_to_rotation(&self, replica: ReplicaId, key: &PublicKey) -> bool {
+        let naming = self
+            .state
+            .ownerships
+            .iter()
+            .filter_map(|(id, it)| (it.waiting.as_ref()?.owner == *key).then_some(*id));
+        self.configuration.has(ClusterVersion::THIRD)
+            && naming.eq([replica])
+            && !self.state.owners().contains(key)
     }
 
     /// Allows one rotation and two moves a day, of which the second may correct the first. Each adds a link to every

@@ -1,4 +1,4 @@
-//! The thief of an owner's key against the vote on a new owner.
+//! The thief of an owner's key against the vote on a new owner, and that of a replica's key against its rotation.
 
 use super::{Consortium, OWNER, join, organization, proposal};
 use crate::common::join::Join;
@@ -69,4 +69,24 @@ fn a_key_that_became_a_clients_before_the_switch_is_not_made_an_owner_after_it()
     assert_eq!(cluster.send(THIEF, &registrations(&join(HEIR, 3))[0]), Reply::Done);
     cluster.upgrade();
     assert_eq!(cluster.denial(OWNER + 2, &approval), Denial::KeyTaken);
+}
+
+#[test]
+fn a_stolen_replica_key_cannot_defeat_its_rotation_by_naming_the_next_key_as_its_owner() {
+    let rotation = |seed| registrations(&join(seed, 3))[1].clone();
+    let mut cluster = Consortium::new();
+    assert_eq!(cluster.name_owner(3, 2, HEIR), Reply::Done);
+    assert_eq!(cluster.denial(OWNER + 3, &rotation(HEIR)), Denial::KeyTaken);
+    cluster.upgrade();
+
+    // A notice does not free a key that has another part.
+    assert_eq!(cluster.name_owner(3, 3, OWNER), Reply::Done);
+    assert_eq!(cluster.denial(OWNER + 3, &rotation(OWNER)), Denial::KeyTaken);
+
+    assert_eq!(cluster.name_owner(3, 4, HEIR), Reply::Done);
+    assert_eq!(cluster.send(OWNER + 3, &rotation(HEIR)), Reply::Done);
+    assert_eq!(cluster.name_owner(3, 5, HEIR), Reply::Denied(Denial::KeyTaken));
+    assert_eq!(cluster.state().ownerships[&ReplicaId(3)].waiting, None);
+    cluster.configure();
+    assert_eq!(cluster.ledger.configuration().members[3].key, key(HEIR).public());
 }
