@@ -4,6 +4,7 @@ use super::{PREFIX, Workload};
 use crate::random::Random;
 use conclave_consensus::execution::applications::{Kind, Request};
 use conclave_consensus::execution::governance::{Deploy, Motion};
+use conclave_crypto::digest::Digest;
 use std::collections::VecDeque;
 
 /// The operators' plans for an application, each after a pause in microseconds.
@@ -49,5 +50,22 @@ impl Agenda {
         let upgrades = workload.codes()[1..].iter().map(|code| deploy(code.version));
         items.extend(upgrades.map(|upgrade| decide(random.below(200_000), upgrade)));
         Self(items)
+    }
+
+    /// Lets the last upgrade name the digest of its source. If it `fails_first`, by a malformed setup, the owners also try
+    /// it without the digest.
+    pub(super) fn name_source_of_upgrade(&mut self, fails_first: bool) {
+        let Some((pause, Item::Decide(plain))) = self.0.pop_back() else {
+            panic!("the agenda ends with a motion")
+        };
+        let deploy = plain.deployment().expect("the last motion is an upgrade").0.clone();
+        // The operators fill in the digest, because a run has another hash function than its planning.
+        let digest = Digest::ZERO;
+        let build = |deploy| Item::Decide(Box::new(Motion::DeployBuild { deploy, digest }));
+        if fails_first {
+            let failing = build(Deploy { setup: "[".to_owned(), ..deploy.clone() });
+            self.0.extend([(0, failing), (0, Item::Decide(plain))]);
+        }
+        self.0.push_back((pause, build(deploy)));
     }
 }

@@ -48,6 +48,8 @@ type MakeCall = dyn Fn(&mut Random, &str, &[String]) -> String + Send + Sync;
 pub struct Workload {
     /// Its versions, the oldest first.
     versions: Applications,
+    /// Its newest version from another source.
+    other_build: Option<Code>,
     setup: Arc<MakeSetup>,
     call: Arc<MakeCall>,
     /// Whether the application copes with any rows, so that clients may write some before its prefix is closed.
@@ -73,6 +75,8 @@ pub struct ApplicationRun {
     organizations: Vec<String>,
     /// A replica whose operator installs the newest version only when the replica has stopped without it.
     outdated: Option<u16>,
+    /// The build that this replica has until then in place of the newest version.
+    other_build: Option<Code>,
     /// Whether disks fail while the application reads.
     has_faults: bool,
     random: Random,
@@ -89,6 +93,7 @@ impl Workload {
     ) -> Self {
         Self {
             versions: applications![A],
+            other_build: None,
             setup: Arc::new(move |organizations| json(&setup(organizations))),
             call: Arc::new(move |random, caller, all| json(&call(random, caller, all))),
             takes_any_rows: false,
@@ -176,11 +181,16 @@ pub(crate) fn add(plan: &mut Plan, options: &Options) {
     members.agenda = Agenda::of(workload, &organizations, &mut random);
     let has_faults = !plan.faults.is_empty();
     let is_late = has_faults && workload.codes().len() > 1 && random.chance(500);
+    let other_build = workload.other_build.filter(|_| random.chance(500));
+    if other_build.is_some() {
+        members.agenda.name_source_of_upgrade(!is_late);
+    }
     plan.application = Some(ApplicationRun {
         model: Model::new(workload.versions.clone(), &organizations),
         workload: workload.clone(),
         organizations,
         outdated: is_late.then(|| random.below(plan.n.into()) as u16),
+        other_build,
         has_faults,
         random,
     });

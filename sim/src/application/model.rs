@@ -47,6 +47,8 @@ pub struct Model {
     organizations: BTreeSet<String>,
     added_clients: BTreeMap<ClientId, ClientEntry>,
     proposals: BTreeMap<Digest, Motion>,
+    /// The digest of each version that has run with one.
+    digests: BTreeMap<u32, Digest>,
 }
 
 /// The block that is being executed, and what its requests have used so far.
@@ -71,6 +73,7 @@ impl Model {
             organizations: organizations.iter().cloned().collect(),
             added_clients: BTreeMap::new(),
             proposals: BTreeMap::new(),
+            digests: BTreeMap::new(),
         }
     }
 
@@ -196,12 +199,19 @@ impl Model {
             Reply::Deployed { proposal, answer } => (proposal, Some(answer)),
             _ => return Ok(()),
         };
-        match self.proposals.remove(&proposal) {
-            Some(Motion::Deploy(deploy)) => {
-                let code = self.versions.find(&deploy.application, deploy.version).copied();
-                let expected = self.deploy(code.expect("a known version"), &deploy.setup, usage);
-                return self.compare(&deploy, answer, Some(expected), usage);
+        let motion = self.proposals.remove(&proposal);
+        if let Some((deploy, digest)) = motion.as_ref().and_then(Motion::deployment) {
+            if self.digests.get(&deploy.version).is_some_and(|known| Some(*known) != digest) {
+                return Err((RESULTS, format!("{deploy:?} runs again with another digest")));
             }
+            let code = self.versions.find(&deploy.application, deploy.version).copied();
+            let expected = self.deploy(code.expect("a known version"), &deploy.setup, usage);
+            if expected.reply != Err(Failure::PrefixHasKeys) {
+                self.digests.extend(digest.map(|digest| (deploy.version, digest)));
+            }
+            return self.compare(deploy, answer, Some(expected), usage);
+        }
+        match motion {
             Some(Motion::ReservePrefix { prefix, .. }) if prefix == PREFIX => self.is_closed = true,
             Some(Motion::ReservePrefix { prefix, .. }) if self.is_closed => {
                 return Err((ROWS, format!("another application gets the prefix {prefix}")));

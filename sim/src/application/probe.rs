@@ -2,16 +2,24 @@
 
 use super::Workload;
 use crate::random::Random;
+use conclave_application::host::Code;
 use conclave_application::{Application, Caller, Refused, State, applications, fuel};
 
 /// A call is a list of steps, each a verb and a number. The reply has the number of rows that its last scan found.
-struct Probe<const VERSION: u32>;
+/// An altered build has another source, and its deployment writes another row.
+struct Probe<const VERSION: u32, const IS_ALTERED: bool = false>;
 
 type Step = (String, u64);
 
 pub(super) fn workload() -> Workload {
     let versions = applications![Probe<1>, Probe<2>];
-    Workload { versions, takes_any_rows: true, ..Workload::of::<Probe<1>>(|_| (), steps) }
+    let other_build = Some(Code::of::<Probe<2, true>>());
+    Workload {
+        versions,
+        other_build,
+        takes_any_rows: true,
+        ..Workload::of::<Probe<1>>(|_| (), steps)
+    }
 }
 
 fn steps(random: &mut Random, _caller: &str, _organizations: &[String]) -> Vec<Step> {
@@ -24,16 +32,17 @@ fn steps(random: &mut Random, _caller: &str, _organizations: &[String]) -> Vec<S
     verbs.into_iter().map(|verb| (verb.to_owned(), random.below(4))).collect()
 }
 
-impl<const VERSION: u32> Application for Probe<VERSION> {
+impl<const VERSION: u32, const IS_ALTERED: bool> Application for Probe<VERSION, IS_ALTERED> {
     const NAME: &str = "probe";
     const VERSION: u32 = VERSION;
+    const SOURCE: &[&str] = if IS_ALTERED { &["altered"] } else { &["original"] };
     type Setup = ();
     type Call = Vec<Step>;
     type Query = Vec<Step>;
     type Reply = (u32, usize);
 
     fn deploy(state: &mut State<'_>, previous: Option<u32>, (): ()) -> Result<(), Refused> {
-        state.put("previous", &previous)
+        state.put(if IS_ALTERED { "altered" } else { "previous" }, &previous)
     }
 
     fn call(state: &mut State<'_>, _: &Caller, steps: Vec<Step>) -> Result<Self::Reply, Refused> {

@@ -23,9 +23,12 @@ impl Fabric {
     /// The versions in the program of a replica.
     pub(crate) fn program(&self, replica: u16) -> Applications {
         let all = self.applications();
-        let is_outdated = self.application.iter().any(|run| run.outdated == Some(replica));
-        let codes = &all.codes()[..all.codes().len() - usize::from(is_outdated)];
-        Applications::new(codes.to_vec(), |number| number + 1)
+        let mut codes = all.codes().to_vec();
+        if let Some(run) = self.application.as_ref().filter(|run| run.outdated == Some(replica)) {
+            codes.pop();
+            codes.extend(run.other_build);
+        }
+        Applications::new(codes, |number| number + 1)
     }
 
     /// Shows a block of this replica to the application's model.

@@ -2,10 +2,16 @@
 
 use super::{FAULTS, Mistake, Shape, mistake};
 use crate::application::{RESULTS, ROWS};
+use crate::plan::coordination::Coordination;
 use crate::plan::members::Changes;
 
-/// Faults, and an application that tries every rule.
-const PROBED: Shape = Shape { application: Some("probe"), replicas: Some(4), ..FAULTS };
+/// Faults, and an application that tries every rule. The command line takes no choice of coordination beside it.
+const PROBED: Shape = Shape {
+    application: Some("probe"),
+    replicas: Some(4),
+    coordination: Coordination::Random,
+    ..FAULTS
+};
 
 /// The same application, and nothing fails.
 const CALM: &[Shape] = &[Shape { calm: true, ..PROBED }];
@@ -96,6 +102,18 @@ pub(super) const ALL: &[Mistake] = &[
         "a replica that lacks the version in force refuses its calls and goes on",
         &[RESULTS, "agreement"],
         &[PROBED],
+    ),
+    mistake(
+        "other-build-runs",
+        "a replica runs another build than the owners voted on",
+        &[RESULTS, "agreement"],
+        &[PROBED],
+    ),
+    mistake(
+        "failed-version-returns",
+        "a version whose deployment failed returns with another digest",
+        &[RESULTS],
+        CALM,
     ),
     mistake(
         "suspended-application-runs",

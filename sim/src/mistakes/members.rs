@@ -180,6 +180,18 @@ pub(super) const ALL: &[Mistake] = &[
         &[wanting("altered-join")],
     ),
     mistake(
+        "owner-join-for-any-use",
+        "a key that signed only as an owner becomes a client",
+        &["governance"],
+        &[wanting("veto")],
+    ),
+    mistake(
+        "proposed-key-registered",
+        "a key in an open proposal becomes a client",
+        &["governance"],
+        &[wanting("veto")],
+    ),
+    mistake(
         "concentration-unsaid",
         "an organization gets more than f voters, and no proposal says so",
         &["governance"],

@@ -1,12 +1,14 @@
 //! Changes that governance has to deny. Operators try them like any others, and the checks judge what is accepted.
 
 use super::errand::{Errand, Step};
-use super::wishes::{decide, join_replica, set_limit};
+use super::wishes::{decide, join_replica, owner_and_organization, set_limit};
 use super::{Operators, Scene, Whom};
 use crate::adversary::history_forgers;
 use crate::engine::Simulated;
 use crate::keys;
 use conclave_consensus::clients::frames::browse_wire::{Query, Reply};
+use conclave_consensus::common::join::Join;
+use conclave_consensus::common::membership::Role;
 use conclave_consensus::common::types::{ReplicaId, Sequence};
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::anchors::Anchor;
@@ -31,6 +33,8 @@ pub enum Abuse {
     TwoRotations,
     /// An owner anchors forged headers, and then the true ones.
     InventedPast,
+    /// The thief of an owner's key registers its successor as a client, before and during the vote.
+    Veto,
 }
 
 impl Abuse {
@@ -42,6 +46,7 @@ impl Abuse {
         Self::ShortTimeout,
         Self::TwoRotations,
         Self::InventedPast,
+        Self::Veto,
     ];
 }
 
@@ -88,6 +93,23 @@ impl Operators {
                     .into_iter()
                     .flatten()
                     .collect()
+            }
+            Abuse::Veto => {
+                let id = self.subject(Whom::Anybody, scene)?;
+                let (thief, organization) = owner_and_organization(id, scene)?;
+                let register = |join| {
+                    let add = Operation::AddClient { join, role: Role::Reader, prefix: Vec::new() };
+                    Step::Send(thief, add.encode())
+                };
+                let heir = self.new_key();
+                let owner = Join::sign(&heir, &organization, None);
+                let motion = Motion::SetOwner { replica: ReplicaId(id), owner: owner.clone() };
+                vec![
+                    register(Join::sign_for_owner(&heir, &organization)),
+                    Step::Propose(Box::new(motion), 0),
+                    register(owner),
+                    Step::Withdraw,
+                ]
             }
         };
         Some(Errand::new(steps, scene.fabric.now))

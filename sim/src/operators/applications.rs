@@ -8,6 +8,7 @@ use crate::engine::Simulated;
 use crate::keys;
 use conclave_consensus::common::join::Join;
 use conclave_consensus::common::membership::Role;
+use conclave_consensus::execution::applications::Build;
 use conclave_consensus::execution::governance::{Motion, Operation};
 
 impl Operators {
@@ -20,10 +21,15 @@ impl Operators {
         let mut steps = vec![Step::Pause(pause)];
         match item {
             Item::Decide(mut motion) => {
-                if let Motion::Deploy(deploy) = &mut *motion {
+                if let Motion::Deploy(deploy) | Motion::DeployBuild { deploy, .. } = &mut *motion {
                     // These may never name an owner.
                     let faulty = scene.faulty().filter(|node| scene.chronicle().is_voter(node.id));
                     deploy.without = faulty.map(|node| keys::member(node.id).id).collect();
+                }
+                if let Motion::DeployBuild { deploy, digest } = &mut *motion {
+                    let builds = Build::all_in(&scene.fabric.applications());
+                    *digest = Build::digest_among(&builds, &deploy.application, deploy.version)
+                        .expect("the version names its source");
                 }
                 steps.extend(decide(*motion));
             }

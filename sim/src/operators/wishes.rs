@@ -73,6 +73,7 @@ const NAMED: &[(&str, Wish)] = &[
     ("short-timeout", Wish::Abuse(Abuse::ShortTimeout)),
     ("invented-past", Wish::Abuse(Abuse::InventedPast)),
     ("two-rotations", Wish::Abuse(Abuse::TwoRotations)),
+    ("veto", Wish::Abuse(Abuse::Veto)),
 ];
 
 impl Wish {
@@ -370,7 +371,7 @@ fn organization(name: &str, prefix: &str, owner: Option<Signed<Join>>) -> Motion
     Motion::SetOrganization { name: name.to_owned(), prefixes, quota: None, owner }
 }
 
-fn owner_and_organization<E: Simulated>(
+pub(super) fn owner_and_organization<E: Simulated>(
     id: u16,
     scene: &Scene<'_, E>,
 ) -> Option<(ClientId, String)> {

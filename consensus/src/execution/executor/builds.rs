@@ -8,6 +8,7 @@ use crate::execution::applications::{Build, Version};
 use crate::execution::state_machine::StateMachine;
 use crate::execution::storage::Storage;
 use conclave_crypto::digest::Digest;
+use conclave_crypto::mistake;
 
 /// The builds of this program, and whether it runs them in the place of others.
 #[derive(Debug, Default)]
@@ -56,7 +57,9 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         number: u32,
         digest: Option<Digest>,
     ) -> bool {
-        digest.is_some() && digest != Build::digest_among(&self.builds.own, application, number)
+        digest.is_some()
+            && digest != Build::digest_among(&self.builds.own, application, number)
+            && !mistake!("other-build-runs")
     }
 
     /// A version in force of which this program has another build.

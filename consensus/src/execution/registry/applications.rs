@@ -133,7 +133,9 @@ impl Update<'_> {
         }?;
         // An audit has one build of each version, with which it also executes the deployments that failed.
         let mut runs = self.runs.get(application).into_iter().flatten();
-        if runs.any(|run| run.version == *version && run.digest != digest) {
+        if runs.any(|run| run.version == *version && run.digest != digest)
+            && !mistake!("failed-version-returns")
+        {
             return Err(Denial::VersionRan(*version));
         }
         Ok(())

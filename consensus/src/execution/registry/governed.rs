@@ -335,7 +335,11 @@ impl Update<'_> {
         let mut joins = self.state.proposals.iter().filter_map(|proposal| proposal.motion.join());
         let is_proposed =
             self.configuration.has(ClusterVersion::THIRD) && joins.any(|it| it.value.key == *key);
-        if is_proposed { Err(Denial::KeyProposed) } else { Ok(()) }
+        if is_proposed && !mistake!("proposed-key-registered") {
+            Err(Denial::KeyProposed)
+        } else {
+            Ok(())
+        }
     }
 
     /// As [`check_join`], for a key that is to become an owner's.
@@ -373,7 +377,8 @@ pub(super) fn check_join(join: &Signed<Join>) -> Result<(), Denial> {
         check_text(&seat.address)?;
         check_text(&seat.client_address)?;
     }
-    if Join::is_authentic(join) { Ok(()) } else { Err(Denial::JoinSignature) }
+    let is_misused = mistake!("owner-join-for-any-use") && Join::is_for_owner(join);
+    if Join::is_authentic(join) || is_misused { Ok(()) } else { Err(Denial::JoinSignature) }
 }
 
 /// Checks that a join file is not a new replica's, and is of this organization.

@@ -14,6 +14,7 @@ use conclave_consensus::common::join::Join;
 use conclave_consensus::common::message::{Change, SignedRequest};
 use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::types::{ClientId, Epoch, ReplicaId, Sequence};
+use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::executor::Executed;
 use conclave_consensus::execution::governance::{Motion, Notice, Operation, Reply};
@@ -33,6 +34,10 @@ pub(super) struct Governance {
     named: BTreeMap<ReplicaId, ClientId>,
     /// The motion and the approvals of each proposal that has not passed.
     proposals: BTreeMap<Digest, (Motion, BTreeSet<ClientId>)>,
+    /// Whether the cluster's version reserves the keys that open proposals name.
+    reserves_keys: bool,
+    /// The proposals whose keys became clients in such a version. They must have been closed before.
+    defeated: BTreeSet<Digest>,
 }
 
 impl Check for Governance {
@@ -74,7 +79,11 @@ impl Governance {
                 }
             }
         }
-        match block.batch.change.as_ref().filter(|_| block.header.next_epoch != epoch) {
+        let change = block.batch.change.as_ref().filter(|_| block.header.next_epoch != epoch);
+        if let Some(Change::Version(switch)) = change {
+            self.reserves_keys = switch.version >= ClusterVersion::THIRD;
+        }
+        match change {
             Some(Change::Version(_)) if !roles.epochs.is_governed(epoch) => {
                 self.replicas = Replicas::of(&roles.genesis);
                 self.clients = Clients::of(&roles.genesis);
@@ -152,6 +161,13 @@ impl Governance {
             }
             Operation::AddClient { join, role, prefix } => {
                 is_signed(&join)?;
+                for (id, (motion, _)) in &self.proposals {
+                    if self.reserves_keys
+                        && motion.join().is_some_and(|it| it.value.key == join.value.key)
+                    {
+                        self.defeated.insert(*id);
+                    }
+                }
                 let owns = self.owns_a_replica_of(sender, &join.value.organization);
                 return self.clients.add((sender, owns), &join.value, role, prefix);
             }
@@ -243,6 +259,9 @@ impl Governance {
     }
 
     fn approvals(&mut self, id: &Digest) -> Result<&mut BTreeSet<ClientId>, String> {
+        if self.defeated.contains(id) {
+            return Err("a key became a client while an open proposal named it".to_owned());
+        }
         let open = self.proposals.get_mut(id).ok_or("a vote counts for no open proposal")?;
         Ok(&mut open.1)
     }
