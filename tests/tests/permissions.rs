@@ -2,7 +2,7 @@
 
 use conclave_crypto::keys::SecretKey;
 use conclave_tests::quic::{RawConnection, To, block_on};
-use conclave_tests::{Cluster, Setup, binaries, command};
+use conclave_tests::{Cluster, Setup, binaries, command, wait};
 use std::net::SocketAddr;
 
 /// Client 1 reads only, client 2 writes below `acme/` only.
@@ -36,6 +36,34 @@ fn a_client_writes_below_its_prefix_only() {
     cluster.conclave_with_input(2, &["txn"], script).exits(4).says(&["prefix"]);
     let read = cluster.conclave(2, &["get", "acme/ship", "-w", "json"]).succeeds().json();
     assert_eq!(read["value"], "1");
+}
+
+#[test]
+fn a_value_stays_in_its_block_for_readers_and_owners_after_a_delete_and_a_compaction() {
+    let cluster = Cluster::start_with(&setup());
+    let home = cluster.nodes[0].home.join("owner");
+    let home = home.to_string_lossy();
+    let owner = |arguments: &[&str]| {
+        command::run(&binaries::conclave(), [&["--home", &*home], arguments].concat())
+    };
+    wait::until("the owner to be registered", || {
+        let outcome = owner(&["proposals"]);
+        if outcome.code == 0 { Ok(()) } else { Err(outcome.stderr) }
+    });
+    let put =
+        cluster.conclave(0, &["put", "salary", "confidential", "-w", "json"]).succeeds().json();
+    cluster.conclave(0, &["delete", "salary"]).succeeds();
+    let listed = cluster.conclave(0, &["get", "s", "--prefix", "-w", "json"]).succeeds().json();
+    let revision = listed["revision"].to_string();
+    cluster.conclave(0, &["compact", &revision]).succeeds();
+    owner(&["get", "salary"]).exits(4).says(&["owner"]);
+    let height = put["height"].to_string();
+    for arguments in [["block", &height], ["history", "salary"]] {
+        for outcome in [owner(&arguments), cluster.conclave(1, &arguments)] {
+            let shown = outcome.succeeds().stdout;
+            assert!(shown.contains("confidential"), "{shown}");
+        }
+    }
 }
 
 #[test]

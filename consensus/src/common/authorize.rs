@@ -18,7 +18,8 @@
 //! | add or revoke a client | it is an admin or an owner of that organization | [`management`] | the registry |
 //! | propose, vote, or change a replica | it is the owner of a voter, or of that replica | | the registry, which knows the owners |
 //!
-//! The first three rules only keep useless work away from a replica. The others decide: execution applies them, so
+//! Whoever may connect may also browse blocks and histories with their values, even an owner. Apart from that,
+//! the first three rules only keep useless work away from a replica. The others decide: execution applies them, so
 //! that every replica refuses the same requests, whatever a faulty one has let in. Their refusals are part of the
 //! ledger, and therefore must not differ between releases.
 //!
@@ -38,7 +39,7 @@ use std::sync::Arc;
 pub enum Sender {
     /// A client.
     Client(Arc<ClientEntry>),
-    /// An owner, which only governs.
+    /// An owner, which governs and runs no transactions.
     Owner,
     /// A voter, learner or observer, which only sends notices and votes on leases.
     Replica(ReplicaId),

@@ -78,7 +78,7 @@ pub(super) async fn taken_over(
     Ok(known.filter(|known| known.version.is_none()).map(|known| known.prefix))
 }
 
-/// The client with which an owner, who cannot read the store, sees the rows that an application takes over.
+/// The client with which an owner, who cannot run transactions, sees the rows that an application takes over.
 #[derive(Debug, Default, Args)]
 pub(super) struct RowReader {
     /// A client's home, with which to show the rows that an application takes over under a reserved prefix
