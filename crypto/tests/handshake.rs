@@ -17,6 +17,7 @@ use rustls::client::AlwaysResolvesClientRawPublicKeys;
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 use rustls::server::AlwaysResolvesServerRawPublicKeys;
 use rustls::sign::CertifiedKey;
+use tokio::net::UdpSocket;
 
 const ALPN: &[u8] = b"conclave-test/1";
 /// Far above what a handshake takes, so that only a hang reaches it.
@@ -234,6 +235,46 @@ async fn no_early_data_is_possible_even_after_a_full_handshake() {
     let connecting =
         client.connect_with(config, server.local_addr().unwrap(), SERVER_NAME).unwrap();
     assert!(connecting.into_0rtt().is_err());
+}
+
+#[tokio::test]
+async fn a_relay_can_neither_read_nor_change_nor_repeat_what_is_sent() {
+    const SECRET: &[u8] = b"a confidential value";
+    let (server, relay) = (server(key(2).public()), UdpSocket::bind(loopback()).await.unwrap());
+    let client = Endpoint::client(loopback()).unwrap();
+    let ends = [&client, &server].map(|end| end.local_addr().unwrap());
+    let relaying = async {
+        let mut buffer = vec![0; 1 << 16];
+        loop {
+            let (length, from) = relay.recv_from(&mut buffer).await.unwrap();
+            let (packet, to) = (&buffer[..length], ends[usize::from(from == ends[0])]);
+            assert!(!packet.windows(SECRET.len()).any(|part| part == SECRET));
+            // Packets of the handshake have a long header. Altering those could only keep the two from connecting.
+            if packet[0] & 0x80 == 0 {
+                let mut altered = packet.to_vec();
+                altered[length / 2] ^= 1;
+                relay.send_to(&altered, to).await.unwrap();
+                relay.send_to(packet, to).await.unwrap();
+            }
+            relay.send_to(packet, to).await.unwrap();
+        }
+    };
+    let sent = SECRET.repeat(500);
+    let talking = async {
+        let config = client_config(&key(2), key(1).public(), ALPN).unwrap();
+        let connecting =
+            client.connect_with(config, relay.local_addr().unwrap(), SERVER_NAME).unwrap();
+        let (near, far) = tokio::join!(connecting, async { server.accept().await.unwrap().await });
+        let (near, far) = (near.unwrap(), far.unwrap());
+        let (mut send, _receive) = near.open_bi().await.unwrap();
+        send.write_all(&sent).await.unwrap();
+        send.finish().unwrap();
+        far.accept_bi().await.unwrap().1.read_to_end(1 << 20).await.unwrap()
+    };
+    tokio::select! {
+        () = relaying => unreachable!("the relay never ends"),
+        received = tokio::time::timeout(DEADLINE, talking) => assert_eq!(received.unwrap(), sent),
+    }
 }
 
 #[test]

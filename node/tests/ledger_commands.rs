@@ -69,6 +69,8 @@ pub(crate) struct Cluster {
     directory: tempfile::TempDir,
     pub(crate) nodes: Vec<NodeHome>,
     pub(crate) client: ClientHome,
+    /// A key that signs the requests in the client's place.
+    forger: Option<SecretKey>,
 }
 
 impl Cluster {
@@ -85,7 +87,7 @@ impl Cluster {
         let nodes =
             (0..replicas).map(|id| NodeHome::load(home(format!("node{id}"))).unwrap()).collect();
         let client = ClientHome::load(home("client0".to_owned())).unwrap();
-        Self { directory, nodes, client }
+        Self { directory, nodes, client, forger: None }
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -98,7 +100,8 @@ impl Cluster {
 
     fn sign(&self, body: RequestBody) -> Arc<SignedRequest> {
         let request = Request { client: self.client.key.public(), body };
-        Arc::new(SignedRequest::sign(&request, &self.client.key, &self.nodes[0].cluster))
+        let key = self.forger.as_ref().unwrap_or(&self.client.key);
+        Arc::new(SignedRequest::sign(&request, key, &self.nodes[0].cluster))
     }
 
     /// The decision of slot `height`: a session first, then puts; every fifth block asks for a checkpoint.
@@ -231,6 +234,17 @@ fn an_export_is_audited_from_the_genesis_on_without_the_ledger() {
         let (code, report) = json(cluster.path(), AUDIT);
         assert_eq!((code, &report["first_bad_height"]), (ExitCode::Error, &7.into()), "{path}");
     }
+}
+
+#[test]
+fn an_audit_finds_a_request_that_a_quorum_decided_and_its_client_never_signed() {
+    let cluster = Cluster { forger: Some(SecretKey::generate()), ..Cluster::new() };
+    cluster.stopped(0, 2, "k");
+    let (_, export) = run(cluster.path(), "ledger export --home @/net/node0").unwrap();
+    std::fs::write(cluster.path().join("blocks"), export).unwrap();
+    let (code, report) = json(cluster.path(), AUDIT);
+    assert_eq!((code, &report["first_bad_height"]), (ExitCode::Error, &1.into()), "{report}");
+    assert!(report.to_string().contains("signature"), "{report}");
 }
 
 /// Finds the paths of all numbers, texts and the like in a JSON value.

@@ -91,12 +91,12 @@ fn links_and_anchors_are_read_as_a_browser_reads_them() {
     assert!(exists("README.md#limits") && !exists("README.md#limit") && !exists("READYOU.md"));
 }
 
-fn root() -> PathBuf {
+pub(super) fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
 /// The project's files, relative to its root.
-fn files() -> Vec<String> {
+pub(super) fn files() -> Vec<String> {
     let (mut files, mut directories) = (Vec::new(), vec![String::new()]);
     while let Some(directory) = directories.pop() {
         for entry in fs::read_dir(root().join(&directory)).expect("a directory") {

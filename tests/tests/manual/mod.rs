@@ -6,6 +6,7 @@ mod configuration;
 mod coordination;
 mod links;
 mod members;
+mod security;
 mod shell;
 mod tutorial;
 

@@ -91,6 +91,17 @@ fn nobody_manages_clients_beyond_its_organization_role_and_prefix() {
 }
 
 #[test]
+fn neither_a_client_nor_a_replica_votes_on_a_proposal_or_withdraws_it() {
+    let mut cluster = Consortium::new();
+    let id = cluster.propose(admission(4, Seating::Voter));
+    for sender in [ADMIN, WRITER, 1] {
+        for operation in [Operation::Approve(id), Operation::Withdraw(id)] {
+            assert_eq!(cluster.denial(sender, &operation), Denial::NotAuthorized);
+        }
+    }
+}
+
+#[test]
 fn owners_and_replicas_run_no_transactions() {
     let mut cluster = Consortium::new();
     let put = Transaction::put("k", "v").encode();
