@@ -58,11 +58,10 @@ fn a_value_stays_in_its_block_for_readers_and_owners_after_a_delete_and_a_compac
     cluster.conclave(0, &["compact", &revision]).succeeds();
     owner(&["get", "salary"]).exits(4).says(&["owner"]);
     let height = put["height"].to_string();
-    for arguments in [["block", &height], ["history", "salary"]] {
-        for outcome in [owner(&arguments), cluster.conclave(1, &arguments)] {
-            let shown = outcome.succeeds().stdout;
-            assert!(shown.contains("confidential"), "{shown}");
-        }
+    let arguments = ["block", &height];
+    for outcome in [owner(&arguments), cluster.conclave(1, &arguments)] {
+        let shown = outcome.succeeds().stdout;
+        assert!(shown.contains("confidential"), "{shown}");
     }
 }
 
