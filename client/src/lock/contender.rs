@@ -66,6 +66,10 @@ impl Contender {
                 retrying(|| until_changed(&self.client, predecessor.clone(), revision)).await?;
                 // The predecessor may have been a waiter that left, and our own key may be gone.
                 called = self.inspect(created).await?;
+                // Somebody else may have deleted the key and put it again.
+                if create_revision(&called)? != Some(created) {
+                    return Err(LockError::Removed);
+                }
             }
         })
         .await
@@ -137,7 +141,9 @@ impl Contender {
         let enqueue = self.claim.enqueue(value);
         for _ in 1..PROOF_ATTEMPTS_MAX {
             let called = self.client.call(&enqueue).await?;
-            if !self.client.has_receipts() || (called.proof.is_some() && has_created(&called)?) {
+            if !self.client.has_receipts()
+                || (called.proof.is_some() && create_revision(&called)? == Some(called.revision))
+            {
                 return Ok(called);
             }
             self.client.call(&Delete::new(KeyRange::key(self.claim.key())).into()).await?;
@@ -219,13 +225,11 @@ fn receipt(called: &Called) -> Option<Receipt> {
     called.proof.as_deref().map(|(proof, links)| Receipt::new(proof, links))
 }
 
-/// Whether the key that a call has put did not exist before.
-fn has_created(enqueued: &Called) -> Result<bool, CallFailure> {
-    Ok(match standing(enqueued)? {
-        Standing::Holds { token: created } | Standing::Waits { created, .. } => {
-            created == enqueued.revision
-        }
-        Standing::Removed => false,
+/// The revision that created the claim's key, unless the key is gone.
+fn create_revision(called: &Called) -> Result<Option<Revision>, CallFailure> {
+    Ok(match standing(called)? {
+        Standing::Holds { token: created } | Standing::Waits { created, .. } => Some(created),
+        Standing::Removed => None,
     })
 }
 

@@ -188,7 +188,7 @@ impl Fence {
         } else {
             file.created.verify_against(&self.genesis, std::slice::from_ref(&file.held))?
         };
-        let is_creation = stamp.is_none_or(|height| height == created.height)
+        let is_creation = stamp == Some(created.height)
             && ProvenCall::of(&created).is_some_and(|it| it.has_put(&token.key, token.revision));
         if !is_creation && !mistake!("token-without-creation") {
             return Err(FenceError::NotTheCreation);

@@ -120,9 +120,14 @@ fn a_bystander_gets_no_token_by_reading_putting_or_fetching() {
 }
 
 #[test]
-fn a_read_or_a_second_put_is_not_the_creation_even_without_a_stamp() {
+fn without_a_stamp_no_call_passes_for_the_creation() {
     let mut store = Store::switched();
-    let (claim, token, _) = enqueue(&mut store, WRITER, 1);
+    let (claim, token, created) = enqueue(&mut store, WRITER, 1);
+    // Former members could forge a creation at any height of their time.
+    assert_eq!(
+        verify(&fence(), &signed(&created, &created, WRITER)),
+        Err(FenceError::NotTheCreation)
+    );
     for call in [claim.inspect(token), claim.enqueue(b"mine")] {
         let own = run(&mut store, ADMIN, &call);
         assert_eq!(verify(&fence(), &signed(&own, &own, ADMIN)), Err(FenceError::NotTheCreation));

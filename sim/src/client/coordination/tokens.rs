@@ -40,7 +40,11 @@ impl ClaimCall {
             TokenFile::sign(created, held, &keys::client(client)).to_json()
         };
         for (what, text, may_prove) in [
-            ("a token without the key's creation", signed_by(client), is_creation),
+            (
+                "a token without the key's creation",
+                signed_by(client),
+                is_creation && !is_before_version_3,
+            ),
             ("a token that another client has signed", signed_by(client ^ 1), false),
             ("a bare receipt of version 3", self.receipt.to_json(), is_before_version_3),
         ] {
