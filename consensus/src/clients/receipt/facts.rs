@@ -1,8 +1,9 @@
 //! The facts that receipts prove.
 
 use super::VerifiedReceipt;
-use crate::common::membership::{Genesis, Member};
+use crate::common::membership::{ClientEntry, Genesis, Member, Role};
 use crate::common::message::RequestBody;
+use crate::common::outcome::{Outcome, Refusal};
 use crate::common::proven_header::ProvenHeader;
 use crate::execution::governance::{DeployRun, Operation};
 use crate::execution::kv::KeyValue;
@@ -46,15 +47,22 @@ impl RequestFacts {
     /// The facts that follow from the genesis alone.
     pub(super) fn new(receipt: VerifiedReceipt, genesis: &Genesis) -> Self {
         let entry = genesis.clients.iter().find(|entry| entry.key == receipt.request.client);
-        // A revoked client's key may have become an owner of another organization.
-        let entry = entry.filter(|_| !is_for_owners(&receipt.request.body));
+        let entry = entry.filter(|it| fits_client(&receipt, it));
         Self { organization: entry.map(|it| it.organization.clone()), receipt, application: None }
     }
 }
 
-fn is_for_owners(body: &RequestBody) -> bool {
-    let RequestBody::Submit { operations, .. } = body else { return false };
-    Operation::decode(operations).is_some_and(|it| {
-        !it.is_read() && !matches!(it, Operation::AddClient { .. } | Operation::RemoveClient { .. })
-    })
+/// Whether the key can have sent this request as this client. Once it is revoked, it may become an owner of another
+/// organization.
+fn fits_client(receipt: &VerifiedReceipt, entry: &ClientEntry) -> bool {
+    let RequestBody::Submit { operations, .. } = &receipt.request.body else { return true };
+    let is_admin = entry.role == Role::Admin;
+    match Operation::decode(operations) {
+        Some(Operation::AddClient { join, .. }) => {
+            is_admin && join.value.organization == entry.organization
+        }
+        Some(Operation::RemoveClient { .. }) => is_admin,
+        Some(_) => false,
+        None => !matches!(receipt.outcome, Outcome::Refused(Refusal::Role { .. })),
+    }
 }
