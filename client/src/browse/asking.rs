@@ -101,7 +101,18 @@ impl Browser {
 
     /// The next usable reply; `None` when every replica has replied or failed.
     pub(super) async fn next(&mut self, replies: &mut Replies) -> Option<(Member, Reply)> {
-        while let Some(Ok((replica, reply))) = replies.join_next().await {
+        self.next_but(replies, 0).await
+    }
+
+    /// As [`Self::next`], without waiting for the `slowest` replicas.
+    pub(super) async fn next_but(
+        &mut self,
+        replies: &mut Replies,
+        slowest: usize,
+    ) -> Option<(Member, Reply)> {
+        while replies.len() > slowest
+            && let Some(Ok((replica, reply))) = replies.join_next().await
+        {
             match reply {
                 Ok(reply) => {
                     self.failures.remove(&replica.id);
@@ -115,7 +126,7 @@ impl Browser {
 
     /// The reply that f+1 replicas give, or else that of one replica as its word.
     pub(super) async fn agreed(&mut self, query: &Query) -> Option<(Reply, Mark)> {
-        let (mut replies, mut heard) = (self.ask_all(query), Vec::new());
+        let (mut replies, mut heard) = (self.ask_each(self.voters(), query), Vec::new());
         while let Some((replica, reply)) = self.next(&mut replies).await {
             heard.push((replica, reply.clone()));
             let same = heard.iter().filter(|(_, other)| *other == reply);
@@ -159,7 +170,9 @@ impl Browser {
 
     /// Whether waiting or asking again does not help with any of the replicas that failed.
     pub(super) fn is_hopeless(&self) -> bool {
-        !self.failures.is_empty() && !self.failures.values().any(NoReply::may_pass)
+        !self.may_miss_observers
+            && !self.failures.is_empty()
+            && !self.failures.values().any(NoReply::may_pass)
     }
 
     /// The error after no replica replied at all.
@@ -186,7 +199,8 @@ impl Browser {
             [id] => format!("replica {id} {why}"),
             ids => format!("each of replicas {} {why}", ids.join(", ")),
         });
-        let clauses: Vec<String> = clauses.collect();
+        let unlisted = self.may_miss_observers.then(|| "the observers cannot be listed".to_owned());
+        let clauses: Vec<String> = clauses.chain(unlisted).collect();
         if clauses.is_empty() { "too few replicas have it".to_owned() } else { clauses.join("; ") }
     }
 

@@ -15,8 +15,14 @@ use conclave_consensus::execution::state_proof::RowName;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::asking::NoReply;
+use super::asking::{NoReply, Replies};
 use super::{BrowseError, Browser, Mark};
+
+/// The entries whose headers are established before the first one is checked.
+const FIRST_STEP: usize = 16;
+
+/// The heights whose headers are not proven yet.
+type Unproven = BTreeMap<Sequence, HeaderClaims>;
 
 impl Browser {
     /// Follows the ends of epochs until f+1 replicas know of no later one. The replicas that reply first are asked
@@ -69,8 +75,14 @@ impl Browser {
     /// Checks entries against the headers of their blocks, and returns how many of them hold, from the first on, with
     /// the reason why the next one does not.
     pub(super) async fn check(&mut self, entries: &[Entry]) -> (usize, Option<NoReply>) {
-        self.establish(Vec::from_iter(entries.iter().map(|entry| entry.height))).await;
+        let mut established = 0;
         for (count, entry) in entries.iter().enumerate() {
+            // The steps grow, so that invented entries cause work only in proportion to the true ones before them.
+            if count == established {
+                established = entries.len().min(FIRST_STEP.max(4 * count));
+                let step = entries[count..established].iter().map(|entry| entry.height);
+                self.establish(Vec::from_iter(step)).await;
+            }
             let height = entry.height;
             let why = match self.headers.get(&height) {
                 Some(attested) if entry.is_in(&attested.header) => continue,
@@ -99,35 +111,47 @@ impl Browser {
         let unknown = heights.into_iter().filter(|height| !self.headers.contains_key(height));
         let unknown = Vec::from_iter(unknown.collect::<BTreeSet<_>>());
         for heights in unknown.chunks(ITEMS_MAX) {
-            let mut open = self.attest(self.replicas.clone(), heights).await;
-            // Blocks that do not exist yet, and voters that are down, are not waited for a second time.
-            let has_replied =
-                |it: &&Member| self.failures.get(&it.id).is_none_or(|it| !it.may_pass());
-            let replied = self.replicas.iter().filter(has_replied);
-            if open.is_empty() || self.agreement(replied).is_none() {
-                continue;
-            }
+            let mut open =
+                heights.iter().map(|height| (*height, HeaderClaims::default())).collect();
+            let query = Query::Attest(heights.to_vec());
+            let mut replies = self.ask_each(self.voters(), &query);
             if self.replicas_may_lie() {
-                let failures = self.failures.clone();
-                self.prove_by_checkpoint(&open).await;
-                self.failures = failures;
+                // A silent voter must not hold up a block that the checkpoint proves as well.
+                self.tally(&mut replies, self.chain.members().sizes().f_plus_one() - 1, &mut open)
+                    .await;
+                if self.voters_have_replied() {
+                    let failures = self.failures.clone();
+                    // The attestations that follow may still prove what this cannot.
+                    let _ = self.prove_by_checkpoint(&mut open).await;
+                    self.failures = failures;
+                }
             }
-            open.retain(|height| !self.headers.contains_key(height));
-            if !open.is_empty() {
+            self.tally(&mut replies, 0, &mut open).await;
+            open.retain(|height, _| !self.headers.contains_key(height));
+            if !open.is_empty() && self.voters_have_replied() {
                 self.add_observers().await;
-                self.attest(self.observers(), &open).await;
+                self.tally(&mut self.ask_each(self.observers(), &query), 0, &mut open).await;
             }
         }
     }
 
-    /// Asks these replicas for headers until each is proven or all have replied. Returns the heights that are not proven.
-    async fn attest(&mut self, replicas: Vec<Member>, heights: &[Sequence]) -> Vec<Sequence> {
+    /// Waits for the attestations of all voters, also for a header that is proven without them.
+    pub(super) async fn await_attestations(&mut self, height: Sequence) {
+        let mut replies = self.ask_each(self.voters(), &Query::Attest(vec![height]));
+        self.tally(&mut replies, 0, &mut [(height, HeaderClaims::default())].into()).await;
+    }
+
+    /// Whether it is worth asking further: not for blocks that do not exist yet, and not while the voters are down.
+    fn voters_have_replied(&self) -> bool {
+        let has_replied = |it: &&Member| self.failures.get(&it.id).is_none_or(|it| !it.may_pass());
+        self.agreement(self.replicas.iter().filter(has_replied)).is_some()
+    }
+
+    /// Counts attestations until each header is proven, or all but the `slowest` replicas have replied.
+    async fn tally(&mut self, replies: &mut Replies, slowest: usize, open: &mut Unproven) {
         let best = if self.replicas_may_lie() { Mark::Proven } else { Mark::Reported };
-        let mut open: BTreeMap<Sequence, HeaderClaims> =
-            heights.iter().map(|height| (*height, HeaderClaims::default())).collect();
-        let mut replies = self.ask_each(replicas, &Query::Attest(heights.to_vec()));
         while !open.is_empty()
-            && let Some((replica, reply)) = self.next(&mut replies).await
+            && let Some((replica, reply)) = self.next_but(replies, slowest).await
         {
             let Reply::Attest(headers) = reply else {
                 self.pass_over(&replica, NoReply::unfitting());
@@ -142,32 +166,26 @@ impl Browser {
                 }
             }
         }
-        open.into_keys().collect()
     }
 
-    /// Proves the headers at these ascending heights by their hashes, from the highest on and until one fails.
-    async fn prove_by_checkpoint(&mut self, heights: &[Sequence]) -> Option<()> {
-        let mut last: Option<HeaderChain> = None;
-        for height in heights.iter().copied().rev() {
-            let mut chain = match last.take() {
-                Some(near) if near.top().minus(anchors::INTERVAL) < height => near,
-                far => {
-                    let names = RowName::anchors_above(height);
-                    let state =
-                        self.state(&names, Sequence(0), |it| it.is_near(height)).await.ok()?;
-                    let new = HeaderChain::above(height, &state);
-                    far.filter(|it| (height..=new.top()).contains(&it.top())).unwrap_or(new)
-                }
-            };
-            if chain.top().minus(HEADERS_MAX) > height {
-                return None;
+    /// Proves headers by their hashes, from the highest on. Those above the newest checkpoint stay open.
+    async fn prove_by_checkpoint(&mut self, open: &mut Unproven) -> Result<(), BrowseError> {
+        let heights = Vec::from_iter(open.keys().copied());
+        let interval = |height: &Sequence| height.0.div_ceil(anchors::INTERVAL);
+        for near in heights.chunk_by(|one, other| interval(one) == interval(other)).rev() {
+            let (lowest, highest) = (near[0], near[near.len() - 1]);
+            let names = RowName::anchors_above(highest);
+            let state = self.state(&names, Sequence(0), |it| it.is_near(highest)).await?;
+            let chain = self
+                .chain_down_to(HeaderChain::above(highest, &state), lowest, HEADERS_MAX)
+                .await?;
+            let proven = near.iter().filter_map(|height| chain.get(*height)).map(MarkedHeader::of);
+            for marked in Vec::from_iter(proven) {
+                open.remove(&marked.header.height);
+                self.headers.insert(marked.header.height, marked);
             }
-            self.extend(&mut chain, height).await.ok()?;
-            // A block above the checkpoint has to do without.
-            self.headers.extend(chain.get(height).map(|it| (height, MarkedHeader::of(it))));
-            last = Some(chain);
         }
-        Some(())
+        Ok(())
     }
 
     /// Keeps the most certain header of a height, notes who contradicts it, and returns its mark.
@@ -178,7 +196,9 @@ impl Browser {
         }
         let best = claims.best()?;
         let mark = best.mark;
-        self.headers.insert(height, best);
+        if self.headers.get(&height).is_none_or(|known| known.mark <= mark) {
+            self.headers.insert(height, best);
+        }
         Some(mark)
     }
 

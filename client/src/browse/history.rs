@@ -8,7 +8,9 @@
 //! Nothing in the state tells how many lives a key had before, or at which version they ended. Their changes are
 //! proven one by one, but that none is missing is only agreed.
 
-use conclave_consensus::clients::frames::browse_wire::{Entry, PageEnd, Query, Reply, Unavailable};
+use conclave_consensus::clients::frames::browse_wire::{
+    Entry, ITEMS_MAX, PageEnd, Query, Reply, Unavailable,
+};
 use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::clients::receipt::application_words;
 use conclave_consensus::common::membership::Member;
@@ -234,9 +236,14 @@ impl Browser {
             if newest == Some(Some(walk.next)) {
                 return walk.take(creating.into_iter().flatten());
             }
+            // A single replica's header may be the lie, so it accuses nobody.
+            let is_certain = !self.replicas_may_lie()
+                || self.headers.get(&walk.created).is_some_and(|it| it.mark > Mark::Reported);
             match stopped {
                 Err(why) => self.pass_over(&replica, why),
-                Ok(()) if newest.is_some() => self.pass_over(&replica, walk.left_out()),
+                Ok(()) if newest.is_some() && is_certain => {
+                    self.pass_over(&replica, walk.left_out())
+                }
                 Ok(()) => return,
             }
         }
@@ -347,6 +354,7 @@ impl Browser {
         while let Some((_, reply)) = self.next(&mut replies).await {
             if let Reply::Changes { entries, end } = &reply
                 && entries.starts_with(known)
+                && answers(query, entries)
                 && (entries.len() > known.len() || *end == PageEnd::Complete)
                 && self.check(entries).await.1.is_none()
             {
@@ -396,6 +404,15 @@ impl Walk<'_> {
     fn left_out(&self) -> NoReply {
         NoReply::Wrong(format!("left out version {}", self.next))
     }
+}
+
+/// Whether these entries, if they are true, are changes of the kind and in the order that the query asks for.
+fn answers(query: &Query, entries: &[Entry]) -> bool {
+    let Query::Changes { key, before, limit, .. } = query else { return false };
+    let positions = std::iter::once(*before).chain(entries.iter().map(Entry::position));
+    entries.len() <= ITEMS_MAX.min(*limit as usize)
+        && positions.is_sorted_by(|newer, older| newer > older)
+        && entries.iter().all(|entry| !found_in_entry(key, entry).is_empty())
 }
 
 /// The changes of a key by one request, the newest first.

@@ -28,7 +28,8 @@ pub(crate) mod receipts;
 mod state;
 
 pub use block::{Block, BlockRequest, Signer};
-pub use conclave_consensus::clients::client::header_claims::Mark;
+pub use conclave_consensus::clients::client::header_chain::HeaderChain;
+use conclave_consensus::clients::client::header_claims::Mark;
 pub use history::{Change, EarlierLives, Gap, History, HistoryOptions};
 pub use keys::{Child, Children};
 pub use receipts::{FetchedReceipt, ReceiptVersion};
@@ -136,9 +137,13 @@ pub struct Browser {
     replicas: Vec<Member>,
     /// The connections to those of them that are observers; `None` until they are needed.
     observers: Option<BTreeMap<ReplicaId, Client>>,
+    /// Whether the voters did not say in time which observers there are.
+    may_miss_observers: bool,
     /// The reason why each replica's last reply was of no use, if it was not.
     failures: BTreeMap<ReplicaId, NoReply>,
     headers: BTreeMap<Sequence, MarkedHeader>,
+    /// The headers that were last hung on a checkpoint.
+    last_headers: Option<HeaderChain>,
     organizations: BTreeMap<ClientId, Option<(String, Mark)>>,
     suspects: Vec<Suspect>,
 }
@@ -168,6 +173,8 @@ impl Browser {
             chain,
             replicas: asking::members(client).await?,
             observers: None,
+            may_miss_observers: false,
+            last_headers: None,
             failures: BTreeMap::new(),
             headers: BTreeMap::new(),
             organizations,

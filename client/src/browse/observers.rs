@@ -31,7 +31,10 @@ impl Browser {
         if client.observes() || !client.has_switched().await {
             return;
         }
-        let Ok(overview) = client.overview().await else { return };
+        let Ok(overview) = client.overview().await else {
+            self.may_miss_observers = true;
+            return;
+        };
         let learners = overview.governance.learners.into_values();
         for observer in learners.filter(|it| it.seating == Seating::Observer).map(|it| it.member) {
             if let Ok(connected) = client.of_observer(observer.clone()) {
@@ -43,11 +46,20 @@ impl Browser {
 
     /// The observers that have been added.
     pub(super) fn observers(&self) -> Vec<Member> {
-        self.replicas.iter().filter(|it| self.client_of(it).observes()).cloned().collect()
+        self.replicas.iter().filter(|it| self.observer(it).is_some()).cloned().collect()
+    }
+
+    /// The replicas of the browser's own client.
+    pub(super) fn voters(&self) -> Vec<Member> {
+        self.replicas.iter().filter(|it| self.observer(it).is_none()).cloned().collect()
     }
 
     /// The client that is connected to this replica.
     pub(super) fn client_of(&self, replica: &Member) -> &Client {
-        self.observers.as_ref().and_then(|it| it.get(&replica.id)).unwrap_or(&self.client)
+        self.observer(replica).unwrap_or(&self.client)
+    }
+
+    fn observer(&self, replica: &Member) -> Option<&Client> {
+        self.observers.as_ref()?.get(&replica.id)
     }
 }

@@ -1,5 +1,6 @@
 //! Assembles the receipt of any request, and adds a checkpoint where that proves more.
 
+use conclave_consensus::clients::client::header_chain::HeaderChain;
 use conclave_consensus::clients::client::header_claims::MarkedHeader;
 use conclave_consensus::clients::frames::browse_wire::{Entry, Unavailable};
 use conclave_consensus::clients::receipt::{AnyReceipt, CertifiedReceipt, HEADERS_MAX, Receipt};
@@ -66,7 +67,7 @@ impl Browser {
         if version == ReceiptVersion::Second {
             return self.receipt(position).await.map(AnyReceipt::Attested).map(whole);
         }
-        let receipt = self.request_at(position).await?;
+        let receipt = self.request_at(position, !version.certifies(&self.client)).await?;
         if receipt.attestations.is_empty() {
             return self.certify(receipt).await.map(whole);
         }
@@ -91,7 +92,7 @@ impl Browser {
     /// # Errors
     /// When the cluster has no receipts, or fewer than f+1 members of the block's epoch attest the block.
     pub async fn receipt(&mut self, position: RequestPosition) -> Result<Receipt, BrowseError> {
-        let (receipt, height) = (self.request_at(position).await?, position.height);
+        let (receipt, height) = (self.request_at(position, true).await?, position.height);
         if !receipt.attestations.is_empty() {
             return Ok(receipt);
         }
@@ -122,9 +123,16 @@ impl Browser {
     }
 
     /// A request with its block, and with attestations if they prove the block.
-    async fn request_at(&mut self, position: RequestPosition) -> Result<Receipt, BrowseError> {
+    async fn request_at(
+        &mut self,
+        position: RequestPosition,
+        awaits_attestations: bool,
+    ) -> Result<Receipt, BrowseError> {
         self.require_signatures()?;
         let RequestPosition { height, index } = position;
+        if awaits_attestations && self.header(height).await?.attestations.is_empty() {
+            self.await_attestations(height).await;
+        }
         let MarkedHeader { header, mark, attestations } = self.header(height).await?;
         let attestations = if mark == Mark::Proven { attestations } else { Vec::new() };
         let epochs = self.chain.links_before(header.epoch).to_vec();
@@ -156,8 +164,10 @@ impl Browser {
         } else {
             // Megabytes of headers are worth it only where there is no other receipt.
             let headers_max = if is_attested { anchors::INTERVAL } else { HEADERS_MAX };
-            let chain = self.chain_down_to(height, &state, headers_max).await?;
-            CertifiedReceipt::chained(receipt, chain.headers_above(height), &state, &self.chain)
+            let chain = HeaderChain::above(height, &state);
+            let headers =
+                self.chain_down_to(chain, height, headers_max).await?.headers_above(height);
+            CertifiedReceipt::chained(receipt, headers, &state, &self.chain)
         };
         let certified = AnyReceipt::Certified(certified);
         // The header may have been one replica's word so far.

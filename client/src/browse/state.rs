@@ -13,6 +13,7 @@ use conclave_consensus::execution::state_proof::{
     ProvenState, RowName, StateProof, StateProofError,
 };
 use std::collections::BTreeSet;
+use tokio::time::timeout;
 
 use super::asking::NoReply;
 use super::{BrowseError, Browser};
@@ -131,36 +132,51 @@ impl Browser {
         None
     }
 
-    /// The chain of headers from this block up to the state's nearest anchor or its checkpoint.
+    /// Fills a chain down to this height, unless that takes more than `headers_max` headers.
     pub(super) async fn chain_down_to(
         &mut self,
+        mut chain: HeaderChain,
         height: Sequence,
-        state: &ProvenState,
         headers_max: u64,
-    ) -> Result<HeaderChain, BrowseError> {
-        let mut chain = HeaderChain::above(height, state);
+    ) -> Result<&HeaderChain, BrowseError> {
         if chain.top().minus(headers_max) > height {
             return Err(BrowseError::NotFound(format!(
                 "block {height} has no anchor within {headers_max} blocks; once the cluster has version 3, an owner \
                  adds the anchors with `conclave anchor`"
             )));
         }
-        self.extend(&mut chain, height).await.map(|()| chain)
+        if let Some(known) =
+            self.last_headers.take_if(|it| (height..=chain.top()).contains(&it.top()))
+        {
+            self.extend(&mut chain, known.top().next()).await?;
+            chain.append(known);
+        }
+        self.extend(&mut chain, height).await?;
+        Ok(self.last_headers.insert(chain))
     }
 
     /// Takes headers down to this height from one replica for as long as they hold, and then from the next one.
-    pub(super) async fn extend(
+    async fn extend(
         &mut self,
         chain: &mut HeaderChain,
         lowest: Sequence,
     ) -> Result<(), BrowseError> {
         let mut asked = BTreeSet::new();
-        while let Some(Query::Headers { highest, .. }) = chain.query(lowest) {
-            let Some(replica) = self.next_source(&mut asked).await else {
+        // An observer that lacked the highest headers may have those that the voters have pruned, so a second round
+        // follows if the first one got any.
+        let mut first = chain.query(lowest);
+        while let Some(query @ Query::Headers { highest, .. }) = chain.query(lowest) {
+            if let Some(replica) = self.next_source(&mut asked).await {
+                // A liar could send each page just in time.
+                let fetch =
+                    timeout(self.client.timeout(), self.extend_from(&replica, chain, lowest));
+                if let Err(why) = fetch.await.unwrap_or(Err(NoReply::Silent)) {
+                    self.pass_over(&replica, why);
+                }
+            } else if first.take().is_some_and(|first| first != query) {
+                asked.clear();
+            } else {
                 return Err(self.unavailable(&format!("the header of block {highest}")));
-            };
-            if let Err(why) = self.extend_from(&replica, chain, lowest).await {
-                self.pass_over(&replica, why);
             }
         }
         Ok(())
@@ -172,16 +188,14 @@ impl Browser {
         chain: &mut HeaderChain,
         lowest: Sequence,
     ) -> Result<(), NoReply> {
-        let mut was_short = false;
         while let Some(query @ Query::Headers { limit, .. }) = chain.query(lowest) {
             let Reply::Headers(headers) = self.ask(replica, &query).await? else {
                 return Err(NoReply::unfitting());
             };
-            // A page is short only where the replica's blocks end. A liar must not drag out the fetch header by header.
-            if std::mem::replace(&mut was_short, headers.len() < limit as usize) {
-                return Err(NoReply::Silent);
+            if !(1..=limit as usize).contains(&headers.len()) {
+                return Err(NoReply::unfitting());
             }
-            if !headers.iter().take(limit as usize).all(|header| chain.push(header)) {
+            if !headers.iter().all(|header| chain.push(header)) {
                 return Err(NoReply::Wrong("sent a header that is not in the chain".to_owned()));
             }
         }

@@ -51,6 +51,14 @@ impl HeaderChain {
         proven.map(|it| self.proven.push(it)).is_some()
     }
 
+    /// Takes over the headers of another chain, if that ends just below the lowest header of this one.
+    pub fn append(&mut self, lower: Self) {
+        let mut lower = lower.proven.into_iter();
+        if lower.next().is_some_and(|top| self.push(top.header())) {
+            self.proven.extend(lower);
+        }
+    }
+
     /// The header at this height, if the chain has reached it.
     #[must_use]
     pub fn get(&self, height: Sequence) -> Option<&ProvenHeader> {
