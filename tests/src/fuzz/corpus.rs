@@ -1,5 +1,6 @@
 //! A cluster's keys, and valid messages of every kind signed with them.
 
+use super::proofs::state_proof;
 use conclave_consensus::agreement::evidence::{Evidence, EvidenceFile};
 use conclave_consensus::agreement::pbft::certificate::{
     CommitCertificate, PreparedCertificate, Statement,
@@ -333,6 +334,8 @@ impl Maker {
             Query::Block { from: before, limit: 9 },
             Query::Changes { key: key(), before, limit: 9, earlier_lives: true },
             Query::Deleted { prefix: key(), from: key(), limit: 9 },
+            Query::Prove { rows: vec![state_proof().0], least: Sequence(1) },
+            Query::Headers { highest: Sequence(9), limit: 9 },
             Query::Organizations(vec![self.request(1).key().client]),
         ]
     }
@@ -341,6 +344,8 @@ impl Maker {
         let Receipt { request, result, path, header, attestations, .. } = self.receipt();
         let entries = vec![Entry { height: header.height, request, result, path }];
         vec![
+            Reply::Prove(Box::new(state_proof().1)),
+            Reply::Headers(vec![header.clone()]),
             Reply::Attest(vec![(header, attestations[0].1)]),
             Reply::Block { certificate: vec![1; 9].into(), entries: entries.clone() },
             Reply::Changes { entries, end: PageEnd::More },

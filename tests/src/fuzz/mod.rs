@@ -13,6 +13,7 @@ mod applications;
 mod calls;
 mod corpus;
 mod mutate;
+mod proofs;
 mod snapshots;
 mod targets;
 mod tendermint;

@@ -112,6 +112,8 @@ pub fn targets() -> Vec<Target> {
         commit_certificates(&maker),
         journal_records(&maker),
         receipts(&maker),
+        super::proofs::receipts(),
+        super::proofs::rows(),
         super::tokens::target(&maker),
         evidence(&maker),
         transfer(),
