@@ -320,8 +320,10 @@ fn the_progress_of_a_watch_never_falls() {
     let options =
         Options { protocol: Protocol::Raft, changes, pruning, coordination, ..Options::default() };
     assert_eq!(run::seed(8_401_316, &options).violation, None);
-    let mistaken = Options { mistake: Some("progress-falls-back"), ..options };
-    assert!(run::seed(8_401_316, &mistaken).violation.is_some(), "the seed shows the fault");
+    // Which seeds show the fault changes with the protocol's timing. One counts only if it holds without the mistake.
+    let mistake = conclave_sim::mistakes::named("progress-falls-back").expect("a planted mistake");
+    let searched = conclave_sim::hunt::mutants::search(mistake, 2_000);
+    assert!(searched.caught.is_some() && searched.unclean.is_empty(), "{searched:?}");
 }
 
 /// A bit of r1's store flipped, and r1 fell behind before a checkpoint could show that its last blocks were wrong.
