@@ -7,14 +7,20 @@ use serde_json::{Value, json};
 use std::fs;
 
 /// Makes a cluster that has switched and is stopped, and whose replicas will keep no more blocks than they have to.
-pub(crate) fn pruning(setup: Setup) -> Cluster {
+fn pruning(setup: Setup) -> Cluster {
+    pruning_after(setup, |_| {})
+}
+
+/// The same after a first run without pruning. Observers keep all blocks.
+pub(crate) fn pruning_after(setup: Setup, first_run: impl FnOnce(&mut Cluster)) -> Cluster {
     let mut cluster =
         Cluster::start_with(&setup.limit("checkpoint_interval", 16).limit("window", 32));
     cluster.wait_owned();
+    first_run(&mut cluster);
     // A replica that started late may have asked for a state, which would hold the others' floors for ten minutes.
     cluster.wait_settled(1);
     cluster.stop_all();
-    for node in &cluster.nodes {
+    for node in cluster.voters.iter().map(|id| &cluster.nodes[*id]) {
         let file = node.home.join("node.toml");
         let text = fs::read_to_string(&file).expect("a node's file");
         fs::write(file, format!("keep_hours = 0\nsnapshot_after_mb = 0\n{text}"))
@@ -30,11 +36,10 @@ fn wait_for_floor_above(node: &Node, height: u64) {
     });
 }
 
-/// Runs a load until all voters that run have pruned this block.
-pub(crate) fn prune_through(cluster: &Cluster, name: &str, height: u64) {
+/// Runs a load until all replicas that run have pruned this block.
+fn prune_through(cluster: &Cluster, name: &str, height: u64) {
     let load = Workload::start(cluster.client_home(1), name, 2);
-    let running =
-        cluster.voters.iter().map(|id| &cluster.nodes[*id]).filter(|node| node.is_running());
+    let running = cluster.nodes.iter().filter(|node| node.is_running());
     running.for_each(|node| wait_for_floor_above(node, height));
     assert!(load.finish().failed.is_empty());
 }
@@ -101,7 +106,7 @@ fn commands_work_on_a_pruned_ledger_or_say_what_was_pruned() {
     let commands: [(&[&str], i32); 3] = [
         (&["block", "1"], 1),
         (&["history", "old"], 1),
-        (&["receipt", "get", "old", "--out", "-"], 2),
+        (&["receipt", "get", "old", "--out", "-"], 1),
     ];
     for (command, code) in commands {
         let outcome = cluster.conclave(0, command).exits(code).says(&["pruned the blocks below"]);

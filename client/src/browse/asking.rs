@@ -170,9 +170,10 @@ impl Browser {
 
     /// Whether waiting or asking again does not help with any of the replicas that failed.
     pub(super) fn is_hopeless(&self) -> bool {
-        !self.may_miss_observers
-            && !self.failures.is_empty()
-            && !self.failures.values().any(NoReply::may_pass)
+        // A gap is never filled once the others have pruned its blocks.
+        let is_gap = |why: &&NoReply| matches!(why, NoReply::Unavailable(Unavailable::Missing(_)));
+        let mut others = self.failures.values().filter(|why| !is_gap(why)).peekable();
+        !self.may_miss_observers && others.peek().is_some() && !others.any(NoReply::may_pass)
     }
 
     /// The error after no replica replied at all.
@@ -185,7 +186,11 @@ impl Browser {
             let NoReply::Down(Down::Rejected { reason, foreign }) = why else { return None };
             Some(ClientError::Rejected { reason: reason.clone(), foreign: *foreign }.into())
         });
-        let none = "cannot reach any replica; `conclave doctor` says why";
+        let none = if self.client.observes() {
+            "cannot reach the observer"
+        } else {
+            "cannot reach any replica; `conclave doctor` says why"
+        };
         rejection.unwrap_or_else(|| BrowseError::Unavailable(none.to_owned()))
     }
 

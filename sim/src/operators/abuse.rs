@@ -121,7 +121,8 @@ fn anchor_the_past<E: Simulated>(scene: &Scene<'_, E>) -> Option<Vec<Step>> {
     let mut truth = scene.nodes.iter().find_map(|node| {
         let query = Query::Prove { rows: vec![RowName::LowestAnchor], least: Sequence(0) };
         let Reply::Prove(proof) = node.browse(&query)? else { return None };
-        let lowest: Anchor = wire::decode_stored(proof.rows[0].value.as_ref()?).ok()?;
+        let lowest: Anchor =
+            wire::decode(proof.rows[0].value.as_ref()?, wire::CONTROL_BYTES_MAX).ok()?;
         let query = Query::Headers { highest: lowest.height, limit: 32 };
         let Reply::Headers(headers) = node.browse(&query)? else { return None };
         Some(headers)

@@ -249,7 +249,7 @@ impl<E: Simulated> Node<E> {
         let query = Query::Block { from: RequestPosition { height, index: 0 }, limit: 1 };
         let Reply::Block { mut entries, .. } = self.browse(&query)? else { return None };
         let Entry { request, result, path, .. } = entries.pop()?;
-        let header = self.process.as_ref()?.reader.header(height).expect("memory can be read")?;
+        let header = self.linked_header(height)?;
         Some(Receipt {
             request,
             result,
@@ -258,6 +258,11 @@ impl<E: Simulated> Node<E> {
             attestations: Vec::new(),
             epochs: Vec::new(),
         })
+    }
+
+    /// A header that has to be true. Those below a gap may be left from a damaged ledger.
+    pub(super) fn linked_header(&self, height: Sequence) -> Option<BlockHeader> {
+        self.process.as_ref()?.reader.linked_header(height).expect("memory can be read")
     }
 
     /// Its reply to a client's query, while it runs.

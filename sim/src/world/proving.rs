@@ -121,6 +121,9 @@ impl<E: Simulated> Prover<'_, E> {
 
     /// Returns whether the replica has the headers down to this height.
     fn extend(&self, chain: &mut HeaderChain, lowest: Sequence) -> Result<bool, String> {
+        if self.node.linked_header(lowest).is_none() {
+            return Ok(false);
+        }
         while let Some(query) = chain.query(lowest) {
             let Some(Reply::Headers(headers)) = self.node.browse(&query) else { return Ok(false) };
             for header in headers {

@@ -148,7 +148,14 @@ impl<S: Storage> BrowseServer<S> {
         let mut attested = Vec::new();
         for height in heights.iter().take(ITEMS_MAX) {
             self.work_bytes += 2 * STEP_BYTES;
-            if let Some(header) = self.ledger.linked_header(*height)? {
+            // Below a gap only the attestation is withheld. A client checks all else against a proven header.
+            let signs = self.ledger.faults().replicas_may_lie();
+            let header = if signs {
+                self.ledger.linked_header(*height)
+            } else {
+                self.ledger.header(*height)
+            };
+            if let Some(header) = header? {
                 let (_, signature) = self.ledger.attest(&header, header.hash());
                 attested.push((header, signature));
             }
@@ -294,7 +301,7 @@ impl<S: Storage> BrowseServer<S> {
     fn read(&mut self, height: Sequence) -> Result<Option<Arc<Block>>, StorageError> {
         self.work_bytes += STEP_BYTES;
         // The height does not identify a block: if the ledger is replaced, another block may have the same one.
-        let Some(header) = self.ledger.linked_header(height)? else { return Ok(None) };
+        let Some(header) = self.ledger.header(height)? else { return Ok(None) };
         if self.last.as_ref().is_none_or(|last| last.stored.header != header) {
             // Two blocks are never held at once.
             self.last = None;

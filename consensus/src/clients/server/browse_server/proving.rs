@@ -48,7 +48,7 @@ impl<S: Storage> BrowseServer<S> {
         let mut headers = Vec::new();
         for height in (1..=highest.0).rev().take(limit.min(HEADERS_PER_PAGE) as usize) {
             self.work_bytes += STEP_BYTES;
-            let Some(header) = self.ledger.linked_header(Sequence(height))? else { break };
+            let Some(header) = self.ledger.header(Sequence(height))? else { break };
             headers.push(header);
         }
         if headers.is_empty() {
