@@ -6,7 +6,7 @@ use conclave_tests::{Cluster, Setup, Workload, binaries, command, wait};
 use serde_json::{Value, json};
 use std::fs;
 
-use crate::pruning::{prune_through, pruning};
+use crate::pruning::pruning_after;
 
 /// Runs `conclave` with the words of a line, as the client whose home has this name. `FILE` is the test's receipt.
 #[track_caller]
@@ -37,7 +37,6 @@ fn receipt(cluster: &Cluster) -> Value {
 fn add_shop(cluster: &Cluster) {
     run(cluster, "shop", "init --genesis GENESIS --organization globex").succeeds();
     run(cluster, "node1/owner", "clients add JOIN --role writer --prefix shop/").succeeds();
-    cluster.wait_settled(1);
 }
 
 #[test]
@@ -45,11 +44,7 @@ fn a_proof_shows_the_last_write_and_a_receipt_names_a_later_clients_organization
     let cluster = Cluster::start_with(&Setup::tendermint());
     add_shop(&cluster);
     let shop = |line: &str| run(&cluster, "shop", line);
-    // A write does not wait for the row, which a busy machine may delay.
-    wait::until("a receipt without a warning", || {
-        let warning = shop("put shop/k old --receipt FILE").succeeds().stderr;
-        if warning.is_empty() { Ok(()) } else { Err(warning) }
-    });
+    shop("put shop/k old --receipt FILE").succeeds();
     assert_eq!(facts(&cluster)["organization"], "globex");
     cluster.wait_settled(1);
     shop("put shop/k new --receipt FILE --receipt-version 2").succeeds();
@@ -103,28 +98,54 @@ fn a_write_gets_a_receipt_after_three_rotations_and_a_small_one_once_it_is_ancho
 
 /// A cluster whose voters have pruned two lives of the key `k`, with the observer that has them and the last one's block.
 fn archived(setup: Setup) -> (Cluster, usize, u64) {
-    let mut cluster = pruning(setup);
+    let observer = setup.replicas;
+    let mut cluster = pruning_after(setup, |cluster| {
+        cluster.admit(&["--observer"]);
+        cluster.wait_ready();
+        wait::until("the observer to have all blocks", || {
+            match cluster.nodes[observer].status_number("first_block")? {
+                1 => Ok(()),
+                first => Err(format!("it has those from {first} on")),
+            }
+        });
+    });
     cluster.start_all();
-    cluster.wait_ready();
-    let observer = cluster.admit(&["--observer"]);
     cluster.wait_ready();
     let write = |line| run(&cluster, "client0", line).succeeds().json()["height"].as_u64();
     let [_, _, height] = ["put k first -w json", "del k -w json", "put k old -w json"].map(write);
     let height = height.expect("a height");
     cluster.wait_settled(height);
-    // A restart frees the state that the observer may have asked for, which would hold the floors for ten minutes.
-    cluster.stop_all();
-    cluster.start_all();
-    cluster.wait_ready();
-    prune_through(&cluster, "load", height);
+    // Under a steady load the voters could prune blocks that the observer has not got yet.
+    wait::until("the voters to prune", || {
+        let written = ["put filler x -w json"; 4].map(write);
+        cluster.wait_settled(written[3].expect("a height"));
+        let floors = cluster.voters.iter().map(|id| cluster.nodes[*id].status_number("floor"));
+        let floors = floors.collect::<Result<Vec<_>, _>>()?;
+        if floors.iter().all(|floor| *floor > height) { Ok(()) } else { Err(format!("{floors:?}")) }
+    });
     (cluster, observer, height)
+}
+
+fn whole_history(cluster: &Cluster) -> Value {
+    wait::until("the observer to index its blocks", || {
+        let outcome = run(cluster, "client0", "history k --deleted -w json");
+        if outcome.code == 0 { Ok(outcome.json()) } else { Err(outcome.stderr) }
+    })
+}
+
+#[test]
+fn with_raft_an_observer_reports_the_history_that_the_voters_have_pruned() {
+    let (cluster, ..) = archived(Setup::raft());
+    let history = whole_history(&cluster);
+    assert_eq!([&history["mark"], &history["versions"][0]["value"]], ["reported", "old"]);
+    run(&cluster, "client0", "get k --proof FILE").exits(3).says(&["has no proofs"]);
 }
 
 #[test]
 fn an_observer_supplies_the_blocks_that_the_voters_have_pruned() {
     let (cluster, observer, height) = archived(Setup::default());
     let client = |line: &str| run(&cluster, "client0", line).succeeds();
-    let history = client("history k --deleted -w json").json();
+    let history = whole_history(&cluster);
     assert_eq!([&history["mark"], &history["earlier"]["mark"]], ["proven", "reported"]);
     assert_eq!(history["earlier"]["changes"][1]["value"], "first");
     assert_eq!(client(&format!("block {height} -w json")).json()["mark"], "proven");

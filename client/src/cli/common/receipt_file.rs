@@ -17,11 +17,12 @@ use crate::browse::{Browser, ReceiptVersion};
 use crate::cli::output::{Failure, warn};
 use crate::client::{Client, Committed};
 
-/// The longest wait for the client's row once its request is answered. The row is usually there first.
-const ROW_GRACE: Duration = Duration::from_millis(250);
+/// The longest wait for the client's row once its request is answered. The row is there first, unless the client or the
+/// voters are newer than the last checkpoint.
+const ROW_WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// Why a receipt lacks the row of a client that was added a moment ago, or just after a change of members.
-const NO_CHECKPOINT: &str = "no stable checkpoint of the present voters lists this client yet; for a write, `conclave receipt get` waits for one";
+/// Why a receipt lacks the row after that wait.
+const NO_CHECKPOINT: &str = "no stable checkpoint of the present voters lists this client yet; for a write, run `conclave receipt get` later";
 
 /// Names of standard output. It is not opened a second time: if it is redirected to a file, a second handle would write
 /// from the start of that file.
@@ -132,7 +133,7 @@ impl ReceiptFile {
         tokio::pin!(fetch, request);
         let (answer, row) = tokio::select! {
             row = &mut fetch => (request.await, Ok(row)),
-            answer = &mut request => (answer, timeout(ROW_GRACE, fetch).await),
+            answer = &mut request => (answer, timeout(ROW_WAIT_MAX, fetch).await),
         };
         self.row = Some((client.clone(), row.unwrap_or_else(|_| Err(NO_CHECKPOINT.to_owned()))));
         answer
