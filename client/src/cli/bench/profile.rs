@@ -12,7 +12,7 @@ const PRODUCTION: &str = "production";
 pub fn note_build() {
     if BUILD != PRODUCTION {
         note(&format!(
-            "note: this program has the Cargo profile {BUILD}, and is slower than the production build; to measure \
+            "note: this is the {BUILD} build (a Cargo profile), which is slower than the production build; to measure \
              that one, run `make production` and use the programs in target/production"
         ));
     }

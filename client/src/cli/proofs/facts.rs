@@ -8,8 +8,9 @@ use conclave_crypto::Digest;
 use serde_json::{Value, json};
 
 use super::contents::Contents;
-use crate::cli::common::{ENTRY_HEADER, entry_row, found_json};
+use crate::cli::common::found_json;
 use crate::cli::output::Table;
+use crate::text::to_base64;
 
 /// The block of a request, or the one after which a key had its value.
 pub(crate) struct Place<'a> {
@@ -74,10 +75,13 @@ pub(super) fn table(facts: &Facts) -> Table {
     match facts {
         Facts::Request(facts) => request_rows(facts, &mut row),
         Facts::Value(ValueFacts { entry: Some(entry), .. }) => {
-            ENTRY_HEADER.into_iter().zip(entry_row(entry)).for_each(|(name, text)| row(name, text));
+            bytes_row("key", &entry.key, &mut row);
+            bytes_row("value", &entry.value, &mut row);
+            row("version", entry.version.to_string());
+            row("written in block", entry.mod_revision.to_string());
         }
         Facts::Value(ValueFacts { key, .. }) => {
-            row("absent key", String::from_utf8_lossy(key).into_owned());
+            bytes_row("absent key", key, &mut row);
         }
     }
     let place = Place::of(facts);
@@ -88,6 +92,14 @@ pub(super) fn table(facts: &Facts) -> Table {
         row("attested by", format!("replica {} of {}", member.id, member.organization));
     }
     table
+}
+
+/// Different bytes must not look like the same fact, so a text is quoted and nothing is replaced.
+fn bytes_row(name: &str, bytes: &[u8], row: &mut impl FnMut(&str, String)) {
+    match str::from_utf8(bytes) {
+        Ok(text) => row(name, Value::from(text).to_string()),
+        Err(_) => row(&format!("{name} in base64"), to_base64(bytes)),
+    }
 }
 
 fn request_rows(facts: &RequestFacts, row: &mut impl FnMut(&str, String)) {

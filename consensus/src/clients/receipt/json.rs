@@ -167,6 +167,12 @@ impl Receipt {
 impl Text {
     pub(super) fn read(self) -> Result<Receipt, ReceiptError> {
         let body = match self.request.body {
+            BodyText::Submit { number, acknowledged, .. }
+                if number == acknowledged && number.0 >> f64::MANTISSA_DIGITS > 0 =>
+            {
+                let why = "its large numbers were rounded, as JavaScript and jq before 1.7 do; use the original file";
+                return Err(ReceiptError::Text(why.to_owned()));
+            }
             BodyText::Submit { session, number, acknowledged, operations } => {
                 RequestBody::Submit { session, number, acknowledged, operations }
             }

@@ -174,7 +174,10 @@ impl Changes {
 fn refused(ledger: &Path, error: RebuildError) -> CommandError {
     let (code, advice) = match &error {
         RebuildError::Storage(_) => return failed(ledger, error),
-        RebuildError::NoStart { .. } => (ExitCode::InvalidInput, "; give one with --snapshot"),
+        RebuildError::NoStart { .. } => (
+            ExitCode::InvalidInput,
+            "; give such a one with --snapshot, or none to begin at the genesis or the pruning snapshot",
+        ),
         RebuildError::Lacks(..) => (ExitCode::InvalidInput, ""),
         RebuildError::AwaitsState
         | RebuildError::OtherStart(_)
