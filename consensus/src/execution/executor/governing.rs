@@ -1,6 +1,6 @@
 //! The executor's part in versions and governance: consents, changes, and requests with the tag of governance.
 
-use super::Executor;
+use super::{Executor, anchoring};
 use crate::common::authorize::Sender;
 use crate::common::configuration::{Configuration, GOVERNANCE_BYTES_MAX};
 use crate::common::message::{Batch, Change, EpochEnd, SignedRequest};
@@ -8,7 +8,6 @@ use crate::common::roster::Roster;
 use crate::common::types::{Epoch, Sequence, Timestamp};
 use crate::common::version::{ClusterVersion, Consent};
 use crate::common::{tagged, wire};
-use crate::execution::anchors;
 use crate::execution::governance::{Denial, Operation, Reply};
 use crate::execution::kv::ANSWER_BYTES_MAX;
 use crate::execution::ledger::{META_CONSENT, META_FORMAT, format_of, read};
@@ -160,7 +159,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
             return Ok(Reply::Denied(Denial::BlockFull).encode());
         }
         if let (Sender::Owner, Operation::Anchor(headers)) = (sender, &operation) {
-            return Ok(anchors::extend(view, headers)?.encode());
+            return Ok(anchoring::extend(view, headers)?.encode());
         }
         let sender = (request.key().client, sender);
         let reply = self.registry.govern(view, sender, (request.digest(), operation), timestamp)?;

@@ -3,7 +3,7 @@
 //! The block of a switch has no requests, and the new rules hold from the block after it. A switch may skip versions,
 //! and then makes the migration of each.
 
-use super::Executor;
+use super::{Executor, anchoring};
 use crate::common::types::Sequence;
 use crate::common::version::ClusterVersion;
 use crate::execution::leases;
@@ -35,7 +35,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         self.registry.record_versions_in_force(view, height);
         leases::count_by_organization(view)?;
         if let Some(parent) = self.anchor_of_tip() {
-            parent.store_as_lowest(view);
+            anchoring::store_as_lowest(view, &parent);
         }
         Ok(())
     }

@@ -13,6 +13,7 @@
 //! An installed state counts as a checkpoint. Where replicas do not lie it may be that of any block, and its receiver
 //! may then honour other marks than its peers, until the next multiple of K. Headers and states do not depend on that.
 
+mod anchoring;
 mod answer_budget;
 mod applications;
 mod builds;
@@ -59,7 +60,6 @@ use crate::common::tagged;
 use crate::common::types::{ReplicaId, Sequence, Timestamp};
 use crate::common::version::{ClusterVersion, Consent};
 use crate::common::wire;
-use crate::execution::anchors::Anchor;
 use crate::execution::applications::{Activity, BlockFuel, Version};
 use crate::execution::changelog::{BlockChanges, Log};
 use crate::execution::kv::BlockBudgets;
@@ -339,7 +339,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         self.close_revoked_sessions(&mut view)?;
         self.sessions.flush(&mut view);
         if let Some(parent) = self.anchor_of_tip() {
-            parent.store_if_due(&mut view);
+            anchoring::store_if_due(&mut view, &parent);
         }
         let tree = ledger::results_tree(&results);
         let header = BlockHeader {
@@ -381,12 +381,6 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         let executed =
             Executed { header, hash, batch, keys, results, tree, changes, checkpoint, attestation };
         Ok(Some(executed))
-    }
-
-    /// The anchor of the last executed block, if this cluster keeps anchors.
-    fn anchor_of_tip(&self) -> Option<Anchor> {
-        (self.configuration().has(ClusterVersion::THIRD) && self.reader.faults().replicas_may_lie())
-            .then_some(Anchor { height: self.tip.height, hash: self.tip.header })
     }
 
     /// Whether the ledger has executed this sequence already. An engine may hand a batch over twice.
