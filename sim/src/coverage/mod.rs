@@ -388,6 +388,7 @@ mod tests {
             "sim/src/client/coordination",
             "sim/src/check/store",
             "sim/src/world/browsing.rs",
+            "sim/src/world/proving.rs",
         ] {
             names_below(part, "reached!(\"", &mut found);
         }

@@ -9,11 +9,8 @@ use crate::keys;
 use conclave_consensus::clients::frames::browse_wire::{Query, Reply};
 use conclave_consensus::common::join::Join;
 use conclave_consensus::common::membership::Role;
-use conclave_consensus::common::types::{ReplicaId, Sequence};
-use conclave_consensus::common::wire;
-use conclave_consensus::execution::anchors::Anchor;
+use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::execution::governance::{Motion, Operation, Seating};
-use conclave_consensus::execution::state_proof::RowName;
 
 /// An id that no replica of a simulation has.
 const UNUSED_ID: u16 = 900;
@@ -116,14 +113,10 @@ impl Operators {
     }
 }
 
-/// The steps that submit the headers below the lowest anchor twice, first with a forged one among them.
+/// The steps that submit the headers below the switch to version 3 twice, first with a forged one among them.
 fn anchor_the_past<E: Simulated>(scene: &Scene<'_, E>) -> Option<Vec<Step>> {
+    let query = Query::Headers { highest: scene.chronicle().version_3_height?.minus(1), limit: 32 };
     let mut truth = scene.nodes.iter().find_map(|node| {
-        let query = Query::Prove { rows: vec![RowName::LowestAnchor], least: Sequence(0) };
-        let Reply::Prove(proof) = node.browse(&query)? else { return None };
-        let lowest: Anchor =
-            wire::decode(proof.rows[0].value.as_ref()?, wire::CONTROL_BYTES_MAX).ok()?;
-        let query = Query::Headers { highest: lowest.height, limit: 32 };
         let Reply::Headers(headers) = node.browse(&query)? else { return None };
         Some(headers)
     })?;
