@@ -59,7 +59,7 @@ fn the_command_line_writes_and_reads_keys_and_shows_members_and_status() {
         }
     }
     let lease = ["get", "k", "--consistency", "lease"];
-    cluster.conclave(0, &lease).exits(3).says(&["pbft", "lease reads need Raft"]);
+    cluster.conclave(0, &lease).exits(3).says(&["pbft", "no lease reads"]);
 }
 
 #[test]

@@ -125,7 +125,7 @@ impl Level {
             Self::Linearizable => Ok(Consistency::Linearizable),
             Self::Stale => Ok(Consistency::Stale),
             Self::Lease if genesis.faults().replicas_may_lie() => Err(Failure::invalid(format!(
-                "lease reads need Raft, because with protocol {} the leader may lie; use linearizable or stale",
+                "a cluster of protocol {} has no lease reads, because its leader may lie; use linearizable or stale",
                 genesis.protocol
             ))),
             Self::Lease => Ok(Consistency::Lease),
