@@ -28,14 +28,14 @@ pub(crate) mod receipts;
 mod state;
 
 pub use block::{Block, BlockRequest, Signer};
-pub use conclave_consensus::clients::client::header_chain::HeaderChain;
-use conclave_consensus::clients::client::header_claims::Mark;
+pub use conclave_consensus::clients::client::header_claims::Mark;
 pub use history::{Change, EarlierLives, Gap, History, HistoryOptions};
 pub use keys::{Child, Children};
 pub use receipts::{FetchedReceipt, ReceiptVersion};
 pub use state::Unanchored;
 
 use conclave_config::ExitCode;
+use conclave_consensus::clients::client::header_chain::HeaderChain;
 use conclave_consensus::clients::client::header_claims::MarkedHeader;
 use conclave_consensus::common::epoch_chain::EpochChain;
 use conclave_consensus::common::membership::Member;

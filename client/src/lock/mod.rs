@@ -103,7 +103,7 @@ impl Lock {
     }
 
     /// The text that proves the token to a [`Fence`](crate::Fence): a token file with this client's signature, or a
-    /// bare receipt if the lock was acquired before cluster version 3. Whoever has the text can present it, so show it
+    /// bare receipt if the lock was acquired before cluster version 3. Anybody with the text can present it, so show it
     /// only to the resource.
     ///
     /// `None` for a client [without receipts](Client::connect_without_receipts), and where replicas are trusted not to lie.
