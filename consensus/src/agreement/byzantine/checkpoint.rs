@@ -334,6 +334,9 @@ impl<E: Hooks> Core<E> {
         core.marks.on_checkpointed(height, core.now_ms);
         core.checkpoints.own.clear();
         core.checkpoints.own.insert(height, certificate.checkpoint.clone());
+        // The ledger never reports the lower checkpoints. Their certificates would crowd out all but the newest, and a
+        // ledger that stays behind would never truncate its journal.
+        core.checkpoints.awaiting = core.checkpoints.awaiting.split_off(&height);
         let certificate = Arc::new(certificate);
         core.checkpoints.await_own(Arc::clone(&certificate));
         Self::adopt_stable(engine, certificate);
