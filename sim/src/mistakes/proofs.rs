@@ -37,7 +37,7 @@ pub(super) const ALL: &[Mistake] = &[
     mistake(
         "invented-past-anchored",
         "an owner's headers need not lead to the lowest anchor",
-        PROVEN,
+        &["governance"],
         &[Shape { wish: Some("invented-past"), ..QUIET }],
     ),
 ];

@@ -172,6 +172,9 @@ impl Governance {
                 return self.clients.add((sender, owns), &join.value, role, prefix);
             }
             Operation::RemoveClient { key, .. } => self.clients.remove(&key),
+            Operation::Anchor(all) if all.windows(2).any(|it| it[0].hash() != it[1].parent) => {
+                return Err("an owner anchors headers that are not a chain".to_owned());
+            }
             Operation::Show
             | Operation::ShowEvidence(_)
             | Operation::ListClients { .. }
