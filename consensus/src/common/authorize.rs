@@ -18,7 +18,7 @@
 //! | add or revoke a client | it is an admin or an owner of that organization | [`management`] | the registry |
 //! | propose, vote, or change a replica | it is the owner of a voter, or of that replica | | the registry, which knows the owners |
 //!
-//! Whoever may connect may also browse blocks and histories with their values, even an owner. Apart from that,
+//! Every key that may connect, even an owner's, may also browse blocks and histories with their values. Apart from that,
 //! the first three rules only keep useless work away from a replica. The others decide: execution applies them, so
 //! that every replica refuses the same requests, whatever a faulty one has let in. Their refusals are part of the
 //! ledger, and therefore must not differ between releases.

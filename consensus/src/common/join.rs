@@ -4,7 +4,7 @@
 //! keys of others before they do. The signature covers no cluster id, because a genesis is assembled from such
 //! statements.
 //!
-//! Whoever sees a statement can submit it. So a key that is to be an owner's signs it as another kind, with which
+//! Anybody who sees a statement can submit it. So a key that is to be an owner's signs it as another kind, with which
 //! nobody can register the key as a client's first.
 
 use super::kind;

@@ -1,4 +1,4 @@
-//! What the executor's thread tells the others about the soundness of the ledger.
+//! The soundness of the ledger, which the executor's thread reports to the other threads.
 
 use conclave_consensus::common::dispute::Dispute;
 use conclave_consensus::common::message::Checkpoint;

@@ -97,6 +97,16 @@ impl Checkpoints {
         }
     }
 
+    /// Takes the checkpoint of an installed state as the ledger's only one.
+    fn install(&mut self, certificate: Arc<CheckpointCertificate>) {
+        let height = certificate.checkpoint.height;
+        self.own = [(height, certificate.checkpoint.clone())].into();
+        // The ledger never reports the lower checkpoints. Their certificates would crowd out all but the newest, and a
+        // ledger that stays behind would never truncate its journal.
+        self.awaiting = self.awaiting.split_off(&height);
+        self.await_own(certificate);
+    }
+
     pub(super) fn start_epoch(&mut self) {
         self.votes.clear();
         self.newest.clear();
@@ -332,13 +342,8 @@ impl<E: Hooks> Core<E> {
         core.awaiting_change = None;
         core.checkpoints.last = height;
         core.marks.on_checkpointed(height, core.now_ms);
-        core.checkpoints.own.clear();
-        core.checkpoints.own.insert(height, certificate.checkpoint.clone());
-        // The ledger never reports the lower checkpoints. Their certificates would crowd out all but the newest, and a
-        // ledger that stays behind would never truncate its journal.
-        core.checkpoints.awaiting = core.checkpoints.awaiting.split_off(&height);
         let certificate = Arc::new(certificate);
-        core.checkpoints.await_own(Arc::clone(&certificate));
+        core.checkpoints.install(Arc::clone(&certificate));
         Self::adopt_stable(engine, certificate);
         engine.core_mut().compare_with_ledger();
         engine.on_installed();
@@ -384,16 +389,31 @@ mod tests {
     use super::*;
     use conclave_crypto::digest::Digest;
 
+    fn certificate(height: u64) -> Arc<CheckpointCertificate> {
+        let (height, header, state_root) = (Sequence(height), Digest::ZERO, Digest::ZERO);
+        let checkpoint = Checkpoint { epoch: Epoch(0), height, header, state_root };
+        Arc::new(CheckpointCertificate { checkpoint, signatures: Vec::new() })
+    }
+
+    fn far_behind() -> Checkpoints {
+        let mut checkpoints = Checkpoints::default();
+        (4..=400).step_by(4).for_each(|height| checkpoints.await_own(certificate(height)));
+        checkpoints
+    }
+
+    fn awaited(checkpoints: &Checkpoints) -> Vec<u64> {
+        checkpoints.awaiting.keys().map(|height| height.0).collect()
+    }
+
     #[test]
     fn the_next_checkpoint_certificates_and_the_newest_are_kept_for_a_ledger_far_behind() {
-        let mut checkpoints = Checkpoints::default();
-        for height in (4..=400).step_by(4).map(Sequence) {
-            let (header, state_root) = (Digest::ZERO, Digest::ZERO);
-            let checkpoint = Checkpoint { epoch: Epoch(0), height, header, state_root };
-            let certificate = CheckpointCertificate { checkpoint, signatures: Vec::new() };
-            checkpoints.await_own(Arc::new(certificate));
-        }
-        let kept: Vec<u64> = checkpoints.awaiting.keys().map(|height| height.0).collect();
-        assert_eq!(kept, [4, 8, 12, 16, 20, 24, 28, 400]);
+        assert_eq!(awaited(&far_behind()), [4, 8, 12, 16, 20, 24, 28, 400]);
+    }
+
+    #[test]
+    fn certificates_below_an_installed_state_do_not_crowd_out_its_own() {
+        let mut checkpoints = far_behind();
+        checkpoints.install(certificate(200));
+        assert_eq!(awaited(&checkpoints), [200, 400]);
     }
 }

@@ -1,4 +1,4 @@
-//! What a fence admits from holders, bystanders and former members. The results are those of a real executor.
+//! Tests of a fence against holders, bystanders and former members. The results are those of a real executor.
 
 use super::*;
 use crate::clients::receipt::{Receipt, ReceiptError};

@@ -1,4 +1,4 @@
-//! What the call in a receipt shows about a claim.
+//! Reads the facts about a claim from the call in a receipt.
 
 use super::{evidence, first_entry};
 use crate::clients::receipt::{Receipt, VerifiedReceipt};
