@@ -116,6 +116,7 @@ struct Found {
     client: ClientId,
     call: Option<String>,
     proposal: Option<Digest>,
+    recovered: bool,
 }
 
 /// The walk through the present life of a key.
@@ -375,10 +376,10 @@ impl Browser {
 
     async fn described(&mut self, found: Vec<Found>) -> Vec<Change> {
         self.learn_clients(Vec::from_iter(found.iter().map(|found| found.client))).await;
-        let describe = |Found { change, position, client, call, proposal }| {
+        let describe = |Found { change, position, client, call, proposal, recovered }| {
             let attested = self.headers.get(&position.height)?;
             let (timestamp, mark) = (attested.header.timestamp, attested.mark);
-            let author = Author { proposal, ..self.author(client) };
+            let author = Author { proposal, recovered, ..self.author(client) };
             Some(Change { change, position, timestamp, author, call, mark })
         };
         found.into_iter().filter_map(describe).collect()
@@ -420,19 +421,22 @@ fn found_in_entry(key: &[u8], entry: &Entry) -> Vec<Found> {
     let (position, client) = (entry.position(), entry.request.key().client);
     let changes = changes_of(key, &entry.request, &entry.result).into_iter();
     let call = || entry.request.operations().and_then(application_words::asked);
-    let proposal = deployed_proposal(entry);
-    changes.rev().map(|change| Found { change, position, client, call: call(), proposal }).collect()
+    let (proposal, recovered) = match governance_reply(entry) {
+        Some(governance::Reply::Deployed { proposal, .. }) => (Some(proposal), false),
+        Some(governance::Reply::Recovered { proposal, .. }) => (Some(proposal), true),
+        _ => (None, false),
+    };
+    changes
+        .rev()
+        .map(|change| Found { change, position, client, call: call(), proposal, recovered })
+        .collect()
 }
 
-/// The proposal whose deployment this request completed.
-fn deployed_proposal(entry: &Entry) -> Option<Digest> {
+fn governance_reply(entry: &Entry) -> Option<governance::Reply> {
     tagged::body(tagged::GOVERNANCE, entry.request.operations()?)?;
     let outcome = wire::decode(&entry.result, wire::FRAME_BYTES_MAX).ok()?;
     let Outcome::Executed(result) = outcome else { return None };
-    let governance::Reply::Deployed { proposal, .. } = governance::Reply::decode(&result)? else {
-        return None;
-    };
-    Some(proposal)
+    governance::Reply::decode(&result)
 }
 
 fn end_of(height: Sequence) -> RequestPosition {

@@ -58,8 +58,11 @@ pub struct Author {
     pub organization: Option<(String, Mark)>,
     /// The current replica that has this key, if any. Replicas sign notices, and the votes that end leases.
     pub replica: Option<ReplicaId>,
-    /// For a change that a deployment made, the proposal on which the owners voted. `client` only cast the last vote.
+    /// For a change that a deployment or a recovery made, the proposal on which the owners voted. `client` only cast the
+    /// last vote, or submitted the rows.
     pub proposal: Option<Digest>,
+    /// Whether the row was recovered from an earlier cluster, whose ledger says who wrote it.
+    pub recovered: bool,
 }
 
 /// A replica whose reply contradicts what was proven or agreed. Its reply was not used. Replies are not signed, so

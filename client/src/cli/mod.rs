@@ -119,6 +119,8 @@ enum Command {
     Withdraw(governance::proposals::Withdraw),
     /// Gives your own replica another key, address or owner, without a vote
     Replica(governance::replica::Replica),
+    /// Writes the keys of an earlier cluster, once the owners have voted for them
+    Recover(governance::recover::Recover),
     /// Makes the key, join file and home of a new client or owner
     Init(setup::init::Init),
     /// Assembles the genesis of a new cluster
@@ -233,6 +235,7 @@ fn dispatch(arguments: Arguments) -> Result<ExitCode, Failure> {
         Command::Approve(command) => common.block_on(command.run(common)),
         Command::Withdraw(command) => common.block_on(command.run(common)),
         Command::Replica(command) => common.block_on(command.run(common)),
+        Command::Recover(command) => common.block_on(command.run(common)),
         Command::Init(command) => command.run(common),
         Command::Genesis(command) => command.run(common),
         Command::Receipt(command) => command.run(common),

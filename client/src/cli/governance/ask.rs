@@ -124,7 +124,20 @@ pub(super) fn unexpected() -> Failure {
     ClientError::unreadable("it does not fit the request").into()
 }
 
-fn explain(error: GovernError) -> Failure {
+/// Refuses an operation that the cluster's version would deny as malformed.
+pub(super) fn require_version(overview: &Overview, operation: &Operation) -> Result<(), Failure> {
+    let version = operation.since();
+    if overview.configuration.has(version) {
+        return Ok(());
+    }
+    let why = format!(
+        "this needs cluster version {version}, to which the cluster switches once its operators have run `conclave-node consent {version}`"
+    );
+    Err(Failure::new(ExitCode::Refused, why))
+}
+
+/// The failure for an operation that did not take effect.
+pub(super) fn explain(error: GovernError) -> Failure {
     if let GovernError::Denied(denial) = &error {
         return denied(denial);
     }

@@ -41,6 +41,8 @@ pub(super) fn leaver(motion: &Motion) -> Option<ReplicaId> {
         | Motion::ReservePrefix { .. }
         | Motion::Deploy(_)
         | Motion::Suspend { .. }
+        | Motion::Recover { .. }
+        | Motion::Compact { .. }
         | Motion::Unassigned(_)
         | Motion::DeployBuild { .. } => None,
     }

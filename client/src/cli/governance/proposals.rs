@@ -5,12 +5,13 @@ use conclave_config::ExitCode;
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::execution::governance::{Operation, Overview};
 use serde_json::json;
+use std::path::PathBuf;
 use std::time::Duration;
 use tokio::time::Instant;
 
 use super::decision::{Decision, decide};
 use super::deploying::RowReader;
-use super::{ask, report, vote};
+use super::{ask, recover, report, vote};
 use crate::cli::common::receipt_file::ReceiptTo;
 use crate::cli::common::{Common, closing};
 use crate::cli::output::{Failure, Format, print, print_json};
@@ -42,6 +43,9 @@ pub(in crate::cli) struct Approve {
     /// Votes for a change of the voters even while another voter is down
     #[arg(long)]
     force: bool,
+    /// For a recovery, your own copy of the keys, which has to be the proposed one
+    #[arg(long, value_name = "FILE")]
+    state: Option<PathBuf>,
     #[command(flatten)]
     rows: RowReader,
     #[command(flatten)]
@@ -129,6 +133,7 @@ impl Approve {
     pub(in crate::cli) async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
         decide(common, &self.receipt, async |client, overview| {
             let proposal = ask::open_proposal(overview, &self.id)?;
+            recover::compare(client, overview, &proposal.motion, self.state.as_deref()).await?;
             let vote = vote::approval(client, overview, proposal, self.force).await?;
             self.rows.show(vote.taken_over.as_deref(), common).await?;
             Ok(Decision::of_vote(vote, proposal.motion.to_string()))

@@ -10,10 +10,10 @@ use std::path::PathBuf;
 use super::decision::{Decision, decide};
 use super::deploying::{self, RowReader};
 use super::settings::parse_limit;
-use super::{ask, vote};
+use super::{ask, recover, vote};
 use crate::cli::common::json_input::read_json;
 use crate::cli::common::receipt_file::ReceiptTo;
-use crate::cli::common::{Common, read_file};
+use crate::cli::common::{Common, closing, read_file};
 use crate::cli::output::Failure;
 
 /// Arguments of `propose`.
@@ -49,6 +49,10 @@ enum Subject {
     Suspend(Suspension),
     /// Ends the suspension of an application
     Resume(Suspension),
+    /// Lets `conclave recover` write the keys of an earlier cluster
+    Recover(Recovery),
+    /// Discards the revisions below a given one
+    Compact(Compaction),
 }
 
 #[derive(Debug, Args)]
@@ -180,9 +184,25 @@ struct Suspension {
     receipt: ReceiptTo,
 }
 
+#[derive(Debug, Args)]
+struct Recovery {
+    /// The file that `conclave-node recover` or `conclave-node snapshot export` wrote
+    file: PathBuf,
+    #[command(flatten)]
+    receipt: ReceiptTo,
+}
+
+#[derive(Debug, Args)]
+struct Compaction {
+    /// The oldest revision that can still be read and watched afterwards
+    revision: u64,
+    #[command(flatten)]
+    receipt: ReceiptTo,
+}
+
 impl Propose {
     pub(in crate::cli) async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
-        let mut motion = self.subject.motion().await?;
+        let mut motion = self.subject.motion(common).await?;
         let (mut rows, mut keeps_prefix) = (RowReader::default(), false);
         let (receipt, evidence, force) = match self.subject {
             Subject::AddReplica(AddReplica { receipt, evidence, risks, .. })
@@ -193,6 +213,8 @@ impl Propose {
             | Subject::RemoveOrganization(RemoveOrganization { receipt, .. })
             | Subject::Limit(Limit { receipt, .. })
             | Subject::Owner(Owner { receipt, .. })
+            | Subject::Recover(Recovery { receipt, .. })
+            | Subject::Compact(Compaction { receipt, .. })
             | Subject::Reserve(Reserve { receipt, .. })
             | Subject::Suspend(Suspension { receipt, .. })
             | Subject::Resume(Suspension { receipt, .. }) => (receipt, None, false),
@@ -223,7 +245,7 @@ impl Propose {
 }
 
 impl Subject {
-    async fn motion(&self) -> Result<Motion, Failure> {
+    async fn motion(&self, common: &Common) -> Result<Motion, Failure> {
         Ok(match self {
             Self::AddReplica(add) => Motion::AddReplica {
                 join: join_file::load(&add.file)?,
@@ -268,6 +290,13 @@ impl Subject {
                     without: without.iter().copied().map(ReplicaId).collect(),
                 })
             }
+            Self::Recover(Recovery { file, .. }) => {
+                let client = common.connect()?;
+                let read =
+                    async { recover::motion(&client, &ask::overview(&client).await?, file).await };
+                closing(&client, read).await?
+            }
+            Self::Compact(Compaction { revision, .. }) => Motion::Compact { revision: *revision },
             Self::Reserve(Reserve { name, prefix, .. }) => {
                 Motion::ReservePrefix { application: name.clone(), prefix: prefix.clone() }
             }

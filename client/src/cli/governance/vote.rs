@@ -35,6 +35,7 @@ pub(in crate::cli) async fn proposal(
     let warnings = check(client, overview, &motion, force).await?;
     let taken_over = deploying::taken_over(client, &motion).await?;
     let operation = Operation::Propose { motion, evidence: evidence.unwrap_or_default() };
+    ask::require_version(overview, &operation)?;
     Ok(Vote { operation, proven, warnings, taken_over })
 }
 

@@ -2,17 +2,21 @@
 
 use clap::Args;
 use conclave_config::ExitCode;
-use conclave_consensus::execution::kv::call::Revision;
+use conclave_consensus::common::outcome::Refusal;
+use conclave_consensus::execution::kv::call::{CallError, Revision};
 use serde_json::json;
 
+use crate::call_failure::CallFailure;
 use crate::cli::common::Common;
 use crate::cli::common::receipt_file::ReceiptTo;
 use crate::cli::output::{Failure, Format, Table, print, print_json};
+use crate::error::ClientError;
 
 /// Arguments of `compact`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-`conclave get KEY -w json` shows the current revision. Only a writer without a prefix may compact.
+`conclave get KEY -w json` shows the current revision. Only a writer without a prefix may compact;
+where there is none, the owners vote on `conclave propose compact`.
 Blocks are not affected, so `conclave history` still shows every version of a key.")]
 pub(crate) struct Compact {
     /// The oldest revision that can still be read and watched afterwards
@@ -27,7 +31,8 @@ impl Compact {
         let mut receipt = self.receipt.open(client.genesis()).await?;
         let printed = !receipt.takes_stdout();
         common.writes();
-        let called = receipt.closing(&client, client.compact(Revision(self.revision))).await?;
+        let compaction = async { client.compact(Revision(self.revision)).await.map_err(explain) };
+        let called = receipt.closing(&client, compaction).await?;
         let (compacted, revision, height) = (self.revision, called.revision.0, called.height.0);
         common.written(height);
         receipt.write_text(called.receipt()).await?;
@@ -45,4 +50,18 @@ impl Compact {
         }
         Ok(ExitCode::Ok)
     }
+}
+
+fn explain(failure: CallFailure) -> Failure {
+    let (CallFailure::Refused(CallError::Refused(refusal))
+    | CallFailure::Client(ClientError::Refused(refusal))) = &failure
+    else {
+        return failure.into();
+    };
+    if !matches!(refusal, Refusal::Prefix | Refusal::Role { .. }) {
+        return failure.into();
+    }
+    let why = "the cluster refused: a compaction concerns all keys, so it takes a writer without a prefix, or the \
+               owners' vote on `conclave propose compact`";
+    Failure::new(ExitCode::Refused, why)
 }

@@ -42,10 +42,11 @@ pub(crate) fn gap_text(Gap { newest, reason, .. }: &Gap) -> String {
     }
 }
 
-/// The vote on a deployment, the organization of a client, the number of a replica, or else the key.
+/// The vote on a deployment or a recovery, the organization of a client, the number of a replica, or else the key.
 pub(crate) fn author_text(author: &Author) -> String {
     if let Some(proposal) = author.proposal {
-        return format!("the vote on proposal {}", &proposal.to_string()[..PROPOSAL_DIGITS]);
+        let how = if author.recovered { "recovered by" } else { "the vote on" };
+        return format!("{how} proposal {}", &proposal.to_string()[..PROPOSAL_DIGITS]);
     }
     let organization = author.organization.as_ref().map(|(name, _)| name.clone());
     let replica = author.replica.map(|id| format!("replica {id}"));
@@ -60,6 +61,7 @@ pub(crate) fn insert_author(object: &mut Map<String, Value>, author: &Author) {
     object.insert("organization_mark".into(), mark.map(|mark| mark.to_string()).into());
     if let Some(proposal) = author.proposal {
         object.insert("proposal".into(), proposal.to_string().into());
+        object.insert("recovered".into(), author.recovered.into());
     }
 }
 

@@ -5,6 +5,7 @@ use conclave_consensus::clients::receipt::{application_words, call_words};
 use conclave_consensus::common::message::RequestBody;
 use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::wire;
+use conclave_consensus::execution::applications::Write;
 use conclave_consensus::execution::governance::{self, Reply};
 use conclave_consensus::execution::kv::call::{self, Call, Op, OpResult, Response};
 use conclave_consensus::execution::kv::{
@@ -37,11 +38,9 @@ impl Contents {
             RequestBody::Submit { operations, .. } => {
                 if let Some(operation) = governance::Operation::decode(operations) {
                     let mut contents = only(&operation.to_string(), decision(outcome).into());
-                    if let Outcome::Executed(result) = outcome
-                        && let Some(Reply::Deployed { answer, .. }) = Reply::decode(result)
-                    {
-                        contents.results.extend(call_text::application_writes(answer.writes));
-                    }
+                    contents
+                        .results
+                        .extend(call_text::application_writes(writes(operation, outcome)));
                     return contents;
                 }
                 if let Some(asked) = application_words::asked(operations) {
@@ -141,4 +140,17 @@ fn compare_text(Compare { key, relation, target }: &Compare) -> String {
         Target::Version(version) => ("version", version.to_string()),
     };
     format!("{property}({}) {} {right}", quoted(key), relation.symbol())
+}
+
+/// The rows that a deployment or a part of a recovery wrote.
+fn writes(operation: governance::Operation, outcome: &Outcome) -> Vec<Write> {
+    let Outcome::Executed(result) = outcome else { return Vec::new() };
+    match (operation, Reply::decode(result)) {
+        (_, Some(Reply::Deployed { answer, .. })) => answer.writes,
+        (governance::Operation::Recover(part), Some(Reply::Recovered { left_out, .. })) => {
+            let created = |(key, value): (_, Vec<u8>)| Write { key, put: Some((1, value.into())) };
+            part.written(&left_out).map(created).collect()
+        }
+        _ => Vec::new(),
+    }
 }

@@ -189,7 +189,7 @@ pub(super) fn call_json(request: &SignedRequest, result: &[u8]) -> Option<Value>
 fn author_json(author: &Author) -> Value {
     let (name, mark) = author.organization.clone().unzip();
     let mark = mark.map(|mark| mark.to_string());
-    json!({"client": author.client.to_string(), "organization": name, "mark": mark, "proposal": author.proposal})
+    json!({"client": author.client.to_string(), "organization": name, "mark": mark, "proposal": author.proposal, "recovered": author.recovered})
 }
 
 fn suspects(browser: &Browser) -> Vec<String> {

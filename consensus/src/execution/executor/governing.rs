@@ -1,6 +1,6 @@
 //! The executor's part in versions and governance: consents, changes, and requests with the tag of governance.
 
-use super::{Executor, anchoring};
+use super::{Executor, anchoring, store_motions};
 use crate::common::authorize::Sender;
 use crate::common::configuration::{Configuration, GOVERNANCE_BYTES_MAX};
 use crate::common::message::{Batch, Change, EpochEnd, SignedRequest};
@@ -154,15 +154,25 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         let Some(operation) = operations.and_then(Operation::decode).filter(is_known) else {
             return Ok(Reply::Denied(Denial::Malformed).encode());
         };
-        // A full block refuses reads and deployments before they cost anything.
-        if (operation.is_read() || self.may_deploy(&operation)) && bytes_max < ANSWER_BYTES_MAX {
+        // A full block refuses operations with long replies before they cost anything.
+        let is_long = operation.is_read()
+            || self.may_deploy(&operation)
+            || matches!(operation, Operation::Recover(_));
+        if is_long && bytes_max < ANSWER_BYTES_MAX {
             return Ok(Reply::Denied(Denial::BlockFull).encode());
         }
         if let (Sender::Owner, Operation::Anchor(headers)) = (sender, &operation) {
             return Ok(anchoring::extend(view, headers)?.encode());
         }
+        if let (Sender::Owner, Operation::Recover(part)) = (sender, &operation) {
+            return Ok(self.recover(view, position.height, part)?.encode());
+        }
+        if let Some(denial) = store_motions::denial_of_compaction(view, &operation)? {
+            return Ok(Reply::Denied(denial).encode());
+        }
         let sender = (request.key().client, sender);
         let reply = self.registry.govern(view, sender, (request.digest(), operation), timestamp)?;
+        self.change_store_if_passed(view, &reply)?;
         let reply = self.deploy_if_approved(view, (sender.0, reply), (position, timestamp))?;
         self.close_revoked_sessions(view)?;
         Ok(bounded(&reply))

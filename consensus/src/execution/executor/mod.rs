@@ -40,6 +40,7 @@ mod replace;
 mod replay;
 mod stable;
 mod staged;
+mod store_motions;
 #[cfg(test)]
 pub(crate) mod switched;
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use super::state::Closing;
 use super::{APPLICATIONS_MAX, SETUP_BYTES_MAX};
 use crate::common::types::ReplicaId;
+use conclave_crypto::digest::Digest;
 use serde::{Deserialize, Serialize};
 
 /// Why an operation changed nothing; every replica denies alike. Its encoding holds no sentence, so the wording may
@@ -67,7 +68,7 @@ pub enum Denial {
     #[error("the cluster has no organization {0:?}")]
     UnknownOrganization(String),
     /// No such client.
-    #[error("the cluster has no client with this key")]
+    #[error("the cluster has no client with this key: it is revoked already, or was never added")]
     UnknownClient,
     /// No such proposal, as far as is remembered.
     #[error("there is no open proposal with this id")]
@@ -114,7 +115,7 @@ pub enum Denial {
     #[error("one proposal may at most halve a timeout; this one may fall to {0} ms")]
     TimeoutFalls(u64),
     /// The operation would change nothing.
-    #[error("that is so already")]
+    #[error("already done: this would change nothing")]
     NoChange,
     /// The replica has no waiting notice with this key.
     #[error("replica {0} has not named that key as its next owner")]
@@ -157,4 +158,32 @@ pub enum Denial {
         "the headers do not lead to the lowest anchor; another owner may just have anchored them"
     )]
     Unanchored,
+    /// No recovery has passed.
+    #[error(
+        "the owners have not voted for a recovery; see `conclave propose recover` and `conclave proposals`"
+    )]
+    NoRecovery,
+    /// The part is not the one that is due.
+    #[error(
+        "these are not the rows for which the owners voted; their state has the digest {state}"
+    )]
+    OtherPart {
+        /// The digest of the recovery's first part.
+        state: Digest,
+        /// The digest of the part that is due; zero once all are written.
+        next: Digest,
+    },
+    /// A recovered row has an empty key, or exceeds a limit.
+    #[error("a row does not fit key_bytes_max or value_bytes_max; raise the limit, and try again")]
+    RowTooLarge,
+    /// A compaction names a revision that is gone or has not come.
+    #[error(
+        "the store is compacted to revision {compacted} already, and its newest revision is {current}"
+    )]
+    Revision {
+        /// The oldest revision that can be read.
+        compacted: u64,
+        /// The store's revision.
+        current: u64,
+    },
 }

@@ -62,6 +62,13 @@ impl Deployments {
         self.prefixes().any(|prefix| key.starts_with(prefix))
     }
 
+    /// The application to which this key belongs, if a version of it is in force.
+    #[must_use]
+    pub fn in_force_at(&self, key: &[u8]) -> Option<&str> {
+        let owns = |it: &Deployment| it.version.is_some() && key.starts_with(it.prefix.as_bytes());
+        self.0.iter().find(|(_, deployment)| owns(deployment)).map(|(name, _)| name.as_str())
+    }
+
     /// Whether a key with this prefix could belong to an application.
     #[must_use]
     pub fn overlaps(&self, prefix: &[u8]) -> bool {

@@ -17,6 +17,7 @@
 mod denial;
 mod deployments;
 mod operation;
+mod recovery;
 mod reply;
 mod state;
 mod words;
@@ -24,6 +25,7 @@ mod words;
 pub use denial::Denial;
 pub use deployments::{Deploy, DeployRun, Deployment, Deployments};
 pub use operation::{Motion, Notice, Operation, Seating};
+pub use recovery::RecoveryPart;
 pub use reply::{ClientRow, Overview, Reply};
 pub use state::{
     Admitted, Closed, Closing, Governance, Organization, Ownership, Pending, Proposal, Step,

@@ -1,6 +1,7 @@
 //! The operations of governance. A variant is only ever added at the end, with a new version of the cluster.
 
 use super::deployments::Deploy;
+use super::recovery::RecoveryPart;
 use crate::common::join::Join;
 use crate::common::membership::Role;
 use crate::common::message::BlockHeader;
@@ -83,6 +84,8 @@ pub enum Operation {
     /// An owner adds [anchors](crate::execution::anchors) for blocks from before cluster version 3. The headers are
     /// consecutive, the lowest first, and end with that of the lowest anchor.
     Anchor(Vec<BlockHeader>),
+    /// An owner submits the next part of the state that a [`Motion::Recover`] has decided.
+    Recover(RecoveryPart),
 }
 
 /// The content of a variant that only keeps its number free.
@@ -108,7 +111,13 @@ impl Operation {
     pub fn since(&self) -> ClusterVersion {
         let is_new = matches!(
             self,
-            Self::Propose { motion: Motion::DeployBuild { .. }, .. } | Self::Anchor(_)
+            Self::Propose {
+                motion: Motion::DeployBuild { .. }
+                    | Motion::Recover { .. }
+                    | Motion::Compact { .. },
+                ..
+            } | Self::Anchor(_)
+                | Self::Recover(_)
         );
         if is_new { ClusterVersion::THIRD } else { ClusterVersion::GOVERNED }
     }
@@ -213,6 +222,18 @@ pub enum Motion {
         /// The [digest](crate::execution::applications::Build) of the version's source.
         digest: Digest,
     },
+    /// Lets the owners write the keys of an earlier cluster, and ends any earlier recovery; from cluster version 3 on.
+    Recover {
+        /// The [digest](RecoveryPart::digest) of the first part.
+        state: Digest,
+        /// The number of keys, for people. Each owner checks it before voting.
+        keys: u64,
+    },
+    /// Discards the revisions below one; from cluster version 3 on.
+    Compact {
+        /// The oldest revision that can be read afterwards.
+        revision: u64,
+    },
 }
 
 impl Motion {
@@ -234,6 +255,8 @@ impl Motion {
             | Self::ReservePrefix { .. }
             | Self::Deploy(_)
             | Self::Suspend { .. }
+            | Self::Recover { .. }
+            | Self::Compact { .. }
             | Self::Unassigned(_)
             | Self::DeployBuild { .. } => None,
         }
@@ -253,6 +276,8 @@ impl Motion {
             | Self::SetOwner { .. }
             | Self::ReservePrefix { .. }
             | Self::Suspend { .. }
+            | Self::Recover { .. }
+            | Self::Compact { .. }
             | Self::Unassigned(_) => None,
         }
     }

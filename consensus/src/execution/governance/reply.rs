@@ -49,6 +49,13 @@ pub enum Reply {
         /// The result of the application's `deploy`. The version is in force unless that failed.
         answer: Answer,
     },
+    /// A part of a recovery was written.
+    Recovered {
+        /// The proposal that decided the recovery.
+        proposal: Digest,
+        /// The ascending indices of the rows whose keys existed, or belong to a deployed application.
+        left_out: Vec<u32>,
+    },
 }
 
 impl Reply {

@@ -60,6 +60,7 @@ impl Display for Operation {
             Self::ListApplications => f.write_str("list the applications"),
             Self::Unassigned(never) => match *never {},
             Self::Anchor(headers) => write!(f, "anchor {} earlier headers", headers.len()),
+            Self::Recover(part) => write!(f, "recover {} rows", part.rows.len()),
         }
     }
 }
@@ -117,6 +118,10 @@ impl Display for Motion {
             }
             Self::Unassigned(never) => match *never {},
             Self::DeployBuild { deploy, digest } => deploy.describe(f, Some(digest)),
+            Self::Recover { state, keys } => {
+                write!(f, "recover {keys} keys of an earlier cluster, with the digest {state}")
+            }
+            Self::Compact { revision } => write!(f, "discard the revisions below {revision}"),
         }
     }
 }
@@ -199,6 +204,9 @@ impl Display for Reply {
             Self::Evidence(bytes) => write!(f, "{} bytes of evidence", bytes.len()),
             Self::Clients { clients, .. } => write!(f, "clients listed: {}", clients.len()),
             Self::Applications(listed) => write!(f, "applications listed: {}", listed.0.len()),
+            Self::Recovered { proposal, left_out } => {
+                write!(f, "recovered by proposal {proposal}; rows left out: {}", left_out.len())
+            }
             Self::Deployed { proposal, answer } => match &answer.reply {
                 Ok(_) => write!(f, "proposal {proposal} has passed, and the version is in force"),
                 Err(failure) => write!(f, "proposal {proposal} has failed: {failure}"),

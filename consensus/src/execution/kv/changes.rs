@@ -79,7 +79,20 @@ fn of_transaction(operations: &[u8], answer: &[u8]) -> Vec<(Vec<u8>, KeyChange)>
 
 /// The changes of a request that is not a transaction; `None` if its result tells of none.
 pub(super) fn of_tagged(operations: &[u8], answer: &[u8]) -> Option<Vec<(Vec<u8>, KeyChange)>> {
-    of_call(operations, answer).or_else(|| of_application(answer))
+    of_call(operations, answer)
+        .or_else(|| of_application(answer))
+        .or_else(|| of_recovery(operations, answer))
+}
+
+/// The keys that a part of a recovery created.
+fn of_recovery(operations: &[u8], answer: &[u8]) -> Option<Vec<(Vec<u8>, KeyChange)>> {
+    let (governance::Reply::Recovered { left_out, .. }, governance::Operation::Recover(part)) =
+        (governance::Reply::decode(answer)?, governance::Operation::decode(operations)?)
+    else {
+        return None;
+    };
+    let created = |(key, value)| (key, KeyChange::Put { version: 1, value });
+    Some(part.written(&left_out).map(created).collect())
 }
 
 /// The changes that a call or a deployment of an application lists in its result.

@@ -68,7 +68,7 @@ impl Revisions {
         ledger::damaged(Table::Coordination, KEY, "the counter of revisions is missing")
     }
 
-    pub(super) fn store(self, view: &mut dyn StateView) {
+    pub(crate) fn store(self, view: &mut dyn StateView) {
         view.set(Table::Coordination, KEY.to_vec(), Some(wire::encode(&self)));
     }
 }

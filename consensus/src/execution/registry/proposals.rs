@@ -132,6 +132,7 @@ impl Update<'_> {
             }
             Motion::Deploy(deploy) => self.check_deployment(deploy, None),
             Motion::DeployBuild { deploy, digest } => self.check_deployment(deploy, Some(*digest)),
+            Motion::Recover { .. } | Motion::Compact { .. } => Ok(()),
             Motion::Unassigned(never) => match *never {},
             Motion::Suspend { application, suspended } => {
                 self.check_suspension(application, *suspended)
@@ -171,6 +172,8 @@ impl Update<'_> {
             Motion::ReservePrefix { application, prefix } => {
                 self.set_application(application, prefix, None);
             }
+            // The executor carries these out, since they change the store.
+            Motion::Recover { .. } | Motion::Compact { .. } => {}
             Motion::Unassigned(never) => match never {},
             Motion::Deploy(deploy) | Motion::DeployBuild { deploy, .. } => {
                 self.set_application(deploy.application, deploy.prefix, Some(deploy.version));

@@ -146,14 +146,21 @@ impl Update<'_> {
     }
 
     /// Allows one rotation and two moves a day, of which the second may correct the first. Each adds a link to every
-    /// later receipt.
+    /// later receipt. From version 3 on a third move may undo the second, so that a typo never costs a voter for a day.
     fn note_change(&mut self, present: &Member, next: &Member) -> Result<(), Denial> {
         let now = self.now;
+        let goes_back =
+            self.configuration.has(ClusterVersion::THIRD) && self.state.leavers.contains(next);
         let ownership = self.state.ownerships.entry(present.id).or_default();
         let is_recent = |at: Option<Timestamp>| at.is_some_and(|at| now < at.plus(DAY_MS));
         let rotates = next.key != present.key;
         let too_often =
             if rotates { is_recent(ownership.rotated) } else { is_recent(ownership.moved[1]) };
+        if too_often && goes_back && !rotates && ownership.moved[0] != ownership.moved[1] {
+            // Two equal times record that the move was undone.
+            ownership.moved[1] = ownership.moved[0];
+            return Ok(());
+        }
         if too_often && !mistake!("rotations-unlimited") {
             return Err(Denial::TooOften(present.id));
         }

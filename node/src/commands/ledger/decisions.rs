@@ -161,6 +161,7 @@ fn needs_no_vote(operation: &Operation) -> bool {
         | Operation::ListClients { .. }
         | Operation::ListApplications
         | Operation::Unassigned(_)
-        | Operation::Anchor(_) => false,
+        | Operation::Anchor(_)
+        | Operation::Recover(_) => false,
     }
 }

@@ -22,10 +22,12 @@ pub(super) fn executed(
     Some((operation, Reply::decode(&reply)?))
 }
 
-/// The readable form of an operation and of its reply. Evidence is left to the line's bytes.
+/// The readable form of an operation and of its reply. Evidence and recovered rows are left to the line's bytes.
 pub(super) fn json(operation: &Operation, reply: &Reply) -> (Value, Value) {
     let operation = if let Operation::Propose { motion, evidence } = operation {
         json!({ "Propose": { "motion": value(motion), "evidence_bytes": evidence.len() } })
+    } else if let Operation::Recover(part) = operation {
+        json!({ "Recover": { "rows": part.rows.len(), "next": part.next } })
     } else {
         value(operation)
     };

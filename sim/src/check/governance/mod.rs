@@ -180,7 +180,8 @@ impl Governance {
             | Operation::ListClients { .. }
             | Operation::ListApplications
             | Operation::Unassigned(_)
-            | Operation::Anchor(_) => {}
+            | Operation::Anchor(_)
+            | Operation::Recover(_) => {}
         }
         Ok(())
     }
@@ -255,6 +256,8 @@ impl Governance {
             Motion::ReservePrefix { .. }
             | Motion::Deploy(_)
             | Motion::Suspend { .. }
+            | Motion::Recover { .. }
+            | Motion::Compact { .. }
             | Motion::DeployBuild { .. }
             | Motion::Unassigned(_) => {}
         }

@@ -8,6 +8,7 @@ mod leases;
 mod owners;
 mod proposals;
 mod replicas;
+mod store_motions;
 mod versions;
 
 use crate::agreement::engine::Committed;

@@ -181,3 +181,27 @@ fn only_the_owner_changes_a_replica_with_one_new_key_and_two_moves_a_day() {
     assert_eq!(cluster.denial(OWNER + 1, &rotation(1)), Denial::KeyTaken);
     assert_eq!(cluster.send(OWNER + 1, &rotation(22)), Reply::Done);
 }
+
+#[test]
+fn from_version_3_on_the_last_move_of_a_day_can_be_undone_once() {
+    let replica = ReplicaId(0);
+    let to = |address: &str| Operation::ChangeReplica {
+        replica,
+        key: None,
+        address: Some(address.into()),
+        client_address: None,
+    };
+    for (mut cluster, may_undo) in [(Consortium::new(), false), (Consortium::third(), true)] {
+        for address in ["right:1", "typo:1"] {
+            cluster.wait(1);
+            assert_eq!(cluster.send(OWNER, &to(address)), Reply::Done);
+            cluster.configure();
+        }
+        assert_eq!(cluster.denial(OWNER, &to("third:1")), Denial::TooOften(replica));
+        assert_eq!(cluster.send(OWNER, &to("right:1")) == Reply::Done, may_undo);
+        if may_undo {
+            cluster.configure();
+            assert_eq!(cluster.denial(OWNER, &to("typo:1")), Denial::TooOften(replica));
+        }
+    }
+}

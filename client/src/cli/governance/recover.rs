@@ -1,0 +1,163 @@
+//! `conclave recover`: writes the keys of an earlier cluster, for which the owners have voted.
+
+use clap::Args;
+use conclave_config::ExitCode;
+use conclave_consensus::execution::governance::{
+    Denial, Motion, Operation, Overview, RecoveryPart, Reply,
+};
+use serde_json::json;
+use std::path::{Path, PathBuf};
+
+use super::ask;
+use super::state_file::{StateDigests, StateFile};
+use crate::cli::common::{Common, closing, run_blocking};
+use crate::cli::output::{Failure, Format, print, print_json, warn};
+use crate::client::Client;
+use crate::governing::GovernError;
+use crate::text::shown;
+
+/// The most keys that the warning about left-out rows names.
+const NAMED_MAX: usize = 10;
+
+/// Arguments of `recover`.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+--home is an owner's home, and `conclave propose recover FILE` must have passed. If the command is interrupted, any \
+owner can run it again.")]
+pub(in crate::cli) struct Recover {
+    /// The file that `conclave-node recover` or `conclave-node snapshot export` wrote
+    file: PathBuf,
+}
+
+/// The fate of a file's rows.
+#[derive(Default)]
+struct Tally {
+    /// Rows that an earlier command has submitted.
+    earlier: usize,
+    written: usize,
+    left_out: usize,
+    /// The first keys that were left out.
+    named: Vec<String>,
+}
+
+impl Recover {
+    pub(in crate::cli) async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
+        let path = self.file.clone();
+        let digests = run_blocking(move || StateDigests::of(&path, |_, _| Ok(()))).await?;
+        let client = common.connect()?;
+        common.if_interrupted("the keys so far stay, and the same command goes on after them");
+        let Tally { earlier, written, left_out, named } =
+            closing(&client, self.submit(&client, &digests)).await?;
+        if left_out > 0 {
+            warn(&format!(
+                "left out {left_out} of the keys, which exist already or belong to a deployed application, such as {}",
+                named.join(", ")
+            ));
+        }
+        let keys = digests.keys;
+        let words = match (earlier, written + left_out) {
+            (_, 0) => "already done: this file has been recovered\n".to_owned(),
+            (0, _) => format!("recovered {written} of {keys} keys\n"),
+            _ => format!("recovered {written} of {keys} keys; {earlier} were submitted before\n"),
+        };
+        match common.format(Format::Simple) {
+            Format::Json => print_json(
+                &json!({"keys": keys, "written": written, "left_out": left_out, "earlier": earlier}),
+            )?,
+            Format::Simple | Format::Table => print(words.as_bytes())?,
+        }
+        Ok(ExitCode::Ok)
+    }
+
+    async fn submit(&self, client: &Client, digests: &StateDigests) -> Result<Tally, Failure> {
+        let overview = ask::overview(client).await?;
+        ask::require_version(&overview, &Operation::Recover(RecoveryPart::default()))?;
+        let (mut file, mut tally) = (StateFile::open(&self.file)?, Tally::default());
+        let changed =
+            || Failure::invalid(format!("{} changed while it was read", self.file.display()));
+        let mut due = digests.parts[0];
+        for (&digest, &next) in digests.parts.iter().zip(&digests.parts[1..]) {
+            let part = file.next_part()?.map(|part| RecoveryPart { next, ..part });
+            let part = part.filter(|part| part.digest() == digest).ok_or_else(changed)?;
+            if digest != due {
+                tally.earlier += part.rows.len();
+                continue;
+            }
+            match client.govern(&Operation::Recover(part.clone())).await.map(|it| it.reply) {
+                Ok(Reply::Recovered { left_out, .. }) => {
+                    tally.add(&part, &left_out);
+                    due = next;
+                }
+                Err(GovernError::Denied(Denial::OtherPart { state, next }))
+                    if state == digests.parts[0] =>
+                {
+                    tally.earlier += part.rows.len();
+                    due = next;
+                }
+                Ok(_) => return Err(ask::unexpected()),
+                Err(error) => return Err(ask::explain(error)),
+            }
+        }
+        if Some(&due) != digests.parts.last() {
+            let why = "another vote has restarted the recovery; run this command again";
+            return Err(Failure::new(ExitCode::Interrupted, why));
+        }
+        Ok(tally)
+    }
+}
+
+impl Tally {
+    fn add(&mut self, part: &RecoveryPart, left_out: &[u32]) {
+        self.written += part.rows.len().saturating_sub(left_out.len());
+        self.left_out += left_out.len();
+        let rows = left_out.iter().filter_map(|index| part.rows.get(*index as usize));
+        let keys = rows.map(|(key, _)| shown(&String::from_utf8_lossy(key), 80));
+        self.named.extend(keys.take(NAMED_MAX - self.named.len()));
+    }
+}
+
+/// The motion to recover this file, unless the cluster cannot take one of its rows.
+pub(super) async fn motion(
+    client: &Client,
+    overview: &Overview,
+    path: &Path,
+) -> Result<Motion, Failure> {
+    let (limits, path) = (overview.configuration.limits.clone(), path.to_owned());
+    let deployments = ask::applications(client).await?;
+    let check = move |key: &[u8], value: &[u8]| {
+        let problem = if key.len() > limits.key_bytes_max as usize {
+            "is longer than key_bytes_max; raise that limit first".to_owned()
+        } else if value.len() > limits.value_bytes_max as usize {
+            "has a value above value_bytes_max; raise that limit first".to_owned()
+        } else if let Some(name) = deployments.in_force_at(key) {
+            format!(
+                "belongs to {name}, and an application's keys can be recovered only before it is deployed"
+            )
+        } else {
+            return Ok(());
+        };
+        Err(format!("the key {} {problem}", shown(&String::from_utf8_lossy(key), 80)))
+    };
+    Ok(run_blocking(move || StateDigests::of(&path, check)).await?.motion())
+}
+
+/// Refuses a vote for a recovery unless the voter's own copy of the state is the proposed one.
+pub(super) async fn compare(
+    client: &Client,
+    overview: &Overview,
+    proposed: &Motion,
+    own: Option<&Path>,
+) -> Result<(), Failure> {
+    let why = match (matches!(proposed, Motion::Recover { .. }), own) {
+        (false, None) => return Ok(()),
+        (false, Some(_)) => format!("--state is for a recovery, and this proposal is to {proposed}"),
+        (true, None) => {
+            "a recovery writes keys of all organizations; give your own copy of them with --state FILE".to_owned()
+        }
+        (true, Some(path)) if motion(client, overview, path).await? == *proposed => return Ok(()),
+        (true, Some(path)) => {
+            format!("{} has other rows than the proposal; compare it with the proposer's file", path.display())
+        }
+    };
+    Err(Failure::invalid(why))
+}

@@ -1,0 +1,185 @@
+//! Reads the keys that `conclave-node recover` or `snapshot export` wrote, and cuts them into the parts of a recovery.
+//! The cuts depend on the rows alone, so every owner computes the same digest.
+
+use conclave_consensus::execution::governance::{Motion, RecoveryPart};
+use conclave_crypto::Digest;
+use serde::Deserialize;
+use std::fs::File;
+use std::io::{BufRead as _, BufReader, Read as _};
+use std::path::{Path, PathBuf};
+
+use crate::cli::output::Failure;
+use crate::text::from_base64;
+
+/// A part of several rows has at most so many bytes of keys and values.
+const PART_BYTES_MAX: usize = 512 << 10;
+/// The most bytes of a key with its value, which have to fit a request of governance.
+const ROW_BYTES_MAX: usize = 2 << 20;
+/// JSON takes up to six bytes for one.
+const LINE_BYTES_MAX: u64 = 7 * ROW_BYTES_MAX as u64;
+
+/// The digests of a whole file.
+pub(super) struct StateDigests {
+    /// The digest of each part, and then zero.
+    pub(super) parts: Vec<Digest>,
+    pub(super) keys: u64,
+}
+
+impl StateDigests {
+    /// Reads a file, and lets `check` refuse each key and value with a reason.
+    pub(super) fn of(
+        path: &Path,
+        mut check: impl FnMut(&[u8], &[u8]) -> Result<(), String>,
+    ) -> Result<Self, Failure> {
+        let refuse = |why: String| Failure::invalid(format!("{}: {why}", path.display()));
+        let (mut file, mut parts, mut keys) = (StateFile::open(path)?, Vec::new(), 0);
+        while let Some(part) = file.next_part()? {
+            part.rows.iter().try_for_each(|(key, value)| check(key, value)).map_err(refuse)?;
+            keys += part.rows.len() as u64;
+            parts.push(part.digest_of_rows());
+        }
+        if keys == 0 {
+            return Err(refuse("it has no keys".to_owned()));
+        }
+        parts.push(Digest::ZERO);
+        for at in (1..parts.len()).rev() {
+            parts[at - 1] = RecoveryPart::chain(&parts[at - 1], &parts[at]);
+        }
+        Ok(Self { parts, keys })
+    }
+
+    pub(super) fn motion(&self) -> Motion {
+        Motion::Recover { state: self.parts[0], keys: self.keys }
+    }
+}
+
+/// A state file that is being read.
+pub(super) struct StateFile {
+    path: PathBuf,
+    input: BufReader<File>,
+    lines: u64,
+    /// The row that did not fit the last part.
+    carried: Option<Row>,
+}
+
+type Row = (Vec<u8>, Vec<u8>);
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Line {
+    key: Option<String>,
+    key_base64: Option<String>,
+    value: Option<String>,
+    value_base64: Option<String>,
+}
+
+impl StateFile {
+    pub(super) fn open(path: &Path) -> Result<Self, Failure> {
+        let unreadable = |error| Failure::file("read", path, &error);
+        if !path.metadata().map_err(unreadable)?.is_file() {
+            return Err(Failure::invalid(format!("{} is not a regular file", path.display())));
+        }
+        let input = BufReader::new(File::open(path).map_err(unreadable)?);
+        Ok(Self { path: path.to_owned(), input, lines: 0, carried: None })
+    }
+
+    /// The rows of the next part. The caller sets its `next`.
+    pub(super) fn next_part(&mut self) -> Result<Option<RecoveryPart>, Failure> {
+        let (mut part, mut bytes) = (RecoveryPart::default(), 0);
+        while part.rows.len() < RecoveryPart::ROWS_MAX
+            && let Some((key, value)) = self.next_row()?
+        {
+            bytes += key.len() + value.len();
+            if bytes > PART_BYTES_MAX && !part.rows.is_empty() {
+                self.carried = Some((key, value));
+                break;
+            }
+            part.rows.push((key.into(), value.into()));
+        }
+        Ok((!part.rows.is_empty()).then_some(part))
+    }
+
+    fn next_row(&mut self) -> Result<Option<Row>, Failure> {
+        if self.carried.is_some() {
+            return Ok(self.carried.take());
+        }
+        let mut line = Vec::new();
+        while line.trim_ascii().is_empty() {
+            line.clear();
+            self.lines += 1;
+            let read = (&mut self.input).take(LINE_BYTES_MAX).read_until(b'\n', &mut line);
+            if read.map_err(|error| Failure::file("read", &self.path, &error))? == 0 {
+                return Ok(None);
+            }
+        }
+        let why = match parse(&line) {
+            Some((key, value)) if key.len() + value.len() <= ROW_BYTES_MAX => {
+                return Ok(Some((key, value)));
+            }
+            Some(_) => {
+                "a vote recovers rows of at most 2 MiB; move this line to a file for `conclave import`"
+            }
+            None => {
+                "expected a key and a value in UTF-8, as `conclave-node recover` and `snapshot export` write them"
+            }
+        };
+        Err(Failure::invalid(format!("{}, line {}: {why}", self.path.display(), self.lines)))
+    }
+}
+
+fn parse(line: &[u8]) -> Option<Row> {
+    let line = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line);
+    let Line { key, key_base64, value, value_base64 } = serde_json::from_slice(line).ok()?;
+    let bytes = |text: Option<String>, base64: Option<String>| match (text, base64) {
+        (Some(text), None) => Some(text.into_bytes()),
+        (None, Some(base64)) => from_base64(&base64),
+        (Some(_), Some(_)) | (None, None) => None,
+    };
+    bytes(key, key_base64).filter(|key| !key.is_empty()).zip(bytes(value, value_base64))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn digests(text: &str) -> Result<Vec<Digest>, Failure> {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, text).unwrap();
+        let digests = StateDigests::of(file.path(), |_, _| Ok(()))?.parts;
+        let mut file = StateFile::open(file.path())?;
+        for pair in digests.windows(2) {
+            let part = RecoveryPart { next: pair[1], ..file.next_part()?.unwrap() };
+            assert_eq!(part.digest(), pair[0]);
+        }
+        Ok(digests)
+    }
+
+    fn line(bytes: usize) -> String {
+        format!("{{\"key\":\"k\",\"value\":\"{}\"}}\n", "v".repeat(bytes))
+    }
+
+    #[test]
+    fn the_digest_depends_on_the_rows_and_not_on_how_the_file_was_saved() {
+        let saved = "\u{feff}{\"value\": \"v\", \"key_base64\": \"aw==\"}\r\n\r\n";
+        assert_eq!(digests(saved).unwrap(), digests(&line(1)).unwrap());
+        assert_ne!(digests(&line(2)).unwrap(), digests(&line(1)).unwrap());
+    }
+
+    #[test]
+    fn parts_end_at_their_limits_of_rows_and_bytes() {
+        let parts = |text: String| digests(&text).unwrap().len() - 1;
+        assert_eq!(parts(line(1).repeat(RecoveryPart::ROWS_MAX + 1)), 2);
+        assert_eq!(parts([1, PART_BYTES_MAX, 1, 1].map(line).concat()), 3);
+    }
+
+    #[test]
+    fn a_file_that_is_empty_cut_or_too_large_is_refused_with_its_line() {
+        for (text, words) in [
+            (String::new(), "no keys"),
+            (line(1) + "{\"key\":\"k", "line 2: expected"),
+            (line(ROW_BYTES_MAX), "line 1: a vote recovers"),
+        ] {
+            assert!(digests(&text).unwrap_err().message.contains(words), "{words}");
+        }
+    }
+}

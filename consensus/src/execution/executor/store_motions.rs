@@ -1,0 +1,115 @@
+//! The motions that change the store: a compaction, and the [recovery](RecoveryPart) of an earlier cluster's keys. Both
+//! reach beyond any one organization's prefixes, so the owners decide on them.
+
+use super::Executor;
+use crate::common::types::Sequence;
+use crate::common::wire;
+use crate::execution::governance::{Denial, Motion, Operation, RecoveryPart, Reply};
+use crate::execution::kv::call::Revision;
+use crate::execution::kv::{Revisions, Writer};
+use crate::execution::ledger::parse;
+use crate::execution::state_machine::{StateMachine, StateView};
+use crate::execution::storage::{Storage, StorageError, Table};
+use conclave_crypto::digest::Digest;
+use serde::{Deserialize, Serialize};
+
+const RECOVERY_KEY: &[u8] = b"r";
+
+/// The last recovery that the owners have decided.
+#[derive(Serialize, Deserialize)]
+struct Recovery {
+    proposal: Digest,
+    /// The digest of the first part.
+    state: Digest,
+    /// The digest of the part that is due; zero once all are written.
+    next: Digest,
+}
+
+impl<S: Storage, M: StateMachine> Executor<S, M> {
+    /// Carries out a motion on the store if the vote with this reply has passed it.
+    pub(super) fn change_store_if_passed(
+        &self,
+        view: &mut dyn StateView,
+        reply: &Reply,
+    ) -> Result<(), StorageError> {
+        let Reply::Voted { proposal, votes, quorum } = *reply else { return Ok(()) };
+        let mut closed = self.registry.governance().into_iter().flat_map(|state| &state.closed);
+        let passed = closed.find(|it| votes >= quorum && it.proposal.id == proposal);
+        match passed.map(|closed| &closed.proposal.motion) {
+            Some(&Motion::Recover { state, .. }) => {
+                Recovery { proposal, state, next: state }.store(view);
+            }
+            Some(&Motion::Compact { revision }) => {
+                // Another compaction may have gone further during the vote.
+                let before = Revisions::load(&*view)?.ok_or_else(Revisions::missing)?;
+                let compacted = before.compacted.max(Revision(revision));
+                Revisions { compacted, ..before }.store(view);
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Writes the part that is due. A key that exists is newer than the recovered one, and stays.
+    pub(super) fn recover(
+        &self,
+        view: &mut dyn StateView,
+        height: Sequence,
+        part: &RecoveryPart,
+    ) -> Result<Reply, StorageError> {
+        let Some(row) = view.get(Table::Coordination, RECOVERY_KEY)? else {
+            return Ok(Reply::Denied(Denial::NoRecovery));
+        };
+        let recovery: Recovery = parse(Table::Coordination, RECOVERY_KEY, &row)?;
+        if let Err(denial) = self.check_part(&recovery, part) {
+            return Ok(Reply::Denied(denial));
+        }
+        let (mut writer, mut left_out) = (Writer::new(view, height), Vec::new());
+        for (index, (key, value)) in (0..).zip(&part.rows) {
+            let mut exists = false;
+            writer.view().inspect(Table::Store, key, &mut |_| exists = true)?;
+            if exists || self.registry.deployments().in_force_at(key).is_some() {
+                left_out.push(index);
+            } else {
+                writer.put(key, value, None)?;
+            }
+        }
+        writer.finish();
+        Recovery { next: part.next, ..recovery }.store(view);
+        Ok(Reply::Recovered { proposal: recovery.proposal, left_out })
+    }
+
+    fn check_part(&self, recovery: &Recovery, part: &RecoveryPart) -> Result<(), Denial> {
+        if part.rows.len() > RecoveryPart::ROWS_MAX {
+            return Err(Denial::Malformed);
+        }
+        if part.digest() != recovery.next {
+            return Err(Denial::OtherPart { state: recovery.state, next: recovery.next });
+        }
+        let limits = &self.configuration().limits;
+        let fits = part.rows.iter().all(|(key, value)| {
+            (1..=limits.key_bytes_max as usize).contains(&key.len())
+                && value.len() <= limits.value_bytes_max as usize
+        });
+        if fits { Ok(()) } else { Err(Denial::RowTooLarge) }
+    }
+}
+
+/// Denies a proposal to compact at a revision that cannot be read, or below which nothing is left.
+pub(super) fn denial_of_compaction(
+    view: &dyn StateView,
+    operation: &Operation,
+) -> Result<Option<Denial>, StorageError> {
+    let Operation::Propose { motion: Motion::Compact { revision }, .. } = *operation else {
+        return Ok(None);
+    };
+    let Revisions { current, compacted } = Revisions::load(view)?.ok_or_else(Revisions::missing)?;
+    let fits = compacted.0 < revision && revision <= current.0;
+    Ok((!fits).then_some(Denial::Revision { compacted: compacted.0, current: current.0 }))
+}
+
+impl Recovery {
+    fn store(&self, view: &mut dyn StateView) {
+        view.set(Table::Coordination, RECOVERY_KEY.to_vec(), Some(wire::encode(self)));
+    }
+}
