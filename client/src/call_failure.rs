@@ -4,7 +4,7 @@ use conclave_config::ExitCode;
 use conclave_consensus::common::outcome::Refusal;
 use conclave_consensus::execution::kv::call::CallError;
 
-use crate::error::ClientError;
+use crate::error::{ClientError, refusal_words};
 
 /// The reason why a call, a listing or a barrier has no result.
 #[derive(Debug, thiserror::Error)]
@@ -13,7 +13,7 @@ pub enum CallFailure {
     #[error(transparent)]
     Client(#[from] ClientError),
     /// The store refused the call, which changed nothing.
-    #[error(transparent)]
+    #[error("{}", refusal_words(.0))]
     Refused(CallError),
     /// The cluster still has version 1.
     #[error("{}; `conclave status` shows whose consent is missing", CallError::NotSwitched)]

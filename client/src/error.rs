@@ -39,7 +39,7 @@ pub enum ClientError {
     )]
     SessionClosed,
     /// The cluster refused the request, and f+1 replicas prove it.
-    #[error("the cluster refused: {}{}", .0, refusal_advice(.0))]
+    #[error("the cluster refused: {}{}", refusal_words(.0), refusal_advice(.0))]
     Refused(Refusal),
     /// So many replicas reject this client that the others cannot prove a result. Another attempt is unlikely to help.
     #[error("the replicas refuse this client: {reason}")]
@@ -124,7 +124,7 @@ impl ClientError {
 /// The line of [`ClientError::Unreachable`] that says what to do.
 pub(crate) fn unreachable_advice(answered: usize, quorum: usize) -> String {
     let advice = if answered == 0 {
-        "start the replicas; if they run, let UDP packets reach their client addresses (see `conclave members`)"
+        "start the replicas; if they run, let UDP packets reach their client addresses (`conclave doctor` lists them)"
             .to_owned()
     } else if answered < quorum {
         format!("a quorum is {quorum} replicas; `conclave doctor` names those that are missing")
@@ -135,12 +135,17 @@ pub(crate) fn unreachable_advice(answered: usize, quorum: usize) -> String {
     format!("\n  {advice}")
 }
 
+/// A refusal for people. Receipts quote its own words, which therefore still date from when no limit could change.
+pub(crate) fn refusal_words(refusal: &impl ToString) -> String {
+    refusal.to_string().replace("the genesis allows", "the cluster allows")
+}
+
 /// Says where the rule is that a request broke, if the refusal does not.
 fn refusal_advice(refusal: &Refusal) -> &'static str {
     if matches!(refusal, Refusal::Prefix) {
-        "; a key must not belong to an application, and has to begin with exactly the `prefix` of this client in the genesis"
+        "; a key must not belong to an application, and has to begin with exactly the prefix of this client in `conclave clients list`"
     } else if matches!(refusal, Refusal::Role { .. }) {
-        "; use the home of a client with another `role` in the genesis"
+        "; use the home of a client with another role in `conclave clients list`"
     } else {
         ""
     }
@@ -194,7 +199,7 @@ mod tests {
     fn a_refusal_for_the_prefix_says_where_the_prefix_is() {
         let text = ClientError::Refused(Refusal::Prefix).to_string();
         assert!(text.starts_with("the cluster refused: the key lies outside"), "{text}");
-        assert!(text.ends_with("in the genesis"), "{text}");
+        assert!(text.ends_with("`conclave clients list`"), "{text}");
     }
 
     #[test]

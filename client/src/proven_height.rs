@@ -132,6 +132,12 @@ impl ProvenHeight {
         }
     }
 
+    /// Whether any block was proven to this home.
+    #[cfg(feature = "cli")]
+    pub(crate) fn is_recorded(&self) -> bool {
+        self.saved > 0
+    }
+
     /// As [`Self::save`], but at most once a second: under load the height grows all the time.
     pub(crate) fn save_if_due(&mut self, now: Instant) {
         if self.due.is_none_or(|due| now >= due) {

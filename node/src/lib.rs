@@ -24,7 +24,7 @@ mod sync {
     pub(crate) use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 }
 
-pub use program::main;
+pub use program::{command_line, main};
 
 /// The allocator for a program that calls [`main`], to be declared as its `#[global_allocator]`.
 ///

@@ -69,7 +69,7 @@ enum Command {
     /// Save the keys of a cluster that cannot go on, for a new cluster.
     ///
     /// Compares the ledgers and journals that are left, says whether an acknowledged write can be missing, and writes
-    /// the file that `conclave import` reads. It changes nothing in the homes.
+    /// the file that `conclave propose recover` reads. It changes nothing in the homes.
     Recover(recover::RecoverArgs),
     /// Print a script with which a shell completes these commands.
     Completions(CompletionsArgs),
@@ -101,6 +101,13 @@ enum Format {
     Json,
 }
 
+/// The description of the command line, for tests.
+#[doc(hidden)]
+#[must_use]
+pub fn command_line() -> clap::Command {
+    Arguments::command()
+}
+
 /// Is the whole program `conclave-node` with these applications: runs the command that the process was started with.
 ///
 /// This function is not generic, so a program that calls it compiles nothing of the node again.
@@ -109,7 +116,7 @@ pub fn main(applications: Applications) -> std::process::ExitCode {
     if let Err(reason) = machine::install(applications) {
         process::abort(&reason, ExitCode::Error);
     }
-    let command = without_empty_variables(Arguments::command());
+    let command = without_empty_variables(command_line());
     let parsed = command.try_get_matches().and_then(|found| Arguments::from_arg_matches(&found));
     let arguments = match parsed {
         Ok(arguments) => arguments,

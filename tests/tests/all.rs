@@ -3,6 +3,7 @@
 
 mod answers;
 mod bad_input;
+mod broken_clusters;
 mod browsing;
 mod bundles;
 mod calls;
@@ -29,6 +30,7 @@ mod members;
 mod monitoring;
 mod moved_replicas;
 mod normal_load;
+mod options;
 mod permissions;
 mod processes;
 mod proofs;

@@ -199,7 +199,9 @@ fn parse(arguments: Vec<OsString>) -> Result<Arguments, clap::Error> {
 }
 
 /// The description of the command line, from which parser, help, completions and manual pages are made.
-fn program() -> clap::Command {
+#[doc(hidden)]
+#[must_use]
+pub fn program() -> clap::Command {
     help::with_groups(Arguments::command())
 }
 

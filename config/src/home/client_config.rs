@@ -16,7 +16,7 @@ use crate::genesis;
 use crate::home::addresses::{Addresses, addresses, check_addresses};
 use crate::home::file_names;
 use crate::home::members_file::MembersFile;
-use crate::home::node_config::{cluster, pinned};
+use crate::home::node_config::{NodeHome, cluster, pinned};
 use crate::parse::document::{self, Section, Source};
 use conclave_consensus::common::membership::{ClientEntry, Genesis};
 use conclave_crypto::{Digest, SecretKey};
@@ -120,5 +120,24 @@ impl ClientHome {
         }
         let entry = genesis.clients.iter().find(|client| client.key == key.public()).cloned();
         Ok(Self { config, genesis, cluster, key, entry })
+    }
+
+    /// Reads a node's home, for a client that only asks for the status, with the replica's key.
+    ///
+    /// # Errors
+    /// As [`NodeHome::load`].
+    pub fn of_node(home: &Path) -> Result<Self, ConfigError> {
+        let NodeHome { config, genesis, cluster, key, .. } = NodeHome::load(home)?;
+        let config = ClientConfig {
+            genesis: config.genesis,
+            cluster: Some(cluster),
+            // A client looks for the members file beside its key.
+            key: home.join("key"),
+            // Nothing can be written below a file. The node could not replace what another user leaves in its home.
+            session: home.join(file_names::NODE).join("session.json"),
+            timeout: Duration::from_millis(ClientConfig::TIMEOUT_MS),
+            addresses: Addresses::new(),
+        };
+        Ok(Self { config, genesis, cluster, key, entry: None })
     }
 }

@@ -1,4 +1,4 @@
-//! The home of a client or owner whose key is new, and so is not in the genesis.
+//! The home of a client or owner whose key is not in the genesis.
 //!
 //! | file           | content                                                  |
 //! |----------------|----------------------------------------------------------|
@@ -17,6 +17,7 @@ use crate::files::{
 use crate::genesis::text::quoted;
 use crate::genesis::{join_file, text::render};
 use crate::home::client_config::{self, ClientConfig};
+use crate::home::file_names;
 use crate::home::members_file::MembersFile;
 use conclave_consensus::common::join::Join;
 use conclave_consensus::common::membership::Genesis;
@@ -44,7 +45,7 @@ pub struct ClientOptions<'a> {
 /// # Errors
 /// When the organization's name is not valid, the directory is not empty, or something cannot be written.
 pub fn create(home: &Path, options: &ClientOptions<'_>) -> Result<Signed<Join>, ConfigError> {
-    create_with(home, options, sign_for_any_use)
+    create_with(home, options, &SecretKey::generate(), sign_for_any_use)
 }
 
 /// As [`create`], for a key that can only become an owner.
@@ -52,7 +53,48 @@ pub fn create(home: &Path, options: &ClientOptions<'_>) -> Result<Signed<Join>, 
 /// # Errors
 /// As [`create`].
 pub fn create_owner(home: &Path, options: &ClientOptions<'_>) -> Result<Signed<Join>, ConfigError> {
-    create_with(home, options, Join::sign_for_owner)
+    create_with(home, options, &SecretKey::generate(), Join::sign_for_owner)
+}
+
+/// Makes the home of a key that exists, such as a backup, and returns the key's statement. The file is copied unless it is
+/// `HOME/key`. With `only_owner` the statement is as that of [`create_owner`].
+///
+/// # Errors
+/// As [`create`], and when the key cannot be read or is a replica's.
+pub fn create_with_key(
+    home: &Path,
+    options: &ClientOptions<'_>,
+    file: &Path,
+    only_owner: bool,
+) -> Result<Signed<Join>, ConfigError> {
+    let key = SecretKey::read_pem(file)?;
+    let replicas = options.members.replicas(options.genesis);
+    let mut replicas = replicas.iter().chain(&options.genesis.membership.members);
+    if let Some(member) = replicas.find(|member| member.key == key.public()) {
+        let message = format!(
+            "this is a key of replica {}, whose home `conclave-node init --restore` makes",
+            member.id
+        );
+        return Err(ConfigError::Invalid { path: file.to_path_buf(), line: None, message });
+    }
+    create_with(
+        home,
+        options,
+        &key,
+        if only_owner { Join::sign_for_owner } else { sign_for_any_use },
+    )
+}
+
+/// Tells somebody who repeats an `init` that the first one has worked.
+pub(super) fn refuse_home(home: &Path) -> Result<(), ConfigError> {
+    let mut files = [file_names::NODE, file_names::CLIENT].map(|name| home.join(name)).into_iter();
+    files.find(|file| file.exists()).map_or(Ok(()), |path| {
+        Err(ConfigError::Exists {
+            path,
+            what: "is already there, so this home has been made",
+            advice: "a home is never overwritten: use it as it is, or choose another --home",
+        })
+    })
 }
 
 /// Signs the statement of a key and its organization.
@@ -65,12 +107,16 @@ pub(crate) fn sign_for_any_use(key: &SecretKey, organization: &str) -> Signed<Jo
 fn create_with(
     home: &Path,
     options: &ClientOptions<'_>,
+    key: &SecretKey,
     sign: Sign,
 ) -> Result<Signed<Join>, ConfigError> {
     let ClientOptions { genesis, members, organization } = *options;
     let organization = join_file::organization_name(organization)?;
+    refuse_home(home)?;
+    let has_key = SecretKey::read_pem(home.join("key")).is_ok_and(|it| it.public() == key.public());
+    let is_given = |entry: &fs::DirEntry| has_key && entry.file_name() == "key";
     let mut entries = fs::read_dir(home).into_iter().flatten().flatten();
-    if entries.any(|entry| !is_of_the_file_system(&entry)) {
+    if entries.any(|entry| !is_of_the_file_system(&entry) && !is_given(&entry)) {
         return Err(ConfigError::Exists {
             path: home.to_path_buf(),
             what: "is not empty",
@@ -80,7 +126,10 @@ fn create_with(
     create_private_directory(home)?;
     write_file(&home.join("genesis.toml"), &render(genesis))?;
     members.store(home, genesis)?;
-    write_with_new_key(home, genesis.cluster(), "genesis.toml", &organization, sign)
+    if !has_key {
+        key.write_pem(home.join("key"))?;
+    }
+    write_beside_key(home, genesis.cluster(), "genesis.toml", sign(key, &organization))
 }
 
 /// Makes a key, its join file and `client.toml`, which finds the genesis at the path `genesis`.
@@ -92,9 +141,17 @@ pub(crate) fn write_with_new_key(
     sign: Sign,
 ) -> Result<Signed<Join>, ConfigError> {
     let key = SecretKey::generate();
-    let join = sign(&key, organization);
     create_private_directory(home)?;
     key.write_pem(home.join("key"))?;
+    write_beside_key(home, cluster, genesis, sign(&key, organization))
+}
+
+fn write_beside_key(
+    home: &Path,
+    cluster: Digest,
+    genesis: &str,
+    join: Signed<Join>,
+) -> Result<Signed<Join>, ConfigError> {
     join_file::save(home.join(JOIN_FILE_NAME), &join)?;
     write_client(home, cluster, &HomePaths { genesis: genesis.to_owned(), key: "key".to_owned() })?;
     Ok(join)

@@ -20,6 +20,7 @@ pub mod client_config;
 pub mod client_home;
 pub mod consent_file;
 pub(crate) mod file_names;
+pub mod from_key;
 pub mod members_file;
 pub mod node_config;
 pub mod owner_file;
@@ -193,7 +194,7 @@ pub fn init_with<E: From<ConfigError>>(
         path: options.genesis.clone(),
         line: None,
         message: format!(
-            "no replica and no client has the key {} of {}; use the key that is there, or join the running cluster with `conclave-node init --join` or `conclave init`",
+            "no replica and no client has the key {} of {}; use the key that is there, or join the running cluster with `conclave-node init --join` or `conclave init`; for the backup of a later key, use `conclave-node init --restore` or `conclave init --key`",
             key.public(),
             options.key.display()
         ),
@@ -341,6 +342,7 @@ fn remove_half_made(home: &Path) -> io::Result<()> {
 
 /// Refuses a home that holds more than the files that it is made from.
 fn require_vacant(home: &Path, given: &[&Path]) -> Result<(), ConfigError> {
+    client_home::refuse_home(home)?;
     let given: Vec<_> = given.iter().filter_map(|path| fs::canonicalize(path).ok()).collect();
     let entries = match fs::read_dir(home) {
         Ok(entries) => entries,

@@ -43,9 +43,7 @@ pub fn finish_rotation(home: impl AsRef<Path>, member: &Member) -> Result<bool, 
         return Ok(false);
     };
     OwnerFile::withdraw(home)?;
-    let Member { id, address, client_address, .. } = member.clone();
-    let join = Join::sign(&key, &member.organization, Some(Seat { id, address, client_address }));
-    join_file::save(home.join(JOIN_FILE_NAME), &join)?;
+    save_entry(home, &key, member)?;
     // The key file may lie on another file system than the home, so the next key is copied and not renamed.
     let path = NodeConfig::load(home)?.key;
     let _ = fs::remove_file(partial(&path));
@@ -54,4 +52,11 @@ pub fn finish_rotation(home: impl AsRef<Path>, member: &Member) -> Result<bool, 
     let path = home.join(NEXT_KEY_NAME);
     fs::remove_file(&path).map_err(|source| ConfigError::Write { path, source })?;
     Ok(true)
+}
+
+/// Writes the replica's own join file.
+pub(super) fn save_entry(home: &Path, key: &SecretKey, member: &Member) -> Result<(), ConfigError> {
+    let Member { id, address, client_address, .. } = member.clone();
+    let join = Join::sign(key, &member.organization, Some(Seat { id, address, client_address }));
+    join_file::save(home.join(JOIN_FILE_NAME), &join)
 }

@@ -2,7 +2,7 @@
 //!
 //! | a client may | if | rule | applied by |
 //! |---|---|---|---|
-//! | connect | its key is registered | the roster's `clients` | the node's handshake |
+//! | connect | its key is registered, or is a replica's, which can send no request there | `Roster::admits` | the node's handshake |
 //! | have a request forwarded by a peer | its key is registered | [`is_registered`] | an engine whose peers may lie |
 //! | send a request on a connection | it is the request's client | [`is_own_request`] | the ingress |
 //! | have a request executed | its key is registered; a replica's key only sends notices and votes on leases | [`request`] | the executor |

@@ -73,6 +73,19 @@ impl Roster {
         }
     }
 
+    /// Whether this is the key of a voter, learner or observer.
+    #[must_use]
+    pub fn has_replica_key(&self, key: &ClientId) -> bool {
+        let learners = self.learners.iter().map(|learner| &learner.member);
+        self.configuration.members.iter().chain(learners).any(|member| member.key == *key)
+    }
+
+    /// Whether this key may connect to the port for clients. A replica's may, so that its operator can ask for the status.
+    #[must_use]
+    pub fn admits(&self, key: &ClientId) -> bool {
+        self.clients.contains(key) || self.has_replica_key(key)
+    }
+
     /// The learner or observer of this id.
     #[must_use]
     pub fn learner(&self, id: ReplicaId) -> Option<&Learner> {

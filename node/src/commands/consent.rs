@@ -39,13 +39,19 @@ pub struct ConsentArgs {
 pub fn run(args: ConsentArgs) -> Result<(), CommandError> {
     let home = NodeHome::load(&args.home)?;
     let consent = checked(&args, &home)?;
-    // Whoever gave the earlier consent has been told about the admins.
-    let raises_consent =
-        ConsentFile::of_home(&args.home)?.is_some_and(|it| it.version < consent.version);
+    let earlier = ConsentFile::of_home(&args.home)?;
+    // The earlier consent has told the operator about the admins.
+    let raises_consent = earlier.as_ref().is_some_and(|it| it.version < consent.version);
     let had_owner = OwnerFile::of_home(&args.home)?.is_some();
+    // A first consent comes with an owner, and `init` with a journal. If either is gone, the cluster may well know an
+    // owner, and would ignore a new one.
+    let has_lost_files = earlier.is_some() || !home.config.data.join("journal").exists();
     let owner = match &args.owner {
-        Some(file) => OwnerFile::name(&args.home, &home.member, join_file::load_owner(file)?)?,
-        None => OwnerFile::ensure(&args.home, &home.genesis, &home.member)?,
+        Some(file) => {
+            Some(OwnerFile::name(&args.home, &home.member, join_file::load_owner(file)?)?)
+        }
+        None if has_lost_files && !had_owner => None,
+        None => Some(OwnerFile::ensure(&args.home, &home.genesis, &home.member)?),
     };
     let ConsentFile { version, leaves_behind } = consent.give(&args.home)?;
     let mut out = std::io::stdout().lock();
@@ -63,6 +69,10 @@ pub fn run(args: ConsentArgs) -> Result<(), CommandError> {
         "replica {replica} consents to version {version}, and the cluster switches once {waits}"
     )?;
     writeln!(out, "the consent is final: earlier releases can no longer run this replica")?;
+    let Some(owner) = owner else {
+        let words = "the replica keeps the owner that the cluster knows; if `conclave doctor` finds none, name one with --owner";
+        return Ok(writeln!(out, "{words}")?);
+    };
     writeln!(out, "its owner is the key {}", owner.owner.value.key)?;
     if version < ClusterVersion::THIRD && Join::is_for_owner(&owner.owner) {
         writeln!(
@@ -74,6 +84,10 @@ pub fn run(args: ConsentArgs) -> Result<(), CommandError> {
         writeln!(
             out,
             "move the owner's home {directory} to another machine: it casts this replica's votes"
+        )?;
+        writeln!(
+            out,
+            "if the cluster knows an owner of this replica already, that one stays, and `conclave doctor` says so"
         )?;
     } else if args.owner.is_some() && had_owner {
         writeln!(
@@ -102,7 +116,7 @@ fn checked(args: &ConsentArgs, home: &NodeHome) -> Result<ConsentFile, CommandEr
     let is_other = |id: &ReplicaId| *id != home.member.id && voters.iter().any(|it| it.id == *id);
     if let Some(id) = ids.iter().find(|id| !is_other(id)) {
         return refused(format!(
-            "--leave-behind names {id}, which is not one of the other voters; `conclave members` lists them"
+            "--leave-behind names {id}, which is not one of the other voters; `conclave members --current` lists them"
         ));
     }
     let (n, quorum) = (voters.len(), home.genesis.faults().of(voters.len()).quorum());

@@ -4,8 +4,9 @@ use super::join_file::SeatArgs;
 use super::{CommandError, cluster_version, create_journal, warn_of};
 use conclave_config::genesis::join_file;
 use conclave_config::home::{GovernanceOptions, InitOptions, JoinOptions, Owner, init_with, join};
-use conclave_config::home::{owner_file, replica_keys};
+use conclave_config::home::{from_key, owner_file, replica_keys};
 use conclave_config::{ExitCode, Protocol, genesis, shell_word};
+use conclave_consensus::common::membership::Member;
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_crypto::SecretKey;
 use std::io::Write;
@@ -13,15 +14,17 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 /// Makes the home of the replica or client that has this key in the genesis; a new replica's journal as well. With
-/// `--join`, makes the home and the key of a replica that joins a running cluster.
+/// `--join`, makes the home and the key of a replica that joins a running cluster. With `--restore`, makes a lost
+/// home again.
 #[derive(Clone, Debug, clap::Args)]
+#[command(group(clap::ArgGroup::new("running").args(["join", "restore"])))]
 pub struct InitArgs {
     /// The genesis file that all members share.
     #[arg(long, value_name = "FILE")]
     genesis: PathBuf,
     /// The private key, as `keygen` makes it.
     #[arg(long, value_name = "FILE", required_unless_present = "join")]
-    #[arg(conflicts_with_all = ["join", "id", "organization", "members"])]
+    #[arg(conflicts_with_all = ["join", "id", "organization"])]
     key: Option<PathBuf>,
     /// The home to make: absent, empty, or holding nothing but the key and the genesis.
     #[arg(long, value_name = "DIR")]
@@ -42,8 +45,12 @@ pub struct InitArgs {
     /// Make a replica that joins a running cluster, with a new key.
     #[arg(long, requires_all = ["id", "organization"], conflicts_with_all = ["new_cluster", "cluster_version"])]
     join: bool,
-    /// With --join: the cluster's members, from `conclave members --save`; needed once they have changed.
-    #[arg(long, value_name = "FILE")]
+    /// Make the home of a replica that has run before, from the backup of its key. Needs --cluster-version, as `conclave
+    /// status` shows it.
+    #[arg(long, requires = "cluster_version", conflicts_with = "new_cluster")]
+    restore: bool,
+    /// With --join or --restore: the cluster's members, from `conclave members --save`; needed once they have changed.
+    #[arg(long, value_name = "FILE", requires = "running")]
     members: Option<PathBuf>,
     /// With --join: the organization that runs the replica.
     #[arg(long, value_name = "NAME")]
@@ -86,6 +93,16 @@ pub fn run(args: InitArgs) -> Result<(), CommandError> {
     let key = args.key.expect("clap asks for a key unless a replica joins");
     let options = InitOptions { genesis, key, home, http_address };
     let governance = GovernanceOptions { version: args.cluster_version, owner };
+    if args.restore {
+        let Member { id, organization, .. } =
+            from_key::restore(&options, members.as_deref(), &governance)?;
+        let (home, mut out) = (shell_word(&options.home), std::io::stdout().lock());
+        writeln!(out, "replica {id} of {organization}: conclave-node start --home {home}")?;
+        return Ok(writeln!(
+            out,
+            "it keeps its owner; repeat any changes that you had made in node.toml"
+        )?);
+    }
     if !args.new_cluster {
         refuse_to_return(&options)?;
     }

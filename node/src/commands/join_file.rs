@@ -85,6 +85,12 @@ pub fn next_key(args: NextKeyArgs) -> Result<(), CommandError> {
     let file = args.home.join(NEXT_JOIN_FILE_NAME);
     join_file::save(&file, &join_file::sign(&key, &home.member.organization, None)?)?;
     let (id, file) = (home.member.id, shell_word(&file));
+    let next = shell_word(&args.home.join(replica_keys::NEXT_KEY_NAME));
+    // The advice must not fail the command, whose output goes to stdout.
+    let _ = writeln!(
+        std::io::stderr(),
+        "back up {next} now: after the rotation, the backup of the present key is useless"
+    );
     let mut out = std::io::stdout().lock();
     writeln!(out, "the next key of replica {id} is {}", key.public())?;
     Ok(writeln!(out, "its owner rotates to it with: conclave replica {id} --key {file}")?)

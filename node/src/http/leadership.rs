@@ -41,6 +41,15 @@ pub(super) async fn transfer(
         }
         None => return refuse(StatusCode::CONFLICT, "no replica leads".to_owned()),
     }
+    if shared.members.voters() == 1 {
+        let reason = "this replica is the only voter, so no other can lead";
+        return refuse(StatusCode::CONFLICT, reason.to_owned());
+    }
+    if let Some(reason) =
+        shared.not_ready().filter(|_| shared.voters_up() < shared.members.quorum())
+    {
+        return refuse(StatusCode::CONFLICT, format!("no other replica can be elected: {reason}"));
+    }
     (leadership.transfer)();
     let start = Instant::now();
     while start.elapsed() < PATIENCE {

@@ -18,7 +18,7 @@ use conclave_consensus::common::message::SignedRequest;
 use conclave_consensus::common::outcome::Found;
 use conclave_consensus::common::types::{ClientId, ReadToken};
 use conclave_consensus::common::wire;
-use conclave_consensus::host::{IngressHost, IngressOutput, queue_full};
+use conclave_consensus::host::{IngressHost, IngressOutput, Offence, queue_full};
 use conclave_crypto::versions::Feature;
 use std::sync::Arc;
 
@@ -76,6 +76,13 @@ impl Ingress {
         }
         match output {
             IngressOutput::Done => {}
+            // Only the operator's `status` and `doctor` connect with a replica's key.
+            IngressOutput::Verify(_) | IngressOutput::Lookup(_)
+                if self.shared.members.roster().has_replica_key(&client) =>
+            {
+                self.shared.metrics.requests_refused.inc();
+                self.shared.abuse_budget.spend(&client, Offence::Forged);
+            }
             IngressOutput::Verify(request) => {
                 let digest = request.digest();
                 if !(self.verify)(index, request) {

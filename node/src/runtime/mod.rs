@@ -33,6 +33,7 @@ pub(crate) mod executor_thread;
 pub(crate) mod feeds;
 pub(crate) mod home;
 pub(crate) mod home_queue;
+pub(crate) mod home_report;
 pub(crate) mod inbox;
 pub(crate) mod ingress;
 pub(crate) mod lease;
@@ -69,6 +70,7 @@ use conclave_consensus::common::types::{ReplicaId, Sequence};
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::storage::StorageError;
 use conclave_crypto::{Digest, VerifyingKey};
+use home_report::HomeReport;
 use lease::Lease;
 use ledger_report::LedgerReport;
 use members::Members;
@@ -254,6 +256,8 @@ pub struct Shared {
     pub(crate) snapshots: SnapshotSource,
     /// The soundness of the ledger.
     pub(crate) ledger: LedgerReport,
+    /// The state of the home.
+    pub(crate) home: parking_lot::Mutex<HomeReport>,
     /// The lease under which this replica leads.
     pub(crate) lease: Arc<Lease>,
     /// The history of the latest slots.
@@ -327,6 +331,9 @@ impl Shared {
         if let Some(trouble) = self.ledger.trouble() {
             return Some(trouble);
         }
+        if let Some(trouble) = self.home.lock().key_trouble() {
+            return Some(trouble);
+        }
         if self.rejoining() {
             let waits = self.clocks.rejoin_waits().unwrap_or_default();
             let (why, quorum) = (&self.why_rejoining, self.members.quorum());
@@ -358,7 +365,7 @@ impl Shared {
     }
 
     /// The voters that this replica reaches, itself included if it is one.
-    fn voters_up(&self) -> usize {
+    pub(crate) fn voters_up(&self) -> usize {
         self.peers_up() + usize::from(self.members.is_voter(self.replica))
     }
 
@@ -451,6 +458,10 @@ impl Shared {
         details.dispute = self.ledger.dispute();
         details.disk_low = self.metrics.disk.is_low();
         details.floor = Some(self.metrics.pruning.floor());
+        details.first_block = Some(Sequence(self.progress.first_block.load(Ordering::Relaxed)));
+        details.recent_view_changes = Some(self.view_changes.recent());
+        let home = self.home.lock().clone();
+        (details.home, details.twins) = (Some(home.status), home.twins);
         details.small_socket_buffers = self.small_socket_buffers;
         details.requests = Some(self.metrics.requests.get());
         details.slots = self.slots.ask();

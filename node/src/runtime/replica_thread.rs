@@ -154,6 +154,7 @@ impl<E: Engine + 'static> ReplicaThread<E> {
         self.show_lost_entries();
         let status = self.host.engine().status();
         self.view_changes.tick(status.epoch, status.view, status.normal);
+        self.view_changes.count(status.view_changes);
         self.metrics.view.set(gauge(status.view));
         self.metrics.stable.set(gauge(status.stable.0));
         self.metrics.pending.set(gauge(status.pending as u64));

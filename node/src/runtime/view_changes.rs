@@ -6,7 +6,7 @@ use conclave_consensus::agreement::engine::ViewStep;
 use conclave_consensus::clients::frames::client_wire::ViewChangeHistory;
 use conclave_consensus::common::types::{Epoch, ReplicaId};
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
 /// Messages are noted for this many views beyond the current one. A peer that lies may name any view.
@@ -15,6 +15,10 @@ const VIEWS_AHEAD: u64 = 8;
 /// Messages that arrive this long after a change has ended still belong to it. Later ones are for a replica that was
 /// away.
 const LATE: Duration = Duration::from_secs(1);
+
+/// Changes count as recent for so long, and at most so many of them.
+const RECENT: Duration = Duration::from_secs(60);
+const RECENT_MAX: usize = 64;
 
 /// The last change of view, and those that have begun.
 pub(crate) struct ViewChanges {
@@ -28,6 +32,9 @@ struct Notes {
     view: u64,
     begun: BTreeMap<u64, Change>,
     last: Option<Ended>,
+    /// The engine's count of changes, and when it last grew.
+    total: u64,
+    times: VecDeque<Instant>,
 }
 
 struct Change {
@@ -65,6 +72,20 @@ impl ViewChanges {
         if votes && let Some(change) = notes.begun.remove(&view) {
             notes.last = Some(Ended { epoch, view, at: Instant::now(), change });
         }
+    }
+
+    /// Notes the engine's count of view changes or failed rounds.
+    pub(crate) fn count(&self, total: u64) {
+        let mut notes = self.notes.lock();
+        if std::mem::replace(&mut notes.total, total) < total {
+            notes.times.push_front(Instant::now());
+            notes.times.truncate(RECENT_MAX);
+        }
+    }
+
+    /// The number of changes in the last minute.
+    pub(crate) fn recent(&self) -> u64 {
+        self.notes.lock().times.iter().take_while(|at| at.elapsed() < RECENT).count() as u64
     }
 
     /// The last change that has ended.

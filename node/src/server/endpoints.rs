@@ -103,7 +103,7 @@ pub(super) fn start_clients(
         port,
         cluster: node.cluster,
         version: conclave_crypto::framing::PROTOCOL_VERSION,
-        allowed: Arc::new(move |key| members.roster().clients.contains(key)),
+        allowed: Arc::new(move |key| members.roster().admits(key)),
         abuse_budget: ingress.shared.abuse_budget.clone(),
         limits: ClientLimits { frame_max, ..ClientLimits::default() },
     };

@@ -4,6 +4,7 @@ use super::opening::Ports;
 use super::{Node, NodeError};
 use crate::machine::Machine;
 use crate::runtime::home::{Identity, KnownMembers};
+use crate::runtime::home_report::HomeReport;
 use crate::runtime::peer_directory::PeerSources;
 use crate::storage::RocksStorage;
 use conclave_config::home::consent_file::ConsentFile;
@@ -21,16 +22,18 @@ impl Node {
         if let Some(key) =
             replica_keys::next_key(&self.home)?.filter(|it| it.public() == member.key)
         {
-            tracing::info!(key = %member.key, "this replica signs with its new key from now on");
+            tracing::info!(key = %member.key, "this replica signs with its new key from now on; back it up");
             self.former_key = Some(self.key.public());
             self.key = Arc::new(key);
         }
         self.member = member;
         self.finish_rotation();
         let before = (self.listen, self.client_listen);
+        self.cannot_listen = None;
         self.listen_by_entry().or_else(|error| {
             // The new address may be that of another machine, to which the operator has yet to move the home.
             tracing::warn!(%error, "this replica goes on listening at its old addresses");
+            self.cannot_listen = Some(error.to_string());
             (self.listen, self.client_listen) = before;
             self.bind()
         })
@@ -56,6 +59,14 @@ impl Node {
             key: self.key.clone(),
             listens_by_entry: self.given_listen.0.is_none() || self.given_listen.1.is_none(),
         }
+    }
+
+    /// The report with which a run begins.
+    pub(super) fn home_report(&self) -> HomeReport {
+        let mut report = HomeReport::default();
+        (report.status.listen_address, report.status.client_listen_address) = self.given_listen;
+        report.status.cannot_listen.clone_from(&self.cannot_listen);
+        report
     }
 
     /// The members that the home's file proves.

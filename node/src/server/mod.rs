@@ -203,6 +203,8 @@ struct Node {
     client_listen: SocketAddr,
     /// The same two addresses as far as `node.toml` gives them.
     given_listen: (Option<SocketAddr>, Option<SocketAddr>),
+    /// Why it has stayed at the addresses of an earlier entry.
+    cannot_listen: Option<String>,
     /// Addresses of other replicas, where they differ from the genesis.
     addresses: Addresses,
     metrics: Arc<Metrics>,
@@ -224,6 +226,7 @@ impl Node {
             protocol: home.protocol,
             key: Arc::new(home.key),
             former_key: None,
+            cannot_listen: None,
             data: home.config.data.clone(),
             resources: SharedResources::new(
                 home.config.block_cache_mb,

@@ -398,6 +398,7 @@ pub(super) fn share(
         leadership,
         snapshots,
         ledger: LedgerReport::default(),
+        home: node.home_report().into(),
         watchdog,
         lease: Arc::new(Lease::none()),
         slots: Arc::new(Slots::new(node.id)),

@@ -53,6 +53,7 @@ mod clock;
 mod connect;
 mod connection;
 mod dialling;
+mod identities;
 mod members_file;
 
 /// A member of the cluster, as the mesh needs it.
@@ -159,6 +160,7 @@ struct Member {
     pools: [Pools; 3],
     clock: clock::ClockDifference,
     live: Mutex<Option<Live>>,
+    signs: Mutex<identities::Signs>,
 }
 
 /// The connection of a pair that counts.
@@ -445,6 +447,7 @@ impl Member {
             pools,
             clock: Default::default(),
             live: Mutex::default(),
+            signs: Mutex::default(),
         }
     }
 

@@ -21,7 +21,7 @@ fn follow(cluster: &Cluster, heading: &str) {
 }
 
 #[test]
-fn a_snapshot_is_saved_restored_and_imported_into_a_new_cluster() {
+fn a_snapshot_is_saved_restored_and_recovered_into_a_new_cluster() {
     let mut old = Cluster::start();
     old.conclave(0, &["put", "shipment/1", "in transit"]).succeeds();
     old.wait_settled(1);
@@ -34,7 +34,7 @@ fn a_snapshot_is_saved_restored_and_imported_into_a_new_cluster() {
     let kept = [old.scratch("backup.snapshot"), old.genesis()]
         .map(|it| std::fs::read(it).expect("a file"));
     drop(old);
-    let new = Cluster::start_with(&Setup::raft());
+    let new = Cluster::start_with(&Setup::tendermint());
     for (name, bytes) in ["backup.snapshot", "old-genesis.toml"].into_iter().zip(kept) {
         std::fs::write(new.scratch(name), bytes).expect("our own directory");
     }

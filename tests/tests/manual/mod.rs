@@ -4,6 +4,7 @@ mod backups;
 mod commands;
 mod configuration;
 mod coordination;
+mod first_month;
 mod links;
 mod members;
 mod security;

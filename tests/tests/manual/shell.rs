@@ -27,7 +27,13 @@ impl Shell {
     /// Runs a script, all of whose commands must succeed.
     #[track_caller]
     pub(super) fn run(&self, script: &str) -> Outcome {
-        command::run_with_input(Path::new("sh"), self.arguments(script), "", BLOCK_TIME).succeeds()
+        self.attempt(script).succeeds()
+    }
+
+    /// Runs a script that may fail.
+    #[track_caller]
+    pub(super) fn attempt(&self, script: &str) -> Outcome {
+        command::run_with_input(Path::new("sh"), self.arguments(script), "", BLOCK_TIME)
     }
 
     /// Starts a node so that it ends with this process, however that ends.
@@ -54,6 +60,11 @@ impl Shell {
 }
 
 impl Running {
+    /// Stops the node cleanly, by closing its standard input.
+    pub(super) fn stop(&mut self) {
+        assert!(self.0.wait().expect("our own child").success());
+    }
+
     pub(super) fn ended(&mut self) -> Option<ExitStatus> {
         self.0.try_wait().expect("our own child")
     }

@@ -2,11 +2,12 @@
 //!
 //! The first line of an `sh` block says where it runs. A `text` block is the output of the block before it.
 
-use super::shell::{Shell, blocks, matches};
+use super::shell::{Running, Shell, blocks, matches};
 use super::{page, rows};
 use conclave_tests::hosts::Network;
 use std::fs;
 use std::path::Path;
+use tempfile::TempDir;
 
 /// A server or workstation of one organization.
 struct Machine {
@@ -15,13 +16,27 @@ struct Machine {
     shell: Shell,
 }
 
+/// The cluster at the end of the tutorial.
+pub(super) struct Founded {
+    pub(super) nodes: Vec<Running>,
+    pub(super) servers: Vec<Shell>,
+    pub(super) workstations: Vec<Shell>,
+    pub(super) root: TempDir,
+    pub(super) network: Network,
+}
+
 #[test]
 fn the_tutorial_leads_from_empty_machines_to_a_verified_receipt() {
-    let page = page("start/tutorial.md");
+    let founded = follow(&page("start/tutorial.md"));
+    assert!(founded.root.path().join("exchange/receipt.json").is_file());
+}
+
+/// Runs the commands of this text of the page.
+pub(super) fn follow(page: &str) -> Founded {
     let (root, network) = (tempfile::tempdir().expect("a directory"), Network::take());
-    let machines = machines(&page, root.path(), &network);
+    let machines = machines(page, root.path(), &network);
     let (mut nodes, mut outputs, mut not_run) = (Vec::new(), Vec::<String>::new(), Vec::new());
-    for (language, text) in blocks(&page) {
+    for (language, text) in blocks(page) {
         if language == "text" {
             assert!(!outputs.is_empty(), "no command printed:\n{text}");
             for output in &outputs {
@@ -51,7 +66,10 @@ fn the_tutorial_leads_from_empty_machines_to_a_verified_receipt() {
     for node in &mut nodes {
         assert_eq!(node.ended(), None, "a node has ended");
     }
-    assert!(root.path().join("exchange/receipt.json").is_file());
+    let (servers, workstations) =
+        machines.into_iter().partition(|it| it.labels[0].ends_with("server"));
+    let shells = |machines: Vec<Machine>| machines.into_iter().map(|it| it.shell).collect();
+    Founded { nodes, servers: shells(servers), workstations: shells(workstations), root, network }
 }
 
 /// Two empty machines for each organization in the page's first table. They share only the directory `exchange`.

@@ -182,7 +182,7 @@ pub(super) async fn prepare(client: &Client, size: usize) -> Result<(), Failure>
 fn check_size(client: &Client, size: usize) -> Result<(), Failure> {
     let most = client.limits().value_bytes_max;
     if size > most as usize {
-        let message = format!("--size {size}: the genesis allows values of {most} bytes");
+        let message = format!("--size {size}: the cluster allows values of {most} bytes");
         return Err(Failure::invalid(message));
     }
     Ok(())

@@ -8,7 +8,8 @@ pub(crate) mod typed;
 
 use clap::Args;
 use conclave_config::ExitCode;
-use conclave_config::home::client_config::ClientHome;
+use conclave_config::home::client_config::{self, ClientHome};
+use conclave_config::home::node_config;
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::execution::kv::KeyValue;
 use serde_json::{Map, Value};
@@ -76,6 +77,26 @@ impl Common {
         Ok(ClientHome::load(self.home_path()?)?)
     }
 
+    /// As [`Self::home`], for a command that only asks for the status, which a replica's key may do too.
+    pub(super) fn home_of_client_or_node(&self) -> Result<ClientHome, Failure> {
+        match self.node_home() {
+            Some(home) => Ok(ClientHome::of_node(home)?),
+            None => self.home(),
+        }
+    }
+
+    /// The home, if it is a node's.
+    pub(super) fn node_home(&self) -> Option<&Path> {
+        let home = self.given_home().unwrap_or(Path::new("."));
+        let has = |name| home.join(name).exists();
+        (has(node_config::FILE_NAME) && !has(client_config::FILE_NAME)).then_some(home)
+    }
+
+    /// A client of [`Self::home_of_client_or_node`].
+    pub(super) fn connect_for_status(&self) -> Result<Client, Failure> {
+        Ok(self.patient(Client::connect_without_receipts(self.home_of_client_or_node()?)?))
+    }
+
     /// The directory that the command line or the environment names.
     pub(super) fn given_home(&self) -> Option<&Path> {
         self.home.as_deref()
@@ -83,7 +104,7 @@ impl Common {
 
     /// The directory of the client's home.
     pub(super) fn home_path(&self) -> Result<&Path, Failure> {
-        let is_here = || Path::new(conclave_config::home::client_config::FILE_NAME).exists();
+        let is_here = || Path::new(client_config::FILE_NAME).exists();
         self.given_home().or_else(|| is_here().then(|| Path::new("."))).ok_or_else(|| {
             Failure::invalid(
                 "no client home found; give --home DIR or set CONCLAVE_HOME to a directory with client.toml, such \

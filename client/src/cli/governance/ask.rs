@@ -148,8 +148,8 @@ pub(super) fn explain(error: GovernError) -> Failure {
     let version = ClusterVersion::GOVERNED;
     let message = format!(
         "the cluster does not know this key: a client has to be added first, and an owner is known only once the \
-         cluster has switched to version {version}, which waits until every operator has run \
-         `conclave-node consent {version}`"
+         cluster has switched to version {version}, which waits until all replicas run and, in a cluster of an earlier \
+         release, every operator has run `conclave-node consent {version}`"
     );
     Failure::new(error.exit_code(), message)
 }

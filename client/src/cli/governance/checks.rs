@@ -1,17 +1,14 @@
-//! Precautions that execution cannot take, because they depend on what runs now, or on what people may not have meant.
+//! Precautions that execution cannot take, because they depend on what people may not have meant.
 
 use conclave_config::ExitCode;
-use conclave_consensus::agreement::engine::ReplicaRole;
 use conclave_consensus::agreement::evidence::{EvidenceFile, Proven};
 use conclave_consensus::common::membership::{Genesis, Member};
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::execution::governance::{Deploy, Motion, Overview, Seating};
 use std::time::Duration;
 
+use super::prefixes;
 use crate::cli::output::Failure;
-use crate::client::Client;
-use crate::status::ReplicaStatus;
-use crate::text::shown;
 
 /// A voter that does not reply for so long is taken for down.
 pub(super) const SILENCE: Duration = Duration::from_secs(5);
@@ -48,19 +45,6 @@ pub(super) fn leaver(motion: &Motion) -> Option<ReplicaId> {
     }
 }
 
-/// Refuses a change of the voters while one of them is down, unless `changed` is down itself. With one voter down, a
-/// newcomer that falls silent is enough to stop the cluster for good, since its removal needs a quorum too.
-pub(super) async fn require_live_voters(
-    client: &Client,
-    overview: &Overview,
-    changed: Option<ReplicaId>,
-) -> Result<(), Failure> {
-    let rows = client.status(SILENCE.min(client.timeout())).await?;
-    let is_up = |id| rows.iter().any(|row| row.member.id == id && can_vote(row));
-    let voters = overview.configuration.members.iter().map(|voter| voter.id);
-    refuse_beside(&voters.filter(|id| !is_up(*id)).collect::<Vec<_>>(), changed)
-}
-
 /// Verifies an evidence file, and that it accuses the replica which the motion removes.
 pub(super) fn verify_evidence(
     genesis: &Genesis,
@@ -81,12 +65,15 @@ pub(super) fn verify_evidence(
 
 /// The consequences of a motion that its words do not show.
 pub(super) fn warnings(genesis: &Genesis, overview: &Overview, motion: &Motion) -> Vec<String> {
-    if let Some((deploy, _)) = motion.deployment() {
-        return warnings_of_deployment(genesis, deploy);
-    }
+    let of_code = motion.deployment().map(|(deploy, _)| warnings_of_deployment(genesis, deploy));
     let next = next_voters(overview, motion);
     let of_voters = next.map(|next| warnings_of_voters(genesis, overview, &next));
-    of_voters.into_iter().flatten().chain(lost_prefixes(overview, motion)).collect()
+    of_code
+        .into_iter()
+        .chain(of_voters)
+        .flatten()
+        .chain(prefixes::warnings(overview, motion))
+        .collect()
 }
 
 /// The consequences of a change from the present voters to these.
@@ -136,41 +123,6 @@ fn warnings_of_deployment(genesis: &Genesis, deploy: &Deploy) -> Vec<String> {
     std::iter::once(trust).chain(left_behind).collect()
 }
 
-fn lost_prefixes(overview: &Overview, motion: &Motion) -> Vec<String> {
-    let Motion::SetOrganization { name, prefixes: Some(next), .. } = motion else {
-        return Vec::new();
-    };
-    let present =
-        overview.governance.organizations.get(name).into_iter().flat_map(|it| &it.prefixes);
-    let lost = present.filter(|prefix| !next.iter().any(|kept| prefix.starts_with(kept)));
-    let warn = |prefix: &Vec<u8>| {
-        format!(
-            "{} loses the prefix {}; its writers and admins outside the new prefixes are revoked",
-            shown(name, 80),
-            shown(&String::from_utf8_lossy(prefix), 80)
-        )
-    };
-    lost.map(warn).collect()
-}
-
-fn can_vote(row: &ReplicaStatus) -> bool {
-    let idle = [ReplicaRole::Rejoining, ReplicaRole::RolledBack, ReplicaRole::Removed];
-    row.status.as_ref().is_ok_and(|status| !idle.into_iter().any(|it| status.engine.has_role(it)))
-}
-
-fn refuse_beside(down: &[ReplicaId], changed: Option<ReplicaId>) -> Result<(), Failure> {
-    match down.first() {
-        Some(first) if changed.is_none_or(|id| !down.contains(&id)) => Err(Failure::new(
-            ExitCode::Interrupted,
-            format!(
-                "replica {first} is down, so changing other voters could stop the cluster for good; start, remove or \
-                 replace it first, or add --force"
-            ),
-        )),
-        Some(_) | None => Ok(()),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::super::fixture::{add, genesis, limit, member, overview, remove};
@@ -188,15 +140,6 @@ mod tests {
         assert_eq!(ids(remove(3)), Some(vec![0, 1, 2]));
         for motion in [add(4, Seating::Observer), remove(9), limit()] {
             assert_eq!(ids(motion), None);
-        }
-    }
-
-    #[test]
-    fn beside_a_dead_voter_only_a_dead_one_may_change() {
-        let [a, b] = [ReplicaId(2), ReplicaId(3)];
-        assert!(refuse_beside(&[], None).is_ok() && refuse_beside(&[a, b], Some(b)).is_ok());
-        for changed in [None, Some(a)] {
-            assert_eq!(refuse_beside(&[b], changed).unwrap_err().code, ExitCode::Interrupted);
         }
     }
 

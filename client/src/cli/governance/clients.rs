@@ -5,19 +5,19 @@ use clap::{Args, Subcommand};
 use conclave_config::ExitCode;
 use conclave_config::genesis::join_file;
 use conclave_config::genesis::role_name;
-use conclave_consensus::common::membership::Role;
+use conclave_consensus::common::membership::{ClientEntry, Role};
 use conclave_consensus::execution::governance::{ClientRow, Denial, Operation};
 use conclave_crypto::PublicKey;
 use serde_json::{Map, Value, json};
 use std::path::PathBuf;
 
-use super::ask;
 use super::decision::{Decision, decide};
+use super::{ask, prefixes, repeated};
 use crate::cli::common::receipt_file::ReceiptTo;
 use crate::cli::common::{Common, closing};
-use crate::cli::output::{Failure, Format, Table, print_json};
+use crate::cli::output::{Failure, Format, Table, print_json, warn};
 use crate::client::Client;
-use crate::text::insert_bytes;
+use crate::text::{insert_bytes, shown};
 
 const ROLES: [Role; 3] = [Role::Admin, Role::Writer, Role::Reader];
 /// The digits of the key that added a client, in a table.
@@ -79,8 +79,14 @@ impl Clients {
             Action::Add(Add { file, role, prefix, receipt }) => {
                 let (join, prefix) =
                     (join_file::load(file)?, prefix.unwrap_or_default().into_bytes());
-                let operation = Operation::AddClient { join, role, prefix };
-                decide(common, &receipt, async |_, _| Ok(Decision::of(operation))).await
+                decide(common, &receipt, async |client, _| {
+                    if let Some(known) = client.entry_of(join.value.key).await? {
+                        return Err(added_before(&known, role, &prefix));
+                    }
+                    prefixes::oddity(&prefix).iter().for_each(|warning| warn(warning));
+                    Ok(Decision::of(Operation::AddClient { join, role, prefix }))
+                })
+                .await
             }
             Action::Remove(Remove { key, with_added, receipt }) => {
                 decide(common, &receipt, async |client, _| {
@@ -106,6 +112,18 @@ impl List {
         }
         Ok(ExitCode::Ok)
     }
+}
+
+fn added_before(known: &ClientEntry, role: Role, prefix: &[u8]) -> Failure {
+    let quoted = shown(&String::from_utf8_lossy(&known.prefix), 80);
+    let what = format!(
+        "this key is a client with the role {} and the prefix {quoted}",
+        role_name(known.role)
+    );
+    if known.role == role && known.prefix == prefix {
+        return repeated::already_done(&what);
+    }
+    Failure::new(ExitCode::Refused, format!("{what}; to change that, remove it and add it again"))
 }
 
 fn role(name: String) -> Role {

@@ -19,6 +19,12 @@ pub(super) struct Decision {
     subject: String,
 }
 
+/// A decision to send, or in words one that needs no sending.
+pub(super) enum Step {
+    Send(Box<Decision>),
+    AlreadyDone(String),
+}
+
 impl Decision {
     /// An operation that says itself what it does.
     pub(super) fn of(operation: Operation) -> Self {
@@ -45,16 +51,33 @@ pub(super) async fn decide(
     receipt: &ReceiptTo,
     prepare: impl AsyncFnOnce(&Client, &Overview) -> Result<Decision, Failure>,
 ) -> Result<ExitCode, Failure> {
+    decide_if_needed(common, receipt, async |client, overview| {
+        Ok(Step::Send(Box::new(prepare(client, overview).await?)))
+    })
+    .await
+}
+
+/// As [`decide`], for a command that succeeds if nothing is left to do.
+pub(super) async fn decide_if_needed(
+    common: &Common,
+    receipt: &ReceiptTo,
+    prepare: impl AsyncFnOnce(&Client, &Overview) -> Result<Step, Failure>,
+) -> Result<ExitCode, Failure> {
     let client = common.connect_for(receipt)?;
     let receipt = receipt.open(client.genesis()).await?;
     let sent = async {
-        let decision = prepare(&client, &ask::overview(&client).await?).await?;
+        let decision = match prepare(&client, &ask::overview(&client).await?).await? {
+            Step::Send(decision) => decision,
+            Step::AlreadyDone(subject) => {
+                return print_already_done(&subject, common).map(|()| None);
+            }
+        };
         common.writes();
         let governed = ask::send(&client, &decision.operation).await?;
         common.written(governed.height.0);
-        Ok::<_, Failure>((decision, governed))
+        Ok(Some((decision, governed)))
     };
-    let (decision, governed) = closing(&client, sent).await?;
+    let Some((decision, governed)) = closing(&client, sent).await? else { return Ok(ExitCode::Ok) };
     let printed = !receipt.takes_stdout();
     receipt.write_text(governed.receipt()).await?;
     if let Reply::Deployed { answer: Answer { reply: Err(failure), .. }, .. } = &governed.reply {
@@ -69,6 +92,13 @@ pub(super) async fn decide(
         }
     }
     Ok(ExitCode::Ok)
+}
+
+fn print_already_done(subject: &str, common: &Common) -> Result<(), Failure> {
+    match common.format(Format::Simple) {
+        Format::Json => print_json(&json!({"decision": subject, "already_done": true})),
+        Format::Simple | Format::Table => print(format!("already done: {subject}\n").as_bytes()),
+    }
 }
 
 fn as_json(decision: &Decision, reply: &Reply, height: u64) -> Value {

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 
 use super::ask;
 use crate::cli::common::{Common, closing};
-use crate::cli::output::{Failure, Format, Table, print, print_json};
+use crate::cli::output::{Failure, Format, Table, note, print, print_json};
 use crate::client::Client;
 
 /// How often the members are read before the command gives up on a cluster whose members keep changing.
@@ -42,9 +42,14 @@ impl Members {
         if self.current || self.save.is_some() {
             return common.block_on(self.ask(common));
         }
-        let members = common.home()?.genesis.membership.members;
+        let members = common.home_of_client_or_node()?.genesis.membership.members;
         match common.format(Format::Table) {
-            Format::Simple | Format::Table => entry_table(&members).print()?,
+            Format::Simple | Format::Table => {
+                entry_table(&members).print()?;
+                note(
+                    "these are the replicas of the genesis; `conclave members --current` lists today's",
+                );
+            }
             Format::Json => print_json(&members.iter().map(entry_json).collect())?,
         }
         Ok(ExitCode::Ok)

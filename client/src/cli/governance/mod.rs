@@ -6,11 +6,13 @@
 //! |------------|---------------------------------------------------------------------------|
 //! | [`ask`]    | reads the overview and the clients, and sends a decision                  |
 //! | [`report`] | says what a proposal does, who has voted, and what passed changes wait for |
-//! | [`checks`] | the precautions that execution cannot take: dead voters, evidence, warnings |
+//! | [`checks`] | the precautions that execution cannot take: evidence and warnings |
 //! | [`vote`]   | proposes and approves, with these precautions                             |
 //!
-//! `deploying` has the precautions for applications, and each of the others a command or two.
+//! `addresses`, `deploying`, `prefixes`, `readiness` and `repeated` have further precautions. `state_file` reads the
+//! keys of a recovery, and each of the others has a command or two.
 
+mod addresses;
 pub(super) mod anchor;
 pub(super) mod ask;
 mod checks;
@@ -20,9 +22,12 @@ mod deploying;
 #[cfg(test)]
 mod fixture;
 pub(crate) mod members;
+mod prefixes;
 pub(super) mod proposals;
 pub(super) mod propose;
+mod readiness;
 pub(super) mod recover;
+mod repeated;
 pub(super) mod replica;
 pub(super) mod report;
 pub(super) mod settings;

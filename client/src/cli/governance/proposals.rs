@@ -40,7 +40,7 @@ pub(in crate::cli) struct Proposals {
 pub(in crate::cli) struct Approve {
     /// The proposal's id, or its first digits
     id: String,
-    /// Votes for a change of the voters even while another voter is down
+    /// Votes even while another voter is unfit, or for an address, prefix or limit that looks wrong
     #[arg(long)]
     force: bool,
     /// For a recovery, your own copy of the keys, which has to be the proposed one

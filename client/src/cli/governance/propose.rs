@@ -7,10 +7,10 @@ use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::execution::governance::{Deploy, Motion, Seating};
 use std::path::PathBuf;
 
-use super::decision::{Decision, decide};
+use super::decision::{Decision, Step, decide, decide_if_needed};
 use super::deploying::{self, RowReader};
 use super::settings::parse_limit;
-use super::{ask, recover, vote};
+use super::{ask, recover, repeated, vote};
 use crate::cli::common::json_input::read_json;
 use crate::cli::common::receipt_file::ReceiptTo;
 use crate::cli::common::{Common, closing, read_file};
@@ -92,7 +92,7 @@ struct Risks {
     /// Says in the proposal that one organization may then run more voters than may be faulty
     #[arg(long)]
     allow_concentration: bool,
-    /// Proposes even while another voter is down
+    /// Proposes even while another voter is unfit, or with an address that looks wrong
     #[arg(long)]
     force: bool,
 }
@@ -113,6 +113,12 @@ struct Organization {
     /// The join file of a key that manages its clients, and has no vote
     #[arg(long, value_name = "FILE")]
     owner: Option<PathBuf>,
+    /// Approves an open proposal for exactly this instead, and does nothing if it is in force
+    #[arg(long, conflicts_with = "receipt")]
+    or_approve: bool,
+    /// Proposes even a prefix that ends in the middle of a word of another organization's
+    #[arg(long)]
+    force: bool,
     #[command(flatten)]
     receipt: ReceiptTo,
 }
@@ -130,6 +136,9 @@ struct Limit {
     /// The limit, as `conclave limits` names it, and its next value
     #[arg(value_name = "NAME=VALUE")]
     setting: String,
+    /// Proposes even a timeout that the clocks or the network do not allow now
+    #[arg(long)]
+    force: bool,
     #[command(flatten)]
     receipt: ReceiptTo,
 }
@@ -209,9 +218,12 @@ impl Propose {
             | Subject::RemoveReplica(RemoveReplica { receipt, evidence, risks, .. }) => {
                 (receipt, evidence, risks.force)
             }
-            Subject::Organization(Organization { receipt, .. })
-            | Subject::RemoveOrganization(RemoveOrganization { receipt, .. })
-            | Subject::Limit(Limit { receipt, .. })
+            Subject::Organization(Organization { receipt, force, or_approve: true, .. }) => {
+                return propose_or_approve(motion, force, &receipt, common).await;
+            }
+            Subject::Organization(Organization { receipt, force, .. })
+            | Subject::Limit(Limit { receipt, force, .. }) => (receipt, None, force),
+            Subject::RemoveOrganization(RemoveOrganization { receipt, .. })
             | Subject::Owner(Owner { receipt, .. })
             | Subject::Recover(Recovery { receipt, .. })
             | Subject::Compact(Compaction { receipt, .. })
@@ -242,6 +254,29 @@ impl Propose {
         })
         .await
     }
+}
+
+/// Casts this owner's vote for a motion that it has typed itself, whoever has proposed it.
+async fn propose_or_approve(
+    motion: Motion,
+    force: bool,
+    receipt: &ReceiptTo,
+    common: &Common,
+) -> Result<ExitCode, Failure> {
+    decide_if_needed(common, receipt, async |client, overview| {
+        let subject = motion.to_string();
+        let open = overview.governance.proposals.iter().find(|it| it.motion == motion);
+        let vote = match open {
+            _ if repeated::is_in_force(overview, &motion) => return Ok(Step::AlreadyDone(subject)),
+            Some(open) if open.approvals.contains(&client.key()) => {
+                return Ok(Step::AlreadyDone(format!("vote to {subject}")));
+            }
+            Some(open) => vote::approval(client, overview, open, force).await?,
+            None => vote::proposal(client, overview, (motion, None), force).await?,
+        };
+        Ok(Step::Send(Box::new(Decision::of_vote(vote, subject))))
+    })
+    .await
 }
 
 impl Subject {

@@ -5,15 +5,18 @@ use conclave_config::genesis::join_file;
 use conclave_config::{Address, ExitCode};
 use conclave_consensus::common::membership::Member;
 use conclave_consensus::common::types::ReplicaId;
-use conclave_consensus::execution::governance::{Denial, Operation, Overview};
+use conclave_consensus::execution::governance::{Denial, Operation, Overview, Step};
 use conclave_crypto::PublicKey;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use super::decision::{Decision, decide};
-use super::{ask, checks};
+use super::{addresses, ask, checks, readiness, repeated};
 use crate::cli::common::Common;
 use crate::cli::common::receipt_file::ReceiptTo;
+use crate::cli::health::findings::entries::serves;
 use crate::cli::output::{Failure, warn};
+use crate::client::{Client, DetailedStatus};
 use crate::text::shown;
 
 /// Arguments of `replica`.
@@ -43,7 +46,7 @@ pub(in crate::cli) struct Replica {
     /// With --owner, the key that the node must have named
     #[arg(long, value_name = "KEY", requires = "owner")]
     owner_key: Option<PublicKey>,
-    /// Changes the replica even while another voter is down
+    /// Changes the replica even while another voter is unfit, its node lacks the key, or an address looks wrong
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -66,20 +69,19 @@ impl Replica {
             if let Some(verdict) = self.owner {
                 return self.decide_owner(overview, verdict).map(Decision::of);
             }
-            let mut next = overview.configuration.members.clone();
-            if let Some(voter) = next.iter_mut().find(|voter| voter.id == replica) {
-                *voter = Member {
-                    key: key.as_ref().map_or(voter.key, |join| join.value.key),
+            // The cluster says best what is wrong with another's replica, or an unknown one.
+            let is_own = overview.governance.owner_of(replica) == Some(client.key());
+            if let Some(present) = overview.replicas().find(|it| it.id == replica && is_own) {
+                let next = Member {
+                    key: key.as_ref().map_or(present.key, |join| join.value.key),
+                    address: address.as_ref().unwrap_or(&present.address).clone(),
                     client_address: client_address
                         .as_ref()
-                        .unwrap_or(&voter.client_address)
+                        .unwrap_or(&present.client_address)
                         .clone(),
-                    ..voter.clone()
+                    ..present.clone()
                 };
-                if !self.force {
-                    checks::require_live_voters(client, overview, Some(replica)).await?;
-                }
-                let warnings = checks::warnings_of_voters(client.genesis(), overview, &next);
+                let warnings = self.check(client, overview, present, &next).await?;
                 warnings.iter().for_each(|warning| warn(warning));
             }
             Ok(Decision::of(Operation::ChangeReplica { replica, key, address, client_address }))
@@ -87,19 +89,78 @@ impl Replica {
         .await
     }
 
+    /// Refuses a change that is repeated or could cost the quorum, and returns the warnings for any other.
+    async fn check(
+        &self,
+        client: &Client,
+        overview: &Overview,
+        present: &Member,
+        next: &Member,
+    ) -> Result<Vec<String>, Failure> {
+        let Member { id: replica, key, address, client_address, .. } = next.clone();
+        let step = Step::Update { replica, key, address, client_address };
+        if next == present || overview.governance.pending.iter().any(|it| it.step == step) {
+            return Err(repeated::already_done(&step.to_string()));
+        }
+        let voters = &overview.configuration.members;
+        let after: Vec<_> =
+            voters.iter().map(|it| if it == present { next } else { it }).cloned().collect();
+        let mut warnings = checks::warnings_of_voters(client.genesis(), overview, &after);
+        if self.force {
+            return Ok(warnings);
+        }
+        warnings.extend(addresses::check(overview, next, None).await?);
+        if voters.contains(present) {
+            let obstacle = |rows: &[DetailedStatus], sizes| {
+                let missing =
+                    readiness::missing_key(rows, replica, key).filter(|_| key != present.key);
+                readiness::unfit_voter(rows, sizes, Some(replica)).or(missing)
+            };
+            let rows = readiness::require(client, obstacle).await?;
+            let own = rows.into_iter().find(|row| row.replica.member.id == replica);
+            let home = own.and_then(|row| row.details?.home).unwrap_or_default();
+            warnings.extend(stays(home.listen_address, &present.address, &next.address));
+            warnings.extend(stays(
+                home.client_listen_address,
+                &present.client_address,
+                &next.client_address,
+            ));
+        }
+        Ok(warnings)
+    }
+
     fn decide_owner(&self, overview: &Overview, verdict: Verdict) -> Result<Operation, Failure> {
         let replica = ReplicaId(self.id);
         let ownership = overview.governance.ownerships.get(&replica);
         let ownership = ownership.ok_or_else(|| ask::denied(&Denial::NotOwnerOf(replica)))?;
         let named = ownership.waiting.as_ref().map(|notice| notice.owner);
+        if verdict == Verdict::Confirm
+            && named.is_none()
+            && self.owner_key.is_some()
+            && self.owner_key == ownership.owner
+        {
+            return Err(repeated::already_done(&format!(
+                "that key is the owner of replica {replica}"
+            )));
+        }
         let owner = self.owner_key.or(named).ok_or_else(|| {
             Failure::new(
                 ExitCode::Refused,
-                format!("replica {replica} has not named another owner"),
+                format!(
+                    "replica {replica} has not named another owner, or that is decided already"
+                ),
             )
         })?;
         Ok(Operation::DecideOwner { replica, owner, confirm: verdict == Verdict::Confirm })
     }
+}
+
+/// Warns that a node will not follow its entry from one address to another.
+fn stays(listens: Option<SocketAddr>, from: &str, to: &str) -> Option<String> {
+    let socket = listens.filter(|socket| from != to && !serves(*socket, to))?;
+    Some(format!(
+        "node.toml keeps the node listening at {socket}; change that, or forward {to} to it"
+    ))
 }
 
 fn canonical(text: &str) -> Result<String, Failure> {

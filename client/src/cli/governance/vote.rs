@@ -3,12 +3,13 @@
 use conclave_config::ExitCode;
 use conclave_consensus::agreement::evidence::Proven;
 use conclave_consensus::common::join::Join;
+use conclave_consensus::common::limits::LIMIT_KEYS;
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::governance::{
     EVIDENCE_BYTES_MAX, Motion, Operation, Overview, Proposal, Reply,
 };
 
-use super::{ask, checks, deploying};
+use super::{addresses, ask, checks, deploying, prefixes, readiness, repeated, report};
 use crate::cli::common::require_proofs;
 use crate::cli::output::Failure;
 use crate::client::Client;
@@ -24,7 +25,7 @@ pub(in crate::cli) struct Vote {
     pub(in crate::cli) taken_over: Option<String>,
 }
 
-/// Prepares a proposal. With `force` it may change the voters while one of them is down.
+/// Prepares a proposal. With `force` it may put the quorum or another organization's keys at risk.
 pub(in crate::cli) async fn proposal(
     client: &Client,
     overview: &Overview,
@@ -32,7 +33,14 @@ pub(in crate::cli) async fn proposal(
     force: bool,
 ) -> Result<Vote, Failure> {
     let proven = evidence.as_ref().map(|bytes| verify(client, &motion, bytes)).transpose()?;
-    let warnings = check(client, overview, &motion, force).await?;
+    repeated::refuse(overview, &motion)?;
+    let mut warnings = check(client, overview, &motion, force).await?;
+    if let Some(same) = overview.governance.proposals.iter().find(|it| it.motion == motion) {
+        let id = report::short(&same.id);
+        warnings.push(format!("proposal {id} asks for the same already; withdraw one of the two, or they split the votes"));
+    } else if repeated::is_in_force(overview, &motion) {
+        warnings.push("already done: this proposal changes nothing".to_owned());
+    }
     let taken_over = deploying::taken_over(client, &motion).await?;
     let operation = Operation::Propose { motion, evidence: evidence.unwrap_or_default() };
     ask::require_version(overview, &operation)?;
@@ -69,7 +77,7 @@ fn verify(client: &Client, motion: &Motion, evidence: &[u8]) -> Result<Proven, F
     checks::verify_evidence(client.genesis(), motion, evidence)
 }
 
-/// Returns the warnings for a motion, unless a dead voter or missing code forbids it.
+/// Returns the warnings for a motion, unless a risk or missing code forbids it.
 async fn check(
     client: &Client,
     overview: &Overview,
@@ -84,12 +92,37 @@ async fn check(
             "a key of `conclave init --owner` needs cluster version 3; until the switch, make one without --owner",
         ));
     }
-    if !force && checks::next_voters(overview, motion).is_some() {
-        checks::require_live_voters(client, overview, checks::leaver(motion)).await?;
-    }
     let mut warnings = checks::warnings(client.genesis(), overview, motion);
+    if !force {
+        warnings.extend(refuse_risks(client, overview, motion).await?);
+    }
     if let Some(deployment) = motion.deployment() {
         warnings.extend(deploying::require_code(client, overview, deployment).await?);
     }
     Ok(warnings)
+}
+
+/// Takes the precautions that `--force` overrides, and returns their warnings.
+async fn refuse_risks(
+    client: &Client,
+    overview: &Overview,
+    motion: &Motion,
+) -> Result<Vec<String>, Failure> {
+    prefixes::refuse_cut_word(overview, motion)?;
+    let leaver = checks::leaver(motion);
+    if checks::next_voters(overview, motion).is_some() {
+        readiness::require(client, |rows, sizes| readiness::unfit_voter(rows, sizes, leaver))
+            .await?;
+    }
+    if let Motion::SetLimit { name, value } = motion
+        && let Some(limit) = LIMIT_KEYS.iter().find(|limit| limit.key == name && limit.is_timeout())
+        && (limit.min..(limit.get)(&overview.configuration.limits)).contains(value)
+    {
+        readiness::require(client, |rows, sizes| readiness::tight_limit(rows, sizes, name, *value))
+            .await?;
+    }
+    match motion.join().and_then(|join| join.value.member()) {
+        Some(member) => addresses::check(overview, &member, leaver).await,
+        None => Ok(Vec::new()),
+    }
 }

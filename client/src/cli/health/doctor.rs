@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use super::findings::{Cluster, Diagnosis, Finding, Severity, examine};
 use super::governance_status::Survey;
+use super::refusal;
 use super::status::json_rows;
 use crate::cli::common::Common;
 use crate::cli::output::{Failure, Format, print, print_json};
@@ -15,7 +16,7 @@ use crate::cli::output::{Failure, Format, print, print_json};
 /// Arguments of `doctor`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The first sentence says whether the cluster takes writes. \
+--home may be a node's. The first sentence says whether the cluster takes writes. \
 Exits 0 when nothing is wrong, 2 when too few replicas reply to decide anything, and 5 for everything else \
 that needs attention. The report has none of the ledger's keys and values; organizations, versions and messages \
 of the replicas are in it.")]
@@ -27,12 +28,21 @@ pub(crate) struct Doctor {
 
 impl Doctor {
     pub(crate) async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
-        let client = common.connect()?;
+        let client = common.connect_for_status()?;
         let survey = Survey::take(&client, common).await?;
         let rows = &survey.rows;
         let genesis = client.genesis();
         let cluster = Cluster::now(genesis, rows);
         let Diagnosis { takes_writes, mut findings } = examine(&cluster);
+        if let Some(cause) = refusal::explain(rows, common) {
+            findings.retain(|finding| {
+                finding.severity != Severity::Unreachable && finding.condition != "replica-differs"
+            });
+            findings.push(cause);
+        }
+        // These are causes of what else is found, so they follow the verdict at once.
+        let at = usize::from(takes_writes != Some(true));
+        findings.splice(at..at, survey.differences());
         findings.extend(survey.findings());
         findings.sort_by_key(|finding| finding.severity);
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 
 use super::STATUS_TIMEOUT;
-use super::findings::{Finding, Severity, names};
+use super::findings::{Finding, Severity, entries, names};
 use crate::cli::common::Common;
 use crate::cli::output::{Failure, printable};
 use crate::client::{Client, DetailedStatus};
@@ -44,7 +44,10 @@ impl Survey {
         let mut survey = survey?;
         let mut asking = JoinSet::new();
         for learner in survey.admitted() {
-            let client = Client::connect_to_observer(common.home()?, learner.member.clone())?;
+            let client = Client::connect_to_observer(
+                common.home_of_client_or_node()?,
+                learner.member.clone(),
+            )?;
             asking.spawn(async move {
                 let rows = client.detailed_status(patience).await;
                 client.close().await;
@@ -183,6 +186,12 @@ impl Survey {
         findings
     }
 
+    /// The differences between the ledger's entries and the replicas themselves.
+    pub(crate) fn differences(&self) -> Vec<Finding> {
+        let rows: Vec<_> = self.rows.iter().chain(&self.learners).collect();
+        entries::differences(&rows, self.overview.as_ref())
+    }
+
     /// Reports a switch to which some operators have consented.
     fn switch(&self) -> Option<Finding> {
         let (version, next) = (self.version?, self.next_version());
@@ -195,9 +204,13 @@ impl Survey {
             let problem = format!("{consented}; the switch waits to be ordered.");
             notice("switch-waits", problem, String::new())
         } else {
-            let advice = format!(
-                "Their operators install this release and run `conclave-node consent {next}`."
-            );
+            let advice = if missing.iter().all(|row| row.replica.status.is_err()) {
+                "A replica announces its consent only while it runs, so start those.".to_owned()
+            } else {
+                format!(
+                    "Their operators install this release and run `conclave-node consent {next}`."
+                )
+            };
             notice(
                 "switch-waits",
                 format!("{consented}; the switch waits for {}.", names(missing)),

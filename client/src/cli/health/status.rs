@@ -8,7 +8,9 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::io::Write as _;
 
+use super::findings::Finding;
 use super::governance_status::Survey;
+use super::refusal;
 use super::verdict::{REASON_CHARACTERS_MAX, reached_by_enough, verdict};
 use crate::cli::common::Common;
 use crate::cli::output::{Failure, Format, Table, print, print_json, printable_start};
@@ -28,7 +30,7 @@ pub(crate) struct Status {}
 
 impl Status {
     pub(crate) async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
-        let client = common.connect()?;
+        let client = common.connect_for_status()?;
         let survey = Survey::take(&client, common).await?;
         let (rows, sizes) = (&survey.rows, survey.sizes);
         match common.format(Format::Table) {
@@ -46,7 +48,12 @@ impl Status {
                 print_json(&Value::from(rows))?;
             }
         }
-        verdict(rows, client.genesis().faults()).map(|()| ExitCode::Ok)
+        verdict(rows, client.genesis().faults()).map(|()| ExitCode::Ok).map_err(|failure| {
+            let Some(Finding { problem, advice, .. }) = refusal::explain(rows, common) else {
+                return failure;
+            };
+            Failure { message: format!("{}\n  {problem} {advice}", failure.message), ..failure }
+        })
     }
 }
 

@@ -29,6 +29,9 @@ pub(crate) struct Init {
     /// Makes a key that can only become an owner, so that nobody can register it as a client first
     #[arg(long)]
     owner: bool,
+    /// Makes the home of this key, such as a backup, and no new key
+    #[arg(long, value_name = "FILE")]
+    key: Option<PathBuf>,
 }
 
 impl Init {
@@ -39,8 +42,13 @@ impl Init {
         let genesis = &genesis::load(&self.genesis)?;
         let members = self.members.map(|path| MembersFile::load(path, genesis)).transpose()?;
         let (members, organization) = (&members.unwrap_or_default(), &self.organization);
-        let create = if self.owner { client_home::create_owner } else { client_home::create };
-        let join = create(home, &ClientOptions { genesis, members, organization })?.value;
+        let options = &ClientOptions { genesis, members, organization };
+        let join = match &self.key {
+            Some(key) => client_home::create_with_key(home, options, key, self.owner),
+            None if self.owner => client_home::create_owner(home, options),
+            None => client_home::create(home, options),
+        };
+        let join = join?.value;
         let (file, cluster) = (home.join(client_home::JOIN_FILE_NAME), genesis.cluster());
         match common.format(Format::Simple) {
             Format::Json => print_json(&json!({
@@ -49,6 +57,13 @@ impl Init {
                 "join_file": file.to_string_lossy(),
                 "cluster": cluster,
             }))?,
+            Format::Simple | Format::Table if self.key.is_some() => {
+                note(&format!(
+                    "made the key's home for the cluster with the fingerprint {}",
+                    fingerprint(&cluster)
+                ));
+                print(format!("{}\n", join.key).as_bytes())?;
+            }
             Format::Simple | Format::Table => {
                 let whom = if self.owner {
                     "an owner who proposes it, or to the replica's operator".to_owned()

@@ -77,6 +77,11 @@ async fn approve(State(site): State<Site>, Json(Approval { id }): Json<Approval>
         let overview = ask::overview(client).await?;
         let proposal = ask::open_proposal(&overview, &id.to_string())?;
         let vote = vote::approval(client, &overview, proposal, false).await?;
+        if matches!(proposal.motion, Motion::Recover { .. }) {
+            return Err(Failure::invalid(
+                "vote for a recovery with `conclave approve --state FILE`, which compares the keys with yours",
+            ));
+        }
         if vote.taken_over.is_some() {
             return Err(Failure::invalid(
                 "the application takes over rows; vote with `conclave approve`, which shows them",

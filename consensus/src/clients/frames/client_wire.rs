@@ -15,8 +15,10 @@ use crate::common::roster::Learner;
 use crate::common::types::{ReplicaId, Sequence, SessionId};
 use crate::common::version::{ClusterVersion, Consent};
 use conclave_crypto::digest::Digest;
+use conclave_crypto::keys::PublicKey;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 
 // These paths were released, and stay for programs outside the workspace.
 pub use crate::common::outcome::{Outcome, Refusal};
@@ -167,6 +169,33 @@ pub struct StatusDetails {
     pub applications: Vec<crate::execution::applications::Version>,
     /// The digests of those versions that name their source.
     pub builds: Vec<crate::execution::applications::Build>,
+    /// The first block from which its ledger has no gap.
+    pub first_block: Option<Sequence>,
+    /// The view changes, or failed rounds, of the last minute.
+    pub recent_view_changes: Option<u64>,
+    /// The peers whose key two processes use, with the addresses of these.
+    pub twins: BTreeMap<ReplicaId, [SocketAddr; 2]>,
+    /// The state of its home.
+    pub home: Option<HomeStatus>,
+}
+
+/// The part of a replica's home that has to match the ledger's entry for the replica.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct HomeStatus {
+    /// The key to which it can rotate.
+    pub next_key: Option<PublicKey>,
+    /// The key that it names as its owner.
+    pub owner: Option<PublicKey>,
+    /// Where it listens for peers whatever its entry says, if `node.toml` fixes that.
+    pub listen_address: Option<SocketAddr>,
+    /// The same for clients.
+    pub client_listen_address: Option<SocketAddr>,
+    /// Why it cannot listen at the addresses of its entry, and so has stayed at earlier ones.
+    pub cannot_listen: Option<String>,
+    /// The files that it ignores because it cannot read them.
+    pub ignored: BTreeSet<String>,
 }
 
 /// A change of primary or leader, as one replica saw it. Times are microseconds since it first heard of the change.

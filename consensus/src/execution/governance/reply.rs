@@ -4,7 +4,7 @@ use super::denial::Denial;
 use super::deployments::Deployments;
 use super::state::Governance;
 use crate::common::configuration::Configuration;
-use crate::common::membership::ClientEntry;
+use crate::common::membership::{ClientEntry, Member};
 use crate::common::types::{ClientId, Epoch};
 use crate::common::{tagged, wire};
 use crate::execution::applications::Answer;
@@ -82,6 +82,14 @@ pub struct Overview {
     pub configuration: Configuration,
     /// Organizations, owners, learners, proposals and pending changes.
     pub governance: Governance,
+}
+
+impl Overview {
+    /// The voters, and then the learners and observers.
+    pub fn replicas(&self) -> impl Iterator<Item = &Member> {
+        let learners = self.governance.learners.values().map(|learner| &learner.member);
+        self.configuration.members.iter().chain(learners)
+    }
 }
 
 /// A registered client.

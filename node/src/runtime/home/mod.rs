@@ -112,6 +112,7 @@ impl<M> HomeThread<M> {
             self.consent(&consent)?;
         }
         if let Some(file) = self.changed(seen, owner_file::FILE_NAME, OwnerFile::of_home) {
+            self.shared.home.lock().status.owner = Some(file.owner.value.key);
             let event = ReplicaEvent::Owner(file.number, Box::new(file.owner));
             // The queues refuse an event of the process only when the run is ending.
             let _ = self.replica.push(Source::Internal, 0, event);
@@ -126,7 +127,40 @@ impl<M> HomeThread<M> {
         if self.lockout.is_due(&self.shared) {
             self.lockout.ask(&self.identity, &self.directory, &self.mesh, &self.handle);
         }
+        let read = |home| {
+            let key = replica_keys::next_key(home).map(|key| key.map(|key| key.public()));
+            self.shared.home.lock().status.next_key = key.as_ref().ok().copied().flatten();
+            key
+        };
+        self.changed(seen, replica_keys::NEXT_KEY_NAME, read);
+        self.report_identities();
         Ok(())
+    }
+
+    fn report_identities(&self) {
+        let (shared, own) = (&self.shared, &self.identity.member);
+        let sizes = self.known.genesis().faults().of(shared.members.voters());
+        let entry = self.known.entry(own.id).map(|entry| entry.key);
+        let mut refused_by = self.mesh.refusing_own_key();
+        // Peers also refuse a replica that they have yet to admit.
+        if entry.is_none()
+            || refused_by.len() < sizes.f_plus_one()
+            || shared.voters_up() >= sizes.quorum()
+        {
+            refused_by.clear();
+        }
+        let is_replaced =
+            |key: &PublicKey| *key != own.key && self.known.retired_keys().contains(&own.key);
+        let twins = self.mesh.twins();
+        let mut report = shared.home.lock();
+        let was_known = report.key_trouble().is_some();
+        (report.replaced_by, report.refused_by, report.twins) =
+            (entry.filter(is_replaced), refused_by, twins);
+        if let Some(reason) =
+            report.key_trouble().filter(|_| !was_known && report.status.next_key.is_none())
+        {
+            tracing::error!(%reason, "this replica cannot connect");
+        }
     }
 
     /// Disconnects the clients that were revoked by the last look. The pause lets a key that revoked itself get its reply.
@@ -134,8 +168,8 @@ impl<M> HomeThread<M> {
         let roster = self.shared.members.roster();
         let [last, applied] = &mut seen.rosters;
         if last.as_ref().map(Arc::as_ptr) != applied.as_ref().map(Arc::as_ptr) {
-            let was_client = |key: &PublicKey| last.iter().any(|it| it.clients.contains(key));
-            self.clients.retain(|key| roster.clients.contains(key) || was_client(key));
+            let was_client = |key: &PublicKey| last.iter().any(|it| it.admits(key));
+            self.clients.retain(|key| roster.admits(key) || was_client(key));
         }
         *applied = last.replace(roster);
     }
@@ -152,7 +186,11 @@ impl<M> HomeThread<M> {
         if seen.files.insert(name, stamp) == Some(stamp) {
             return None;
         }
-        let report = |error: &_| tracing::error!(%error, "a file of the home is ignored");
+        self.shared.home.lock().status.ignored.remove(name);
+        let report = |error: &_| {
+            tracing::error!(%error, "a file of the home is ignored");
+            self.shared.home.lock().status.ignored.insert(name.to_owned());
+        };
         read(self.identity.home.clone()).inspect_err(report).ok().flatten()
     }
 

@@ -170,8 +170,8 @@ fn describe_failure(error: &ConnectionError) -> String {
             "it does not accept this replica's key: compare the genesis files of both, and see `conclave members --current`"
         }
         Some(TlsRefusal::OtherKey) => {
-            "it does not have the key that the genesis names: another replica or another cluster is at \
-             this address"
+            "it does not have the key of this replica's entry for it: it runs with a key from before a rotation, or another \
+             replica or another cluster is at this address"
         }
         Some(TlsRefusal::Protocol) => {
             "it does not speak the protocol between replicas: the ports for replicas and for \

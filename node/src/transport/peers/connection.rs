@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Instant;
 
 use conclave_crypto::framing::CloseCode;
 use conclave_crypto::versions::WireProtocol;
@@ -227,8 +228,13 @@ impl<'a> LiveConnection<'a> {
             older.current.store(false, Ordering::Release);
             older.connection.close(CloseCode::Superseded.code(), b"a newer connection took over");
             tracing::info!(peer = %member.id, "a newer connection took over");
+            let other = older.connection.remote_address();
+            if member.signs.lock().on_takeover([other, address], Instant::now()) {
+                tracing::error!(peer = %member.id, %address, %other, "two processes run with this peer's key; its operator has to stop one");
+            }
             (mesh.sink)(PeerEvent::Down(member.id));
         }
+        member.signs.lock().refuses_own_key = false;
         member.traffic.connections.add(1);
         tracing::info!(peer = %member.id, %address, %version, "a peer is up");
         (mesh.sink)(PeerEvent::Up(member.id));

@@ -13,7 +13,7 @@ use conclave_config::dial::Host;
 use conclave_consensus::host::Offence;
 use conclave_crypto::framing::CloseCode;
 use conclave_crypto::versions::{Feature, WireProtocol};
-use conclave_crypto::{PublicKey, SecretKey, tls};
+use conclave_crypto::{PublicKey, SecretKey, TlsRefusal, tls};
 use quinn::Connection;
 use tokio::time::timeout;
 
@@ -82,9 +82,21 @@ async fn fetch(
         connection.close(CloseCode::Version.code(), b"only asked for the members file");
         return None;
     }
-    let mut request = connection.open_uni().await.ok()?;
-    request.write_all(&[TAG]).await.ok()?;
-    let file = connection.accept_uni().await.ok()?.read_to_end(BYTES_MAX).await.ok();
+    let file = request(&connection).await;
+    if own.public() == mesh.key.public() {
+        let refusal = connection.close_reason().as_ref().and_then(TlsRefusal::of);
+        for member in mesh.members.read().values() {
+            if member.entries.read().iter().any(|entry| entry.address == address) {
+                member.signs.lock().refuses_own_key = matches!(refusal, Some(TlsRefusal::OwnKey));
+            }
+        }
+    }
     connection.close(CloseCode::Shutdown.code(), b"");
     file
+}
+
+async fn request(connection: &Connection) -> Option<Vec<u8>> {
+    let mut request = connection.open_uni().await.ok()?;
+    request.write_all(&[TAG]).await.ok()?;
+    connection.accept_uni().await.ok()?.read_to_end(BYTES_MAX).await.ok()
 }

@@ -3,6 +3,7 @@
 //! A replica may lie. A finding about the whole cluster therefore rests on how many replicas report the same, a height
 //! counts as reached if f+1 replicas report it, and texts from replicas are cut.
 
+pub(crate) mod entries;
 mod ledgers;
 mod machines;
 mod writes;
@@ -25,6 +26,8 @@ use crate::client::DetailedStatus;
 const BEHIND: u64 = 512;
 /// The time for which a replica's last suspicion, its reason for leaving a view, counts as recent. Milliseconds.
 const RECENT_MS: u64 = 60_000;
+/// The view changes within that time that are more than a restart explains.
+const REPEATED: u64 = 3;
 /// Characters shown of a text that a replica sent.
 const WORDS_MAX: usize = 300;
 /// Replicas that do not answer whose reasons are shown. `conclave status -w json` has all of them.
@@ -145,6 +148,16 @@ fn names_and_reasons(rows: &[&DetailedStatus]) -> String {
     runs.collect::<Vec<_>>().join(", ")
 }
 
+/// Today's addresses at which these replicas serve clients.
+fn client_addresses(rows: &[&DetailedStatus]) -> String {
+    let addresses: Vec<_> =
+        rows.iter().map(|row| row.replica.member.client_address.as_str()).collect();
+    format!(
+        "{} (UDP, unless [addresses] in client.toml says otherwise)",
+        words(&addresses.join(", "))
+    )
+}
+
 /// A text from a replica, cut and escaped so that it cannot move the cursor of a terminal.
 fn words(text: &str) -> String {
     printable_start(text, WORDS_MAX)
@@ -225,12 +238,17 @@ fn silent(cluster: &Cluster<'_>) -> Option<Finding> {
         problem: format!("No reply from {}{spare}.", names_and_reasons(&missing)),
         // While its disk hangs, a replica answers no client, but its `/readyz` still answers.
         advice: if reached {
-            "Others are connected to it: if this persists, let this machine reach its client address (that of `conclave \
-             members`, unless [addresses] in client.toml names another), or see what `/readyz` on its machine says."
+            format!(
+                "Others are connected to it: if this persists, let this machine reach {}, or see what `/readyz` on its \
+                 machine says.",
+                client_addresses(&missing)
+            )
         } else {
-            "Start it, or fix the network to it; if it runs, see what `/readyz` on its machine says."
-        }
-        .into(),
+            format!(
+                "Start it, or fix the network to {}; if it runs, see what `/readyz` on its machine says.",
+                client_addresses(&missing)
+            )
+        },
     })
 }
 
@@ -252,7 +270,8 @@ fn mismatched(cluster: &Cluster<'_>) -> Vec<Finding> {
         } else {
             (
                 format!("{} does not match the others: {reason}.", name(row)),
-                "Give it the key, the genesis and the release that belong to this cluster.",
+                "Give it the key, the genesis and the release that belong to this cluster. A backup may have a key from before a \
+                 rotation.",
             )
         };
         let (severity, condition) = (Severity::Impaired, "replica-differs");
@@ -341,7 +360,7 @@ fn partly_connected(cluster: &Cluster<'_>) -> Vec<Finding> {
         severity: Severity::Impaired,
         condition: "partly-connected",
         problem,
-        advice: "Let the replicas reach each other's addresses, both ways, over UDP: those of `conclave members`, unless [addresses] in \
+        advice: "Let the replicas reach each other's addresses, both ways, over UDP: those of `conclave members --current`, unless [addresses] in \
                  node.toml names others.".into(),
     }
     };
@@ -384,20 +403,28 @@ fn unsettled(cluster: &Cluster<'_>) -> Option<Finding> {
     let wishes: Vec<_> = cluster.answers().filter_map(wish).collect();
     // Up to f replicas may be faulty; one of f+1 is correct.
     let (_, last) = wishes.first().filter(|_| wishes.len() >= cluster.sizes.f_plus_one())?;
-    let (did, advice) = if cluster.protocol.rotates() {
-        let advice = "A single failed round is harmless; if more fail, a proposer, or the network to it, is too slow. Its \
+    let (did, cause) = if cluster.protocol.rotates() {
+        let cause = "a proposer, or the network to it, is too slow. Its \
                       conclave_blocks_proposed_total then grows more slowly than that of the others.";
-        ("gave up a round".to_owned(), advice)
+        ("gave up a round".to_owned(), cause)
     } else {
-        let advice = "A single change is harmless; if it goes on, the replica that led, or the network to it, is too slow.";
-        (format!("wanted to leave {} {}", cluster.protocol.view_or_term(), last.view), advice)
+        let cause = "the replica that led, or the network to it, is too slow.";
+        (format!("wanted to leave {} {}", cluster.protocol.view_or_term(), last.view), cause)
     };
     let (count, reason) = (wishes.len(), words(&last.reason));
+    // Earlier releases do not count.
+    let counts = cluster.rows.iter().filter_map(|row| row.details.as_ref()?.recent_view_changes);
+    let changes = cluster.reached_by_enough(counts.collect());
+    let (severity, advice) = if changes >= REPEATED {
+        (Severity::Impaired, format!("That happened {changes} times: {cause}"))
+    } else {
+        (Severity::Notice, format!("That is harmless unless it goes on, in which case {cause}"))
+    };
     Some(Finding {
-        severity: Severity::Impaired,
+        severity,
         condition: "view-changes",
         problem: format!("{count} replicas {did} within the last minute: {reason}."),
-        advice: advice.into(),
+        advice,
     })
 }
 
@@ -653,6 +680,10 @@ pub(crate) mod tests {
         assert_eq!(found(&rows).0, Vec::<&str>::new());
         rows[1].details = details(wish);
         assert_eq!(found(&rows).0, ["view-changes"]);
+        assert!(found(&rows).1.contains("harmless"));
+        let often = wish.replacen('{', r#"{"recent_view_changes":3,"#, 1);
+        rows[..2].iter_mut().for_each(|row| row.details = details(&often));
+        assert!(found(&rows).1.contains("happened 3 times"));
         let old = wish.replace("90000", "9000");
         rows[1].details = details(&old);
         assert_eq!(found(&rows).0, Vec::<&str>::new());

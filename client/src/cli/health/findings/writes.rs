@@ -2,7 +2,7 @@
 
 use conclave_consensus::clients::frames::client_wire::NodeStatus;
 
-use super::{Cluster, Finding, Severity, names, names_and_reasons, words};
+use super::{Cluster, Finding, Severity, client_addresses, names, names_and_reasons, words};
 use crate::cli::health::verdict::verdict;
 use crate::client::DetailedStatus;
 
@@ -46,7 +46,8 @@ fn too_few_answer(cluster: &Cluster<'_>) -> Obstacle {
         [] => String::new(),
         rows => format!("; no reply from {}", names_and_reasons(rows)),
     };
-    let unreachable = |is_certain, condition, problem, advice| {
+    let addresses = client_addresses(&cluster.silent());
+    let unreachable = |is_certain, condition, problem, advice: &str| {
         new(is_certain, Severity::Unreachable, condition, problem, advice)
     };
     if let Some(Err(reason)) = refusing.first().map(|row| &row.replica.status)
@@ -62,8 +63,8 @@ fn too_few_answer(cluster: &Cluster<'_>) -> Obstacle {
     if answered == 0 {
         let problem =
             format!("Nothing can be written from here: this machine reaches no replica{silent}.");
-        let advice = "Start the replicas. If they run, let UDP packets from this machine reach their client addresses: those \
-                      of `conclave members`, unless [addresses] in client.toml names others.";
+        let advice =
+            &format!("Start the replicas. If they run, let this machine reach {addresses}.");
         return unreachable(false, "no-quorum", problem, advice);
     }
     if cluster.connectivity().has_quorum_out_of_reach() {
@@ -71,9 +72,10 @@ fn too_few_answer(cluster: &Cluster<'_>) -> Obstacle {
             "The cluster probably takes writes, but this machine reaches only {answered} of {n} replicas, which report \
              connections to others{silent}."
         );
-        let advice = "Ask again in ten seconds, since replicas take a while to notice that a peer has died. If this persists, \
-                      let this machine reach the client addresses: those of `conclave members`, unless [addresses] in \
-                      client.toml names others.";
+        let advice = &format!(
+            "Ask again in ten seconds, since replicas take a while to notice that a peer has died. If this persists, let \
+             this machine reach {addresses}."
+        );
         return unreachable(false, "unreachable-from-here", problem, advice);
     }
     let verb = if answered == 1 { "replies" } else { "reply" };

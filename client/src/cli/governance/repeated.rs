@@ -1,0 +1,45 @@
+//! Recognizes a step that was done before. The cluster would deny it with a reason that suggests starting over.
+
+use conclave_config::ExitCode;
+use conclave_consensus::execution::governance::{Motion, Overview};
+
+use crate::cli::output::Failure;
+use crate::text::shown;
+
+/// The refusal of a repeated step. It has the exit code of the cluster's denial.
+pub(super) fn already_done(what: &str) -> Failure {
+    Failure::new(ExitCode::Refused, format!("already done: {what}"))
+}
+
+/// Refuses a motion that has been carried out, and cannot be proposed again.
+pub(super) fn refuse(overview: &Overview, motion: &Motion) -> Result<(), Failure> {
+    let state = &overview.governance;
+    let done = if let Motion::AddReplica { join, .. } = motion {
+        let member = overview.replicas().find(|member| member.key == join.value.key);
+        let is_same = |id: &_| join.value.seat.as_ref().is_some_and(|seat| seat.id == *id);
+        member
+            .map(|member| member.id)
+            .filter(is_same)
+            .map(|id| format!("replica {id} has been admitted"))
+    } else if let Motion::RemoveReplica { replica, .. } = motion {
+        state.former_ids.contains(replica).then(|| format!("replica {replica} has been removed"))
+    } else if let Motion::RemoveOrganization { name } = motion {
+        state.former_names.contains(name).then(|| format!("{} has been removed", shown(name, 80)))
+    } else {
+        None
+    };
+    done.map_or(Ok(()), |what| Err(already_done(&what)))
+}
+
+/// Whether a motion on an organization or an owner would change nothing. The cluster accepts such a motion.
+pub(super) fn is_in_force(overview: &Overview, motion: &Motion) -> bool {
+    if let Motion::SetOwner { replica, owner } = motion {
+        return overview.governance.owner_of(*replica) == Some(owner.value.key);
+    }
+    let Motion::SetOrganization { name, prefixes, quota, owner } = motion else { return false };
+    overview.governance.organizations.get(name).is_some_and(|present| {
+        prefixes.as_ref().is_none_or(|prefixes| *prefixes == present.prefixes)
+            && quota.is_none_or(|quota| quota == present.quota)
+            && owner.as_ref().is_none_or(|join| Some(join.value.key) == present.owner)
+    })
+}

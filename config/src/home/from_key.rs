@@ -1,0 +1,93 @@
+//! Makes a replica's home again from the backup of its key.
+//!
+//! The replica has voted before, so the home gets no new journal. Nor does it get a new owner: the cluster knows one.
+
+use super::consent_file::ConsentFile;
+use super::members_file::MembersFile;
+use super::owner_file::OwnerFile;
+use super::{GovernanceOptions, InitOptions, default_http, node_config, node_text, reference};
+use crate::error::ConfigError;
+use crate::files::{HomePaths, create_directory, replace_file};
+use crate::genesis;
+use crate::protocol::Protocol;
+use conclave_consensus::common::membership::{Genesis, Member};
+use conclave_consensus::common::version::{ClusterVersion, LeftBehind};
+use conclave_crypto::{PublicKey, SecretKey};
+use std::path::Path;
+
+/// Writes the files that the home lacks, and returns the replica's entry. The home may still have `data/`. `members` is a
+/// members file, which is needed once the members have changed.
+///
+/// # Errors
+/// When the key is not a replica's present one, the home is whole, or the replica cannot return without its journal.
+pub fn restore(
+    options: &InitOptions,
+    members: Option<&Path>,
+    governance: &GovernanceOptions,
+) -> Result<Member, ConfigError> {
+    let (home, genesis) = (&options.home, genesis::load(&options.genesis)?);
+    let members = match members {
+        Some(path) => MembersFile::load(path, &genesis)?,
+        None => MembersFile::of_home(home, &genesis)?,
+    };
+    let key = SecretKey::read_pem(&options.key)?;
+    let member = entry_of(key.public(), &genesis, &members).map_err(|message| {
+        ConfigError::Invalid { path: options.key.clone(), line: None, message }
+    })?;
+    require_restorable(home, &member, genesis.protocol.parse()?)?;
+    let place = HomePaths {
+        genesis: reference(&options.genesis, home)?,
+        key: reference(&options.key, home)?,
+    };
+    create_directory(home)?;
+    if let Some(owner) = &governance.owner {
+        OwnerFile::first(home, &member, owner.clone())?;
+    }
+    members.store(home, &genesis)?;
+    if !genesis.membership.members.contains(&member) {
+        super::replica_keys::save_entry(home, &key, &member)?;
+    }
+    if governance.version > ClusterVersion::FIRST {
+        let leaves_behind = LeftBehind::Named(Vec::new());
+        ConsentFile { version: governance.version, leaves_behind }.give(home)?;
+    }
+    let http = options.http_address.or_else(|| default_http(&member));
+    // A `node.toml.partial` would tell `init` that the journal beside it never ran, so this takes another name.
+    let text = node_text(genesis.cluster(), &member, &place, http);
+    replace_file(&home.join(node_config::FILE_NAME), &text).map(|()| member)
+}
+
+/// The present entry with this key, or why there is none.
+fn entry_of(key: PublicKey, genesis: &Genesis, members: &MembersFile) -> Result<Member, String> {
+    let present = members.replicas(genesis);
+    if let Some(member) = present.iter().find(|member| member.key == key) {
+        return Ok(member.clone());
+    }
+    let later = members.links.iter().flat_map(|link| &link.members);
+    let former = genesis.membership.members.iter().chain(later).find(|member| member.key == key);
+    let Some(Member { id, .. }) = former else {
+        return Err(format!(
+            "no replica is known to have the key {key}; give --members a new file from `conclave members --save`, or \
+             for the key of an owner or client use `conclave init --key`"
+        ));
+    };
+    Err(match present.iter().find(|member| member.id == *id) {
+        Some(member) => format!(
+            "a rotation has replaced this key of replica {id}; use the backup of {}, or replace the replica",
+            member.key
+        ),
+        None => format!("this is the key of replica {id}, which the cluster has removed for good"),
+    })
+}
+
+fn require_restorable(home: &Path, member: &Member, protocol: Protocol) -> Result<(), ConfigError> {
+    super::client_home::refuse_home(home)?;
+    if protocol.rejoins() || home.join("data/journal").exists() {
+        return Ok(());
+    }
+    Err(ConfigError::Option(format!(
+        "with protocol {protocol}, replica {0} cannot return without its journal; if its data has survived, move that \
+         into the home as data/, and otherwise replace it with `conclave propose add-replica --replaces {0}`",
+        member.id
+    )))
+}

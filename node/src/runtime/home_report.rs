@@ -1,0 +1,38 @@
+//! The state of the home and of this replica's identity, which the home thread reports to the other threads.
+
+use conclave_consensus::clients::frames::client_wire::HomeStatus;
+use conclave_consensus::common::types::ReplicaId;
+use conclave_crypto::PublicKey;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+/// The findings of the home thread's last look.
+#[derive(Clone, Default)]
+pub(crate) struct HomeReport {
+    pub status: HomeStatus,
+    /// The key that has replaced the one with which this replica runs.
+    pub replaced_by: Option<PublicKey>,
+    /// The peers that refuse this replica's key, if they are so many that one of them is correct.
+    pub refused_by: Vec<ReplicaId>,
+    /// The peers whose key two processes use.
+    pub twins: BTreeMap<ReplicaId, [SocketAddr; 2]>,
+}
+
+impl HomeReport {
+    /// Why this replica's key keeps it out of the cluster, if it does.
+    pub(crate) fn key_trouble(&self) -> Option<String> {
+        if let Some(key) = self.replaced_by {
+            return Some(format!(
+                "a rotation has replaced this replica's key; put the private key of {key} into the home as `next-key`"
+            ));
+        }
+        let ids: Vec<String> = self.refused_by.iter().map(ToString::to_string).collect();
+        (!ids.is_empty()).then(|| {
+            format!(
+                "its peers ({}) refuse this replica's key; if that is from before a rotation, put the present one into \
+                 the home as `next-key`, and if the replica was removed, stop it for good",
+                ids.join(", ")
+            )
+        })
+    }
+}
