@@ -77,7 +77,7 @@ table! {
         "client0" => "replica-differs" "(3)" "before a rotation";
     a_backup_with_an_old_key_asks: pbft(),
         Broken::old_key,
-        "node3" => "replica-not-ready" "(3)" "`next-key`";
+        "node3" => "client-refused" "before a rotation";
     a_next_key_was_not_announced: alone(),
         |it| it.run().sh("conclave-node next-key --home node0"),
         "node0" => "rotation-waits" "conclave replica 0";
@@ -217,6 +217,10 @@ impl Broken {
         self.0.rotate(3, &[]);
         self.0.wait_rotated(3);
         self.restart(&[3], "rm -r node3/*; cp -p backup/* node3");
+        wait::until("the replica to blame its key", || match self.0.nodes[3].ready() {
+            Err(reason) if reason.contains("`next-key`") => Ok(()),
+            other => Err(format!("{other:?}")),
+        });
     }
 
     fn lie(&mut self) {

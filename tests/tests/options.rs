@@ -5,11 +5,13 @@ use clap::{Arg, Command};
 use std::collections::BTreeSet;
 
 /// One of these suits each argument that does not list its values.
-const SAMPLES: [&str; 7] = [
+const SAMPLES: [&str; 9] = [
     "2",
     "2s",
     "0.5",
     "127.0.0.1:2",
+    "tab",
+    "utf-8",
     "pbft",
     "pbft,raft",
     "5866666666666666666666666666666666666666666666666666666666666666",
