@@ -102,12 +102,21 @@ fn neither_the_time_of_a_block_nor_a_paused_process_ends_a_lease() {
 }
 
 #[test]
-fn timers_go_on_after_restarts_and_installs_and_lose_less_than_ten_seconds() {
-    let (mut timed, lease) = Timed::with_lease(25);
-    timed.run(19_000);
-    timed.restart();
-    assert_eq!(timed.remaining_ms(lease), Some(15_000));
-    timed.run(10_000);
+fn a_crash_loses_at_most_an_eighth_of_a_run_and_less_than_ten_seconds() {
+    let (mut timed, lease) = Timed::with_lease(3_600);
+    for run_ms in [1_000, 7_000, 7_000, 19_000, 600_000, 2_000] {
+        timed.run(run_ms);
+        let before_ms = timed.remaining_ms(lease).unwrap();
+        timed.restart();
+        let lost_ms = timed.remaining_ms(lease).unwrap() - before_ms;
+        assert!(lost_ms < (run_ms / 8).min(10_000), "{lost_ms} of {run_ms} ms");
+    }
+}
+
+#[test]
+fn timers_go_on_after_restarts_and_installs() {
+    let (mut timed, lease) = Timed::with_lease(8);
+    timed.run(3_000);
     timed.restart();
     timed.run(1_000);
     // The timers do not see this block, as if it came with a fetched state.

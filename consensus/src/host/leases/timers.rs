@@ -33,8 +33,13 @@ const GRACE_MS: u64 = 1_000;
 /// after a renewal may count time before it, so this is less than [`GRACE_MS`].
 const STEP_MS_MAX: u64 = 500;
 
-/// The running time is made durable at least this often, milliseconds.
-const SYNC_INTERVAL_MS: u64 = 10_000;
+/// The running time is made durable whenever it has grown by this fraction of what this process has counted. So however
+/// often a replica restarts or crashes, it forgets only a small part of each run, and one that keeps running seldom syncs.
+const SYNC_FRACTION: u64 = 8;
+
+/// The bounds of the running time between two syncs, milliseconds.
+const SYNC_INTERVAL_MS_MIN: u64 = 500;
+const SYNC_INTERVAL_MS_MAX: u64 = 10_000;
 
 const CLOCK: &[u8] = b"lease-clock";
 const START: &[u8] = b"lease-start/";
@@ -46,6 +51,8 @@ pub(in crate::host) struct LeaseTimers {
     running_ms: u64,
     /// The running time that is durable, or will be with the checkpoint in progress.
     synced_ms: u64,
+    /// The running time at which this process started.
+    resumed_ms: u64,
     /// The monotonic time of the last tick.
     ticked_ms: Option<u64>,
     /// The digest of the voters among which this replica's votes were counted.
@@ -76,7 +83,7 @@ impl LeaseTimers {
     ) -> Result<Option<LeaseNews>, StorageError> {
         let reader = executor.reader();
         self.running_ms = read(reader.storage(), Table::Meta, CLOCK)?.unwrap_or(0);
-        self.synced_ms = self.running_ms;
+        (self.synced_ms, self.resumed_ms) = (self.running_ms, self.running_ms);
         self.reload(executor)
     }
 
@@ -157,7 +164,7 @@ impl LeaseTimers {
         if executor.is_fetching() || executor.diverged().is_some() {
             return Ok(None);
         }
-        if self.running_ms >= self.synced_ms + SYNC_INTERVAL_MS {
+        if self.running_ms >= self.synced_ms + self.sync_interval_ms() {
             self.store(executor.reader().storage(), WriteBatch::default(), Durability::Synced)?;
             self.synced_ms = self.running_ms;
         }
@@ -182,6 +189,11 @@ impl LeaseTimers {
         let remaining_ms = timer.map(|timer| timer.ends_ms.saturating_sub(self.running_ms));
         let (height, timestamp) = (executor.height(), executor.timestamp());
         Some(Found::State(State { height, timestamp, answer: wire::encode(&remaining_ms) }))
+    }
+
+    fn sync_interval_ms(&self) -> u64 {
+        let counted_ms = self.running_ms - self.resumed_ms;
+        (counted_ms / SYNC_FRACTION).clamp(SYNC_INTERVAL_MS_MIN, SYNC_INTERVAL_MS_MAX)
     }
 
     fn set<S: Storage, M: StateMachine>(
