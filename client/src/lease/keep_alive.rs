@@ -1,12 +1,11 @@
 //! Renews a lease in the background, and tells its holder when it is lost.
 
 use conclave_consensus::execution::kv::call::LeaseId;
-use std::time::Instant;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
-use tokio::time::{sleep_until, timeout_at};
 
 use super::Lease;
+use super::clock::sleep_while;
 use crate::calls::CallFailure;
 use crate::client::Client;
 use crate::error::ClientError;
@@ -84,6 +83,15 @@ impl KeepAlive {
         if is_kept { Ok(lease) } else { Err(LeaseLost::Expired) }
     }
 
+    /// Waits for a later renewal than this one; for ever if the lease is lost. Cancel safe.
+    #[cfg(feature = "cli")]
+    pub(crate) async fn renewal_after(&self, known: Lease) -> Lease {
+        if self.held.clone().wait_for(|held| held.lease != known).await.is_err() {
+            std::future::pending::<()>().await;
+        }
+        self.lease()
+    }
+
     fn start<F>(lease: Lease, renew: impl Fn(LeaseId) -> F + Send + 'static) -> Self
     where
         F: Future<Output = Result<Option<Lease>, CallFailure>> + Send + 'static,
@@ -103,7 +111,7 @@ impl Held {
     fn check(&self) -> Result<Lease, LeaseLost> {
         match &self.lost {
             Some(lost) => Err(lost.clone()),
-            None if Instant::now() >= self.lease.valid_until => Err(LeaseLost::Expired),
+            None if self.lease.remaining().is_zero() => Err(LeaseLost::Expired),
             None => Ok(self.lease),
         }
     }
@@ -115,16 +123,19 @@ where
 {
     loop {
         let Ok(lease) = held.borrow().check() else { break };
-        sleep_until((lease.valid_until - lease.ttl * 2 / 3).into()).await;
+        sleep_while(|| lease.remaining().saturating_sub(lease.ttl * 2 / 3)).await;
         if lease.remaining().is_zero() {
             break;
         }
-        let renewed = match timeout_at(lease.valid_until.into(), renew(lease.id)).await {
-            Ok(Ok(renewed)) => renewed.ok_or(LeaseLost::Ended),
+        let renewed = tokio::select! {
+            renewed = renew(lease.id) => renewed,
+            () = sleep_while(|| lease.remaining()) => break,
+        };
+        let renewed = match renewed {
+            Ok(renewed) => renewed.ok_or(LeaseLost::Ended),
             // The gathering of renewals paces the attempts.
-            Ok(Err(failure)) if is_temporary(&failure) => continue,
-            Ok(Err(failure)) => Err(LeaseLost::Refused(failure.to_string())),
-            Err(_) => break,
+            Err(failure) if is_temporary(&failure) => continue,
+            Err(failure) => Err(LeaseLost::Refused(failure.to_string())),
         };
         // The holder may have seen the loss already, so a late renewal must not undo it.
         held.send_modify(|held| match held.check().and(renewed) {
@@ -150,10 +161,11 @@ fn is_temporary(failure: &CallFailure) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::lease::clock::tests::PRETENDED;
     use conclave_consensus::execution::kv::call::Revision;
     use std::future::{pending, ready};
     use std::sync::Mutex;
-    use std::time::Duration;
+    use std::time::{Duration, Instant};
 
     /// A lease of an hour whose renewal is due, and which is valid for this long.
     fn due(valid_for: Duration, revision: u64) -> Lease {
@@ -179,6 +191,19 @@ mod tests {
         let lease = due(Duration::from_millis(5), 1);
         assert_eq!(KeepAlive::start(lease, |_| pending()).lost().await, LeaseLost::Expired);
         assert!(lease.remaining().is_zero());
+    }
+
+    #[tokio::test]
+    async fn a_lease_runs_out_while_the_machine_is_suspended() {
+        // The holder waits for the reply to a renewal, or for the time of the next one.
+        for valid_for in [LONG, 6 * LONG] {
+            PRETENDED.set(Duration::ZERO);
+            let mut keep_alive = KeepAlive::start(due(valid_for, 1), |_| pending());
+            tokio::task::yield_now().await;
+            PRETENDED.set(valid_for);
+            assert!(keep_alive.is_lost());
+            assert_eq!(keep_alive.renewed().await, Err(LeaseLost::Expired));
+        }
     }
 
     #[tokio::test]

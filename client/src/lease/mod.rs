@@ -13,6 +13,7 @@
 //! # }
 //! ```
 
+pub(crate) mod clock;
 mod keep_alive;
 mod renewals;
 
@@ -46,6 +47,8 @@ pub struct Lease {
     pub ttl: Duration,
     /// Until then it does not expire, though it may be revoked. The time counts from before the request was sent: a
     /// reply may be late, and the replicas' timers have been running meanwhile.
+    ///
+    /// An `Instant` misses the time for which the machine is suspended, so prefer [`Self::remaining`].
     pub valid_until: Instant,
     /// The revision of the store at the grant or renewal.
     pub revision: Revision,
@@ -56,7 +59,7 @@ pub struct Lease {
 pub struct TimeToLive {
     /// The time to live that was granted.
     pub granted: Duration,
-    /// The median of a quorum's timers. It is an estimate; a holder relies on [`Lease::valid_until`].
+    /// The median of a quorum's timers. It is an estimate; a holder relies on [`Lease::remaining`].
     pub remaining: Duration,
     /// Its keys in order, if they were asked for.
     pub keys: Vec<Vec<u8>>,
@@ -65,10 +68,12 @@ pub struct TimeToLive {
 }
 
 impl Lease {
-    /// The time for which it is still sure not to expire.
+    /// The time for which it is still sure not to expire. It also runs out while the machine is suspended.
     #[must_use]
     pub fn remaining(&self) -> Duration {
-        self.valid_until.saturating_duration_since(Instant::now())
+        let sent = self.valid_until.checked_sub(self.ttl).unwrap_or(self.valid_until);
+        let remaining = self.valid_until.saturating_duration_since(Instant::now());
+        remaining.saturating_sub(clock::suspended_since(sent))
     }
 
     fn new(id: LeaseId, ttl_s: u64, sent: Instant, revision: Revision) -> Self {
@@ -89,7 +94,7 @@ impl Client {
         id: Option<LeaseId>,
     ) -> Result<Lease, CallFailure> {
         let ttl_s = ttl.as_secs().saturating_add(u64::from(ttl.subsec_nanos() > 0));
-        let sent = Instant::now();
+        let sent = clock::now();
         let called = self.call(&Call::Lease(LeaseCall::Grant { lease: id, ttl_s })).await?;
         let Response::Lease(LeaseResponse::Granted { lease, ttl_s }) = called.response else {
             return Err(mismatch());

@@ -12,7 +12,7 @@ use std::io;
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
-use super::{Lease, mismatch};
+use super::{Lease, clock, mismatch};
 use crate::calls::{CallFailure, Called};
 use crate::client::Client;
 use crate::driver::{Command, Transact};
@@ -31,7 +31,7 @@ impl Client {
     /// # Errors
     /// As [`Self::call`]. The cluster refuses a reader, and a client whose prefix does not cover that of the lease.
     pub async fn renew_lease(&self, id: LeaseId) -> Result<Option<Lease>, CallFailure> {
-        let (sent, (reply, outcome)) = (Instant::now(), oneshot::channel());
+        let (sent, (reply, outcome)) = (clock::now(), oneshot::channel());
         let waiting = WaitingRenewal { lease: id, deadline: sent + self.timeout(), reply };
         if let Some(collector) = self.renewals().add(waiting) {
             tokio::spawn(self.clone().send_renewals(collector));
