@@ -44,9 +44,9 @@ impl Cluster for Backend {
     fn renew(&self, lease: LeaseId) -> Pending<'_, Option<RenewedLease>> {
         Box::pin(async move {
             let renewed = self.control.renew_lease(lease).await?;
-            Ok(renewed.map(|Lease { ttl, valid_until, revision, .. }| RenewedLease {
+            Ok(renewed.map(|lease @ Lease { ttl, revision, .. }| RenewedLease {
                 ttl,
-                valid_until,
+                valid_until: std::time::Instant::now() + lease.remaining(),
                 revision,
             }))
         })
