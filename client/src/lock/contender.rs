@@ -4,28 +4,37 @@ use conclave_consensus::clients::client::watch::WatchOptions;
 use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::clients::lock::{Claim, Standing, token_text};
 use conclave_consensus::clients::receipt::Receipt;
-use conclave_consensus::execution::kv::call::{Call, CallError, Delete, KeyRange, Range, Revision};
+use conclave_consensus::execution::kv::call::{
+    Call, CallError, Delete, KeyRange, LeaseCall, Range, Revision,
+};
 use std::convert::Infallible;
+use std::sync::OnceLock;
 use std::time::Duration;
 use tokio::runtime::Handle;
+use tokio::task::JoinHandle;
 
 use super::LockError;
 use crate::calls::{CallFailure, Called};
 use crate::client::Client;
 use crate::error::ClientError;
-use crate::lease::KeepAlive;
+use crate::lease::{KeepAlive, LeaseLost};
 use crate::watch::WatchError;
 
 /// How often a call is made to get a receipt that proves the token. A reply lacks its attestations only if most members
 /// were replaced while it was in flight.
 const PROOF_ATTEMPTS_MAX: usize = 3;
 
+/// The time that a contender spends on removing its key after it has lost its lease. The cluster may be out of reach.
+const CLEANUP_TIME: Duration = Duration::from_secs(2);
+
 /// A lease that is kept alive, and its claim on a lock. Dropping it revokes the lease in the background.
 #[derive(Debug)]
 pub(crate) struct Contender {
     client: Client,
     claim: Claim,
-    keep_alive: KeepAlive,
+    pub(super) keep_alive: KeepAlive,
+    /// The task of [`keep_attached`], once the key exists.
+    attaching: OnceLock<JoinHandle<Result<(), CallFailure>>>,
     has_left: bool,
 }
 
@@ -46,9 +55,13 @@ impl Contender {
         ttl: Duration,
     ) -> Result<Self, LockError> {
         let client = client.clone().with_consistency(Consistency::Linearizable);
-        let lease = client.grant_lease(ttl, None).await?;
+        let mut lease = client.grant_lease(ttl, None).await?;
+        // The time counts from before the wait for a session, which is long if many processes start at once.
+        if lease.remaining() < lease.ttl / 2 {
+            lease = client.renew_lease(lease.id).await?.ok_or(LeaseLost::Ended)?;
+        }
         let (claim, keep_alive) = (Claim::new(name, lease.id), client.keep_alive(lease));
-        Ok(Self { client, claim, keep_alive, has_left: false })
+        Ok(Self { client, claim, keep_alive, attaching: OnceLock::new(), has_left: false })
     }
 
     /// Gets in line with this value, and waits until it is first.
@@ -90,17 +103,16 @@ impl Contender {
         .await
     }
 
-    /// Revokes the lease, which removes the key.
+    /// Revokes the lease and removes the key.
     pub(crate) async fn leave(mut self) -> Result<(), CallFailure> {
         self.has_left = true;
+        let withdrawn = withdraw(&self.client, &self.claim);
         if self.is_lost() {
-            // It ends by itself, and the cluster may be out of reach.
+            // The lease ends by itself, but a late put may have created the key again without it.
+            let _ = tokio::time::timeout(CLEANUP_TIME, withdrawn).await;
             return Ok(());
         }
-        match self.client.revoke_lease(self.claim.lease()).await {
-            Ok(_) | Err(CallFailure::Refused(CallError::LeaseNotFound(_))) => Ok(()),
-            Err(failure) => Err(failure),
-        }
+        withdrawn.await
     }
 
     /// Waits until the lease is lost or the key is gone. Without the watch, a holder would never learn that its key was
@@ -135,9 +147,19 @@ impl Contender {
         self.client.call(call).await
     }
 
+    /// Creates the key, and keeps it attached to the lease from then on.
+    async fn enqueue(&self, value: &[u8]) -> Result<Called, CallFailure> {
+        let called = self.create_key(value).await?;
+        if let Some(created) = create_revision(&called)? {
+            let attaching = keep_attached(self.client.clone(), self.claim.clone(), created);
+            self.attaching.get_or_init(|| tokio::spawn(attaching));
+        }
+        Ok(called)
+    }
+
     /// Creates the key. Only the receipt of its creation lets this client sign the token. So it starts again if the
     /// reply has no attestations, or if somebody else had put the key first.
-    async fn enqueue(&self, value: &[u8]) -> Result<Called, CallFailure> {
+    async fn create_key(&self, value: &[u8]) -> Result<Called, CallFailure> {
         let enqueue = self.claim.enqueue(value);
         for _ in 1..PROOF_ATTEMPTS_MAX {
             let called = self.client.call(&enqueue).await?;
@@ -188,11 +210,58 @@ impl Contender {
 
 impl Drop for Contender {
     fn drop(&mut self) {
-        if let Some(runtime) = Handle::try_current().ok().filter(|_| !self.has_left) {
-            let (client, lease) = (self.client.clone(), self.claim.lease());
-            // If this fails, the lease ends by itself.
-            runtime.spawn(async move { drop(client.revoke_lease(lease).await) });
+        if let Some(attaching) = self.attaching.get() {
+            attaching.abort();
         }
+        if let Some(runtime) = Handle::try_current().ok().filter(|_| !self.has_left) {
+            let (client, claim) = (self.client.clone(), self.claim.clone());
+            // If this fails, the lease ends by itself.
+            runtime.spawn(async move { drop(withdraw(&client, &claim).await) });
+        }
+    }
+}
+
+/// Attaches the key to its lease again after each put that detaches it, so that it goes away if this process dies.
+/// Returns when the key is gone.
+async fn keep_attached(client: Client, claim: Claim, created: Revision) -> Result<(), CallFailure> {
+    let own = Range { keys_only: true, ..Range::new(KeyRange::key(claim.key())) };
+    let (reattach, mut revision) = (claim.reattach(created), created);
+    loop {
+        retrying(|| until_changed(&client, own.keys.clone(), revision)).await?;
+        let listed = retrying(|| client.list(&own)).await?;
+        let entry = listed.result.entries.first().filter(|it| it.create_revision == created);
+        let Some(entry) = entry else { return Ok(()) };
+        if entry.lease != Some(claim.lease()) {
+            retrying(|| call_idempotent(&client, &reattach)).await?;
+        }
+        revision = listed.revision;
+    }
+}
+
+/// Revokes the lease of a claim, and deletes its key even if that is detached. The two calls may run in either order.
+async fn withdraw(client: &Client, claim: &Claim) -> Result<(), CallFailure> {
+    let (revoke, delete) =
+        (Call::Lease(LeaseCall::Revoke(claim.lease())), claim.delete_if_detached());
+    let (revoked, deleted) =
+        tokio::join!(call_idempotent(client, &revoke), call_idempotent(client, &delete));
+    match revoked {
+        Ok(_) | Err(CallFailure::Refused(CallError::LeaseNotFound(_))) => {}
+        Err(failure) => return Err(failure),
+    }
+    match deleted {
+        // A client that is not authorized to delete the key could not create it either.
+        Ok(_) | Err(CallFailure::Refused(_) | CallFailure::Client(ClientError::Refused(_))) => {
+            Ok(())
+        }
+        Err(failure) => Err(failure),
+    }
+}
+
+/// Makes a call that may run twice. The cluster may have closed the session while the contender was idle.
+async fn call_idempotent(client: &Client, call: &Call) -> Result<Called, CallFailure> {
+    match client.call(call).await {
+        Err(CallFailure::Client(ClientError::SessionClosed)) => client.call(call).await,
+        result => result,
     }
 }
 

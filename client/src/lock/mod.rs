@@ -84,7 +84,12 @@ impl Lock {
         Self { contender, acquired }
     }
 
-    /// The key that holds the lock.
+    #[cfg(feature = "cli")]
+    pub(crate) fn keep_alive(&self) -> &crate::lease::KeepAlive {
+        &self.contender.keep_alive
+    }
+
+    /// The key that holds the lock. If a put detaches it from the lease, it is attached again in the background.
     #[must_use]
     pub fn key(&self) -> &[u8] {
         self.contender.claim().key()

@@ -20,8 +20,8 @@ use conclave_crypto::keys::SecretKey;
 use self::proven_call::ProvenCall;
 use crate::clients::receipt::Receipt;
 use crate::execution::kv::call::{
-    Bounds, Call, Entry, KeyRange, LeaseId, Op, OpResult, Put, PutLease, Range, Response, Revision,
-    SortBy, Txn,
+    Bounds, Call, Compare, Delete, Entry, KeyRange, LeaseId, Op, OpResult, Put, PutLease, Range,
+    Relation, Response, Revision, SortBy, Target, Txn,
 };
 
 pub use crate::clients::receipt::token_file::TokenFile;
@@ -90,6 +90,27 @@ impl Claim {
     #[must_use]
     pub fn inspect(&self, created: Revision) -> Call {
         self.with_evidence(vec![self.newest(Some(created.previous())).into()])
+    }
+
+    /// The call that attaches the key to the lease again, if it is still the one that was created at this revision. A
+    /// put that names no lease detaches it, and it would then block the lock for ever.
+    #[must_use]
+    pub fn reattach(&self, created: Revision) -> Call {
+        let put = Put { value: None, ..self.put(b"") };
+        self.only_if(Relation::Equal, Target::CreateRevision(created.0.cast_signed()), put.into())
+    }
+
+    /// The call that deletes the key if the end of the lease would not. An attached key is left to the lease, so that
+    /// the lock passes on in the revision that removes the lease's other keys.
+    #[must_use]
+    pub fn delete_if_detached(&self) -> Call {
+        let delete = Delete::new(KeyRange::key(self.key()));
+        self.only_if(Relation::NotEqual, Target::Lease(self.lease.0.cast_signed()), delete.into())
+    }
+
+    fn only_if(&self, relation: Relation, target: Target, operation: Op) -> Call {
+        let compares = vec![Compare { keys: KeyRange::key(self.key()), relation, target }];
+        Txn { compares, then: vec![operation], otherwise: Vec::new() }.into()
     }
 
     fn with_evidence(&self, mut then: Vec<Op>) -> Call {
