@@ -32,11 +32,15 @@ use serde::{Deserialize, Serialize};
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io::{self, Read as _, Seek as _, Write as _};
 use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
 
 use crate::error::ClientError;
 
-/// Processes that may use one home at once; a client may have as many sessions open.
+/// Processes that may use one home at once before cluster version 3; a client may have as many sessions open.
 pub const SLOTS_MAX: usize = 32;
+
+/// The end of the name of the file whose lock is the [`Turn`].
+const TURN_SUFFIX: &str = ".opening";
 
 /// Bytes that are read of a slot's file; a valid one is far shorter.
 const FILE_BYTES_MAX: u64 = 4096;
@@ -70,13 +74,27 @@ impl Turn {
     /// Takes the turn, or returns `None` while another process has it. `base` is the file of slot 0.
     #[must_use]
     pub fn take(base: &Path) -> Option<Self> {
-        let path = with_suffix(base, ".opening");
+        let path = with_suffix(base, TURN_SUFFIX);
         let file = OpenOptions::new().write(true).create(true).truncate(false).open(path);
         match file.and_then(|file| Ok((lock(&file)?, file))) {
             Ok((false, _)) => None,
-            Ok((true, file)) => Some(Self { _locked: Some(file) }),
+            Ok((true, mut file)) => {
+                // This sets the file's time. If it fails, the others only give up waiting earlier.
+                let _ = file.write_all(b"\n");
+                Some(Self { _locked: Some(file) })
+            }
             Err(_) => Some(Self { _locked: None }),
         }
+    }
+
+    /// Whether no process has taken the turn for this long, as when its holder is paused. While turns pass, it pays to
+    /// wait: if n processes open sessions out of turn, they need about n²/2 requests.
+    pub(crate) fn is_stalled(base: &Path, time: Duration) -> bool {
+        let taken = with_suffix(base, TURN_SUFFIX).metadata().and_then(|it| it.modified());
+        taken
+            .ok()
+            .and_then(|at| SystemTime::now().duration_since(at).ok())
+            .is_none_or(|age| age >= time)
     }
 }
 
@@ -104,9 +122,20 @@ impl SessionFile {
         cluster: Digest,
         client: ClientId,
     ) -> Result<(Self, Earlier), ClientError> {
+        Self::take_among(SLOTS_MAX, base, cluster, client)
+    }
+
+    /// As [`Self::take`], for a cluster that keeps this many sessions of a client open. With more slots than that, the
+    /// processes would close each other's sessions.
+    pub(crate) fn take_among(
+        slots: usize,
+        base: &Path,
+        cluster: Digest,
+        client: ClientId,
+    ) -> Result<(Self, Earlier), ClientError> {
         let mut taken = None;
         let mut earlier = Earlier::default();
-        for number in 0..SLOTS_MAX {
+        for number in 0..slots {
             let path = slot_path(base, number);
             if taken.is_some() && !path.exists() {
                 break;
@@ -144,7 +173,7 @@ impl SessionFile {
                 }
             }
         }
-        taken.map(|slot| (slot, earlier)).ok_or(ClientError::HomeBusy(SLOTS_MAX))
+        taken.map(|slot| (slot, earlier)).ok_or(ClientError::HomeBusy(slots))
     }
 
     /// Records the session of this process.
@@ -279,6 +308,16 @@ mod tests {
             both.iter().all(Option::is_some),
             "without a lock file every process gets its turn at once"
         );
+    }
+
+    #[test]
+    fn the_turn_is_stalled_only_while_no_process_takes_it() {
+        let (home, hour) = (Home::new(), Duration::from_secs(3_600));
+        let file = File::create(with_suffix(&home.base(), TURN_SUFFIX)).unwrap();
+        file.set_modified(SystemTime::now() - 2 * hour).unwrap();
+        assert!(Turn::is_stalled(&home.base(), hour));
+        let _turn = Turn::take(&home.base());
+        assert!(!Turn::is_stalled(&home.base(), hour));
     }
 
     #[test]

@@ -128,7 +128,7 @@ impl PeerLimits {
 pub struct ClientLimits {
     /// Connections of registered clients, counted from the end of the TLS handshake.
     pub connections_max: usize,
-    /// Connections of one client key.
+    /// Connections of one client key. Each of its processes needs one, so this should cover its open sessions.
     pub connections_per_key_max: usize,
     /// Limits of handshakes.
     pub handshakes: HandshakeLimits,
@@ -157,7 +157,7 @@ impl Default for ClientLimits {
     fn default() -> Self {
         Self {
             connections_max: 512,
-            connections_per_key_max: 64,
+            connections_per_key_max: 256,
             handshakes: HandshakeLimits {
                 half_open_max: 128,
                 half_open_per_source_max: 64,

@@ -34,8 +34,14 @@ use conclave_crypto::{mistake, reached};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Sessions that a client has open at once; opening one more closes the one idle longest.
+/// The value of [`open_max`] before cluster version 3.
 pub const OPEN_MAX: usize = 32;
+
+/// Sessions that a client has open at once; opening one more closes the one idle longest.
+#[must_use]
+pub const fn open_max(version: ClusterVersion) -> usize {
+    if version.0 >= ClusterVersion::THIRD.0 { 256 } else { OPEN_MAX }
+}
 
 /// Numbers in one page.
 const PAGE_NUMBERS: u64 = 32;
@@ -66,7 +72,7 @@ pub struct RequestPosition {
 pub struct ClientRecord {
     /// How many sessions it has opened.
     pub opened: u64,
-    /// The open sessions, by id; at most [`OPEN_MAX`].
+    /// The open sessions, by id; at most [`open_max`].
     pub open: Vec<Opened>,
 }
 
@@ -120,20 +126,24 @@ pub struct SessionTable {
     touched: BTreeSet<SessionKey>,
     /// Recorded requests in `hot`.
     records: usize,
-    /// Whether the cluster's version has salted numbers.
-    knows_salts: bool,
+    /// The cluster's version; `None` stands for the first.
+    version: Option<ClusterVersion>,
 }
 
 impl SessionTable {
     /// Applies the rules of this version to the requests that follow.
     pub(super) fn follow(&mut self, version: ClusterVersion) {
-        self.knows_salts = version >= ClusterVersion::GOVERNED;
+        self.version = Some(version);
+    }
+
+    fn version(&self) -> ClusterVersion {
+        self.version.unwrap_or(ClusterVersion::FIRST)
     }
 
     /// The number under which a request executes, and the number up to which it raises the fence.
     fn numbers(&self, request: &SignedRequest) -> (u64, u64) {
         let (number, acknowledged) = (request.key().number, request.acknowledged());
-        if !(self.knows_salts && number.is_salted()) {
+        if !(self.version() >= ClusterVersion::GOVERNED && number.is_salted()) {
             return (number.0, acknowledged.0);
         }
         let fence = if mistake!("heir-raises-the-fence") { acknowledged.plain().0 } else { 0 };
@@ -170,7 +180,7 @@ impl SessionTable {
             reached!("a client closes a session with a new one");
             self.close(view, client, record.open.remove(at).session)?;
         }
-        if record.open.len() >= OPEN_MAX {
+        if record.open.len() >= open_max(self.version()) {
             reached!("the session idle longest is closed for a new one");
             let at = self.idle_longest(view, client, &record.open)?;
             self.close(view, client, record.open.remove(at).session)?;

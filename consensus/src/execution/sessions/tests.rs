@@ -287,3 +287,17 @@ fn the_number_of_sessions_in_memory_is_bounded() {
     let oldest = table.hot.values().map(|session| session.used.height.0).min().unwrap();
     assert_eq!(oldest, HOT_SESSIONS_MAX as u64 / 8 + 1, "those idle longest are forgotten");
 }
+
+#[test]
+fn a_client_has_32_open_sessions_before_version_3_and_256_from_then_on() {
+    for (version, expected) in [(1, 32), (2, 32), (3, 256)] {
+        let (storage, mut table) = (MemoryStorage::new(), SessionTable::default());
+        let mut view = BlockView::new(&storage);
+        table.follow(ClusterVersion(version));
+        for opened in 0..260 {
+            let request = open_session(ADMIN, opened, None);
+            table.open(&mut view, &request, None, RequestPosition::default()).unwrap().unwrap();
+        }
+        assert_eq!(table.hot.len(), expected, "version {version}");
+    }
+}
