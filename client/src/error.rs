@@ -31,7 +31,7 @@ pub enum ClientError {
         /// begins with a line break.
         why: String,
     },
-    /// The session was closed before the answer was known: more than 32 processes used this client's
+    /// The session was closed before the answer was known: too many processes used this client's
     /// key, or its home was copied.
     #[error(
         "the session of this process was closed by another one with the same key, and the outcome is \

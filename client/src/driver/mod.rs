@@ -48,7 +48,7 @@ use tracing::{debug, warn};
 
 use crate::connection::{Down, Inbound};
 use crate::error::ClientError;
-use crate::home::{Earlier, SLOTS_MAX, SessionFile, Turn};
+use crate::home::{Earlier, SessionFile, Turn};
 use crate::proven_height::{LedgerWentBack, ProvenHeight};
 use crate::request_size::request_overhead;
 use crate::shared_home::SharedHome;
@@ -85,9 +85,10 @@ const WAITING_BYTES_MAX: usize = 64 << 20;
 /// Time for the close frames to be sent. A replica that misses its frame closes the connection after its idle timeout.
 const CLOSE_TIME: Duration = Duration::from_millis(20);
 
-/// The wait between two attempts to open a session while other processes hold all slots of the home, or the turn to
-/// open one.
+/// The first wait between two attempts to open a session while other processes hold all slots of the home, or the turn
+/// to open one. It grows with the time waited, so that a crowd leaves the processor to the one that has the turn.
 const HOME_RETRY: Duration = Duration::from_millis(10);
+const HOME_RETRY_MAX: Duration = Duration::from_millis(250);
 
 /// The longest time for which a process keeps the turn to open a session; after that, others may try.
 const TURN_MAX: Duration = Duration::from_secs(1);
@@ -394,7 +395,11 @@ impl Driver {
         let caller = self.deadlines.first().map(|(deadline, _)| *deadline);
         let waiting = self.waiting.iter().map(|transact| transact.deadline).min();
         let question = self.pending_status.values().map(|question| question.deadline).min();
-        let nap = Instant::now() + if self.home_busy { HOME_RETRY } else { SLEEP_MAX };
+        let retry = || {
+            let waited = self.waiting.front().map_or(Duration::ZERO, |it| it.called.elapsed());
+            (waited / 2).clamp(HOME_RETRY, HOME_RETRY_MAX)
+        };
+        let nap = Instant::now() + if self.home_busy { retry() } else { SLEEP_MAX };
         [tick, caller, waiting, question, self.copies_due]
             .into_iter()
             .flatten()
@@ -505,8 +510,8 @@ impl Driver {
         }
     }
 
-    /// Whether this process may open a session now. It waits for its turn for at most half of the caller's timeout, in
-    /// case another process does not give the turn back.
+    /// Whether this process may open a session now. It waits for its turn, unless another process has kept the turn
+    /// for half of the caller's timeout.
     fn takes_turn(&mut self) -> bool {
         // Without a connection this process could not use the turn, and would only hold up the others.
         let connected = self.replicas.values().any(|replica| replica.connected);
@@ -516,18 +521,28 @@ impl Driver {
         self.contended = self.turn.is_none() && connected;
         let hurries = |transact: &Transact| {
             let patience = transact.deadline.saturating_duration_since(transact.called) / 2;
-            transact.called.elapsed() >= patience
+            transact.called.elapsed() >= patience && Turn::is_stalled(&self.session_file, patience)
         };
         self.turn.is_some() || self.waiting.front().is_some_and(hurries)
     }
 
+    /// The processes that may use the home at once.
+    fn slots(&self) -> usize {
+        conclave_consensus::execution::sessions::open_max(self.known.borrow().version)
+    }
+
     fn try_open_session(&mut self) -> Result<Vec<Event>, ClientError> {
         if !self.takes_turn() {
-            return Err(ClientError::HomeBusy(SLOTS_MAX));
+            return Err(ClientError::HomeBusy(self.slots()));
         }
         let mut handover = None;
         if self.slot.is_none() {
-            let taken = SessionFile::take(&self.session_file, self.cluster, self.key.public());
+            let taken = SessionFile::take_among(
+                self.slots(),
+                &self.session_file,
+                self.cluster,
+                self.key.public(),
+            );
             self.contended = taken.is_err();
             let (slot, earlier) = taken?;
             handover =
@@ -781,7 +796,7 @@ impl Driver {
             } else {
                 self.waiting_bytes -= transact.operations.len();
                 let error = if self.home_busy && self.contended {
-                    ClientError::HomeBusy(SLOTS_MAX)
+                    ClientError::HomeBusy(self.slots())
                 } else {
                     self.unreachable(transact.called, false)
                 };
