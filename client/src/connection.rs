@@ -43,9 +43,13 @@ const LONG_TRANSFER: Duration = Duration::from_millis(100);
 /// Chunks of the stream read in one poll; each holds what one packet carried.
 const PIECES: usize = 64;
 
-/// The longest wait for a name server's answer, then for the handshake with each address, and then for the replica's
-/// hello. It is needed because a host that is down sends no answer at all.
+/// The longest wait for a name server's answer, and then for the first reply from each address.
+/// It is needed because a host that is down sends no answer at all.
 const CONNECT_TIME: Duration = Duration::from_secs(2);
+
+/// The longest wait for the rest of the handshake, and then for the hello, of a replica that has replied. It is busy
+/// rather than down, and starting again would add to its work.
+const BUSY_TIME: Duration = Duration::from_secs(5);
 
 /// The first wait before connecting again; doubles up to [`BACKOFF_MAX`].
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
@@ -272,7 +276,7 @@ async fn open(target: &Target, sockets: &Sockets, host: &mut Host) -> Result<Str
     let connection = connect_first(in_turn(&found, None), connect, || sleep(ATTEMPT_DELAY))
         .await
         .map_err(|downs| most_hopeful(who, downs))?;
-    let greeted = timeout(CONNECT_TIME, hello(target, &connection)).await;
+    let greeted = timeout(BUSY_TIME, hello(target, &connection)).await;
     let greeted = greeted.map_err(|_| Down::Lost(format!("no reply from {who}")))?;
     greeted.map_err(|fault| match fault {
         // The reason for which the replica closed the connection explains more than the error of the stream.
@@ -324,10 +328,14 @@ async fn handshake(
     address: SocketAddr,
     who: &str,
 ) -> Result<Result<Connection, ConnectionError>, Down> {
-    let connecting = endpoint
+    let mut connecting = endpoint
         .connect_with(config.clone(), address, SERVER_NAME)
         .map_err(|error| Down::Lost(format!("cannot connect to {who}: {error}")))?;
-    let connected = timeout(CONNECT_TIME, connecting).await;
+    let replied = timeout(CONNECT_TIME, connecting.handshake_data()).await.map(drop);
+    let connected = match replied {
+        Ok(()) => timeout(BUSY_TIME, connecting).await,
+        Err(elapsed) => Err(elapsed),
+    };
     connected.map_err(|_| Down::Lost(format!("no reply from {who}")))
 }
 
