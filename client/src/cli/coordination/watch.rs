@@ -10,12 +10,13 @@ use std::io::{self, Seek as _, Write as _};
 use std::process::Command;
 use std::sync::Arc;
 
+use super::job::{Interrupts, Job, Options};
 use crate::cli::common::typed::Typed;
-use crate::cli::common::{Common, closing, print_aside, run_blocking};
+use crate::cli::common::{Common, closing, print_aside, runtime};
 use crate::cli::output::{Failure, Format, json_line};
 use crate::client::Client;
 use crate::text::{insert_bytes, one_line};
-use crate::watch::{Changes, WatchError};
+use crate::watch::{Changes, WatchError, Watcher};
 
 /// The longest value of an environment variable, bytes. Linux starts no program with one of 128 KiB.
 const VARIABLE_BYTES_MAX: usize = 100_000;
@@ -54,15 +55,22 @@ pub(crate) struct Watch {
 }
 
 impl Watch {
-    pub(crate) async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
+    pub(crate) fn run(self, common: &Common) -> Result<ExitCode, Failure> {
         let options = WatchOptions {
             range: self.range()?,
             start: Some(Revision(self.rev)),
             prev_kv: self.prev_kv,
             progress_notify: self.progress_notify,
         };
-        let client = common.connect()?;
-        closing(&client, self.follow(&client, options, common.format(Format::Simple))).await
+        let runtime = runtime()?;
+        let ended = runtime.block_on(async {
+            let (interrupts, client) = (Interrupts::new()?, common.connect()?);
+            let format = common.format(Format::Simple);
+            closing(&client, self.follow(&client, options, format, interrupts)).await
+        });
+        // A thread may still wait for the reader of the output.
+        runtime.shutdown_background();
+        ended.map(|()| ExitCode::Ok)
     }
 
     fn range(&self) -> Result<KeyRange, Failure> {
@@ -82,32 +90,49 @@ impl Watch {
         Ok(range)
     }
 
-    /// Returns when the watch fails, or the reader of the output has gone.
+    /// Returns when the watch fails or is interrupted, or the reader of the output has gone.
     async fn follow(
         &self,
         client: &Client,
         options: WatchOptions,
         format: Format,
-    ) -> Result<ExitCode, Failure> {
-        let mut watcher = client.watch(options).await?;
+        mut interrupts: Interrupts,
+    ) -> Result<(), Failure> {
+        let Some(watcher) = interrupts.until_next(client.watch(options)).await else {
+            return Ok(());
+        };
+        let mut watcher = watcher?;
         loop {
-            let Changes { revision, events } = match watcher.next().await {
-                Ok(changes) => changes,
-                Err(error @ WatchError::Compacted(_)) => {
-                    return Err(Failure::new(ExitCode::Refused, error.to_string()));
+            let printed =
+                interrupts.until_next(self.print_next(client, &mut watcher, format)).await;
+            let Some(events) = printed.transpose()?.flatten() else { return Ok(()) };
+            for event in events {
+                run_for(&self.command, &event, &mut interrupts).await?;
+                if interrupts.last().is_some() {
+                    return Ok(());
                 }
-                Err(error @ WatchError::Stopped) => {
-                    // Its failure tells why the replicas reject this client.
-                    client.barrier().await?;
-                    return Err(Failure::new(ExitCode::Error, error.to_string()));
-                }
-            };
-            if !print_aside(self.text(revision, &events, format)).await? {
-                return Ok(ExitCode::Ok);
             }
-            for event in events.into_iter().filter(|_| !self.command.is_empty()) {
-                let command = self.command.clone();
-                run_blocking(move || run_for(&command, &event)).await?;
+        }
+    }
+
+    /// Prints the next events and returns them; `None` if the reader of the output has gone.
+    async fn print_next(
+        &self,
+        client: &Client,
+        watcher: &mut Watcher,
+        format: Format,
+    ) -> Result<Option<Vec<Arc<Event>>>, Failure> {
+        match watcher.next().await {
+            Ok(Changes { revision, events }) => {
+                Ok(print_aside(self.text(revision, &events, format)).await?.then_some(events))
+            }
+            Err(error @ WatchError::Compacted(_)) => {
+                Err(Failure::new(ExitCode::Refused, error.to_string()))
+            }
+            Err(error @ WatchError::Stopped) => {
+                // Its failure tells why the replicas reject this client.
+                client.barrier().await?;
+                Err(Failure::new(ExitCode::Error, error.to_string()))
             }
         }
     }
@@ -167,8 +192,12 @@ fn entry_json(entry: &Entry) -> Map<String, Value> {
     object
 }
 
-/// Runs a command for an event, and waits for it.
-fn run_for(command: &[OsString], event: &Event) -> Result<(), Failure> {
+/// Runs a command for an event, and waits for it. It has not failed if an interrupt has ended it.
+async fn run_for(
+    command: &[OsString],
+    event: &Event,
+    interrupts: &mut Interrupts,
+) -> Result<(), Failure> {
     let Some((program, arguments)) = command.split_first() else { return Ok(()) };
     let Entry { key, value, mod_revision: revision, .. } = &event.entry;
     let mut child = Command::new(program);
@@ -184,14 +213,19 @@ fn run_for(command: &[OsString], event: &Event) -> Result<(), Failure> {
         };
     }
     // A pipe would block this thread if the command did not read it.
-    let mut run = || -> io::Result<_> {
+    let input = || -> io::Result<_> {
         let mut input = tempfile::tempfile()?;
         input.write_all(value)?;
         input.rewind()?;
-        child.stdin(input).status()
+        Ok(input.into())
     };
-    let status = run().map_err(|error| Failure::file("run", program.as_ref(), &error))?;
-    if status.success() {
+    let input = input().map_err(|error| Failure::file("run", program.as_ref(), &error))?;
+    // The command may ask for a password on the terminal, whatever its standard input is.
+    let uses_terminal = std::fs::File::open("/dev/tty").is_ok();
+    let mut job = Job::start(child, Options { input, uses_terminal, deadline: None })?;
+    let status = job.wait(interrupts, std::future::pending).await?;
+    job.finish();
+    if status.success() || interrupts.last().is_some() {
         return Ok(());
     }
     let message = format!(
@@ -233,7 +267,8 @@ mod tests {
     }
 
     fn shell(script: &str, event: &Event) -> Result<(), Failure> {
-        run_for(&["sh", "-c", script].map(OsString::from), event)
+        let command = ["sh", "-c", script].map(OsString::from);
+        runtime()?.block_on(async { run_for(&command, event, &mut Interrupts::new()?).await })
     }
 
     #[test]

@@ -2,22 +2,22 @@
 
 use clap::Args;
 use conclave_config::ExitCode;
-use rustix::process::Signal;
 use std::ffi::{OsStr, OsString};
-use std::io::Write as _;
+use std::io::{IsTerminal as _, Write as _};
 use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::process::ExitStatusExt as _;
 use std::pin::pin;
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 use tempfile::NamedTempFile;
-use tokio::signal::unix::{self, SignalKind};
 
-use super::child::{Child, listen};
 use super::describe;
 use crate::cli::common::{Common, closing, runtime};
+use crate::cli::coordination::job::{Interrupts, Job, Options};
 use crate::cli::coordination::lease::parse_ttl;
 use crate::cli::output::{Failure, print, warn};
 use crate::client::Client;
+use crate::lease::{Lease, clock};
 use crate::lock::{Contender, Lock, LockError};
 use crate::text::shown;
 
@@ -58,12 +58,6 @@ struct Run<'a> {
     name: &'a [u8],
     proposal: Option<&'a [u8]>,
     interrupts: Interrupts,
-}
-
-/// SIGINT and SIGTERM. They do not end this process at once, since it has to release the lock.
-struct Interrupts {
-    interrupt: unix::Signal,
-    terminate: unix::Signal,
 }
 
 impl Holding {
@@ -144,7 +138,7 @@ impl Run<'_> {
         }
     }
 
-    /// Holds the lock until the command has ended. An interrupt goes to the command, which may take its time.
+    /// Holds the lock until the job has ended.
     async fn supervise(
         &mut self,
         lock: &Lock,
@@ -160,22 +154,34 @@ impl Run<'_> {
             .env("CONCLAVE_LOCK_TOKEN", lock.token().to_string())
             .env_remove(RECEIPT_VARIABLE)
             .envs(receipt.iter().map(|file| (RECEIPT_VARIABLE, file.path())));
-        let (mut child, mut lost) = (Child::start(&mut command)?, pin!(lock.lost()));
-        let error = loop {
-            tokio::select! {
-                error = &mut lost => break error,
-                code = child.wait() => {
-                    // If this process was paused, the command may have ended without the lock.
-                    if !lock.is_lost() {
-                        return code;
-                    }
-                    break lost.await;
+        let mut lease = lock.keep_alive().lease();
+        let options = Options {
+            input: Stdio::inherit(),
+            uses_terminal: std::io::stdin().is_terminal(),
+            deadline: Some(deadline(lease)),
+        };
+        let next_deadline = async || {
+            lease = lock.keep_alive().renewal_after(lease).await;
+            deadline(lease)
+        };
+        let (mut job, mut lost) = (Job::start(command, options)?, pin!(lock.lost()));
+        let error = tokio::select! {
+            error = &mut lost => error,
+            status = job.wait(&mut self.interrupts, next_deadline) => {
+                // If this process was paused, the command may have ended without the lock.
+                if !lock.is_lost() {
+                    let status = status?;
+                    job.finish();
+                    return Ok(status.code().unwrap_or_else(|| 128 + status.signal().unwrap_or(0)));
                 }
-                signal = self.interrupts.next() => child.forward(signal),
+                lost.await
             }
         };
-        child.stop().await?;
-        Err(self.lost(&error, "; the command was stopped"))
+        let consequence = match job.stop().await {
+            None => "; the command was stopped".to_owned(),
+            Some(ids) => format!("; these processes of the command could not be killed: {ids}"),
+        };
+        Err(self.lost(&error, &consequence))
     }
 
     /// Waits until the lease is revoked. If that fails, the lease ends by itself.
@@ -205,18 +211,9 @@ impl Run<'_> {
     }
 }
 
-impl Interrupts {
-    fn new() -> Result<Self, Failure> {
-        let (interrupt, terminate) = (SignalKind::interrupt(), SignalKind::terminate());
-        Ok(Self { interrupt: listen(interrupt)?, terminate: listen(terminate)? })
-    }
-
-    async fn next(&mut self) -> Signal {
-        tokio::select! {
-            _ = self.interrupt.recv() => Signal::INT,
-            _ = self.terminate.recv() => Signal::TERM,
-        }
-    }
+/// The end of a lease, as a time since the machine's boot.
+fn deadline(lease: Lease) -> Duration {
+    clock::since_boot() + lease.remaining()
 }
 
 /// A receipt grows with each change of members, and could outgrow what a variable of the environment holds.

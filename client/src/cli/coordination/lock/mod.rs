@@ -1,17 +1,16 @@
 //! `conclave lock` and `conclave elect`, which hold a lock while a command runs, or until they are interrupted.
 
-mod child;
 mod holding;
 
 use clap::Args;
 use conclave_config::ExitCode;
 use conclave_consensus::execution::kv::call::{Entry, Revision};
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt as _;
 
 use crate::cli::common::{Common, closing, print_aside};
-use crate::cli::output::{Failure, Format, Table, json_line};
+use crate::cli::output::{Failure, Format, Table, json_line, note};
 use crate::text::insert_bytes;
 use holding::Holding;
 
@@ -57,16 +56,27 @@ impl Elect {
     }
 }
 
-/// Prints each leader, until the reader closes the pipe.
+/// Prints each leader, and says when there is none, until the reader closes the pipe.
 async fn listen(common: &Common, name: &[u8]) -> Result<ExitCode, Failure> {
     let client = common.connect()?;
     let mut leaders = client.leaders(name);
     closing(&client, async {
+        // A script may take the first line for the first leader, so no line precedes that.
+        let mut had_leader = false;
         loop {
-            let Some(Entry { key, value, create_revision, .. }) = leaders.next().await? else {
-                continue;
-            };
-            if !print_aside(describe(common, &key, Some(&value), create_revision)).await? {
+            let text =
+                if let Some(Entry { key, value, create_revision, .. }) = leaders.next().await? {
+                    had_leader = true;
+                    describe(common, &key, Some(&value), create_revision)
+                } else {
+                    note("the election has no leader");
+                    // The plain output is that of etcdctl, which has no line for this.
+                    if !had_leader || common.format(Format::Simple) != Format::Json {
+                        continue;
+                    }
+                    json_line(&json!({"key": null, "value": null, "token": null}))
+                };
+            if !print_aside(text).await? {
                 return Ok::<_, Failure>(ExitCode::Ok);
             }
         }
