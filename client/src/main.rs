@@ -10,5 +10,6 @@ const _: () = assert!(
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> std::process::ExitCode {
+    conclave_client::cli::enable_watchdog();
     conclave_client::cli::run(std::env::args_os()).into()
 }

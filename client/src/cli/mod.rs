@@ -33,6 +33,7 @@ mod setup;
 mod view;
 
 pub use cluster::proxy;
+pub use coordination::job::watchdog::enable_watchdog;
 
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use conclave_config::ExitCode;
@@ -145,7 +146,8 @@ enum Command {
 ///
 /// The command `demo` returns only if it cannot start. It replaces the calling process by the program `conclave-demo`,
 /// which has to lie beside the calling program, or in `../lib/conclave` from there. `lock` and `elect` end the calling
-/// process if the command that they run fails, with that command's exit code.
+/// process if the command that they run fails, with that command's exit code. Call [`enable_watchdog`] first, or that
+/// command survives if the calling process is killed.
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     run_parsed(parse(arguments.into_iter().collect()), dispatch)
 }
@@ -216,7 +218,7 @@ fn dispatch(arguments: Arguments) -> Result<ExitCode, Failure> {
         Command::Lease(command) => command.run(common),
         Command::Lock(command) => command.run(common),
         Command::Elect(command) => command.run(common),
-        Command::Watch(command) => common.serve(command.run(common)),
+        Command::Watch(command) => command.run(common),
         Command::Import(command) => common.block_on(command.run(common)),
         Command::Gateway(command) => common.serve(command.run(common)),
         Command::History(command) => common.block_on(command.run(common)),

@@ -17,7 +17,7 @@ use super::story::{ORGANIZATIONS, Story, wrong};
 const LOCK: &str = "crane/7";
 
 /// The job that runs under the lock. For each line of its input it gives the crane an order, with its token file.
-const JOB: &str = r#"while read -r _; do echo "$$ $CONCLAVE_LOCK_RECEIPT"; done"#;
+const JOB: &str = r#"while read -r _; do echo "$$ $PPID $CONCLAVE_LOCK_RECEIPT"; done"#;
 
 /// On a busy machine a short lease may end before the job has begun. Each further attempt doubles it.
 const ATTEMPTS_MAX: u32 = 4;
@@ -31,6 +31,8 @@ struct Holder(Child);
 /// An order of the first holder.
 struct Order {
     job: Pid,
+    /// It would kill the job in time, unless it is paused too, as on a machine that stalls.
+    watchdog: Pid,
     receipt: Vec<u8>,
 }
 
@@ -63,6 +65,7 @@ impl Story {
             }
             other => return Err(wrong(format!("the late write was not fenced out: {other:?}"))),
         }
+        signal(order.watchdog, Signal::CONT)?;
         signal(holder.pid(), Signal::CONT)?;
         holder.notices_loss().await?;
         self.stage.say("its `conclave lock` wakes up, finds the lease gone, and stops the job")?;
@@ -84,6 +87,7 @@ impl Story {
             let mut holder = self.start_holder(ttl_s)?;
             if let Ok(order) = holder.order().await {
                 signal(holder.pid(), Signal::STOP)?;
+                signal(order.watchdog, Signal::STOP)?;
                 signal(order.job, Signal::STOP)?;
                 return Ok((holder, order, ttl_s));
             }
@@ -127,11 +131,13 @@ impl Holder {
         })
         .await?;
         (self.0.stdin, self.0.stdout) = (Some(input), Some(output));
-        let (job, path) = line.trim_end().split_once(' ').ok_or_else(silent)?;
-        let job = job.parse().ok().and_then(Pid::from_raw).ok_or_else(silent)?;
+        let mut words = line.trim_end().splitn(3, ' ');
+        let mut pid = || words.next()?.parse().ok().and_then(Pid::from_raw);
+        let (job, watchdog) = pid().zip(pid()).ok_or_else(silent)?;
+        let path = words.next().ok_or_else(silent)?;
         let receipt = std::fs::read(path);
         let receipt = receipt.map_err(|error| Failure::file("read", path.as_ref(), &error))?;
-        Ok(Order { job, receipt })
+        Ok(Order { job, watchdog, receipt })
     }
 
     /// Waits until it has ended because it lost the lock.
