@@ -69,8 +69,8 @@ pub enum ClientError {
     },
     /// The greatest number of processes that may use one home at once already use it.
     #[error(
-        "{0} processes use this home already, and none ended in time; nothing was sent: give this one a longer \
-         --timeout, or a key of its own"
+        "other processes use this home, which serves {0} at most and admits them in turn; nothing was sent: give this \
+         one a longer --timeout, or a key of its own"
     )]
     HomeBusy(usize),
     /// A network socket could not be opened.

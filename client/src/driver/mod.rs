@@ -515,7 +515,12 @@ impl Driver {
     fn takes_turn(&mut self) -> bool {
         // Without a connection this process could not use the turn, and would only hold up the others.
         let connected = self.replicas.values().any(|replica| replica.connected);
-        if self.turn.is_none() && connected {
+        // A request that left at the last moment would time out with an unknown outcome, instead of being unsent.
+        let is_late = self.contended
+            && self.waiting.iter().all(|it| {
+                it.called.elapsed() >= it.deadline.saturating_duration_since(it.called) / 10 * 9
+            });
+        if self.turn.is_none() && connected && !is_late {
             self.turn = Turn::take(&self.session_file).map(|turn| (turn, Instant::now()));
         }
         self.contended = self.turn.is_none() && connected;
