@@ -12,11 +12,13 @@ use std::time::Duration;
 use tempfile::NamedTempFile;
 
 use super::describe;
+use crate::calls::CallFailure;
 use crate::cli::common::{Common, closing, runtime};
 use crate::cli::coordination::job::{Interrupts, Job, Options};
 use crate::cli::coordination::lease::parse_ttl;
 use crate::cli::output::{Failure, print, warn};
 use crate::client::Client;
+use crate::error::ClientError;
 use crate::lease::{Lease, clock};
 use crate::lock::{Contender, Lock, LockError};
 use crate::text::shown;
@@ -33,6 +35,9 @@ const RECEIPT_VARIABLE: &str = "CONCLAVE_LOCK_RECEIPT";
 /// The time that an interrupt leaves for the release. The interrupt may be the one that has ended the command, since a
 /// terminal sends it to both processes.
 const RELEASE_TIME: Duration = Duration::from_secs(2);
+
+/// The timeouts for which a command waits for a session. Those who have them all may be waiting for this command.
+const HOME_ATTEMPTS_MAX: usize = 30;
 
 /// Characters of a lock's name in a message.
 const NAME_SHOWN_MAX: usize = 80;
@@ -83,6 +88,18 @@ impl Holding {
         }
         Ok(ExitCode::Ok)
     }
+
+    /// Gets a lease. A command that is willing to wait for the lock also waits for the other processes of its home.
+    async fn contend(&self, client: &Client, name: &[u8]) -> Result<Contender, LockError> {
+        for _ in 1..HOME_ATTEMPTS_MAX {
+            match Contender::new(client, name, self.ttl).await {
+                Err(LockError::Call(CallFailure::Client(ClientError::HomeBusy(_))))
+                    if !self.no_wait => {}
+                result => return result,
+            }
+        }
+        Contender::new(client, name, self.ttl).await
+    }
 }
 
 impl Run<'_> {
@@ -105,7 +122,7 @@ impl Run<'_> {
             Failure::new(error.exit_code(), format!("cannot acquire {name}: {error}"))
         };
         let contender = tokio::select! {
-            contender = Contender::new(client, self.name, self.holding.ttl) => contender.map_err(failed)?,
+            contender = self.holding.contend(client, self.name) => contender.map_err(failed)?,
             _ = self.interrupts.next() => return Err(interrupted()),
         };
         let (value, no_wait) = (self.proposal.unwrap_or_default(), self.holding.no_wait);
