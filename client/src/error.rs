@@ -31,7 +31,7 @@ pub enum ClientError {
         /// begins with a line break.
         why: String,
     },
-    /// The session was closed before the answer was known: more than 32 processes used this client's
+    /// The session was closed before the answer was known: too many processes used this client's
     /// key, or its home was copied.
     #[error(
         "the session of this process was closed by another one with the same key, and the outcome is \
@@ -69,8 +69,8 @@ pub enum ClientError {
     },
     /// The greatest number of processes that may use one home at once already use it.
     #[error(
-        "{0} processes use this home already, and none ended in time; nothing was sent: give this one a longer \
-         --timeout, or a key of its own"
+        "other processes use this home, which serves {0} at most and admits them in turn; nothing was sent: give this \
+         one a longer --timeout, or a key of its own"
     )]
     HomeBusy(usize),
     /// A network socket could not be opened.

@@ -2,22 +2,24 @@
 
 use clap::Args;
 use conclave_config::ExitCode;
-use rustix::process::Signal;
 use std::ffi::{OsStr, OsString};
-use std::io::Write as _;
+use std::io::{IsTerminal as _, Write as _};
 use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::process::ExitStatusExt as _;
 use std::pin::pin;
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 use tempfile::NamedTempFile;
-use tokio::signal::unix::{self, SignalKind};
 
-use super::child::{Child, listen};
 use super::describe;
+use crate::calls::CallFailure;
 use crate::cli::common::{Common, closing, runtime};
+use crate::cli::coordination::job::{Interrupts, Job, Options};
 use crate::cli::coordination::lease::parse_ttl;
 use crate::cli::output::{Failure, print, warn};
 use crate::client::Client;
+use crate::error::ClientError;
+use crate::lease::{Lease, clock};
 use crate::lock::{Contender, Lock, LockError};
 use crate::text::shown;
 
@@ -33,6 +35,9 @@ const RECEIPT_VARIABLE: &str = "CONCLAVE_LOCK_RECEIPT";
 /// The time that an interrupt leaves for the release. The interrupt may be the one that has ended the command, since a
 /// terminal sends it to both processes.
 const RELEASE_TIME: Duration = Duration::from_secs(2);
+
+/// The timeouts for which a command waits for a session. Those who have them all may be waiting for this command.
+const HOME_ATTEMPTS_MAX: usize = 30;
 
 /// Characters of a lock's name in a message.
 const NAME_SHOWN_MAX: usize = 80;
@@ -60,12 +65,6 @@ struct Run<'a> {
     interrupts: Interrupts,
 }
 
-/// SIGINT and SIGTERM. They do not end this process at once, since it has to release the lock.
-struct Interrupts {
-    interrupt: unix::Signal,
-    terminate: unix::Signal,
-}
-
 impl Holding {
     /// Holds the lock `name`. If the command fails, this ends the process with its exit code, which may be any number.
     pub(super) fn run(
@@ -89,6 +88,18 @@ impl Holding {
         }
         Ok(ExitCode::Ok)
     }
+
+    /// Gets a lease. A command that is willing to wait for the lock also waits for the other processes of its home.
+    async fn contend(&self, client: &Client, name: &[u8]) -> Result<Contender, LockError> {
+        for _ in 1..HOME_ATTEMPTS_MAX {
+            match Contender::new(client, name, self.ttl).await {
+                Err(LockError::Call(CallFailure::Client(ClientError::HomeBusy(_))))
+                    if !self.no_wait => {}
+                result => return result,
+            }
+        }
+        Contender::new(client, name, self.ttl).await
+    }
 }
 
 impl Run<'_> {
@@ -111,7 +122,7 @@ impl Run<'_> {
             Failure::new(error.exit_code(), format!("cannot acquire {name}: {error}"))
         };
         let contender = tokio::select! {
-            contender = Contender::new(client, self.name, self.holding.ttl) => contender.map_err(failed)?,
+            contender = self.holding.contend(client, self.name) => contender.map_err(failed)?,
             _ = self.interrupts.next() => return Err(interrupted()),
         };
         let (value, no_wait) = (self.proposal.unwrap_or_default(), self.holding.no_wait);
@@ -144,7 +155,7 @@ impl Run<'_> {
         }
     }
 
-    /// Holds the lock until the command has ended. An interrupt goes to the command, which may take its time.
+    /// Holds the lock until the job has ended.
     async fn supervise(
         &mut self,
         lock: &Lock,
@@ -160,22 +171,34 @@ impl Run<'_> {
             .env("CONCLAVE_LOCK_TOKEN", lock.token().to_string())
             .env_remove(RECEIPT_VARIABLE)
             .envs(receipt.iter().map(|file| (RECEIPT_VARIABLE, file.path())));
-        let (mut child, mut lost) = (Child::start(&mut command)?, pin!(lock.lost()));
-        let error = loop {
-            tokio::select! {
-                error = &mut lost => break error,
-                code = child.wait() => {
-                    // If this process was paused, the command may have ended without the lock.
-                    if !lock.is_lost() {
-                        return code;
-                    }
-                    break lost.await;
+        let mut lease = lock.keep_alive().lease();
+        let options = Options {
+            input: Stdio::inherit(),
+            uses_terminal: std::io::stdin().is_terminal(),
+            deadline: Some(deadline(lease)),
+        };
+        let next_deadline = async || {
+            lease = lock.keep_alive().renewal_after(lease).await;
+            deadline(lease)
+        };
+        let (mut job, mut lost) = (Job::start(command, options)?, pin!(lock.lost()));
+        let error = tokio::select! {
+            error = &mut lost => error,
+            status = job.wait(&mut self.interrupts, next_deadline) => {
+                // If this process was paused, the command may have ended without the lock.
+                if !lock.is_lost() {
+                    let status = status?;
+                    job.finish();
+                    return Ok(status.code().unwrap_or_else(|| 128 + status.signal().unwrap_or(0)));
                 }
-                signal = self.interrupts.next() => child.forward(signal),
+                lost.await
             }
         };
-        child.stop().await?;
-        Err(self.lost(&error, "; the command was stopped"))
+        let consequence = match job.stop().await {
+            None => "; the command was stopped".to_owned(),
+            Some(ids) => format!("; these processes of the command could not be killed: {ids}"),
+        };
+        Err(self.lost(&error, &consequence))
     }
 
     /// Waits until the lease is revoked. If that fails, the lease ends by itself.
@@ -205,18 +228,9 @@ impl Run<'_> {
     }
 }
 
-impl Interrupts {
-    fn new() -> Result<Self, Failure> {
-        let (interrupt, terminate) = (SignalKind::interrupt(), SignalKind::terminate());
-        Ok(Self { interrupt: listen(interrupt)?, terminate: listen(terminate)? })
-    }
-
-    async fn next(&mut self) -> Signal {
-        tokio::select! {
-            _ = self.interrupt.recv() => Signal::INT,
-            _ = self.terminate.recv() => Signal::TERM,
-        }
-    }
+/// The end of a lease, as a time since the machine's boot.
+fn deadline(lease: Lease) -> Duration {
+    clock::since_boot() + lease.remaining()
 }
 
 /// A receipt grows with each change of members, and could outgrow what a variable of the environment holds.
