@@ -1,10 +1,11 @@
 //! Decodes the text of a file to UTF-8, whatever program saved it.
 //!
 //! A byte-order mark tells the encoding. Without one, the text has the encoding that the user names. If the user names
-//! none, UTF-16 is recognized, because no other text has a NUL in every other byte, and everything else is taken for
+//! none, UTF-16 is recognized, because no other text has a NUL beside each separator, and everything else is taken for
 //! UTF-8: a code page cannot be recognized from the bytes.
 
 use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE};
+use std::cmp::Ordering;
 use std::io::{self, Read};
 
 use super::record::{RecordError, invalid_data};
@@ -47,9 +48,8 @@ impl Utf8Text {
         mut input: Box<dyn Read>,
         named: Option<&'static Encoding>,
     ) -> Result<Self, RecordError> {
-        let mut bytes = Vec::new();
-        input.by_ref().take(4).read_to_end(&mut bytes)?;
-        if bytes.starts_with(&[0xff, 0xfe, 0, 0]) || bytes.starts_with(&[0, 0, 0xfe, 0xff]) {
+        let mut bytes = read_start(&mut input)?;
+        if is_utf32(&bytes) {
             return Err(RecordError::new(1, "this is UTF-32 text; save it as UTF-8"));
         }
         let encoding = match Encoding::for_bom(&bytes) {
@@ -72,11 +72,13 @@ impl Utf8Text {
         }
         (self.handed, self.text) = (0, Vec::new());
         while self.text.is_empty() && !self.ended {
-            let start = self.bytes.len();
-            self.bytes.resize(start + CHUNK_BYTES, 0);
-            let read = self.input.read(&mut self.bytes[start..]);
-            self.bytes.truncate(start + read.as_ref().map_or(0, |read| *read));
-            self.ended = read? == 0;
+            // The bytes that told the encoding are decoded first, since a pipe may take long to bring more.
+            if self.bytes.is_empty() {
+                self.bytes.resize(CHUNK_BYTES, 0);
+                let read = self.input.read(&mut self.bytes);
+                self.bytes.truncate(read.as_ref().map_or(0, |read| *read));
+                self.ended = read? == 0;
+            }
             let room = decoder.max_utf8_buffer_length_without_replacement(self.bytes.len());
             self.text.resize(room.unwrap_or(4 * CHUNK_BYTES), 0);
             let (result, used, written) =
@@ -123,13 +125,51 @@ pub(in crate::cli) fn decode(bytes: &[u8]) -> io::Result<String> {
     Ok(text)
 }
 
-/// Recognizes UTF-16 without a byte-order mark, which some Windows programs write, by the two ASCII characters with
-/// which a file of records starts.
+/// Reads enough to tell the encoding, but waits for no more than the first line of a pipe.
+fn read_start(input: &mut impl Read) -> io::Result<Vec<u8>> {
+    let (mut start, mut chunk) = (Vec::new(), [0; 4096]);
+    while start.len() < 4 || (start.len() < CHUNK_BYTES && !start.iter().any(is_line_end)) {
+        match input.read(&mut chunk) {
+            Ok(0) => break,
+            Ok(read) => start.extend_from_slice(&chunk[..read]),
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(start)
+}
+
+fn is_line_end(byte: &u8) -> bool {
+    b"\r\n".contains(byte)
+}
+
+fn is_utf32(start: &[u8]) -> bool {
+    matches!(
+        start,
+        [0xff, 0xfe, 0, 0, ..]
+            | [0, 0, 0xfe, 0xff, ..]
+            | [_, _, 0, 0, _, _, 0, 0, ..]
+            | [0, 0, _, _, 0, 0, _, _, ..]
+    )
+}
+
+/// Recognizes UTF-16 without a byte-order mark, which some Windows programs write. Whatever its script, a file of records
+/// has separators, which are ASCII.
 fn utf16_without_mark(start: &[u8]) -> Option<&'static Encoding> {
-    match start {
-        [first, 0, second, 0] if *first != 0 && *second != 0 => Some(UTF_16LE),
-        [0, first, 0, second] if *first != 0 && *second != 0 => Some(UTF_16BE),
-        _ => None,
+    let separates = |byte: &u8| b"\r\n\t,;|\"{".contains(byte);
+    // A value in UTF-8 may have a NUL too, but not the header above it.
+    let end = start.iter().position(is_line_end).unwrap_or(start.len());
+    let is_header = |line: &str| !line.contains('\0') && line.as_bytes().iter().any(separates);
+    if str::from_utf8(&start[..end]).is_ok_and(is_header) && start.get(end + 1) != Some(&0) {
+        return None;
+    }
+    let count = |low: usize| {
+        start.chunks_exact(2).filter(|unit| separates(&unit[low]) && unit[1 - low] == 0).count()
+    };
+    match (count(0).cmp(&count(1)), start) {
+        (Ordering::Greater, _) | (Ordering::Equal, [1..=255, 0, 1..=255, 0, ..]) => Some(UTF_16LE),
+        (Ordering::Less, _) | (Ordering::Equal, [0, 1..=255, 0, 1..=255, ..]) => Some(UTF_16BE),
+        (Ordering::Equal, _) => None,
     }
 }
 
@@ -169,6 +209,19 @@ mod tests {
         }
         assert_eq!(decoded(b"", None).as_deref(), Ok(""));
         assert_eq!(decoded(b"k", None).as_deref(), Ok("k"));
+    }
+
+    #[test]
+    fn utf16_without_a_mark_may_begin_in_any_script() {
+        for text in
+            ["Имя,Порт\nа,б", "上海,港\n一,二\n", "一一\n二\n", "🚢;x\r\n", "aИ\tb\n", "ਨਾਮ|x\n"]
+        {
+            for to_bytes in [u16::to_le_bytes, u16::to_be_bytes] {
+                assert_eq!(decoded(&utf16(text, to_bytes), None).as_deref(), Ok(text));
+            }
+        }
+        assert_eq!(decoded(b"k,v\na,\0\n", None).as_deref(), Ok("k,v\na,\0\n"));
+        assert!(decoded(b"k\0\0\0,\0\0\0", None).unwrap_err().contains("UTF-32"));
     }
 
     #[test]

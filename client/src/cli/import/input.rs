@@ -207,7 +207,10 @@ fn admit(
 ) -> Result<ParsedRecord, RecordError> {
     // Progress keys in the file are not written: the progress of an import into another cluster would be taken for that
     // of an import into this one.
-    found.is_data &= !is_progress(&found.record.key, &found.record.value);
+    if is_progress(&found.record.key, &found.record.value) {
+        found.is_data = false;
+        found.note = Some("the progress key of another import is left out".to_owned());
+    }
     found.prefix(prefix);
     let record = &found.record;
     for (what, bytes, limit) in [
@@ -216,7 +219,7 @@ fn admit(
     ] {
         if bytes > limit {
             let reason =
-                format!("the {what} has {bytes} bytes, more than the {limit} the genesis allows");
+                format!("the {what} has {bytes} bytes, more than the {limit} the cluster allows");
             return Err(RecordError::new(record.line, reason));
         }
     }
@@ -261,14 +264,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_record_that_the_genesis_does_not_allow_is_named_with_its_line() {
+    fn a_record_that_the_cluster_does_not_allow_is_named_with_its_line() {
         let limits = Limits { key_bytes_max: 4, value_bytes_max: 8, ..Limits::default() };
         let found = |key: &str, value: &str| {
             ParsedRecord::new(Record { line: 9, key: key.into(), value: value.into() })
         };
         assert_eq!(admit(found("cd", "v"), b"ab", &limits, 11).unwrap().record.key, b"abcd");
         for (found, what) in [
-            (found("cde", "v"), "key has 5"),
+            (found("cde", "v"), "key has 5 bytes, more than the 4 the cluster allows"),
             (found("c", "123456789"), "value has 9"),
             (found("cd", "12345678"), "key and value have 12"),
         ] {
@@ -290,6 +293,7 @@ mod tests {
             let record = Record { line: 1, key: key.into(), value: value.to_vec() };
             let found = admit(ParsedRecord::new(record), b"", &Limits::default(), 999).unwrap();
             assert_eq!(found.is_data, is_data, "{key}");
+            assert_eq!(found.note.is_none(), is_data, "{key}");
         }
     }
 }

@@ -1,4 +1,5 @@
-//! The records of a JSON file: one object a line, an array of them, or what `get --prefix -w json` prints.
+//! The records of a JSON file: one object a line, an array of them, or what `get --prefix -w json` prints in
+//! `conclave` or `etcdctl`.
 //!
 //! A value is stored exactly as it stands in the file, because what goes into a ledger is evidence: a number keeps its
 //! digits, and an object the order of its fields. Values are therefore never converted to a parser's numbers and maps.
@@ -9,14 +10,19 @@ use serde_json::value::RawValue;
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read};
 
+use super::etcd;
 use super::record::{
     FirstReleaseForm, ParsedRecord, RECORD_BYTES_MAX, Record, RecordError, too_long,
 };
 use super::sample::Sample;
+use super::syntax::find_name;
 use crate::text::{from_base64, shown};
 
 /// The lines that are examined if the first one only opens an object.
 const LINES_LOOKED_AT: usize = 4;
+
+/// The same if these lines begin the header of a response of etcd.
+const ETCD_LINES_LOOKED_AT: usize = 10;
 
 /// The most bytes that are read behind a list; behind the entries that `get` prints, only a few numbers follow.
 const TAIL_BYTES_MAX: usize = 64 << 10;
@@ -32,6 +38,8 @@ enum Form {
     Array,
     /// In the array `entries` of the object that is the whole file.
     Entries,
+    /// In the array `kvs` of such an object, as etcd prints them.
+    Kvs,
     Ended,
 }
 
@@ -55,11 +63,15 @@ impl JsonRecords {
             lines.find(|line| !line.is_empty()) == Some(&b"{"[..])
         };
         let opens_only = opens(text.look(1)?);
-        let start = text.look(if opens_only { LINES_LOOKED_AT } else { 1 })?;
+        if opens_only && String::from_utf8_lossy(text.look(LINES_LOOKED_AT)?).contains("\"header\"")
+        {
+            text.look(ETCD_LINES_LOOKED_AT)?;
+        }
+        let start = text.start();
         let blank = start.iter().take_while(|byte| byte.is_ascii_whitespace()).count();
         let (used, form) = match (start.get(blank), entries_start(&start[blank..])) {
             (Some(b'['), _) => (blank + 1, Form::Array),
-            (_, Some(bytes)) if key_field.is_none() => (blank + bytes, Form::Entries),
+            (_, Some((bytes, form))) if key_field.is_none() => (blank + bytes, form),
             _ if opens_only => (blank, Form::Objects),
             _ => (0, Form::Lines),
         };
@@ -81,15 +93,20 @@ impl JsonRecords {
 
     /// The next record.
     pub(super) fn next(&mut self) -> Result<Option<ParsedRecord>, RecordError> {
-        let read = match self.form {
-            Form::Lines => self.read_line()?,
-            Form::Objects | Form::Array | Form::Entries => self.read_object()?,
-            Form::Ended => None,
+        let (line, bytes) = loop {
+            let read = match self.form {
+                Form::Lines => self.read_line()?,
+                Form::Objects | Form::Array | Form::Entries | Form::Kvs => self.read_object()?,
+                Form::Ended => None,
+            };
+            let Some((line, bytes)) = read else { return Ok(None) };
+            if self.key_field.is_some() || !etcd::is_empty_range(&bytes) {
+                break (line, bytes);
+            }
         };
-        let Some((line, bytes)) = read else { return Ok(None) };
         let record = text(&bytes).and_then(|text| match self.key_field() {
             Some(field) => whole_object(line, text, field),
-            None => found(line, text),
+            None => key_and_value(line, text, self.form),
         });
         record.map(Some).map_err(|reason| RecordError::new(line, reason))
     }
@@ -194,6 +211,16 @@ impl JsonRecords {
                 let object = [&b"{\"entries\":[]"[..], &tail].concat();
                 serde_json::from_slice::<IgnoredAny>(&object).is_ok()
             }
+            Form::Kvs => {
+                let rest = serde_json::from_slice::<serde_json::Value>(
+                    &[&b"{\"kvs\":[]"[..], &tail].concat(),
+                );
+                if rest.as_ref().is_ok_and(|rest| rest["more"] == true) {
+                    let reason = "etcd has more keys than this dump; make it without --limit, or import only this part with `jq .kvs`";
+                    return Err(RecordError::new(self.line, reason));
+                }
+                rest.is_ok()
+            }
             Form::Array | Form::Objects | Form::Lines | Form::Ended => tail.trim_ascii().is_empty(),
         };
         self.form = Form::Ended;
@@ -231,19 +258,24 @@ fn on_line(line: u64, error: std::io::Error) -> RecordError {
 }
 
 /// The position of the first entry in the output of `get --prefix -w json`: `{"count":2,"entries":[`, or without the
-/// count.
-fn entries_start(text: &[u8]) -> Option<usize> {
+/// count. etcd prints `{"header":{…},"kvs":[`.
+fn entries_start(text: &[u8]) -> Option<(usize, Form)> {
     let mut rest = text.strip_prefix(b"{")?;
     loop {
         rest = rest.trim_ascii_start().strip_prefix(b"\"")?;
         let end = rest.iter().position(|byte| *byte == b'"')?;
         let (name, after) = rest.split_at(end);
         rest = after[1..].trim_ascii_start().strip_prefix(b":")?.trim_ascii_start();
-        if name == b"entries" {
-            return Some(text.len() - rest.strip_prefix(b"[")?.len());
-        }
-        let digits = rest.iter().take_while(|byte| byte.is_ascii_digit()).count();
-        rest = rest[digits..].trim_ascii_start().strip_prefix(b",").filter(|_| digits > 0)?;
+        let skipped = match name {
+            b"entries" | b"kvs" => {
+                let form = if name == b"kvs" { Form::Kvs } else { Form::Entries };
+                return Some((text.len() - rest.strip_prefix(b"[")?.len(), form));
+            }
+            b"header" => rest.iter().position(|byte| *byte == b'}')? + 1,
+            // etcd's JSON routes put numbers in quotes.
+            _ => rest.iter().take_while(|byte| byte.is_ascii_digit() || **byte == b'"').count(),
+        };
+        rest = rest[skipped..].trim_ascii_start().strip_prefix(b",").filter(|_| skipped > 0)?;
     }
 }
 
@@ -264,8 +296,7 @@ struct JsonRecord<'a> {
     _revision: Option<IgnoredAny>,
     #[serde(rename = "revisions")]
     _revisions: Option<IgnoredAny>,
-    #[serde(rename = "lease")]
-    _lease: Option<IgnoredAny>,
+    lease: Option<IgnoredAny>,
     #[serde(rename = "version")]
     _version: Option<IgnoredAny>,
     #[serde(rename = "height")]
@@ -298,7 +329,9 @@ fn syntax_error(error: &serde_json::Error, text: &str) -> String {
 fn whole_object(line: u64, text: &str, field: &str) -> Result<ParsedRecord, String> {
     let fields: BTreeMap<String, &RawValue> = serde_json::from_str(text)
         .map_err(|error| format!("expected a JSON object: {}", syntax_error(&error, text)))?;
-    let Some(key) = fields.get(field).map(|key| key.get()) else {
+    let Some(key) =
+        find_name(fields.keys(), field).and_then(|at| fields.values().nth(at)).map(|key| key.get())
+    else {
         return Err(format!("there is no field '{field}' in {}", shown(text.trim(), 60)));
     };
     let key = match key.as_bytes().first() {
@@ -312,6 +345,28 @@ fn whole_object(line: u64, text: &str, field: &str) -> Result<ParsedRecord, Stri
         }
     };
     Ok(ParsedRecord::new(Record { line, key: key.into_bytes(), value: text.trim().into() }))
+}
+
+/// An entry of etcd, or else a record whose key and value are text.
+fn key_and_value(line: u64, text: &str, form: Form) -> Result<ParsedRecord, String> {
+    let entry = text
+        .contains("\"mod_revision\"")
+        .then(|| serde_json::from_str::<etcd::Entry<'_>>(text).ok())
+        .flatten();
+    let is_etcds = form == Form::Kvs || entry.as_ref().is_some_and(etcd::Entry::has_etcds_order);
+    match entry.and_then(|entry| entry.decode(line)) {
+        Some(decoded) if is_etcds => Ok(decoded),
+        None if form == Form::Kvs => Err(format!(
+            "expected an entry of etcd with its key and value in base64, found {}",
+            shown(text.trim(), 60)
+        )),
+        Some(decoded) if form != Form::Entries && str::from_utf8(&decoded.record.key).is_ok() => {
+            let note = "the key and the value look like etcd's base64, but are stored as they are written; to have them \
+                        decoded, import the unchanged output of etcdctl";
+            Ok(ParsedRecord { note: Some(note.to_owned()), ..found(line, text)? })
+        }
+        Some(_) | None => found(line, text),
+    }
 }
 
 /// An object with the fields `key` and `value`.
@@ -349,5 +404,6 @@ fn found(line: u64, text: &str) -> Result<ParsedRecord, String> {
         _ => return Err("expected exactly one of value and value_base64".into()),
     };
     let is_entry = parsed.mod_revision.is_some();
-    Ok(ParsedRecord { earlier, is_entry, ..ParsedRecord::new(Record { line, key, value }) })
+    let note = parsed.lease.map(|_| etcd::LOSES_LEASE.to_owned());
+    Ok(ParsedRecord { earlier, is_entry, note, ..ParsedRecord::new(Record { line, key, value }) })
 }

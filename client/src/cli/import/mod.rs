@@ -2,6 +2,7 @@
 
 mod decode;
 mod dialect;
+mod etcd;
 mod guesses;
 mod input;
 mod json;
@@ -44,7 +45,7 @@ use syntax::{Header, Quotes, Syntax};
 /// Transactions on their way at once.
 const WINDOW: usize = 8;
 
-/// The most bytes of one transaction, if the genesis allows as many. Larger ones would delay the commits of all
+/// The most bytes of one transaction, if the cluster allows as many. Larger ones would delay the commits of all
 /// clients.
 const TRANSACTION_BYTES_MAX: usize = 256 << 10;
 

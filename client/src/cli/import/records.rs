@@ -396,6 +396,49 @@ mod tests {
         );
     }
 
+    fn parsed(text: &str, key: Option<&str>) -> Result<Vec<ParsedRecord>, RecordError> {
+        let syntax =
+            Syntax { quotes: None, header: Header::Assumed, key_field: key.map(str::to_owned) };
+        let options = Options { key, ..Options::default() };
+        let mut records = open_with(std::io::Cursor::new(text.to_owned()), options, &syntax, None)?;
+        std::iter::from_fn(|| records.read()).collect()
+    }
+
+    #[test]
+    fn the_case_of_a_keys_name_matters_only_where_it_tells_names_apart() {
+        for text in ["x,ID\n1,k\n", "ID,id\n1,k\n", r#"{"Id":"k"}"#, r#"{"ID":1,"id":"k"}"#] {
+            assert_eq!(parsed(text, Some("id")).unwrap()[0].record.key, b"k", "{text}");
+        }
+        assert!(parsed("ID,Id\n1,2\n", Some("id")).is_err());
+    }
+
+    #[test]
+    fn etcds_entries_are_decoded_in_every_arrangement_and_conclaves_are_not() {
+        let entry =
+            r#"{"key":"YWJj","create_revision":2,"mod_revision":2,"version":1,"value":"ZGVm"}"#;
+        let header = r#""header":{"cluster_id":1,"member_id":2,"revision":2,"raft_term":2}"#;
+        let dump = format!(r#"{{{header},"kvs":[{entry}],"count":1}}"#);
+        let pretty = format!("{:#}", dump.parse::<serde_json::Value>().unwrap());
+        let read = |text: &str| {
+            let found = parsed(text, None).unwrap().remove(0);
+            let (_, key, value) = texts(found.record);
+            (format!("{key}={value}"), found.note.is_some())
+        };
+        for text in [&dump, &pretty, &dump.replace(":2", ":\"2\""), &format!("[{entry}]"), entry] {
+            assert_eq!(read(text), ("abc=def".into(), false), "{text}");
+        }
+        assert_eq!(read(&entry.replace('}', r#","lease":7}"#)), ("abc=def".into(), true));
+        assert_eq!(read(&entry.replace(r#","value":"ZGVm""#, "")), ("abc=".into(), true));
+        assert_eq!(parsed(&format!("{{{header}}}"), None), Ok(Vec::new()));
+        let cut = parsed(&dump.replace("],", r#"],"more":true,"#), None).unwrap_err();
+        assert!(cut.reason.contains("--limit"), "{cut}");
+        let own =
+            r#"{"create_revision":2,"key":"YWJj","mod_revision":2,"value":"ZGVm","version":1}"#;
+        assert_eq!(read(own), ("YWJj=ZGVm".into(), true));
+        assert_eq!(read(&format!(r#"{{"entries":[{own}]}}"#)), ("YWJj=ZGVm".into(), false));
+        assert_eq!(read(r#"{"key":"k","value":"v","lease":"07"}"#), ("k=v".into(), true));
+    }
+
     #[test]
     fn a_bad_json_line_is_named_with_line_and_reason() {
         for (text, line, reason) in [

@@ -11,7 +11,7 @@ use super::guesses::{Doubt, header_is_record, quotes_join_rows};
 use super::quoting::{RowLines, StrictQuotes};
 use super::record::{FirstReleaseForm, ParsedRecord, Record, RecordError};
 use super::sample::Sample;
-use super::syntax::{Header, Quotes, Syntax};
+use super::syntax::{Header, Quotes, Syntax, find_name};
 use crate::text::shown;
 
 /// Texts in the key column of a row of sums, in the languages that users' spreadsheets have had so far.
@@ -106,6 +106,10 @@ impl Rows {
     fn take_header(&mut self, header: &csv::ByteRecord) -> Result<(), RecordError> {
         let header = csv::StringRecord::from_byte_record(header.clone())
             .map_err(|_| RecordError::new(self.header_line, not_utf8("the header")))?;
+        if header.as_slice().contains('\0') {
+            let reason = "the header has a NUL character; name the encoding, for instance --encoding utf-16le";
+            return Err(RecordError::new(self.header_line, reason));
+        }
         let written: Vec<String> = header.iter().map(str::to_owned).collect();
         let mut columns: Vec<String> = written.iter().map(|name| name.trim().to_owned()).collect();
         // A separator at the end of each row makes a column without a name.
@@ -127,9 +131,7 @@ impl Rows {
     }
 
     fn column(&self, name: &str) -> Result<usize, RecordError> {
-        let found = self.columns.iter().position(|column| column == name);
-        let found = found.or_else(|| self.columns.iter().position(|column| column == name.trim()));
-        found.ok_or_else(|| {
+        find_name(self.columns.iter(), name).ok_or_else(|| {
             let columns = self.columns.join("', '");
             let reason = format!("there is no column '{name}'; the header has '{columns}'");
             RecordError::new(self.header_line, reason)

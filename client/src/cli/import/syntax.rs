@@ -30,3 +30,18 @@ pub(super) enum Header {
     /// The file has no header, and these are the names.
     Given(Vec<String>),
 }
+
+/// The position of the column or field that the user means. Case and surrounding spaces matter only where they tell
+/// two names apart.
+pub(super) fn find_name<'a>(
+    names: impl Iterator<Item = &'a String> + Clone,
+    typed: &str,
+) -> Option<usize> {
+    let exact = |typed: &str| names.clone().position(|name| name == typed);
+    exact(typed).or_else(|| exact(typed.trim())).or_else(|| {
+        let typed = typed.trim().to_lowercase();
+        let mut alike =
+            names.clone().enumerate().filter(|(_, name)| name.trim().to_lowercase() == typed);
+        alike.next().filter(|_| alike.next().is_none()).map(|(position, _)| position)
+    })
+}

@@ -1,0 +1,67 @@
+//! The entries that `etcdctl get -w json` and etcd's JSON routes print, whose keys and values are base64.
+//!
+//! Outside their list `kvs` they have the same fields as the entries of `conclave get -w json`, which are text. Only the
+//! order of the fields tells the two apart.
+
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use serde_json::value::RawValue;
+
+use super::record::{ParsedRecord, Record};
+use crate::text::from_base64;
+
+/// The note for a key that had a lease where it came from.
+pub(super) const LOSES_LEASE: &str =
+    "this key had a lease, and is imported without one, so it will never expire";
+
+/// One of etcd's entries. etcd leaves out a value that is empty and a lease that is 0.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Entry<'a> {
+    #[serde(borrow)]
+    key: &'a RawValue,
+    create_revision: &'a RawValue,
+    mod_revision: &'a RawValue,
+    version: &'a RawValue,
+    value: Option<&'a RawValue>,
+    lease: Option<&'a RawValue>,
+}
+
+impl Entry<'_> {
+    /// Whether the fields are in the order in which etcd prints them.
+    pub(super) fn has_etcds_order(&self) -> bool {
+        let fields = [self.key, self.create_revision, self.mod_revision, self.version];
+        // All of them are slices of one text.
+        fields.into_iter().chain(self.value).is_sorted_by_key(|field| field.get().as_ptr())
+    }
+
+    /// The record with the decoded key and value; `None` unless both are base64.
+    pub(super) fn decode(&self, line: u64) -> Option<ParsedRecord> {
+        let decode = |raw: &RawValue| from_base64(&serde_json::from_str::<String>(raw.get()).ok()?);
+        let (key, value) = (decode(self.key)?, self.value.map_or(Some(Vec::new()), decode)?);
+        let note = if self.lease.is_some_and(|lease| lease.get().trim_matches('"') != "0") {
+            Some(LOSES_LEASE.to_owned())
+        } else {
+            value.is_empty().then(|| {
+                "this key gets an empty value; a dump made with --keys-only has no values"
+                    .to_owned()
+            })
+        };
+        Some(ParsedRecord {
+            is_entry: true,
+            note,
+            ..ParsedRecord::new(Record { line, key, value })
+        })
+    }
+}
+
+/// Whether this is etcd's response for a range without keys, which has no list at all.
+pub(super) fn is_empty_range(text: &[u8]) -> bool {
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Empty {
+        #[serde(rename = "header")]
+        _header: IgnoredAny,
+    }
+    text.trim_ascii_start().starts_with(b"{") && serde_json::from_slice::<Empty>(text).is_ok()
+}
