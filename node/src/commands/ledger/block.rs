@@ -12,12 +12,11 @@ use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::kv::{Answer, Compare, KeyValue, Operation, OperationResult};
-use conclave_consensus::execution::kv::{Row, Target, Transaction};
+use conclave_consensus::execution::kv::{Target, Transaction};
 use conclave_consensus::execution::ledger::{
-    BlockResult, StoredBlock, awaits_certified_state, certificate, floor, header,
-    stable_certificate, stored_block,
+    BlockResult, StoredBlock, certificate, floor, header, stable_certificate, stored_block,
 };
-use conclave_consensus::execution::storage::{StorageError, Table, TableReader as _};
+use conclave_consensus::execution::storage::{Table, TableReader as _};
 use data_encoding::{BASE64, HEXLOWER};
 use serde_json::{Value, json};
 use std::io::Write;
@@ -26,9 +25,6 @@ use std::sync::Arc;
 /// The version of a line of `ledger export`. Lines of version 1 did not name theirs, and lacked a part of what proves a
 /// block.
 pub(super) const EXPORT_VERSION: u64 = 2;
-
-/// Rows read at once.
-const ROWS_PER_READ: usize = 256;
 
 /// Prints one block: facts for people, everything as JSON.
 pub(super) fn show(
@@ -108,73 +104,9 @@ pub(super) fn export(
     Ok(ExitCode::Ok)
 }
 
-/// Says why the state of a ledger is of no use for now, if [`awaits_certified_state`].
-pub(super) const AWAITS_CERTIFIED_STATE: &str =
-    "a certified state is about to replace that of this ledger; start the node and let it finish";
-
 /// Prints a note beside the result. An error in printing it is ignored.
 fn note(text: &str) {
     let _ = writeln!(std::io::stderr(), "note: {text}");
-}
-
-/// Prints the present keys and values.
-pub(super) fn export_state(home: &Home, out: &mut impl Write) -> Result<ExitCode, CommandError> {
-    let storage = home.decided_ledger()?;
-    if awaits_certified_state(&*storage).map_err(unreadable)? {
-        return Err(CommandError::new(ExitCode::Error, AWAITS_CERTIFIED_STATE));
-    }
-    write_state(&storage, out).map(|_| ExitCode::Ok)
-}
-
-/// Writes keys and values in the order of keys, and returns their number.
-pub(in crate::commands) fn write_state(
-    storage: &Ledger,
-    out: &mut impl Write,
-) -> Result<u64, CommandError> {
-    let (mut from, mut keys) = (Vec::new(), 0);
-    loop {
-        let rows = storage.scan(Table::Store, &from, None, ROWS_PER_READ).map_err(unreadable)?;
-        for (key, row) in &rows {
-            if let Some(line) = state_line(key, row).map_err(unreadable)? {
-                writeln!(out, "{line}")?;
-                keys += 1;
-            }
-        }
-        let Some((last, _)) = rows.last().filter(|_| rows.len() == ROWS_PER_READ) else {
-            return Ok(keys);
-        };
-        // The least key above the last one read.
-        from = [last.as_slice(), &[0]].concat();
-    }
-}
-
-/// A row of the store as `conclave import` reads it. `None` for the rows in which that command notes its progress: in
-/// another cluster they would tell of imports that never ran there. `None` also for a key with a lease, such as a lock:
-/// without its lease it would never end.
-pub(in crate::commands) fn state_line(
-    key: &[u8],
-    row: &[u8],
-) -> Result<Option<Value>, StorageError> {
-    let Row { value, lease, .. } = Row::parse(row)?;
-    if lease.is_some() || is_import_progress(key, value) {
-        return Ok(None);
-    }
-    let mut line = bytes("key", key);
-    if let (Value::Object(line), Value::Object(value)) = (&mut line, bytes("value", value)) {
-        line.extend(value);
-    }
-    Ok(Some(line))
-}
-
-/// Whether this is a row in which `conclave import` notes its progress. Its key is a prefix that the client may write,
-/// `_import/` and a name; its value is an object of three fields.
-fn is_import_progress(key: &[u8], value: &[u8]) -> bool {
-    const NAME: &[u8] = b"_import/";
-    const FIELDS: [&str; 3] = ["digest", "finished", "records"];
-    key.windows(NAME.len()).any(|part| part == NAME)
-        && serde_json::from_slice::<serde_json::Map<String, Value>>(value).is_ok_and(|object| {
-            object.len() == 3 && FIELDS.iter().all(|field| object.contains_key(*field))
-        })
 }
 
 /// The lowest block: after a state transfer older ones may be missing.
@@ -392,18 +324,8 @@ fn key_value(entry: &KeyValue) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use super::{bytes, is_import_progress};
+    use super::bytes;
     use serde_json::json;
-
-    #[test]
-    fn only_import_progress_is_left_out_of_the_exported_state() {
-        let progress = br#"{"records":2,"digest":"00ff","finished":true}"#;
-        assert!(is_import_progress(b"_import/a.csv", progress));
-        assert!(is_import_progress(b"acme/_import/a.csv", progress));
-        assert!(!is_import_progress(b"acme/imports", progress));
-        assert!(!is_import_progress(b"_import/a.csv", b"{\"records\":2}"));
-        assert!(!is_import_progress(b"_import/a.csv", &[0xff]));
-    }
 
     #[test]
     fn valid_utf8_is_shown_as_text_and_other_bytes_as_base64() {

@@ -12,9 +12,10 @@ mod governance;
 mod rebuild;
 mod scratch;
 mod start;
+mod state;
 mod verify;
 
-pub(super) use block::{state_line, write_state};
+pub(super) use state::{StateCounts, write_state};
 pub(super) use extended::Extension;
 pub(super) use verify::fault_of;
 
@@ -158,7 +159,7 @@ pub fn run_to(args: LedgerArgs, out: &mut impl Write) -> Result<ExitCode, Comman
             block::show(&Home::load(&of.home)?, height.map(Sequence), of.output, out)
         }
         LedgerCommand::Export { home, state: true, .. } => {
-            block::export_state(&Home::load(&home)?, out)
+            state::export(&Home::load(&home)?, out)
         }
         LedgerCommand::Export { home, from, to, state: false } => {
             block::export(&Home::load(&home)?, Sequence(from), to.map(Sequence), out)

@@ -1,6 +1,6 @@
 //! `ledger verify`: checks everything in a ledger against what the genesis proves.
 
-use super::block::AWAITS_CERTIFIED_STATE;
+use super::state::AWAITS_CERTIFIED_STATE;
 use super::extended::Reach;
 use super::start::Start;
 use super::{Home, Output, height, in_use, print, scratch};

@@ -9,7 +9,7 @@
 mod report;
 mod survivor;
 
-use super::ledger::{Extension, Home, unreadable, write_state};
+use super::ledger::{Extension, Home, StateCounts, unreadable, write_state};
 use super::{CommandError, unwritable};
 use crate::new_file::NewFile;
 use crate::storage::{Layered, RocksStorage};
@@ -160,8 +160,8 @@ fn refuse_contradiction(
     Ok(())
 }
 
-/// Writes the keys to a new file, and returns their number.
-fn write_file(path: &Path, ledger: &Layered<RocksStorage>) -> Result<u64, CommandError> {
+/// Writes the keys to a new file.
+fn write_file(path: &Path, ledger: &Layered<RocksStorage>) -> Result<StateCounts, CommandError> {
     let refused = |error: std::io::Error| unwritable(path, &error);
     let mut out = BufWriter::new(NewFile::create(path, &[]).map_err(refused)?);
     let keys = write_state(ledger, &mut out)?;

@@ -1,6 +1,7 @@
 //! What a recovery found, what is certain about its result, and what the operators do next.
 
 use super::survivor::Survivor;
+use crate::commands::ledger::StateCounts;
 use conclave_consensus::common::quorum::{Faults, Quorums};
 use conclave_consensus::common::roster::Roster;
 use conclave_consensus::common::types::{ReplicaId, Sequence};
@@ -25,7 +26,7 @@ pub(super) struct Report<'a> {
     /// The highest slot that a journal holds and the result does not.
     pub(super) left_out: Option<Sequence>,
     pub(super) decided_only: bool,
-    pub(super) keys: u64,
+    pub(super) keys: StateCounts,
     pub(super) file: Option<&'a Path>,
 }
 
@@ -82,7 +83,9 @@ impl Report<'_> {
             "journals_needed": self.journals_needed(),
             "complete": self.doubt().is_none(),
             "reason": self.doubt(),
-            "keys": self.keys,
+            "keys": self.keys.written,
+            "left_out_leased_keys": self.keys.leased,
+            "left_out_progress_keys": self.keys.progress,
             "file": self.file.map(Path::to_string_lossy),
         })
     }
@@ -119,7 +122,10 @@ impl Report<'_> {
     }
 
     fn print_next_steps(&self, out: &mut impl Write) -> io::Result<()> {
-        let keys = self.keys;
+        if let Some(left_out) = self.keys.left_out() {
+            writeln!(out, "Keys left out: {left_out}.")?;
+        }
+        let keys = self.keys.written;
         let Some(file) = self.file.map(Path::display) else {
             return writeln!(out, "Keys in the result: {keys}. Add --out FILE to write them.");
         };
@@ -128,7 +134,11 @@ impl Report<'_> {
             out,
             "  1. Make a genesis with another name, and a new home for each replica and client."
         )?;
-        writeln!(out, "  2. Start the new cluster, and run as a client that may write all keys:")?;
+        writeln!(out, "  2. Start the new cluster, and run with an owner's home:")?;
+        writeln!(out, "     conclave propose recover {file}")?;
+        writeln!(out, "     Once the owners have approved that proposal:")?;
+        writeln!(out, "     conclave recover {file}")?;
+        writeln!(out, "     Or, without a vote, as a client that may write all keys:")?;
         writeln!(out, "     conclave import --prefix '' --layout jsonl {file}")?;
         writeln!(
             out,

@@ -2,31 +2,100 @@
 //! proven only when the whole snapshot has been read.
 
 use super::{Facts, SnapshotFile, describe};
-use crate::commands::ledger::state_line;
+use crate::commands::ledger::StateCounts;
 use crate::commands::snapshot_input::BUFFER_BYTES;
 use crate::commands::{CommandError, unwritable};
 use crate::new_file::NewFile;
 use conclave_consensus::common::membership::Genesis;
-use conclave_consensus::execution::snapshot_file::Part;
-use conclave_consensus::execution::storage::{StorageError, Table};
-use std::io::{BufWriter, IntoInnerError, Write as _};
+use conclave_consensus::execution::memory_storage::MemoryStorage;
+use conclave_consensus::execution::registry::Registry;
+use conclave_consensus::execution::snapshot_file::{Part, Summary};
+use conclave_consensus::execution::storage::{
+    Durability, Entry, Storage as _, StorageError, Table, WriteBatch,
+};
+use std::fs::File;
+use std::io::{self, BufReader, BufWriter, Read, Seek as _, Write as _};
 use std::path::Path;
 
 /// Checks the snapshot and writes its keys to a new file.
 pub(super) fn run(file: &Path, genesis: &Genesis, path: &Path) -> Result<Facts, CommandError> {
+    let refused = |error: io::Error| unwritable(path, &error);
     let snapshot = SnapshotFile::open(file)?;
-    let out = NewFile::create(path, &[]).map_err(|error| unwritable(path, &error))?;
-    let mut out = BufWriter::with_capacity(BUFFER_BYTES, out);
+    let out = NewFile::create(path, &[]).map_err(refused)?;
+    // The registry says which keys outlast their leases. It comes after the store, and a pipe cannot be read twice.
+    let mut store = Spool::beside(path).map_err(refused)?;
+    let mut registry = Spool::beside(path).map_err(refused)?;
     let summary = snapshot.read(genesis, &mut |part| {
-        let Part::Row(Table::Store, key, row) = part else { return Ok(()) };
-        let Some(line) = state_line(key, row)? else { return Ok(()) };
-        writeln!(out, "{line}").map_err(|error| StorageError {
+        let Part::Row(table @ (Table::Store | Table::Registry), key, row) = part else {
+            return Ok(());
+        };
+        let spool = if table == Table::Store { &mut store } else { &mut registry };
+        spool.push(key, row).map_err(|error| StorageError {
             operation: "write",
             location: path.display().to_string(),
             reason: error.to_string(),
         })
     })?;
-    let finished = out.into_inner().map_err(IntoInnerError::into_error).and_then(NewFile::finish);
-    finished.map_err(|error| unwritable(path, &error))?;
-    Ok(describe(&summary, genesis))
+    let counts = write(store, registry, out).map_err(refused)?;
+    let mut facts = describe(&Summary { keys: counts.written, ..summary }, genesis);
+    facts.push(("left_out_leased_keys", counts.leased.into()));
+    facts.push(("left_out_progress_keys", counts.progress.into()));
+    Ok(facts)
+}
+
+fn write(store: Spool, registry: Spool, out: NewFile) -> io::Result<StateCounts> {
+    let (tables, mut batch) = (MemoryStorage::default(), WriteBatch::default());
+    for entry in registry.into_rows()? {
+        let (key, row) = entry?;
+        batch.put(Table::Registry, key, row);
+    }
+    tables.write(batch, Durability::Buffered).map_err(io::Error::other)?;
+    let registry = Registry::load(&tables).map_err(io::Error::other)?;
+    let (mut out, mut counts) =
+        (BufWriter::with_capacity(BUFFER_BYTES, out), StateCounts::default());
+    for entry in store.into_rows()? {
+        let (key, row) = entry?;
+        if let Some(line) =
+            counts.line(&key, &row, registry.deployments()).map_err(io::Error::other)?
+        {
+            writeln!(out, "{line}")?;
+        }
+    }
+    out.into_inner()?.finish()?;
+    Ok(counts)
+}
+
+/// Rows in a temporary file without a name. Each key and each row follows its length.
+struct Spool {
+    file: BufWriter<File>,
+    rows: u64,
+}
+
+impl Spool {
+    fn beside(path: &Path) -> io::Result<Self> {
+        Ok(Self { file: BufWriter::new(tempfile::tempfile_in(path.with_file_name("."))?), rows: 0 })
+    }
+
+    fn push(&mut self, key: &[u8], row: &[u8]) -> io::Result<()> {
+        self.rows += 1;
+        for bytes in [key, row] {
+            self.file.write_all(&bytes.len().to_ne_bytes())?;
+            self.file.write_all(bytes)?;
+        }
+        Ok(())
+    }
+
+    fn into_rows(self) -> io::Result<impl Iterator<Item = io::Result<Entry>>> {
+        let mut file = BufReader::new(self.file.into_inner()?);
+        file.rewind()?;
+        Ok((0..self.rows).map(move |_| Ok((read_bytes(&mut file)?, read_bytes(&mut file)?))))
+    }
+}
+
+fn read_bytes(file: &mut impl Read) -> io::Result<Vec<u8>> {
+    let mut length = [0; size_of::<usize>()];
+    file.read_exact(&mut length)?;
+    let mut bytes = vec![0; usize::from_ne_bytes(length)];
+    file.read_exact(&mut bytes)?;
+    Ok(bytes)
 }

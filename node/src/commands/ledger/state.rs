@@ -1,0 +1,131 @@
+//! The keys and values that `ledger export --state`, `snapshot export` and `recover` write for another cluster, and the
+//! count of those that they leave out.
+
+use super::extended::Ledger;
+use super::{Home, unreadable};
+use crate::commands::{CommandError, tell};
+use conclave_config::ExitCode;
+use conclave_consensus::clients::call_json::bytes;
+use conclave_consensus::execution::governance::Deployments;
+use conclave_consensus::execution::kv::Row;
+use conclave_consensus::execution::ledger::awaits_certified_state;
+use conclave_consensus::execution::registry::Registry;
+use conclave_consensus::execution::storage::{Storage as _, StorageError, Table, TableReader as _};
+use serde_json::Value;
+use std::io::Write;
+
+/// Rows read at once.
+const ROWS_PER_READ: usize = 256;
+
+/// Says why the state of a ledger is of no use for now, if [`awaits_certified_state`].
+pub(super) const AWAITS_CERTIFIED_STATE: &str =
+    "a certified state is about to replace that of this ledger; start the node and let it finish";
+
+/// What became of the keys of a state.
+#[derive(Clone, Copy, Debug, Default)]
+pub(in crate::commands) struct StateCounts {
+    pub(in crate::commands) written: u64,
+    /// Keys that end with a lease, such as locks. Without their leases they would never end.
+    pub(in crate::commands) leased: u64,
+    /// Progress keys of imports. In another cluster they would tell of imports that never ran there.
+    pub(in crate::commands) progress: u64,
+}
+
+impl StateCounts {
+    /// Counts a row of the store, and returns its line for `conclave import` unless it is left out.
+    pub(in crate::commands) fn line(
+        &mut self,
+        key: &[u8],
+        row: &[u8],
+        applications: &Deployments,
+    ) -> Result<Option<Value>, StorageError> {
+        let Row { value, lease, .. } = Row::parse(row)?;
+        // The end of a lease does not remove a key that has come to belong to an application.
+        if lease.is_some() && !applications.guards(key) {
+            self.leased += 1;
+            return Ok(None);
+        }
+        if is_import_progress(key, value) {
+            self.progress += 1;
+            return Ok(None);
+        }
+        self.written += 1;
+        let mut line = bytes("key", key);
+        if let (Value::Object(line), Value::Object(value)) = (&mut line, bytes("value", value)) {
+            line.extend(value);
+        }
+        Ok(Some(line))
+    }
+
+    /// Names the keys that were left out, if there are any.
+    pub(in crate::commands) fn left_out(self) -> Option<String> {
+        let Self { leased, progress, .. } = self;
+        (leased + progress > 0)
+            .then(|| format!("{leased} with a lease, {progress} with the progress of an import"))
+    }
+}
+
+/// Prints the present keys and values.
+pub(super) fn export(home: &Home, out: &mut impl Write) -> Result<ExitCode, CommandError> {
+    let storage = home.decided_ledger()?;
+    if awaits_certified_state(&*storage).map_err(unreadable)? {
+        return Err(CommandError::new(ExitCode::Error, AWAITS_CERTIFIED_STATE));
+    }
+    let counts = write_state(&storage, out)?;
+    if let Some(left_out) = counts.left_out() {
+        tell(&format!("note: keys written: {}; left out: {left_out}", counts.written));
+    }
+    Ok(ExitCode::Ok)
+}
+
+/// Writes keys and values in the order of keys.
+pub(in crate::commands) fn write_state(
+    storage: &Ledger,
+    out: &mut impl Write,
+) -> Result<StateCounts, CommandError> {
+    let (mut from, mut counts) = (Vec::new(), StateCounts::default());
+    // A ledger that was never started has no registry either.
+    if storage.last(Table::Store, None).map_err(unreadable)?.is_none() {
+        return Ok(counts);
+    }
+    let registry = Registry::load(storage).map_err(unreadable)?;
+    loop {
+        let rows = storage.scan(Table::Store, &from, None, ROWS_PER_READ).map_err(unreadable)?;
+        for (key, row) in &rows {
+            if let Some(line) = counts.line(key, row, registry.deployments()).map_err(unreadable)? {
+                writeln!(out, "{line}")?;
+            }
+        }
+        let Some((last, _)) = rows.last().filter(|_| rows.len() == ROWS_PER_READ) else {
+            return Ok(counts);
+        };
+        // The least key above the last one read.
+        from = [last.as_slice(), &[0]].concat();
+    }
+}
+
+/// Whether this is a row in which `conclave import` notes its progress. Its key is a prefix that the client may write,
+/// `_import/` and a name; its value is an object of three fields.
+fn is_import_progress(key: &[u8], value: &[u8]) -> bool {
+    const NAME: &[u8] = b"_import/";
+    const FIELDS: [&str; 3] = ["digest", "finished", "records"];
+    key.windows(NAME.len()).any(|part| part == NAME)
+        && serde_json::from_slice::<serde_json::Map<String, Value>>(value).is_ok_and(|object| {
+            object.len() == 3 && FIELDS.iter().all(|field| object.contains_key(*field))
+        })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_import_progress;
+
+    #[test]
+    fn only_import_progress_is_left_out_of_the_exported_state() {
+        let progress = br#"{"records":2,"digest":"00ff","finished":true}"#;
+        assert!(is_import_progress(b"_import/a.csv", progress));
+        assert!(is_import_progress(b"acme/_import/a.csv", progress));
+        assert!(!is_import_progress(b"acme/imports", progress));
+        assert!(!is_import_progress(b"_import/a.csv", b"{\"records\":2}"));
+        assert!(!is_import_progress(b"_import/a.csv", &[0xff]));
+    }
+}
