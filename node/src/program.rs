@@ -64,7 +64,7 @@ enum Command {
     TransferLeadership(transfer_leadership::TransferLeadershipArgs),
     /// Save a replica's certified state in one file, check such a file, or restore it.
     Snapshot(snapshot::SnapshotArgs),
-    /// Inspect or rebuild the ledger of a stopped node.
+    /// Inspect the ledger of a node, or rebuild that of a stopped one.
     Ledger(ledger::LedgerArgs),
     /// Save the keys of a cluster that cannot go on, for a new cluster.
     ///

@@ -1,4 +1,4 @@
-//! Gives an order to the running replica of a home, over HTTP.
+//! Gives an order to the running replica of a home, or asks for its status, over HTTP.
 
 use super::CommandError;
 use conclave_config::ExitCode;
@@ -50,7 +50,7 @@ pub(super) fn post(
         return Err(CommandError::new(ExitCode::InvalidInput, message));
     };
     let order = serde_json::to_string(order).expect("an order has numbers and a signature");
-    let response = exchange(address, path, &order, silence_max).map_err(|error| {
+    let response = exchange(address, "POST", path, &order, silence_max).map_err(|error| {
         let message = format!("cannot reach the replica at {address}: {error}; is it running?");
         CommandError::new(ExitCode::Unreachable, message)
     })?;
@@ -64,8 +64,14 @@ pub(super) fn post(
     Err(CommandError::new(ExitCode::Refused, refusal))
 }
 
+/// The replica's `/status`; `None` if it does not respond with one.
+pub(super) fn status(address: SocketAddr, silence_max: Duration) -> Option<serde_json::Value> {
+    serde_json::from_str(&exchange(address, "GET", "/status", "", silence_max).ok()?.text()).ok()
+}
+
 fn exchange(
     address: SocketAddr,
+    method: &str,
     path: &str,
     body: &str,
     silence_max: Duration,
@@ -74,7 +80,7 @@ fn exchange(
     stream.set_read_timeout(Some(silence_max))?;
     // HTTP/1.0 has no chunked encoding, so a body of unknown length arrives as it is.
     let request = format!(
-        "POST {path} HTTP/1.0\r\nHost: {address}\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
+        "{method} {path} HTTP/1.0\r\nHost: {address}\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
         body.len()
     );
     stream.write_all(request.as_bytes())?;
