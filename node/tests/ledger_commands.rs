@@ -536,15 +536,12 @@ fn data_directories_are_for_their_user_alone() {
 }
 
 #[test]
-fn an_absent_locked_or_foreign_ledger_is_refused_with_the_reason() {
+fn an_absent_or_foreign_ledger_is_refused_with_the_reason() {
     let cluster = Cluster::new();
     let absent = run(cluster.path(), VERIFY).unwrap_err();
     assert!(absent.to_string().ends_with("a replica creates it when it first starts"), "{absent}");
     assert_eq!(absent.exit_code(), ExitCode::InvalidInput);
-    let storage = cluster.create(0);
-    let error = run(cluster.path(), VERIFY).unwrap_err();
-    assert!(matches!(error, CommandError::Open(OpenError::Locked { .. })), "{error}");
-    drop(storage);
+    drop(cluster.create(0));
     let (code, report) = json(cluster.path(), VERIFY);
     assert_eq!(
         (code, report["height"].as_u64()),

@@ -14,6 +14,7 @@ mod demo;
 mod disputes;
 mod doctor;
 mod etcd;
+mod exports;
 mod fairness;
 mod following;
 mod frames;

@@ -80,18 +80,16 @@ fn an_export_refuses_an_invalid_range_and_stops_where_the_ledger_ends() {
 }
 
 #[test]
-fn the_ledger_of_a_running_replica_cannot_be_opened_by_another_process() {
+fn the_ledger_of_a_running_replica_cannot_be_written_by_another_process() {
     let cluster = Cluster::start();
     let home = cluster.nodes[0].home.to_string_lossy().into_owned();
     let node = conclave_tests::binaries::conclave_node();
-    let outcome = conclave_tests::command::run(&node, ["ledger", "verify", "--home", &home]);
-    assert_ne!(outcome.code, 0, "{}", outcome.stdout);
     let outcome = conclave_tests::command::run(&node, ["start", "--home", &home]);
     assert_eq!(outcome.code, 6, "{}", outcome.stderr);
 }
 
 #[test]
-fn the_ledger_of_a_running_replica_cannot_be_opened_from_another_container() {
+fn the_ledger_of_a_running_replica_is_known_to_be_in_use_from_another_container() {
     let cluster = Cluster::start();
     let home = cluster.nodes[0].home.to_string_lossy().into_owned();
     let node = conclave_tests::binaries::conclave_node().to_string_lossy().into_owned();
@@ -107,7 +105,8 @@ fn the_ledger_of_a_running_replica_cannot_be_opened_from_another_container() {
          sysctl kernel.apparmor_restrict_unprivileged_userns=0), or leave the test out with --skip: {}",
         probe.stderr
     );
-    apart(&[&node, "ledger", "verify", "--home", &home]).exits(6).says(&["another container"]);
+    apart(&[&node, "ledger", "verify", "--home", &home]).succeeds();
+    apart(&[&node, "recover", &home]).exits(6).says(&["another container"]);
 }
 
 /// Every file that holds blocks: tables and blobs.

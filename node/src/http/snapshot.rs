@@ -37,7 +37,7 @@ pub(crate) const STALL_MAX: Duration = Duration::from_secs(60);
 
 /// Other replicas may acknowledge a write before this one knows that it is decided. A ready replica learns it within a
 /// round trip, or with Raft by its leader's next heartbeat.
-const NEWS_DELAY_MAX: Duration = Duration::from_millis(500);
+pub(crate) const NEWS_DELAY_MAX: Duration = Duration::from_millis(500);
 
 /// The request for a snapshot.
 #[derive(Serialize, Deserialize)]

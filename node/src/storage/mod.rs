@@ -36,6 +36,7 @@ mod layered;
 mod lengths;
 mod open;
 mod options;
+mod pinned;
 pub(crate) mod place;
 #[cfg(test)]
 mod power_loss_tests;
@@ -164,6 +165,8 @@ pub struct RocksStorage {
     reclaimer: OnceLock<Reclaimer>,
     /// Whether the instance is not in its place yet. A crash then discards all of it, so its writes need no log.
     is_draft: bool,
+    /// The files that `db` reads, if another process writes the instance. They are dropped after it.
+    pinned: Option<pinned::PinnedFiles>,
 }
 
 impl std::fmt::Debug for RocksStorage {
@@ -200,6 +203,7 @@ impl RocksStorage {
             opened,
             reclaimer,
             is_draft: false,
+            pinned: None,
         }
     }
 

@@ -3,6 +3,7 @@
 use super::cause::Cause;
 use super::families::Database;
 use super::options::{self, OpenMode};
+use super::pinned::PinnedFiles;
 use super::place::{InstanceDraft, is_half_replaced, is_vacant};
 use super::{
     CONSENTED_FORMAT, FACT_CLUSTER, FACT_FORMAT, FACT_KIND, FACTS, FORMAT, Kind, NEWEST_FORMAT,
@@ -237,6 +238,23 @@ impl RocksStorage {
         resources: &SharedResources,
     ) -> Result<(Self, Digest), OpenError> {
         Self::open_unchanged(kind, path, resources, OpenMode::Salvage)
+    }
+
+    /// As [`Self::open_read_only`], for a ledger that a replica has open. It stays as it is at this moment.
+    pub(crate) fn open_pinned(
+        path: &Path,
+        resources: &SharedResources,
+    ) -> Result<(Self, Digest), OpenError> {
+        let named = Named { kind: Kind::Ledger, path };
+        let mut pinned = PinnedFiles::of(path).map_err(|error| {
+            named.io(&format!(
+                "{error} (a running replica's files are kept open, and its log is copied to TMPDIR)"
+            ))
+        })?;
+        let (mut storage, cluster) = Self::open_read_only(Kind::Ledger, pinned.path(), resources)?;
+        pinned.remove_logs();
+        storage.pinned = Some(pinned);
+        Ok((storage, cluster))
     }
 
     fn open_unchanged(

@@ -85,10 +85,17 @@ pub(super) fn run(
         return Err(CommandError::new(ExitCode::InvalidInput, message));
     }
     let snapshot = audit.start.as_ref().map(Start::height);
-    if let Some(snapshot) = snapshot.filter(|it| bad.is_none() && audit.height < *it) {
-        bad = Some(format!(
-            "the export ends below block {snapshot} of the snapshot, which would prove it"
-        ));
+    if let Some(start) =
+        audit.start.as_ref().filter(|it| bad.is_none() && audit.height < it.height())
+    {
+        let snapshot = start.height();
+        if !home.is_some_and(|home| home.is_running) {
+            bad = Some(format!(
+                "the export ends below block {snapshot} of the snapshot, which would prove it"
+            ));
+        } else if !start.descends_from(audit.height, audit.chain.hash())? {
+            bad = Some(format!("the export does not lead to block {snapshot} of the snapshot"));
+        }
     }
     let certified = audit.chain.certified().map_or(0, |checkpoint| checkpoint.height.0);
     let root = audit.replay.state_root();

@@ -182,7 +182,10 @@ impl Home {
 
     fn try_extend(&self, ledger: &Arc<Ledger>) -> Result<Option<Reach>, String> {
         let text = |error: CommandError| error.to_string();
-        if awaits_certified_state(&**ledger).map_err(|error| error.to_string())? {
+        // A running replica executes its journal by itself.
+        if self.is_running
+            || awaits_certified_state(&**ledger).map_err(|error| error.to_string())?
+        {
             return Ok(None);
         }
         let records = self.journal().map_err(|error| error.without_advice())?.records;

@@ -1,5 +1,6 @@
-//! `conclave-node ledger`: looks at the ledger of a stopped node, which only `rebuild` changes. After a crash the last
-//! decided blocks are only in the journal, and the other commands take them from there (`extended`).
+//! `conclave-node ledger`: looks at the ledger of a node, which only `rebuild` changes. After a crash the last
+//! decided blocks are only in the journal, and the other commands take them from there (`extended`). They also work
+//! beside a node that runs (`running`).
 
 mod applications;
 mod audit;
@@ -10,13 +11,14 @@ mod diff;
 mod extended;
 mod governance;
 mod rebuild;
+mod running;
 mod scratch;
 mod start;
 mod state;
 mod verify;
 
-pub(super) use state::{StateCounts, write_state};
 pub(super) use extended::Extension;
+pub(super) use state::{StateCounts, write_state};
 pub(super) use verify::fault_of;
 
 use super::CommandError;
@@ -29,9 +31,10 @@ use conclave_consensus::execution::storage::{Storage, StorageError, Table};
 use conclave_crypto::digest::Digest;
 use serde_json::Value;
 use std::io::{ErrorKind, IsTerminal as _, Write};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-/// Looks at a ledger offline.
+/// Looks at a ledger.
 #[derive(Clone, Debug, clap::Args)]
 pub struct LedgerArgs {
     #[command(subcommand)]
@@ -77,7 +80,7 @@ enum LedgerCommand {
         /// The genesis file.
         #[arg(long, value_name = "FILE")]
         genesis: PathBuf,
-        /// Begin at the snapshot of this stopped replica, for an export of its pruned ledger.
+        /// Begin at the snapshot of this replica, for an export of its pruned ledger.
         #[arg(long, value_name = "DIR")]
         home: Option<PathBuf>,
         /// Begin at the state in this snapshot file.
@@ -130,7 +133,7 @@ pub(super) enum Output {
 /// Runs a command and says how the process ends: with [`ExitCode::Error`] where the ledger is not what it should be.
 ///
 /// # Errors
-/// When a home cannot be read, its node runs, or there is no such block.
+/// When a home cannot be read, there is no such block, or the node of a ledger to rebuild runs.
 pub fn run(args: LedgerArgs) -> Result<ExitCode, CommandError> {
     let stdout = std::io::stdout().lock();
     let mut out: Box<dyn Write> = if stdout.is_terminal() {
@@ -158,9 +161,7 @@ pub fn run_to(args: LedgerArgs, out: &mut impl Write) -> Result<ExitCode, Comman
         LedgerCommand::Show { of, height } => {
             block::show(&Home::load(&of.home)?, height.map(Sequence), of.output, out)
         }
-        LedgerCommand::Export { home, state: true, .. } => {
-            state::export(&Home::load(&home)?, out)
-        }
+        LedgerCommand::Export { home, state: true, .. } => state::export(&Home::load(&home)?, out),
         LedgerCommand::Export { home, from, to, state: false } => {
             block::export(&Home::load(&home)?, Sequence(from), to.map(Sequence), out)
         }
@@ -181,6 +182,9 @@ pub fn run_to(args: LedgerArgs, out: &mut impl Write) -> Result<ExitCode, Comman
 pub(super) struct Home {
     pub(super) replica: ReplicaId,
     data: PathBuf,
+    http_address: Option<SocketAddr>,
+    /// Whether a process had the ledger open when the command began.
+    is_running: bool,
     pub(super) genesis: Genesis,
     pub(super) protocol: Protocol,
     pub(super) resources: SharedResources,
@@ -203,6 +207,8 @@ impl Home {
         }
         Ok(Self {
             replica: config.replica,
+            is_running: holder(&Kind::Ledger.directory(&config.data)).is_some(),
+            http_address: config.http_address,
             data: config.data,
             protocol: genesis.protocol.parse()?,
             resources: SharedResources::new(config.block_cache_mb, config.write_buffer_mb),
@@ -216,13 +222,16 @@ impl Home {
 
     /// The ledger, which must be this cluster's.
     fn ledger(&self) -> Result<RocksStorage, CommandError> {
+        if self.is_running {
+            return self.running_ledger();
+        }
         let (storage, found) =
             RocksStorage::open_read_only(Kind::Ledger, &self.path(Kind::Ledger), &self.resources)?;
         self.accept(storage, found)
     }
 
     /// As [`Self::ledger`], but as a start finds it: a write-ahead log that a power failure garbled is read up to the
-    /// damage.
+    /// damage. The replica must be stopped.
     pub(super) fn salvaged_ledger(&self) -> Result<RocksStorage, CommandError> {
         let (storage, found) =
             RocksStorage::open_damaged(Kind::Ledger, &self.path(Kind::Ledger), &self.resources)?;

@@ -10,9 +10,10 @@ use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::message::BlockHeader;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::executor::Replay;
-use conclave_consensus::execution::ledger::{CertificateCheck, Chain};
+use conclave_consensus::execution::ledger::{CertificateCheck, Chain, header};
 use conclave_consensus::execution::own_snapshot::OwnSnapshot;
 use conclave_consensus::execution::staging::TransferTarget;
+use conclave_crypto::Digest;
 use std::path::Path;
 use tempfile::TempDir;
 
@@ -31,7 +32,9 @@ impl Start {
         (genesis, commits): (&Genesis, CertificateCheck<'_>),
         replay: &mut Replay<RocksStorage, Machine>,
     ) -> Result<Self, CommandError> {
-        let (ledger, replica) = (home.ledger()?, home.replica);
+        // The last blocks are not needed, and a replica that prunes would move its snapshot during a wait for them.
+        let ledger = if home.is_running { home.pinned_ledger() } else { home.ledger() }?;
+        let replica = home.replica;
         let Some((target, state)) = OwnSnapshot::open(&ledger).map_err(unreadable)? else {
             let message = format!("replica {replica} has no snapshot of its own; leave --home out");
             return Err(CommandError::new(ExitCode::InvalidInput, message));
@@ -77,6 +80,26 @@ impl Start {
         } else {
             chain.skip_to(&self.ledger, first)
         }
+    }
+
+    /// Whether the ledger's headers lead from the state down to an export's last block. A running replica may have taken
+    /// a newer snapshot since the export.
+    pub(super) fn descends_from(&self, last: Sequence, hash: Digest) -> Result<bool, CommandError> {
+        let mut parent = self.target.header.parent;
+        for height in (last.next().0..self.height().0).rev() {
+            match header(&self.ledger, Sequence(height)).map_err(unreadable)? {
+                Some(header) if header.hash() == parent => parent = header.parent,
+                Some(_) => return Ok(false),
+                None => {
+                    let message = format!(
+                        "the replica has pruned block {height} since the export; run `conclave-node snapshot save`, \
+                         export again, and audit with --snapshot"
+                    );
+                    return Err(CommandError::new(ExitCode::InvalidInput, message));
+                }
+            }
+        }
+        Ok(parent == hash)
     }
 
     /// Checks a block that the state already contains. The hashes of the blocks between them prove it, provided that

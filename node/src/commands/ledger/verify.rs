@@ -1,8 +1,8 @@
 //! `ledger verify`: checks everything in a ledger against what the genesis proves.
 
-use super::state::AWAITS_CERTIFIED_STATE;
 use super::extended::Reach;
 use super::start::Start;
+use super::state::AWAITS_CERTIFIED_STATE;
 use super::{Home, Output, height, in_use, print, scratch};
 use crate::commands::{CommandError, tell};
 use crate::journal;
@@ -31,6 +31,7 @@ pub(super) fn run(
 ) -> Result<ExitCode, CommandError> {
     let found = check(home, snapshot)?;
     if found.bad.is_some()
+        && !home.is_running
         && let Some(error) = in_use(&home.path(Kind::Ledger))
     {
         return Err(error);
@@ -99,7 +100,7 @@ fn check(home: &Home, snapshot: Option<&Path>) -> Result<Found, CommandError> {
         opened => opened?,
     };
     let mut found = check_ledger(home, &storage, snapshot)?;
-    if found.bad.is_none() {
+    if found.bad.is_none() && !home.is_running {
         found.bad = behind_journal(home, found.height)?;
     }
     if found.bad.is_none() {
