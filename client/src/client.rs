@@ -353,9 +353,45 @@ impl Client {
 
     /// Returns a warning once an answer has shown that the ledger is shorter than when a process of this home last used
     /// it, as after a restore from backups.
+    ///
+    /// If the ledger goes back while this client runs, its watches also end, and its reads and writes fail with
+    /// [`ClientError::Invalid`] from then on. Discard what was read, and connect again.
     #[must_use]
     pub fn ledger_went_back(&self) -> Option<&LedgerWentBack> {
         self.about.went_back.get()
+    }
+
+    /// The reason why the driver has dropped a request without a reply.
+    pub(crate) fn why_stopped(&self) -> ClientError {
+        self.about
+            .known
+            .borrow()
+            .halted
+            .as_ref()
+            .map_or(ClientError::Stopped, LedgerWentBack::error)
+    }
+
+    /// Waits until the ledger goes back under this client. Never returns if the client is closed first.
+    #[cfg(feature = "cli")]
+    pub(crate) async fn halted(&self) -> LedgerWentBack {
+        let mut known = self.known();
+        let why =
+            known.wait_for(|it| it.halted.is_some()).await.ok().and_then(|it| it.halted.clone());
+        match why {
+            Some(why) => why,
+            None => std::future::pending().await,
+        }
+    }
+
+    /// Waits until [`Self::ledger_went_back`] has a warning, for a command that may never reach its end.
+    #[cfg(feature = "cli")]
+    pub(crate) async fn until_went_back(&self) -> &LedgerWentBack {
+        loop {
+            match self.ledger_went_back() {
+                Some(warning) => return warning,
+                None => tokio::time::sleep(Duration::from_secs(1)).await,
+            }
+        }
     }
 
     /// The prefix of all keys that this client may write; empty if it may write any key. For a client that is not

@@ -5,6 +5,7 @@
 //! notice. The height is kept in a file beside the session file. That file is only a hint: if it is missing or cannot
 //! be written, a shorter ledger goes unnoticed.
 
+use conclave_consensus::clients::client::continuity::Loss;
 use conclave_consensus::common::types::Sequence;
 use conclave_crypto::digest::Digest;
 use serde::{Deserialize, Serialize};
@@ -14,6 +15,8 @@ use std::io::{self, Read as _, Seek as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
+
+use crate::error::ClientError;
 
 /// Bytes that are read of the file; a valid one is far shorter.
 const FILE_BYTES_MAX: u64 = 4096;
@@ -32,20 +35,39 @@ struct Record {
     height: u64,
 }
 
-/// The ledger is shorter than it was when an earlier process of this home used it.
+/// The ledger has lost blocks that were proven to this process, or to an earlier one of its home.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LedgerWentBack {
     /// The highest block that was proven to this home.
     pub proven: Sequence,
-    /// The height of the ledger that an answer now shows.
+    /// The height of the ledger that an answer now shows. It may have grown again since the loss.
     pub found: Sequence,
     /// The file that records the greatest proven height.
     pub file: PathBuf,
 }
 
+impl LedgerWentBack {
+    /// The error of each call of a client under which the ledger went back. No retry can succeed.
+    pub(crate) fn error(&self) -> ClientError {
+        ClientError::Invalid(format!(
+            "the ledger went back while this client ran, and at block {} lacks writes that the client has seen; ask the \
+             operators whether they restored backups, then restart this program and all that rely on it",
+            self.found
+        ))
+    }
+}
+
 impl fmt::Display for LedgerWentBack {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.found >= self.proven {
+            return write!(
+                f,
+                "the ledger went back, as after a restore from backups, and has grown again to block {}; writes that \
+                 were proven to this client may be lost, so ask the operators",
+                self.found
+            );
+        }
         write!(
             f,
             "the ledger went back, as after a restore from backups: it is at block {} now, and block {} was proven to \
@@ -93,6 +115,11 @@ impl ProvenHeight {
     /// The cell that is set when an answer shows that the ledger went back.
     pub(crate) fn went_back(&self) -> Arc<OnceLock<LedgerWentBack>> {
         self.went_back.clone()
+    }
+
+    /// Describes a loss that this process has noticed while it ran.
+    pub(crate) fn describe(&self, Loss { proven, found }: Loss) -> LedgerWentBack {
+        LedgerWentBack { proven, found, file: self.path.clone() }
     }
 
     /// Takes note of the block that answered an ordered request of this process.

@@ -1,7 +1,7 @@
 //! Watches: the changes of keys, complete, in order, and each confirmed by f+1 replicas.
 //!
 //! A watch goes on by itself across restarts of replicas, view changes and changes of members. While too few replicas
-//! can be reached it waits.
+//! can be reached it waits. It ends if [the ledger goes back](Client::ledger_went_back).
 
 use conclave_consensus::clients::client::watch::{
     Barrier, StreamId, UNREAD_BYTES_MAX, Update, WatchId, WatchOptions,
@@ -13,6 +13,7 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll, ready};
+use std::time::Instant;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::calls::CallFailure;
@@ -44,8 +45,8 @@ pub enum WatchError {
     /// Its next events are no longer kept. Read the keys again, and watch from the revision after that read.
     #[error("the next changes have been compacted; a watch can start at revision {0} or later")]
     Compacted(Revision),
-    /// The client was closed, or the replicas reject it.
-    #[error("the client was closed, or the replicas no longer admit it")]
+    /// The client was closed, the replicas reject it, or [the ledger went back](Client::ledger_went_back).
+    #[error("the client was closed, the replicas no longer admit it, or the ledger went back")]
     Stopped,
 }
 
@@ -134,7 +135,12 @@ impl Client {
     }
 
     async fn watch_barrier(&self) -> Result<Barrier, CallFailure> {
+        let called = Instant::now();
         let tip = self.first_page(&PageQuery::barrier()).await?.tip;
+        if self.consistency() == Consistency::Linearizable {
+            // The driver may have ended.
+            let _ = self.watch_commands().send(WatchCommand::Reached(called, tip));
+        }
         Ok(Barrier { revision: tip.revision, floor: tip.compacted })
     }
 }
@@ -196,7 +202,7 @@ impl WatchControl {
         let (reply, created) = oneshot::channel();
         self.added.fetch_add(1, Ordering::SeqCst);
         self.tell(WatchCommand::Add { stream: self.stream, watch, options, barrier, reply });
-        Ok(created.await.map_err(|_| ClientError::Stopped)?)
+        Ok(created.await.map_err(|_| self.client.why_stopped())?)
     }
 
     /// Ends a watch. Its updates that are queued already are still read.
@@ -222,8 +228,8 @@ impl WatchControl {
 }
 
 impl WatchStream {
-    /// Waits for the next update; `None` once the client is closed or the replicas reject it. Nothing is lost if the
-    /// future is dropped.
+    /// Waits for the next update; `None` once the client is closed, the replicas reject it or the ledger went back.
+    /// Nothing is lost if the future is dropped.
     pub async fn next(&mut self) -> Option<Update> {
         poll_fn(|context| self.poll_next(context)).await
     }

@@ -1,6 +1,7 @@
 //! Carries queries for blocks, histories and evidence to single replicas. The caller chooses the replica, checks the
 //! reply and keeps the time.
 
+use conclave_consensus::clients::client::continuity;
 use conclave_consensus::clients::frames::browse_wire::{Frame, Query, Reply};
 use conclave_consensus::common::membership::Member;
 use conclave_consensus::common::types::ReplicaId;
@@ -71,6 +72,9 @@ impl Driver {
 
     pub(super) fn on_browse_reply(&mut self, id: ReplicaId, bytes: &[u8]) {
         match Frame::<Reply>::decode(bytes, FRAME_BYTES_MAX) {
+            Ok(frame) if continuity::TOKENS.contains(&frame.token) => {
+                self.continuity.on_reply(id, &frame)
+            }
             Ok(Frame { token, body }) => {
                 if let Some(caller) = self.queries.remove(&(id, token)) {
                     let _ = caller.send(Ok(body));

@@ -19,6 +19,7 @@ use tracing::{debug, warn};
 
 use super::Driver;
 use super::bundling::Signing;
+use crate::proven_height::LedgerWentBack;
 
 /// The wait before a replica is asked again for the ends of epochs that lead to the members which it has announced.
 const ASK_AGAIN: Duration = Duration::from_millis(400);
@@ -34,6 +35,8 @@ pub(crate) struct Known {
     /// Whether `version` is announced, or no announcement can be expected.
     pub(crate) has_version: bool,
     pub(crate) signing: Signing,
+    /// Set once the ledger went back while this client ran.
+    pub(crate) halted: Option<LedgerWentBack>,
 }
 
 impl Known {
@@ -105,6 +108,7 @@ impl Driver {
         if members.digest() != self.known.borrow().chain.members().digest() {
             debug!(epoch = self.epochs.chain().newest().0, "the members have changed");
             self.needed = members.sizes().f_plus_one();
+            self.continuity.on_other_voters(self.needed, |id| members.key(id).is_some());
             self.connect_to(members.members());
             self.queries.retain(|(id, _), _| members.key(*id).is_some());
             self.stored.store(self.epochs.chain());

@@ -7,6 +7,7 @@
 
 mod browsing;
 mod bundling;
+mod continuity;
 mod epochs;
 mod pages;
 mod quorum_reads;
@@ -20,6 +21,7 @@ use conclave_consensus::clients::client::client_session::{
     ClientConfig, ClientSession, Completion, Destination, Event, RejectedSubmit, SessionState,
     SubmitError, Ticket,
 };
+use conclave_consensus::clients::client::continuity::Continuity;
 use conclave_consensus::clients::client::direct_reader::DirectReader;
 use conclave_consensus::clients::client::epoch_follower::EpochFollower;
 use conclave_consensus::clients::client::page_reader::PageReader;
@@ -106,6 +108,12 @@ pub(crate) enum Command {
     Page(PageRead),
     Browse(Browse),
     HandOnSession,
+    /// Another client of this process has noticed that the ledger went back.
+    #[cfg(feature = "cli")]
+    Halt(LedgerWentBack),
+    /// Has the ledger's height proven to a client that reads no keys, so that it notices if the ledger goes back.
+    #[cfg(feature = "cli")]
+    ReadHeight,
     Status {
         deadline: Instant,
         reply: oneshot::Sender<Vec<DetailedStatus>>,
@@ -172,6 +180,9 @@ pub(crate) struct Driver {
     contended: bool,
     /// The highest block that was proven to this home.
     proven: ProvenHeight,
+    continuity: Continuity,
+    /// Set once the ledger went back while this client ran.
+    halted: Option<LedgerWentBack>,
     session: Option<ClientSession>,
     faults: Faults,
     /// Whether callers may want receipts.
@@ -191,7 +202,7 @@ pub(crate) struct Driver {
     deadlines: BTreeSet<(Instant, Ticket)>,
     pending_status: BTreeMap<u64, PendingStatus>,
     direct_reader: DirectReader<ReadCaller>,
-    quorum_reader: QuorumReader<ReadReply>,
+    quorum_reader: QuorumReader<(Instant, ReadReply)>,
     page_reader: PageReader<PageRead>,
     queries: Queries,
     surveys: Surveys,
@@ -230,6 +241,7 @@ impl Driver {
             is_current: observes,
             has_version: observes,
             signing: Signing::default(),
+            halted: None,
         };
         let quorum_reader = quorum_reads::reader(&home, &chain);
         let page_reader = pages::reader(&home, &chain);
@@ -254,6 +266,8 @@ impl Driver {
             home_busy: false,
             contended: false,
             proven,
+            continuity: Continuity::new(needed),
+            halted: None,
             session: None,
             faults,
             receipts,
@@ -325,6 +339,7 @@ impl Driver {
                     return;
                 }
             }
+            self.serve_continuity();
             self.submit_waiting();
             self.send_gathered();
             self.serve_direct_reads();
@@ -368,7 +383,7 @@ impl Driver {
     }
 
     fn hand_on_session(&self) {
-        let session = self.session.as_ref().filter(|_| self.hands_on);
+        let session = self.session.as_ref().filter(|_| self.hands_on && self.halted.is_none());
         if let (Some(slot), Some(handover)) =
             (&self.slot, session.and_then(ClientSession::handover))
             && let Err(error) = slot.hand_on(&handover)
@@ -420,6 +435,10 @@ impl Driver {
             Command::Page(read) => self.read_page(read),
             Command::Browse(browse) => self.browse(browse),
             Command::HandOnSession => self.hands_on = true,
+            #[cfg(feature = "cli")]
+            Command::Halt(why) => self.halt(why),
+            #[cfg(feature = "cli")]
+            Command::ReadHeight => self.read_height(),
             Command::Status { deadline, reply } => {
                 let token = self.next_token;
                 self.next_token += 1;
@@ -576,6 +595,7 @@ impl Driver {
                 replica.down = None;
                 replica.heard = Some(Instant::now());
                 debug!(replica = id.0, "connected");
+                self.continuity.on_connected(id);
                 replica.will_announce = version.has(Feature::Epochs) && !self.observes;
                 if replica.will_announce {
                     replica.link.queue(epoch_wire::FOLLOW);
@@ -598,6 +618,9 @@ impl Driver {
                 replica.down = Some(down);
                 replica.will_announce = false;
                 self.epochs.on_disconnected(id);
+                if replica.connected {
+                    self.continuity.on_disconnected(id, self.watching.watches.newest(), now_ms);
+                }
                 if std::mem::take(&mut replica.connected)
                     && let Some(session) = &mut self.session
                 {
@@ -694,6 +717,11 @@ impl Driver {
     fn on_completed(&mut self, completion: Completion) {
         let Some(caller) = self.callers.remove(&completion.ticket) else { return };
         self.deadlines.remove(&(caller.deadline, completion.ticket));
+        self.continuity.on_block(self.ms_at(caller.called), &completion.proof.block.header);
+        if let Err(error) = self.check_continuity() {
+            let _ = caller.reply.send(Err(Self::in_flight(error, caller.writes)));
+            return;
+        }
         let is_inherited = completion.proof.request.key().number.is_salted();
         let height = completion.proof.block.header.height;
         if is_inherited {
@@ -791,6 +819,9 @@ impl Driver {
         self.reads_on_time(now);
         self.epochs_on_time(now);
         self.watching.watches.on_tick(now_ms);
+        if self.halted.is_none() {
+            self.continuity.on_tick(self.watching.watches.newest(), now_ms);
+        }
         let late = self.pending_status.iter().filter(|(_, question)| question.deadline <= now);
         for token in late.map(|(token, _)| *token).collect::<Vec<_>>() {
             self.answer_question(token);

@@ -64,9 +64,12 @@ impl Driver {
                 }
                 PageEvent::Done(read, outcome) => {
                     if let (Freshness::Linearizable, Ok(paged)) = (read.freshness, &outcome) {
-                        self.proven.read(paged.tip.height);
+                        let height = paged.tip.height;
+                        self.proven.read(height);
+                        self.continuity.on_result(self.ms_at(read.called), height, height);
                     }
-                    (read, outcome.map(Some).map_err(CallFailure::from))
+                    let checked = self.check_continuity().map_err(CallFailure::from);
+                    (read, checked.and_then(|()| Ok(Some(outcome?))))
                 }
                 PageEvent::Unproven(read) if read.freshness == Freshness::Linearizable => {
                     (read, Ok(None))

@@ -11,7 +11,7 @@ use super::reads::{Read, ReadReply};
 use crate::shared_home::SharedHome;
 
 /// A reader for the newest voters of this chain.
-pub(super) fn reader(home: &SharedHome, chain: &EpochChain) -> QuorumReader<ReadReply> {
+pub(super) fn reader(home: &SharedHome, chain: &EpochChain) -> QuorumReader<(Instant, ReadReply)> {
     let timeout_ms = home.genesis.limits.view_change_timeout_ms;
     QuorumReader::new(Arc::clone(chain.members()), timeout_ms, rand::random::<u16>().into())
 }
@@ -21,7 +21,7 @@ impl Driver {
     pub(super) fn read_from_quorum(&mut self, read: Read) {
         let Read { operations, called, deadline, reply, .. } = read;
         let latest_ms = self.ms_at(called + deadline.saturating_duration_since(called) / 2);
-        self.quorum_reader.read(reply, operations, latest_ms, self.now_ms());
+        self.quorum_reader.read((called, reply), operations, latest_ms, self.now_ms());
     }
 
     /// Tells the reader which voters it can ask, after a connection or the members have changed.
@@ -44,11 +44,12 @@ impl Driver {
         while let Some(event) = self.quorum_reader.poll() {
             match event {
                 ReadEvent::Ask(id, question) => self.queue(id, &read_wire::encode(&question)),
-                ReadEvent::Agreed(reply, Agreed { state, ceiling }) => {
+                ReadEvent::Agreed((called, reply), Agreed { state, ceiling }) => {
                     self.proven.quorum_read(state.height, ceiling);
-                    let _ = reply.send(Ok(Some(state)));
+                    self.continuity.on_result(self.ms_at(called), state.height, ceiling);
+                    let _ = reply.send(self.check_continuity().map(|()| Some(state)));
                 }
-                ReadEvent::Order(reply) => drop(reply.send(Ok(None))),
+                ReadEvent::Order((_, reply)) => drop(reply.send(Ok(None))),
             }
         }
     }

@@ -138,8 +138,13 @@ impl Driver {
                 DirectEvent::Done(caller, state) => {
                     if caller.consistency != Consistency::Stale {
                         self.proven.read(state.height);
+                        self.continuity.on_result(
+                            self.ms_at(caller.called),
+                            state.height,
+                            state.height,
+                        );
                     }
-                    (caller, Ok(Some(state)))
+                    (caller, self.check_continuity().map(|()| Some(state)))
                 }
                 DirectEvent::Order(caller) => (caller, Ok(None)),
                 DirectEvent::NotReadOnly(caller) => {

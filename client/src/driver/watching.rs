@@ -4,9 +4,11 @@ use conclave_consensus::clients::client::watch::{
     Action, Barrier, Replicas, StreamId, Update, WatchId, WatchOptions, Watches,
 };
 use conclave_consensus::clients::frames::feed_wire::{HEARTBEAT_MS, Report};
+use conclave_consensus::clients::frames::page_wire::Tip;
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::execution::kv::call::Revision;
 use std::collections::BTreeMap;
+use std::time::Instant;
 use tokio::sync::{mpsc, oneshot};
 use tracing::warn;
 
@@ -30,6 +32,8 @@ pub(crate) enum WatchCommand {
     /// Updates of this size were read.
     Read(StreamId, u64),
     Close(StreamId),
+    /// A linearizable barrier that began at this time has found this state.
+    Reached(Instant, Tip),
     /// The barrier that the driver started has ended; `None` if it failed.
     Barrier(Option<Barrier>),
     /// It failed because the replicas reject this client, which ends all streams.
@@ -83,7 +87,7 @@ impl Driver {
                 readers.insert(stream, Reader { updates, start_barrier, added: 0 });
             }
             WatchCommand::Add { stream, watch, options, barrier, reply } => {
-                if let Some(reader) = readers.get_mut(&stream) {
+                if let Some(reader) = readers.get_mut(&stream).filter(|_| self.halted.is_none()) {
                     reader.added += 1;
                     // A caller that gave up has dropped its end.
                     let _ = reply.send(watches.add(stream, watch, options, barrier, now_ms));
@@ -98,12 +102,20 @@ impl Driver {
                 readers.remove(&stream);
                 watches.close(stream);
             }
-            WatchCommand::Barrier(barrier) => watches.on_barrier(barrier, now_ms),
-            WatchCommand::Rejected => {
-                std::mem::take(readers).into_keys().for_each(|stream| watches.close(stream));
-                watches.on_barrier(None, now_ms);
+            WatchCommand::Reached(called, tip) => {
+                self.continuity.on_barrier(self.ms_at(called), tip.height, tip.revision)
             }
+            WatchCommand::Barrier(barrier) => watches.on_barrier(barrier, now_ms),
+            WatchCommand::Rejected => self.end_streams(),
         }
+    }
+
+    /// Ends all streams with their watches.
+    pub(super) fn end_streams(&mut self) {
+        let now_ms = self.now_ms();
+        let Watching { watches, readers, .. } = &mut self.watching;
+        std::mem::take(readers).into_keys().for_each(|stream| watches.close(stream));
+        watches.on_barrier(None, now_ms);
     }
 
     pub(super) fn on_feed_report(&mut self, id: ReplicaId, frame: &[u8], now_ms: u64) {

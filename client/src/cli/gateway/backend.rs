@@ -3,10 +3,13 @@
 use conclave_consensus::clients::client::watch::{Update, WatchId, WatchOptions};
 use conclave_consensus::execution::kv::call::{Call, CallError, LeaseId, Reply, Revision};
 use conclave_etcd::{Cluster, ClusterError, MayHold, Pending, RenewedLease, TimeToLive, Watches};
+use std::convert::Infallible;
 use std::task::{Context, Poll};
 
 use crate::calls::{CallFailure, Called};
+use crate::cli::output::warn;
 use crate::client::Client;
+use crate::driver::Command;
 use crate::error::ClientError;
 use crate::lease::{self, Lease};
 use crate::watch::{WatchControl, WatchStream};
@@ -20,6 +23,33 @@ pub(super) struct Backend {
 }
 
 struct Stream(WatchControl, WatchStream);
+
+impl Backend {
+    /// Warns if the ledger went back. If that happens while the gateway runs, both clients refuse all calls from then on.
+    ///
+    /// The gateway does not exit then. Once it was started again, etcd's clients would resume their watches at revisions
+    /// of the lost history, and skip events. A refusal ends those watches.
+    pub(super) async fn guard(&self) -> Infallible {
+        let warning = async {
+            let warning = tokio::select! {
+                warning = self.calls.until_went_back() => warning,
+                warning = self.control.until_went_back() => warning,
+            };
+            warn(&warning.to_string());
+        };
+        let halt = async {
+            let (why, other) = tokio::select! {
+                why = self.calls.halted() => (why, &self.control),
+                why = self.control.halted() => (why, &self.calls),
+            };
+            // A client that is closed refuses all calls anyway.
+            let _ = other.tell(Command::Halt(why.clone())).await;
+            warn(&format!("the gateway refuses all requests: {}", why.error()));
+        };
+        tokio::join!(warning, halt);
+        std::future::pending().await
+    }
+}
 
 impl Cluster for Backend {
     fn call(&self, call: Call) -> Pending<'_, Reply> {

@@ -58,6 +58,7 @@ impl Gateway {
         }
         tokio::select! {
             never = server.serve(Box::new(backend.clone()), identity) => match never {},
+            never = backend.guard() => match never {},
             ended = end_of_stdin(), if self.stop_on_eof => ended?,
         }
         tokio::join!(backend.calls.close(), backend.control.close());

@@ -12,6 +12,7 @@ use super::liars::Liars;
 use super::picture::picture;
 use crate::cli::health::findings::Cluster;
 use crate::client::Client;
+use crate::driver::Command;
 
 /// The pause between two pictures.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -42,7 +43,10 @@ impl Feed {
                 let cluster = Cluster::now(client.genesis(), &rows);
                 let picture =
                     picture(&client.genesis().name, &cluster, &self.liars.hear(&rows), height);
-                height = cluster.height();
+                if std::mem::replace(&mut height, cluster.height()) != height {
+                    // A status proves nothing. If the client is closed, the next one fails too.
+                    let _ = client.tell(Command::ReadHeight).await;
+                }
                 self.pictures.send_replace(picture.to_string().into());
             }
             let _ = tokio::time::timeout(PAUSE, self.opened.notified()).await;

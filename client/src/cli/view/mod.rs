@@ -83,7 +83,11 @@ impl View {
         if self.open {
             page.open()?;
         }
-        page.serve(client, None).await?;
+        tokio::select! {
+            served = page.serve(client.clone(), None) => served?,
+            // Open pages would go on showing keys and blocks that are gone.
+            why = client.halted() => return Err(why.error().into()),
+        }
         Ok(ExitCode::Ok)
     }
 }

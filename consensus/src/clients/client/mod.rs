@@ -3,6 +3,7 @@
 //! A [`client_session`] numbers requests and counts the replicas that vouch for a result. An [`epoch_follower`] keeps
 //! track of members and limits, and [`watch`] confirms the changes of keys that replicas push. [`header_claims`] weighs
 //! the headers that replicas name for an earlier block, and a [`header_chain`] proves those that too few can attest.
+//! [`continuity`] notices that the ledger went back.
 //!
 //! Three readers read without a block. All know the voters by `read_voters`, and count their replies in a `read_tally`.
 //!
@@ -13,6 +14,7 @@
 //! | [`page_reader`]   | keys at a revision where replicas may lie                             |
 
 pub mod client_session;
+pub mod continuity;
 pub mod direct_reader;
 pub mod epoch_follower;
 pub mod header_chain;

@@ -225,6 +225,12 @@ impl Watches {
         self.deliver(channel, changes, until);
     }
 
+    /// The highest revision that is proven to exist.
+    #[must_use]
+    pub fn newest(&self) -> Revision {
+        self.newest
+    }
+
     /// When [`Self::on_tick`] is due.
     #[must_use]
     pub fn next_tick_ms(&self) -> Option<u64> {
