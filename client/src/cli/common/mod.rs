@@ -240,8 +240,20 @@ pub(super) async fn closing<T, E: Into<Failure>>(
     client: &Client,
     answer: impl Future<Output = Result<T, E>>,
 ) -> Result<T, Failure> {
-    let answer = answer.await;
-    close(client).await;
+    let mut answer = std::pin::pin!(answer);
+    let answer = tokio::select! {
+        answer = &mut answer => {
+            close(client).await;
+            answer
+        }
+        // A watch or a lock may never end, so its warning cannot wait for that.
+        went_back = client.until_went_back() => {
+            warn(&went_back.to_string());
+            let answer = answer.await;
+            client.close().await;
+            answer
+        }
+    };
     answer.map_err(E::into)
 }
 
