@@ -51,3 +51,4 @@ mod traitors;
 mod vectors;
 mod view;
 mod watch;
+mod went_back;
