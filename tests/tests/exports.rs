@@ -1,12 +1,18 @@
 //! Copies of a ledger: what they leave out, and how they are made and checked beside a running replica.
 
 use crate::pruning::pruning_after;
+use conclave_tests::node::Node;
 use conclave_tests::{Cluster, Outcome, Setup, Workload, binaries, command, wait};
 use std::fs;
 use std::path::Path;
 
 fn node(words: &[&str]) -> Outcome {
     command::run(&binaries::conclave_node(), words)
+}
+
+/// As [`Node::ledger`], which is for stopped replicas.
+fn ledger(replica: &Node, command: &str, more: &[&str]) -> Outcome {
+    node(&[&["ledger", command, "--home", &text(&replica.home)], more].concat())
 }
 
 fn text(path: &Path) -> String {
@@ -26,7 +32,7 @@ fn all_exports_write_the_same_lasting_keys_and_count_the_others() {
     let last = "{\"key\":\"z\",\"value\":\"1\"}\n";
     cluster.conclave_with_input(0, &["import", "-", "--name", "n"], last).succeeds();
 
-    let exported = cluster.nodes[0].ledger("export", &["--state"]).succeeds();
+    let exported = ledger(&cluster.nodes[0], "export", &["--state"]).succeeds();
     assert_eq!(exported.stdout, last.replace('z', "bank/acme") + last);
     let left_out = "left out: 1 with a lease, 1 with the progress of an import";
     assert!(exported.stderr.contains(left_out), "{exported:?}");
@@ -57,14 +63,14 @@ fn a_ledger_is_checked_under_load_while_it_is_pruned(setup: Setup) {
         (replica.status_number("floor")? > 1).then_some(()).ok_or_else(String::new)
     });
     let height = replica.status_number("height").expect("its status");
-    let found = replica.ledger("verify", &["-w", "json"]).succeeds().json();
+    let found = ledger(replica, "verify", &["-w", "json"]).succeeds().json();
     assert!(found["height"].as_u64() >= Some(height), "{found}");
-    replica.ledger("show", &[]).succeeds();
-    replica.ledger("diff", &["--other", &text(&cluster.nodes[1].home)]).succeeds();
+    ledger(replica, "show", &[]).succeeds();
+    ledger(replica, "diff", &["--other", &text(&cluster.nodes[1].home)]).succeeds();
     let (blocks, genesis) = (text(&cluster.scratch("blocks")), text(&cluster.genesis()));
     let audit = || {
-        fs::write(&blocks, replica.ledger("export", &[]).succeeds().stdout).expect("our own file");
-        replica.ledger("audit", &[&blocks, "--genesis", &genesis])
+        fs::write(&blocks, ledger(replica, "export", &[]).succeeds().stdout).expect("our own file");
+        ledger(replica, "audit", &[&blocks, "--genesis", &genesis])
     };
     // This replica keeps so few blocks that it may prune past the export. That must not be called a bad ledger.
     let audited = audit();
