@@ -49,7 +49,6 @@ pub mod random;
 pub mod run;
 pub mod scenario;
 pub mod story;
-mod structure;
 pub mod twins;
 pub mod world;
 

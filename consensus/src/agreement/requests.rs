@@ -410,9 +410,7 @@ impl RequestQueue {
         self.turns.clear();
         self.unproposed = 0;
         self.shares = Shares::default();
-        // The clients keep their order. Otherwise short epochs would serve only those with the lowest keys.
-        let mut clients: Vec<ClientId> = self.lanes.keys().copied().collect();
-        clients.sort_by_key(|client| self.lanes[client].turn);
+        let clients: Vec<ClientId> = self.lanes.keys().copied().collect();
         for client in clients {
             let Some(lane) = self.lanes.get_mut(&client) else { continue };
             lane.forwarded.clear();

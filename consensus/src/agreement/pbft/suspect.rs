@@ -416,9 +416,7 @@ impl Pbft {
             && next > self.changes.last_proposal
             && self.log.get(&next).is_some_and(|it| {
                 it.prepared.is_none()
-                    && it
-                        .proposed_body()
-                        .is_some_and(|batch| !self.core.is_timely(batch, self.suspicion.timeout_ms))
+                    && it.proposed_body().is_some_and(|batch| !self.core.is_timely(batch))
             });
         if vain {
             reached!("a primary whose proposal nobody accepts gives up its view");

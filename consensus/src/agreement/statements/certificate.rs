@@ -129,9 +129,7 @@ pub(crate) fn check_signers(
     count: usize,
     keys: &Keys,
 ) -> Result<(), CertificateError> {
-    let ordered = signatures.windows(2).all(|pair| {
-        pair[0].0 < pair[1].0 || (pair[0].0 == pair[1].0 && mistake!("signer-counted-twice"))
-    });
+    let ordered = signatures.windows(2).all(|pair| pair[0].0 < pair[1].0);
     let members = signatures.iter().all(|(id, _)| keys.contains_key(id));
     if signatures.len() == count && ordered && members {
         Ok(())
@@ -199,9 +197,7 @@ pub(crate) fn check_quorum(
     keys: &Keys,
 ) -> Result<(), CertificateError> {
     // Correct replicas vote nil in every round that fails, so a quorum of such votes proves nothing.
-    if statement.epoch != membership.epoch
-        || (statement.is_nil() && !mistake!("nil-quorum-is-a-proof"))
-    {
+    if statement.epoch != membership.epoch || statement.is_nil() {
         return Err(CertificateError::Subject);
     }
     check_signers(signatures, membership.sizes().quorum(), keys)

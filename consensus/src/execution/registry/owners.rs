@@ -73,8 +73,7 @@ impl Update<'_> {
 
     pub(super) fn check_owns(&self, sender: ClientId, replica: ReplicaId) -> Result<(), Denial> {
         self.replica(replica)?;
-        let owns = self.state.owner_of(replica) == Some(sender)
-            || (mistake!("owner-of-another-replica") && self.state.owners().contains(&sender));
+        let owns = self.state.owner_of(replica) == Some(sender);
         if owns { Ok(()) } else { Err(Denial::NotOwnerOf(replica)) }
     }
 
