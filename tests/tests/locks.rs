@@ -35,6 +35,7 @@ fn after_a_signal_no_process_of_a_command_is_left() {
     let users = Users { cluster: &cluster, started: Cell::new(0) };
     users.clean_up();
     users.pause_the_holder();
+    users.kill_the_holder_with_its_watchdog();
     users.interrupt_a_watch();
     users.lose_the_lock_on_a_terminal();
 }
@@ -167,6 +168,20 @@ impl Users<'_> {
         let mut starter = self.lock("e", "exec 3<&0; cat <&3 & echo $!");
         let [server] = first_words(&starter);
         assert_eq!((starter.ends(), is_running(&server)), (Some(0), true));
+    }
+
+    fn kill_the_holder_with_its_watchdog(&self) {
+        let script =
+            format!("tail -f /dev/null --pid {} & echo $! $PPID; wait", std::process::id());
+        let holder = self.lock("h", &format!("trap 'echo ready' INT; {script}; wait"));
+        let [worker, watchdog] = first_words(&holder);
+        // Once it forwards signals, `conclave` has finished starting the job.
+        holder.signal(Signal::INT);
+        holder.prints("ready");
+        holder.signal(Signal::STOP);
+        kill(&watchdog);
+        holder.signal(Signal::KILL);
+        until_dead(&worker);
     }
 
     fn pause_the_holder(&self) {

@@ -11,6 +11,7 @@
 //! A [`Job`] finds these [`processes`], signals them and waits for them. The [`watchdog`] kills them if `conclave`
 //! cannot, because it is dead or paused. Both are subreapers, so either one ends the job if the other is killed.
 
+mod backstop;
 mod processes;
 mod signals;
 pub(crate) mod watchdog;
@@ -24,6 +25,7 @@ use std::time::Duration;
 use tokio::signal::unix::{self, SignalKind};
 
 use crate::cli::output::{Failure, note};
+use backstop::Backstop;
 use processes::Tree;
 pub(super) use signals::Interrupts;
 use watchdog::Watchdog;
@@ -41,6 +43,7 @@ pub(super) struct Job {
     /// The watchdog's process, or the command's if there is no watchdog.
     child: Pid,
     watchdog: Option<Watchdog>,
+    backstop: Option<Backstop>,
     tree: Tree,
     /// Tells when any child of this process ends.
     exits: unix::Signal,
@@ -62,10 +65,22 @@ impl Job {
     pub(super) fn start(command: Command, options: Options) -> Result<Self, Failure> {
         let exits = signals::listen(SignalKind::child())?;
         let program = PathBuf::from(command.get_program());
+        // A process that starts before the watchdog is not part of the job.
+        let backstop = Backstop::start();
         let (child, watchdog) =
             spawn(command, options).map_err(|error| Failure::file("run", &program, &error))?;
         let tree = if watchdog.is_some() { Tree::after(child) } else { Tree::Of(child) };
-        Ok(Self { program, child, watchdog, tree, exits, is_reaped: false, is_finished: false })
+        let backstop = backstop.and_then(|it| it.aim(tree.running().first()?.id()));
+        Ok(Self {
+            program,
+            child,
+            watchdog,
+            backstop,
+            tree,
+            exits,
+            is_reaped: false,
+            is_finished: false,
+        })
     }
 
     /// Waits for the end of the job, and returns the status of its command. Interrupts go to all its processes, which
@@ -85,7 +100,9 @@ impl Job {
                 signal = interrupts.next() => self.forward(signal),
                 deadline = next_deadline() => self.set_deadline(deadline),
                 status = self.command_status(), if ended.is_none() => {
-                    let status = status.map_err(|error| Failure::file("run", &self.program, &error))?;
+                    let status = status.map_err(|error| Failure::file("finish", &self.program, &error))?;
+                    // Another process may get the command's id now.
+                    self.backstop = None;
                     if interrupts.last().is_none() && status.signal().is_none() {
                         return Ok(status);
                     }
@@ -131,9 +148,11 @@ impl Job {
         }
     }
 
-    /// Passes a signal on to all processes but those that got it from the terminal, as we did.
+    /// Passes a signal on to all processes but those that got it from the terminal, as we did, or will get it from a
+    /// nested `conclave`. Many programs give up their cleanup at a second signal.
     fn forward(&self, signal: Signal) {
         let mut all = self.tree.running();
+        processes::remove_subtrees(&mut all, watchdog::NAME);
         if signal == Signal::INT {
             all.retain(|process| !process.shares_our_foreground());
         }
@@ -194,6 +213,7 @@ impl Drop for Job {
         if !self.is_finished {
             self.tree.kill();
         }
+        self.backstop = None;
         if !self.is_reaped && rustix::process::kill_process(self.child, Signal::KILL).is_ok() {
             self.reap(WaitOptions::empty());
         }

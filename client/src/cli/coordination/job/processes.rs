@@ -92,6 +92,10 @@ impl Tree {
 }
 
 impl Process {
+    pub(super) fn id(&self) -> i32 {
+        self.id
+    }
+
     pub(super) fn signal(&self, signal: Signal) {
         // An error means that it has ended or is another user's, which the next list shows.
         let _ = Pid::from_raw(self.id).map(|id| kill_process(id, signal));
@@ -149,6 +153,18 @@ pub(super) fn signal_groups(processes: &[Process], signal: Signal) {
             process.signal(signal);
         }
     }
+}
+
+/// Removes the processes with this name, and their descendants, from a list that has each before its children.
+pub(super) fn remove_subtrees(processes: &mut Vec<Process>, name: &str) {
+    let mut removed = BTreeSet::new();
+    for process in &*processes {
+        let own = fs::read_to_string(format!("/proc/{}/comm", process.id)).unwrap_or_default();
+        if own.trim_end() == name || removed.contains(&process.parent) {
+            removed.insert(process.id);
+        }
+    }
+    processes.retain(|process| !removed.contains(&process.id));
 }
 
 /// Their ids, for a message.

@@ -29,7 +29,7 @@ use crate::cli::output::warn;
 use crate::lease::clock;
 
 /// The name under which this program is a watchdog.
-const NAME: &str = "job-watchdog";
+pub(super) const NAME: &str = "job-watchdog";
 
 /// The argument that keeps the command in the process group of `conclave`.
 const TERMINAL: &str = "terminal";
@@ -189,6 +189,7 @@ fn start(command: &mut Command, uses_terminal: bool) -> io::Result<Pid> {
     // These come last, since the command inherits the terminal's group, and whatever `nohup` or a shell has ignored.
     setpgid(None, None)?;
     drop((signal(SignalKind::hangup())?, signal(SignalKind::quit())?));
+    drop((signal(SignalKind::user_defined1())?, signal(SignalKind::user_defined2())?));
     Ok(child)
 }
 
