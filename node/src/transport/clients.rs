@@ -28,7 +28,7 @@ use conclave_crypto::{Digest, PublicKey, SecretKey, tls};
 use super::admission::Gate;
 use super::counters::{Refusals, Traffic};
 use super::inbound::{Pool, Pools};
-use super::lane::{Lane, LaneCaps, Pushed};
+use super::lane::{Budget, Lane, LaneCaps, Pushed};
 use super::limits::{Audience, Throttle, endpoint_config, harden};
 use super::thread::{EndpointSlot, ThreadCore};
 use super::{
@@ -331,13 +331,13 @@ impl Shared {
         Hello { role: Role::Node, from: self.id.0, to: Hello::NO_REPLICA, ..self.expected() }
     }
 
-    fn lane(&self) -> Arc<Lane> {
+    fn lane(&self, slot: &ConnectionSlot) -> Arc<Lane> {
         let caps = LaneCaps {
             frame_max: self.limits.reply_max,
             frames_max: self.limits.queue_frames_max,
             bytes_max: self.limits.queue_bytes_max,
         };
-        Lane::new(caps, &self.thread.lane_waker, &self.traffic)
+        Lane::sharing(slot.replies.clone(), caps, &self.thread.lane_waker, &self.traffic)
     }
 
     fn keys(&self) -> MutexGuard<'_, BTreeMap<PublicKey, Key>> {
@@ -383,10 +383,11 @@ impl Shared {
         let key = keys.entry(client).or_insert_with(|| Key {
             connections: BTreeMap::new(),
             pool: Pool::new(self.limits.inbound_bytes_max, self.limits.frame_max),
+            replies: Budget::new(self.limits.queue_bytes_max.saturating_mul(FULL_LANES_PER_KEY)),
         });
         key.connections.insert(number, connection.clone());
-        let pool = key.pool.clone();
-        Ok(ConnectionSlot { shared: Arc::clone(self), client, number, pool })
+        let (pool, replies) = (key.pool.clone(), key.replies.clone());
+        Ok(ConnectionSlot { shared: Arc::clone(self), client, number, pool, replies })
     }
 
     fn next_id(&self) -> ConnectionId {
@@ -394,12 +395,17 @@ impl Shared {
     }
 }
 
+/// The replies that wait on all connections of one key may fill so many lanes.
+const FULL_LANES_PER_KEY: usize = 64;
+
 /// A key with connections.
 struct Key {
     /// By the numbers of their slots, the oldest first.
     connections: BTreeMap<u64, quinn::Connection>,
     /// The credit that all of these connections share.
     pool: Pool,
+    /// The room for replies that they share.
+    replies: Budget,
 }
 
 /// One of a key's connections, counted until this is dropped or another client needs it.
@@ -408,6 +414,7 @@ struct ConnectionSlot {
     client: PublicKey,
     number: u64,
     pool: Pool,
+    replies: Budget,
 }
 
 impl ConnectionSlot {

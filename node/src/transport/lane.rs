@@ -10,6 +10,7 @@
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::{Bytes, BytesMut};
 use conclave_crypto::framing::{FRAME_HEADER, frame_header};
@@ -33,6 +34,26 @@ pub(super) struct LaneCaps {
     pub(super) bytes_max: usize,
 }
 
+/// The bytes that several lanes may still queue together.
+#[derive(Clone, Debug)]
+pub(super) struct Budget(Arc<AtomicUsize>);
+
+impl Budget {
+    pub(super) fn new(bytes: usize) -> Self {
+        Self(Arc::new(AtomicUsize::new(bytes)))
+    }
+
+    fn take(&self, bytes: usize) -> bool {
+        self.0
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(bytes))
+            .is_ok()
+    }
+
+    fn give_back(&self, bytes: usize) {
+        self.0.fetch_add(bytes, Ordering::Relaxed);
+    }
+}
+
 /// The result of handing a frame to a lane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Pushed {
@@ -53,6 +74,7 @@ pub(super) enum Pushed {
 #[derive(Debug)]
 pub(super) struct Lane {
     caps: LaneCaps,
+    budget: Budget,
     queue: Mutex<Queue>,
     ready: Notify,
     room: Notify,
@@ -76,8 +98,19 @@ impl Lane {
         lane_waker: &Arc<LaneWaker>,
         traffic: &Arc<Traffic>,
     ) -> Arc<Self> {
+        Self::sharing(Budget::new(caps.bytes_max), caps, lane_waker, traffic)
+    }
+
+    /// A lane that is also full while this budget is used up, whatever [`Self::has_room`] says.
+    pub(super) fn sharing(
+        budget: Budget,
+        caps: LaneCaps,
+        lane_waker: &Arc<LaneWaker>,
+        traffic: &Arc<Traffic>,
+    ) -> Arc<Self> {
         Arc::new(Self {
             caps,
+            budget,
             queue: Mutex::default(),
             ready: Notify::new(),
             room: Notify::new(),
@@ -95,6 +128,7 @@ impl Lane {
         let mut queue = self.lock();
         if queue.frames.len() >= self.caps.frames_max
             || queue.bytes + frame.len() > self.caps.bytes_max
+            || !self.budget.take(frame.len())
         {
             drop(queue);
             self.traffic.full.add(1);
@@ -144,7 +178,9 @@ impl Lane {
             {
                 let mut queue = self.lock();
                 if !queue.frames.is_empty() {
+                    let before = queue.bytes;
                     queue.take(taken);
+                    self.budget.give_back(before - queue.bytes);
                     if queue.room_awaited && self.is_mostly_free(&queue) {
                         queue.room_awaited = false;
                         self.room.notify_one();
@@ -159,6 +195,12 @@ impl Lane {
 
     fn lock(&self) -> MutexGuard<'_, Queue> {
         self.queue.lock()
+    }
+}
+
+impl Drop for Lane {
+    fn drop(&mut self) {
+        self.budget.give_back(self.queue.get_mut().bytes);
     }
 }
 
@@ -251,6 +293,20 @@ mod tests {
         assert_eq!(by_bytes.queued_bytes(), 1000);
         assert_eq!(by_bytes.push(frame((1 << 20) + 1)), Pushed::TooLong);
         assert_eq!((traffic.full.get(), traffic.too_long.get()), (1, 1));
+    }
+
+    #[tokio::test]
+    async fn lanes_share_a_budget_and_return_what_is_written_or_dropped() {
+        let (budget, caps) = (Budget::new(15), lane(9, 1000).0.caps);
+        let [first, second] =
+            [(); 2].map(|()| Lane::sharing(budget.clone(), caps, &Arc::default(), &Arc::default()));
+        // A lane that is listed would outlive this test's handle.
+        second.lock().scheduled = true;
+        assert_eq!((first.push(frame(10)), second.push(frame(10))), (Pushed::Listed, Pushed::Full));
+        first.take(&mut VecDeque::new()).await;
+        assert_eq!((second.push(frame(10)), first.push(frame(10))), (Pushed::Queued, Pushed::Full));
+        drop(second);
+        assert_eq!(first.push(frame(15)), Pushed::Queued);
     }
 
     #[test]

@@ -138,7 +138,7 @@ fn log_failed_handshake(shared: &Shared, address: SocketAddr, reason: &str) {
 async fn run(shared: &Arc<Shared>, connection: Connection, admitted: Admitted) {
     let Admitted { client, slot, replies, requests } = admitted;
     let id = shared.next_id();
-    let registered = Registered::new(shared, id, client, &connection);
+    let registered = Registered::new(shared, id, &slot, &connection);
     let lane = Arc::clone(&registered.connected.lane);
     let end = tokio::select! {
         _ = connection.closed() => End::Closed,
@@ -206,12 +206,12 @@ impl<'a> Registered<'a> {
     fn new(
         shared: &'a Arc<Shared>,
         id: ConnectionId,
-        client: PublicKey,
+        slot: &ConnectionSlot,
         connection: &Connection,
     ) -> Self {
         let address = connection.remote_address();
         let version = WireProtocol::Client.version(connection);
-        let lane = shared.lane();
+        let (client, lane) = (slot.client, shared.lane(slot));
         let connected =
             Arc::new(Connected { client, version, connection: connection.clone(), lane });
         let mut connections = shared.connections.write();
