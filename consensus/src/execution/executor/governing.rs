@@ -167,6 +167,9 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         if let (Sender::Owner, Operation::Recover(part)) = (sender, &operation) {
             return Ok(self.recover(view, position.height, part)?.encode());
         }
+        if self.may_deploy(&operation) && store_motions::is_recovering(view)? {
+            return Ok(Reply::Denied(Denial::RecoveryUnfinished).encode());
+        }
         if let Some(denial) = store_motions::denial_of_compaction(view, &operation)? {
             return Ok(Reply::Denied(denial).encode());
         }

@@ -57,10 +57,9 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         height: Sequence,
         part: &RecoveryPart,
     ) -> Result<Reply, StorageError> {
-        let Some(row) = view.get(Table::Coordination, RECOVERY_KEY)? else {
+        let Some(recovery) = Recovery::load(view)? else {
             return Ok(Reply::Denied(Denial::NoRecovery));
         };
-        let recovery: Recovery = parse(Table::Coordination, RECOVERY_KEY, &row)?;
         if let Err(denial) = self.check_part(&recovery, part) {
             return Ok(Reply::Denied(denial));
         }
@@ -108,7 +107,17 @@ pub(super) fn denial_of_compaction(
     Ok((!fits).then_some(Denial::Revision { compacted: compacted.0, current: current.0 }))
 }
 
+/// Whether a recovery has parts left. An application that was deployed now could never get their rows.
+pub(super) fn is_recovering(view: &dyn StateView) -> Result<bool, StorageError> {
+    Ok(Recovery::load(view)?.is_some_and(|recovery| recovery.next != Digest::ZERO))
+}
+
 impl Recovery {
+    fn load(view: &dyn StateView) -> Result<Option<Self>, StorageError> {
+        let row = view.get(Table::Coordination, RECOVERY_KEY)?;
+        row.map(|row| parse(Table::Coordination, RECOVERY_KEY, &row)).transpose()
+    }
+
     fn store(&self, view: &mut dyn StateView) {
         view.set(Table::Coordination, RECOVERY_KEY.to_vec(), Some(wire::encode(self)));
     }

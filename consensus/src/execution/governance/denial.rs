@@ -178,7 +178,7 @@ pub enum Denial {
     RowTooLarge,
     /// A compaction names a revision that is gone or has not come.
     #[error(
-        "the store is compacted to revision {compacted} already, and its newest revision is {current}"
+        "the revision has to be above {compacted}, where the store is compacted, and at most {current}, its newest"
     )]
     Revision {
         /// The oldest revision that can be read.
@@ -186,4 +186,7 @@ pub enum Denial {
         /// The store's revision.
         current: u64,
     },
+    /// A vote for a deployment came while a recovery has parts left.
+    #[error("a recovery has passed but is not finished; run `conclave recover` before you deploy")]
+    RecoveryUnfinished,
 }

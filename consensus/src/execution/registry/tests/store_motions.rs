@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::execution::executor::fixture::ADMIN;
-use crate::execution::governance::RecoveryPart;
+use crate::execution::governance::{Deploy, RecoveryPart};
 use crate::execution::kv::{KeyChange, Row, changes};
 use crate::execution::storage::{Table, TableReader as _};
 use serde_bytes::ByteBuf;
@@ -61,6 +61,23 @@ fn a_recovery_keeps_a_key_that_exists_and_its_block_shows_what_it_wrote() {
     let put = KeyChange::Put { version: 1, value: b"old".to_vec() };
     assert_eq!(changes(&request, &block.results[0].outcome), [(b"b".to_vec(), put)]);
     assert_eq!(cluster.stored_value("a").unwrap(), b"new");
+}
+
+#[test]
+fn no_deployment_is_proposed_until_a_recovery_is_finished() {
+    let (mut cluster, only) = (Consortium::third(), part(&["bank/a"], "old", Digest::ZERO));
+    let [application, prefix, setup] = ["bank", "bank/", "{}"].map(str::to_owned);
+    let deploy = proposal(Motion::Deploy(Deploy {
+        application,
+        version: 1,
+        prefix,
+        setup,
+        without: Vec::new(),
+    }));
+    cluster.pass(recovery(&only));
+    assert_eq!(cluster.denial(OWNER, &deploy), Denial::RecoveryUnfinished);
+    cluster.send(OWNER, &Operation::Recover(only));
+    assert_ne!(cluster.send(OWNER, &deploy), Reply::Denied(Denial::RecoveryUnfinished));
 }
 
 #[test]
