@@ -159,10 +159,10 @@ impl ProvenHeight {
         }
     }
 
-    /// Whether any block was proven to this home.
+    /// The highest block that was proven to this home, or 0.
     #[cfg(feature = "cli")]
-    pub(crate) fn is_recorded(&self) -> bool {
-        self.saved > 0
+    pub(crate) fn recorded(&self) -> Sequence {
+        Sequence(self.saved)
     }
 
     /// As [`Self::save`], but at most once a second: under load the height grows all the time.

@@ -84,6 +84,10 @@ fn clients_notice_a_restore_but_not_a_restart(setup: &Setup) {
         says_so(&cluster, name);
         assert_ne!(client.ends(), Some(0), "{name}");
     }
+    wait::until("the doctor to notice", || {
+        let said = cluster.conclave(0, &["doctor"]).stdout;
+        if said.contains("the ledger went back") { Ok(()) } else { Err(said) }
+    });
     let _later = start(&cluster, "later", "watch k");
     says_so(&cluster, "later");
 

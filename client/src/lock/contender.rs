@@ -274,7 +274,7 @@ pub(super) async fn until_changed(
     let options = WatchOptions::range(&range.from, range.to.as_deref()).starting_at(after.next());
     match client.watch(options).await?.next().await {
         Ok(_) | Err(WatchError::Compacted(_)) => Ok(()),
-        Err(WatchError::Stopped) => Err(ClientError::Stopped.into()),
+        Err(WatchError::Stopped) => Err(client.why_stopped().into()),
     }
 }
 

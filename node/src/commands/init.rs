@@ -98,6 +98,12 @@ pub fn run(args: InitArgs) -> Result<(), CommandError> {
             from_key::restore(&options, members.as_deref(), &governance)?;
         let (home, mut out) = (shell_word(&options.home), std::io::stdout().lock());
         writeln!(out, "replica {id} of {organization}: conclave-node start --home {home}")?;
+        if members.is_none() {
+            writeln!(
+                out,
+                "without --members the key was checked against the genesis alone, and may be from before a rotation"
+            )?;
+        }
         return Ok(writeln!(
             out,
             "it keeps its owner; repeat any changes that you had made in node.toml"

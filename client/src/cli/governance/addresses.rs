@@ -3,7 +3,7 @@
 use conclave_config::dial::{Host, system_resolver};
 use conclave_consensus::common::membership::Member;
 use conclave_consensus::common::types::ReplicaId;
-use conclave_consensus::execution::governance::Overview;
+use conclave_consensus::execution::governance::{Overview, Step};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -25,7 +25,9 @@ pub(super) async fn check(
     next: &Member,
     leaver: Option<ReplicaId>,
 ) -> Result<Vec<String>, Failure> {
-    let present: Vec<&Member> = overview.replicas().filter(|it| Some(it.id) != leaver).collect();
+    let moving = moving(overview);
+    let present: Vec<&Member> =
+        overview.replicas().chain(&moving).filter(|it| Some(it.id) != leaver).collect();
     let mut look_ups = JoinSet::new();
     for address in present.iter().copied().chain([next]).flat_map(both).cloned() {
         look_ups.spawn(async move {
@@ -37,6 +39,17 @@ pub(super) async fn check(
     let resolved = look_ups.join_all().await.into_iter().collect();
     judge(&present, next, &resolved)
         .map_err(|why| Failure::invalid(format!("{why}; correct it, or add --force")))
+}
+
+/// The replicas whose changes wait to be ordered, with their next addresses.
+fn moving(overview: &Overview) -> Vec<Member> {
+    let steps = overview.governance.pending.iter().map(|pending| pending.step.clone());
+    let moved = steps.filter_map(|step| {
+        let Step::Update { replica, address, client_address, .. } = step else { return None };
+        let present = overview.replicas().find(|it| it.id == replica)?;
+        Some(Member { address, client_address, ..present.clone() })
+    });
+    moved.collect()
 }
 
 fn judge(present: &[&Member], next: &Member, resolved: &Resolved) -> Result<Vec<String>, String> {

@@ -7,7 +7,7 @@ use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::execution::governance::{Deploy, Motion, Overview, Seating};
 use std::time::Duration;
 
-use super::prefixes;
+use super::{prefixes, repeated};
 use crate::cli::output::Failure;
 
 /// A voter that does not reply for so long is taken for down.
@@ -68,11 +68,16 @@ pub(super) fn warnings(genesis: &Genesis, overview: &Overview, motion: &Motion) 
     let of_code = motion.deployment().map(|(deploy, _)| warnings_of_deployment(genesis, deploy));
     let next = next_voters(overview, motion);
     let of_voters = next.map(|next| warnings_of_voters(genesis, overview, &next));
+    let of_recovery = matches!(motion, Motion::Recover { .. }).then(|| {
+        "owners approve this with --state FILE, and no key is written until one then runs `conclave recover FILE`".to_owned()
+    });
     of_code
         .into_iter()
         .chain(of_voters)
         .flatten()
         .chain(prefixes::warnings(overview, motion))
+        .chain(of_recovery)
+        .chain(repeated::second_recovery(overview, motion))
         .collect()
 }
 

@@ -45,7 +45,7 @@ pub(super) async fn require(
 
 /// Objects to a change of the voters while one of them is unfit. With one voter down, a newcomer that falls silent is
 /// enough to stop the cluster for good, since its removal needs a quorum too. An unfit voter may itself be `changed`,
-/// unless the quorum depends on it.
+/// unless the quorum may depend on it: one that clients cannot reach may still vote.
 pub(super) fn unfit_voter(
     rows: &[DetailedStatus],
     sizes: Quorums,
@@ -57,8 +57,7 @@ pub(super) fn unfit_voter(
     let unfit: Vec<_> = others.iter().filter_map(|row| Some((id(row), why_unfit(row)?))).collect();
     let (first, why) = unfit.first()?;
     let is_spare = others.len() - unfit.len() >= sizes.quorum();
-    let is_repair =
-        own.first().is_some_and(|row| is_down(row) || (is_spare && why_unfit(row).is_some()));
+    let is_repair = is_spare && own.first().is_some_and(|row| why_unfit(row).is_some());
     (!is_repair).then(|| {
         format!(
             "replica {first} {why}, so changing other voters could stop the cluster for good; repair, remove or \
@@ -190,7 +189,8 @@ mod tests {
 
     #[test]
     fn an_unfit_voter_on_which_the_quorum_depends_may_not_change() {
-        assert_eq!(changeable(&[WELL, WELL, BEHIND, DOWN]), [3]);
+        assert!(changeable(&[WELL, WELL, BEHIND, DOWN]).is_empty());
+        assert!(changeable(&[WELL, WELL, DOWN, DOWN]).is_empty());
         assert_eq!(changeable(&[WELL, WELL, WELL, WELL, WELL, BEHIND, DOWN]), [5, 6]);
     }
 

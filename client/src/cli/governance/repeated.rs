@@ -1,7 +1,7 @@
 //! Recognizes a step that was done before. The cluster would deny it with a reason that suggests starting over.
 
 use conclave_config::ExitCode;
-use conclave_consensus::execution::governance::{Motion, Overview};
+use conclave_consensus::execution::governance::{Closing, Motion, Overview};
 
 use crate::cli::output::Failure;
 use crate::text::shown;
@@ -41,5 +41,13 @@ pub(super) fn is_in_force(overview: &Overview, motion: &Motion) -> bool {
         prefixes.as_ref().is_none_or(|prefixes| *prefixes == present.prefixes)
             && quota.is_none_or(|quota| quota == present.quota)
             && owner.as_ref().is_none_or(|join| Some(join.value.key) == present.owner)
+    })
+}
+
+/// Warns of a recovery of the rows of one that has passed.
+pub(super) fn second_recovery(overview: &Overview, motion: &Motion) -> Option<String> {
+    let mut passed = overview.governance.closed.iter().filter(|it| it.closing == Closing::Passed);
+    (matches!(motion, Motion::Recover { .. }) && passed.any(|it| it.proposal.motion == *motion)).then(|| {
+        "a recovery of these keys has passed already; a second one brings back those that were deleted since".to_owned()
     })
 }

@@ -119,12 +119,15 @@ impl Replica {
             let rows = readiness::require(client, obstacle).await?;
             let own = rows.into_iter().find(|row| row.replica.member.id == replica);
             let home = own.and_then(|row| row.details?.home).unwrap_or_default();
-            warnings.extend(stays(home.listen_address, &present.address, &next.address));
+            if key != present.key && home.next_key.is_none() {
+                warnings.push("the node does not say whether it has this key; without it as `next-key`, it is locked out".to_owned());
+            }
+            warnings.extend(stays(home.listen_address, &present.address, &next.address)?);
             warnings.extend(stays(
                 home.client_listen_address,
                 &present.client_address,
                 &next.client_address,
-            ));
+            )?);
         }
         Ok(warnings)
     }
@@ -155,12 +158,19 @@ impl Replica {
     }
 }
 
-/// Warns that a node will not follow its entry from one address to another.
-fn stays(listens: Option<SocketAddr>, from: &str, to: &str) -> Option<String> {
-    let socket = listens.filter(|socket| from != to && !serves(*socket, to))?;
-    Some(format!(
+/// Refuses a move that the node would not follow. If a router forwards its present address, this only warns.
+fn stays(listens: Option<SocketAddr>, from: &str, to: &str) -> Result<Option<String>, Failure> {
+    let Some(socket) = listens.filter(|socket| from != to && !serves(*socket, to)) else {
+        return Ok(None);
+    };
+    let why = format!(
         "node.toml keeps the node listening at {socket}; change that, or forward {to} to it"
-    ))
+    );
+    if serves(socket, from) {
+        Err(Failure::invalid(format!("{why} and add --force")))
+    } else {
+        Ok(Some(why))
+    }
 }
 
 fn canonical(text: &str) -> Result<String, Failure> {
@@ -168,4 +178,18 @@ fn canonical(text: &str) -> Result<String, Failure> {
         Failure::invalid(format!("{} is not a valid address: {error}", shown(text, 80)))
     })?;
     Ok(address.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_with_a_fixed_socket_moves_only_behind_a_router() {
+        let warns =
+            |from, to| stays("0.0.0.0:7000".parse().ok(), from, to).ok().map(|it| it.is_some());
+        assert_eq!(warns("a:7000", "b:7000"), Some(false));
+        assert_eq!(warns("a:7000", "a:7005"), None);
+        assert_eq!(warns("a:443", "b:443"), Some(true));
+    }
 }

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 
 use super::findings::{Cluster, Diagnosis, Finding, Severity, examine};
 use super::governance_status::Survey;
-use super::refusal;
 use super::status::json_rows;
+use super::{refusal, went_back};
 use crate::cli::common::Common;
 use crate::cli::output::{Failure, Format, print, print_json};
 
@@ -44,6 +44,9 @@ impl Doctor {
         let at = usize::from(takes_writes != Some(true));
         findings.splice(at..at, survey.differences());
         findings.extend(survey.findings());
+        if takes_writes == Some(true) {
+            findings.extend(went_back::check(rows, common).await);
+        }
         findings.sort_by_key(|finding| finding.severity);
 
         let healthy = findings.iter().all(|finding| finding.severity == Severity::Notice);

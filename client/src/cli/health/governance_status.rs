@@ -174,7 +174,9 @@ impl Survey {
                 date(proposal.expires),
                 names(self.not_voted(proposal)),
             );
-            let advice = format!("An owner votes with `conclave approve {id}`.");
+            let advice = format!(
+                "An owner reads its warnings in `conclave proposals`, and votes with `conclave approve {id}`."
+            );
             findings.push(notice("proposal-open", problem, advice));
         }
         for pending in &governance.pending {

@@ -7,6 +7,7 @@ pub(crate) mod governance_status;
 mod refusal;
 pub(crate) mod status;
 mod verdict;
+mod went_back;
 
 use std::time::Duration;
 

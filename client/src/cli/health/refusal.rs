@@ -18,7 +18,7 @@ pub(super) fn explain(rows: &[DetailedStatus], common: &Common) -> Option<Findin
     }
     let home = common.home_of_client_or_node().ok()?;
     let was_accepted = home.entry.is_some()
-        || ProvenHeight::load(&home.config.session, home.cluster).is_recorded();
+        || ProvenHeight::load(&home.config.session, home.cluster).recorded().0 > 0;
     let silent = names(rows.iter().filter(|row| row.replica.status.is_err() && !refuses(row)));
     let (cause, advice) = if common.node_home().is_some() {
         (

@@ -105,7 +105,7 @@ pub(super) fn export(
 }
 
 /// Prints a note beside the result. An error in printing it is ignored.
-fn note(text: &str) {
+pub(super) fn note(text: &str) {
     let _ = writeln!(std::io::stderr(), "note: {text}");
 }
 

@@ -119,8 +119,9 @@ fn owner(row: &DetailedStatus, home: Option<&HomeStatus>, overview: &Overview) -
 
 fn listening(row: &DetailedStatus, home: &HomeStatus, rows: &[&DetailedStatus]) -> Option<Finding> {
     let address = &row.replica.member.address;
-    let (problem, advice) = if let Some(reason) = &home.cannot_listen {
+    let (severity, problem, advice) = if let Some(reason) = &home.cannot_listen {
         (
+            Severity::Impaired,
             format!(
                 "{} is not at the addresses that the ledger gives it, and could not start again: {}.",
                 name(row),
@@ -129,30 +130,24 @@ fn listening(row: &DetailedStatus, home: &HomeStatus, rows: &[&DetailedStatus]) 
             "Move it there, or let its owner correct them with `conclave replica`.",
         )
     } else {
-        // Behind a router the two differ by design, so that matters only if peers do not get through.
+        // Behind a router the two differ by design, so that is a fault only if peers do not get through.
         let disconnected = row.details.as_ref()?.disconnected.as_ref()?;
         let dials_in_vain = |peer: &&DetailedStatus| {
             let id = peer.replica.member.id;
             peer.replica.status.is_ok() && id < row.replica.member.id && disconnected.contains(&id)
         };
-        let given = home
-            .listen_address
-            .filter(|it| !serves(*it, address) && rows.iter().any(dials_in_vain))?;
+        let given = home.listen_address.filter(|it| !serves(*it, address))?;
         (
+            if rows.iter().any(dials_in_vain) { Severity::Impaired } else { Severity::Notice },
             format!(
                 "{} listens at {given}, and the ledger sends its peers to {}.",
                 name(row),
                 words(address)
             ),
-            "Forward that address to it, or correct listen_address in its node.toml.",
+            "Unless that address is forwarded to it, correct listen_address in its node.toml.",
         )
     };
-    Some(Finding {
-        severity: Severity::Impaired,
-        condition: "address-differs",
-        problem,
-        advice: advice.into(),
-    })
+    Some(Finding { severity, condition: "address-differs", problem, advice: advice.into() })
 }
 
 /// Whether a node that listens on this socket may get the packets for an address without any forwarding.

@@ -1,0 +1,25 @@
+//! Finds out whether the ledger is shorter than when this home last used it.
+
+use super::findings::{Finding, Severity};
+use crate::cli::common::Common;
+use crate::client::DetailedStatus;
+use crate::proven_height::ProvenHeight;
+
+/// The finding for a ledger that went back. The cluster has to be able to answer a read.
+pub(super) async fn check(rows: &[DetailedStatus], common: &Common) -> Option<Finding> {
+    let home = common.home_of_client_or_node().ok()?;
+    let proven = ProvenHeight::load(&home.config.session, home.cluster).recorded();
+    if rows.iter().any(|row| row.replica.status.as_ref().is_ok_and(|it| it.height >= proven)) {
+        return None;
+    }
+    // The status may just be older than the home's last write. Only a linearizable read can tell.
+    let client = common.connect().ok()?;
+    let _ = client.get(&[0]).await;
+    client.close().await;
+    client.ledger_went_back().map(|loss| Finding {
+        severity: Severity::Impaired,
+        condition: "ledger-went-back",
+        problem: format!("By this home's record, {loss}."),
+        advice: String::new(),
+    })
+}
