@@ -61,10 +61,10 @@ fn parse<'a>(command: &'a Command, given: Vec<&'a Arg>) -> Result<(), String> {
     let Some(ContextValue::Strings(missing)) = error.get(ContextKind::InvalidArg) else {
         return Err(error.to_string());
     };
+    let bare = |text: &str| text.replace(['[', ']', '<', '>'], "");
     let is_missed = |arg: &&Arg| {
-        let name = arg.to_string().replace(['[', ']', '<', '>'], "");
-        !given.contains(arg)
-            && missing.iter().any(|it| it.replace(['<', '>'], "").split('|').any(|it| it == name))
+        let name = bare(&arg.to_string());
+        !given.contains(arg) && missing.iter().any(|it| bare(it).split('|').any(|it| it == name))
     };
     let mut missed = command.get_arguments().filter(is_missed);
     let parses = missed.any(|arg| parse(command, [&given[..], &[arg]].concat()).is_ok());

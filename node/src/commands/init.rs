@@ -18,6 +18,7 @@ use std::path::{Path, PathBuf};
 /// home again.
 #[derive(Clone, Debug, clap::Args)]
 #[command(group(clap::ArgGroup::new("running").args(["join", "restore"])))]
+#[command(group(clap::ArgGroup::new("joining").args(["id", "organization"]).multiple(true).requires("join")))]
 pub struct InitArgs {
     /// The genesis file that all members share.
     #[arg(long, value_name = "FILE")]
