@@ -47,7 +47,7 @@ pub struct Loss {
     pub found: Sequence,
 }
 
-/// What one client knows of the ledger's history. After any call, the caller carries out what [`Self::poll`] returns.
+/// Checks that the ledger keeps the blocks that a client has seen. After any call, carry out the actions of [`Self::poll`].
 ///
 /// Memory: a few numbers for each voter. The caller passes on only the replies of present voters.
 #[derive(Debug, Default)]

@@ -21,7 +21,7 @@ const ROWS_PER_READ: usize = 256;
 pub(super) const AWAITS_CERTIFIED_STATE: &str =
     "a certified state is about to replace that of this ledger; start the node and let it finish";
 
-/// What became of the keys of a state.
+/// Counts the keys that an export wrote, and those that it left out.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::commands) struct StateCounts {
     pub(in crate::commands) written: u64,

@@ -182,7 +182,7 @@ fn all() -> impl Iterator<Item = Process> {
     entries.filter_map(|entry| Process::read(entry.file_name().to_str()?.parse().ok()?))
 }
 
-/// What is known of a child without `/proc`: whether it or its group exists.
+/// Describes a child without `/proc`, if it or its process group still exists.
 fn unseen(child: Pid) -> Option<Process> {
     let (id, leads) = (child.as_raw_pid(), rustix::process::test_kill_process_group(child).is_ok());
     let exists = leads || rustix::process::test_kill_process(child).is_ok();
