@@ -49,6 +49,7 @@ pub mod random;
 pub mod run;
 pub mod scenario;
 pub mod story;
+mod structure;
 pub mod twins;
 pub mod world;
 

@@ -6,14 +6,15 @@ use conclave_consensus::common::membership::Limits;
 use conclave_sim::client::Habit;
 use conclave_sim::coverage::Coverage;
 use conclave_sim::hunt::{Hunt, Until, hunt};
+use conclave_sim::operators::Wish;
 use conclave_sim::plan::coordination::Coordination;
 use conclave_sim::plan::members::Changes;
-use conclave_sim::plan::pruning::Pruning;
+use conclave_sim::plan::short::Length;
 use conclave_sim::plan::{Attackers, Fault, Options, Plan, StoryChoice, long};
-use conclave_sim::{mistakes, run, story};
+use conclave_sim::{run, story};
 use std::ops::RangeInclusive;
 
-/// The options of seeds that were recorded before members could change.
+/// The options of runs whose members do not change.
 fn fixed_members() -> Options {
     Options { changes: Changes::Never, ..Options::default() }
 }
@@ -30,7 +31,7 @@ fn every_property_holds_in_every_seed_of_the_suite() {
     let lines: Vec<String> = found
         .findings
         .iter()
-        .map(|it| format!("conclave-sim run --seed {}: {}", it.seed, it.violation))
+        .map(|it| format!("conclave-sim run --length long --seed {}: {}", it.seed, it.violation))
         .collect();
     assert!(lines.is_empty(), "{}", lines.join("\n"));
     assert_eq!(found.seeds, SEEDS);
@@ -51,7 +52,12 @@ fn raft_keeps_every_property_in_every_seed_of_its_suite() {
     let lines: Vec<String> = found
         .findings
         .iter()
-        .map(|it| format!("conclave-sim run --protocol raft --seed {}: {}", it.seed, it.violation))
+        .map(|it| {
+            format!(
+                "conclave-sim run --protocol raft --length long --seed {}: {}",
+                it.seed, it.violation
+            )
+        })
         .collect();
     assert!(lines.is_empty(), "{}", lines.join("\n"));
     let missing = found.coverage.missing();
@@ -214,173 +220,43 @@ fn halves_whose_ledgers_differ_serve_nobody_until_two_are_rebuilt() {
     }
 }
 
-/// Seeds at which hunts found a property broken. The same seed leads to other runs when the simulator's clients or
-/// faults change, so none of them need meet the same fault again: they are a fixed sample of runs far from those of the
-/// suite.
 #[test]
-fn every_property_holds_in_seeds_at_which_hunts_found_a_violation() {
-    for seed in [
-        6_443,
-        9_051,
-        202_241,
-        214_674,
-        217_912,
-        349_117,
-        358_881,
-        1_008_399,
-        1_015_613,
-        7_033_343,
-        30_022_819,
-        40_003_533,
-        71_003_498,
-        800_001_383,
-        900_025_958,
-    ] {
-        let outcome = run::seed(seed, &fixed_members());
-        assert_eq!(outcome.violation, None, "seed {seed}");
+fn every_property_holds_in_short_seeds_of_each_protocol() {
+    let jobs = std::thread::available_parallelism().map_or(1, usize::from);
+    for protocol in [Protocol::Pbft, Protocol::Tendermint, Protocol::Raft] {
+        let (options, until) =
+            (Options { protocol, length: Length::Short, ..Options::default() }, Until::Seeds(500));
+        let found = hunt(&Hunt { from: 0, until, jobs, options, stop_at_first: false }, &|_| ());
+        assert!(
+            found.findings.is_empty(),
+            "--protocol {protocol} --length short: {:?}",
+            found.findings
+        );
     }
-    // A client waited for the reply to a call that exceeded a lowered `request_bytes_max`.
-    assert_eq!(run::seed(625, &Options::default()).violation, None, "seed 625");
-    let four = Options { replicas: Some(4), ..fixed_members() };
-    for seed in [
-        60_009_736, 61_239_839, 61_371_483, 60_761_237, 62_233_198, 61_561_494, 60_533_503,
-        60_560_390, 80_116_039,
-    ] {
-        assert_eq!(run::seed(seed, &four).violation, None, "seed {seed} of four replicas");
-    }
-    let raft = Options { protocol: Protocol::Raft, ..fixed_members() };
-    let violations = [
-        (
-            1_022_864,
-            "two replicas waited sixteen election timeouts for votes that nobody could get",
-        ),
-        (
-            1_138_158,
-            "one of two replicas waited as long for votes that only the other one could get",
-        ),
-        (2_068_059, "a restarted follower was sent the entries behind those that it lacked"),
-        (
-            2_279_243,
-            "a candidate asked for a state that nobody had, and then led without executing",
-        ),
-        (3_130_575, "a replica waited for the proof of a state's block from one that was down"),
-        (3_165_109, "the proof was lost, and the replica waited as long again"),
-        (6_085_572, "an empty replica dropped what came before its leader's first heartbeat"),
-        (
-            6_100_918,
-            "a leader whose links had failed waited sixteen election timeouts to stand again",
-        ),
-        (
-            7_125_164,
-            "a leader executed entries before it could not lose the one that committed them",
-        ),
-        (
-            9_140_064,
-            "a follower waited long for blocks that no replica had, before it took a state",
-        ),
-        (9_459_748, "a leader waited longer each time that a link dropped an acknowledgement"),
-        (
-            8_207_517,
-            "a replica ignored the only peer alive for seconds, because a link had dropped a part",
-        ),
-        (11_132_429, "a restarted leader had neither a state nor the blocks for its only follower"),
-        (11_477_943, "two replicas with long timeouts granted each other's pre-votes twice"),
-    ];
-    for (seed, before) in violations {
-        assert_eq!(run::seed(seed, &raft).violation, None, "seed {seed} of Raft; before, {before}");
-    }
-    // A follower took the silence of replicas without blocks for a slow link, and then waited 32 seconds for each.
-    let changing = Options { protocol: Protocol::Raft, ..Options::default() };
-    assert_eq!(run::seed(482, &changing).violation, None, "seed 482 of Raft");
 }
 
-/// Seeds at which replicas pruned blocks that another one lacked.
 #[test]
-fn a_replica_catches_up_with_peers_that_have_pruned() {
-    let coordinating = Options { coordination: Coordination::Always, ..Options::default() };
-    // A damaged row of its own made the installation of every state fail.
-    assert_eq!(run::seed(300_797, &coordinating).violation, None);
-    // A follower waited for each peer in turn, and longer each time.
-    let (changes, pruning) = (Changes::Always, Pruning::Always);
-    let pruning = Options { changes, pruning, ..Options::default() };
-    for (options, seeds) in
-        [(pruning, &[201_190, 201_789, 202_331, 202_396][..]), (coordinating, &[300_023, 301_994])]
-    {
-        let options = Options { protocol: Protocol::Raft, ..options };
-        for seed in seeds {
-            assert_eq!(run::seed(*seed, &options).violation, None, "seed {seed} of Raft");
+fn liars_that_rejoin_in_each_turn_are_removed_and_starve_nobody() {
+    let attackers = Attackers::Named("turn-rejoiner".to_owned());
+    let options = Options {
+        attackers,
+        calm: true,
+        wish: Wish::named("remove-liar").ok(),
+        length: Length::Short,
+        ..Options::default()
+    };
+    for protocol in [Protocol::Pbft, Protocol::Tendermint] {
+        for (n, liars) in [(7, &[0, 1][..]), (7, &[0, 2]), (13, &[0, 1, 3, 9])] {
+            let mut plan =
+                Plan::new(1, &Options { protocol, replicas: Some(n), ..options.clone() });
+            plan.traitors = liars.iter().map(|id| (*id, vec!["turn-rejoiner"])).collect();
+            assert_eq!(
+                run::planned(plan, None, None).violation,
+                None,
+                "{protocol}: {liars:?} of {n}"
+            );
         }
     }
-}
-
-/// A stream reported the progress of a feed that was stuck, after a watch on another feed had reported more.
-#[test]
-fn the_progress_of_a_watch_never_falls() {
-    let (changes, pruning, coordination) = (Changes::Always, Pruning::Always, Coordination::Always);
-    let options =
-        Options { protocol: Protocol::Raft, changes, pruning, coordination, ..Options::default() };
-    assert_eq!(run::seed(8_401_316, &options).violation, None);
-    // Which seeds show the fault changes with the protocol's timing. One counts only if it holds without the mistake.
-    let mistake = conclave_sim::mistakes::named("progress-falls-back").expect("a planted mistake");
-    let searched = conclave_sim::hunt::mutants::search(mistake, 2_000);
-    assert!(searched.caught.is_some() && searched.unclean.is_empty(), "{searched:?}");
-}
-
-/// A bit of r1's store flipped, and r1 fell behind before a checkpoint could show that its last blocks were wrong.
-#[test]
-fn blocks_of_a_damaged_ledger_may_stay_below_an_installed_state() {
-    let (changes, coordination) = (Changes::Always, Coordination::Always);
-    let options = Options { changes, coordination, ..Options::default() };
-    assert_eq!(run::seed(8_501_046, &options).violation, None);
-}
-
-/// The heir of a session waited for ever, because it refused replies that were recorded in an epoch that had ended.
-#[test]
-fn an_heir_gets_a_session_whichever_epoch_the_records_name() {
-    let mistake = mistakes::named("heir-waits-for-an-ended-epoch").unwrap();
-    let violation = |name| run::seed(27, &mistake.shapes[0].options(name)).violation;
-    assert_eq!(violation(None), None);
-    assert!(violation(Some(mistake.name)).is_some(), "the seed shows the fault");
-}
-
-/// A liar that asked to rejoin in every epoch filled every block.
-#[test]
-fn changes_of_epoch_do_not_starve_the_requests_of_tendermint() {
-    let options = Options { protocol: Protocol::Tendermint, hasty: true, ..Options::default() };
-    for seed in [5_013, 5_050, 5_162] {
-        assert_eq!(run::seed(seed, &options).violation, None, "seed {seed}");
-    }
-}
-
-/// The outsider became the primary with a new key, and deposed itself.
-#[test]
-fn an_outsider_whose_key_was_replaced_changes_no_view() {
-    let options = Options { changes: Changes::Always, ..Options::default() };
-    assert_eq!(run::seed(200_305, &options).violation, None);
-}
-
-/// Seeds whose stories broke a property: a liar sent a Rejoin in each epoch, and the Rejoin of a correct replica was
-/// never ordered before it.
-#[test]
-fn every_property_holds_in_seeds_whose_stories_led_to_a_violation() {
-    for (seed, replicas, story) in [
-        (907, Some(7), "claimed-state"),
-        (970, None, "forgets-twice"),
-        (208, Some(7), "claimed-state"),
-    ] {
-        let options = Options { replicas, story: StoryChoice::Story(story), ..fixed_members() };
-        let outcome = run::seed(seed, &options);
-        assert_eq!(outcome.violation, None, "seed {seed}, {story}");
-    }
-}
-
-/// The key of a replica rotates, and it restarts between executing that change and getting its certificate. Its peers
-/// refuse its old key by then, so only a members file lets it take the new one.
-#[test]
-fn a_replica_that_misses_the_certificate_of_its_own_rotation_comes_back() {
-    let (changes, coordination) = (Changes::Always, Coordination::Never);
-    let options = Options { changes, coordination, ..Options::default() };
-    assert_eq!(run::seed(463, &options).violation, None);
 }
 
 #[test]

@@ -839,6 +839,11 @@ pub trait Engine: Send + fmt::Display {
     /// The engine's state, for people and metrics.
     fn status(&self) -> EngineStatus;
 
+    /// The number of peers' messages that this engine keeps until it can use them.
+    fn buffered(&self) -> usize {
+        0
+    }
+
     /// The peers that this replica has found to hold less than they acknowledged, since it started.
     fn peers_that_lost_entries(&self) -> BTreeSet<ReplicaId> {
         BTreeSet::new()

@@ -410,7 +410,9 @@ impl RequestQueue {
         self.turns.clear();
         self.unproposed = 0;
         self.shares = Shares::default();
-        let clients: Vec<ClientId> = self.lanes.keys().copied().collect();
+        // The clients keep their order. Otherwise short epochs would serve only those with the lowest keys.
+        let mut clients: Vec<ClientId> = self.lanes.keys().copied().collect();
+        clients.sort_by_key(|client| self.lanes[client].turn);
         for client in clients {
             let Some(lane) = self.lanes.get_mut(&client) else { continue };
             lane.forwarded.clear();

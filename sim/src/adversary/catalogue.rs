@@ -80,6 +80,8 @@ pub const CATALOGUE: &[Entry] = &[
     run(51, "a vote shown to one replica only", &["lone-vote"]),
     run(52, "a lock forgotten", &["lock-forgetter"]),
     run(53, "forged polkas and certificates", &["polka-forger"]),
+    run(54, "true values and proofs in the wrong place", &["splicer"]),
+    run(55, "a Rejoin in each turn", &["turn-rejoiner"]),
 ];
 
 /// The number of an attack.
@@ -97,7 +99,7 @@ mod tests {
     #[test]
     fn each_catalogue_entry_names_known_attacks_or_an_existing_file() {
         let numbers: Vec<u8> = CATALOGUE.iter().map(|entry| entry.number).collect();
-        assert_eq!(numbers, (1..=53).collect::<Vec<u8>>());
+        assert_eq!(numbers, (1..=55).collect::<Vec<u8>>());
         let known: Vec<&str> = all().iter().map(|attack| attack.name).collect();
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
         for Entry { number, attacks, elsewhere, .. } in CATALOGUE {

@@ -68,8 +68,10 @@ mod serial_rejoiner;
 mod signature_flooder;
 mod silent_primary;
 mod slow_primary;
+pub(super) mod splicer;
 mod traitor;
 mod transfer_poisoner;
+pub(super) mod turn_rejoiner;
 mod view_change_liar;
 mod view_spammer;
 mod void_supplier;
@@ -112,6 +114,7 @@ pub fn late() -> Vec<Attack> {
         lone_server::attack(),
         change_pipeliner::attack(),
         read_liar::attack(),
+        splicer::attack(),
     ]
 }
 
@@ -155,8 +158,9 @@ pub fn all() -> Vec<Attack> {
 }
 
 /// The attacks that apply to a protocol which tolerates liars.
-fn against(protocol: Protocol) -> Vec<Attack> {
+pub(crate) fn against(protocol: Protocol) -> Vec<Attack> {
     let mut attacks = [early(), late(), of_members(), of_bundles(), of_coordination()].concat();
+    attacks.push(turn_rejoiner::attack());
     if protocol == Protocol::Tendermint {
         attacks.retain(|attack| !ON_VIEWS.contains(&attack.name));
         attacks.extend(of_tendermint());

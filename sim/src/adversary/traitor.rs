@@ -12,6 +12,8 @@ use conclave_consensus::agreement::pbft::Pbft;
 use conclave_consensus::agreement::pbft::certificate::primary;
 use conclave_consensus::agreement::pbft::message::{Message, Vote};
 use conclave_consensus::agreement::raft::{self, Raft};
+use conclave_consensus::agreement::statements::certificate::Statement;
+use conclave_consensus::agreement::tendermint::message::{PREVOTE, Polka};
 use conclave_consensus::agreement::tendermint::{self, Tendermint};
 use conclave_consensus::clients::frames::client_wire::{ClientFrame, NodeFrame};
 use conclave_consensus::clients::frames::feed_wire::Report;
@@ -26,7 +28,8 @@ use conclave_consensus::execution::executor::Executed;
 use conclave_consensus::state_sync::TransferMessage;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
-use conclave_crypto::signature::{Signable, Signed};
+use conclave_crypto::signature::{Signable, Signature, Signed};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The fate of a message that the honest half wants to send.
@@ -61,7 +64,11 @@ pub trait Adversary {
         to: ReplicaId,
         message: &tendermint::message::Message,
     ) -> Verdict<tendermint::message::Message> {
-        let Some(honest) = translation::to_pbft(message) else { return Verdict::Pass };
+        let honest = match message {
+            tendermint::message::Message::Proposed(vote) => Some(Message::Proposed(*vote)),
+            other => translation::to_pbft(other),
+        };
+        let Some(honest) = honest else { return Verdict::Pass };
         let lies = match self.sending(context, to, &honest) {
             Verdict::Pass => return Verdict::Pass,
             Verdict::Drop => return Verdict::Drop,
@@ -69,11 +76,7 @@ pub trait Adversary {
         };
         // The message itself keeps its polka and certificate.
         let back = |lie: &Message| {
-            if *lie == honest {
-                Some(message.clone())
-            } else {
-                translation::to_tendermint(lie, context.knows.decided)
-            }
+            if *lie == honest { Some(message.clone()) } else { context.to_tendermint(lie) }
         };
         Verdict::Instead(lies.iter().filter_map(back).collect())
     }
@@ -218,7 +221,10 @@ pub struct TraitorContext<'a> {
     pub random: &'a mut Random,
     /// The number of clients, hostile ones included.
     pub clients: u16,
+    /// The replicas that lie, and so would sign anything for each other.
+    pub liars: &'a BTreeSet<u16>,
     key: Arc<SecretKey>,
+    prevotes: &'a mut Prevotes,
     deeds: Vec<Deed>,
 }
 
@@ -256,10 +262,27 @@ impl TraitorContext<'_> {
     #[must_use]
     pub fn encode(&self, message: &Message) -> Option<Vec<u8>> {
         if self.protocol == Protocol::Tendermint {
-            translation::to_tendermint(message, self.knows.decided).as_ref().map(Tendermint::encode)
+            self.to_tendermint(message).as_ref().map(Tendermint::encode)
         } else {
             Some(Pbft::encode(message))
         }
+    }
+
+    /// The counterpart in Tendermint. A precommit gets as much of a polka as this replica can gather: a receiver that has
+    /// one of that round already does not look at it.
+    fn to_tendermint(&self, message: &Message) -> Option<tendermint::message::Message> {
+        let mut message = translation::to_tendermint(message, self.knows.decided)?;
+        if let tendermint::message::Message::Precommit(precommit) = &mut message
+            && !precommit.vote.statement.is_nil()
+        {
+            let statement = precommit.vote.statement;
+            let mut prevotes = self.prevotes.get(&statement).cloned().unwrap_or_default();
+            prevotes.insert(self.id, self.key.sign(&statement.covered(&self.cluster, PREVOTE)));
+            let prevotes =
+                prevotes.into_iter().take(self.knows.membership.sizes().quorum()).collect();
+            precommit.polka = Some(Arc::new(Polka { statement, prevotes }));
+        }
+        Some(message)
     }
 
     /// Sends a message to every other replica.
@@ -341,13 +364,17 @@ impl TraitorContext<'_> {
 pub struct Traitor {
     adversaries: Vec<Box<dyn Adversary>>,
     random: Random,
+    prevotes: Prevotes,
 }
+
+/// The prevotes that a traitor has got, from which it makes polkas for its false precommits.
+type Prevotes = BTreeMap<Statement, BTreeMap<ReplicaId, Signature>>;
 
 impl Traitor {
     /// A traitor of these adversaries, which see each message in this order.
     #[must_use]
     pub fn new(adversaries: Vec<Box<dyn Adversary>>, random: Random) -> Self {
-        Self { adversaries, random }
+        Self { adversaries, random, prevotes: Prevotes::new() }
     }
 
     /// The roster that its honest half gets in place of this one.
@@ -412,6 +439,8 @@ impl<E: Simulated> Node<E> {
             knows: self.knowledge(&genesis),
             random: &mut traitor.random,
             clients: fabric.clients,
+            liars: &fabric.checks.roles().traitors,
+            prevotes: &mut traitor.prevotes,
             key: Arc::clone(&self.home.key),
             deeds: Vec::new(),
         };
@@ -482,6 +511,9 @@ impl<E: Simulated> Node<E> {
         let message = translation::decode(E::PROTOCOL, bytes);
         let from = ReplicaId(from);
         let sees = self.as_traitor(fabric, |adversaries, context| {
+            if let (Protocol::Tendermint, Some(Message::Prepare(vote))) = (E::PROTOCOL, &message) {
+                context.prevotes.entry(vote.statement).or_default().insert(from, vote.signature);
+            }
             adversaries
                 .iter_mut()
                 .all(|mind| mind.receiving(context, from, bytes, message.as_ref()))

@@ -18,6 +18,9 @@ const PARTS_MAX: usize = 4;
 /// Effects that wait for the journal: what one window of sequences can produce.
 const WAITING_MAX: usize = 16_384;
 
+/// Messages that an engine keeps for later, for each replica.
+const BUFFERED_MAX: usize = 280;
+
 /// Bytes of a frame for each signature that it makes its receiver check.
 const SIGNATURE_BYTES: usize = 64;
 
@@ -55,6 +58,14 @@ impl Check for Caps {
                 if *journal > records {
                     return Err(format!("r{replica} has {journal} records in its journal"));
                 }
+            }
+            Fact::Buffers { replica, messages }
+                if roles.is_correct(*replica)
+                    && *messages > BUFFERED_MAX * usize::from(roles.replicas) =>
+            {
+                return Err(format!(
+                    "the engine of r{replica} keeps {messages} messages for later"
+                ));
             }
             Fact::Decoded { replica, from, bytes, verifications, .. }
                 if roles.is_correct(*replica)

@@ -23,6 +23,7 @@ pub mod keeping;
 mod leaving;
 pub mod liveness;
 mod monotonic;
+pub(crate) mod proofs;
 pub(crate) mod pruning;
 mod quorum_reads;
 pub(super) mod raft;
@@ -63,7 +64,7 @@ use conclave_consensus::clients::client::client_session::{Completion, Misbehavio
 use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::common::dispute::Dispute;
 use conclave_consensus::common::epoch_chain::EpochLink;
-use conclave_consensus::common::membership::Genesis;
+use conclave_consensus::common::membership::{Genesis, Membership};
 use conclave_consensus::common::message::{
     Batch, BlockHeader, CheckpointCertificate, EpochEnd, SignedRequest,
 };
@@ -110,6 +111,16 @@ pub enum Fact<'a> {
     },
     /// A replica of Tendermint decoded this message, and so trusts the polkas and certificates in it.
     Received { replica: u16, message: &'a TendermintMessage },
+    /// A replica's decoder accepted this message in the epoch of these members.
+    Accepted {
+        replica: u16,
+        from: u16,
+        cluster: &'a Digest,
+        members: &'a Membership,
+        message: AnyMessage<'a>,
+    },
+    /// A replica's engine keeps so many messages that it cannot use yet.
+    Buffers { replica: u16, messages: usize },
     /// An effect left before `records` of the records that it has to wait for were on the disk.
     Overtook { replica: u16, records: u64 },
     /// A replica's engine passed a decided batch to the ledger.
@@ -368,6 +379,7 @@ group! {
     /// The further properties of the protocols that tolerate liars.
     ByzantineChecks {
         certificates: certificates::Certificates,
+        proofs: proofs::Proofs,
         disputes: disputes::Disputes,
         leaving: leaving::Leaving,
         seats: seats::Seats,

@@ -42,6 +42,12 @@ pub struct Hunt {
     pub stop_at_first: bool,
 }
 
+impl Hunt {
+    fn has_enough(&self, found: &Found) -> bool {
+        found.findings.len() >= if self.stop_at_first { 1 } else { FINDINGS_MAX }
+    }
+}
+
 /// A seed that failed.
 #[derive(Clone, Debug)]
 pub struct Finding {
@@ -109,7 +115,7 @@ fn work(
             Until::Elapsed(limit) => began.elapsed() >= limit,
         };
         let seed = next.fetch_add(1, Ordering::Relaxed);
-        if over(seed) {
+        if over(seed) || hunt.has_enough(&found.lock()) {
             return;
         }
         let outcome = run::seed(seed, &hunt.options);
@@ -134,10 +140,5 @@ fn work(
             found.findings.push(Finding { seed, violation });
         }
         progress(&found);
-        let enough = found.findings.len() >= FINDINGS_MAX;
-        if enough || hunt.stop_at_first && !found.findings.is_empty() {
-            next.store(u64::MAX / 2, Ordering::Relaxed);
-            return;
-        }
     }
 }

@@ -13,6 +13,7 @@ mod proofs;
 mod pruning;
 mod reads;
 mod tendermint;
+mod unaided;
 mod voters;
 
 use super::application::Workload;
@@ -20,6 +21,7 @@ use super::operators::Wish;
 use super::plan::coordination::Coordination;
 use super::plan::members::Changes;
 use super::plan::pruning::Pruning;
+use super::plan::short::Length;
 use super::plan::{Attackers, Options, StoryChoice, protocol_arguments};
 use conclave_config::Protocol;
 
@@ -48,6 +50,8 @@ pub struct Shape {
     pub coordination: Coordination,
     /// The name of the application that is deployed and called.
     pub application: Option<&'static str>,
+    /// Whether its runs are long or short.
+    pub length: Length,
 }
 
 /// The attackers in a [`Shape`].
@@ -85,6 +89,7 @@ impl Shape {
             pruning,
             coordination: self.coordination,
             application: self.application.and_then(|name| Workload::named(name).ok()),
+            length: self.length,
         }
     }
 
@@ -107,7 +112,8 @@ impl Shape {
         let application =
             self.application.map_or(String::new(), |it| format!(" --application {it}"));
         format!(
-            "{protocol}{replicas}{attack}{calm}{hasty}{story}{changes}{wish}{pruning}{coordination}{application}"
+            "{protocol}{replicas}{attack}{calm}{hasty}{story}{changes}{wish}{pruning}{coordination}{application}{}",
+            self.length.arguments()
         )
     }
 }
@@ -139,6 +145,7 @@ const SEED: Shape = Shape {
     pruning: Pruning::Never,
     coordination: Coordination::Never,
     application: None,
+    length: Length::Long,
 };
 
 /// Faults, and nobody lies.
@@ -226,10 +233,23 @@ pub fn all() -> impl Iterator<Item = &'static Mistake> {
         .chain(coordination::ALL)
         .chain(applications::ALL)
         .chain(tendermint::ALL)
+        .chain(unaided::ALL)
 }
 
 /// The mistakes that need no change of members.
 const ALL: &[Mistake] = &[
+    mistake(
+        "early-votes-unbounded",
+        "a replica keeps any number of votes of later views",
+        &["caps"],
+        &[Shape { replicas: Some(4), ..with("view-spammer") }],
+    ),
+    mistake(
+        "slow-batch-refused",
+        "a batch that takes longer than the clock window to arrive is refused for ever",
+        &["liveness"],
+        &[told("narrow-window")],
+    ),
     mistake(
         "commit-quorum-too-small",
         "a batch is decided on one COMMIT too few",

@@ -1,6 +1,8 @@
 //! The mistakes in Tendermint. Most have a story that leads to the state in which their rule matters.
 
-use super::{FAULTS, Mistake, Shape, mistake, told, with};
+use super::{FAULTS, Mistake, Shape, Who, mistake, told, with};
+use crate::check::proofs;
+use crate::plan::members::Changes;
 use crate::story::rounds::{PROMPT, THRIFTY};
 use conclave_config::Protocol;
 
@@ -20,7 +22,45 @@ const fn against(attack: &'static str) -> Shape {
     Shape { protocol: Protocol::Tendermint, calm: true, replicas: Some(4), ..with(attack) }
 }
 
+const SPLICED: &[Shape] =
+    &[against("splicer"), Shape { attack: Who::Named("splicer"), ..steered("carried-lock") }];
+
 pub(super) const ALL: &[Mistake] = &[
+    mistake(
+        "polka-of-another-batch",
+        "the polka in a proposal may name another batch",
+        &[proofs::NAME],
+        SPLICED,
+    ),
+    mistake(
+        "certificate-in-proposal-unchecked",
+        "the certificate in a proposal is not verified",
+        &[proofs::NAME],
+        SPLICED,
+    ),
+    mistake(
+        "nil-quorum-is-a-proof",
+        "a quorum for nil passes as a polka or a certificate",
+        &[proofs::NAME],
+        SPLICED,
+    ),
+    mistake(
+        "changes-starve-requests",
+        "a change may follow a change while requests wait",
+        &["liveness"],
+        &[Shape { hasty: true, ..against("serial-rejoiner") }],
+    ),
+    mistake(
+        "rejoin-out-of-turn",
+        "liars may end each epoch before a correct replica orders what waits",
+        &["changes take effect", "liveness"],
+        &[Shape {
+            replicas: Some(7),
+            changes: Changes::Always,
+            wish: Some("remove-liar"),
+            ..against("turn-rejoiner")
+        }],
+    ),
     mistake("lock-not-journaled", "a lock is kept in memory only", &[JOURNALED], &[CALM]),
     mistake(
         "precommit-before-lock-durable",

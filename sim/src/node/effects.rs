@@ -84,6 +84,9 @@ impl<E: Simulated> Node<E> {
                 return;
             }
         };
+        let (cluster, members) =
+            (&process.decode_context.cluster, &process.decode_context.membership);
+        fabric.saw(&Fact::Accepted { replica, from, cluster, members, message: E::said(&message) });
         if let Some(Message::PrePrepare(proposal)) = E::said(&message).in_pbft_terms().as_deref() {
             fabric.saw(&Fact::Proposed { batch: &proposal.batch });
         }
@@ -187,6 +190,10 @@ impl<E: Simulated> Node<E> {
         for peer in process.replica.engine().engine().peers_that_lost_entries() {
             fabric.saw(&Fact::LostEntries { replica, peer: peer.0 });
         }
+        fabric.saw(&Fact::Buffers {
+            replica,
+            messages: process.replica.engine().engine().buffered(),
+        });
         let waiting = process.replica.waiting();
         let height = process.ledger.executor().height();
         fabric.saw(&Fact::Stepped {

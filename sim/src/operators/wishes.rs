@@ -87,6 +87,11 @@ impl Wish {
         found.map(|(_, wish)| *wish).ok_or_else(|| format!("there are {}", names()))
     }
 
+    /// The wishes that have names.
+    pub(crate) fn all_named() -> Vec<Self> {
+        NAMED.iter().map(|(_, wish)| *wish).collect()
+    }
+
     /// Its name on the command line, if it has one.
     #[must_use]
     pub fn name(self) -> Option<&'static str> {

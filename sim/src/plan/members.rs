@@ -2,6 +2,7 @@
 //!
 //! It is drawn from a generator of its own, so that the seeds without changes stay as they are.
 
+use super::short::Length;
 use super::{Attackers, Options, StoryChoice, coordination};
 use crate::adversary::{self, Make};
 use crate::application::Agenda;
@@ -139,7 +140,10 @@ impl MemberPlan {
     }
 
     fn of(mut random: Random, n: u16, options: &Options) -> Self {
-        let wishes = wishes(&mut random, n, options.wish);
+        let mut wishes = wishes(&mut random, n, options.wish);
+        if options.length == Length::Short {
+            wishes.truncate(*random.pick(&[1, 1, 2]));
+        }
         // One more replaces a replica that lost its journal.
         let spares = 1 + wishes.iter().map(|(_, wish)| wish.spares()).sum::<usize>();
         Self {

@@ -12,11 +12,13 @@ pub mod members;
 pub mod pruning;
 pub mod rare;
 mod rounds;
+pub mod short;
 
 use self::coordination::{Coordination, CoordinationPlan};
 use self::everyday::Everyday;
 use self::members::{Changes, MemberPlan};
 use self::pruning::Pruning;
+use self::short::Length;
 use super::adversary::{self, Make};
 use super::application::{self, ApplicationRun, Workload};
 use super::check::keeping;
@@ -71,6 +73,8 @@ pub struct Options {
     pub coordination: Coordination,
     /// The application that is deployed and called.
     pub application: Option<Workload>,
+    /// Whether runs are long or short.
+    pub length: Length,
 }
 
 /// Faults that come together.
@@ -307,8 +311,13 @@ const REAL_SIGNATURES_PERMILLE: u64 = 50;
 impl Plan {
     /// The plan of a seed.
     #[must_use]
-    pub fn new(seed: u64, options: &Options) -> Self {
+    pub fn new(seed: u64, given: &Options) -> Self {
+        let options = &short::aim(seed, given);
         let mut plan = Self::basic(seed, options);
+        if options.length == Length::Short {
+            short::arm(&mut plan, given);
+        }
+        story::narrow_window::prepare(&mut plan);
         rounds::adapt(&mut plan, options);
         pruning::add(&mut plan, options);
         coordination::add(&mut plan, options);
@@ -320,14 +329,17 @@ impl Plan {
     fn basic(seed: u64, options: &Options) -> Self {
         let mut random = Random::new(seed);
         let real_signatures = random.chance(REAL_SIGNATURES_PERMILLE);
-        let keyed = !real_signatures || options.protocol == Protocol::Raft;
+        let is_short = options.length == Length::Short;
+        let keyed = !real_signatures || is_short || options.protocol == Protocol::Raft;
         let drawn = *random.pick(&[4, 4, 4, 5, 5, 6, 6, 7, 5, 6, 7, 7]);
         let drawn = if keyed { drawn } else { 4 };
         let liars = options.protocol != Protocol::Raft;
         let n = if liars { drawn } else { crashes::replicas(seed) };
-        let n = options.replicas.unwrap_or(n).max(if liars { 4 } else { 1 });
+        let told = options.story_of(seed).and_then(|(tale, _)| tale.replicas).filter(|_| keyed);
+        let n = options.replicas.or(told).unwrap_or(n).max(if liars { 4 } else { 1 });
         let mut limits = limits(&mut random);
         let is_plain = keyed
+            && !is_short
             && (options.story_of(seed).is_none()
                 || !liars && options.story == StoryChoice::Nothing);
         let mut members = MemberPlan::draw(seed, n, is_plain, options);
@@ -342,6 +354,9 @@ impl Plan {
         }
         let calm = options.calm || healthy;
         let mut heal_at = random.between(300, 2_000) * 1000;
+        if is_short {
+            short::trim(&mut heal_at, &mut clients, &mut limits);
+        }
         if !keyed {
             shorten(&mut clients, &mut heal_at);
         }
@@ -480,6 +495,9 @@ fn make_room(
         .any(|(_, adversaries)| adversaries.contains(&adversary::change_pipeliner::NAME))
     {
         limits.rejoin_interval_ms = LONG_INTERVAL_MS;
+    }
+    if traitors.iter().any(|(_, attacks)| attacks.contains(&adversary::turn_rejoiner::NAME)) {
+        limits.rejoin_interval_ms = 0;
     }
 }
 

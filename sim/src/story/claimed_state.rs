@@ -8,8 +8,12 @@ use crate::node::Node;
 use crate::plan::Fault;
 use crate::random::Random;
 
-pub(super) const TALE: StoryEntry =
-    StoryEntry { name: "claimed-state", transfers: true, tell: Tell::Byzantine(tell, tell) };
+pub(super) const TALE: StoryEntry = StoryEntry {
+    name: "claimed-state",
+    transfers: true,
+    replicas: Some(7),
+    tell: Tell::Byzantine(tell, tell),
+};
 
 fn tell<E: Simulated>(random: Random) -> Box<dyn Story<E>> {
     Box::new(ClaimedState { random, at: Stage::Begins })

@@ -11,6 +11,7 @@ use conclave_crypto::digest::Digest;
 pub(super) const TALE: StoryEntry = StoryEntry {
     name: "damage-below-a-gap",
     transfers: true,
+    replicas: None,
     tell: Tell::Pbft(|random| Box::new(DamageBelowAGap { random, at: Stage::Begins })),
 };
 

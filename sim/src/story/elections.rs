@@ -12,6 +12,7 @@ use conclave_consensus::agreement::raft::Raft;
 pub(super) const TALE: StoryEntry = StoryEntry {
     name: "elections",
     transfers: false,
+    replicas: None,
     tell: Tell::Raft(|mut random| {
         let left = random.between(1, 6);
         let gentle = random.chance(300);

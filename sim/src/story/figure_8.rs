@@ -12,6 +12,7 @@ use conclave_consensus::common::types::Sequence;
 pub(super) const TALE: StoryEntry = StoryEntry {
     name: "figure-8",
     transfers: false,
+    replicas: Some(5),
     tell: Tell::Raft(|_| Box::new(Figure8 { at: Stage::Runs, until: LONGEST })),
 };
 

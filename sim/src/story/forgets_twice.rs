@@ -11,8 +11,12 @@ use crate::node::Node;
 use crate::plan::Fault;
 use crate::random::Random;
 
-pub(super) const TALE: StoryEntry =
-    StoryEntry { name: "forgets-twice", transfers: false, tell: Tell::Byzantine(tell, tell) };
+pub(super) const TALE: StoryEntry = StoryEntry {
+    name: "forgets-twice",
+    transfers: false,
+    replicas: None,
+    tell: Tell::Byzantine(tell, tell),
+};
 
 fn tell<E: Simulated>(random: Random) -> Box<dyn Story<E>> {
     Box::new(ForgetsTwice { random, at: Stage::Runs })

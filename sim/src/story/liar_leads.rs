@@ -10,6 +10,7 @@ use crate::random::Random;
 pub(super) const TALE: StoryEntry = StoryEntry {
     name: "liar-leads",
     transfers: false,
+    replicas: None,
     tell: Tell::Pbft(|random| Box::new(LiarLeads { random, struck: None, waits_until: None })),
 };
 

@@ -11,6 +11,7 @@ mod elections;
 mod figure_8;
 mod forgets_twice;
 mod liar_leads;
+pub(super) mod narrow_window;
 mod newer_snapshot;
 mod old_replies;
 pub(super) mod rounds;
@@ -22,6 +23,7 @@ use super::engine::Simulated;
 use super::node::Node;
 use super::plan::Fault;
 use super::random::Random;
+use conclave_config::Protocol;
 use conclave_consensus::agreement::pbft::Pbft;
 use conclave_consensus::agreement::raft::Raft;
 use conclave_consensus::agreement::tendermint::Tendermint;
@@ -61,6 +63,16 @@ pub enum Tell {
 }
 
 impl Tell {
+    /// Whether it makes a story for this protocol.
+    pub(crate) fn is_of(self, protocol: Protocol) -> bool {
+        match self {
+            Self::Pbft(_) => protocol == Protocol::Pbft,
+            Self::Raft(_) => protocol == Protocol::Raft,
+            Self::Tendermint(_) => protocol == Protocol::Tendermint,
+            Self::Byzantine(..) => protocol != Protocol::Raft,
+        }
+    }
+
     /// Whether it makes a story for Tendermint.
     #[must_use]
     pub fn is_of_tendermint(self) -> bool {
@@ -76,6 +88,8 @@ pub struct StoryEntry {
     /// Whether a replica fetches state in it beside a liar. The plan then has fewer than f liars, and frequent
     /// checkpoints.
     pub transfers: bool,
+    /// The number of replicas for which it is written; `None` if any will do.
+    pub replicas: Option<u16>,
     /// Makes the story.
     pub tell: Tell,
 }
@@ -84,15 +98,15 @@ pub struct StoryEntry {
 pub const ALL: &[StoryEntry] =
     &[forgets_twice::TALE, two_certificates::TALE, claimed_state::TALE, liar_leads::TALE];
 
-/// The stories of PBFT that are told only on request.
+/// The stories of PBFT that long seeds tell only on request.
 pub const UNDRAWN: &[StoryEntry] =
-    &[newer_snapshot::TALE, damage_below_a_gap::TALE, split_ledgers::TALE];
+    &[newer_snapshot::TALE, damage_below_a_gap::TALE, split_ledgers::TALE, narrow_window::TALE];
 
-/// All stories of Raft. Seeds draw the first only.
+/// All stories of Raft. Long seeds draw the first only.
 pub const OF_RAFT: &[StoryEntry] = &[elections::TALE, figure_8::TALE, old_replies::TALE];
 
 /// All stories about changes of members. Their clusters switch at the start and have spare replicas, and their
-/// operators want nothing but what the story asks for by [`Fault::Wish`]. No seed draws them.
+/// operators want nothing but what the story asks for by [`Fault::Wish`]. No long seed draws them.
 pub const OF_MEMBERS: &[StoryEntry] = &[
     voters::LONE_REMOVAL,
     voters::DEAD_VOTER,

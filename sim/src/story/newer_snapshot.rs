@@ -8,6 +8,7 @@ use crate::plan::Fault;
 pub(super) const TALE: StoryEntry = StoryEntry {
     name: "newer-snapshot",
     transfers: false,
+    replicas: Some(7),
     tell: Tell::Pbft(|_| Box::new(NewerSnapshot { has_begun: false })),
 };
 

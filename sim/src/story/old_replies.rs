@@ -14,6 +14,7 @@ use conclave_consensus::common::types::Sequence;
 pub(super) const TALE: StoryEntry = StoryEntry {
     name: "old-replies",
     transfers: false,
+    replicas: Some(5),
     tell: Tell::Raft(|_| {
         Box::new(OldReplies { at: Stage::Runs, since: 0, first: 0, end: Position::default() })
     }),

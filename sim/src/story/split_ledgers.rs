@@ -8,8 +8,12 @@ use crate::node::Node;
 use crate::plan::Fault;
 use crate::random::Random;
 
-pub(super) const TALE: StoryEntry =
-    StoryEntry { name: "split-ledgers", transfers: false, tell: Tell::Byzantine(tell, tell) };
+pub(super) const TALE: StoryEntry = StoryEntry {
+    name: "split-ledgers",
+    transfers: false,
+    replicas: Some(4),
+    tell: Tell::Byzantine(tell, tell),
+};
 
 fn tell<E: Simulated>(_: Random) -> Box<dyn Story<E>> {
     Box::new(SplitLedgers { at: Stage::Begins, since: 0 })

@@ -13,6 +13,7 @@ use conclave_consensus::common::types::Sequence;
 pub(super) const TALE: StoryEntry = StoryEntry {
     name: "two-certificates",
     transfers: false,
+    replicas: Some(4),
     tell: Tell::Pbft(|_| Box::new(TwoCertificates { at: Stage::Runs })),
 };
 

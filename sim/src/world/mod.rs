@@ -591,6 +591,12 @@ impl<E: Simulated> World<E> {
         let now = self.fabric.now;
         let bound_ms = liveness::bound_ms(self.f, self.timeout() / 1000) * self.patience;
         self.watch_changes(healed, (bound_ms + CATCH_UP_MS + self.ahead_ms) * 1000);
+        // Every other change has to compete with requests until it is ordered. The rest have to wake an idle cluster.
+        if self.fabric.chronicle.governance.pending.first().is_some_and(|it| it.number % 2 == 1)
+            && self.clients.iter().all(Client::is_content)
+        {
+            self.ask_for(AFTER_HEALING);
+        }
         for client in &self.clients {
             // To open a session may take several requests, one after the other.
             let waits =

@@ -4,7 +4,7 @@
 use super::{Core, Hooks};
 use crate::agreement::engine::Reject;
 use crate::common::types::ReplicaId;
-use conclave_crypto::reached;
+use conclave_crypto::{mistake, reached};
 
 /// The most messages in one buffer, and their bytes.
 const MESSAGES_MAX: usize = 256;
@@ -23,12 +23,18 @@ impl<E: Hooks> Core<E> {
     pub(crate) fn buffer(&mut self, from: ReplicaId, message: E::Message, batch_bytes: usize) {
         let bytes = batch_bytes + VOTE_BYTES;
         let early = self.early.entry(from).or_insert(Early { messages: Vec::new(), bytes: 0 });
-        if early.messages.len() >= MESSAGES_MAX || early.bytes + bytes > BYTES_MAX {
+        let is_full = early.messages.len() >= MESSAGES_MAX || early.bytes + bytes > BYTES_MAX;
+        if is_full && !mistake!("early-votes-unbounded") {
             reached!("the buffer of later views is full");
             return self.reject(from, Reject::Cap("votes that came early"));
         }
         early.bytes += bytes;
         early.messages.push(message);
+    }
+
+    /// The number of messages in all buffers.
+    pub(crate) fn buffered(&self) -> usize {
+        self.early.values().map(|early| early.messages.len()).sum()
     }
 
     /// Empties the buffers into the engine's handler, which keeps again what is still early.

@@ -265,6 +265,17 @@ impl<E: Hooks> Core<E> {
         last.map_or(0, |last| last.plus(self.limits.rejoin_interval_ms).0)
     }
 
+    /// The time of this replica's last Rejoin.
+    pub(crate) fn last_rejoin(&self, replica: ReplicaId) -> Option<Timestamp> {
+        self.epoch_ends.rejoined(replica)
+    }
+
+    /// Whether a correct leader would order another change before the Rejoin of a replica that last rejoined then.
+    pub(crate) fn change_precedes_rejoin(&self, last: Timestamp) -> bool {
+        self.pending_change().is_some_and(|change| !matches!(change, Change::Rejoin(_)))
+            || self.epochs.unable.iter().any(|other| self.last_rejoin(*other) < Some(last))
+    }
+
     /// Whether this member is known to vote in no view of this epoch. Only its own signature says so, and a member that
     /// lies about it loses its own turn, like a primary that sends SUSPECT against itself.
     ///

@@ -313,9 +313,14 @@ impl<E: Hooks> Core<E> {
     }
 
     /// Whether a batch's timestamp is near this replica's clock. Safety never depends on clocks: the check keeps a
-    /// proposer from running the ledger's time ahead.
-    pub(crate) fn is_timely(&self, batch: &Batch) -> bool {
-        self.wall.0.abs_diff(batch.timestamp.0) <= self.limits.clock_window_ms
+    /// proposer from running the ledger's time ahead. A batch may also be as old as the present timeout, since one that
+    /// takes longer than the window to arrive would otherwise be refused for ever.
+    pub(crate) fn is_timely(&self, batch: &Batch, timeout_ms: u64) -> bool {
+        let window_ms = self.limits.clock_window_ms;
+        let age_max_ms =
+            if mistake!("slow-batch-refused") { window_ms } else { window_ms.max(timeout_ms) };
+        batch.timestamp <= self.wall.plus(window_ms)
+            && self.wall <= batch.timestamp.plus(age_max_ms)
     }
 
     /// Whether this replica replies to quorum reads. One that cannot sign may have voted for more than its journal holds,

@@ -354,6 +354,10 @@ impl Engine for Pbft {
         self.core.consents()
     }
 
+    fn buffered(&self) -> usize {
+        self.core.buffered()
+    }
+
     fn is_ready_to_vote(&self) -> bool {
         self.core.is_ready_to_vote()
     }

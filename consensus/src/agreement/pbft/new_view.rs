@@ -226,8 +226,9 @@ impl Pbft {
             return;
         }
         let leader = prepared::primary(&self.core.membership, value.view);
+        let is_its_view = |view: View| view == value.view || mistake!("old-view-changes-reused");
         let fits =
-            found.iter().all(|(id, it)| it.value().replica == *id && it.value().view == value.view);
+            found.iter().all(|(id, it)| it.value().replica == *id && is_its_view(it.value().view));
         if !fits {
             reached!("V of NEW-VIEW is of another view");
             self.core.accuse(unfounded_new_view(leader, &new_view, found.values()));

@@ -94,7 +94,7 @@ impl Pbft {
         let changed = change.as_ref().map_or(View(0), |it| it.value().view);
         let entered = stored.as_ref().map_or(View(0), |it| it.new_view.value().view);
         self.view = changed.max(entered);
-        self.active = entered == self.view;
+        self.active = entered == self.view || mistake!("start-ends-view-change");
         if let Some(change) = change {
             reached!("a start finds its VIEW-CHANGE");
             let id = self.id();

@@ -416,7 +416,9 @@ impl Pbft {
             && next > self.changes.last_proposal
             && self.log.get(&next).is_some_and(|it| {
                 it.prepared.is_none()
-                    && it.proposed_body().is_some_and(|batch| !self.core.is_timely(batch))
+                    && it
+                        .proposed_body()
+                        .is_some_and(|batch| !self.core.is_timely(batch, self.suspicion.timeout_ms))
             });
         if vain {
             reached!("a primary whose proposal nobody accepts gives up its view");

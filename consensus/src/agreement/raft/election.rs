@@ -12,6 +12,7 @@ use super::rules::{asks_before_it_stands, election_timeout_of};
 use crate::agreement::engine::To;
 use crate::common::types::{ReplicaId, Term};
 use crate::common::wire;
+use conclave_crypto::mistake;
 use std::collections::BTreeSet;
 
 /// Terms that may execute nothing before the election timeout doubles.
@@ -324,7 +325,7 @@ impl Raft {
     pub(super) fn on_voted(&mut self, from: ReplicaId, term: Term) {
         if self.counts(from)
             && let Role::Candidate { votes, .. } = &mut self.role
-            && term == self.term
+            && (term == self.term || mistake!("raft-earlier-vote-counted"))
         {
             votes.insert(from);
             self.count_votes();

@@ -12,6 +12,7 @@ use super::rules::{known_entries, verified};
 use crate::agreement::engine::{Reject, To};
 use crate::agreement::requests::FORWARD_ITEMS_MAX;
 use crate::common::types::{ReplicaId, Sequence, Term};
+use conclave_crypto::mistake;
 use std::collections::BTreeMap;
 
 /// An early APPEND waits this long, milliseconds.
@@ -39,7 +40,9 @@ pub(super) struct Following {
 
 impl Following {
     pub(super) fn start_term(&mut self) {
-        self.received = None;
+        if !mistake!("raft-match-outlasts-term") {
+            self.received = None;
+        }
         self.compared = false;
         self.waiting.clear();
     }

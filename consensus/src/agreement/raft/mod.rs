@@ -57,6 +57,7 @@ mod fetching;
 mod following;
 mod inspection;
 mod installing;
+mod invariants;
 mod leading;
 mod log;
 mod lost_entries;
@@ -348,6 +349,7 @@ impl Engine for Raft {
         if self.halted {
             return Vec::new();
         }
+        let before = self.before_step();
         match input {
             Input::Requests(requests) => self.on_requests(requests),
             Input::Unanswered(request, executed) => self.on_unanswered(request, executed),
@@ -366,6 +368,9 @@ impl Engine for Raft {
             Input::Unserved => self.on_unserved(),
             // This engine never emits a Check, and its `decode` proves nothing against anybody.
             Input::Checked { .. } | Input::Proven(_) => {}
+        }
+        if !self.halted {
+            self.assert_step(&before);
         }
         std::mem::take(&mut self.out)
     }

@@ -129,7 +129,9 @@ pub(crate) fn check_signers(
     count: usize,
     keys: &Keys,
 ) -> Result<(), CertificateError> {
-    let ordered = signatures.windows(2).all(|pair| pair[0].0 < pair[1].0);
+    let ordered = signatures.windows(2).all(|pair| {
+        pair[0].0 < pair[1].0 || (pair[0].0 == pair[1].0 && mistake!("signer-counted-twice"))
+    });
     let members = signatures.iter().all(|(id, _)| keys.contains_key(id));
     if signatures.len() == count && ordered && members {
         Ok(())
@@ -197,7 +199,9 @@ pub(crate) fn check_quorum(
     keys: &Keys,
 ) -> Result<(), CertificateError> {
     // Correct replicas vote nil in every round that fails, so a quorum of such votes proves nothing.
-    if statement.epoch != membership.epoch || statement.is_nil() {
+    if statement.epoch != membership.epoch
+        || (statement.is_nil() && !mistake!("nil-quorum-is-a-proof"))
+    {
         return Err(CertificateError::Subject);
     }
     check_signers(signatures, membership.sizes().quorum(), keys)

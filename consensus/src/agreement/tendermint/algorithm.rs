@@ -200,8 +200,11 @@ impl Tendermint {
     /// When a timeout ends that starts now, and takes `timeoutPropose` divided by this. Timeouts have no cap, since a
     /// locked batch cannot be made smaller.
     fn timeout_ends_ms(&self, divisor: u64) -> u64 {
-        let propose_ms = self.core.base_timeout_ms().saturating_mul(self.round().next().0);
-        self.core.now_ms.saturating_add(propose_ms / divisor)
+        self.core.now_ms.saturating_add(self.propose_timeout_ms() / divisor)
+    }
+
+    fn propose_timeout_ms(&self) -> u64 {
+        self.core.base_timeout_ms().saturating_mul(self.round().next().0)
     }
 
     /// Whether not every member has had its turn at this height. Later rounds take no shortcuts: otherwise rounds that
@@ -270,7 +273,7 @@ impl Tendermint {
     fn is_valid(&mut self, batch: &Batch) -> bool {
         let has_polka = self.height.polkas.values().any(|it| it.statement.digest == batch.digest())
             || self.height.round.proposal.as_ref().is_some_and(|it| it.polka.is_some());
-        if !self.core.is_timely(batch) {
+        if !self.core.is_timely(batch, self.propose_timeout_ms()) {
             if !has_polka || mistake!("clock-checked-despite-polka") {
                 let reason = Reject::Protocol("a timestamp far from our clock");
                 self.core.reject(self.proposer(), reason);
@@ -278,7 +281,8 @@ impl Tendermint {
             }
             reached!("a batch with a polka is valid despite its age");
         }
-        !self.core.lacks_consent_for(batch)
+        let is_premature = !has_polka && self.is_early_round() && self.rejoins_out_of_turn(batch);
+        !is_premature && !self.core.lacks_consent_for(batch)
     }
 
     /// Lines 23 and 29: whether the lock allows a prevote for a batch that had a polka in `valid_round`.

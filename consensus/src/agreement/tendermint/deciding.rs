@@ -79,6 +79,9 @@ impl Tendermint {
     pub(super) fn take_decided(&mut self, Decided { certificate, batch }: &Decided) -> bool {
         let statement = &certificate.statement;
         if statement.epoch == self.core.epoch() {
+            if self.halts_at_second(certificate) {
+                return false;
+            }
             self.newest.note_all(PRECOMMIT, statement, &certificate.commits);
             if statement.sequence == self.height.number && self.core.in_window(statement.sequence) {
                 self.decide(Arc::new(certificate.clone()), Arc::clone(batch));

@@ -186,13 +186,20 @@ impl Checker<'_> {
             let height = certificate.statement.sequence;
             require(height.next() == statement.sequence, "the certificate of another height")?;
             if height >= self.progress().height {
-                self.certificate(&certificate)?;
+                if !mistake!("certificate-in-proposal-unchecked") {
+                    self.certificate(&certificate)?;
+                }
                 *previous = Some(certificate);
             }
         }
         // Correct replicas have checked the clients' signatures in a batch with a polka.
         let Some(polka) = polka else { return self.0.proposed_requests(vote, batch) };
-        let fits = polka.statement == Statement { view: polka.round(), ..statement };
+        let digest = if mistake!("polka-of-another-batch") {
+            polka.statement.digest
+        } else {
+            statement.digest
+        };
+        let fits = polka.statement == Statement { view: polka.round(), digest, ..statement };
         require(fits && polka.round() < statement.view, "the polka of another batch or round")?;
         self.polka(polka)
     }

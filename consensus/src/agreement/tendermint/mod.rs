@@ -15,6 +15,7 @@
 //! | `deciding`             | the end of a height; quorum reads                                     |
 //! | `catch_up`             | missing batches, and help for stalled peers                           |
 //! | `own_votes`            | votes that prove a journal to be an old copy                          |
+//! | `invariants`           | the assertions that hold after every step                             |
 //! | `hooks`                | this engine's part in the work of the shared layer                    |
 //! | `recovery`, [`record`] | restoring this state from journal and ledger; the journal's records   |
 //! | `decode`, [`message`]  | from bytes to a verified message                                      |
@@ -25,6 +26,7 @@ mod deciding;
 mod decode;
 mod height;
 mod hooks;
+mod invariants;
 pub mod message;
 mod own_votes;
 mod proposing;
@@ -199,8 +201,8 @@ impl Engine for Tendermint {
         self.checkpoint_lag.on_checkpoint(self.core.low, self.core.now_ms);
         self.do_what_is_due();
         if !self.core.halted {
-            assert!(self.height.number > self.core.low, "a height below the window: {self}");
-            assert!(self.height.number >= self.position.height, "below the position: {self}");
+            self.assert_order();
+            self.assert_height();
             self.core.assert_caps();
         }
         std::mem::take(&mut self.core.out)
@@ -254,6 +256,10 @@ impl Engine for Tendermint {
 
     fn consents(&self) -> Vec<Consent> {
         self.core.consents()
+    }
+
+    fn buffered(&self) -> usize {
+        self.core.buffered() + self.height.tally.rounds()
     }
 
     fn is_ready_to_vote(&self) -> bool {

@@ -7,7 +7,7 @@ use super::Tendermint;
 use super::message::{Message, PROPOSAL, Proposal};
 use crate::agreement::engine::{Reject, To};
 use crate::agreement::requests::{self, Offered, Origin};
-use crate::common::message::{Batch, SignedRequest};
+use crate::common::message::{Batch, Change, SignedRequest};
 use crate::common::types::{ReplicaId, Sequence, View};
 use conclave_crypto::{mistake, reached};
 use std::sync::Arc;
@@ -107,11 +107,8 @@ impl Tendermint {
     /// The paper's `getValue()`. A batch without requests asks for a checkpoint, so that no further one has to.
     fn next_batch(&mut self) -> Batch {
         let is_behind = self.ledger_is_behind();
+        let requests_first = self.requests_go_first();
         let core = &mut self.core;
-        // Changes must not starve requests. So after a change, requests go first until a correct replica has had a turn.
-        let follows_change = core.base > Sequence(0)
-            && self.height.number <= core.base.plus(core.sizes().f_plus_one() as u64);
-        let requests_first = follows_change && core.queue.proposable() > 0;
         if let Some(change) = core.pending_change().filter(|_| !requests_first) {
             return Batch::new(core.wall, true, Some(change), Vec::new());
         }
@@ -122,6 +119,32 @@ impl Tendermint {
         let requests = core.queue.take(core.limits.batch_requests_max as usize, bytes);
         let is_marked = requests.is_empty() || core.marks.is_due(self.height.number, core.now_ms);
         Batch::new(core.wall, is_marked, None, requests)
+    }
+
+    /// Changes must not starve requests. So after a change, requests go first until a correct replica has had a turn.
+    fn requests_go_first(&self) -> bool {
+        self.follows_change_within(1)
+            && self.core.queue.proposable() > 0
+            && !mistake!("changes-starve-requests")
+    }
+
+    /// Whether this batch has a repeated Rejoin, although no correct replica has yet had its turn for what waits here.
+    /// A Rejoin chooses the next proposer, so liars could otherwise end each epoch before that turn comes.
+    pub(super) fn rejoins_out_of_turn(&self, batch: &Batch) -> bool {
+        let Some(Change::Rejoin(rejoin)) = &batch.change else { return false };
+        let Some(last) = self.core.last_rejoin(rejoin.value.replica) else { return false };
+        let changes_go_first =
+            self.follows_change_within(2) && self.core.change_precedes_rejoin(last);
+        self.proposer() != self.core.id
+            && (self.requests_go_first() || changes_go_first)
+            && !mistake!("rejoin-out-of-turn")
+    }
+
+    /// Whether the epoch is too young for so many runs of f+1 heights, each of which has a correct proposer.
+    fn follows_change_within(&self, runs: u64) -> bool {
+        let base = self.core.base;
+        base > Sequence(0)
+            && self.height.number <= base.plus(runs * self.core.sizes().f_plus_one() as u64)
     }
 
     /// Makes the requests wait again that this replica proposed in the round that ends. Returns whether it had proposed.

@@ -56,7 +56,9 @@ impl Tendermint {
             return Some(message);
         }
         if height < current {
-            self.core.reject(from, Reject::Known);
+            if !matches!(&message, Message::Certificate(second) if self.halts_at_second(second)) {
+                self.core.reject(from, Reject::Known);
+            }
             return None;
         }
         // A STATUS is up to a second old. A replica that caught up only that far would never reach a busy cluster.
@@ -143,9 +145,8 @@ impl Tendermint {
         let Some(signatures) = height.tally.quorum_for(kind, &statement, quorum) else { return };
         if kind == PREVOTE {
             height.keep_polka(self.core.id, Arc::new(Polka { statement, prevotes: signatures }));
-        } else if height.certificate.is_none() {
-            height.certificate =
-                Some(Arc::new(CommitCertificate { statement, commits: signatures }));
+        } else {
+            self.keep_certificate(Arc::new(CommitCertificate { statement, commits: signatures }));
         }
     }
 
@@ -157,8 +158,25 @@ impl Tendermint {
 
     fn on_certificate(&mut self, certificate: Arc<CommitCertificate>) {
         self.examine(PRECOMMIT, &certificate.statement, &certificate.commits);
-        self.height.certificate.get_or_insert(certificate);
+        self.keep_certificate(certificate);
         self.core.due.propose = true;
+    }
+
+    fn keep_certificate(&mut self, certificate: Arc<CommitCertificate>) {
+        if !self.halts_at_second(&certificate) {
+            self.height.certificate.get_or_insert(certificate);
+        }
+    }
+
+    /// Halts if this replica has the certificate of another batch at that height, and returns whether it did.
+    pub(super) fn halts_at_second(&mut self, second: &CommitCertificate) -> bool {
+        let Statement { sequence: height, digest, .. } = second.statement;
+        let differs =
+            self.certificate(height).is_some_and(|first| first.statement.digest != digest);
+        if differs {
+            self.core.halt(&format!("two batches decided at height {height}"));
+        }
+        differs
     }
 
     /// Compares the votes of a quorum with those that their signers sent here, and with this replica's journal.

@@ -129,7 +129,7 @@ impl Tendermint {
         if mistake!("restart-at-reserved-height") {
             self.skip_through(position.reserved.minus(1));
         }
-        if position.height == self.height.number {
+        if position.height == self.height.number && !mistake!("round-forgotten-at-start") {
             self.height.round.number = position.round;
         }
     }

@@ -60,7 +60,13 @@ impl Tendermint {
 
     /// Lines 38 to 41. The record holds the batch too: after a power failure the locks may be its only copies.
     pub(super) fn lock(&mut self, lock: Lock) {
-        if !mistake!("lock-not-journaled") {
+        let is_journaled = mistake!("renewed-lock-not-journaled")
+            && self
+                .height
+                .locked
+                .as_ref()
+                .is_some_and(|it| it.batch.digest() == lock.batch.digest());
+        if !is_journaled && !mistake!("lock-not-journaled") {
             self.core.persist(record::lock(self.height.number), wire::encode(&lock));
         }
         let digest = lock.batch.digest();

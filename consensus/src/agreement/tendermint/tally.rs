@@ -42,6 +42,11 @@ impl Tally {
         rounds.retain(|round, _| *round == current || *round == highest);
     }
 
+    /// The number of rounds that are kept, summed over the senders.
+    pub(super) fn rounds(&self) -> usize {
+        self.0.values().map(BTreeMap::len).sum()
+    }
+
     /// A sender's prevote or precommit of this round.
     pub(super) fn get(&self, sender: ReplicaId, round: View, kind: u8) -> Option<&Vote> {
         self.0.get(&sender)?.get(&round)?.get(kind)

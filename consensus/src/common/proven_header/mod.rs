@@ -348,7 +348,7 @@ impl ProvenHeader {
     /// that is compared.
     fn parent(&self, parent: &BlockHeader) -> Result<Self, ChainError> {
         let (child, hash) = (&self.header, parent.hash());
-        let is_parent = hash == child.parent
+        let is_parent = (hash == child.parent || mistake!("parent-hash-not-compared"))
             && parent.cluster == child.cluster
             && parent.height.0.checked_add(1) == Some(child.height.0)
             && parent.epoch <= parent.next_epoch

@@ -15,6 +15,7 @@ use crate::execution::registry::has_stored_switch;
 use crate::execution::state_machine::StateView;
 use crate::execution::storage::{Table, TableReader};
 use conclave_crypto::digest::digest;
+use conclave_crypto::mistake;
 use serde_bytes::ByteBuf;
 use std::ops::ControlFlow;
 
@@ -108,7 +109,9 @@ fn renew(
             Some(record) if authorize::lease(client, &record.prefix).is_err() => Renewal::Foreign,
             Some(record) => {
                 let ttl_s = record.ttl_s;
-                Record { renewal: context.position, tally: None, ..record }.write(view, *lease);
+                let tally =
+                    if mistake!("renewal-keeps-tally") { record.tally.clone() } else { None };
+                Record { renewal: context.position, tally, ..record }.write(view, *lease);
                 Renewal::Renewed { ttl_s }
             }
         });

@@ -73,7 +73,8 @@ impl Update<'_> {
 
     pub(super) fn check_owns(&self, sender: ClientId, replica: ReplicaId) -> Result<(), Denial> {
         self.replica(replica)?;
-        let owns = self.state.owner_of(replica) == Some(sender);
+        let owns = self.state.owner_of(replica) == Some(sender)
+            || (mistake!("owner-of-another-replica") && self.state.owners().contains(&sender));
         if owns { Ok(()) } else { Err(Denial::NotOwnerOf(replica)) }
     }
 

@@ -14,6 +14,7 @@ use conclave_sim::operators::Wish;
 use conclave_sim::plan::coordination::Coordination;
 use conclave_sim::plan::members::Changes;
 use conclave_sim::plan::pruning::Pruning;
+use conclave_sim::plan::short::Length;
 use conclave_sim::plan::{Attackers, Options, Plan, StoryChoice, protocol_arguments};
 use conclave_sim::run;
 use conclave_sim::scenario;
@@ -63,6 +64,9 @@ enum Command {
         /// Threads; all cores by default
         #[arg(long)]
         jobs: Option<usize>,
+        /// Go on after the first violation, up to 50
+        #[arg(long)]
+        keep_going: bool,
         #[command(flatten)]
         setting: Setting,
     },
@@ -87,6 +91,9 @@ enum Command {
         /// Mistakes to search for in parallel; one per core by default
         #[arg(long)]
         jobs: Option<usize>,
+        /// Use the seeds of a default hunt of each mistake's protocol, and not the options that suit the mistake
+        #[arg(long)]
+        unaided: bool,
     },
     /// Play a worked problem and draw its messages
     Scenario {
@@ -173,6 +180,9 @@ struct Setting {
     /// Deploy and call this application: `bank`, or `probe`, which tries every rule of execution
     #[arg(long, value_name = "NAME", value_parser = Workload::named, conflicts_with = "coordination")]
     application: Option<Workload>,
+    /// Whether runs are a cluster's whole life, or go straight to one hard situation
+    #[arg(long, value_enum, default_value = "mixed")]
+    length: Length,
     /// A mistake to make in the product; `conclave-sim mutants` tries all
     #[arg(long, value_name = "NAME", value_parser = mistake)]
     mistake: Option<&'static Mistake>,
@@ -198,6 +208,7 @@ impl Setting {
             pruning,
             coordination,
             application: self.application.clone(),
+            length: self.length,
         }
     }
 
@@ -221,7 +232,8 @@ impl Setting {
         let application =
             self.application.as_ref().map_or(String::new(), |it| format!(" --application {it:?}"));
         format!(
-            "{protocol}{replicas}{attack}{calm}{hasty}{story}{changes}{wish}{pruning}{coordination}{application}{mistake}"
+            "{protocol}{replicas}{attack}{calm}{hasty}{story}{changes}{wish}{pruning}{coordination}{application}{}{mistake}",
+            self.length.arguments()
         )
     }
 }
@@ -266,11 +278,11 @@ fn duration(text: &str) -> Result<Duration, String> {
 fn main() -> ExitCode {
     match Arguments::parse().command {
         Command::Run { seed, setting, trace } => run_one(seed, &setting, trace),
-        Command::Hunt { time, seeds, from, jobs, setting } => {
+        Command::Hunt { time, seeds, from, jobs, keep_going, setting } => {
             let until = time.map_or(Until::Seeds(seeds), Until::Elapsed);
             let jobs = jobs.unwrap_or_else(cores);
             let options = setting.options();
-            let order = Hunt { from, until, jobs, options, stop_at_first: false };
+            let order = Hunt { from, until, jobs, options, stop_at_first: !keep_going };
             hunt_many(&order, &setting)
         }
         Command::Twins(asked) => run_twins(&asked),
@@ -278,17 +290,52 @@ fn main() -> ExitCode {
             list_attacks();
             ExitCode::SUCCESS
         }
-        Command::Mutants { only, protocol, part, seeds, jobs } => {
+        Command::Mutants { only, protocol, part, seeds, jobs, unaided } => {
             let is_asked = |it: &&Mistake| protocol.is_none_or(|of| it.shapes[0].protocol == of);
             let all: Vec<&'static Mistake> = match only {
                 Some(mistake) => vec![mistake],
                 None => part.unwrap_or(Part::WHOLE).of(mistakes::all().filter(is_asked)).collect(),
             };
+            if unaided {
+                return hunt_unaided(&all, seeds, jobs.unwrap_or_else(cores));
+            }
             let found = mutants::search_all(&all, seeds, jobs.unwrap_or_else(cores), &show);
             judge(&found)
         }
         Command::Scenario { name, .. } => play(name.as_deref()),
     }
+}
+
+/// Hunts for each mistake as somebody would who does not know of it, and prints the seconds of all threads together.
+fn hunt_unaided(mistakes: &[&'static Mistake], seeds: u64, jobs: usize) -> ExitCode {
+    let mut times = Vec::new();
+    for Mistake { name, shapes, .. } in mistakes {
+        let (protocol, mistake) = (shapes[0].protocol, Some(*name));
+        let options = Options { protocol, mistake, length: Length::Mixed, ..Options::default() };
+        let order =
+            Hunt { from: 0, until: Until::Seeds(seeds), jobs, options, stop_at_first: true };
+        let found = hunt::hunt(&order, &|_| ());
+        let seconds = found.elapsed.as_secs_f64() * jobs as f64;
+        let without = Options { mistake: None, ..order.options };
+        let caught =
+            found.findings.first().filter(|it| run::seed(it.seed, &without).violation.is_none());
+        match caught {
+            Some(it) => {
+                print_line!("{name}: {seconds:.2} s, seed {}, {}", it.seed, it.violation.property)
+            }
+            None => print_line!("{name}: SURVIVED {} seeds and {seconds:.2} s", found.seeds),
+        }
+        times.push(caught.map_or(f64::INFINITY, |_| seconds));
+    }
+    times.sort_by(f64::total_cmp);
+    let (caught, median) =
+        (times.iter().filter(|it| it.is_finite()).count(), times.get(times.len() / 2));
+    print_line!(
+        "{caught} of {} mistakes caught, median {:.2} s",
+        times.len(),
+        median.unwrap_or(&0.0)
+    );
+    if caught == times.len() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 /// Prints one mistake: what is wrong, the seeds it took, what caught it, and how to see it again.
@@ -361,6 +408,9 @@ fn run_one(seed: u64, setting: &Setting, trace: Option<PathBuf>) -> ExitCode {
         plan.faults.len(),
         if plan.keyed { "keyed hashes" } else { "real signatures" },
     );
+    if let Some((tale, _)) = &plan.story {
+        print_line!("story: {}", tale.name);
+    }
     if let Some(members) = &plan.members {
         let wishes: Vec<_> = members.wishes.iter().map(|(_, wish)| wish).collect();
         print_line!("changes: {wishes:?}");

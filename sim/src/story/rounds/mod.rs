@@ -24,6 +24,7 @@ macro_rules! story {
         StoryEntry {
             name: $name,
             transfers: false,
+            replicas: Some(4),
             tell: Tell::Tendermint(|_| Box::new(Script::new($steps))),
         }
     };

@@ -12,6 +12,7 @@ use conclave_consensus::agreement::engine::ReplicaRole;
 pub(in crate::story) const UNKNOWN_PROMOTION: StoryEntry = StoryEntry {
     name: "unknown-promotion",
     transfers: false,
+    replicas: Some(3),
     tell: Tell::Raft(|random| story(3, UNKNOWN_PROMOTION_SCENES, Ending::Commits, random)),
 };
 
@@ -29,6 +30,7 @@ const UNKNOWN_PROMOTION_SCENES: &[Scene] = &[
 pub(in crate::story) const UNKNOWN_KEY: StoryEntry = StoryEntry {
     name: "unknown-key",
     transfers: false,
+    replicas: Some(3),
     tell: Tell::Raft(|random| story(3, UNKNOWN_KEY_SCENES, Ending::Commits, random)),
 };
 
@@ -44,6 +46,7 @@ const UNKNOWN_KEY_SCENES: &[Scene] = &[
 pub(in crate::story) const LONE_LEARNER: StoryEntry = StoryEntry {
     name: "lone-learner",
     transfers: false,
+    replicas: Some(3),
     tell: Tell::Raft(|random| story(3, LONE_LEARNER_SCENES, Ending::Open, random)),
 };
 

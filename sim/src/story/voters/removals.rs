@@ -11,6 +11,7 @@ use crate::story::{StoryEntry, Tell};
 pub(in crate::story) const LONE_REMOVAL: StoryEntry = StoryEntry {
     name: "lone-removal",
     transfers: false,
+    replicas: Some(4),
     tell: Tell::Raft(|random| story(4, LONE_REMOVAL_SCENES, Ending::Commits, random)),
 };
 
@@ -38,6 +39,7 @@ const LONE_REMOVAL_SCENES: &[Scene] = &[
 pub(in crate::story) const DEAD_VOTER: StoryEntry = StoryEntry {
     name: "dead-voter",
     transfers: false,
+    replicas: Some(3),
     tell: Tell::Raft(|random| story(3, DEAD_VOTER_SCENES, Ending::Commits, random)),
 };
 

@@ -11,6 +11,7 @@ use conclave_consensus::agreement::engine::ReplicaRole;
 pub(in crate::story) const VOID_PROMOTION: StoryEntry = StoryEntry {
     name: "void-promotion",
     transfers: false,
+    replicas: Some(3),
     tell: Tell::Raft(|random| story(3, VOID_PROMOTION_SCENES, Ending::Open, random)),
 };
 
@@ -52,6 +53,7 @@ const VOID_PROMOTION_SCENES: &[Scene] = &[
 pub(in crate::story) const LONGER_LEASE: StoryEntry = StoryEntry {
     name: "longer-lease",
     transfers: false,
+    replicas: Some(3),
     tell: Tell::Raft(|random| story(3, LONGER_LEASE_SCENES, Ending::Open, random)),
 };
 
