@@ -246,6 +246,13 @@ impl Client {
         self
     }
 
+    /// The same client, for a process that may wait long for a lock. Such processes take turns to open their sessions
+    /// among themselves, so that a crowd of them does not hold up the commands of the lock's holder.
+    pub(crate) fn for_waiter(self) -> Self {
+        let _ = self.commands.try_send(Command::TakeWaitersTurns);
+        self
+    }
+
     /// The same client, for a process that runs only a few transactions; call this before the first one. From cluster
     /// version 2 on, the client then continues the session that the home's last process left, and leaves it to the next
     /// process when it is [closed](Self::close). That saves each process the block that opens a session.

@@ -205,7 +205,6 @@ fn a_receipt_goes_wherever_something_can_be_written() {
 #[test]
 fn forty_commands_at_once_find_a_place_in_one_home() {
     let cluster = Sequencer::start(CORRECT);
-    let started = std::time::Instant::now();
     let children: Vec<_> = (0..40)
         .map(|number| {
             command(&cluster, &["put", &format!("k{number}"), "v", "--timeout", "2m"])
@@ -219,10 +218,9 @@ fn forty_commands_at_once_find_a_place_in_one_home() {
         prints(&child.wait_with_output().expect("our own child"), "OK\n");
     }
     // Each command opens a session and writes. If they did not take turns, they would make each other's attempts to
-    // open a session fail. A slow command loses its turn after a second, and each of the others may then fail it once.
-    let turns_lost_max = started.elapsed().as_secs() as usize;
+    // open a session fail, some 800 times. The bound leaves room for three that are so slow as to lose their turns.
     let ordered: BTreeSet<_> = cluster.ordered().iter().map(|request| request.digest()).collect();
-    assert!(ordered.len() < (3 + turns_lost_max) * 40, "{} requests", ordered.len());
+    assert!(ordered.len() < (2 + 3) * 40, "{} requests", ordered.len());
     prints(&run(&cluster, &["get", "k", "--prefix", "--count-only"]), "40\n");
 }
 

@@ -34,6 +34,7 @@ fn after_a_signal_no_process_of_a_command_is_left() {
     let cluster = Cluster::start_with(&Setup::raft());
     let users = Users { cluster: &cluster, started: Cell::new(0) };
     users.clean_up();
+    users.signal_nested_locks();
     users.pause_the_holder();
     users.kill_the_holder_with_its_watchdog();
     users.interrupt_a_watch();
@@ -168,6 +169,24 @@ impl Users<'_> {
         let mut starter = self.lock("e", "exec 3<&0; cat <&3 & echo $!");
         let [server] = first_words(&starter);
         assert_eq!((starter.ends(), is_running(&server)), (Some(0), true));
+    }
+
+    /// If the inner `lock` got the signal twice, it would kill its command.
+    fn signal_nested_locks(&self) {
+        let (program, home) = (binaries::conclave(), self.cluster.client_home(0));
+        let (program, home) = (program.to_string_lossy(), home.to_string_lossy());
+        let outer =
+            ["lock", "outer", "--ttl=10m", "--", &program, "--home", &home, "--timeout=60s"];
+        let inner = ["lock", "inner", "--ttl=10m", "--", "sh", "-c", CLEANING];
+        let mut holder = self.conclave(&[&outer[..], &inner].concat());
+        let [worker] = first_words(&holder);
+        holder.signal(Signal::TERM);
+        holder.prints("cleaning");
+        self.until_claims("inner", 1);
+        self.until_claims("outer", 1);
+        assert!(is_running(&worker));
+        kill(&worker);
+        assert_eq!((holder.ends(), holder.output().matches("cleaning").count()), (Some(143), 1));
     }
 
     fn kill_the_holder_with_its_watchdog(&self) {

@@ -109,6 +109,8 @@ pub(crate) enum Command {
     Page(PageRead),
     Browse(Browse),
     HandOnSession,
+    /// See [`crate::Client::for_waiter`].
+    TakeWaitersTurns,
     /// Another client of this process has noticed that the ledger went back.
     #[cfg(feature = "cli")]
     Halt(LedgerWentBack),
@@ -173,6 +175,8 @@ pub(crate) struct Driver {
     earlier: Earlier,
     /// Whether this process inherits the session of the one before it, and leaves it to the next one.
     hands_on: bool,
+    /// Whether this process takes turns with those that wait for locks.
+    is_waiter: bool,
     /// The turn to open a session, while this process has it, and when it was taken.
     turn: Option<(Turn, Instant)>,
     /// Whether the last attempt to open a session failed because this process got no slot of the home, or no turn.
@@ -263,6 +267,7 @@ impl Driver {
             slot: None,
             earlier: Earlier::default(),
             hands_on: false,
+            is_waiter: false,
             turn: None,
             home_busy: false,
             contended: false,
@@ -440,6 +445,7 @@ impl Driver {
             Command::Page(read) => self.read_page(read),
             Command::Browse(browse) => self.browse(browse),
             Command::HandOnSession => self.hands_on = true,
+            Command::TakeWaitersTurns => self.is_waiter = true,
             #[cfg(feature = "cli")]
             Command::Halt(why) => self.halt(why),
             #[cfg(feature = "cli")]
@@ -539,13 +545,18 @@ impl Driver {
             && self.waiting.iter().all(|it| {
                 it.called.elapsed() >= it.deadline.saturating_duration_since(it.called) / 10 * 9
             });
+        let base = if self.is_waiter {
+            &self.session_file.with_extension("waiters")
+        } else {
+            &self.session_file
+        };
         if self.turn.is_none() && connected && !is_late {
-            self.turn = Turn::take(&self.session_file).map(|turn| (turn, Instant::now()));
+            self.turn = Turn::take(base).map(|turn| (turn, Instant::now()));
         }
         self.contended = self.turn.is_none() && connected;
         let hurries = |transact: &Transact| {
             let patience = transact.deadline.saturating_duration_since(transact.called) / 2;
-            transact.called.elapsed() >= patience && Turn::is_stalled(&self.session_file, patience)
+            transact.called.elapsed() >= patience && Turn::is_stalled(base, patience)
         };
         self.turn.is_some() || self.waiting.front().is_some_and(hurries)
     }

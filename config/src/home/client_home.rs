@@ -77,6 +77,14 @@ pub fn create_with_key(
         );
         return Err(ConfigError::Invalid { path: file.to_path_buf(), line: None, message });
     }
+    let listed = options.genesis.clients.iter().find(|client| client.key == key.public());
+    if let Some(client) = listed.filter(|client| client.organization != options.organization) {
+        let message = format!(
+            "the genesis gives this key to {}; correct --organization",
+            client.organization
+        );
+        return Err(ConfigError::Invalid { path: file.to_path_buf(), line: None, message });
+    }
     create_with(
         home,
         options,

@@ -131,7 +131,14 @@ pub fn run(args: InitArgs) -> Result<(), CommandError> {
         }
     }
     writeln!(out, "cluster {}; every member must have this id", genesis.cluster())?;
-    Ok(print_owner(&options.home, &mut out)?)
+    print_owner(&options.home, &mut out)?;
+    if !args.new_cluster && options.home.join(owner_file::HOME_NAME).exists() {
+        writeln!(
+            out,
+            "a replica that has run before has an owner already: use --restore for it instead"
+        )?;
+    }
+    Ok(())
 }
 
 /// Makes the home of a replica that joins a running cluster, and says how it is admitted.

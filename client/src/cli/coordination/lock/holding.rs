@@ -80,7 +80,7 @@ impl Holding {
             } else {
                 common.connect_with_receipts()
             };
-            let client = client?.with_session_handover();
+            let client = client?.with_session_handover().for_waiter();
             closing(&client, run.hold(&client)).await
         })?;
         if code != 0 {
