@@ -22,4 +22,5 @@ mod pbft_thresholds;
 mod pbft_vouching;
 mod raft;
 mod replica_order;
+mod shares;
 mod tendermint;

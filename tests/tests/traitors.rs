@@ -40,10 +40,14 @@ fn accused(cluster: &Cluster) -> Vec<Vec<u64>> {
     nodes.map(|node| node.status().map(|status| of(&status)).unwrap_or_default()).collect()
 }
 
-/// Runs a load during the attack, and asserts that the correct replicas have every acknowledged write.
-fn survives(attack: Attack, writes: u64) -> Cluster {
+/// Runs a load during the attack, and asserts that the correct replicas have every acknowledged write. The load goes
+/// on until `is_felt` has seen the attack.
+fn survives(attack: Attack, writes: u64, is_felt: impl Fn(&Cluster) -> bool) -> Cluster {
     let mut cluster = with_traitor(attack, &Setup::default());
     let load = Workload::start(cluster.client_home(0), attack.name(), 16);
+    wait::until("the attack to show", || {
+        is_felt(&cluster).then_some(()).ok_or(attack.name().to_owned())
+    });
     load.wait_for_more(writes);
     let acknowledged = load.finish();
     for (id, culprits) in accused(&cluster).into_iter().enumerate() {
@@ -51,6 +55,11 @@ fn survives(attack: Attack, writes: u64) -> Cluster {
     }
     ends(&mut cluster, &acknowledged);
     cluster
+}
+
+/// For attacks whose messages are each valid, so that no correct replica counts them.
+fn has_lied(cluster: &Cluster) -> bool {
+    cluster.nodes[TRAITOR].log_text().contains("has begun to lie")
 }
 
 /// Kills the traitor, and checks the other ledgers once a correct primary has served a write.
@@ -174,7 +183,9 @@ fn a_replica_that_vouches_for_two_states_is_proven() {
 
 #[test]
 fn a_silent_primary_is_replaced() {
-    let cluster = survives(Attack::Silent, 300);
+    let cluster = survives(Attack::Silent, 300, |cluster| {
+        cluster.nodes[1].status_number("view").is_ok_and(|view| view > 0)
+    });
     assert!(
         evidence_files(&cluster.nodes[1].data()).is_empty(),
         "a silent primary leaves no evidence"
@@ -183,13 +194,20 @@ fn a_silent_primary_is_replaced() {
 
 #[test]
 fn conflicting_votes_of_one_replica_change_nothing() {
-    drop(survives(Attack::VoteEquivocator, 500));
+    drop(survives(Attack::VoteEquivocator, 500, has_lied));
 }
 
 #[test]
 fn floods_of_bad_signatures_bad_frames_and_questions_stop_nobody() {
-    for attack in [Attack::CorruptSignatures, Attack::Malformed, Attack::Spam] {
-        drop(survives(attack, 400));
+    drop(survives(Attack::Spam, 400, has_lied));
+    for (attack, reason) in
+        [(Attack::CorruptSignatures, "signature"), (Attack::Malformed, "malformed")]
+    {
+        let refused =
+            format!(r#"conclave_peer_messages_refused_total{{peer="0",reason="{reason}"}}"#);
+        drop(survives(attack, 400, |cluster| {
+            cluster.nodes[1].metric(&refused).is_ok_and(|count| count > 0.0)
+        }));
     }
 }
 

@@ -4,6 +4,7 @@ use super::clocks::ClockRules;
 use super::feeds::FeedQueue;
 use super::home_queue::{HomeEvent, HomeHandle};
 use super::inbox::{Inbox, Portion, Source};
+use super::read_share::ReadShare;
 use super::scans::ScanQueue;
 use super::transfer_queue::TransferHandle;
 use super::waiting_reads::WaitingReads;
@@ -72,8 +73,7 @@ pub(crate) struct ExecutorThread<M> {
     pub transfer: TransferHandle,
     /// When the replica was last told how far the ledger is, or this thread last had nothing to do.
     pub reported: Instant,
-    /// After a read that took long, further reads wait until then as long as there are other tasks.
-    pub reads_yield_until: Option<Instant>,
+    pub read_share: ReadShare,
 }
 
 /// The replica hears at least this often how far the ledger is while blocks are executed. Otherwise it would take a
@@ -83,12 +83,6 @@ const REPORT: Duration = Duration::from_millis(50);
 /// Tasks that are taken at once. A look-up may read a whole block, so only one is taken: a commit waits for one at
 /// most.
 const PORTION: Portion = Portion { internal: 64, others: 1, bytes: usize::MAX };
-
-/// Time for which reads are answered before blocks that wait are executed.
-const READING: Duration = Duration::from_millis(2);
-
-/// Reads that take this long, as an application's query may, get at most a quarter of the time while blocks wait.
-const LONG_READING: Duration = Duration::from_millis(4);
 
 /// The requests and bytes of the largest block that another thread may execute while the executor's own thread sleeps.
 const SMALL: (usize, usize) = (8, 16 << 10);
@@ -366,15 +360,14 @@ impl<M: Send + 'static> ExecutorThread<M> {
         read.is_ok()
     }
 
-    /// Answers reads for [`READING`] at most, so that blocks do not wait for all of them.
+    /// Answers reads for one turn, so that blocks do not wait for all of them.
     fn read_what_is_due(&mut self) -> Result<(), StorageError> {
-        self.reads_yield_until.take_if(|until| Instant::now() >= *until || self.inbox.is_empty());
-        if self.reads_yield_until.is_some() {
+        let began = Instant::now();
+        if !self.read_share.has_turn(began, || !self.inbox.is_empty()) {
             let _ = self.inbox.push_silently(Source::Internal, 0, Task::ReadMore);
             return Ok(());
         }
         let mut more = self.waiting_reads.resume(|connection| self.clients.has_room(connection));
-        let began = self.ledger.has_reads().then(Instant::now);
         while let Some(output) = self.ledger.read(|| self.read_permission())? {
             match output {
                 ReadOutput::Found(read, found) => {
@@ -395,10 +388,7 @@ impl<M: Send + 'static> ExecutorThread<M> {
                 ReadOutput::Ask(token) => self.tell(ReplicaEvent::Input(Input::Read(token))),
                 ReadOutput::Elsewhere(read) => self.send_elsewhere(&read),
             }
-            let taken = began.map_or(READING, |began| began.elapsed());
-            if taken >= READING {
-                self.reads_yield_until =
-                    (taken >= LONG_READING).then(|| Instant::now() + 3 * taken);
+            if self.read_share.ends_turn(began, Instant::now()) {
                 more = true;
                 break;
             }

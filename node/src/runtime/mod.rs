@@ -41,6 +41,7 @@ pub(crate) mod ledger_report;
 pub(crate) mod members;
 pub(crate) mod own_proposals;
 pub(crate) mod peer_directory;
+pub(crate) mod read_share;
 pub(crate) mod replica_thread;
 pub(crate) mod scans;
 pub(crate) mod slots;

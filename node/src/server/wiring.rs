@@ -23,6 +23,7 @@ use crate::runtime::ledger_report::LedgerReport;
 use crate::runtime::members::Members;
 use crate::runtime::own_proposals::OwnProposals;
 use crate::runtime::peer_directory::PeerDirectory;
+use crate::runtime::read_share::ReadShare;
 use crate::runtime::replica_thread::ReplicaThread;
 use crate::runtime::slots::Slots;
 use crate::runtime::snapshot_source::SnapshotSource;
@@ -168,7 +169,7 @@ pub(super) fn executor_thread<E: Engine + 'static>(
         failure: shared.failure.clone(),
         transfer: transfer.handle(),
         reported: Instant::now(),
-        reads_yield_until: None,
+        read_share: ReadShare::default(),
     }
 }
 

@@ -302,6 +302,7 @@ fn malformed<M>(context: &mut AttackContext) -> TraitorMessage<M> {
 }
 
 fn spam<E: Honest>(context: &mut AttackContext, status: &EngineStatus) -> Vec<E::Message> {
+    super::note_lie();
     let (random, far) = (context.random(), context.below(1 << 40));
     let questions = [
         Shared::FetchDecided { after: Sequence(0) },

@@ -35,7 +35,7 @@ use conclave_crypto::versions::Feature;
 use std::collections::{BTreeSet, VecDeque};
 use std::fmt;
 use std::path::PathBuf;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Once, OnceLock};
 
 /// Messages held back at most; more are lost, as on a bad wire.
 const HELD_MAX: usize = 65_536;
@@ -98,6 +98,12 @@ pub struct Traitor<E: Honest = Pbft> {
 
 /// The effects of a traitor around this engine.
 type Effects<E> = Vec<Effect<TraitorMessage<<E as Engine>::Message>>>;
+
+/// Logs the first lie. Some attacks leave no other trace by which a test could tell that they took place.
+fn note_lie() {
+    static FIRST: Once = Once::new();
+    FIRST.call_once(|| tracing::warn!("the traitor has begun to lie"));
+}
 
 static TREASON: OnceLock<Treason> = OnceLock::new();
 
@@ -175,7 +181,10 @@ impl<E: Honest> Traitor<E> {
         let said = match verdict {
             Verdict::Pass => vec![TraitorMessage::Message(message.clone())],
             Verdict::Drop => return,
-            Verdict::Instead(said) => said,
+            Verdict::Instead(said) => {
+                note_lie();
+                said
+            }
             Verdict::Later(ms) => {
                 if self.held.len() < HELD_MAX {
                     self.held.push_back((self.now_ms + ms, to, message.clone()));

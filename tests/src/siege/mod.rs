@@ -346,7 +346,7 @@ impl Siege {
     /// that the others leave the view too, as an operator would, and the report says so.
     ///
     /// # Panics
-    /// If they do not become ready even so.
+    /// If a replica has another reason not to vote, or they do not become ready even so.
     pub fn wait_ready(&mut self) {
         let nodes = || self.cluster.nodes.iter().filter(|node| !node.is_removed);
         let Err(reason) = wait::within(READY, || nodes().try_for_each(Node::ready)) else {
@@ -355,6 +355,11 @@ impl Siege {
         assert!(!self.order.protocol.rotates(), "no round leaves a replica behind: {reason}");
         let behind = nodes().filter(|node| node.ready().is_err()).count();
         assert!(behind <= self.cluster.quorums.f(), "{behind} replicas cast no votes: {reason}");
+        let view = |node: &Node| node.status_number("view").expect("a replica that runs");
+        let current = nodes().filter(|node| node.ready().is_ok()).map(view).max();
+        for node in nodes().filter(|node| node.ready().is_err()) {
+            assert!(Some(view(node)) > current, "no later view explains it: {reason}");
+        }
         self.ledgers_keep_up();
         let primary = self.cluster.primary();
         self.cluster.nodes[primary].kill();

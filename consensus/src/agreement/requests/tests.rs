@@ -378,6 +378,22 @@ fn in_a_large_cluster_a_share_grows_with_the_number_of_replicas() {
 }
 
 #[test]
+fn clients_keep_their_order_when_each_view_has_one_small_batch() {
+    let mut queue = RequestQueue::new();
+    for client in 1..=3 {
+        ask(&mut queue, client, 1..=5);
+    }
+    let mut served = Vec::new();
+    for _ in 0..3 {
+        let batch = queue.take(1, 1 << 20);
+        decide(&mut queue, &batch);
+        served.extend(batch);
+        queue.restart(true);
+    }
+    assert_eq!([1, 2, 3].map(|client| of(&served, client)), [1, 1, 1]);
+}
+
+#[test]
 fn a_new_view_counts_shares_anew() {
     let mut queue = RequestQueue::new();
     ask(&mut queue, 1, 1..=20);
