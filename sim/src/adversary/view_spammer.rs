@@ -19,11 +19,16 @@ pub(super) fn attack() -> Attack {
     Attack {
         name: "view-spammer",
         tries: "votes and changes views in views long gone and far away",
-        make: Make::Replica(|_| Box::new(ViewSpammer)),
+        make: Make::Replica(|_| Box::new(ViewSpammer { ticks: 0 })),
     }
 }
 
-struct ViewSpammer;
+/// The votes of its one flood: more than a replica of four may keep of all its peers.
+const FLOOD: u64 = 1_500;
+
+struct ViewSpammer {
+    ticks: u64,
+}
 
 impl Adversary for ViewSpammer {
     fn tick(&mut self, context: &mut TraitorContext<'_>) {
@@ -33,6 +38,14 @@ impl Adversary for ViewSpammer {
         let view = View(*context.random.pick(&views));
         let sequence = Sequence(context.knows.low.0 + context.random.between(1, 8));
         let digest = Digest::from_bytes(context.random.bytes());
+        self.ticks += 1;
+        if self.ticks == 10 {
+            let to = context.others()[0];
+            for views in 1..=FLOOD {
+                let vote = context.vote(kind::COMMIT, epoch, View(above(views)), sequence, digest);
+                context.send(to, &Message::Commit(vote));
+            }
+        }
         let message = match context.random.below(7) {
             0 => Message::Prepare(context.vote(kind::PREPARE, epoch, view, sequence, digest)),
             1 => Message::Commit(context.vote(kind::COMMIT, epoch, view, sequence, digest)),

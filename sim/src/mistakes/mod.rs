@@ -295,7 +295,7 @@ const ALL: &[Mistake] = &[
     mistake(
         "vote-signature-unchecked",
         "PRE-PREPARE, PREPARE and COMMIT count whatever stands under them",
-        &["certificates are a quorum's", "accountability"],
+        &["only proofs pass", "certificates are a quorum's", "accountability"],
         &[with("signature-flooder")],
     ),
     mistake("primary-never-changes", "every view has the same primary", &["liveness"], ANY),
@@ -338,13 +338,13 @@ const ALL: &[Mistake] = &[
     mistake(
         "prepared-certificate-unchecked",
         "certificates in a VIEW-CHANGE count unchecked",
-        &["certificates are a quorum's", "liveness", "accountability"],
+        &["only proofs pass", "certificates are a quorum's", "liveness", "accountability"],
         &[with("view-change-liar"), with("evidence-forger")],
     ),
     mistake(
         "vote-remembered-without-signature",
         "a vote that was checked once counts with any signature",
-        &["certificates are a quorum's"],
+        &["only proofs pass", "certificates are a quorum's"],
         &[with("view-change-liar")],
     ),
     mistake(
@@ -507,13 +507,13 @@ const ALL: &[Mistake] = &[
     mistake(
         "attestation-taken-for-checkpoint",
         "the signature under a reply counts as a CHECKPOINT",
-        &["accountability"],
+        &["only proofs pass", "accountability"],
         &[with("attested-checkpoint")],
     ),
     mistake(
         "shown-proposal-unchecked",
         "what a peer says that the primary proposed is believed",
-        &["accountability"],
+        &["only proofs pass", "accountability"],
         &[with("evidence-forger")],
     ),
     mistake(
@@ -549,7 +549,7 @@ const ALL: &[Mistake] = &[
     mistake(
         "epoch-end-unchecked",
         "the end of an epoch is believed without its proof",
-        &["certificates are a quorum's", "agreement"],
+        &["only proofs pass", "certificates are a quorum's", "agreement"],
         &[with("epoch-liar")],
     ),
     mistake(
@@ -687,7 +687,7 @@ const ALL: &[Mistake] = &[
     mistake(
         "raft-two-votes",
         "a replica votes for two candidates in one term",
-        &["election safety", "log matching"],
+        &["nothing panics", "election safety", "log matching"],
         RAFT,
     ),
     mistake(

@@ -119,7 +119,7 @@ pub(super) const ALL: &[Mistake] = &[
     mistake(
         "polka-unchecked",
         "the prevotes in a polka are not verified",
-        &[LOCKS],
+        &["only proofs pass", LOCKS],
         &[against("polka-forger")],
     ),
     mistake(

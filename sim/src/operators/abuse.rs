@@ -32,6 +32,8 @@ pub enum Abuse {
     InventedPast,
     /// The thief of an owner's key registers its successor as a client, before and during the vote.
     Veto,
+    /// Every other owner tries what only the owner of one replica may do.
+    Trespass,
 }
 
 impl Abuse {
@@ -44,6 +46,7 @@ impl Abuse {
         Self::TwoRotations,
         Self::InventedPast,
         Self::Veto,
+        Self::Trespass,
     ];
 }
 
@@ -91,6 +94,7 @@ impl Operators {
                     .flatten()
                     .collect()
             }
+            Abuse::Trespass => self.trespass(scene)?,
             Abuse::Veto => {
                 let id = self.subject(Whom::Anybody, scene)?;
                 let (thief, organization) = owner_and_organization(id, scene)?;
@@ -110,6 +114,27 @@ impl Operators {
             }
         };
         Some(Errand::new(steps, scene.fabric.now))
+    }
+
+    fn trespass<E: Simulated>(&mut self, scene: &mut Scene<'_, E>) -> Option<Vec<Step>> {
+        let id = self.subject(Whom::Anybody, scene)?;
+        let (_, organization) = owner_and_organization(id, scene)?;
+        let join = Join::sign(&self.new_key(), &organization, None);
+        let (replica, key) = (ReplicaId(id), Some(join.clone()));
+        let operations = [
+            Operation::ChangeReplica { replica, key, address: None, client_address: None },
+            Operation::AddClient { join, role: Role::Reader, prefix: Vec::new() },
+        ];
+        let voters = scene.chronicle().voters().iter();
+        let owners = voters.filter_map(|voter| owner_and_organization(voter.id.0, scene));
+        let others = owners.filter(|(_, of)| *of != organization);
+        Some(
+            others
+                .flat_map(|(owner, _)| {
+                    operations.iter().map(move |it| Step::Send(owner, it.encode()))
+                })
+                .collect(),
+        )
     }
 }
 

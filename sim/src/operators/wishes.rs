@@ -74,6 +74,7 @@ const NAMED: &[(&str, Wish)] = &[
     ("invented-past", Wish::Abuse(Abuse::InventedPast)),
     ("two-rotations", Wish::Abuse(Abuse::TwoRotations)),
     ("veto", Wish::Abuse(Abuse::Veto)),
+    ("trespass", Wish::Abuse(Abuse::Trespass)),
 ];
 
 impl Wish {

@@ -34,6 +34,8 @@ pub struct Progress {
     pub valid_round: Option<View>,
     /// The proposers that are skipped. Their votes pass even when late, since any vote ends the absence.
     pub absent: Arc<BTreeSet<ReplicaId>>,
+    /// The decision of the height before. A certificate that contradicts it is not out of date.
+    pub decided: Option<Statement>,
 }
 
 pub(super) fn decode(
@@ -91,7 +93,9 @@ impl Checker<'_> {
                 }
             }
             Message::Certificate(certificate) => {
-                self.height(&certificate.statement)?;
+                if !self.contradicts(&certificate.statement) {
+                    self.height(&certificate.statement)?;
+                }
                 self.certificate(certificate)
             }
             Message::Forward { requests, .. } => self.0.forward(requests),
@@ -121,6 +125,14 @@ impl Checker<'_> {
         } else {
             Ok(())
         }
+    }
+
+    /// Whether a statement names another batch for the height that was decided last.
+    fn contradicts(&self, statement: &Statement) -> bool {
+        self.progress().decided.is_some_and(|it| {
+            (it.epoch, it.sequence) == (statement.epoch, statement.sequence)
+                && it.digest != statement.digest
+        })
     }
 
     /// Whether a polka with this statement could become the valid value.
@@ -185,7 +197,7 @@ impl Checker<'_> {
         if let Some(certificate) = previous.take() {
             let height = certificate.statement.sequence;
             require(height.next() == statement.sequence, "the certificate of another height")?;
-            if height >= self.progress().height {
+            if height >= self.progress().height || self.contradicts(&certificate.statement) {
                 if !mistake!("certificate-in-proposal-unchecked") {
                     self.certificate(&certificate)?;
                 }

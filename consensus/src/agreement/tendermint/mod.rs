@@ -292,6 +292,7 @@ impl Engine for Tendermint {
             round: self.round(),
             valid_round: self.height.valid_round(),
             absent: Arc::clone(&self.absent),
+            decided: self.decisions.last_key_value().map(|(_, it)| it.certificate.statement),
         })
     }
 

@@ -50,15 +50,19 @@ impl Tendermint {
             self.newest.note(from, kind, vote);
             self.heard(from);
         }
+        if let Message::Certificate(certificate)
+        | Message::Proposal(Proposal { previous: Some(certificate), .. }) = &message
+            && self.halts_at_second(certificate)
+        {
+            return None;
+        }
         let current = self.height.number;
         if height == current {
             self.core.due.propose = true;
             return Some(message);
         }
         if height < current {
-            if !matches!(&message, Message::Certificate(second) if self.halts_at_second(second)) {
-                self.core.reject(from, Reject::Known);
-            }
+            self.core.reject(from, Reject::Known);
             return None;
         }
         // A STATUS is up to a second old. A replica that caught up only that far would never reach a busy cluster.
