@@ -1,6 +1,9 @@
-//! The test vectors of receipts, which `tests/vectors/make` has written.
+//! The test vectors of receipts, tokens and signatures, which the `make` scripts in `tests/vectors` have written.
+//! The Python package in `verifier/` is tested with the same files.
 
 use conclave_consensus::clients::receipt::{AnyReceipt, Receipt};
+use conclave_crypto::strict::{Claim, verify_each};
+use conclave_crypto::{PublicKey, Signature, VerifyingKey};
 use conclave_tests::{binaries, command};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -12,18 +15,18 @@ fn read(file: &str) -> String {
     fs::read_to_string(format!("{FOLDER}/{file}")).expect("a vector")
 }
 
-fn verdicts() -> BTreeMap<String, Value> {
-    serde_json::from_str(&read("expected.json")).expect("an object")
+fn verdicts(file: &str) -> BTreeMap<String, Value> {
+    serde_json::from_str(&read(file)).expect("an object")
 }
 
 fn valid() -> impl Iterator<Item = String> {
-    verdicts().into_keys().filter(|file| file.starts_with("valid/"))
+    verdicts("expected.json").into_keys().filter(|file| file.starts_with("valid/"))
 }
 
 #[test]
 fn each_vector_gets_its_verdict_and_the_valid_ones_pin_each_other() {
     let pins = Vec::from_iter(valid().map(|file| format!("--pin={FOLDER}/{file}")));
-    for (file, expected) in verdicts() {
+    for (file, expected) in verdicts("expected.json") {
         let (path, genesis) = (format!("{FOLDER}/{file}"), format!("{FOLDER}/genesis.toml"));
         let verify = ["receipt", "verify", &path, "--genesis", &genesis, "-w", "json"];
         let words = verify.into_iter().chain(pins.iter().map(String::as_str));
@@ -62,4 +65,39 @@ fn a_program_that_knows_only_attestations_reads_the_receipt_of_a_write() {
     let receipt = Receipt::from_json(&read("valid/attested.json")).expect("it has attestations");
     assert!(receipt.verify(&genesis, &[]).is_ok());
     assert!(Receipt::from_json(&read("valid/anchor.json")).is_err());
+}
+
+#[test]
+fn each_token_gets_its_verdict() {
+    for (arguments, expected) in verdicts("tokens/expected.json") {
+        let line = format!("token verify {arguments} --genesis genesis.toml -w json");
+        let words = line.split(' ').map(|word| {
+            if word.contains('.') { format!("{FOLDER}/tokens/{word}") } else { word.to_owned() }
+        });
+        let outcome = command::run(&binaries::conclave(), words);
+        if let Some(reason) = expected["reason"].as_str() {
+            assert_eq!(outcome.exits(1).says(&[reason]).stderr.lines().count(), 1, "{arguments}");
+        } else {
+            assert_eq!(outcome.succeeds().json(), expected, "{arguments}");
+        }
+    }
+}
+
+#[test]
+fn each_signature_gets_its_verdict_alone_and_in_a_batch() {
+    for (name, case) in verdicts("signatures/expected.json") {
+        let text = |field: &str| case[field].as_str().expect("a text").to_owned();
+        let is_valid = case["valid"].as_bool().expect("a boolean");
+        let key: PublicKey = text("key").parse().expect("32 bytes");
+        let signature: Signature = text("signature").parse().expect("64 bytes");
+        let message = text("message");
+        let Ok(key) = VerifyingKey::try_from(&key) else {
+            assert!(!is_valid, "{name}");
+            continue;
+        };
+        assert_eq!(key.verify(message.as_bytes(), &signature).is_ok(), is_valid, "{name}");
+        // The batch is long enough for the key to get a table of its multiples.
+        let claim = Claim { key, message: [message.as_bytes(), &[]], signature };
+        assert_eq!(verify_each(&[claim; 64]), [is_valid; 64], "{name}");
+    }
 }
