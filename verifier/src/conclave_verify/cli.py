@@ -1,0 +1,113 @@
+"""The command `conclave-verify`."""
+
+import argparse
+import os
+import re
+import sys
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from typing import TypeVar
+
+from . import report
+from .contents import Fields
+from .document import FILE_BYTES_MAX
+from .errors import GenesisError, NotProvenError
+from .facts import Proven
+from .genesis import Genesis
+from .verify import verify_receipt, verify_token
+
+T = TypeVar("T")
+
+_UNITS_MS = {"ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000}
+
+
+def main(words: Sequence[str] | None = None) -> int:
+    """Run the command, and return its exit code."""
+    options = _parser().parse_args(words)
+    try:
+        fields, code = _run(options), 0
+    except NotProvenError as error:
+        _say(f"error: {error}")
+        verdict = "accepted" if options.command == "token" else "proven"
+        fields, code = {verdict: False, "reason": str(error)}, 1
+    except GenesisError as error:
+        _say(f"error: {options.genesis} is not a usable genesis: {error}")
+        return 3
+    except OSError as error:
+        _say(f"error: cannot read {error.filename or 'a file'}: {error.strerror}")
+        return 3
+    try:
+        print(report.to_json(fields), flush=True)
+    except OSError as error:
+        _say(f"error: cannot write the output: {error.strerror}")
+        # Otherwise Python tries again when it exits, and complains a second time.
+        with suppress(OSError):
+            sys.stdout.close()
+        return 3
+    return code
+
+
+def _run(options: argparse.Namespace) -> Fields:
+    genesis = _load(options.genesis, Genesis.parse)
+    receipt = partial(verify_receipt, genesis=genesis)
+    pins = [_load(path, receipt) for path in options.pin]
+    if options.command == "receipt":
+        proven = _load(options.file, partial(receipt, pins=pins, max_age_ms=options.max_age))
+        _warn_of_former_members(proven, pins)
+        _say("note: rely on this output; the words under `reading` in the file are not verified")
+        return report.of_receipt(proven)
+    fence = partial(verify_token, at_least=options.at_least, strict=options.strict, pins=pins)
+    token = _load(options.file, lambda data: fence(data, genesis, options.lock))
+    _warn_of_former_members(token.held, pins)
+    if token.holder is None:
+        _say("warning: any client could present this bare receipt; --strict refuses it")
+    return report.of_token(token)
+
+
+def _load(path: Path, read: Callable[[bytes], T]) -> T:
+    with path.open("rb") as file:
+        data = file.read(FILE_BYTES_MAX + 1)
+    try:
+        return read(data)
+    except NotProvenError as error:
+        raise NotProvenError(f"{path} is refused: {error}") from None
+
+
+def _warn_of_former_members(proven: Proven, pins: Sequence[Proven]) -> None:
+    if any(map(proven.is_superseded_by, pins)):
+        _say("warning: the voters have changed since; this file is only as safe as their old keys")
+
+
+def _say(line: str) -> None:
+    print(line, file=sys.stderr)
+
+
+def _parser() -> argparse.ArgumentParser:
+    parser = argparse.ArgumentParser(
+        prog="conclave-verify",
+        description="Checks a file of a Conclave cluster offline, and prints what it proves.",
+        epilog="Exit codes: 0 proven, 1 refused, 2 wrong usage, 3 unusable genesis or I/O error.",
+    )
+    commands = parser.add_subparsers(dest="command", required=True)
+    receipt = commands.add_parser("receipt", help="check a receipt, or the proof of a value")
+    token = commands.add_parser("token", help="check a fencing token")
+    for command in receipt, token:
+        command.add_argument("file", type=Path, help="the file to check")
+        command.add_argument("--genesis", type=Path, required=True, help="a genesis that you trust")
+        command.add_argument(
+            "--pin", type=Path, action="append", default=[], help="a receipt that you trust"
+        )
+    receipt.add_argument("--max-age", type=_duration_ms, help="refuse an older block: 30s, 5m")
+    token.add_argument("--lock", type=os.fsencode, required=True, help="the name of the lock")
+    token.add_argument("--at-least", type=int, default=0, help="the highest token accepted so far")
+    token.add_argument("--strict", action="store_true", help="require the holder's signature")
+    return parser
+
+
+def _duration_ms(text: str) -> int:
+    match = re.fullmatch("([0-9]{1,18})(ms|s|m|h)", text)
+    if not match:
+        raise argparse.ArgumentTypeError("expected a duration such as 500ms, 30s, 5m or 2h")
+    return int(match[1]) * _UNITS_MS[match[2]]

@@ -1,0 +1,15 @@
+"""The two ways in which a verification fails."""
+
+
+class NotProvenError(ValueError):
+    """The file is malformed, or does not prove what it says. The message is one line."""
+
+
+class GenesisError(ValueError):
+    """The genesis is not valid, or its cluster has no receipts. The message is one line."""
+
+
+def require(condition: bool, reason: str) -> None:
+    """Raise `NotProvenError` unless the condition holds."""
+    if not condition:
+        raise NotProvenError(reason)

@@ -1,0 +1,74 @@
+"""What a verified file proves."""
+
+from dataclasses import dataclass, field
+
+from .header import Header
+from .history import History
+from .members import Member
+from .request import Request
+
+
+@dataclass(frozen=True)
+class Proven:
+    """A block of the cluster, and the members whose signatures prove it."""
+
+    block: Header
+    signers: tuple[Member, ...]
+    history: History = field(repr=False, compare=False)
+
+    def is_superseded_by(self, pin: "Proven") -> bool:
+        """Tell whether a pin shows that the members have changed since they signed."""
+        return self.history.is_superseded_by(pin.history)
+
+
+@dataclass(frozen=True)
+class Application:
+    """The version of an application, and the digest of its source if the ledger has it."""
+
+    version: int
+    digest: bytes | None
+
+
+@dataclass(frozen=True)
+class ProvenRequest(Proven):
+    """A request and its result. `organization` and `application` are None unless proven."""
+
+    request: Request
+    organization: str | None
+    application: Application | None
+
+
+@dataclass(frozen=True)
+class Entry:
+    """A key with its value, and the heights of the blocks that created and last changed it."""
+
+    key: bytes
+    value: bytes
+    create_height: int
+    mod_height: int
+    version: int
+
+
+@dataclass(frozen=True)
+class ProvenValue(Proven):
+    """The state of a key after the block. `entry` is None if the key does not exist."""
+
+    key: bytes
+    entry: Entry | None
+
+
+@dataclass(frozen=True)
+class ProvenToken:
+    """A fencing token.
+
+    Attributes:
+        token: The number, which is higher than that of each earlier holder.
+        key: The holder's key in the store.
+        holder: The client that signed the token file; None for a bare receipt.
+        held: The call that found the key to be the oldest.
+    """
+
+    token: int
+    key: bytes
+    holder: bytes | None
+    held: ProvenRequest

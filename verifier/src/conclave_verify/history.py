@@ -1,0 +1,53 @@
+"""Whether two files can be of one ledger (formats.md, the rules for pins in "Receipts")."""
+
+from bisect import bisect_left
+from dataclasses import dataclass
+
+from .epochs import Checkpoint, EpochChain
+from .header import Header
+
+
+@dataclass(frozen=True)
+class History:
+    """All that a verified file says about the ledger.
+
+    `signed` is the attested header, or that of the checkpoint if there are no attestations.
+    """
+
+    chain: EpochChain
+    signed: Header
+    checkpoint: Checkpoint | None = None
+    linked: tuple[Header, ...] = ()
+
+    def agrees_with(self, other: "History") -> bool:
+        """Tell whether one ledger can have both histories."""
+        roots = {it.header.height: it.state_root for it in self._checkpoints()}
+        return (
+            self._admits(other)
+            and other._admits(self)
+            and all(
+                roots.get(it.header.height) in (None, it.state_root) for it in other._checkpoints()
+            )
+        )
+
+    def is_superseded_by(self, other: "History") -> bool:
+        """Tell whether a history that agrees with this one has a later change of members."""
+        return any(it.header.height >= self.signed.height for it in other.chain.changes)
+
+    def _admits(self, other: "History") -> bool:
+        own = sorted(self._headers(), key=lambda it: it.height)
+        for header in other._headers():
+            members = self.chain.membership_after(header.height)
+            if header.height < self.signed.height and header.membership != members.digest:
+                return False
+            # The rules are transitive, so the nearest headers stand for all others.
+            start = max(bisect_left(own, header.height, key=lambda it: it.height) - 1, 0)
+            if not all(header.fits(it) for it in own[start : start + 3]):
+                return False
+        return True
+
+    def _checkpoints(self) -> list[Checkpoint]:
+        return self.chain.changes + ([self.checkpoint] if self.checkpoint else [])
+
+    def _headers(self) -> list[Header]:
+        return [self.signed, *self.linked, *(it.header for it in self._checkpoints())]

@@ -1,0 +1,103 @@
+"""Receipts of all versions, and proofs of values (formats.md, "Receipts")."""
+
+from itertools import pairwise
+
+from .document import Node
+from .encoding import Reader
+from .epochs import EpochChain
+from .errors import require
+from .facts import Entry, ProvenRequest, ProvenValue
+from .genesis import Genesis
+from .header import Header
+from .history import History
+from .organization import listed_organization
+from .request import tag_of, verify_request
+from .rows import Rows
+from .trie import proven_row
+
+_VERSION_1, _VERSION_2, _VERSION_3 = (f"conclave receipt, version {it}" for it in (1, 2, 3))
+_COMMON_FIELDS = ("format", "reading", "epochs")
+_REQUEST_FIELDS = ("request", "bundle", "signature", "result", "path", "block", "attestations")
+_HEADERS_MAX = 65_536
+_HAS_REVISIONS = 1 << 63
+
+
+def verify_any(file: Node, genesis: Genesis) -> ProvenRequest | ProvenValue:
+    """Verify a receipt of any version."""
+    if file["format"].text() != _VERSION_3:
+        return verify_attested(file, genesis)
+    return _verify_value(file, genesis) if "key" in file else _verify_certified(file, genesis)
+
+
+def verify_attested(file: Node, genesis: Genesis) -> ProvenRequest:
+    """Verify a receipt of version 1 or 2."""
+    version = file["format"].text()
+    require(version in (_VERSION_1, _VERSION_2), f"the format {version[:40]!a} is not supported")
+    chain = _verify_common(file, genesis, *_REQUEST_FIELDS)
+    block = Header.parse(file["block"])
+    signers = chain.attesters(block, file["attestations"])
+    request = verify_request(file, block)
+    # Releases up to 0.3 wrote version 1 for a tagged operation, which their clusters refused.
+    allows_2 = "bundle" in file or request.tag is not None
+    needs_2 = "bundle" in file or (allows_2 and tag_of(request.outcome.answer) is not None)
+    require(
+        allows_2 if version == _VERSION_2 else not needs_2, "its version does not fit its request"
+    )
+    organization = listed_organization(request, genesis)
+    return ProvenRequest(block, signers, History(chain, block), request, organization, None)
+
+
+def _verify_certified(file: Node, genesis: Genesis) -> ProvenRequest:
+    chain = _verify_common(file, genesis, *_REQUEST_FIELDS, "checkpoint", "headers", "rows")
+    checkpoint = chain.checkpoint(file["checkpoint"].fields("header", "certificate"))
+    block = Header.parse(file["block"])
+    linked = (block, *map(Header.decode, file["headers"].items(_HEADERS_MAX)))
+    rows = Rows(file["rows"], checkpoint)
+    if file["attestations"].value != []:
+        require(
+            len(linked) == 1 and not rows.anchors, "it has headers or an anchor beside attestations"
+        )
+        signed, signers = block, chain.attesters(block, file["attestations"])
+        require(block.fits(checkpoint.header), "its checkpoint contradicts its block")
+    else:
+        for parent, child in pairwise(linked):
+            require(
+                child.is_child_of(parent),
+                f"the header below block {child.height} is not its parent",
+            )
+        rows.check_top(linked[-1])
+        chain.check_earlier(block)
+        signed, signers = checkpoint.header, checkpoint.signers
+    request = verify_request(file, block)
+    organization = rows.organization(request) or listed_organization(request, genesis)
+    history = History(chain, signed, checkpoint, linked)
+    return ProvenRequest(
+        block, signers, history, request, organization, rows.application(request, block)
+    )
+
+
+def _verify_value(file: Node, genesis: Genesis) -> ProvenValue:
+    chain = _verify_common(file, genesis, "key", "row", "checkpoint")
+    checkpoint = chain.checkpoint(file["checkpoint"].fields("header", "certificate"))
+    key = file["key"].hex()
+    row = proven_row(file["row"], "store", key, checkpoint.state_root)
+    entry = None if row is None else _entry(key, row)
+    history = History(chain, checkpoint.header, checkpoint)
+    return ProvenValue(checkpoint.header, checkpoint.signers, history, key, entry)
+
+
+def _verify_common(file: Node, genesis: Genesis, *other_fields: str) -> EpochChain:
+    file.fields(*_COMMON_FIELDS, *other_fields)
+    # No signature covers these words, so only their shape is checked, and no caller gets them.
+    reading = file["reading"].fields("asked", "answered")
+    for line in reading["asked"].items() + reading["answered"].items():
+        line.text()
+    return EpochChain(genesis, file["epochs"])
+
+
+def _entry(key: bytes, row: bytes) -> Entry:
+    reader = Reader(row, "the key's row")
+    created, modified, version = reader.number(), reader.number(), reader.number()
+    if created & _HAS_REVISIONS:
+        reader.take(3 * 8)
+    return Entry(key, reader.rest(), created & ~_HAS_REVISIONS, modified, version)

@@ -1,0 +1,79 @@
+"""The command's JSON. A field that `conclave` also prints has the same meaning here."""
+
+import base64
+import json
+
+from .contents import Fields, contents
+from .facts import ProvenRequest, ProvenToken, ProvenValue
+
+
+def of_receipt(proven: ProvenRequest | ProvenValue) -> Fields:
+    """Describe a request or a value."""
+    fields: Fields = {
+        "proven": True,
+        "height": proven.block.height,
+        "block": proven.block.hash.hex(),
+        "epoch": proven.block.epoch,
+        "timestamp_ms": proven.block.timestamp,
+        "attested_by": [
+            {"replica": it.id, "organization": it.organization} for it in proven.signers
+        ],
+    }
+    return fields | (_value(proven) if isinstance(proven, ProvenValue) else _request(proven))
+
+
+def of_token(token: ProvenToken) -> Fields:
+    """Describe a fencing token."""
+    return {
+        "accepted": True,
+        "token": token.token,
+        "key": token.key,
+        "client": (token.holder or token.held.request.client).hex(),
+        "height": token.held.block.height,
+        "signed": token.holder is not None,
+    }
+
+
+def to_json(fields: Fields) -> str:
+    """Write ASCII only, so that no value can control a terminal."""
+    return json.dumps(_without_bytes(fields), indent=2)
+
+
+def _value(proven: ProvenValue) -> Fields:
+    if proven.entry is None:
+        return {"key": proven.key, "found": False, "value": None}
+    return {
+        "key": proven.key,
+        "found": True,
+        "value": proven.entry.value,
+        "version": proven.entry.version,
+        "create_revision": proven.entry.create_height,
+        "mod_revision": proven.entry.mod_height,
+    }
+
+
+def _request(proven: ProvenRequest) -> Fields:
+    run = proven.application
+    return {
+        "client": proven.request.client.hex(),
+        "organization": proven.organization,
+        "application": run and {"version": run.version, "digest": run.digest and run.digest.hex()},
+        **contents(proven.request),
+    }
+
+
+def _without_bytes(value: object) -> object:
+    if isinstance(value, list):
+        return [_without_bytes(it) for it in value]
+    if isinstance(value, dict):
+        return dict(_field(*it) for it in value.items())
+    return value
+
+
+def _field(name: str, value: object) -> tuple[str, object]:
+    if not isinstance(value, bytes):
+        return name, _without_bytes(value)
+    try:
+        return name, value.decode()
+    except UnicodeDecodeError:
+        return f"{name}_base64", base64.b64encode(value).decode()

@@ -1,0 +1,62 @@
+"""The vectors that the Rust code is tested with too."""
+
+import json
+from dataclasses import replace
+
+from conclave_verify import Genesis, NotProvenError, ProvenRequest, verify_receipt
+from conclave_verify.signatures import verifies
+from conclave_verify.tokens import signed_token
+from support import GENESIS, TOKENS, VECTORS, Case, load, run
+
+
+class Vectors(Case):
+    def test_each_receipt_gets_its_verdict(self) -> None:
+        for name, expected in load(VECTORS / "expected.json").items():
+            with self.subTest(name):
+                self.assert_same_facts(self.verdict("receipt", VECTORS / name, GENESIS), expected)
+
+    def test_the_valid_receipts_pin_each_other(self) -> None:
+        genesis = Genesis.parse(GENESIS.read_bytes())
+        files = [it.read_bytes() for it in VECTORS.glob("valid/*")]
+        pins = [verify_receipt(it, genesis) for it in files]
+        self.assertEqual([verify_receipt(it, genesis, pins=pins) for it in files], pins)
+
+    def test_a_call_is_decoded_from_its_bytes(self) -> None:
+        _, facts, _ = run("receipt", VECTORS / "valid/first-call.json", "--genesis", GENESIS)
+        self.assertEqual((facts["asked"]["call"], facts["answered"]["reply"]), ("bank", "99"))
+
+    def test_each_token_gets_its_verdict(self) -> None:
+        for line, expected in load(TOKENS / "expected.json").items():
+            file, *words = line.split()
+            options = [TOKENS / it if it.endswith(".json") else it for it in words]
+            with self.subTest(line):
+                verdict = self.verdict("token", TOKENS / file, TOKENS / "genesis.toml", *options)
+                self.assert_same_facts(verdict, expected)
+
+    def test_a_client_gains_nothing_by_signing_other_receipts(self) -> None:
+        waited = load(TOKENS / "waited.json")
+        created, held = _proven(waited["created"]), _proven(waited["held"])
+        bare = _proven(load(TOKENS / "bare.json"))
+        for first, second, reason in [
+            (created, created, "did not hold"),
+            (held, held, "call that created"),
+            (bare, held, "call that created"),
+            (bare, bare, "stamp"),
+            (replace(created, block=bare.block), held, "stamp"),
+        ]:
+            with self.assertRaisesRegex(NotProvenError, reason):
+                signed_token(first, second, b"crane")
+
+    def test_each_signature_gets_its_verdict(self) -> None:
+        for name, case in load(VECTORS / "signatures/expected.json").items():
+            key, signature = bytes.fromhex(case["key"]), bytes.fromhex(case["signature"])
+            self.assertEqual(
+                verifies(key, case["message"].encode(), signature), case["valid"], name
+            )
+
+
+def _proven(receipt: object) -> ProvenRequest:
+    genesis = Genesis.parse((TOKENS / "genesis.toml").read_bytes())
+    proven = verify_receipt(json.dumps(receipt).encode(), genesis)
+    assert isinstance(proven, ProvenRequest)
+    return proven
