@@ -501,7 +501,7 @@ const ALL: &[Mistake] = &[
         "stable-checkpoint-unchecked",
         "proofs of stable checkpoints are believed",
         // A replica that believes a forged certificate finds a CHECKPOINT in its own name there that it never signed.
-        &["certificates are a quorum's", "liveness", "accountability"],
+        &["only proofs pass", "certificates are a quorum's", "liveness", "accountability"],
         &[with("checkpoint-liar"), with("view-change-liar"), with("attested-checkpoint")],
     ),
     mistake(
