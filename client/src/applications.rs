@@ -24,6 +24,7 @@ use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::applications::{Answer, Failure, Kind, Request};
 use conclave_consensus::execution::governance::{Deployments, Operation, Reply};
 use conclave_consensus::execution::kv;
+use conclave_consensus::execution::sessions::RequestPosition;
 use std::time::{Duration, Instant};
 
 use crate::client::Client;
@@ -44,6 +45,8 @@ pub struct Replied<T> {
     pub reply: T,
     /// The height of the block that executed it, or of the ledger that an unordered query saw.
     pub height: Sequence,
+    index: Option<u32>,
+    is_repeated: bool,
     proof: Option<Box<(Proof, Vec<EpochLink>)>>,
 }
 
@@ -134,7 +137,7 @@ impl Client {
             && let Some(state) =
                 self.read_unordered(operations.clone(), self.consistency(), called).await?
         {
-            return Replied::new(&state.answer, state.height, None);
+            return Replied::at(state.height).answered(&state.answer);
         }
         // The last attempt keeps half of the time, so that a call that is always busy ends with a known outcome.
         let (last_attempt, mut pause) = (called + self.timeout() / 2, FIRST_PAUSE);
@@ -150,11 +153,42 @@ impl Client {
 }
 
 impl<T> Replied<T> {
+    /// The request's place in the ledger, by which a [`Browser`](crate::browse::Browser) fetches its receipt; `None` if
+    /// it was not ordered.
+    #[must_use]
+    pub fn position(&self) -> Option<RequestPosition> {
+        self.index.map(|index| RequestPosition { height: self.height, index })
+    }
+
+    /// Whether this is the result of an earlier call with the same idempotency key. It then comes without a receipt.
+    #[must_use]
+    pub fn is_repeated(&self) -> bool {
+        self.is_repeated
+    }
+
     /// The text of a receipt file, as [`Committed::receipt`](crate::Committed::receipt) has it for a transaction.
     #[must_use]
     pub fn receipt(&self) -> Option<Vec<u8>> {
         let (proof, links) = self.proof.as_deref()?;
         Some(Receipt::new(proof, links).to_json().into_bytes())
+    }
+
+    fn with<U>(self, reply: U) -> Replied<U> {
+        let Self { height, index, is_repeated, proof, .. } = self;
+        Replied { reply, height, index, is_repeated, proof }
+    }
+}
+
+impl Replied<()> {
+    fn at(height: Sequence) -> Self {
+        Self { reply: (), height, index: None, is_repeated: false, proof: None }
+    }
+
+    fn answered(self, result: &[u8]) -> Result<Replied<String>, ApplicationError> {
+        match Answer::decode(result).ok_or_else(|| ApplicationError::of_store(result))?.reply {
+            Ok(reply) => Ok(self.with(reply)),
+            Err(reply) => Err(ApplicationError::Refused(self.with(reply))),
+        }
     }
 }
 
@@ -163,9 +197,10 @@ impl Replied<String> {
         let error = match completion.outcome {
             Outcome::Executed(result) => {
                 let height = completion.proof.block.header.height;
+                let index = Some(completion.proof.path.index);
                 let provable = provable && completion.proof.is_attested();
                 let proof = provable.then(|| Box::new((completion.proof, links)));
-                return Self::new(&result, height, proof);
+                return Replied { index, proof, ..Replied::at(height) }.answered(&result);
             }
             Outcome::Refused(refusal) => ClientError::Refused(refusal),
             Outcome::Duplicate { height, .. } => ClientError::answer_gone(height),
@@ -174,25 +209,23 @@ impl Replied<String> {
         Err(error.into())
     }
 
-    fn new(
-        result: &[u8],
-        height: Sequence,
-        proof: Option<Box<(Proof, Vec<EpochLink>)>>,
+    /// The result of a repeated call, from the answer to the first one.
+    pub(crate) fn repeated(
+        answer: &[u8],
+        first: RequestPosition,
     ) -> Result<Self, ApplicationError> {
-        match Answer::decode(result).ok_or_else(|| ApplicationError::of_store(result))?.reply {
-            Ok(reply) => Ok(Self { reply, height, proof }),
-            Err(reply) => Err(ApplicationError::Refused(Replied { reply, height, proof })),
-        }
+        Replied { index: Some(first.index), is_repeated: true, ..Replied::at(first.height) }
+            .answered(answer)
     }
 
     fn decode<T: Json>(self) -> Result<Replied<T>, ApplicationError> {
-        let Self { reply, height, proof } = self;
-        let reply = serde_json::from_str(&reply).map_err(|error| {
+        let height = self.height;
+        let reply = serde_json::from_str(&self.reply).map_err(|error| {
             ClientError::Answer(format!(
                 "the request was executed at height {height}, but its reply is not of this program's type: {error}"
             ))
         })?;
-        Ok(Replied { reply, height, proof })
+        Ok(self.with(reply))
     }
 }
 

@@ -8,6 +8,7 @@ use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::kv::call::{Call, CallError, Reply, Response, Revision};
+use conclave_consensus::execution::sessions::RequestPosition;
 use std::time::Instant;
 
 use crate::client::Client;
@@ -26,10 +27,18 @@ pub struct Called {
     pub revision: Revision,
     /// The height of the block that executed the call, or of the ledger that an unordered read saw.
     pub height: Sequence,
+    pub(crate) index: Option<u32>,
     pub(crate) proof: Option<Box<(Proof, Vec<EpochLink>)>>,
 }
 
 impl Called {
+    /// The request's place in the ledger, by which a [`Browser`](crate::browse::Browser) fetches its receipt; `None` if
+    /// it was not ordered.
+    #[must_use]
+    pub fn position(&self) -> Option<RequestPosition> {
+        self.index.map(|index| RequestPosition { height: self.height, index })
+    }
+
     /// The text of a receipt file, as [`Committed::receipt`](crate::Committed::receipt) has it for a transaction.
     #[must_use]
     pub fn receipt(&self) -> Option<Vec<u8>> {
@@ -51,9 +60,15 @@ impl Called {
                 return Err(ClientError::unreadable("a session instead of a result").into());
             }
         };
-        let height = proof.block.header.height;
+        let (height, index) = (proof.block.header.height, Some(proof.path.index));
         let provable = provable && proof.is_attested();
-        Ok(Self { response, revision, height, proof: provable.then(|| Box::new((proof, links))) })
+        Ok(Self {
+            response,
+            revision,
+            height,
+            index,
+            proof: provable.then(|| Box::new((proof, links))),
+        })
     }
 }
 

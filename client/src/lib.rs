@@ -48,6 +48,7 @@ pub mod error;
 mod gathering;
 mod governing;
 pub mod home;
+mod idempotent;
 pub mod lease;
 pub mod listing;
 pub mod lock;

@@ -137,7 +137,13 @@ impl Client {
             }
         };
         let response = Response::Op(result);
-        Ok(Called { response, revision: tip.revision, height: tip.height, proof: None })
+        Ok(Called {
+            response,
+            revision: tip.revision,
+            height: tip.height,
+            index: None,
+            proof: None,
+        })
     }
 
     async fn list_from_start(

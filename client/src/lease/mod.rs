@@ -164,7 +164,7 @@ impl Client {
         let Some(state) = read.await? else { return self.call(&call).await };
         let Reply { revision, response } =
             Reply::decode(&state.answer).map_err(ClientError::unreadable)??;
-        Ok(Called { response, revision, height: state.height, proof: None })
+        Ok(Called { response, revision, height: state.height, index: None, proof: None })
     }
 
     async fn median_timer(&self, id: LeaseId, height: Sequence) -> Result<Median, ClientError> {

@@ -74,6 +74,7 @@ impl Receipt {
             RowKind::FormerClient => self.ran_as_client().then_some(RowName::FormerClient(client)),
             RowKind::Deployed => {
                 let call = applications::Request::decode(self.request.operations()?)?;
+                let call = call.without_key().unwrap_or(call);
                 self.ran_as_client().then(|| RowName::Deployed(call.application.to_owned()))
             }
             RowKind::Anchor => Some(RowName::Anchor(top.height)),

@@ -15,6 +15,7 @@
 //! | 4      | 0 if the reply follows as a text of JSON, 1 if the number of a [`Failure`] follows (4)     |
 
 use crate::common::{tagged, wire};
+use crate::execution::sessions::RequestPosition;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
@@ -23,7 +24,8 @@ use serde_bytes::ByteBuf;
 pub struct Request<'a> {
     /// Whether it may write.
     pub kind: Kind,
-    /// The application's name.
+    /// The application's name. From cluster version 3 on, that of a call may be followed by `#` and an idempotency key.
+    /// Earlier versions take the two for an unknown application, and so never run such a call without its key.
     pub application: &'a str,
     /// The input of the application's function.
     pub json: &'a str,
@@ -90,6 +92,12 @@ pub enum Failure {
     /// A client wrote under the prefix while the owners voted on the deployment.
     #[error("the prefix has keys and was not reserved")]
     PrefixHasKeys,
+    /// The same call with the same idempotency key has run there. It is a failure, so that one payment has one receipt.
+    #[error("the call has run before, as request {} of block {}", .0.index, .0.height)]
+    Repeated(RequestPosition),
+    /// A call with the same idempotency key and another input has run there.
+    #[error("the idempotency key was used with another input, in request {} of block {}", .0.index, .0.height)]
+    KeyReused(RequestPosition),
 }
 
 impl<'a> Request<'a> {
@@ -97,6 +105,13 @@ impl<'a> Request<'a> {
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         tagged::join(tagged::APPLICATION, &wire::encode(self))
+    }
+
+    /// The same call without its idempotency key; `None` if it has none.
+    #[must_use]
+    pub fn without_key(&self) -> Option<Self> {
+        let (application, _) = self.application.split_once('#')?;
+        (self.kind == Kind::Call).then_some(Self { application, ..*self })
     }
 
     /// Whether these operations have the tag of applications.
@@ -124,6 +139,14 @@ impl Answer {
     #[must_use]
     pub fn decode(result: &[u8]) -> Option<Self> {
         wire::decode(tagged::body(tagged::APPLICATION, result)?, wire::FRAME_BYTES_MAX).ok()
+    }
+}
+
+impl Failure {
+    /// Whether the application has run, and this is its result.
+    #[must_use]
+    pub fn is_of_application(&self) -> bool {
+        matches!(self, Self::Refused(_) | Self::Malformed | Self::Panicked | Self::OutOfFuel)
     }
 }
 

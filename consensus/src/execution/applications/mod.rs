@@ -14,6 +14,7 @@ mod activity;
 mod builds;
 mod fuel;
 mod guard;
+mod idempotency;
 mod message;
 mod running;
 
@@ -22,6 +23,8 @@ pub use builds::Build;
 pub(crate) use fuel::BlockFuel;
 pub use fuel::ORGANIZATION_FUEL_MAX;
 pub(crate) use guard::refusal_of_trespass;
+pub use idempotency::IDEMPOTENCY_MS;
+pub(crate) use idempotency::KeyedCall;
 pub use message::{Answer, Failure, Kind, Request, Write};
 pub(crate) use running::{Site, caller};
 

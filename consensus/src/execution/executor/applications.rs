@@ -3,8 +3,9 @@
 use super::Executor;
 use super::leases::LeaseChanges;
 use crate::common::types::{ClientId, Sequence, Timestamp};
+use crate::common::version::ClusterVersion;
 use crate::execution::applications::{
-    Activity, Answer, BlockFuel, Build, Failure, Kind, Request, Site, Version, caller,
+    Activity, Answer, BlockFuel, Build, Failure, KeyedCall, Kind, Request, Site, Version, caller,
 };
 use crate::execution::governance::{Deploy, Operation, Reply};
 use crate::execution::kv::ANSWER_BYTES_MAX;
@@ -72,6 +73,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         &self,
         view: &mut BlockView<'_, S>,
         context: &Context<'_>,
+        position: RequestPosition,
         fuel: &mut BlockFuel,
         operations: &[u8],
     ) -> Result<Vec<u8>, StorageError> {
@@ -81,20 +83,36 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
             reached!("a call of an application is told that the block is busy");
             return Ok(Answer::from(Failure::Busy).encode());
         }
-        let (answer, used) = self.invoke(view, context, operations)?;
+        let request = Request::decode(operations);
+        let plain = request
+            .and_then(|it| it.without_key())
+            .filter(|_| self.configuration().has(ClusterVersion::THIRD));
+        let keyed = plain.and(request).map(|it| KeyedCall::new(organization, &it));
+        if let Some(keyed) = &keyed
+            && let Some(refusal) = keyed.refusal(view)?
+        {
+            return Ok(Answer::from(refusal).encode());
+        }
+        let (answer, used) = self.invoke(view, context, plain.or(request))?;
+        // A refusal is remembered too, or a late copy could pay after its caller was told no.
+        if let Some(keyed) = keyed
+            && answer.reply.as_ref().err().is_none_or(Failure::is_of_application)
+        {
+            keyed.remember(view, position, context.timestamp)?;
+        }
         fuel.charge(organization, used);
         Ok(answer.encode())
     }
 
-    /// Runs a call or a query. Returns its answer and the fuel that it used.
+    /// Runs a call or a query, which is `None` if it is malformed. Returns its answer and the fuel that it used.
     pub(super) fn invoke(
         &self,
         view: &mut BlockView<'_, S>,
         context: &Context<'_>,
-        operations: &[u8],
+        request: Option<Request<'_>>,
     ) -> Result<(Answer, u64), StorageError> {
         let fail = |failure| Ok((Answer::from(failure), 0));
-        let Some(Request { kind, application, json }) = Request::decode(operations) else {
+        let Some(Request { kind, application, json }) = request else {
             return fail(Failure::Malformed);
         };
         let Some(deployment) = self.registry.deployments().0.get(application) else {

@@ -528,7 +528,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         }
         let context = Context { height: place.height, timestamp, client, limits, answer_bytes_max };
         if self.is_for_application(operations) {
-            let result = self.call_application(view, &context, &mut block.fuel, operations);
+            let result = self.call_application(view, &context, place, &mut block.fuel, operations);
             return result.map(Outcome::Executed);
         }
         // Before version 3 all organizations share one budget.

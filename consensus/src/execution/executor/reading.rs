@@ -60,13 +60,14 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         };
         let mut view = BlockView::new(&*self.storage);
         if self.is_for_application(operations) {
-            if Request::decode(operations).is_some_and(|request| request.kind == Kind::Call) {
+            let request = Request::decode(operations);
+            if request.is_some_and(|request| request.kind == Kind::Call) {
                 return Ok(Found::NotReadOnly);
             }
             if self.absent_version().is_some() {
                 return Ok(Found::Elsewhere { leader: None });
             }
-            let (answer, used) = self.invoke(&mut view, &context, operations)?;
+            let (answer, used) = self.invoke(&mut view, &context, request)?;
             *fuel += used;
             return Ok(found(answer.encode()));
         }

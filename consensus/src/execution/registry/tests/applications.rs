@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use serde_bytes::Bytes;
 
 mod builds;
+mod idempotency;
 
 /// Runs the steps that it is given, and replies with the keys that it listed.
 struct Script<const VERSION: u32>;

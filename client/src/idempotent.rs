@@ -1,0 +1,62 @@
+//! Calls of applications that may be repeated, also by another process.
+
+use conclave_consensus::common::outcome::Outcome;
+use conclave_consensus::common::version::ClusterVersion;
+use conclave_consensus::common::wire;
+use conclave_consensus::execution::applications::Failure;
+use conclave_consensus::execution::sessions::RequestPosition;
+
+use crate::applications::{ApplicationError, Replied};
+use crate::browse::{BrowseError, Browser, Mark};
+use crate::client::Client;
+use crate::error::ClientError;
+
+/// The most characters of an idempotency key.
+const KEY_CHARACTERS_MAX: usize = 255;
+
+impl Client {
+    /// As [`Self::call_json`], with an idempotency key. If a client of this organization has made the same call with this
+    /// key in the last 24 hours, nothing runs, and the result is [that call's](Replied::is_repeated). So after an
+    /// unknown outcome it is safe to call again.
+    ///
+    /// # Errors
+    /// As [`Self::call_json`], and if the cluster is below version 3. [`Failure::Repeated`] says that the call has run,
+    /// but that its block cannot be fetched.
+    pub async fn call_json_once(
+        &self,
+        application: &str,
+        key: &str,
+        json: &str,
+    ) -> Result<Replied<String>, ApplicationError> {
+        if !(1..=KEY_CHARACTERS_MAX).contains(&key.len())
+            || !key.bytes().all(|it| matches!(it, b' '..=b'~'))
+        {
+            let why = format!(
+                "an idempotency key has 1 to {KEY_CHARACTERS_MAX} printable ASCII characters"
+            );
+            return Err(ClientError::Invalid(why).into());
+        }
+        let result = self.call_json(&format!("{application}#{key}"), json).await;
+        let Err(ApplicationError::Refused(refused)) = &result else { return result };
+        if let Failure::Repeated(first) = refused.reply
+            && let Ok(Some(answer)) = Box::pin(self.answer_at(first)).await
+        {
+            return Replied::repeated(&answer, first);
+        }
+        if refused.reply == Failure::Unknown && self.cluster_version() < ClusterVersion::THIRD {
+            let why = "idempotency keys need cluster version 3; the call has not run";
+            return Err(ClientError::Invalid(why.to_owned()).into());
+        }
+        result
+    }
+
+    /// The answer to an earlier request; `None` if it is only the word of a replica that may lie.
+    async fn answer_at(&self, position: RequestPosition) -> Result<Option<Vec<u8>>, BrowseError> {
+        let block = Browser::open(self).await?.block(position.height, position.index, 1).await?;
+        let is_trusted =
+            block.mark != Mark::Reported || !self.genesis().faults().replicas_may_lie();
+        let request = block.requests.first().filter(|it| is_trusted && it.index == position.index);
+        let outcome = request.and_then(|it| wire::decode(&it.result, wire::FRAME_BYTES_MAX).ok());
+        Ok(if let Some(Outcome::Executed(answer)) = outcome { Some(answer) } else { None })
+    }
+}
