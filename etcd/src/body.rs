@@ -1,7 +1,10 @@
-//! Reads the body of a request that has one message, within a bound on the memory of all such requests.
+//! Bodies that have one message. Those of requests are read within a bound on the memory of all of them.
 
 use bytes::{Bytes, BytesMut};
-use http_body_util::BodyExt as _;
+use http::header::CONTENT_TYPE;
+use http::{HeaderValue, Response, StatusCode};
+use http_body_util::{BodyExt as _, Full};
+use std::time::Duration;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tonic::Status;
 use tonic::body::Body;
@@ -13,6 +16,9 @@ const BYTES_MAX: usize = 256 << 20;
 
 /// The charge for a request without its body, which also caps their number.
 const REQUEST_BYTES: usize = 16 << 10;
+
+/// The longest time for which the rest of a refused body is read.
+const DISCARD_TIME: Duration = Duration::from_secs(1);
 
 /// The bytes that further requests may take.
 pub(crate) struct Budget(Semaphore);
@@ -35,6 +41,7 @@ impl Budget {
         while let Some(frame) = body.frame().await {
             let Ok(data) = frame?.into_data() else { continue };
             if bytes.len() + data.len() > bytes_max {
+                discard(body).await;
                 return Err(TOO_LARGE.into());
             }
             permit.merge(self.charge(data.len())?);
@@ -49,10 +56,27 @@ impl Budget {
     }
 }
 
+/// Reads on for a moment. Most clients send the whole body before they read, and would get a reset in place of the error.
+pub(crate) async fn discard(mut body: Body) {
+    let rest = async move { while let Some(Ok(_)) = body.frame().await {} };
+    let _ = Box::pin(tokio::time::timeout(DISCARD_TIME, rest)).await;
+}
+
+/// A response whose body is complete.
+pub(crate) fn text_response(
+    code: StatusCode,
+    content_type: &'static str,
+    text: String,
+) -> Response<Body> {
+    let mut response = Response::new(Body::new(Full::new(Bytes::from(text))));
+    *response.status_mut() = code;
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+    response
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use http_body_util::Full;
 
     fn body(bytes: usize) -> Body {
         Body::new(Full::new(Bytes::from(vec![0; bytes])))

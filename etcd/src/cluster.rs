@@ -3,6 +3,7 @@
 
 use conclave_consensus::clients::client::watch::{Update, WatchId, WatchOptions};
 use conclave_consensus::execution::kv::call::{Call, CallError, LeaseId, Reply, Revision};
+use conclave_consensus::execution::sessions::RequestPosition;
 use futures_util::future::BoxFuture;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
@@ -18,8 +19,18 @@ pub trait Cluster: Send + Sync {
     /// Runs a call at most once.
     fn call(&self, call: Call) -> Pending<'_, Reply>;
 
+    /// As [`Self::call`], and says where the ledger has the call.
+    fn call_with_position(&self, call: Call) -> Pending<'_, (Reply, Option<RequestPosition>)> {
+        Box::pin(async move { Ok((self.call(call).await?, None)) })
+    }
+
     /// Runs a call that changes nothing, and whose ranges may have any size. It fails as soon as `may_hold` says no.
     fn read<'a>(&'a self, call: Call, may_hold: MayHold<'a>) -> Pending<'a, Reply>;
+
+    /// As [`Self::read`], but needs no quorum, and its result may be old.
+    fn read_stale<'a>(&'a self, call: Call, may_hold: MayHold<'a>) -> Pending<'a, Reply> {
+        self.read(call, may_hold)
+    }
 
     /// Returns the current revision, however many calls are waiting.
     fn barrier(&self) -> Pending<'_, Revision>;

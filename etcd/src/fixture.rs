@@ -8,8 +8,9 @@ use std::future::{poll_fn, ready};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll};
 
+use crate::caller::Caller;
 use crate::cluster::{Cluster, ClusterError, MayHold, Pending, RenewedLease, TimeToLive, Watches};
-use crate::gateway::{Gateway, Identity};
+use crate::gateway::{Gateway, Identity, Options};
 
 /// It wakes nobody: tests of watches poll by hand after each step.
 #[derive(Clone, Default)]
@@ -32,7 +33,11 @@ pub(crate) struct Steps {
 
 pub(crate) fn gateway(script: &Script) -> Arc<Gateway> {
     let identity = Identity { cluster_id: 1, member_id: 2, client_url: String::new() };
-    Arc::new(Gateway::new(Box::new(script.clone()), identity))
+    Arc::new(Gateway::new(Box::new(script.clone()), identity, Options::default()))
+}
+
+pub(crate) fn local() -> Arc<Caller> {
+    Arc::new(Caller::Loopback(([127, 0, 0, 1], 1).into()))
 }
 
 impl Script {

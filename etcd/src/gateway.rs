@@ -9,6 +9,7 @@ use crate::cluster::Cluster;
 use crate::memory::ResponseMemory;
 use crate::messages::ResponseHeader;
 use crate::metrics::Metrics;
+use crate::own::OwnRoutes;
 
 /// How the gateway presents itself: as the only member of an etcd cluster.
 #[derive(Clone, Debug)]
@@ -21,7 +22,24 @@ pub struct Identity {
     pub client_url: String,
 }
 
+/// The operator's choices.
+#[derive(Default)]
+#[non_exhaustive]
+pub struct Options {
+    /// The URLs of other gateways to which clients may fail over.
+    pub other_urls: Vec<String>,
+    /// A client's certificate must have one of these names, unless there are none.
+    pub allowed_names: Vec<String>,
+    /// Whether each write gets a line on standard error.
+    pub logs_writes: bool,
+    /// Whether serializable reads are stale reads.
+    pub stale_reads: bool,
+    /// The routes under `/conclave/`.
+    pub own_routes: Option<Box<dyn OwnRoutes>>,
+}
+
 pub(crate) struct Gateway {
+    pub options: Options,
     pub cluster: Box<dyn Cluster>,
     pub identity: Identity,
     pub metrics: Metrics,
@@ -32,17 +50,17 @@ pub(crate) struct Gateway {
 }
 
 impl Gateway {
-    pub(crate) fn new(cluster: Box<dyn Cluster>, identity: Identity) -> Self {
+    pub(crate) fn new(cluster: Box<dyn Cluster>, identity: Identity, options: Options) -> Self {
         let (metrics, budget) = (Metrics::new(), Budget::default());
         let (memory, latest) = (ResponseMemory::default(), AtomicU64::new(0));
-        Self { cluster, identity, metrics, budget, memory, latest }
+        Self { options, cluster, identity, metrics, budget, memory, latest }
     }
 
     /// The header of a response at this revision.
     pub(crate) fn header(&self, revision: Revision) -> ResponseHeader {
         self.latest.fetch_max(revision.0, Ordering::Relaxed);
         let Identity { cluster_id, member_id, .. } = self.identity;
-        ResponseHeader { cluster_id, member_id, revision: revision.0.cast_signed() }
+        ResponseHeader { cluster_id, member_id, revision: revision.0.cast_signed(), raft_term: 1 }
     }
 
     /// The header of a response for which the cluster named no revision.

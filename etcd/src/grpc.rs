@@ -13,7 +13,7 @@ use tonic_prost::{ProstDecoder, ProstEncoder};
 use crate::status::own;
 
 /// The most bytes of a request in a stream. The largest one has two keys.
-const STREAMED_BYTES_MAX: usize = 256 << 10;
+pub(crate) const STREAMED_BYTES_MAX: usize = 256 << 10;
 
 /// The requests or the responses of a stream. An error ends it.
 pub(crate) type Messages<M> = BoxStream<'static, Result<M, Status>>;

@@ -7,6 +7,7 @@ use std::time::Instant;
 use tonic::Status;
 
 use crate::cluster::RenewedLease;
+use crate::exchange::Exchange;
 use crate::gateway::Gateway;
 use crate::grpc::Messages;
 use crate::kv::requests::lease_id;
@@ -24,11 +25,15 @@ const RENEWALS_MAX: usize = 4096;
 const REPEATS_MAX: usize = 2;
 
 impl Gateway {
-    pub(crate) async fn grant(&self, request: LeaseGrantRequest) -> Result<LeaseResponse, Status> {
+    pub(crate) async fn grant(
+        &self,
+        request: LeaseGrantRequest,
+        exchange: &Exchange,
+    ) -> Result<LeaseResponse, Status> {
         // The cluster raises a short time to live to the least one.
         let ttl_s = u64::try_from(request.ttl).unwrap_or(0);
         let grant = LeaseCall::Grant { lease: lease_id(request.id), ttl_s };
-        let reply = self.cluster.call(Call::Lease(grant)).await?;
+        let reply = self.write(Call::Lease(grant), exchange).await?;
         let Response::Lease(call::LeaseResponse::Granted { lease, ttl_s }) = reply.response else {
             return Err(mismatched_reply());
         };
@@ -36,9 +41,13 @@ impl Gateway {
         Ok(LeaseResponse { header, id: lease.0.cast_signed(), ttl: ttl_s.cast_signed() })
     }
 
-    pub(crate) async fn revoke(&self, request: LeaseName) -> Result<HeaderOnly, Status> {
+    pub(crate) async fn revoke(
+        &self,
+        request: LeaseName,
+        exchange: &Exchange,
+    ) -> Result<HeaderOnly, Status> {
         let lease = lease_id(request.id).ok_or(LEASE_NOT_FOUND)?;
-        let reply = self.cluster.call(Call::Lease(LeaseCall::Revoke(lease))).await?;
+        let reply = self.write(Call::Lease(LeaseCall::Revoke(lease)), exchange).await?;
         Ok(HeaderOnly { header: Some(self.header(reply.revision)) })
     }
 

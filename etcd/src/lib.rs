@@ -3,22 +3,28 @@
 //! The gateway stores nothing. It turns each request into a call on a [`Cluster`], which is a client that checks the
 //! replicas' replies, and turns the result into etcd's response.
 //!
-//! | file                                  | job                                                      |
-//! |---------------------------------------|----------------------------------------------------------|
-//! | `server`, `tls`, `authority`          | accepts connections                                      |
-//! | `routes`                              | keeps browsers out, and maps each path to its handler    |
-//! | `body`, `grpc`, `json`, `messages`    | reads requests and writes responses                      |
-//! | `memory`                              | bounds the size of responses                             |
-//! | `kv`, `watch`, `lease`, `maintenance` | etcd's services                                          |
-//! | `gateway`, `metrics`                  | the state that all requests share                        |
-//! | `status`                              | etcd's codes and texts for errors                        |
-//! | `cluster`                             | the traits that `conclave gateway` implements            |
+//! | file                                              | job                                              |
+//! |---------------------------------------------------|--------------------------------------------------|
+//! | `server`, `listener`, `tls`, `authority`          | accepts connections                              |
+//! | `caller`, `admission`                             | who asks, and whether it may                     |
+//! | `routes`, `methods`                               | maps each path to its handler                    |
+//! | `body`, `grpc`, `json`, `messages`                | reads requests and writes responses              |
+//! | `memory`                                          | bounds the size of responses                     |
+//! | `kv`, `watch`, `lease`, `election`, `maintenance` | etcd's services                                  |
+//! | `probes`, `metrics`, `log`                        | monitoring                                       |
+//! | `gateway`, `exchange`                             | the state of all requests, and of one            |
+//! | `status`                                          | etcd's codes and texts for errors                |
+//! | `cluster`, `own`                                  | the traits that `conclave gateway` implements    |
 
 #![warn(missing_docs)]
 
+mod admission;
 mod authority;
 mod body;
+mod caller;
 mod cluster;
+mod election;
+mod exchange;
 #[cfg(test)]
 mod fixture;
 mod gateway;
@@ -26,12 +32,17 @@ mod grpc;
 mod json;
 mod kv;
 mod lease;
+mod listener;
+mod log;
 mod maintenance;
 mod memory;
 // Public for the load of `conclave-compare` alone; any release may change it.
 #[doc(hidden)]
 pub mod messages;
+mod methods;
 mod metrics;
+mod own;
+mod probes;
 mod routes;
 mod server;
 mod status;
@@ -39,7 +50,9 @@ mod tls;
 mod watch;
 
 pub use cluster::{Cluster, ClusterError, MayHold, Pending, RenewedLease, TimeToLive, Watches};
-pub use gateway::Identity;
+pub use gateway::{Identity, Options};
+pub use log::{WriteOutcome, position_text};
+pub use own::{OwnResponse, OwnRoutes, Route};
 pub use server::{ListenError, Server};
 pub use tls::{Tls, TlsError};
 

@@ -15,7 +15,7 @@ use crate::status::TOO_MANY_REQUESTS;
 /// The most open connections.
 const CONNECTIONS_MAX: usize = 8192;
 
-/// The most open streams of `Watch` and `LeaseKeepAlive`.
+/// The most open streams, and requests that wait for a lock.
 const STREAMS_MAX: usize = 8192;
 
 /// The most watches of all streams together.
@@ -26,6 +26,7 @@ pub(crate) struct Metrics {
     registry: Registry,
     durations: Family<[(&'static str, &'static str); 1], Histogram>,
     failures: Family<[(&'static str, String); 2], Counter>,
+    ready: Gauge,
     pub connections: Capped,
     pub streams: Capped,
     pub watches: Capped,
@@ -45,15 +46,17 @@ impl Metrics {
         let (durations, failures) = (Family::new_with_constructor(histogram), Family::default());
         registry.register("request_seconds", "Time until a response began", durations.clone());
         registry.register("failures", "Requests that got an error", failures.clone());
+        let ready = Gauge::default();
+        registry.register("ready", "Whether a linearizable read succeeds", ready.clone());
         let mut capped = |name: &str, help: &str, max| {
             let gauge = Gauge::default();
             registry.register(name, help, gauge.clone());
             Capped { permits: Arc::new(Semaphore::new(max)), max, gauge }
         };
         let connections = capped("connections", "Open connections", CONNECTIONS_MAX);
-        let streams = capped("streams", "Open streams of watches and renewals", STREAMS_MAX);
+        let streams = capped("streams", "Open streams, and waiters for locks", STREAMS_MAX);
         let watches = capped("watches", "Open watches", WATCHES_MAX);
-        Self { registry, durations, failures, connections, streams, watches }
+        Self { registry, durations, failures, ready, connections, streams, watches }
     }
 
     /// Counts a request, and its failure if it has one.
@@ -66,7 +69,8 @@ impl Metrics {
     }
 
     /// All metrics, in the text format of OpenMetrics.
-    pub(crate) fn text(&self) -> String {
+    pub(crate) fn text(&self, is_ready: bool) -> String {
+        self.ready.set(is_ready.into());
         for Capped { permits, max, gauge } in [&self.connections, &self.streams, &self.watches] {
             gauge.set((max - permits.available_permits()) as i64);
         }

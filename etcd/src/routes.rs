@@ -1,212 +1,180 @@
-//! Maps each request to its handler, once it is clear that no web page sent it.
+//! Maps each request that is admitted to its handler, and counts it.
 
-use bytes::Bytes;
-use futures_util::stream::StreamExt as _;
-use http::header::{ALLOW, CONTENT_TYPE, HOST, ORIGIN};
-use http::uri::Authority;
-use http::{HeaderValue, Method, Request, Response, StatusCode, Version};
-use http_body_util::Full;
-use prost::Message;
-use serde_json::{Value, json};
-use std::net::IpAddr;
+use http::header::{ALLOW, CONTENT_TYPE};
+use http::request::Parts;
+use http::{HeaderName, HeaderValue, Request, Response, StatusCode, Version};
 use std::sync::Arc;
 use std::time::Instant;
 use tonic::body::Body;
 use tonic::{Code, Status};
 
+use crate::caller::Caller;
+use crate::exchange::Exchange;
 use crate::gateway::Gateway;
-use crate::grpc::{self, Messages};
-use crate::json::{self, FromJson, ToJson};
-use crate::maintenance::ETCD_VERSION;
-use crate::memory::Reservation;
+use crate::log::position_text;
+use crate::methods::{Codec, Method, Unread};
+use crate::own::{self, OwnResponse, OwnRoutes};
 use crate::status::own;
+use crate::{admission, json, probes};
 
-/// A method's name in the metrics, and its response.
-type Served = (&'static str, Result<Response<Body>, Status>);
+/// The header, or in gRPC the metadata, that says where the ledger has a write.
+const POSITION: HeaderName = HeaderName::from_static("conclave-position");
 
-/// Responds to a request. `is_authenticated` says whether the client showed a certificate.
+/// The beginnings of etcd's JSON routes. Libraries still use those of its releases before 3.4.
+const JSON_PREFIXES: [&str; 3] = ["/v3/", "/v3beta/", "/v3alpha/"];
+
+/// Responds to a request.
 pub(crate) async fn respond(
     gateway: Arc<Gateway>,
     request: Request<Body>,
-    is_authenticated: bool,
+    caller: Arc<Caller>,
 ) -> Response<Body> {
-    let began = Instant::now();
-    let (is_grpc, memory) = (is_grpc(&request), gateway.memory.reserve());
-    let (method, response) = if may_be_from_a_page(&request, is_authenticated) {
-        let sentence = "the gateway serves no web pages: send no Origin header, and without TLS \
-                        call it by localhost or a loopback address";
-        ("other", Err(own(Code::PermissionDenied, sentence)))
-    } else if is_grpc {
-        serve_grpc(&gateway, request, &memory).await
+    let (began, (head, body)) = (Instant::now(), request.into_parts());
+    let refusal = admission::refusal(&head, &caller, &gateway.options.allowed_names);
+    let mut exchange = gateway.exchange(caller, "other");
+    let routes = gateway.options.own_routes.as_deref();
+    let (mut response, failure) = if let Some(routes) =
+        routes.filter(|_| head.uri.path().starts_with(own::PREFIX))
+    {
+        own_response(match refusal {
+            Some(why) => OwnResponse::error(StatusCode::FORBIDDEN, "forbidden", why),
+            None => serve_own(&gateway, routes, &head, body, &mut exchange).await,
+        })
     } else {
-        // Boxed, so that gRPC's requests do not pay for the size of this future.
-        Box::pin(serve_http(&gateway, request, &memory)).await
+        let codec = codec(&head);
+        let served = match refusal {
+            Some(why) => Err(own(Code::PermissionDenied, why)),
+            None => {
+                serve_etcd(Unread { gateway: &gateway, codec, body }, &head, &mut exchange).await
+            }
+        };
+        let failure = served.as_ref().err().map(Status::code);
+        (served.unwrap_or_else(|status| error_response(status, codec)), failure)
     };
-    gateway.metrics.record(method, began, response.as_ref().err().map(Status::code));
-    response.map(|response| memory.hold_until_sent(response)).unwrap_or_else(|status| {
-        if is_grpc {
-            return status.into_http();
-        }
-        let (code, body) = json::error(&status);
-        json_response(code, &body)
-    })
-}
-
-fn is_grpc(request: &Request<Body>) -> bool {
-    let content_type = request.headers().get(CONTENT_TYPE);
-    request.version() == Version::HTTP_2
-        && content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"))
-}
-
-/// Any page in the user's browser can send requests to a loopback port, or to a server for which the browser has a
-/// certificate. The browser names the page in `Origin` whenever it posts. A page can also get its own DNS name to resolve
-/// to loopback and then read responses; `Host` shows that. Without TLS browsers never speak HTTP/2.
-fn may_be_from_a_page(request: &Request<Body>, is_authenticated: bool) -> bool {
-    let headers = request.headers();
-    let may_be_rebound = !is_authenticated
-        && request.version() != Version::HTTP_2
-        && headers.get(HOST).is_some_and(|host| !is_loopback(host));
-    may_be_rebound || headers.contains_key(ORIGIN)
-}
-
-fn is_loopback(host: &HeaderValue) -> bool {
-    Authority::try_from(host.as_bytes()).is_ok_and(|authority| {
-        let name = authority.host().trim_matches(['[', ']']);
-        name.eq_ignore_ascii_case("localhost")
-            || name.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
-    })
-}
-
-async fn serve_grpc(
-    gateway: &Arc<Gateway>,
-    request: Request<Body>,
-    memory: &Reservation,
-) -> Served {
-    let (head, body) = request.into_parts();
-    let path = head.uri.path();
-    let g = &**gateway;
-    match path.strip_prefix("/etcdserverpb.").unwrap_or_default() {
-        "KV/Range" => ("Range", unary(g, body, |it| g.range(it, memory)).await),
-        "KV/Put" => ("Put", unary(g, body, |it| g.put(it)).await),
-        "KV/DeleteRange" => ("DeleteRange", unary(g, body, |it| g.delete_range(it)).await),
-        "KV/Txn" => ("Txn", unary(g, body, |it| g.txn(it, memory)).await),
-        "KV/Compact" => ("Compact", unary(g, body, |it| g.compact(it)).await),
-        "Watch/Watch" => {
-            let requires_leader = head.headers.get("hasleader").is_some_and(|it| it == "true");
-            ("Watch", streaming(gateway, body, |gateway, it| gateway.watch(it, requires_leader)))
-        }
-        "Lease/LeaseGrant" => ("LeaseGrant", unary(g, body, |it| g.grant(it)).await),
-        "Lease/LeaseRevoke" => ("LeaseRevoke", unary(g, body, |it| g.revoke(it)).await),
-        "Lease/LeaseKeepAlive" => ("LeaseKeepAlive", streaming(gateway, body, Gateway::keep_alive)),
-        "Lease/LeaseTimeToLive" => {
-            ("LeaseTimeToLive", unary(g, body, |it| g.time_to_live(it)).await)
-        }
-        "Lease/LeaseLeases" => ("LeaseLeases", unary(g, body, |it| g.leases(it)).await),
-        "Cluster/MemberList" => ("MemberList", unary(g, body, |it| g.member_list(it)).await),
-        "Maintenance/Status" => ("Status", unary(g, body, |it| g.status(it)).await),
-        "Maintenance/Alarm" => ("Alarm", unary(g, body, |it| g.alarm(it)).await),
-        _ => unimplemented(path),
+    gateway.metrics.record(exchange.method, began, failure);
+    if let Some(Ok(mut position)) =
+        exchange.position.get().map(|it| HeaderValue::try_from(position_text(*it)))
+    {
+        // That keeps it out of HTTP/2's table of headers, where each one would displace another.
+        position.set_sensitive(true);
+        response.headers_mut().insert(POSITION, position);
     }
+    exchange.memory.hold_until_sent(response)
 }
 
-async fn serve_http(gateway: &Gateway, request: Request<Body>, memory: &Reservation) -> Served {
-    let (head, body) = request.into_parts();
+/// Responds to a request at the port for probes.
+pub(crate) async fn respond_to_probe(gateway: &Gateway, head: &Parts) -> Response<Body> {
+    let other = || {
+        error_response(own(Code::NotFound, "this port serves only probes and metrics"), Codec::Json)
+    };
+    probes::respond(gateway, &head.uri).await.map_or_else(other, |(_, response)| response)
+}
+
+fn codec(head: &Parts) -> Codec {
+    let names_grpc = |value: &HeaderValue| value.as_bytes().starts_with(b"application/grpc");
+    let is_grpc =
+        head.version == Version::HTTP_2 && head.headers.get(CONTENT_TYPE).is_some_and(names_grpc);
+    if is_grpc { Codec::Grpc } else { Codec::Json }
+}
+
+async fn serve_etcd(
+    request: Unread<'_>,
+    head: &Parts,
+    exchange: &mut Exchange,
+) -> Result<Response<Body>, Status> {
     let path = head.uri.path();
-    // Releases of etcd before 3.4 had the routes under /v3beta, and libraries still use it.
-    let route = ["/v3/", "/v3beta/"].iter().find_map(|prefix| path.strip_prefix(prefix));
-    let g = gateway;
-    match (route, path) {
-        (Some(_), _) if head.method != Method::POST => ("other", Ok(only_post())),
-        (Some("kv/range"), _) => ("Range", posted(g, body, |it| g.range(it, memory)).await),
-        (Some("kv/put"), _) => ("Put", posted(g, body, |it| g.put(it)).await),
-        (Some("kv/deleterange"), _) => {
-            ("DeleteRange", posted(g, body, |it| g.delete_range(it)).await)
+    let method = match (request.codec, JSON_PREFIXES.iter().find_map(|it| path.strip_prefix(it))) {
+        (Codec::Grpc, _) => Method::of_grpc(path),
+        (Codec::Json, Some(route)) if head.method == http::Method::POST => Method::of_json(route),
+        (Codec::Json, Some(_)) => return Ok(only_post()),
+        (Codec::Json, None) => {
+            let missing = || own(Code::NotFound, format_args!("{path} is not a route"));
+            let (name, response) =
+                probes::respond(request.gateway, &head.uri).await.ok_or_else(missing)?;
+            exchange.method = name;
+            return Ok(response);
         }
-        (Some("kv/txn"), _) => ("Txn", posted(g, body, |it| g.txn(it, memory)).await),
-        (Some(_), _) => unimplemented(path),
-        (None, "/health") => ("health", Ok(health(gateway).await)),
-        (None, "/version") => {
-            let conclave = env!("CARGO_PKG_VERSION");
-            let versions = json!({ "etcdserver": ETCD_VERSION, "etcdcluster": ETCD_VERSION, "conclave": conclave });
-            ("version", Ok(json_response(StatusCode::OK, &versions)))
-        }
-        (None, "/metrics") => {
-            let content_type = "application/openmetrics-text; version=1.0.0; charset=utf-8";
-            ("metrics", Ok(text_response(StatusCode::OK, content_type, gateway.metrics.text())))
-        }
-        (None, _) => ("other", Err(own(Code::NotFound, format_args!("{path} is not a route")))),
-    }
+    };
+    let method = method.ok_or_else(|| {
+        own(Code::Unimplemented, format_args!("the gateway does not serve {path}"))
+    })?;
+    exchange.method = method.name();
+    request.serve(method, head, exchange).await
 }
 
-async fn unary<
-    Q: Message + Default,
-    R: Message + 'static,
-    F: Future<Output = Result<R, Status>>,
->(
+async fn serve_own(
     gateway: &Gateway,
+    routes: &dyn OwnRoutes,
+    head: &Parts,
     body: Body,
-    handler: impl FnOnce(Q) -> F,
-) -> Result<Response<Body>, Status> {
-    let (bytes, _permit) = gateway.budget.read(body, gateway.cluster.request_bytes_max()).await?;
-    let request = grpc::decode(&bytes)?;
-    drop(bytes);
-    handler(request).await.map(grpc::encode)
-}
-
-fn streaming<Q: Message + Default + 'static, R: Message + 'static>(
-    gateway: &Arc<Gateway>,
-    body: Body,
-    handler: impl FnOnce(Arc<Gateway>, Messages<Q>) -> Messages<R>,
-) -> Result<Response<Body>, Status> {
-    let permit = gateway.metrics.streams.take()?;
-    let responses = handler(Arc::clone(gateway), grpc::decode_stream(body));
-    Ok(grpc::encode_stream(responses.map(move |response| {
-        let _held_until_the_stream_ends = &permit;
+    exchange: &mut Exchange,
+) -> OwnResponse {
+    let busy = |why| OwnResponse::error(StatusCode::TOO_MANY_REQUESTS, "busy", why);
+    let route = match routes.route(head) {
+        Ok(route) => route,
+        Err(response) => {
+            crate::body::discard(body).await;
+            return response;
+        }
+    };
+    exchange.method = route.method;
+    let (bytes, _permit) = match gateway.budget.read(body, route.body_bytes_max).await {
+        Ok(read) => read,
+        Err(status) if status.code() == Code::ResourceExhausted => {
+            return busy("too many requests are in flight");
+        }
+        Err(status) if status.code() == Code::InvalidArgument => {
+            let why = format!("the body has more than {} bytes", route.body_bytes_max);
+            return OwnResponse::error(StatusCode::PAYLOAD_TOO_LARGE, "too_large", why);
+        }
+        Err(status) => {
+            return OwnResponse::error(StatusCode::BAD_REQUEST, "malformed", status.message());
+        }
+    };
+    let writes = route.writes.is_some();
+    let mut line = route.writes.and_then(|subject| gateway.write_line(exchange, || subject));
+    let response = (route.handler)(bytes).await;
+    if let Some(line) = &mut line {
+        line.outcome = response.outcome;
+    }
+    // The result of a write is never withheld.
+    if exchange.memory.resize(response.json.len()) || writes {
         response
-    })))
+    } else {
+        busy("the gateway has no memory for this response; ask for less, or later")
+    }
 }
 
-async fn posted<Q: FromJson, R: ToJson, F: Future<Output = Result<R, Status>>>(
-    gateway: &Gateway,
-    body: Body,
-    handler: impl FnOnce(Q) -> F,
-) -> Result<Response<Body>, Status> {
-    // Base64 and the names of fields make a request larger.
-    let bytes_max = 2 * gateway.cluster.request_bytes_max();
-    let (bytes, _permit) = gateway.budget.read(body, bytes_max).await?;
-    let request = Q::from_json(&bytes)?;
-    drop(bytes);
-    Ok(json_response(StatusCode::OK, &handler(request).await?.to_json()))
-}
-
-/// The gateway is healthy if a linearizable read succeeds.
-async fn health(gateway: &Gateway) -> Response<Body> {
-    let (code, health, reason) = match gateway.cluster.barrier().await {
-        Ok(_) => (StatusCode::OK, "true", String::new()),
-        Err(error) => (StatusCode::SERVICE_UNAVAILABLE, "false", error.to_string()),
+/// The response, and the gRPC code under which the metrics count its failure.
+fn own_response(
+    OwnResponse { status, json, allow, .. }: OwnResponse,
+) -> (Response<Body>, Option<Code>) {
+    let mut response = json::response(status, json);
+    response.headers_mut().extend(allow.map(|method| (ALLOW, HeaderValue::from_static(method))));
+    let failure = match status.as_u16() {
+        ..400 => None,
+        403 => Some(Code::PermissionDenied),
+        404 => Some(Code::NotFound),
+        409 | 422 => Some(Code::FailedPrecondition),
+        429 => Some(Code::ResourceExhausted),
+        500.. => Some(Code::Unavailable),
+        _ => Some(Code::InvalidArgument),
     };
-    json_response(code, &json!({ "health": health, "reason": reason }))
+    (response, failure)
 }
 
-fn unimplemented(path: &str) -> Served {
-    ("other", Err(own(Code::Unimplemented, format_args!("the gateway does not serve {path}"))))
+fn error_response(status: Status, codec: Codec) -> Response<Body> {
+    if codec == Codec::Grpc {
+        return status.into_http();
+    }
+    let (code, body) = json::error(&status);
+    json::response(code, body)
 }
 
 fn only_post() -> Response<Body> {
     let (_, body) = json::error(&own(Code::Unimplemented, "this route takes only POST"));
-    let mut response = json_response(StatusCode::METHOD_NOT_ALLOWED, &body);
+    let mut response = json::response(StatusCode::METHOD_NOT_ALLOWED, body);
     response.headers_mut().insert(ALLOW, HeaderValue::from_static("POST"));
-    response
-}
-
-fn json_response(code: StatusCode, body: &Value) -> Response<Body> {
-    text_response(code, "application/json", format!("{body}\n"))
-}
-
-fn text_response(code: StatusCode, content_type: &'static str, text: String) -> Response<Body> {
-    let mut response = Response::new(Body::new(Full::new(Bytes::from(text))));
-    *response.status_mut() = code;
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
     response
 }
 
@@ -214,8 +182,9 @@ fn text_response(code: StatusCode, content_type: &'static str, text: String) -> 
 mod tests {
     use super::*;
     use crate::cluster::ClusterError;
-    use crate::fixture::{Script, gateway};
-    use http_body_util::BodyExt as _;
+    use crate::fixture::{Script, gateway, local};
+    use bytes::Bytes;
+    use http_body_util::{BodyExt as _, Full};
 
     fn post(path: &str, headers: &[(&str, &str)]) -> Request<Body> {
         let mut request = Request::post(path);
@@ -226,7 +195,7 @@ mod tests {
     }
 
     async fn text(gateway: &Arc<Gateway>, request: Request<Body>) -> (u16, String) {
-        let response = respond(Arc::clone(gateway), request, false).await;
+        let response = respond(Arc::clone(gateway), request, local()).await;
         let code = response.status().as_u16();
         let body = response.into_body().collect().await.unwrap().to_bytes();
         (code, String::from_utf8(body.to_vec()).unwrap())
@@ -251,11 +220,6 @@ mod tests {
             }
         }
         assert!(script.lock().calls.is_empty());
-        for host in ["localhost", "LOCALHOST:1", "127.0.0.2:2379", "[::1]:2379"] {
-            assert!(!may_be_from_a_page(&post("/", &[("host", host)]), false), "{host}");
-        }
-        assert!(!may_be_from_a_page(&post("/", &[("host", "example.com")]), true));
-        assert!(may_be_from_a_page(&post("/", &[("origin", "https://example.com")]), true));
     }
 
     #[tokio::test]
@@ -289,7 +253,7 @@ mod tests {
             let path = format!("/etcdserverpb.{method}");
             let mut request = post(&path, &[("content-type", "application/grpc")]);
             *request.version_mut() = Version::HTTP_2;
-            let response = respond(Arc::clone(&gateway), request, false).await;
+            let response = respond(Arc::clone(&gateway), request, local()).await;
             assert_eq!(response.headers()["grpc-status"], "12", "{method}");
         }
         assert_eq!(text(&gateway, post("/v3/auth/enable", &[])).await.0, 501);

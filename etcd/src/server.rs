@@ -1,43 +1,46 @@
 //! Accepts connections, and serves gRPC and plain HTTP on each.
 
+use futures_util::future::{FutureExt as _, select_all};
 use http::Request;
 use hyper::body::Incoming;
+use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpListener, TcpStream};
-use tokio_rustls::TlsAcceptor;
+use tokio::net::TcpListener;
+use tokio::sync::Semaphore;
 use tonic::body::Body;
 
 use crate::authority::Lenient;
+use crate::caller::Caller;
 use crate::cluster::Cluster;
-use crate::gateway::{Gateway, Identity};
-use crate::routes::respond;
+use crate::gateway::{Gateway, Identity, Options};
+use crate::listener::{Connection, Listener};
+use crate::log::is_news;
+use crate::routes::{respond, respond_to_probe};
 use crate::tls::Tls;
 
 /// The most requests in flight on one connection. etcd's clients put all of theirs on one.
 const REQUESTS_MAX: u32 = 16_384;
 
-/// The longest that a stranger holds a connection.
-const HANDSHAKE_TIME: Duration = Duration::from_secs(10);
-
 /// After this silence a client is pinged, and after as long again its connection and watches are dropped.
 const PING_INTERVAL: Duration = Duration::from_secs(120);
 
-/// The pause after a connection could not be accepted, as when the process has too many open files.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// The most connections at the port for probes, which anybody may reach, and the longest that each lasts.
+const PROBES_MAX: usize = 256;
+const PROBE_CONNECTION_TIME: Duration = Duration::from_secs(30);
 
-/// A port on which the gateway listens.
+/// The places at which a gateway listens.
 pub struct Server {
-    listener: TcpListener,
-    address: SocketAddr,
-    tls: Option<TlsAcceptor>,
+    listeners: Vec<Listener>,
+    probes: Option<Listener>,
+    url: String,
 }
 
 /// The reason why the gateway does not listen.
@@ -51,11 +54,6 @@ pub enum ListenError {
     Io(#[from] io::Error),
 }
 
-/// A connection with or without TLS. One boxed type keeps the HTTP server from being compiled twice.
-trait Connection: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Connection for T {}
-
 impl Server {
     /// Listens on an address. Port 0 takes any that is free.
     ///
@@ -66,60 +64,119 @@ impl Server {
             return Err(ListenError::NeedsTls);
         }
         let listener = TcpListener::bind(address).await?;
-        Ok(Self { address: listener.local_addr()?, listener, tls: tls.map(|tls| tls.0) })
+        let url = format!(
+            "{}://{}",
+            if tls.is_some() { "https" } else { "http" },
+            listener.local_addr()?
+        );
+        Ok(Self { listeners: vec![Listener::Tcp(listener, tls)], probes: None, url })
     }
 
-    /// The URL of the address on which it listens.
+    /// Listens on a Unix socket, which this user and its group may open.
+    ///
+    /// # Errors
+    /// If the socket cannot be made, or another program listens on it.
+    pub async fn bind_unix(path: &Path) -> io::Result<Self> {
+        let url = format!("unix://{}", std::path::absolute(path)?.display());
+        Ok(Self { listeners: vec![Listener::unix(path).await?], probes: None, url })
+    }
+
+    /// Also listens where the other one does.
+    #[must_use]
+    pub fn and(mut self, other: Self) -> Self {
+        self.listeners.extend(other.listeners);
+        Self { probes: self.probes.or(other.probes), ..self }
+    }
+
+    /// Opens a port that serves only probes and metrics, without TLS. Returns its address.
+    ///
+    /// # Errors
+    /// If the port cannot be used.
+    pub async fn bind_probes(&mut self, address: SocketAddr) -> io::Result<SocketAddr> {
+        let listener = TcpListener::bind(address).await?;
+        let address = listener.local_addr()?;
+        self.probes = Some(Listener::Tcp(listener, None));
+        Ok(address)
+    }
+
+    /// The URL of the first place at which it listens.
     #[must_use]
     pub fn url(&self) -> String {
-        format!("{}://{}", if self.tls.is_some() { "https" } else { "http" }, self.address)
+        self.url.clone()
     }
 
     /// Serves for ever, each connection on a task of its own.
     pub async fn serve(self, cluster: Box<dyn Cluster>, identity: Identity) -> Infallible {
-        let gateway = Arc::new(Gateway::new(cluster, identity));
-        loop {
-            let (socket, from) = match self.listener.accept().await {
-                Ok(accepted) => accepted,
-                Err(error) => {
-                    tracing::warn!(%error, "a connection could not be accepted");
-                    tokio::time::sleep(ACCEPT_PAUSE).await;
-                    continue;
-                }
-            };
-            let Ok(permit) = gateway.metrics.connections.take() else {
-                tracing::warn!(%from, "a connection was closed because too many are open");
-                continue;
-            };
-            let (gateway, tls) = (Arc::clone(&gateway), self.tls.clone());
-            tokio::spawn(async move {
-                let is_authenticated = tls.is_some();
-                match open(socket, tls).await {
-                    Ok(connection) => serve_connection(gateway, connection, is_authenticated).await,
-                    Err(error) => tracing::warn!(%from, %error, "a handshake failed"),
-                }
-                drop(permit);
-            });
-        }
+        self.serve_with(cluster, identity, Options::default()).await
+    }
+
+    /// As [`Self::serve`], with options.
+    pub async fn serve_with(
+        self,
+        cluster: Box<dyn Cluster>,
+        identity: Identity,
+        options: Options,
+    ) -> Infallible {
+        let gateway = Arc::new(Gateway::new(cluster, identity, options));
+        let clients = self.listeners.iter().map(|it| serve_clients(&gateway, it).boxed());
+        let probes = self.probes.iter().map(|it| serve_probes(&gateway, it).boxed());
+        let all = select_all(clients.chain(probes));
+        all.await.0
     }
 }
 
-async fn open(socket: TcpStream, tls: Option<TlsAcceptor>) -> io::Result<Box<dyn Connection>> {
-    socket.set_nodelay(true)?;
-    let Some(tls) = tls else { return Ok(Box::new(socket)) };
-    Ok(Box::new(tokio::time::timeout(HANDSHAKE_TIME, tls.accept(socket)).await??))
+async fn serve_clients(gateway: &Arc<Gateway>, listener: &Listener) -> Infallible {
+    loop {
+        let accepted = listener.accept().await;
+        let Ok(permit) = gateway.metrics.connections.take() else {
+            if is_news("connections") {
+                tracing::warn!("a connection was closed because too many are open");
+            }
+            continue;
+        };
+        let gateway = Arc::clone(gateway);
+        tokio::spawn(async move {
+            if let Some((connection, caller)) = accepted.open().await {
+                serve_connection(gateway, connection, Arc::new(caller)).await;
+            }
+            drop(permit);
+        });
+    }
+}
+
+async fn serve_probes(gateway: &Arc<Gateway>, listener: &Listener) -> Infallible {
+    let permits = Arc::new(Semaphore::new(PROBES_MAX));
+    loop {
+        let opened = listener.accept().await.open().await;
+        let (Some((connection, _)), Ok(permit)) =
+            (opened, Arc::clone(&permits).try_acquire_owned())
+        else {
+            continue;
+        };
+        let gateway = Arc::clone(gateway);
+        tokio::spawn(async move {
+            let gateway = &*gateway;
+            let service = service_fn(|request: Request<Incoming>| async move {
+                Ok::<_, Infallible>(respond_to_probe(gateway, &request.into_parts().0).await)
+            });
+            let served = http1::Builder::new()
+                .keep_alive(false)
+                .serve_connection(TokioIo::new(connection), service);
+            let _ = tokio::time::timeout(PROBE_CONNECTION_TIME, served).await;
+            drop(permit);
+        });
+    }
 }
 
 async fn serve_connection(
     gateway: Arc<Gateway>,
     connection: Box<dyn Connection>,
-    is_authenticated: bool,
+    caller: Arc<Caller>,
 ) {
     let service = service_fn(move |request: Request<Incoming>| {
-        let gateway = Arc::clone(&gateway);
-        async move {
-            Ok::<_, Infallible>(respond(gateway, request.map(Body::new), is_authenticated).await)
-        }
+        // hyper and tokio move this future several times, and it has kilobytes.
+        Box::pin(respond(Arc::clone(&gateway), request.map(Body::new), Arc::clone(&caller)))
+            .map(Ok::<_, Infallible>)
     });
     let mut http = Builder::new(TokioExecutor::new());
     http.http1().timer(TokioTimer::new());

@@ -5,6 +5,7 @@ use conclave_consensus::execution::kv::call::CallError;
 use tonic::{Code, Status};
 
 use crate::cluster::ClusterError;
+use crate::log::is_news;
 
 /// One of etcd's errors.
 #[derive(Clone, Copy, Debug)]
@@ -26,6 +27,8 @@ pub(crate) const LEASE_NOT_FOUND: EtcdError =
 pub(crate) const NO_LEADER: EtcdError = EtcdError(Code::Unavailable, "no leader");
 pub(crate) const STOPPED: EtcdError = EtcdError(Code::Unavailable, "server stopped");
 pub(crate) const TIMEOUT: EtcdError = EtcdError(Code::Unavailable, "request timed out");
+pub(crate) const AUTH_NOT_ENABLED: EtcdError =
+    EtcdError(Code::FailedPrecondition, "authentication is not enabled");
 const DUPLICATE_KEY: EtcdError = invalid("duplicate key given in txn request");
 const FUTURE_REVISION: EtcdError =
     EtcdError(Code::OutOfRange, "mvcc: required revision is a future revision");
@@ -59,27 +62,36 @@ impl From<ClusterError> for Status {
             ClusterError::Refused(error) => refused(&error),
             // etcd's texts leave out the reason, so only the log has it.
             ClusterError::NoReply(reason) => {
-                tracing::warn!(reason, "a request got no confirmed reply");
+                if is_news("no reply") {
+                    tracing::warn!(reason, "a request got no confirmed reply");
+                }
                 TIMEOUT.into()
             }
-            ClusterError::Rejected(reason) => {
-                tracing::warn!(reason, "the replicas rejected the gateway");
-                PERMISSION_DENIED.into()
-            }
+            ClusterError::Rejected(reason) => rejected(&reason),
             ClusterError::Failed(reason) => own(Code::Internal, reason),
         }
     }
 }
 
+/// This is not etcd's `permission denied`, which etcdctl takes for a sign of health.
+fn rejected(reason: &str) -> Status {
+    if is_news("rejected") {
+        tracing::warn!(reason, "the cluster does not accept the gateway's key");
+    }
+    own(Code::PermissionDenied, format_args!("permission denied to the gateway's key: {reason}"))
+}
+
 fn refused(error: &CallError) -> Status {
     match error {
         CallError::Refused(refusal) => match refusal {
-            Refusal::NotRegistered | Refusal::Role { .. } | Refusal::Prefix => {
-                PERMISSION_DENIED.into()
-            }
-            Refusal::TooLarge { what, .. } if what == "answer" => {
-                own(Code::ResourceExhausted, error)
-            }
+            Refusal::NotRegistered => rejected("it is revoked or was never added"),
+            Refusal::Role { .. } | Refusal::Prefix => PERMISSION_DENIED.into(),
+            Refusal::TooLarge { what, bytes, limit } if what == "answer" => own(
+                Code::ResourceExhausted,
+                format_args!(
+                    "the response has {bytes} bytes, and that of a write may have {limit}; ask for fewer values"
+                ),
+            ),
             Refusal::TooLarge { .. } => TOO_LARGE.into(),
             Refusal::Malformed(_) => own(Code::InvalidArgument, error),
             // The session is confused about this request, so an earlier copy may have run.
@@ -99,8 +111,11 @@ fn refused(error: &CallError) -> Status {
         CallError::LeaseTtlTooLarge => TTL_TOO_LARGE.into(),
         CallError::NotSwitched => own(Code::FailedPrecondition, error),
         CallError::PastRevision => own(Code::Unimplemented, error),
-        CallError::TooMuchWork
-        | CallError::TooManyLeases
+        CallError::TooMuchWork => own(
+            Code::ResourceExhausted,
+            "a write may examine at most 65,536 keys and 64 MiB; split its range",
+        ),
+        CallError::TooManyLeases
         | CallError::OrganizationHasTooManyLeases
         | CallError::LeaseFull(_) => own(Code::ResourceExhausted, error),
     }

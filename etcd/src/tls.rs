@@ -1,14 +1,30 @@
 //! Mutual TLS with X.509 certificates, as etcd's clients expect it.
 
+use parking_lot::Mutex;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{RootCertStore, ServerConfig};
+use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
+use tokio_rustls::server::TlsStream;
+use x509_cert::Certificate;
+use x509_cert::der::Decode as _;
+use x509_cert::ext::pkix::SubjectAltName;
+use x509_cert::ext::pkix::name::GeneralName;
+
+use crate::log::is_news;
+
+/// The longest that a stranger holds a connection.
+const HANDSHAKE_TIME: Duration = Duration::from_secs(10);
 
 /// The gateway's certificate, and the authorities one of which must have signed each client's.
-pub struct Tls(pub(crate) TlsAcceptor);
+/// Clones share them.
+#[derive(Clone)]
+pub struct Tls(Arc<Mutex<TlsAcceptor>>);
 
 /// The reason why [`Tls`] cannot be set up.
 #[derive(Debug, thiserror::Error)]
@@ -49,8 +65,77 @@ impl Tls {
             })
             .map_err(TlsError::Unusable)?;
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-        Ok(Self(TlsAcceptor::from(Arc::new(config))))
+        Ok(Self(Arc::new(Mutex::new(TlsAcceptor::from(Arc::new(config))))))
     }
+
+    /// Takes these certificates for all further connections.
+    pub fn replace(&self, next: &Self) {
+        let next = next.0.lock().clone();
+        *self.0.lock() = next;
+    }
+
+    /// Returns the connection and the names in the client's certificate, or logs why the handshake has failed.
+    pub(crate) async fn accept(
+        &self,
+        socket: TcpStream,
+        from: SocketAddr,
+    ) -> Option<(TlsStream<TcpStream>, Vec<String>)> {
+        let handshake = self.0.lock().accept(socket);
+        match tokio::time::timeout(HANDSHAKE_TIME, handshake).await.ok()? {
+            Ok(connection) => {
+                let names = names(connection.get_ref().1.peer_certificates()?.first()?);
+                Some((connection, names))
+            }
+            Err(error) => {
+                // Other errors are those of port scans and of a balancer's checks.
+                let reason = explain(error.get_ref()?.downcast_ref()?);
+                if is_news(&reason) {
+                    tracing::warn!(%from, "a TLS handshake failed: {reason}");
+                }
+                None
+            }
+        }
+    }
+}
+
+/// The common name and the DNS names of a certificate.
+fn names(certificate: &[u8]) -> Vec<String> {
+    let Ok(certificate) = Certificate::from_der(certificate) else { return Vec::new() };
+    let fields = certificate.tbs_certificate();
+    let common =
+        fields.subject().common_name().ok().flatten().map(|name| name.value().into_owned());
+    let others = fields
+        .get_extension::<SubjectAltName>()
+        .ok()
+        .flatten()
+        .into_iter()
+        .flat_map(|(_, it)| it.0);
+    let dns = others.filter_map(|name| {
+        if let GeneralName::DnsName(name) = name { Some(name.to_string()) } else { None }
+    });
+    common.into_iter().chain(dns).collect()
+}
+
+/// rustls names most causes by an identifier alone.
+fn explain(error: &rustls::Error) -> String {
+    let advice = [
+        (
+            "UnsupportedCertVersion",
+            "the client's certificate has X.509 version 1; sign it again with extendedKeyUsage=clientAuth",
+        ),
+        ("UnknownIssuer", "no trusted authority has signed the client's certificate"),
+        ("NoCertificatesPresented", "the client has sent no certificate"),
+        ("Expired", "the client's certificate has expired"),
+        ("InvalidContentType", "the client does not speak TLS; its URL needs https"),
+        ("PeerIncompatible", "the client does not speak TLS 1.3"),
+        (
+            "AlertReceived",
+            "the client has given up, as it does if it does not trust the gateway's certificate",
+        ),
+    ];
+    let identifiers = format!("{error:?}");
+    let known = advice.iter().find(|(identifier, _)| identifiers.contains(identifier));
+    known.map_or_else(|| error.to_string(), |(_, sentence)| (*sentence).to_owned())
 }
 
 /// All certificates of a file; `None` if it has none, or a malformed one.

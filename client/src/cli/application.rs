@@ -4,7 +4,8 @@ use clap::Args;
 use conclave_config::ExitCode;
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::applications::{Failure as Reason, Kind};
-use serde_json::json;
+use conclave_consensus::execution::governance::Deployment;
+use serde_json::{Value, json};
 
 use super::common::json_input::read_json;
 use super::common::receipt_file::ReceiptTo;
@@ -89,25 +90,29 @@ pub(super) async fn list(common: &Common) -> Result<ExitCode, Failure> {
     let client = common.connect()?;
     let deployments = closing(&client, ask::applications(&client)).await?;
     let mut table = Table::new(&["application", "version", "prefix", "state"]);
-    let mut rows = Vec::new();
-    for (name, deployment) in deployments.0 {
-        let (version, prefix) = (deployment.version, deployment.prefix);
-        let state = match version {
-            None => "reserved",
-            Some(_) if deployment.suspended => "suspended",
-            Some(_) => "running",
-        };
-        rows.push(
-            json!({"application": name, "version": version, "prefix": prefix, "state": state}),
-        );
-        let version = version.map_or_else(|| "-".to_owned(), |version| version.to_string());
-        table.row([name, version, prefix, state.to_owned()]);
+    for (name, deployment) in &deployments.0 {
+        let version = deployment.version.map_or_else(|| "-".to_owned(), |it| it.to_string());
+        table.row([name.clone(), version, deployment.prefix.clone(), state(deployment).to_owned()]);
     }
     match common.format(Format::Table) {
-        Format::Json => print_json(&rows.into())?,
+        Format::Json => print_json(&deployments.0.iter().map(deployment_json).collect())?,
         Format::Simple | Format::Table => table.print()?,
     }
     Ok(ExitCode::Ok)
+}
+
+/// An entry of that list.
+pub(super) fn deployment_json((name, deployment): (&String, &Deployment)) -> Value {
+    let Deployment { version, prefix, .. } = deployment;
+    json!({"application": name, "version": version, "prefix": prefix, "state": state(deployment)})
+}
+
+fn state(deployment: &Deployment) -> &'static str {
+    match deployment.version {
+        None => "reserved",
+        Some(_) if deployment.suspended => "suspended",
+        Some(_) => "running",
+    }
 }
 
 /// Names the application that a refused write of this key ran into, if there is one. The cluster's own refusal speaks

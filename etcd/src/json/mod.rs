@@ -3,8 +3,10 @@
 
 mod requests;
 mod responses;
+mod streams;
 #[cfg(test)]
 mod tests;
 
 pub(crate) use requests::FromJson;
-pub(crate) use responses::{ToJson, error};
+pub(crate) use responses::{ToJson, error, response};
+pub(crate) use streams::{decode_stream, encode_stream};

@@ -1,4 +1,4 @@
-//! Reads requests on keys from JSON.
+//! Reads requests from JSON.
 
 use conclave_consensus::execution::kv::call::NESTING_MAX;
 use data_encoding::BASE64_NOPAD;
@@ -7,9 +7,17 @@ use std::collections::BTreeMap;
 use tonic::{Code, Status};
 
 use crate::kv::requests::OPERATIONS_MAX;
-use crate::messages::kv::{
-    Compare, DeleteRangeRequest, Operand, PutRequest, RangeRequest, Request, RequestOp, TxnRequest,
+use crate::messages::Empty;
+use crate::messages::cluster::AlarmRequest;
+use crate::messages::election::{
+    CampaignRequest, LeaderKey, LeaderRequest, ProclaimRequest, UnlockRequest,
 };
+use crate::messages::kv::{
+    CompactionRequest, Compare, DeleteRangeRequest, Operand, PutRequest, RangeRequest, Request,
+    RequestOp, TxnRequest,
+};
+use crate::messages::lease::{LeaseGrantRequest, LeaseName, LeaseTimeToLiveRequest};
+use crate::messages::watch::{self, WatchCancelRequest, WatchCreateRequest, WatchRequest};
 use crate::status::{TOO_MANY_OPS, own};
 
 /// A request that has a JSON form.
@@ -32,56 +40,53 @@ pub(crate) struct Fields<'a> {
     depth: usize,
 }
 
-impl FromJson for RangeRequest {
-    fn from_fields(fields: &Fields<'_>) -> Result<Self, Status> {
-        let targets = ["KEY", "VERSION", "CREATE", "MOD", "VALUE"];
-        Ok(Self {
-            key: fields.bytes("key")?,
-            range_end: fields.bytes("range_end")?,
-            limit: fields.integer("limit")?,
-            revision: fields.integer("revision")?,
-            sort_order: fields.choice("sort_order", &["NONE", "ASCEND", "DESCEND"])?,
-            sort_target: fields.choice("sort_target", &targets)?,
-            keys_only: fields.flag("keys_only")?,
-            count_only: fields.flag("count_only")?,
-            min_mod_revision: fields.integer("min_mod_revision")?,
-            max_mod_revision: fields.integer("max_mod_revision")?,
-            min_create_revision: fields.integer("min_create_revision")?,
-            max_create_revision: fields.integer("max_create_revision")?,
-        })
-    }
+/// Implements [`FromJson`] for messages, from the method of [`Fields`] that reads each field.
+macro_rules! objects {
+    ($($message:ident { $($field:ident: $read:ident $(($names:expr))?),* })*) => {$(
+        impl FromJson for $message {
+            fn from_fields(_fields: &Fields<'_>) -> Result<Self, Status> {
+                Ok(Self { $($field: _fields.$read(stringify!($field) $(, &$names)?)?),* })
+            }
+        }
+    )*};
 }
 
-impl FromJson for PutRequest {
-    fn from_fields(fields: &Fields<'_>) -> Result<Self, Status> {
-        Ok(Self {
-            key: fields.bytes("key")?,
-            value: fields.bytes("value")?,
-            lease: fields.integer("lease")?,
-            prev_kv: fields.flag("prev_kv")?,
-            ignore_value: fields.flag("ignore_value")?,
-            ignore_lease: fields.flag("ignore_lease")?,
-        })
+objects! {
+    Empty {}
+    RangeRequest {
+        key: bytes, range_end: bytes, limit: integer, revision: integer,
+        sort_order: choice(["NONE", "ASCEND", "DESCEND"]),
+        sort_target: choice(["KEY", "VERSION", "CREATE", "MOD", "VALUE"]),
+        serializable: flag, keys_only: flag, count_only: flag,
+        min_mod_revision: integer, max_mod_revision: integer,
+        min_create_revision: integer, max_create_revision: integer
     }
+    PutRequest { key: bytes, value: bytes, lease: integer, prev_kv: flag, ignore_value: flag, ignore_lease: flag }
+    DeleteRangeRequest { key: bytes, range_end: bytes, prev_kv: flag }
+    TxnRequest { compare: list, success: list, failure: list }
+    CompactionRequest { revision: integer }
+    WatchCreateRequest {
+        key: bytes, range_end: bytes, start_revision: integer, progress_notify: flag,
+        filters: choices(["NOPUT", "NODELETE"]), prev_kv: flag, watch_id: integer, fragment: flag
+    }
+    WatchCancelRequest { watch_id: integer }
+    LeaseGrantRequest { ttl: integer, id: integer }
+    LeaseName { id: integer }
+    LeaseTimeToLiveRequest { id: integer, keys: flag }
+    AlarmRequest { action: choice(["GET", "ACTIVATE", "DEACTIVATE"]) }
+    CampaignRequest { name: bytes, lease: integer, value: bytes }
+    LeaderKey { name: bytes, key: bytes, rev: integer, lease: integer }
+    LeaderRequest { name: bytes }
+    ProclaimRequest { leader: message, value: bytes }
+    UnlockRequest { key: bytes }
 }
 
-impl FromJson for DeleteRangeRequest {
+impl FromJson for WatchRequest {
     fn from_fields(fields: &Fields<'_>) -> Result<Self, Status> {
-        Ok(Self {
-            key: fields.bytes("key")?,
-            range_end: fields.bytes("range_end")?,
-            prev_kv: fields.flag("prev_kv")?,
-        })
-    }
-}
-
-impl FromJson for TxnRequest {
-    fn from_fields(fields: &Fields<'_>) -> Result<Self, Status> {
-        Ok(Self {
-            compare: fields.list("compare")?,
-            success: fields.list("success")?,
-            failure: fields.list("failure")?,
-        })
+        let request = (fields.message("create_request")?.map(watch::Request::Create))
+            .or(fields.message("cancel_request")?.map(watch::Request::Cancel))
+            .or(fields.message("progress_request")?.map(watch::Request::Progress));
+        Ok(Self { request })
     }
 }
 
@@ -168,7 +173,11 @@ impl<'a> Fields<'a> {
     }
 
     fn integer(&self, name: &str) -> Result<i64, Status> {
-        self.scalar(name, "a 64-bit integer", |text| text.trim_matches('"').parse().ok())
+        self.scalar(name, "a 64-bit integer", |text| {
+            let digits = text.trim_matches('"');
+            // Python writes a computed time to live as 30.0.
+            digits.strip_suffix(".0").unwrap_or(digits).parse().ok()
+        })
     }
 
     fn flag(&self, name: &str) -> Result<bool, Status> {
@@ -177,9 +186,13 @@ impl<'a> Fields<'a> {
 
     /// Reads an enumeration by its number or by one of its `names`, which are in the order of their numbers.
     fn choice(&self, name: &str, names: &[&str]) -> Result<i32, Status> {
-        self.scalar(name, &format!("one of {}", names.join(", ")), |text| {
-            let named = (0..).zip(names).find(|(_, name)| **name == text.trim_matches('"'));
-            named.map(|(number, _)| number).or_else(|| text.parse().ok())
+        self.scalar(name, &format!("one of {}", names.join(", ")), |text| chosen(text, names))
+    }
+
+    fn choices(&self, name: &str, names: &[&str]) -> Result<Vec<i32>, Status> {
+        self.scalar(name, &format!("a list of {}", names.join(", ")), |text| {
+            let items: Vec<&RawValue> = serde_json::from_str(text).ok()?;
+            items.iter().map(|item| chosen(item.get(), names)).collect()
         })
     }
 
@@ -199,6 +212,11 @@ impl<'a> Fields<'a> {
     fn inner<T: FromJson>(&self, text: &str) -> Result<T, Status> {
         T::from_fields(&Fields::parse(text.as_bytes(), self.depth + 1)?)
     }
+}
+
+fn chosen(text: &str, names: &[&str]) -> Option<i32> {
+    let named = (0..).zip(names).find(|(_, name)| **name == text.trim_matches('"'));
+    named.map(|(number, _)| number).or_else(|| text.parse().ok())
 }
 
 fn folded(name: &str) -> String {

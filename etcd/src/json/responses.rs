@@ -1,19 +1,33 @@
-//! Writes responses on keys, and errors, as JSON.
+//! Writes responses and errors as JSON.
 
 use data_encoding::BASE64;
 use http::StatusCode;
 use serde_json::{Value, json};
+use std::fmt::Display;
+use tonic::body::Body;
 use tonic::{Code, Status};
 
+use crate::body::text_response;
+use crate::messages::cluster::{Member, MemberListResponse, StatusResponse};
+use crate::messages::election::{CampaignResponse, LeaderKey, LeaderResponse, LockResponse};
 use crate::messages::kv::{
     DeleteRangeResponse, PutResponse, RangeResponse, Response, ResponseOp, TxnResponse,
 };
-use crate::messages::{KeyValue, ResponseHeader};
+use crate::messages::lease::{
+    LeaseLeasesResponse, LeaseName, LeaseResponse, LeaseTimeToLiveResponse,
+};
+use crate::messages::watch::{Event, EventKind, WatchResponse};
+use crate::messages::{HeaderOnly, KeyValue, ResponseHeader};
 
 /// A response or a field that has a JSON form.
 pub(crate) trait ToJson {
     /// Null for a default value, which is left out.
     fn to_json(&self) -> Value;
+}
+
+/// The HTTP response with this JSON.
+pub(crate) fn response(code: StatusCode, json: impl Display) -> http::Response<Body> {
+    text_response(code, "application/json", format!("{json}\n"))
 }
 
 /// The HTTP status and the body that report an error.
@@ -38,25 +52,54 @@ pub(crate) fn error(status: &Status) -> (StatusCode, Value) {
     (code, json!({ "code": status.code() as i32, "error": text, "message": text }))
 }
 
-/// Implements [`ToJson`] for messages whose fields have the same names in JSON.
+/// Implements [`ToJson`] for messages from their fields, and their names in JSON where those differ.
 macro_rules! objects {
-    ($($message:ident { $($field:ident),* })*) => {$(
+    ($($message:ident { $($field:ident $(as $name:literal)?),* })*) => {$(
         impl ToJson for $message {
             fn to_json(&self) -> Value {
                 let Self { $($field),* } = self;
-                object(&[$((stringify!($field), $field)),*])
+                object(&[$(([$($name,)? stringify!($field)][0], $field)),*])
             }
         }
     )*};
 }
 
 objects! {
-    ResponseHeader { cluster_id, member_id, revision }
+    ResponseHeader { cluster_id, member_id, revision, raft_term }
     KeyValue { key, create_revision, mod_revision, version, value, lease }
     RangeResponse { header, kvs, more, count }
     PutResponse { header, prev_kv }
     DeleteRangeResponse { header, deleted, prev_kvs }
     TxnResponse { header, succeeded, responses }
+    HeaderOnly { header }
+    WatchResponse { header, watch_id, created, canceled, compact_revision, cancel_reason, fragment, events }
+    LeaseName { id as "ID" }
+    LeaseResponse { header, id as "ID", ttl as "TTL" }
+    LeaseTimeToLiveResponse { header, id as "ID", ttl as "TTL", granted_ttl as "grantedTTL", keys }
+    LeaseLeasesResponse { header, leases }
+    Member { id as "ID", name, client_urls as "clientURLs" }
+    MemberListResponse { header, members }
+    StatusResponse {
+        header, version, db_size as "dbSize", leader, raft_index as "raftIndex", raft_term as "raftTerm",
+        raft_applied_index as "raftAppliedIndex", errors
+    }
+    LockResponse { header, key }
+    CampaignResponse { header, leader }
+    LeaderKey { name, key, rev, lease }
+    LeaderResponse { header, kv }
+}
+
+impl ToJson for Event {
+    fn to_json(&self) -> Value {
+        let kind = (self.kind == EventKind::Delete as i32).then(|| "DELETE".to_owned());
+        object(&[("type", &kind), ("kv", &self.kv), ("prev_kv", &self.prev_kv)])
+    }
+}
+
+impl ToJson for String {
+    fn to_json(&self) -> Value {
+        (!self.is_empty()).then(|| self.clone()).into()
+    }
 }
 
 impl ToJson for ResponseOp {

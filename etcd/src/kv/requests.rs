@@ -18,7 +18,6 @@ use crate::status::{
 /// as those around it leave over.
 pub(crate) const OPERATIONS_MAX: usize = 128;
 
-/// A read is linearizable even if the request would accept a stale one.
 pub(crate) fn range(request: RangeRequest) -> Result<Range, Status> {
     let keys = named_keys(request.key, request.range_end)?;
     let order = SortOrder::try_from(request.sort_order).map_err(|_| INVALID_SORT)?;
@@ -65,6 +64,13 @@ pub(crate) fn delete(request: DeleteRangeRequest) -> Result<Delete, Status> {
 
 pub(crate) fn txn(request: TxnRequest) -> Result<Txn, Status> {
     nested_txn(request, OPERATIONS_MAX, 1)
+}
+
+/// Whether a transaction has ranges, and only such as accept a stale result.
+pub(crate) fn is_serializable(request: &TxnRequest) -> bool {
+    let mut ops = request.success.iter().chain(&request.failure).peekable();
+    ops.peek().is_some()
+        && ops.all(|op| matches!(&op.request, Some(Request::Range(it)) if it.serializable))
 }
 
 /// The keys that etcd means by a key and the end of a range.

@@ -1,4 +1,4 @@
-//! The messages of the services `Cluster` and `Maintenance`.
+//! The messages of the services `Cluster`, `Maintenance` and `Health`.
 
 use prost::{Enumeration, Message};
 
@@ -32,6 +32,14 @@ pub struct StatusResponse {
     pub db_size: i64,
     #[prost(uint64, tag = "4")]
     pub leader: u64,
+    #[prost(uint64, tag = "5")]
+    pub raft_index: u64,
+    #[prost(uint64, tag = "6")]
+    pub raft_term: u64,
+    #[prost(uint64, tag = "7")]
+    pub raft_applied_index: u64,
+    #[prost(string, repeated, tag = "8")]
+    pub errors: Vec<String>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -45,4 +53,17 @@ pub(crate) enum AlarmAction {
     Get = 0,
     Activate = 1,
     Deactivate = 2,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct HealthCheckResponse {
+    #[prost(enumeration = "ServingStatus", tag = "1")]
+    pub status: i32,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Enumeration)]
+pub(crate) enum ServingStatus {
+    Unknown = 0,
+    Serving = 1,
+    NotServing = 2,
 }

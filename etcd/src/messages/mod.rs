@@ -2,6 +2,7 @@
 //! writes are left out; protobuf skips them when it decodes.
 
 pub mod cluster;
+pub(crate) mod election;
 pub mod kv;
 pub(crate) mod lease;
 pub(crate) mod watch;
@@ -16,6 +17,8 @@ pub struct ResponseHeader {
     pub member_id: u64,
     #[prost(int64, tag = "3")]
     pub revision: i64,
+    #[prost(uint64, tag = "4")]
+    pub raft_term: u64,
 }
 
 #[derive(Clone, PartialEq, Message)]

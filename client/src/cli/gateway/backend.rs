@@ -1,7 +1,9 @@
 //! The cluster as the gateway needs it, implemented with [`Client`].
 
 use conclave_consensus::clients::client::watch::{Update, WatchId, WatchOptions};
+use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::execution::kv::call::{Call, CallError, LeaseId, Reply, Revision};
+use conclave_consensus::execution::sessions::RequestPosition;
 use conclave_etcd::{Cluster, ClusterError, MayHold, Pending, RenewedLease, TimeToLive, Watches};
 use std::convert::Infallible;
 use std::task::{Context, Poll};
@@ -53,18 +55,24 @@ impl Backend {
 
 impl Cluster for Backend {
     fn call(&self, call: Call) -> Pending<'_, Reply> {
+        Box::pin(async move { Ok(reply(self.calls.call(&call).await?)) })
+    }
+
+    fn call_with_position(&self, call: Call) -> Pending<'_, (Reply, Option<RequestPosition>)> {
         Box::pin(async move {
-            let Called { revision, response, .. } = self.calls.call(&call).await?;
-            Ok(Reply { revision, response })
+            let called = self.calls.call(&call).await?;
+            let position = called.position();
+            Ok((reply(called), position))
         })
     }
 
     fn read<'a>(&'a self, call: Call, may_hold: MayHold<'a>) -> Pending<'a, Reply> {
-        Box::pin(async move {
-            let Called { revision, response, .. } =
-                self.calls.query_within(&call, may_hold).await?;
-            Ok(Reply { revision, response })
-        })
+        Box::pin(async move { Ok(reply(self.calls.query_within(&call, may_hold).await?)) })
+    }
+
+    fn read_stale<'a>(&'a self, call: Call, may_hold: MayHold<'a>) -> Pending<'a, Reply> {
+        let client = self.calls.clone().with_consistency(Consistency::Stale);
+        Box::pin(async move { Ok(reply(client.query_within(&call, may_hold).await?)) })
     }
 
     fn barrier(&self) -> Pending<'_, Revision> {
@@ -141,6 +149,10 @@ impl From<CallFailure> for ClusterError {
             CallFailure::Client(error) => Self::Failed(error.to_string()),
         }
     }
+}
+
+fn reply(Called { revision, response, .. }: Called) -> Reply {
+    Reply { revision, response }
 }
 
 /// Whether an error leaves open what the cluster says to the request.

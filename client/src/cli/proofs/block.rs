@@ -51,7 +51,7 @@ pub(crate) fn contents(request: &BlockRequest) -> Contents {
     outcome.map_or_else(unknown, |outcome| Contents::new(&request.request.request().body, &outcome))
 }
 
-fn as_json(block: &Block, browser: &Browser) -> Value {
+pub(crate) fn as_json(block: &Block, browser: &Browser) -> Value {
     let signer = |Signer { member, signature }: &Signer| {
         let (replica, organization) = (member.id.0, &member.organization);
         json!({"replica": replica, "organization": organization, "signature": signature.to_string()})

@@ -36,7 +36,7 @@ impl<'a> Place<'a> {
     }
 }
 
-pub(super) fn as_json(facts: &Facts) -> Value {
+pub(crate) fn as_json(facts: &Facts) -> Value {
     let mut json = match facts {
         Facts::Request(facts) => request_json(facts),
         Facts::Value(facts) => found_json(&facts.key, facts.entry.as_ref()).into(),

@@ -1,0 +1,198 @@
+//! The routes that list, call and query applications.
+
+use axum::http::StatusCode;
+use axum::http::request::Parts;
+use bytes::Bytes;
+use conclave_application::host::is_valid_name;
+use conclave_consensus::execution::applications::{Failure, Kind};
+use conclave_etcd::{OwnResponse, Route, WriteOutcome, position_text};
+use serde::Serialize;
+use serde_json::value::RawValue;
+
+use super::Api;
+use super::parameters::Parameters;
+use super::problem::{Cause, Problem};
+use crate::applications::{ApplicationError, Replied, reason};
+use crate::cli::application::deployment_json;
+use crate::governing::GovernError;
+use crate::text::shown;
+
+/// A call or a query, without its input.
+struct Invocation {
+    kind: Kind,
+    application: String,
+    key: Option<String>,
+    wants_receipt: bool,
+}
+
+/// The body of a response. The reply stays text, since parsing it would round numbers of more than 64 bits.
+#[derive(Default, Serialize)]
+struct Body {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reply: Option<Box<RawValue>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    message: Option<String>,
+    height: u64,
+    position: Option<String>,
+    repeated: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    receipt: Option<Box<RawValue>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    receipt_error: Option<String>,
+}
+
+impl Api {
+    pub(super) async fn applications(&self) -> Result<String, Problem> {
+        match self.client.applications().await {
+            Ok(all) => {
+                Ok(serde_json::Value::from_iter(all.0.iter().map(deployment_json)).to_string())
+            }
+            Err(GovernError::Client(error)) => Err(error.into()),
+            Err(error) => Err(Cause::Unsupported.because(error)),
+        }
+    }
+
+    pub(super) fn invocation(
+        &self,
+        kind: Kind,
+        name: &str,
+        query: &mut Parameters<'_>,
+        head: &Parts,
+    ) -> Result<Route<'_>, Problem> {
+        let is_call = kind == Kind::Call;
+        if is_call && !self.allows_calls {
+            return Err(
+                Cause::Forbidden.because("calls are off; start the gateway with --allow-calls")
+            );
+        }
+        if !is_valid_name(name) {
+            return Err(unknown(name));
+        }
+        let wants_receipt = query.flag("receipt")?;
+        if wants_receipt {
+            self.require_proofs("receipts")?;
+        }
+        let mut keys = head.headers.get_all("idempotency-key").iter();
+        let key = keys.next().map(|key| String::from_utf8_lossy(key.as_bytes()).into_owned());
+        if keys.next().is_some() {
+            return Err(Cause::Malformed.because("the header Idempotency-Key is repeated"));
+        }
+        let invocation = Invocation { kind, application: name.to_owned(), key, wants_receipt };
+        Ok(Route {
+            method: if is_call { "call" } else { "query" },
+            body_bytes_max: self.client.transaction_bytes_max(),
+            writes: is_call.then(|| name.to_owned()),
+            handler: Box::new(move |body| {
+                Box::pin(async move {
+                    self.invoke(&invocation, body).await.unwrap_or_else(Problem::into)
+                })
+            }),
+        })
+    }
+
+    async fn invoke(&self, invocation: &Invocation, body: Bytes) -> Result<OwnResponse, Problem> {
+        let Invocation { kind, application, key, wants_receipt } = invocation;
+        let json: &RawValue =
+            serde_json::from_slice(body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&body))
+                .map_err(|error| {
+                    Cause::Malformed.because(format!("the body is not JSON: {error}"))
+                })?;
+        let (client, json) = (&self.client, json.get());
+        let result = match (kind, key) {
+            (Kind::Call, Some(key)) => client.call_json_once(application, key, json).await,
+            (Kind::Call, None) => client.call_json(application, json).await,
+            // Only a query that is ordered has a receipt.
+            (Kind::Query, _) => {
+                client.clone().with_quorum_reads(!wants_receipt).query_json(application, json).await
+            }
+        };
+        let (status, mut body, position) = match result {
+            Ok(replied) => {
+                let (body, position) = (Body::of(&replied), replied.position());
+                (
+                    StatusCode::OK,
+                    Body { reply: RawValue::from_string(replied.reply).ok(), ..body },
+                    position,
+                )
+            }
+            Err(ApplicationError::Refused(refused)) => {
+                let problem = problem(&refused.reply, application);
+                if !refused.reply.is_of_application() {
+                    return Err(problem);
+                }
+                let (status, word) = problem.cause.parts();
+                (
+                    status,
+                    Body {
+                        error: Some(word),
+                        message: Some(problem.message),
+                        ..Body::of(&refused)
+                    },
+                    refused.position(),
+                )
+            }
+            Err(error @ ApplicationError::NotSwitched) => {
+                return Err(Cause::Unsupported.because(error));
+            }
+            Err(ApplicationError::Client(error)) if *kind == Kind::Call => {
+                return Err(Problem::of_write(error));
+            }
+            Err(ApplicationError::Client(error)) => return Err(error.into()),
+        };
+        // The call is final, so a missing receipt must not look like its failure.
+        if let Some(position) = position.filter(|_| *wants_receipt) {
+            match Box::pin(self.receipt(position)).await {
+                Ok(receipt) => body.receipt = RawValue::from_string(receipt).ok(),
+                Err(problem) => body.receipt_error = Some(problem.message),
+            }
+        }
+        let outcome = if status.is_success() && !body.repeated {
+            WriteOutcome::Done(position)
+        } else {
+            WriteOutcome::Refused
+        };
+        Ok(OwnResponse {
+            outcome,
+            ..OwnResponse::new(status, serde_json::to_string(&body).expect("plain fields"))
+        })
+    }
+}
+
+impl Body {
+    fn of<T>(replied: &Replied<T>) -> Self {
+        let position = replied.position().map(position_text);
+        Self {
+            height: replied.height.0,
+            position,
+            repeated: replied.is_repeated(),
+            ..Self::default()
+        }
+    }
+}
+
+fn problem(failure: &Failure, application: &str) -> Problem {
+    let cause = match failure {
+        Failure::Refused(_)
+        | Failure::Malformed
+        | Failure::Panicked
+        | Failure::OutOfFuel
+        | Failure::PrefixHasKeys => Cause::Refused,
+        Failure::Busy => Cause::Busy,
+        Failure::Unknown => return unknown(application),
+        Failure::Suspended => Cause::Suspended,
+        Failure::Reader => Cause::Forbidden,
+        Failure::Repeated(_) => {
+            return Cause::ResultUnavailable.because(format!("{failure}, which cannot be fetched"));
+        }
+        Failure::KeyReused(_) => Cause::KeyReused,
+    };
+    cause.because(reason(failure))
+}
+
+fn unknown(name: &str) -> Problem {
+    let name = shown(name, 80);
+    Cause::UnknownApplication
+        .because(format!("no application {name} is deployed; /conclave/v1/applications lists them"))
+}

@@ -1,0 +1,87 @@
+//! The routes of histories, blocks, receipts and proofs. Their JSON is that of the commands.
+
+use bytes::Bytes;
+use conclave_consensus::clients::receipt::AnyReceipt;
+use conclave_consensus::common::types::Sequence;
+use conclave_consensus::execution::sessions::RequestPosition;
+use serde::de::IgnoredAny;
+use std::sync::Arc;
+
+use super::Api;
+use super::problem::{Cause, Problem};
+use crate::browse::{Browser, HistoryOptions, ReceiptVersion};
+use crate::cli::common::require_proofs;
+use crate::cli::import::decode;
+use crate::cli::proofs::history::history_json;
+use crate::cli::proofs::{block, facts};
+
+impl Api {
+    pub(super) async fn history(
+        &self,
+        key: Vec<u8>,
+        limit: u32,
+        deleted: bool,
+    ) -> Result<String, Problem> {
+        let _turn = self.large.acquire().await;
+        let earlier_max = if deleted { limit as usize } else { 1 };
+        let options =
+            HistoryOptions { versions_max: limit.into(), earlier_max, ..HistoryOptions::default() };
+        let mut browser = Browser::open(&self.client).await?;
+        let history = browser.history(&key, options).await?;
+        Ok(history_json(&key, &history, &browser).to_string())
+    }
+
+    pub(super) async fn block(
+        &self,
+        height: Sequence,
+        from: u32,
+        limit: u32,
+    ) -> Result<String, Problem> {
+        let _turn = self.large.acquire().await;
+        let mut browser = Browser::open(&self.client).await?;
+        let block = browser.block(height, from, limit).await?;
+        let mut json = block::as_json(&block, &browser);
+        json["count"] = block.count.into();
+        Ok(json.to_string())
+    }
+
+    pub(super) async fn receipt(&self, position: RequestPosition) -> Result<String, Problem> {
+        self.require_proofs("receipts")?;
+        let mut browser = Browser::open(&self.client).await?;
+        let RequestPosition { height, index } = position;
+        let count = browser.block(height, 0, 0).await?.count;
+        if index >= count {
+            return Err(Cause::NotFound
+                .because(format!("block {height} has no request {index}; it has {count} in all")));
+        }
+        Ok(browser.fetch_receipt(position, ReceiptVersion::OfCluster).await?.receipt.to_json())
+    }
+
+    pub(super) async fn proof(&self, key: Vec<u8>) -> Result<String, Problem> {
+        self.require_proofs("proofs")?;
+        Ok(AnyReceipt::Value(Browser::open(&self.client).await?.value_proof(&key).await?).to_json())
+    }
+
+    pub(super) async fn verify(&self, file: Bytes) -> Result<String, Problem> {
+        self.require_proofs("receipts")?;
+        let (turn, client) = (Arc::clone(&self.large).acquire_owned().await, self.client.clone());
+        // A large file takes a while, and this thread serves all connections.
+        let verified = tokio::task::spawn_blocking(move || {
+            let _turn = turn;
+            let text =
+                decode(&file).map_err(|_| Cause::Malformed.because("the body is not text"))?;
+            serde_json::from_str::<IgnoredAny>(&text).map_err(|error| {
+                Cause::Malformed.because(format!("the body is not JSON: {error}"))
+            })?;
+            let facts =
+                AnyReceipt::from_json(&text).and_then(|it| it.verify(client.genesis(), &[]));
+            Ok(facts::as_json(&facts.map_err(|error| Cause::NotProven.because(error))?).to_string())
+        });
+        verified.await.map_err(|error| Cause::Unavailable.because(error))?
+    }
+
+    pub(super) fn require_proofs(&self, what: &str) -> Result<(), Problem> {
+        require_proofs(self.client.genesis(), what)
+            .map_err(|it| Cause::Unsupported.because(it.message))
+    }
+}

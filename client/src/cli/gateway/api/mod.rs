@@ -1,0 +1,122 @@
+//! Conclave's own routes, as `openapi.json` describes them.
+
+mod applications;
+mod ledger;
+mod parameters;
+mod problem;
+
+use axum::http::StatusCode;
+use axum::http::request::Parts;
+use bytes::Bytes;
+use conclave_consensus::clients::receipt::RECEIPT_BYTES_MAX;
+use conclave_consensus::common::types::Sequence;
+use conclave_consensus::execution::applications::Kind;
+use conclave_consensus::execution::sessions::RequestPosition;
+use conclave_etcd::{OwnResponse, OwnRoutes, Route};
+use std::sync::Arc;
+use tokio::sync::Semaphore;
+
+use crate::client::Client;
+use parameters::{Parameters, number};
+use problem::{Cause, Problem};
+
+const OPENAPI: &str = include_str!("openapi.json");
+
+/// The most histories and blocks that are fetched at once, and files that are verified. Each may take much memory.
+const LARGE_MAX: usize = 4;
+
+/// The most changes of a history and requests of a block in one response, and their number by default.
+const LIMIT_MAX: u32 = 1000;
+const LIMIT_DEFAULT: u32 = 100;
+
+/// The routes, with the client that they use.
+pub(super) struct Api {
+    client: Client,
+    allows_calls: bool,
+    large: Arc<Semaphore>,
+}
+
+impl OwnRoutes for Api {
+    fn route(&self, head: &Parts) -> Result<Route<'_>, OwnResponse> {
+        let path = head.uri.path().strip_prefix("/conclave/v1/").unwrap_or_default();
+        let segments = Vec::from_iter(path.split('/'));
+        let found = self.find(&segments, head);
+        let method = if matches!(segments[..], ["applications", _, _] | ["verify"]) {
+            "POST"
+        } else {
+            "GET"
+        };
+        if head.method != method && !found.as_ref().is_err_and(|it| it.cause == Cause::NotFound) {
+            let problem = Cause::WrongMethod.because(format!("this route takes only {method}"));
+            return Err(OwnResponse { allow: Some(method), ..problem.into() });
+        }
+        Ok(found?)
+    }
+}
+
+impl Api {
+    pub(super) fn new(client: Client, allows_calls: bool) -> Self {
+        Self { client, allows_calls, large: Arc::new(Semaphore::new(LARGE_MAX)) }
+    }
+
+    fn find(&self, segments: &[&str], head: &Parts) -> Result<Route<'_>, Problem> {
+        let mut query = Parameters::of(head.uri.query().unwrap_or_default());
+        let route = match *segments {
+            ["openapi.json"] => reading("openapi", async |_| Ok(OPENAPI.to_owned())),
+            ["applications"] => reading("applications", |_| self.applications()),
+            ["applications", name, "call"] => {
+                self.invocation(Kind::Call, name, &mut query, head)?
+            }
+            ["applications", name, "query"] => {
+                self.invocation(Kind::Query, name, &mut query, head)?
+            }
+            ["history"] => {
+                let (key, deleted) = (query.key()?, query.flag("deleted")?);
+                let limit = query.number("limit", 1..=LIMIT_MAX)?.unwrap_or(LIMIT_DEFAULT);
+                reading("history", move |_| self.history(key, limit, deleted))
+            }
+            ["blocks", height] => {
+                let height = Sequence(number("height", height, 1..=u64::MAX)?);
+                let from = query.number("from", 0..=u32::MAX)?.unwrap_or(0);
+                let limit = query.number("limit", 1..=LIMIT_MAX)?.unwrap_or(LIMIT_DEFAULT);
+                reading("block", move |_| self.block(height, from, limit))
+            }
+            ["receipts", height, index] => {
+                let height = Sequence(number("height", height, 1..=u64::MAX)?);
+                let index = number("index", index, 0..=u32::MAX)?;
+                reading("receipt", move |_| self.receipt(RequestPosition { height, index }))
+            }
+            ["proof"] => {
+                let key = query.key()?;
+                reading("proof", |_| self.proof(key))
+            }
+            ["verify"] => Route {
+                body_bytes_max: RECEIPT_BYTES_MAX,
+                ..reading("verify", |file| self.verify(file))
+            },
+            _ => {
+                return Err(Cause::NotFound
+                    .because("there is no such route; /conclave/v1/openapi.json lists them"));
+            }
+        };
+        query.finish().map(|()| route)
+    }
+}
+
+/// A route that takes no body and changes nothing. Its handler returns JSON.
+fn reading<'a, F>(method: &'static str, handler: impl FnOnce(Bytes) -> F + Send + 'a) -> Route<'a>
+where
+    F: Future<Output = Result<String, Problem>> + Send + 'a,
+{
+    let respond = |body| async {
+        handler(body)
+            .await
+            .map_or_else(Problem::into, |json| OwnResponse::new(StatusCode::OK, json))
+    };
+    Route {
+        method,
+        body_bytes_max: 0,
+        writes: None,
+        handler: Box::new(|body| Box::pin(respond(body))),
+    }
+}

@@ -1,0 +1,65 @@
+//! The parameters in a request's path and query.
+
+use percent_encoding::percent_decode_str;
+use std::fmt::Display;
+use std::ops::RangeInclusive;
+use std::str::FromStr;
+
+use super::problem::{Cause, Problem};
+use crate::text::shown;
+
+/// The parameters of a query that no route has taken yet.
+pub(super) struct Parameters<'a>(Vec<(&'a str, &'a str)>);
+
+impl<'a> Parameters<'a> {
+    pub(super) fn of(query: &'a str) -> Self {
+        let pairs = query.split('&').filter(|pair| !pair.is_empty());
+        Self(pairs.map(|pair| pair.split_once('=').unwrap_or((pair, ""))).collect())
+    }
+
+    /// A key may have any bytes.
+    pub(super) fn key(&mut self) -> Result<Vec<u8>, Problem> {
+        let key = self.take("key").filter(|key| !key.is_empty());
+        let key = key.ok_or_else(|| Cause::Malformed.because("the parameter key is missing"))?;
+        Ok(percent_decode_str(&key.replace('+', " ")).collect())
+    }
+
+    pub(super) fn flag(&mut self, name: &str) -> Result<bool, Problem> {
+        let text = self.take(name).unwrap_or("false");
+        text.parse().map_err(|_| Cause::Malformed.because(format!("{name} must be true or false")))
+    }
+
+    pub(super) fn number(
+        &mut self,
+        name: &str,
+        range: RangeInclusive<u32>,
+    ) -> Result<Option<u32>, Problem> {
+        self.take(name).map(|text| number(name, text, range)).transpose()
+    }
+
+    /// Refuses what is left, since a misspelled parameter would otherwise be ignored.
+    pub(super) fn finish(self) -> Result<(), Problem> {
+        let Some((name, _)) = self.0.first() else { return Ok(()) };
+        Err(Cause::Malformed
+            .because(format!("the parameter {} is unknown here, or repeated", shown(name, 80))))
+    }
+
+    fn take(&mut self, name: &str) -> Option<&'a str> {
+        let at = self.0.iter().position(|(found, _)| *found == name)?;
+        Some(self.0.remove(at).1)
+    }
+}
+
+pub(super) fn number<T: FromStr + Ord + Display>(
+    name: &str,
+    text: &str,
+    range: RangeInclusive<T>,
+) -> Result<T, Problem> {
+    text.parse().ok().filter(|number| range.contains(number)).ok_or_else(|| {
+        Cause::Malformed.because(format!(
+            "{name} must be a number from {} to {}",
+            range.start(),
+            range.end()
+        ))
+    })
+}

@@ -1,0 +1,120 @@
+//! The errors of Conclave's own routes.
+
+use axum::http::StatusCode;
+use conclave_consensus::common::outcome::Refusal;
+use conclave_etcd::{OwnResponse, WriteOutcome};
+
+use crate::browse::BrowseError;
+use crate::error::ClientError;
+
+/// The kinds of errors. `openapi.json` explains each.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Cause {
+    Malformed,
+    Forbidden,
+    NotFound,
+    UnknownApplication,
+    WrongMethod,
+    Unsupported,
+    Suspended,
+    KeyReused,
+    TooLarge,
+    Refused,
+    NotProven,
+    Busy,
+    ResultUnavailable,
+    Unavailable,
+    OutcomeUnknown,
+}
+
+/// An error.
+pub(super) struct Problem {
+    pub cause: Cause,
+    pub message: String,
+}
+
+impl Cause {
+    pub(super) fn because(self, message: impl ToString) -> Problem {
+        Problem { cause: self, message: message.to_string() }
+    }
+
+    /// The HTTP status, and the word in the field `error`.
+    pub(super) fn parts(self) -> (StatusCode, &'static str) {
+        match self {
+            Self::Malformed => (StatusCode::BAD_REQUEST, "malformed"),
+            Self::Forbidden => (StatusCode::FORBIDDEN, "forbidden"),
+            Self::NotFound => (StatusCode::NOT_FOUND, "not_found"),
+            Self::UnknownApplication => (StatusCode::NOT_FOUND, "unknown_application"),
+            Self::WrongMethod => (StatusCode::METHOD_NOT_ALLOWED, "wrong_method"),
+            Self::Unsupported => (StatusCode::CONFLICT, "unsupported"),
+            Self::Suspended => (StatusCode::CONFLICT, "suspended"),
+            Self::KeyReused => (StatusCode::CONFLICT, "key_reused"),
+            Self::TooLarge => (StatusCode::PAYLOAD_TOO_LARGE, "too_large"),
+            Self::Refused => (StatusCode::UNPROCESSABLE_ENTITY, "refused"),
+            Self::NotProven => (StatusCode::UNPROCESSABLE_ENTITY, "not_proven"),
+            Self::Busy => (StatusCode::TOO_MANY_REQUESTS, "busy"),
+            Self::ResultUnavailable => (StatusCode::BAD_GATEWAY, "result_unavailable"),
+            Self::Unavailable => (StatusCode::SERVICE_UNAVAILABLE, "unavailable"),
+            Self::OutcomeUnknown => (StatusCode::GATEWAY_TIMEOUT, "outcome_unknown"),
+        }
+    }
+}
+
+impl Problem {
+    /// As `from`, for a request that may have changed something.
+    pub(super) fn of_write(error: ClientError) -> Self {
+        let may_have_run =
+            error.is_unknown() || matches!(error, ClientError::Stopped | ClientError::Refused(_));
+        let problem = Self::from(error);
+        let is_settled =
+            matches!(problem.cause, Cause::Forbidden | Cause::TooLarge | Cause::Malformed);
+        if may_have_run && !is_settled {
+            Self { cause: Cause::OutcomeUnknown, ..problem }
+        } else {
+            problem
+        }
+    }
+}
+
+impl From<ClientError> for Problem {
+    fn from(error: ClientError) -> Self {
+        #[expect(clippy::wildcard_enum_match_arm, reason = "all else may pass")]
+        let cause = match &error {
+            ClientError::Invalid(_) | ClientError::Refused(Refusal::Malformed(_)) => {
+                Cause::Malformed
+            }
+            ClientError::Refused(Refusal::TooLarge { .. }) => Cause::TooLarge,
+            ClientError::Refused(
+                Refusal::NotRegistered | Refusal::Role { .. } | Refusal::Prefix,
+            ) => Cause::Forbidden,
+            ClientError::Rejected { .. } if !error.is_unknown() => Cause::Forbidden,
+            _ => Cause::Unavailable,
+        };
+        cause.because(error)
+    }
+}
+
+impl From<BrowseError> for Problem {
+    fn from(error: BrowseError) -> Self {
+        match error {
+            BrowseError::Client(error) => error.into(),
+            BrowseError::NoBlock { .. } | BrowseError::NotFound(_) => {
+                Cause::NotFound.because(error)
+            }
+            BrowseError::OlderRelease => Cause::Unsupported.because(error),
+            BrowseError::Unavailable(_) => Cause::Unavailable.because(error),
+        }
+    }
+}
+
+impl From<Problem> for OwnResponse {
+    fn from(Problem { cause, message }: Problem) -> Self {
+        let (status, word) = cause.parts();
+        let outcome = if cause == Cause::OutcomeUnknown {
+            WriteOutcome::Unknown
+        } else {
+            WriteOutcome::Refused
+        };
+        Self { outcome, ..Self::error(status, word, message) }
+    }
+}

@@ -1,0 +1,131 @@
+//! The gateway's ports, its socket and its certificates.
+
+use clap::Args;
+use conclave_config::ExitCode;
+use conclave_etcd::{ListenError, Server, Tls, TlsError};
+use std::convert::Infallible;
+use std::fmt::Display;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
+use tokio::signal::unix::{Signal, SignalKind, signal};
+
+use crate::cli::common::read_file;
+use crate::cli::output::{Failure, note, warn};
+
+const DEFAULT_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 2379);
+
+/// The arguments that say where the gateway listens.
+#[derive(Debug, Args)]
+pub(super) struct Listening {
+    /// Where to serve; port 0 takes any that is free [default: 127.0.0.1:2379, or no port with --socket]
+    #[arg(long, value_name = "ADDRESS")]
+    listen: Option<SocketAddr>,
+    /// Serves at a Unix socket, which only this user and its group may open
+    #[arg(long, value_name = "PATH")]
+    socket: Option<PathBuf>,
+    /// Also serves probes and metrics, and nothing else, at this address and without TLS
+    #[arg(long, value_name = "ADDRESS")]
+    listen_metrics: Option<SocketAddr>,
+    /// The gateway's certificate in PEM, followed by any intermediate ones
+    #[arg(long, value_name = "FILE", requires_all = ["key_file", "trusted_ca_file"])]
+    cert_file: Option<PathBuf>,
+    /// The private key of that certificate, in PEM
+    #[arg(long, value_name = "FILE", requires = "cert_file")]
+    key_file: Option<PathBuf>,
+    /// The authorities in PEM, one of which must have signed each client's certificate
+    #[arg(long, value_name = "FILE", requires = "cert_file")]
+    trusted_ca_file: Option<PathBuf>,
+}
+
+/// A gateway that listens, and does not serve yet.
+pub(super) struct Bound {
+    pub server: Server,
+    pub metrics: Option<SocketAddr>,
+    /// The certificates in use, and the signal to read them again.
+    pub renewal: Option<(Tls, Signal)>,
+}
+
+impl Listening {
+    pub(super) async fn bind(&self) -> Result<Bound, Failure> {
+        let tls = self.tls().await?;
+        let mut server = match (&self.socket, self.listen) {
+            (None, address) => bind_port(address.unwrap_or(DEFAULT_ADDRESS), tls.clone()).await?,
+            (Some(_), None) if tls.is_some() => {
+                return Err(Failure::invalid(
+                    "the socket has no TLS; give --listen too, or leave out the certificates",
+                ));
+            }
+            (Some(path), address) => {
+                let socket = Server::bind_unix(path)
+                    .await
+                    .map_err(|error| cannot_listen(path.display(), error))?;
+                match address {
+                    Some(address) => bind_port(address, tls.clone()).await?.and(socket),
+                    None => socket,
+                }
+            }
+        };
+        let mut metrics = self.listen_metrics;
+        if let Some(address) = &mut metrics {
+            *address = server
+                .bind_probes(*address)
+                .await
+                .map_err(|error| cannot_listen(&address, error))?;
+        }
+        let renewal =
+            tls.map(|tls| signal(SignalKind::hangup()).map(|hangups| (tls, hangups))).transpose();
+        let renewal = renewal.map_err(|error| {
+            Failure::new(ExitCode::Io, format!("cannot watch for signals: {error}"))
+        })?;
+        Ok(Bound { server, metrics, renewal })
+    }
+
+    /// Reads the certificates again at each SIGHUP.
+    pub(super) async fn renew(&self, mut renewal: Option<(Tls, Signal)>) -> Infallible {
+        while let Some((tls, hangups)) = &mut renewal
+            && hangups.recv().await.is_some()
+        {
+            match self.tls().await {
+                Ok(next) => {
+                    next.iter().for_each(|next| tls.replace(next));
+                    note("the certificates were read again");
+                }
+                Err(failure) => {
+                    warn(&format!("{}; the earlier certificates stay in use", failure.message))
+                }
+            }
+        }
+        std::future::pending().await
+    }
+
+    async fn tls(&self) -> Result<Option<Tls>, Failure> {
+        let files = (&self.cert_file, &self.key_file, &self.trusted_ca_file);
+        let (Some(chain), Some(key), Some(authorities)) = files else { return Ok(None) };
+        let tls = Tls::new(
+            &read_file("certificate", chain.clone()).await?,
+            &read_file("key", key.clone()).await?,
+            &read_file("list of authorities", authorities.clone()).await?,
+        );
+        tls.map(Some).map_err(|error| {
+            let file = match error {
+                TlsError::Certificate => chain,
+                TlsError::Key | TlsError::Unusable(_) => key,
+                TlsError::Authorities => authorities,
+            };
+            Failure::invalid(format!("cannot use {}: {error}", file.display()))
+        })
+    }
+}
+
+async fn bind_port(address: SocketAddr, tls: Option<Tls>) -> Result<Server, Failure> {
+    Server::bind(address, tls).await.map_err(|error| match error {
+        ListenError::NeedsTls => Failure::invalid(format!(
+            "cannot listen on {address}: {error}; give --cert-file, --key-file and --trusted-ca-file"
+        )),
+        ListenError::Io(error) => cannot_listen(address, error),
+    })
+}
+
+fn cannot_listen(place: impl Display, error: std::io::Error) -> Failure {
+    Failure::new(ExitCode::Io, format!("cannot listen on {place}: {error}"))
+}

@@ -1,0 +1,26 @@
+//! Who is at the other end of a connection.
+
+use serde_json::{Value, json};
+use std::net::SocketAddr;
+
+/// The client of a connection.
+#[derive(Clone, Debug)]
+pub(crate) enum Caller {
+    /// Any user of this machine.
+    Loopback(SocketAddr),
+    /// The holder of a certificate with these names.
+    Certified { from: SocketAddr, to: SocketAddr, names: Vec<String> },
+    /// A process that may open the Unix socket.
+    Process { uid: u32, pid: Option<i32> },
+}
+
+impl Caller {
+    /// The caller as the log of writes names it.
+    pub(crate) fn to_json(&self) -> Value {
+        match self {
+            Self::Loopback(from) => json!({ "address": from }),
+            Self::Certified { from, names, .. } => json!({ "address": from, "names": names }),
+            Self::Process { uid, pid } => json!({ "uid": uid, "pid": pid }),
+        }
+    }
+}

@@ -1,0 +1,100 @@
+//! The ports and Unix sockets on which the gateway accepts connections.
+
+use std::fs::{self, Permissions};
+use std::io;
+use std::net::SocketAddr;
+use std::os::unix::fs::{FileTypeExt as _, PermissionsExt as _};
+use std::path::Path;
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::{TcpListener, TcpStream, UnixListener, UnixSocket, UnixStream};
+
+use crate::caller::Caller;
+use crate::log::is_news;
+use crate::tls::Tls;
+
+/// The pause after a connection could not be accepted, as when the process has too many open files.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// The socket's user and its group may connect.
+const SOCKET_MODE: u32 = 0o660;
+
+const BACKLOG: u32 = 1024;
+
+/// A connection of any kind. One boxed type keeps the HTTP server from being compiled for each.
+pub(crate) trait Connection: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Connection for T {}
+
+pub(crate) enum Listener {
+    Tcp(TcpListener, Option<Tls>),
+    Unix(UnixListener),
+}
+
+/// A connection before its handshake.
+pub(crate) enum Accepted {
+    Tcp(TcpStream, SocketAddr, Option<Tls>),
+    Unix(UnixStream),
+}
+
+impl Listener {
+    /// Makes a Unix socket. It replaces one on which nobody listens, as a killed gateway leaves it.
+    pub(crate) async fn unix(path: &Path) -> io::Result<Self> {
+        if let Ok(found) = path.symlink_metadata() {
+            if !found.file_type().is_socket() {
+                return Err(io::Error::other("something that is not a socket has this name"));
+            }
+            if UnixStream::connect(path)
+                .await
+                .is_err_and(|it| it.kind() == io::ErrorKind::ConnectionRefused)
+            {
+                fs::remove_file(path)?;
+            }
+        }
+        // Nobody can connect between these two steps.
+        let socket = UnixSocket::new_stream()?;
+        socket.bind(path)?;
+        fs::set_permissions(path, Permissions::from_mode(SOCKET_MODE))?;
+        socket.listen(BACKLOG).map(Self::Unix)
+    }
+
+    pub(crate) async fn accept(&self) -> Accepted {
+        loop {
+            let accepted = match self {
+                Self::Tcp(port, tls) => {
+                    port.accept().await.map(|(it, from)| Accepted::Tcp(it, from, tls.clone()))
+                }
+                Self::Unix(socket) => socket.accept().await.map(|(it, _)| Accepted::Unix(it)),
+            };
+            match accepted {
+                Ok(accepted) => return accepted,
+                Err(error) if is_news("accept") => {
+                    tracing::warn!(%error, "a connection could not be accepted")
+                }
+                Err(_) => {}
+            }
+            tokio::time::sleep(ACCEPT_PAUSE).await;
+        }
+    }
+}
+
+impl Accepted {
+    /// Finds out who calls; `None` if the connection has failed.
+    pub(crate) async fn open(self) -> Option<(Box<dyn Connection>, Caller)> {
+        match self {
+            Self::Tcp(socket, from, tls) => {
+                socket.set_nodelay(true).ok()?;
+                let Some(tls) = tls else {
+                    return Some((Box::new(socket), Caller::Loopback(from)));
+                };
+                let to = socket.local_addr().ok()?;
+                let (connection, names) = tls.accept(socket, from).await?;
+                Some((Box::new(connection), Caller::Certified { from, to, names }))
+            }
+            Self::Unix(socket) => {
+                let process = socket.peer_cred().ok()?;
+                Some((Box::new(socket), Caller::Process { uid: process.uid(), pid: process.pid() }))
+            }
+        }
+    }
+}

@@ -1,0 +1,197 @@
+//! etcd's methods. Each has one handler, which serves it by gRPC and by JSON alike.
+
+use futures_util::stream::StreamExt as _;
+use http::request::Parts;
+use http::{Response, StatusCode};
+use prost::Message;
+use std::sync::Arc;
+use tonic::Status;
+use tonic::body::Body;
+
+use crate::exchange::Exchange;
+use crate::gateway::Gateway;
+use crate::grpc::{self, Messages};
+use crate::json::{self, FromJson, ToJson};
+
+/// Declares [`Method`] from the name, the gRPC service and the JSON routes of each.
+macro_rules! methods {
+    ($($service:literal { $($method:ident $($route:literal)*,)* })*) => {
+        /// A method that the gateway serves.
+        #[derive(Clone, Copy, Debug)]
+        pub(crate) enum Method { $($($method,)*)* }
+
+        impl Method {
+            pub(crate) fn of_grpc(path: &str) -> Option<Self> {
+                match path {
+                    $($(concat!("/", $service, "/", stringify!($method)) => Some(Self::$method),)*)*
+                    _ => None,
+                }
+            }
+
+            /// Takes the path after `/v3/`.
+            pub(crate) fn of_json(route: &str) -> Option<Self> {
+                match route {
+                    $($($($route => Some(Self::$method),)*)*)*
+                    _ => None,
+                }
+            }
+
+            pub(crate) fn name(self) -> &'static str {
+                match self { $($(Self::$method => stringify!($method),)*)* }
+            }
+        }
+    };
+}
+
+methods! {
+    "etcdserverpb.KV" {
+        Range "kv/range",
+        Put "kv/put",
+        DeleteRange "kv/deleterange",
+        Txn "kv/txn",
+        Compact "kv/compaction",
+    }
+    "etcdserverpb.Watch" {
+        Watch "watch",
+    }
+    "etcdserverpb.Lease" {
+        LeaseGrant "lease/grant",
+        LeaseRevoke "lease/revoke" "kv/lease/revoke",
+        LeaseKeepAlive "lease/keepalive",
+        LeaseTimeToLive "lease/timetolive" "kv/lease/timetolive",
+        LeaseLeases "lease/leases" "kv/lease/leases",
+    }
+    "etcdserverpb.Cluster" {
+        MemberList "cluster/member/list",
+    }
+    "etcdserverpb.Maintenance" {
+        Status "maintenance/status",
+        Alarm "maintenance/alarm",
+        Defragment "maintenance/defragment",
+    }
+    "etcdserverpb.Auth" {
+        AuthStatus "auth/status",
+        Authenticate "auth/authenticate",
+        UserList "auth/user/list",
+        RoleList "auth/role/list",
+    }
+    "v3lockpb.Lock" {
+        Lock "lock/lock",
+        Unlock "lock/unlock",
+    }
+    "v3electionpb.Election" {
+        Campaign "election/campaign",
+        Proclaim "election/proclaim",
+        Leader "election/leader",
+        Observe "election/observe",
+        Resign "election/resign",
+    }
+    "grpc.health.v1.Health" {
+        Check,
+    }
+}
+
+/// The encoding of a request, and of its response.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Codec {
+    Grpc,
+    Json,
+}
+
+/// A request whose body has not been read.
+pub(crate) struct Unread<'a> {
+    pub gateway: &'a Arc<Gateway>,
+    pub codec: Codec,
+    pub body: Body,
+}
+
+type Served = Result<Response<Body>, Status>;
+
+impl Unread<'_> {
+    pub(crate) async fn serve(self, method: Method, head: &Parts, exchange: &Exchange) -> Served {
+        let g = self.gateway;
+        match method {
+            Method::Range => self.unary(|it| g.range(it, exchange)).await,
+            Method::Put => self.unary(|it| g.put(it, exchange)).await,
+            Method::DeleteRange => self.unary(|it| g.delete_range(it, exchange)).await,
+            Method::Txn => self.unary(|it| g.txn(it, exchange)).await,
+            Method::Compact => self.unary(|it| g.compact(it, exchange)).await,
+            Method::Watch => self.streaming(|g, it| g.watch(it, requires_leader(head))),
+            Method::LeaseGrant => self.unary(|it| g.grant(it, exchange)).await,
+            Method::LeaseRevoke => self.unary(|it| g.revoke(it, exchange)).await,
+            Method::LeaseKeepAlive => self.streaming(Gateway::keep_alive),
+            Method::LeaseTimeToLive => self.unary(|it| g.time_to_live(it)).await,
+            Method::LeaseLeases => self.unary(|it| g.leases(it)).await,
+            Method::MemberList => {
+                self.unary(async |it| Ok(g.member_list(it, head, &exchange.caller))).await
+            }
+            Method::Status => self.unary(|it| g.status(it)).await,
+            Method::Alarm => self.unary(|it| g.alarm(it)).await,
+            Method::Defragment | Method::AuthStatus | Method::UserList | Method::RoleList => {
+                self.unary(async |it| Ok(g.nothing(it))).await
+            }
+            Method::Authenticate => Err(crate::status::AUTH_NOT_ENABLED.into()),
+            // These two are boxed, so that a put does not pay for the size of their futures.
+            Method::Lock => self.unary(|it| Box::pin(g.lock(it, exchange))).await,
+            Method::Campaign => self.unary(|it| Box::pin(g.campaign(it, exchange))).await,
+            Method::Unlock => self.unary(|it| g.unlock(it, exchange)).await,
+            Method::Proclaim => self.unary(|it| g.proclaim(it, exchange)).await,
+            Method::Leader => self.unary(|it| g.leader(it)).await,
+            Method::Observe => self.streaming(Gateway::observe),
+            Method::Resign => self.unary(|it| g.resign(it, exchange)).await,
+            Method::Check => Ok(grpc::encode(g.serving().await)),
+        }
+    }
+
+    async fn unary<Q, R, F>(self, handler: impl FnOnce(Q) -> F) -> Served
+    where
+        Q: Message + Default + FromJson,
+        R: Message + ToJson + 'static,
+        F: Future<Output = Result<R, Status>>,
+    {
+        let Self { gateway, codec, body } = self;
+        // Base64 and the names of fields make JSON larger.
+        let bytes_max =
+            gateway.cluster.request_bytes_max() * if codec == Codec::Json { 2 } else { 1 };
+        let (bytes, _permit) = gateway.budget.read(body, bytes_max).await?;
+        let request = match codec {
+            Codec::Grpc => grpc::decode(&bytes)?,
+            Codec::Json => Q::from_json(&bytes)?,
+        };
+        drop(bytes);
+        let response = handler(request).await?;
+        Ok(match codec {
+            Codec::Grpc => grpc::encode(response),
+            Codec::Json => json::response(StatusCode::OK, response.to_json()),
+        })
+    }
+
+    fn streaming<Q, R>(
+        self,
+        handler: impl FnOnce(Arc<Gateway>, Messages<Q>) -> Messages<R>,
+    ) -> Served
+    where
+        Q: Message + Default + FromJson + 'static,
+        R: Message + ToJson + 'static,
+    {
+        let permit = self.gateway.metrics.streams.take()?;
+        let requests = match self.codec {
+            Codec::Grpc => grpc::decode_stream(self.body),
+            Codec::Json => json::decode_stream(self.body),
+        };
+        let responses = handler(Arc::clone(self.gateway), requests).map(move |response| {
+            let _held_until_the_stream_ends = &permit;
+            response
+        });
+        Ok(match self.codec {
+            Codec::Grpc => grpc::encode_stream(responses),
+            Codec::Json => json::encode_stream(responses.boxed()),
+        })
+    }
+}
+
+fn requires_leader(head: &Parts) -> bool {
+    ["hasleader", "grpc-metadata-hasleader"]
+        .iter()
+        .any(|name| head.headers.get(*name).is_some_and(|it| it == "true"))
+}

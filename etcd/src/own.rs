@@ -1,0 +1,61 @@
+//! The place of Conclave's own routes. They need the whole client, so `conclave gateway` implements them, and this crate
+//! gives them its connections, guards, bounds and log.
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use http::StatusCode;
+use http::request::Parts;
+use serde_json::json;
+use std::fmt::Display;
+
+use crate::log::WriteOutcome;
+
+/// The beginning of their paths.
+pub(crate) const PREFIX: &str = "/conclave/";
+
+/// The routes under `/conclave/`.
+pub trait OwnRoutes: Send + Sync {
+    /// Finds the route of a request whose body has not been read yet.
+    ///
+    /// # Errors
+    /// The response, if the head alone is a reason to refuse the request.
+    fn route(&self, head: &Parts) -> Result<Route<'_>, OwnResponse>;
+}
+
+/// One request's route.
+pub struct Route<'a> {
+    /// Its name in the metrics and the log.
+    pub method: &'static str,
+    /// The limit on the request's body.
+    pub body_bytes_max: usize,
+    /// The subject for the log of writes, if the request may write.
+    pub writes: Option<String>,
+    /// Takes the body, and responds.
+    pub handler: Box<dyn FnOnce(Bytes) -> BoxFuture<'a, OwnResponse> + Send + 'a>,
+}
+
+/// A response of these routes.
+#[derive(Debug)]
+pub struct OwnResponse {
+    /// The HTTP status.
+    pub status: StatusCode,
+    /// The body.
+    pub json: String,
+    /// The outcome for the log of writes.
+    pub outcome: WriteOutcome,
+    /// The method that the path takes, if the request had another one.
+    pub allow: Option<&'static str>,
+}
+
+impl OwnResponse {
+    /// A response to a request that has changed nothing.
+    #[must_use]
+    pub fn new(status: StatusCode, json: String) -> Self {
+        Self { status, json, outcome: WriteOutcome::Refused, allow: None }
+    }
+
+    /// An error, with its cause as a word for programs and as a sentence for people.
+    pub fn error(status: StatusCode, cause: &str, message: impl Display) -> Self {
+        Self::new(status, json!({ "error": cause, "message": message.to_string() }).to_string())
+    }
+}
