@@ -23,6 +23,7 @@ mod governance_commands;
 mod help;
 mod leases;
 mod ledger_commands;
+mod gateway;
 mod locks;
 mod lost_disks;
 mod lost_update;

@@ -38,6 +38,7 @@ scripts! {
 // The rules of docs/internals/tendermint.md, each in the sequence that would go wrong without it.
 scripts! {
     a_second_certificate_of_a_height_halts_the_replica,
+    a_repeated_rejoin_waits_for_the_requests,
     a_good_height_costs_each_replica_one_sync,
     a_lock_outlives_nil_precommits_and_a_restart,
     a_restarted_replica_never_votes_below_its_position,

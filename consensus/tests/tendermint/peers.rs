@@ -15,7 +15,7 @@
 //!
 //! The three peers sign polkas and certificates, unless the command ends with `by R..`. The batches `a`, `b` and `c` hold
 //! the requests 1#1, 2#1 and 3#1, `old` is an hour old, `forged` has a request that its client did not sign, and `rejoin`
-//! has the Rejoin of r3. Batches that real replicas propose are called `p1`, `p2` and so on.
+//! and `again` have a Rejoin of r3. Batches that real replicas propose are called `p1`, `p2` and so on.
 
 use crate::common::Ledger;
 use crate::common::driver::Journal;
@@ -222,7 +222,7 @@ impl Peers {
             "c" => Batch::new(now, false, None, of(3)),
             "old" => Batch::new(Timestamp(now.0 - 3_600_000), false, None, of(0)),
             "forged" => Batch::new(now, false, None, vec![request(&Digest::ZERO, 0, 1)]),
-            "rejoin" => Batch::new(now, true, Some(Change::Rejoin(keys.rejoin(3))), Vec::new()),
+            "rejoin" | "again" => Batch::new(now, true, Some(Change::Rejoin(keys.rejoin(3))), Vec::new()),
             _ => panic!("no such batch: {name}"),
         };
         Arc::clone(self.batches.entry(name.to_owned()).or_insert_with(|| Arc::new(make())))

@@ -2,7 +2,7 @@
 
 use super::{FAULTS, Mistake, Shape, Who, mistake, told, with};
 use crate::check::proofs;
-use crate::plan::members::Changes;
+use crate::plan::short::Length;
 use crate::story::rounds::{PROMPT, THRIFTY};
 use conclave_config::Protocol;
 
@@ -22,8 +22,11 @@ const fn against(attack: &'static str) -> Shape {
     Shape { protocol: Protocol::Tendermint, calm: true, replicas: Some(4), ..with(attack) }
 }
 
-const SPLICED: &[Shape] =
-    &[against("splicer"), Shape { attack: Who::Named("splicer"), ..steered("carried-lock") }];
+const SPLICED: &[Shape] = &[
+    against("splicer"),
+    Shape { attack: Who::Named("splicer"), ..steered("carried-lock") },
+    Shape { hasty: true, length: Length::Short, ..against("splicer") },
+];
 
 pub(super) const ALL: &[Mistake] = &[
     mistake(
@@ -49,17 +52,6 @@ pub(super) const ALL: &[Mistake] = &[
         "a change may follow a change while requests wait",
         &["liveness"],
         &[Shape { hasty: true, ..against("serial-rejoiner") }],
-    ),
-    mistake(
-        "rejoin-out-of-turn",
-        "liars may end each epoch before a correct replica orders what waits",
-        &["changes take effect", "liveness"],
-        &[Shape {
-            replicas: Some(7),
-            changes: Changes::Always,
-            wish: Some("remove-liar"),
-            ..against("turn-rejoiner")
-        }],
     ),
     mistake("lock-not-journaled", "a lock is kept in memory only", &[JOURNALED], &[CALM]),
     mistake(

@@ -129,7 +129,13 @@ fn choose(seed: u64, options: &mut Options) {
     );
     let named = |name: &str| Attackers::Named(name.to_owned());
     match cycle[at] {
-        Situation::Splicer if may_attack => options.attackers = named(splicer::NAME),
+        Situation::Splicer if may_attack => {
+            options.attackers = named(splicer::NAME);
+            // Only rounds that fail bring proposals with a polka.
+            if turn % 2 == 1 && options.protocol.rotates() && !must_change {
+                (options.hasty, options.calm) = (true, true);
+            }
+        }
         Situation::Attack if may_attack => {
             options.attackers = named(in_turn(&adversary::against(options.protocol), turn).name);
             options.calm |= random.chance(300);

@@ -88,12 +88,18 @@ def _call(reader: Reader) -> Fields:
     return {reader.variant("call", "query"): reader.text(), "input": reader.text()}
 
 
+# A repeated call and a reused idempotency key name the first call.
+_FAILURES_WITH_POSITION = (9, 10)
+
+
 def _reply(reader: Reader) -> Fields:
     Tag.APPLICATION.reader(reader.take(9), "the reply")
     writes = reader.listed(_write)
     if reader.variant("reply", "failure") == "reply":
         return {"writes": writes, "reply": reader.text()}
     failure = reader.number(4)
+    if failure in _FAILURES_WITH_POSITION:
+        return {"failure": failure, "first": {"height": reader.number(), "index": reader.number(4)}}
     return {"failure": failure, "refusal": reader.text() if failure == 0 else None}
 
 

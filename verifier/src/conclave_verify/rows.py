@@ -54,8 +54,10 @@ class Rows:
             "it takes the application's version from a state before the call",
         )
         call = Tag.APPLICATION.reader(request.operations, "the application's call")
-        _, name, _ = call.variant("call", "query"), call.text(), call.text()
+        kind, name, _ = call.variant("call", "query"), call.text(), call.text()
         call.end()
+        if kind == "call":
+            name, _, _idempotency_key = name.partition("#")
         row = self._registry("deployed", b"deployed/" + name.encode(), request)
         runs, latest = Reader(row, "the application's row"), None
         for _ in range(runs.number()):

@@ -146,6 +146,9 @@ pub(super) fn read_text(path: &Path) -> Result<String, Failure> {
     let mut bytes = Vec::new();
     let file = File::open(path).map_err(failed)?;
     file.take(RECEIPT_BYTES_MAX as u64 + 1).read_to_end(&mut bytes).map_err(failed)?;
+    if bytes.len() > RECEIPT_BYTES_MAX {
+        return Err(not_proven(path, format!("it is larger than {} MiB", RECEIPT_BYTES_MAX >> 20)));
+    }
     decode(&bytes).map_err(|_| not_proven(path, "it is not text"))
 }
 

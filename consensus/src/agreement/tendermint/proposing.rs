@@ -137,7 +137,6 @@ impl Tendermint {
             self.follows_change_within(2) && self.core.change_precedes_rejoin(last);
         self.proposer() != self.core.id
             && (self.requests_go_first() || changes_go_first)
-            && !mistake!("rejoin-out-of-turn")
     }
 
     /// Whether the epoch is too young for so many runs of f+1 heights, each of which has a correct proposer.
