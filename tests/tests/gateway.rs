@@ -12,26 +12,39 @@ const PAY: &str = r#"{"transfer":{"from":"acme","to":"globex","amount":30}}"#;
 #[test]
 fn a_repeated_call_pays_once_and_writes_have_receipts() {
     let cluster = with_bank();
-    let [one, other] = ["one", "other"].map(|name| Gateway::start(&cluster, name, &["--allow-calls"]));
+    let [one, other] =
+        ["one", "other"].map(|name| Gateway::start(&cluster, name, &["--allow-calls"]));
     let pay = |gateway: &Gateway, body, status| {
-        gateway.ask(&format!("{CALL}?receipt=true"), &["-H", "Idempotency-Key: order 7", "-d", body], status)
+        gateway.ask(
+            &format!("{CALL}?receipt=true"),
+            &["-H", "Idempotency-Key: order 7", "-d", body],
+            status,
+        )
     };
     let (first, second) = (pay(&one, PAY, 200), pay(&other, PAY, 200));
     assert_eq!([&first["repeated"], &second["repeated"]], [false, true]);
     assert_eq!((&first["position"], &first["reply"]), (&second["position"], &second["reply"]));
     assert_eq!(pay(&one, "{}", 409)["error"], "key_reused");
-    assert_eq!(one.post("/conclave/v1/applications/bank/query", r#"{"balance":"globex"}"#, 200)["reply"], 80);
+    assert_eq!(
+        one.post("/conclave/v1/applications/bank/query", r#"{"balance":"globex"}"#, 200)["reply"],
+        80
+    );
     let receipt = second["receipt"].to_string();
     assert_eq!(one.post("/conclave/v1/verify", &receipt, 200)["application"]["version"], 1);
-    assert_eq!(one.post("/conclave/v1/verify", &receipt.replace("globex", "hooli"), 422)["error"], "not_proven");
+    assert_eq!(
+        one.post("/conclave/v1/verify", &receipt.replace("globex", "hooli"), 422)["error"],
+        "not_proven"
+    );
     assert_eq!(one.post(CALL, &PAY.replace("30", "3000"), 422)["error"], "refused");
 
     let head = one.curl("/v3/kv/put", &["-i", "-d", r#"{"key":"YSBi","value":"dg=="}"#]);
-    let position = head.lines().find_map(|it| it.strip_prefix("conclave-position: ")).expect("a header");
+    let position =
+        head.lines().find_map(|it| it.strip_prefix("conclave-position: ")).expect("a header");
     let change = &one.get("history?key=a+b", 200)["versions"][0];
     assert_eq!(format!("{}/{}", change["height"], change["index"]), position);
     assert_eq!(one.get(&format!("blocks/{}", change["height"]), 200)["count"], 1);
-    let verified = |route: &str| one.post("/conclave/v1/verify", &one.get(route, 200).to_string(), 200);
+    let verified =
+        |route: &str| one.post("/conclave/v1/verify", &one.get(route, 200).to_string(), 200);
     assert_eq!(verified(&format!("receipts/{position}"))["height"], change["height"]);
     assert_eq!(verified("proof?key=a%20b")["value"], "v");
     let log = fs::read_to_string(&one.log).expect("our own file");
@@ -41,7 +54,10 @@ fn a_repeated_call_pays_once_and_writes_have_receipts() {
     fs::write(&large, vec![b'1'; 8 << 20]).expect("our own directory");
     assert_eq!(one.post(CALL, &format!("@{}", large.display()), 413)["error"], "too_large");
     assert_eq!(one.post(CALL, "{", 400)["error"], "malformed");
-    assert_eq!(one.post(&CALL.replace("bank", "casino"), "{}", 404)["error"], "unknown_application");
+    assert_eq!(
+        one.post(&CALL.replace("bank", "casino"), "{}", 404)["error"],
+        "unknown_application"
+    );
     assert_eq!(one.ask(CALL, &["-H", "Origin: null", "-d", PAY], 403)["error"], "forbidden");
     assert_eq!(one.get("blocks/1?limt=1", 400)["error"], "malformed");
     assert_eq!(one.get("receipts/1/999", 404)["error"], "not_found");
@@ -63,7 +79,8 @@ fn an_election_by_json_has_one_leader_at_a_time() {
         });
     };
     let leader = campaign(1, "b25l").prints("\n");
-    let observer = gateway.stream("/v3/election/observe", r#"{"name":"ZQ=="}"#, cluster.scratch("observer"));
+    let observer =
+        gateway.stream("/v3/election/observe", r#"{"name":"ZQ=="}"#, cluster.scratch("observer"));
     observer.prints("b25l");
     let impatient = campaign(2, "dHdv");
     until_keys("2");
@@ -75,7 +92,10 @@ fn an_election_by_json_has_one_leader_at_a_time() {
     gateway.post("/v3/election/resign", &leader, 200);
     patient.prints("leader");
     assert!(!observer.prints("c2l4").contains("dHdv"));
-    assert_eq!(gateway.post("/v3/election/proclaim", &leader, 500)["message"], "election: not leader");
+    assert_eq!(
+        gateway.post("/v3/election/proclaim", &leader, 500)["message"],
+        "election: not leader"
+    );
     let lock = gateway.post("/v3/lock/lock", r#"{"name":"ZWw=","lease":1}"#, 200);
     until_keys("2");
     gateway.post("/v3/lock/unlock", &lock.to_string(), 200);
@@ -85,9 +105,11 @@ fn an_election_by_json_has_one_leader_at_a_time() {
 #[test]
 fn without_a_quorum_the_gateway_says_so_and_serves_stale_reads() {
     let mut cluster = Cluster::start_with(&Setup::raft());
-    let gateway = Gateway::start(&cluster, "gateway", &["--stale-reads", "--listen-metrics=127.0.0.1:0"]);
+    let gateway =
+        Gateway::start(&cluster, "gateway", &["--stale-reads", "--listen-metrics=127.0.0.1:0"]);
     let serving = gateway.process.prints("metrics");
-    let probes = serving.trim().rsplit("//").next().and_then(|it| it.parse().ok()).expect("an address");
+    let probes =
+        serving.trim().rsplit("//").next().and_then(|it| it.parse().ok()).expect("an address");
     let put = r#"{"key":"YQ==","value":"dg=="}"#;
     assert_eq!(http::post(probes, "/v3/kv/put", put).expect("a response").0, 404);
     assert_eq!(gateway.post(CALL, PAY, 403)["error"], "forbidden");
@@ -95,9 +117,15 @@ fn without_a_quorum_the_gateway_says_so_and_serves_stale_reads() {
     gateway.post("/v3/kv/put", put, 200);
     cluster.wait_settled(1);
     cluster.nodes[1..].iter_mut().for_each(|node| node.kill());
-    assert_eq!(gateway.post("/v3/maintenance/status", "{}", 200)["errors"][0], "etcdserver: no leader");
+    assert_eq!(
+        gateway.post("/v3/maintenance/status", "{}", 200)["errors"][0],
+        "etcdserver: no leader"
+    );
     gateway.post("/v3/cluster/member/list", "{}", 200);
-    assert_eq!(gateway.post("/v3/kv/range", r#"{"key":"YQ==","serializable":true}"#, 200)["count"], "1");
+    assert_eq!(
+        gateway.post("/v3/kv/range", r#"{"key":"YQ==","serializable":true}"#, 200)["count"],
+        "1"
+    );
     let status = |path| http::post(probes, path, "").expect("a response").0;
     assert_eq!(["/livez", "/readyz"].map(status), [200, 503]);
 }
@@ -109,6 +137,7 @@ fn with_bank() -> Cluster {
         node.start_program(Command::new(binaries::conclave_bank_node()));
     }
     cluster.wait_ready();
+    cluster.wait_owned();
     let deploy = ["propose", "deploy", "bank", "1", "--setup", r#"{"acme":100,"globex":50}"#];
     let id = cluster.owner(0, &deploy).succeeds().stdout;
     for owner in 1..4 {
@@ -125,10 +154,13 @@ struct Gateway {
 
 impl Gateway {
     fn start(cluster: &Cluster, name: &str, options: &[&str]) -> Self {
-        let [socket, log, output] = ["sock", "log", "out"].map(|it| cluster.scratch(&format!("{name}.{it}")));
+        let [socket, log, output] =
+            ["sock", "log", "out"].map(|it| cluster.scratch(&format!("{name}.{it}")));
         let mut command = Command::new(binaries::conclave());
         command.arg("--home").arg(cluster.client_home(0));
-        command.args(["--timeout=60s", "gateway", "--stop-on-eof", "--log-writes", "--socket"]).arg(&socket);
+        command
+            .args(["--timeout=60s", "gateway", "--stop-on-eof", "--log-writes", "--socket"])
+            .arg(&socket);
         command.args(options).stderr(File::create(&log).expect("our own directory"));
         let process = Running::start(&mut command, output);
         process.prints("\n");
@@ -155,7 +187,14 @@ impl Gateway {
 
     #[track_caller]
     fn curl(&self, path: &str, options: &[&str]) -> String {
-        command::run_with_input(Path::new("curl"), self.arguments(path, options), "", wait::DEADLINE).succeeds().stdout
+        command::run_with_input(
+            Path::new("curl"),
+            self.arguments(path, options),
+            "",
+            wait::DEADLINE,
+        )
+        .succeeds()
+        .stdout
     }
 
     fn stream(&self, path: &str, body: &str, output: PathBuf) -> Running {
@@ -164,6 +203,10 @@ impl Gateway {
 
     fn arguments(&self, path: &str, options: &[&str]) -> Vec<String> {
         let url = format!("http://localhost{path}");
-        ["-sS", "--unix-socket", &self.socket, &url].iter().chain(options).map(ToString::to_string).collect()
+        ["-sS", "--unix-socket", &self.socket, &url]
+            .iter()
+            .chain(options)
+            .map(ToString::to_string)
+            .collect()
     }
 }

@@ -222,7 +222,9 @@ impl Peers {
             "c" => Batch::new(now, false, None, of(3)),
             "old" => Batch::new(Timestamp(now.0 - 3_600_000), false, None, of(0)),
             "forged" => Batch::new(now, false, None, vec![request(&Digest::ZERO, 0, 1)]),
-            "rejoin" | "again" => Batch::new(now, true, Some(Change::Rejoin(keys.rejoin(3))), Vec::new()),
+            "rejoin" | "again" => {
+                Batch::new(now, true, Some(Change::Rejoin(keys.rejoin(3))), Vec::new())
+            }
             _ => panic!("no such batch: {name}"),
         };
         Arc::clone(self.batches.entry(name.to_owned()).or_insert_with(|| Arc::new(make())))

@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand};
 use conclave_config::{ExitCode, date, genesis};
 use conclave_consensus::clients::receipt::{
-    AnyReceipt, Facts, RECEIPT_BYTES_MAX, Receipt, VerifiedReceipt,
+    AnyReceipt, Facts, RECEIPT_BYTES_MAX, Receipt, ReceiptError, VerifiedReceipt,
 };
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::types::Timestamp;
@@ -147,7 +147,10 @@ pub(super) fn read_text(path: &Path) -> Result<String, Failure> {
     let file = File::open(path).map_err(failed)?;
     file.take(RECEIPT_BYTES_MAX as u64 + 1).read_to_end(&mut bytes).map_err(failed)?;
     if bytes.len() > RECEIPT_BYTES_MAX {
-        return Err(not_proven(path, format!("it is larger than {} MiB", RECEIPT_BYTES_MAX >> 20)));
+        return Err(not_proven(
+            path,
+            ReceiptError::Text(format!("longer than {RECEIPT_BYTES_MAX} bytes")),
+        ));
     }
     decode(&bytes).map_err(|_| not_proven(path, "it is not text"))
 }

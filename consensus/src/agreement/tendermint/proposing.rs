@@ -135,8 +135,7 @@ impl Tendermint {
         let Some(last) = self.core.last_rejoin(rejoin.value.replica) else { return false };
         let changes_go_first =
             self.follows_change_within(2) && self.core.change_precedes_rejoin(last);
-        self.proposer() != self.core.id
-            && (self.requests_go_first() || changes_go_first)
+        self.proposer() != self.core.id && (self.requests_go_first() || changes_go_first)
     }
 
     /// Whether the epoch is too young for so many runs of f+1 heights, each of which has a correct proposer.
