@@ -1,6 +1,7 @@
 //! The tests of the protocols and the order of effects, in one program, because each program would be optimized as a
 //! whole.
 
+mod authority;
 mod common;
 mod disputes;
 mod marks;

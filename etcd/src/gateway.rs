@@ -60,7 +60,7 @@ impl Gateway {
     pub(crate) fn header(&self, revision: Revision) -> ResponseHeader {
         self.latest.fetch_max(revision.0, Ordering::Relaxed);
         let Identity { cluster_id, member_id, .. } = self.identity;
-        ResponseHeader { cluster_id, member_id, revision: revision.0.cast_signed(), raft_term: 1 }
+        ResponseHeader { cluster_id, member_id, revision: revision.0.cast_signed(), term: 1 }
     }
 
     /// The header of a response for which the cluster named no revision.

@@ -60,9 +60,9 @@ impl Gateway {
             // The gateway has no database, but etcdctl divides by this number.
             db_size: 1,
             leader,
-            raft_index: header.revision.unsigned_abs(),
-            raft_term: header.raft_term,
-            raft_applied_index: header.revision.unsigned_abs(),
+            index: header.revision.unsigned_abs(),
+            term: header.term,
+            applied_index: header.revision.unsigned_abs(),
             errors,
         })
     }

@@ -249,7 +249,7 @@ mod tests {
     #[tokio::test]
     async fn other_methods_of_etcd_are_unimplemented() {
         let gateway = gateway(&Script::default());
-        for method in ["KV/RangeStream", "Auth/Authenticate", "Maintenance/Snapshot"] {
+        for method in ["KV/RangeStream", "Auth/AuthEnable", "Maintenance/Snapshot"] {
             let path = format!("/etcdserverpb.{method}");
             let mut request = post(&path, &[("content-type", "application/grpc")]);
             *request.version_mut() = Version::HTTP_2;

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Paths in which the engines may be called by name. All other code uses the trait `Engine`.
-const ENGINE_NAMES_ALLOWED: [&str; 13] = [
+const ENGINE_NAMES_ALLOWED: [&str; 14] = [
     "consensus/src/agreement/pbft",
     "consensus/src/agreement/raft",
     "consensus/src/agreement/tendermint",
@@ -23,6 +23,8 @@ const ENGINE_NAMES_ALLOWED: [&str; 13] = [
     "consensus/src/lib.rs",
     "consensus/src/agreement/mod.rs",
     "config",
+    // Spells the fields of etcd, some of which are named after its own Raft.
+    "etcd/src/json/responses.rs",
     // The one match on the engine.
     "node/src/program.rs",
     // Replicas that lie, each around an engine that does not.

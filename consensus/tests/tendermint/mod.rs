@@ -6,5 +6,6 @@
     reason = "a test stops at surprises"
 )]
 
+mod decoding;
 mod golden;
 mod peers;

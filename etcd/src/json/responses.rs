@@ -65,7 +65,7 @@ macro_rules! objects {
 }
 
 objects! {
-    ResponseHeader { cluster_id, member_id, revision, raft_term }
+    ResponseHeader { cluster_id, member_id, revision, term as "raft_term" }
     KeyValue { key, create_revision, mod_revision, version, value, lease }
     RangeResponse { header, kvs, more, count }
     PutResponse { header, prev_kv }
@@ -80,8 +80,8 @@ objects! {
     Member { id as "ID", name, client_urls as "clientURLs" }
     MemberListResponse { header, members }
     StatusResponse {
-        header, version, db_size as "dbSize", leader, raft_index as "raftIndex", raft_term as "raftTerm",
-        raft_applied_index as "raftAppliedIndex", errors
+        header, version, db_size as "dbSize", leader, index as "raftIndex", term as "raftTerm",
+        applied_index as "raftAppliedIndex", errors
     }
     LockResponse { header, key }
     CampaignResponse { header, leader }

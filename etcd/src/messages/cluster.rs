@@ -33,11 +33,11 @@ pub struct StatusResponse {
     #[prost(uint64, tag = "4")]
     pub leader: u64,
     #[prost(uint64, tag = "5")]
-    pub raft_index: u64,
+    pub index: u64,
     #[prost(uint64, tag = "6")]
-    pub raft_term: u64,
+    pub term: u64,
     #[prost(uint64, tag = "7")]
-    pub raft_applied_index: u64,
+    pub applied_index: u64,
     #[prost(string, repeated, tag = "8")]
     pub errors: Vec<String>,
 }

@@ -18,7 +18,7 @@ pub struct ResponseHeader {
     #[prost(int64, tag = "3")]
     pub revision: i64,
     #[prost(uint64, tag = "4")]
-    pub raft_term: u64,
+    pub term: u64,
 }
 
 #[derive(Clone, PartialEq, Message)]
