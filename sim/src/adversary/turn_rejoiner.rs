@@ -2,8 +2,8 @@
 //!
 //! Tries: a Rejoin chooses who leads next, so the liars take the one that brings their next turn soonest. If an epoch
 //! always ends before a correct replica orders what waits, they are never removed, or no request is served.
-//! Stopped by: early in an epoch, Tendermint's voters refuse a repeated Rejoin while anything else waits. In PBFT the
-//! timers of requests and changes keep running.
+//! Stopped by: early in an epoch, Tendermint's voters refuse a repeated Rejoin while anything else waits. In PBFT a
+//! Rejoin passes the lead on, which stops one liar; against two neighbours only `rejoin_interval_ms` helps.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
 use crate::keys;

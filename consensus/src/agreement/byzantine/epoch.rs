@@ -270,10 +270,11 @@ impl<E: Hooks> Core<E> {
         self.epoch_ends.rejoined(replica)
     }
 
-    /// Whether a correct leader would order another change before the Rejoin of a replica that last rejoined then.
-    pub(crate) fn change_precedes_rejoin(&self, last: Timestamp) -> bool {
-        self.pending_change().is_some_and(|change| !matches!(change, Change::Rejoin(_)))
-            || self.epochs.unable.iter().any(|other| self.last_rejoin(*other) < Some(last))
+    /// Whether this replica, as the leader, would order another change before this member's Rejoin.
+    pub(crate) fn change_precedes_rejoin(&self, member: ReplicaId) -> bool {
+        self.pending_change().is_some_and(
+            |change| !matches!(change, Change::Rejoin(it) if it.value.replica == member),
+        )
     }
 
     /// Whether this member is known to vote in no view of this epoch. Only its own signature says so, and a member that

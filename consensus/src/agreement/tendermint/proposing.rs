@@ -132,10 +132,12 @@ impl Tendermint {
     /// A Rejoin chooses the next proposer, so liars could otherwise end each epoch before that turn comes.
     pub(super) fn rejoins_out_of_turn(&self, batch: &Batch) -> bool {
         let Some(Change::Rejoin(rejoin)) = &batch.change else { return false };
-        let Some(last) = self.core.last_rejoin(rejoin.value.replica) else { return false };
+        let member = rejoin.value.replica;
         let changes_go_first =
-            self.follows_change_within(2) && self.core.change_precedes_rejoin(last);
-        self.proposer() != self.core.id && (self.requests_go_first() || changes_go_first)
+            self.follows_change_within(2) && self.core.change_precedes_rejoin(member);
+        self.core.last_rejoin(member).is_some()
+            && self.proposer() != self.core.id
+            && (self.requests_go_first() || changes_go_first)
     }
 
     /// Whether the epoch is too young for so many runs of f+1 heights, each of which has a correct proposer.
