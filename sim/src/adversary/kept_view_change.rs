@@ -57,7 +57,7 @@ impl Adversary for KeptViewChange {
         let due: Vec<Message> = self
             .kept
             .iter()
-            .filter(|((_, view), _)| view + self.views <= now)
+            .filter(|((_, view), _)| view.saturating_add(self.views) <= now)
             .map(|(_, message)| message.clone())
             .collect();
         for message in due {
