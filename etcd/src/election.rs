@@ -90,7 +90,7 @@ impl Gateway {
         let mut withdrawal =
             Withdrawal { gateway, caller, delete: (rev == written).then(|| delete.clone()) };
         loop {
-            let (header, ahead) = self.next_ahead(&name, &key, rev).await?;
+            let (header, ahead) = self.next_ahead(&name, &key, rev, written).await?;
             let Some(ahead) = ahead else {
                 withdrawal.delete = None;
                 let leader = Some(LeaderKey { name, key, rev, lease });
@@ -155,16 +155,18 @@ impl Gateway {
         requests.take(1).map_ok(observe).try_flatten().boxed()
     }
 
-    /// The youngest contender that is older than this one. Fails if this one's key is gone.
+    /// The youngest contender that is older than this one. Fails if this one's key is gone, or if a later attempt has
+    /// written it: that attempt could withdraw the key after this one has got the lock.
     async fn next_ahead(
         &self,
         name: &[u8],
         key: &[u8],
         created: i64,
+        written: i64,
     ) -> Result<(ResponseHeader, Option<Entry>), Status> {
         let older = Bounds { min: None, max: Some(Revision(created.unsigned_abs() - 1)) };
         let ahead = Range { created: older, descending: true, keys_only: true, ..oldest(name) };
-        let read = only_if(key, Target::CreateRevision(created), ahead.into());
+        let read = only_if(key, Target::ModRevision(written), ahead.into());
         let (header, OpResult::Txn(mut result)) =
             self.read(read, false, &self.memory.reserve()).await?
         else {

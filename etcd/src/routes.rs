@@ -29,8 +29,11 @@ pub(crate) async fn respond(
     request: Request<Body>,
     caller: Arc<Caller>,
 ) -> Response<Body> {
-    let (began, (head, body)) = (Instant::now(), request.into_parts());
+    let (began, (head, mut body)) = (Instant::now(), request.into_parts());
     let refusal = admission::refusal(&head, &caller, &gateway.options.allowed_names);
+    if refusal.is_some() {
+        crate::body::discard(std::mem::take(&mut body)).await;
+    }
     let mut exchange = gateway.exchange(caller, "other");
     let routes = gateway.options.own_routes.as_deref();
     let (mut response, failure) = if let Some(routes) =

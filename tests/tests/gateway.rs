@@ -84,8 +84,11 @@ fn an_election_by_json_has_one_leader_at_a_time() {
     observer.prints("b25l");
     let impatient = campaign(2, "dHdv");
     until_keys("2");
-    let patient = campaign(3, "c2l4");
+    let superseded = campaign(3, "b2xk");
     until_keys("3");
+    let again = r#"{"name":"ZQ==","lease":3,"value":"c2l4"}"#;
+    let patient = gateway.stream("/v3/election/campaign", again, cluster.scratch("again"));
+    superseded.prints("session is expired");
     drop(impatient);
     until_keys("2");
     assert_eq!(patient.output(), "");

@@ -148,11 +148,8 @@ impl Api {
                 Err(problem) => body.receipt_error = Some(problem.message),
             }
         }
-        let outcome = if status.is_success() && !body.repeated {
-            WriteOutcome::Done(position)
-        } else {
-            WriteOutcome::Refused
-        };
+        let outcome =
+            if status.is_success() { WriteOutcome::Done(position) } else { WriteOutcome::Refused };
         Ok(OwnResponse {
             outcome,
             ..OwnResponse::new(status, serde_json::to_string(&body).expect("plain fields"))
