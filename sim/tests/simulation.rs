@@ -236,9 +236,7 @@ fn every_property_holds_in_short_seeds_of_each_protocol() {
 }
 
 #[test]
-fn tendermint_removes_liars_that_rejoin_in_each_turn() {
-    // PBFT does not pass this with neighbouring liars; docs/reference/configuration.md states that limit.
-    let protocol = Protocol::Tendermint;
+fn liars_that_rejoin_in_each_turn_are_removed() {
     let attackers = Attackers::Named("turn-rejoiner".to_owned());
     let options = Options {
         attackers,
@@ -248,9 +246,16 @@ fn tendermint_removes_liars_that_rejoin_in_each_turn() {
         ..Options::default()
     };
     for (n, liars) in [(7, &[0, 1][..]), (7, &[0, 2]), (13, &[0, 1, 3, 9])] {
-        let mut plan = Plan::new(1, &Options { protocol, replicas: Some(n), ..options.clone() });
-        plan.traitors = liars.iter().map(|id| (*id, vec!["turn-rejoiner"])).collect();
-        assert_eq!(run::planned(plan, None, None).violation, None, "{protocol}: {liars:?} of {n}");
+        for protocol in [Protocol::Pbft, Protocol::Tendermint] {
+            let mut plan =
+                Plan::new(1, &Options { protocol, replicas: Some(n), ..options.clone() });
+            plan.traitors = liars.iter().map(|id| (*id, vec!["turn-rejoiner"])).collect();
+            assert_eq!(
+                run::planned(plan, None, None).violation,
+                None,
+                "{protocol}: {liars:?} of {n}"
+            );
+        }
     }
 }
 

@@ -32,7 +32,7 @@ fn mutated(context: &mut TraitorContext<'_>, kind: u8, vote: &Vote) -> Vote {
 
 /// One less, the same, or one more.
 fn near(context: &mut TraitorContext<'_>, number: u64) -> u64 {
-    (number + context.random.below(3)).saturating_sub(1)
+    number.saturating_add(context.random.below(3)).saturating_sub(1)
 }
 
 /// Changes a message that has no signature.

@@ -2,8 +2,7 @@
 //!
 //! Tries: a Rejoin chooses who leads next, so the liars take the one that brings their next turn soonest. If an epoch
 //! always ends before a correct replica orders what waits, they are never removed, or no request is served.
-//! Stopped by: early in an epoch, Tendermint's voters refuse a repeated Rejoin while anything else waits. In PBFT a
-//! Rejoin passes the lead on, which stops one liar; against two neighbours only `rejoin_interval_ms` helps.
+//! Stopped by: voters refuse a repeated Rejoin until what waits has had its turn.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
 use crate::keys;
@@ -21,8 +20,8 @@ use std::sync::Arc;
 /// The attack's name. Its plans let a replica rejoin at any time.
 pub(crate) const NAME: &str = "turn-rejoiner";
 
-/// The old requests that it sends again.
-const REPLAYED: usize = 4;
+/// The old requests that it sends again: more than f+1 batches of its plans hold.
+const REPLAYED: usize = 32;
 
 pub(super) fn attack() -> Attack {
     Attack {
@@ -103,8 +102,11 @@ impl Adversary for TurnRejoiner {
         message: Option<&Message>,
     ) -> bool {
         if let Some(Message::PrePrepare(proposal)) = message {
-            self.old
-                .extend(proposal.batch.requests.iter().take(REPLAYED - self.old.len()).cloned());
+            for request in &proposal.batch.requests {
+                if self.old.len() < REPLAYED && !self.old.contains(request) {
+                    self.old.push(Arc::clone(request));
+                }
+            }
         }
         true
     }

@@ -6,7 +6,7 @@
 //!
 //! A replica that knows that it lost its journal signs nothing but its Rejoin until the epoch that this begins. A
 //! replica whose disk was replaced by an old copy unnoticed counts among the f until then, and is not judged. One
-//! whose ledger was rebuilt may replace its CHECKPOINTs, and nothing else.
+//! whose ledger was wrong may replace its CHECKPOINTs after a rebuild or a state transfer, and nothing else.
 
 use super::{Check, Fact, Roles};
 use crate::engine::signatures::SignedSlot;
@@ -43,6 +43,9 @@ impl Check for OneSignature {
             return Err(format!(
                 "r{replica} signs kind {kind} in epoch {epoch}, where its key has no vote"
             ));
+        }
+        if kind == kind::CHECKPOINT && roles.damaged.contains(replica) {
+            return Ok(());
         }
         let slot = (*replica, epoch, view, sequence, kind);
         if *self.signed.entry(slot).or_insert(digest) != digest {

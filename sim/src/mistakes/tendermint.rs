@@ -2,6 +2,7 @@
 
 use super::{FAULTS, Mistake, Shape, Who, mistake, told, with};
 use crate::check::proofs;
+use crate::plan::members::Changes;
 use crate::plan::short::Length;
 use crate::story::rounds::{PROMPT, THRIFTY};
 use conclave_config::Protocol;
@@ -21,6 +22,13 @@ const fn steered(story: &'static str) -> Shape {
 const fn against(attack: &'static str) -> Shape {
     Shape { protocol: Protocol::Tendermint, calm: true, replicas: Some(4), ..with(attack) }
 }
+
+const REJOINING: Shape = Shape {
+    replicas: Some(7),
+    changes: Changes::Always,
+    wish: Some("remove-liar"),
+    ..against("turn-rejoiner")
+};
 
 const SPLICED: &[Shape] = &[
     against("splicer"),
@@ -52,6 +60,24 @@ pub(super) const ALL: &[Mistake] = &[
         "a change may follow a change while requests wait",
         &["liveness"],
         &[Shape { hasty: true, ..against("serial-rejoiner") }],
+    ),
+    mistake(
+        "rejoin-out-of-turn",
+        "liars may end each epoch before a correct replica orders what waits",
+        &["changes take effect", "liveness"],
+        &[REJOINING],
+    ),
+    mistake(
+        "rejoins-keep-the-lead",
+        "the same in PBFT, where each epoch restarts the timers",
+        &["changes take effect", "liveness"],
+        &[Shape { protocol: Protocol::Pbft, ..REJOINING }],
+    ),
+    mistake(
+        "epoch-end-forgotten-at-start",
+        "a start forgets that the last block ended the epoch",
+        &["rounds and heights begin in order"],
+        &[Shape { calm: false, ..against("serial-rejoiner") }],
     ),
     mistake("lock-not-journaled", "a lock is kept in memory only", &[JOURNALED], &[CALM]),
     mistake(

@@ -498,6 +498,9 @@ fn make_room(
     }
     if traitors.iter().any(|(_, attacks)| attacks.contains(&adversary::turn_rejoiner::NAME)) {
         limits.rejoin_interval_ms = 0;
+        limits.batch_requests_max = limits.batch_requests_max.min(2);
+        // Only neighbours can pass the lead to each other.
+        traitors.iter_mut().zip(0..).for_each(|((id, _), seat)| *id = seat);
     }
 }
 

@@ -37,7 +37,7 @@ use conclave_consensus::execution::ledger;
 use conclave_consensus::execution::storage::{Storage, Table};
 use conclave_crypto::simulation;
 use std::collections::BTreeMap;
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 
 /// Requests of each client after healing.
@@ -387,7 +387,11 @@ impl<E: Simulated> World<E> {
         if node.traitor.is_some() {
             // The honest half of a traitor may panic because of its own lies, which is no finding.
             let acted = catch_unwind(AssertUnwindSafe(|| act(node, &mut self.fabric)));
-            if acted.is_err() {
+            if let Err(panic) = acted {
+                // The attacker is taken out of the node while it acts, so this is a fault of its own code.
+                if self.nodes[usize::from(id)].traitor.is_none() {
+                    resume_unwind(panic);
+                }
                 self.nodes[usize::from(id)].crash(&mut self.fabric);
                 return;
             }

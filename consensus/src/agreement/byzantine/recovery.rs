@@ -23,7 +23,7 @@ use crate::common::roster::Roster;
 use crate::common::types::{Epoch, ReplicaId, Sequence, Timestamp};
 use crate::common::wire;
 use conclave_crypto::keys::SecretKey;
-use conclave_crypto::reached;
+use conclave_crypto::{mistake, reached};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -143,6 +143,9 @@ impl<E: Hooks> Core<E> {
         core.recover_stable(journal, tip.stable)?;
         core.recover_leavers();
         core.epochs.installed = Some((tip.height, tip.membership.epoch));
+        if mistake!("epoch-end-forgotten-at-start") {
+            (core.epochs.ending, core.epochs.installed) = (None, None);
+        }
         core.start_probe(seed);
         Ok(core)
     }

@@ -45,6 +45,7 @@ mod progress;
 mod reading;
 mod record;
 mod recovery;
+mod rejoin_order;
 mod resending;
 mod rules;
 mod signer;

@@ -127,7 +127,7 @@ impl Pbft {
     }
 
     fn next_batch(&mut self) -> Option<Arc<Batch>> {
-        if let Some(change) = self.core.pending_change() {
+        if let Some(change) = self.change_in_turn() {
             return Some(Arc::new(Batch::new(self.core.wall, true, Some(change), Vec::new())));
         }
         let items = self.core.limits.batch_requests_max as usize;
@@ -291,6 +291,9 @@ impl Pbft {
                     return self
                         .core
                         .reject(from, Reject::Protocol("a timestamp far from our clock"));
+                }
+                if self.rejoins_out_of_turn(&batch) {
+                    return self.core.reject(from, Reject::Cap("rejoins"));
                 }
                 let check = self.check_of(unchecked);
                 let instance = self.log.entry(sequence).or_default();

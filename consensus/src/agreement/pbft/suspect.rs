@@ -74,6 +74,8 @@ pub(super) struct Suspecting {
     clock_target: Option<(Sequence, u64)>,
     /// The earliest time from which request timers count, on the request clock.
     from_ms: u64,
+    /// When the epoch began, on the request clock.
+    pub(super) epoch_ms: u64,
     /// The timeout in force.
     pub(super) timeout_ms: u64,
     /// For how long the log has not moved although the ledger waits for it.
@@ -150,6 +152,7 @@ impl Suspecting {
     /// Starts anew in a new epoch, in which no SUSPECT of the old one counts.
     pub(super) fn start_epoch(&mut self, views_kept: usize) {
         self.heard.clear();
+        self.epoch_ms = self.arrival_ms();
         self.enter_view(View(0), views_kept);
     }
 }

@@ -138,6 +138,7 @@ impl Tendermint {
         self.core.last_rejoin(member).is_some()
             && self.proposer() != self.core.id
             && (self.requests_go_first() || changes_go_first)
+            && !mistake!("rejoin-out-of-turn")
     }
 
     /// Whether the epoch is too young for so many runs of f+1 heights, each of which has a correct proposer.
