@@ -155,7 +155,7 @@ impl Fence {
         let file = TokenFile::from_json(text)?;
         let token = match &file {
             Some(file) => self.verify_signed(file)?,
-            None => self.verify_bare(&Receipt::from_json(text)?)?,
+            None => self.verify_bare(text)?,
         };
         let token = token.at_least(self.highest)?;
         // A holder that was admitted before the change goes on. But with a higher token, former members could fence
@@ -199,7 +199,12 @@ impl Fence {
         Ok(FencingToken { client: created.request.client, ..token })
     }
 
-    fn verify_bare(&self, receipt: &Receipt) -> Result<FencingToken, FenceError> {
+    fn verify_bare(&self, text: &str) -> Result<FencingToken, FenceError> {
+        let receipt = Receipt::from_json(text)?;
+        // The token rests on the attestations alone, but no verifier accepts a file that is false in part.
+        if let certified @ AnyReceipt::Certified(_) = AnyReceipt::from_json(text)? {
+            certified.verify(&self.genesis, &[])?;
+        }
         let (token, stamp) =
             read_token(&receipt.verify_pinned(&self.genesis, &self.pins)?, &self.name)?;
         if stamp.is_some() && !mistake!("token-is-a-bare-receipt") {

@@ -5,6 +5,7 @@ use crate::common::membership::{ClientEntry, Genesis, Member, Role};
 use crate::common::message::RequestBody;
 use crate::common::outcome::{Outcome, Refusal};
 use crate::common::proven_header::ProvenHeader;
+use crate::common::tagged;
 use crate::execution::governance::{DeployRun, Operation};
 use crate::execution::kv::KeyValue;
 
@@ -63,6 +64,7 @@ fn fits_client(receipt: &VerifiedReceipt, entry: &ClientEntry) -> bool {
         }
         Some(Operation::RemoveClient { .. }) => is_admin,
         Some(_) => false,
+        None if tagged::body(tagged::GOVERNANCE, operations).is_some() => false,
         None => !matches!(receipt.outcome, Outcome::Refused(Refusal::Role { .. })),
     }
 }
