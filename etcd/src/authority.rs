@@ -1,6 +1,6 @@
-//! Accepts the requests in which etcdctl 3.4 sends a whole URL as the `:authority` of HTTP/2.
+//! Accepts the requests in which etcdctl 3.4 sends a whole URL, or a socket's path, as the `:authority` of HTTP/2.
 //!
-//! It does so for `endpoint status`. The HTTP/2 server refuses such a request before any handler sees it, and the gateway
+//! It sends a URL for `endpoint status`. The HTTP/2 server refuses such a request before any handler sees it, and the gateway
 //! has no use for the authority. So the field gets another name on its way in. That changes one byte of the connection's
 //! first HEADERS frame, to which later requests refer (RFC 7541, §6.2.1).
 
@@ -16,11 +16,25 @@ const HEADERS: u8 = 1;
 /// The first byte of a field that is named `:authority` and that later requests may refer to.
 const AUTHORITY: u8 = 0x40 | 1;
 
+/// The same for `:scheme`.
+const LAST_PSEUDO_HEADER: u8 = 0x40 | 7;
+
 /// The same for `user-agent`. The names are equally long, so the tables of both ends keep the same size.
 const USER_AGENT: u8 = 0x40 | 58;
 
-/// The first bytes of `http://` and `https://` in HPACK's Huffman code. No valid authority begins so.
-const SCHEMES: [&[u8]; 2] = [&[0x9d, 0x29, 0xae, 0xe3, 0x0c], &[0x9d, 0x29, 0xad, 0x17, 0x18]];
+/// The first bytes of `http://`, `https://` and `unix://` in HPACK's Huffman code. No valid authority begins so.
+const SCHEMES: [&[u8]; 3] = [
+    &[0x9d, 0x29, 0xae, 0xe3, 0x0c],
+    &[0x9d, 0x29, 0xad, 0x17, 0x18],
+    &[0xb6, 0xa3, 0x79, 0xb8, 0xc3],
+];
+
+/// The six bits of `/` in that code.
+const SLASH: u8 = 0x18;
+
+/// The bit of a field that is only an index, and that of a length whose value is in the Huffman code.
+const INDEXED: u8 = 0x80;
+const HUFFMAN: u8 = 0x80;
 
 /// A connection whose first request may have a URL as its authority.
 pub(crate) struct Lenient<C> {
@@ -69,10 +83,28 @@ impl Expects {
 }
 
 fn rename_url(fields: &mut [u8]) {
-    // The value's length lies between the name and the value.
-    let is_url = |field: &[u8]| field[0] == AUTHORITY && SCHEMES.contains(&&field[2..]);
-    if let Some(at) = fields.windows(2 + SCHEMES[0].len()).position(is_url) {
-        fields[at] = USER_AGENT;
+    let mut at = 0;
+    while let [name, rest @ ..] = &mut fields[at..] {
+        if *name & INDEXED != 0 {
+            at += 1;
+            continue;
+        }
+        // The pseudo-headers come first, and each has a known name and a short value.
+        let (AUTHORITY..=LAST_PSEUDO_HEADER, [length, rest @ ..]) = (*name, &*rest) else { return };
+        let Some(value) = rest.get(..usize::from(length & !HUFFMAN)) else { return };
+        if *name == AUTHORITY && is_no_host(value, length & HUFFMAN != 0) {
+            *name = USER_AGENT;
+        }
+        at += 2 + value.len();
+    }
+}
+
+fn is_no_host(value: &[u8], is_coded: bool) -> bool {
+    if is_coded {
+        value.first().is_some_and(|it| it >> 2 == SLASH)
+            || SCHEMES.iter().any(|it| value.starts_with(it))
+    } else {
+        value.contains(&b'/')
     }
 }
 
@@ -142,7 +174,8 @@ mod tests {
 
     #[test]
     fn only_a_url_in_the_first_headers_is_renamed_wherever_a_read_ends() {
-        for url in SCHEMES {
+        let path: &[u8] = &[0x61, 0x34, 0xd6, 0xc2, 0x3f];
+        for url in SCHEMES.into_iter().chain([path]) {
             let (sent, renamed) = (opening(AUTHORITY, url), opening(USER_AGENT, url));
             for split in [PREFACE.len(), PREFACE.len() + 12, sent.len()] {
                 assert_eq!(read(sent.clone(), split), renamed);

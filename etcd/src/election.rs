@@ -6,6 +6,7 @@ use conclave_consensus::execution::kv::call::{
     Bounds, Compare, Delete, Entry, KeyRange, Op, OpResult, Range, Relation, Revision, SortBy,
     Target, Txn,
 };
+use conclave_consensus::execution::sessions::RequestPosition;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -29,11 +30,17 @@ use crate::status::{COMPACTED, STOPPED, mismatched_reply};
 /// The time to live of the lease that a contender gets if it names none, as in etcd.
 const DEFAULT_TTL_S: i64 = 60;
 
-/// Removes the key of a contender whose request ends while it waits.
-struct Withdrawal {
+/// A request whose key is written.
+struct Contender {
     gateway: Arc<Gateway>,
     caller: Arc<Caller>,
-    delete: Option<Op>,
+    key: Vec<u8>,
+    /// The revisions at which the key was created, and at which this request wrote it.
+    created: i64,
+    written: i64,
+    position: Option<RequestPosition>,
+    /// Whether the key is removed when the request ends.
+    withdraws: bool,
 }
 
 /// The state of one `Observe`.
@@ -80,27 +87,48 @@ impl Gateway {
         let key = [&name, format!("/{sign}{:x}", lease.unsigned_abs()).as_bytes()].concat();
         let put =
             PutRequest { key: key.clone(), value, lease, prev_kv: true, ..Default::default() };
-        let put = self.put(put, exchange).await?;
-        let written = put.header.unwrap_or_default().revision;
-        let rev = put.prev_kv.map_or(written, |earlier| earlier.create_revision);
-        // A later attempt with the same lease writes the key again, so a late withdrawal cannot take its lock away.
-        let delete = only_if(&key, Target::ModRevision(written), delete(&key));
-        let (gateway, caller) = (Arc::clone(self), Arc::clone(&exchange.caller));
-        // A key that was there before may be that of the holder.
-        let mut withdrawal =
-            Withdrawal { gateway, caller, delete: (rev == written).then(|| delete.clone()) };
+        // On a task of its own, so that the key is withdrawn even if the caller hangs up before the put has its reply.
+        let own = self.exchange(Arc::clone(&exchange.caller), exchange.method);
+        let entry = tokio::spawn(Arc::clone(self).enter(put, own));
+        let mut contender = entry.await.map_err(|_| STOPPED)??;
+        if let Some(position) = contender.position {
+            exchange.position.get_or_init(|| position);
+        }
+        let (rev, written) = (contender.created, contender.written);
         loop {
             let (header, ahead) = self.next_ahead(&name, &key, rev, written).await?;
             let Some(ahead) = ahead else {
-                withdrawal.delete = None;
+                contender.withdraws = false;
                 let leader = Some(LeaderKey { name, key, rev, lease });
                 return Ok(CampaignResponse { header: Some(header), leader });
             };
-            withdrawal.delete = Some(delete.clone());
+            contender.withdraws = true;
             let mut changes =
                 self.changes_after(header, [ahead.key, key.clone()].map(KeyRange::key)).await?;
             poll_fn(|context| changes.poll_next(context)).await.ok_or(STOPPED)?;
         }
+    }
+
+    async fn enter(
+        self: Arc<Self>,
+        put: PutRequest,
+        exchange: Exchange,
+    ) -> Result<Contender, Status> {
+        let (key, _counted) = (put.key.clone(), self.metrics.streams.take()?);
+        let put = self.put(put, &exchange).await?;
+        let written = put.header.unwrap_or_default().revision;
+        let created = put.prev_kv.map_or(written, |earlier| earlier.create_revision);
+        let (caller, position) = (exchange.caller, exchange.position.into_inner());
+        // A key that was there before may be that of the holder.
+        Ok(Contender {
+            gateway: self,
+            caller,
+            key,
+            created,
+            written,
+            position,
+            withdraws: created == written,
+        })
     }
 
     pub(crate) async fn proclaim(
@@ -231,9 +259,13 @@ impl Observer {
     }
 }
 
-impl Drop for Withdrawal {
+impl Drop for Contender {
     fn drop(&mut self) {
-        let Some(delete) = self.delete.take() else { return };
+        if !self.withdraws {
+            return;
+        }
+        // A later attempt with the same lease writes the key again, so a late withdrawal cannot take its lock away.
+        let delete = only_if(&self.key, Target::ModRevision(self.written), delete(&self.key));
         let gateway = Arc::clone(&self.gateway);
         let exchange = gateway.exchange(Arc::clone(&self.caller), "Resign");
         // If this fails, the key ends with its lease.

@@ -1,6 +1,8 @@
 //! The state of one request, and the one way by which it writes.
 
-use conclave_consensus::execution::kv::call::{Call, LeaseCall, Op, Reply};
+use conclave_consensus::execution::kv::call::{
+    Call, LeaseCall, LeaseResponse, Op, OpResult, Reply, Response,
+};
 use conclave_consensus::execution::sessions::RequestPosition;
 use std::sync::{Arc, OnceLock};
 use tonic::{Code, Status};
@@ -30,9 +32,11 @@ impl Gateway {
 
     /// Orders a call, and logs it.
     pub(crate) async fn write(&self, call: Call, exchange: &Exchange) -> Result<Reply, Status> {
-        let mut line = self.write_line(exchange, || subject(&call));
+        let mut line = self.write_line(exchange, || subject(&call, None));
+        let logged = line.as_ref().map(|_| call.clone());
         let written = self.cluster.call_with_position(call).await.map_err(Status::from);
-        if let Some(line) = &mut line {
+        if let Some((line, call)) = line.as_mut().zip(logged) {
+            line.subject = subject(&call, written.as_ref().ok().map(|(reply, _)| &reply.response));
             line.outcome = match &written {
                 Ok((_, position)) => WriteOutcome::Done(*position),
                 Err(status) if status.code() == Code::Unavailable => WriteOutcome::Unknown,
@@ -62,10 +66,15 @@ impl Gateway {
     }
 }
 
-fn subject(call: &Call) -> String {
+fn subject(call: &Call, response: Option<&Response>) -> String {
+    if let Some(Response::Lease(LeaseResponse::Granted { lease, .. })) = response {
+        return format!("{:016x}", lease.0);
+    }
     match call {
         Call::Op(op) => {
-            let key = first_written(op).unwrap_or_default();
+            let result =
+                if let Some(Response::Op(result)) = response { Some(result) } else { None };
+            let key = first_written(op, result).unwrap_or_default();
             String::from_utf8_lossy(&key[..key.len().min(KEY_SHOWN_MAX)]).into_owned()
         }
         Call::Compact(revision) => revision.0.to_string(),
@@ -74,11 +83,22 @@ fn subject(call: &Call) -> String {
     }
 }
 
-fn first_written(op: &Op) -> Option<&[u8]> {
+/// The first key that it wrote, or without its result the first that it may write.
+fn first_written<'a>(op: &'a Op, result: Option<&OpResult>) -> Option<&'a [u8]> {
     match op {
         Op::Range(_) => None,
         Op::Put(put) => Some(&put.key),
         Op::Delete(delete) => Some(&delete.keys.from),
-        Op::Txn(txn) => txn.then.iter().chain(&txn.otherwise).find_map(first_written),
+        Op::Txn(txn) => {
+            if let Some(OpResult::Txn(result)) = result {
+                let branch = if result.succeeded { &txn.then } else { &txn.otherwise };
+                branch
+                    .iter()
+                    .zip(&result.results)
+                    .find_map(|(op, result)| first_written(op, Some(result)))
+            } else {
+                txn.then.iter().chain(&txn.otherwise).find_map(|op| first_written(op, None))
+            }
+        }
     }
 }

@@ -1,6 +1,8 @@
 //! The gateway through curl: Conclave's own routes, locks by JSON, the Unix socket and the port for probes.
 
+use conclave_config::home::client_config::ClientHome;
 use conclave_tests::{Cluster, Running, Setup, binaries, command, http, wait};
+use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -133,6 +135,135 @@ fn without_a_quorum_the_gateway_says_so_and_serves_stale_reads() {
     assert_eq!(["/livez", "/readyz"].map(status), [200, 503]);
 }
 
+#[test]
+fn the_log_names_what_was_written_and_a_lock_that_was_given_up_is_withdrawn() {
+    let cluster = Cluster::start_with(&Setup::raft());
+    let gateway = Gateway::start(&cluster, "gateway", &[]);
+    gateway.process.signal(Signal::HUP);
+    gateway.logs("SIGHUP changes nothing");
+    let txn = json!({
+        "compare": [{"key": "eA==", "target": "VERSION", "version": 7}],
+        "success": [{"request_put": {"key": "eA=="}}],
+        "failure": [{"request_put": {"key": "eQ=="}}],
+    });
+    gateway.post("/v3/kv/txn", &txn.to_string(), 200);
+    gateway.logs(r#""subject":"y""#);
+    gateway.post("/v3/lease/grant", r#"{"TTL":600,"ID":9}"#, 200);
+    gateway.logs(r#""subject":"0000000000000009""#);
+
+    let until_streams = |count: u8| {
+        wait::until("the request and its put", || {
+            let metrics = gateway.curl("/metrics", &[]);
+            metrics
+                .contains(&format!("conclave_gateway_streams {count}\n"))
+                .then_some(())
+                .ok_or(metrics)
+        })
+    };
+    cluster.nodes.iter().for_each(|node| node.pause());
+    let lock =
+        gateway.stream("/v3/lock/lock", r#"{"name":"bA==","lease":9}"#, cluster.scratch("lock"));
+    until_streams(2);
+    drop(lock);
+    until_streams(1);
+    cluster.nodes.iter().for_each(|node| node.resume());
+    gateway.logs("Resign");
+    assert_eq!(gateway.post("/v3/kv/range", r#"{"key":"bC85"}"#, 200)["kvs"], Value::Null);
+}
+
+#[test]
+fn only_allowed_names_of_the_present_authority_are_served() {
+    let cluster = Cluster::start_with(&Setup::raft());
+    let file = |name: &str| cluster.scratch(name).to_string_lossy().into_owned();
+    let run = |program: &str, arguments: &[&str]| {
+        command::run_with_input(Path::new(program), arguments, "", wait::DEADLINE)
+    };
+    // Each file has a key and its certificate.
+    let certify = |name: &str, common_name: &str, authority: Option<&str>| {
+        let (out, subject, authority) =
+            (file(name), format!("/CN={common_name}"), authority.map(file));
+        let mut arguments = vec![
+            "req", "-x509", "-newkey", "ed25519", "-nodes", "-subj", &subject, "-keyout", &out,
+            "-out", &out,
+        ];
+        if let Some(authority) = &authority {
+            arguments.extend([
+                "-CA",
+                authority,
+                "-addext",
+                "basicConstraints=CA:FALSE",
+                "-addext",
+                "subjectAltName=IP:127.0.0.1",
+            ]);
+        }
+        run("openssl", &arguments).succeeds();
+    };
+    certify("old", "old", None);
+    certify("new", "new", None);
+    for (name, common_name, authority) in [
+        ("server", "gateway", "old"),
+        ("shop", "shop", "old"),
+        ("till", "till", "old"),
+        ("renewed", "shop", "new"),
+    ] {
+        certify(name, common_name, Some(authority));
+    }
+    let (server, trusted) = (file("server"), file("trusted"));
+    fs::copy(file("old"), &trusted).expect("our own files");
+    let options = [
+        "--listen=127.0.0.1:0",
+        "--allowed-name=shop",
+        "--cert-file",
+        &server,
+        "--key-file",
+        &server,
+        "--trusted-ca-file",
+        &trusted,
+    ];
+    let gateway = Gateway::start(&cluster, "gateway", &options);
+    let url =
+        format!("{}/v3/kv/put", gateway.process.output().split_whitespace().last().expect("a URL"));
+    let put_as = |name: &str| {
+        let arguments = [
+            "-so/dev/null",
+            "-w%{http_code}",
+            "--cacert",
+            &file("old"),
+            "--cert",
+            &file(name),
+            "-d",
+            r#"{"key":"YQ=="}"#,
+            &url,
+        ];
+        run("curl", &arguments).stdout
+    };
+    assert_eq!(["shop", "till", "renewed"].map(put_as), ["200", "403", "000"]);
+    gateway.logs("no trusted authority has signed");
+
+    fs::write(&trusted, "half a file").expect("our own file");
+    gateway.process.signal(Signal::HUP);
+    gateway.logs("the earlier certificates stay in use");
+    assert_eq!(put_as("shop"), "200");
+    fs::copy(file("new"), &trusted).expect("our own files");
+    gateway.process.signal(Signal::HUP);
+    gateway.logs("the certificates were read again");
+    assert_eq!(["shop", "renewed"].map(put_as), ["000", "200"]);
+}
+
+#[test]
+fn a_gateway_whose_key_is_revoked_is_not_healthy() {
+    let cluster = Cluster::start();
+    cluster.wait_owned();
+    let gateway = Gateway::start(&cluster, "gateway", &[]);
+    assert!(gateway.curl("/health", &[]).contains("true"));
+    let key = ClientHome::load(cluster.client_home(0)).expect("our own home").key.public();
+    cluster.owner(0, &["clients", "remove", &key.to_string()]).succeeds();
+    wait::until("the gateway to notice", || {
+        let health = gateway.curl("/health", &[]);
+        health.contains("false").then_some(()).ok_or(health)
+    });
+}
+
 fn with_bank() -> Cluster {
     let mut cluster = Cluster::start();
     for node in &mut cluster.nodes {
@@ -168,6 +299,13 @@ impl Gateway {
         let process = Running::start(&mut command, output);
         process.prints("\n");
         Self { process, socket: socket.to_string_lossy().into_owned(), log }
+    }
+
+    fn logs(&self, text: &str) {
+        wait::until(text, || {
+            let log = fs::read_to_string(&self.log).expect("our own file");
+            log.contains(text).then_some(()).ok_or(log)
+        });
     }
 
     #[track_caller]

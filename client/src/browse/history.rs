@@ -129,6 +129,8 @@ struct Walk<'a> {
     next: u64,
     /// The oldest version that is wanted, at least 1.
     oldest: u64,
+    /// The bytes that further values may take.
+    room: usize,
     found: Vec<Found>,
 }
 
@@ -141,6 +143,16 @@ impl Browser {
         &mut self,
         key: &[u8],
         options: HistoryOptions,
+    ) -> Result<History, BrowseError> {
+        self.history_within(key, options, usize::MAX).await
+    }
+
+    /// As [`Self::history`], but each of the two lists ends early once its values have more than `bytes_max` bytes.
+    pub(crate) async fn history_within(
+        &mut self,
+        key: &[u8],
+        options: HistoryOptions,
+        bytes_max: usize,
     ) -> Result<History, BrowseError> {
         // The walk begins at the read's height, which a liar could lower in a quorum read.
         let client = self.client.clone().with_quorum_reads(false);
@@ -157,6 +169,7 @@ impl Browser {
         let version = walk.next;
         let fitting = version.saturating_sub(options.versions_max).saturating_add(1);
         walk.oldest = options.oldest_version.max(fitting);
+        walk.room = bytes_max;
         self.walk(&mut walk).await;
         let gap = (!walk.is_done()).then(|| Gap {
             newest: walk.next,
@@ -169,7 +182,7 @@ impl Browser {
                 index: index.saturating_add(1),
             };
             let before = walk.found.last().map_or(end_of(height), |it| including(it.position));
-            Some(self.earlier_lives(key, before, options.earlier_max).await)
+            Some(self.earlier_lives(key, before, options.earlier_max, bytes_max).await)
         } else {
             None
         };
@@ -217,7 +230,15 @@ impl Browser {
             }
         }
         let before = end_of(modified);
-        Ok(Walk { key, created, before, next: version, oldest: 1, found: Vec::new() })
+        Ok(Walk {
+            key,
+            created,
+            before,
+            next: version,
+            oldest: 1,
+            room: usize::MAX,
+            found: Vec::new(),
+        })
     }
 
     /// Takes versions from one replica for as long as they hold, and then from the next one.
@@ -293,11 +314,15 @@ impl Browser {
         key: &[u8],
         mut before: RequestPosition,
         changes_max: usize,
+        bytes_max: usize,
     ) -> Result<EarlierLives, String> {
         let (mut found, mut mark, mut more) = (Vec::new(), Mark::Agreed, true);
         let mut pruned_below = None;
         // Only the request that created the key and the read's own block add no change, so the list grows.
-        while more && found.len() < changes_max {
+        while more
+            && found.len() < changes_max
+            && found.iter().map(Found::bytes).sum::<usize>() < bytes_max
+        {
             let limit = u32::try_from(changes_max - found.len()).unwrap_or(u32::MAX);
             let (key_bytes, limit) = (ByteBuf::from(key), limit.saturating_add(1));
             let query = Query::Changes { key: key_bytes, before, limit, earlier_lives: true };
@@ -386,9 +411,16 @@ impl Browser {
     }
 }
 
+impl Found {
+    fn bytes(&self) -> usize {
+        let value = if let KeyChange::Put { value, .. } = &self.change { value.len() } else { 0 };
+        value + self.call.as_ref().map_or(0, String::len)
+    }
+}
+
 impl Walk<'_> {
     fn is_done(&self) -> bool {
-        self.next < self.oldest
+        self.next < self.oldest || self.room == 0
     }
 
     /// Takes changes, the newest first, for as long as each is the next version and is wanted.
@@ -398,6 +430,7 @@ impl Walk<'_> {
                 return;
             }
             (self.before, self.next) = (found.position, self.next - 1);
+            self.room = self.room.saturating_sub(found.bytes());
             self.found.push(found);
         }
     }

@@ -42,7 +42,7 @@ pub(super) struct Bound {
     pub server: Server,
     pub metrics: Option<SocketAddr>,
     /// The certificates in use, and the signal to read them again.
-    pub renewal: Option<(Tls, Signal)>,
+    pub renewal: (Option<Tls>, Signal),
 }
 
 impl Listening {
@@ -72,19 +72,19 @@ impl Listening {
                 .await
                 .map_err(|error| cannot_listen(&address, error))?;
         }
-        let renewal =
-            tls.map(|tls| signal(SignalKind::hangup()).map(|hangups| (tls, hangups))).transpose();
-        let renewal = renewal.map_err(|error| {
+        let hangups = signal(SignalKind::hangup()).map_err(|error| {
             Failure::new(ExitCode::Io, format!("cannot watch for signals: {error}"))
         })?;
-        Ok(Bound { server, metrics, renewal })
+        Ok(Bound { server, metrics, renewal: (tls, hangups) })
     }
 
     /// Reads the certificates again at each SIGHUP.
-    pub(super) async fn renew(&self, mut renewal: Option<(Tls, Signal)>) -> Infallible {
-        while let Some((tls, hangups)) = &mut renewal
-            && hangups.recv().await.is_some()
-        {
+    pub(super) async fn renew(&self, (tls, mut hangups): (Option<Tls>, Signal)) -> Infallible {
+        while hangups.recv().await.is_some() {
+            let Some(tls) = &tls else {
+                note("SIGHUP changes nothing, since this gateway has no certificates");
+                continue;
+            };
             match self.tls().await {
                 Ok(next) => {
                     next.iter().for_each(|next| tls.replace(next));

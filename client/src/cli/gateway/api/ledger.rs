@@ -15,6 +15,9 @@ use crate::cli::import::decode;
 use crate::cli::proofs::history::history_json;
 use crate::cli::proofs::{block, facts};
 
+/// A history ends early at so many bytes of values.
+const HISTORY_BYTES_MAX: usize = 16 << 20;
+
 impl Api {
     pub(super) async fn history(
         &self,
@@ -27,7 +30,7 @@ impl Api {
         let options =
             HistoryOptions { versions_max: limit.into(), earlier_max, ..HistoryOptions::default() };
         let mut browser = Browser::open(&self.client).await?;
-        let history = browser.history(&key, options).await?;
+        let history = browser.history_within(&key, options, HISTORY_BYTES_MAX).await?;
         Ok(history_json(&key, &history, &browser).to_string())
     }
 
@@ -47,6 +50,7 @@ impl Api {
 
     pub(super) async fn receipt(&self, position: RequestPosition) -> Result<String, Problem> {
         self.require_proofs("receipts")?;
+        let _turn = self.proving.acquire().await;
         let mut browser = Browser::open(&self.client).await?;
         let RequestPosition { height, index } = position;
         let count = browser.block(height, 0, 0).await?.count;
@@ -59,6 +63,7 @@ impl Api {
 
     pub(super) async fn proof(&self, key: Vec<u8>) -> Result<String, Problem> {
         self.require_proofs("proofs")?;
+        let _turn = self.proving.acquire().await;
         Ok(AnyReceipt::Value(Browser::open(&self.client).await?.value_proof(&key).await?).to_json())
     }
 

@@ -25,6 +25,9 @@ const OPENAPI: &str = include_str!("openapi.json");
 /// The most histories and blocks that are fetched at once, and files that are verified. Each may take much memory.
 const LARGE_MAX: usize = 4;
 
+/// The most receipts and proofs that are fetched at once. Each has one request or value, and may wait for a checkpoint.
+const PROVING_MAX: usize = 64;
+
 /// The most changes of a history and requests of a block in one response, and their number by default.
 const LIMIT_MAX: u32 = 1000;
 const LIMIT_DEFAULT: u32 = 100;
@@ -34,6 +37,7 @@ pub(super) struct Api {
     client: Client,
     allows_calls: bool,
     large: Arc<Semaphore>,
+    proving: Semaphore,
 }
 
 impl OwnRoutes for Api {
@@ -56,7 +60,12 @@ impl OwnRoutes for Api {
 
 impl Api {
     pub(super) fn new(client: Client, allows_calls: bool) -> Self {
-        Self { client, allows_calls, large: Arc::new(Semaphore::new(LARGE_MAX)) }
+        Self {
+            client,
+            allows_calls,
+            large: Arc::new(Semaphore::new(LARGE_MAX)),
+            proving: Semaphore::new(PROVING_MAX),
+        }
     }
 
     fn find(&self, segments: &[&str], head: &Parts) -> Result<Route<'_>, Problem> {
