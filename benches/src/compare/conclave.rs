@@ -13,7 +13,7 @@ use tempfile::TempDir;
 
 use super::figures::Sample;
 use super::plan::{Case, Load, Sizes, System};
-use super::{POLL_INTERVAL, coordination, etcd};
+use super::{POLL_INTERVAL, calls, coordination, etcd};
 
 /// The programs that are measured.
 pub(super) struct Programs {
@@ -30,22 +30,20 @@ pub(super) struct Cluster {
 impl Programs {
     /// Finds the programs beside this one.
     pub(super) fn find() -> Result<Self, Failure> {
-        let own = std::env::current_exe().unwrap_or_default();
-        let find = |name| {
-            find_program(&own, name).ok_or_else(|| {
-                let message =
-                    format!("there is no {name} beside this program; run `make production`");
-                Failure::new(ExitCode::Io, message)
-            })
-        };
         Ok(Self { node: find("conclave-node")?, client: find("conclave")? })
     }
 
     /// Starts a testnet, and waits until it is ready for a load.
     pub(super) async fn start(&self, case: &Case, directory: TempDir) -> Result<Cluster, Failure> {
         let protocol = if case.system == System::Raft { Protocol::Raft } else { Protocol::Pbft };
-        let testnet = Testnet::start(&self.node, directory, protocol, case.replicas).await?;
-        Ok(Cluster { testnet, client: self.client.clone() })
+        let node =
+            if case.load.calls_the_bank() { &find("conclave-bank-node")? } else { &self.node };
+        let testnet = Testnet::start(node, directory, protocol, case.replicas).await?;
+        let cluster = Cluster { testnet, client: self.client.clone() };
+        if case.load.calls_the_bank() {
+            cluster.deploy_bank(case.replicas)?;
+        }
+        Ok(cluster)
     }
 }
 
@@ -66,10 +64,48 @@ impl Cluster {
                 let (_gateway, address) = self.start_gateway().await?;
                 etcd::load(address, loops).await.map_err(|error| gateway_failed(&error.to_string()))
             }
+            Load::Calls => {
+                let sample = calls::by_library(&self.testnet.connect(false)?, loops).await;
+                sample.map_err(|error| Failure::new(ExitCode::Error, error.to_string()))
+            }
+            Load::Json => {
+                let (_gateway, address) = self.start_gateway().await?;
+                calls::by_json(address, loops)
+                    .await
+                    .map_err(|error| gateway_failed(&error.to_string()))
+            }
             Load::Watchers => run()?.watchers(sizes).await,
             Load::Leases => run()?.leases(sizes).await,
             Load::Handovers => run()?.handovers().await,
         }
+    }
+
+    fn deploy_bank(&self, owners: usize) -> Result<(), Failure> {
+        // The replicas name their owners just after the switch of versions.
+        let started = Instant::now();
+        for owner in 0..owners {
+            while self.as_owner(owner, &["proposals"]).is_err()
+                && started.elapsed() < Testnet::TIMEOUT
+            {
+                std::thread::sleep(POLL_INTERVAL);
+            }
+        }
+        let id = self.as_owner(0, &["propose", "deploy", "bank", "1", "--setup", calls::SETUP])?;
+        (1..owners).try_for_each(|owner| self.as_owner(owner, &["approve", id.trim()]).map(drop))
+    }
+
+    /// Runs a command with the key of a replica's owner, and returns what it prints.
+    fn as_owner(&self, replica: usize, arguments: &[&str]) -> Result<String, Failure> {
+        let home = self.testnet.home().with_file_name(format!("node{replica}/owner"));
+        let output = Command::new(&self.client).arg("--home").arg(home).args(arguments).output();
+        let output = output.map_err(|error| Failure::file("run", &self.client, &error))?;
+        if !output.status.success() {
+            return Err(Failure::new(
+                ExitCode::Error,
+                String::from_utf8_lossy(&output.stderr).trim(),
+            ));
+        }
+        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     }
 
     /// Starts the gateway, and waits until it has printed its address.
@@ -79,7 +115,7 @@ impl Cluster {
         let mut command = Command::new(&self.client);
         command.arg("--home").arg(&home);
         command.args(["--timeout", &format!("{}s", Testnet::TIMEOUT.as_secs())]);
-        command.args(["gateway", "--listen", "127.0.0.1:0", "--stop-on-eof"]);
+        command.args(["gateway", "--listen", "127.0.0.1:0", "--allow-calls", "--stop-on-eof"]);
         log_to(&mut command, &log)?;
         command.stdout(File::create(&out).map_err(|error| Failure::file("write", &out, &error))?);
         let (gateway, started) = (Process::start(&mut command)?, Instant::now());
@@ -93,6 +129,15 @@ impl Cluster {
         }
         Err(gateway_failed(&format!("it does not serve: {}", read(&log)?.trim())))
     }
+}
+
+fn find(name: &str) -> Result<PathBuf, Failure> {
+    find_program(&std::env::current_exe().unwrap_or_default(), name).ok_or_else(|| {
+        Failure::new(
+            ExitCode::Io,
+            format!("there is no {name} beside this program; run `make compare`"),
+        )
+    })
 }
 
 fn read(path: &Path) -> Result<String, Failure> {

@@ -6,6 +6,7 @@
 //! `coordination` has the loads on watches, leases and locks. `figures` holds the results, from which alone `table` and
 //! `plots` are made.
 
+mod calls;
 mod conclave;
 mod coordination;
 mod etcd;

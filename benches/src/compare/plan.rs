@@ -36,6 +36,10 @@ pub(super) enum Part {
     Cpu,
     /// Puts through `conclave gateway` against etcd, 256 clients
     Gateway,
+    /// The same against the library
+    GatewayPrice,
+    /// Calls of the bank by the gateway's JSON against those by the library
+    JsonCalls,
     /// The latency of watchers' events against that of their puts
     Watchers,
     /// CPU time for leases that are kept alive
@@ -116,6 +120,16 @@ pub(super) enum Load {
     Leases,
     /// A lock that passes back and forth.
     Handovers,
+    /// Transfers of the bank, by the library.
+    Calls,
+    /// The same by the gateway's JSON.
+    Json,
+}
+
+impl Load {
+    pub(super) fn calls_the_bank(self) -> bool {
+        matches!(self, Self::Calls | Self::Json)
+    }
 }
 
 /// The sizes of the loads on watches and leases.
@@ -222,6 +236,14 @@ impl Part {
             Self::Gateway => throughput(
                 "PBFT, 256 clients through `conclave gateway` / etcd",
                 [Case { load: Load::Gateway, ..Pbft.with(256) }, Etcd.with(256)],
+            ),
+            Self::GatewayPrice => throughput(
+                "PBFT, 256 clients through `conclave gateway` / the library",
+                [Load::Gateway, Load::Requests].map(|load| Case { load, ..Pbft.with(256) }),
+            ),
+            Self::JsonCalls => throughput(
+                "PBFT, 256 clients call the bank by JSON / by the library",
+                [Load::Json, Load::Calls].map(|load| Case { load, ..Pbft.with(256) }),
             ),
             Self::Watchers => row(
                 "PBFT, p99 of watchers' events / of their puts",

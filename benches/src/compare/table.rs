@@ -33,6 +33,7 @@ impl Line {
         };
         let unit = match metric {
             Metric::Throughput if cases[0].reads => "reads/s",
+            Metric::Throughput if cases[0].load.calls_the_bank() => "calls/s",
             Metric::Throughput => "puts/s",
             Metric::Latency | Metric::EventLatency => "ms",
             Metric::Cores => "cores",

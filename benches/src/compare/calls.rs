@@ -1,0 +1,67 @@
+//! Transfers of the example bank, by the library and by the gateway's JSON.
+
+use bytes::Bytes;
+use conclave_client::Client;
+use conclave_client::cli::bench::recorder::{Ended, Recorder};
+use conclave_client::cli::for_demo::Loops;
+use futures_util::future::try_join_all;
+use http::Request;
+use http::header::HOST;
+use http_body_util::{BodyExt as _, Full};
+use hyper::client::conn::http1;
+use hyper_util::rt::TokioIo;
+use std::cell::{Cell, RefCell};
+use std::net::SocketAddr;
+use std::time::Instant;
+use tokio::net::TcpStream;
+
+use super::figures::Sample;
+use super::grpc::Error;
+
+/// The opening balances, which no run uses up.
+pub(super) const SETUP: &str = r#"{"acme":1000000000}"#;
+
+pub(super) async fn by_library(client: &Client, loops: &Loops) -> Result<Sample, Error> {
+    let caller = |_| async |call: String| Ok(client.call_json("bank", &call).await.map(drop)?);
+    run((0..loops.clients).map(caller).collect(), loops).await
+}
+
+/// Each client has a connection of HTTP/1.1, as in the standard libraries of most languages.
+pub(super) async fn by_json(gateway: SocketAddr, loops: &Loops) -> Result<Sample, Error> {
+    let mut callers = Vec::new();
+    for _ in 0..loops.clients {
+        let stream = TcpStream::connect(gateway).await?;
+        stream.set_nodelay(true)?;
+        let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
+        tokio::spawn(connection);
+        callers.push(async move |call: String| {
+            let request =
+                Request::post("/conclave/v1/applications/bank/call").header(HOST, "localhost");
+            sender.ready().await?;
+            let response = sender.send_request(request.body(Full::new(Bytes::from(call)))?).await?;
+            let (status, body) = (response.status(), response.collect().await?.to_bytes());
+            if status.is_success() { Ok(()) } else { Err(String::from_utf8_lossy(&body).into()) }
+        });
+    }
+    run(callers, loops).await
+}
+
+/// Each transfer opens an account. One that fails ends the load.
+async fn run<C: AsyncFnMut(String) -> Result<(), Error>>(
+    callers: Vec<C>,
+    loops: &Loops,
+) -> Result<Sample, Error> {
+    let window = loops.window();
+    let (recorder, accounts) = (RefCell::new(Recorder::new(window)), Cell::new(0_u64));
+    let client = async |mut call: C| {
+        while Instant::now() < window.end {
+            let (start, to) = (Instant::now(), accounts.replace(accounts.get() + 1));
+            call(format!(r#"{{"transfer":{{"from":"acme","to":"globex/{to}","amount":1}}}}"#))
+                .await?;
+            recorder.borrow_mut().record(start, Instant::now(), 1, Ended::Committed);
+        }
+        Ok::<_, Error>(())
+    };
+    try_join_all(callers.into_iter().map(client)).await?;
+    Ok(Sample::of(&recorder.into_inner())?)
+}
