@@ -4,6 +4,7 @@
 //! runs that differ reach more than runs that have all kinds in them. Combinations that need several faults at the
 //! right times are in [`rare`].
 
+mod contradictions;
 pub mod coordination;
 mod crashes;
 mod everyday;

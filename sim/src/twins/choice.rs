@@ -1,7 +1,7 @@
 //! The scenarios of twins: their form, their enumeration, and those that need not be run.
 //!
-//! A scenario's name describes all of it, so that it can be replayed by name: `4+1:2:6,17s,0` is four replicas and one
-//! twin, r2 leads view 0, and in the second round the processes whose bits are set in 17 are cut off from the others
+//! A scenario's name describes all of it, so that it can be replayed by name: `4+1:2:6,18s,0` is four replicas and one
+//! twin, r2 leads view 0, and in the second round the processes whose bits are set in 18 are cut off from the others
 //! and begin with a view change.
 //!
 //! Three kinds of scenario are counted and left out:
@@ -68,7 +68,7 @@ impl FromStr for Scenario {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let expected = || "a scenario is as in 4+1:2:6,17s,0".to_owned();
+        let expected = || "a scenario is as in 4+1:2:6,18s,0".to_owned();
         let number = |text: &str| text.parse::<u16>().map_err(|_| expected());
         let mut parts = text.split(':');
         let mut part = || parts.next().ok_or_else(expected);

@@ -56,7 +56,7 @@ enum Command {
         #[arg(long = "for", value_name = "TIME", value_parser = duration, conflicts_with = "seeds")]
         time: Option<Duration>,
         /// Number of seeds
-        #[arg(long, default_value_t = 1000)]
+        #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u64).range(1..))]
         seeds: u64,
         /// The first seed
         #[arg(long, default_value_t = 0)]
@@ -117,7 +117,7 @@ struct Twins {
     /// How many rounds
     #[arg(long, default_value_t = 4)]
     rounds: usize,
-    /// How many of the replicas have a twin
+    /// How many of the replicas have a twin; more than f of them can break any property
     #[arg(long, default_value_t = 1)]
     twins: u16,
     /// Play this many random scenarios instead of all
@@ -129,11 +129,11 @@ struct Twins {
     /// Threads; all cores by default
     #[arg(long)]
     jobs: Option<usize>,
-    /// Play this scenario only, as in 4+1:2:6,17s,0
+    /// Play this scenario only, as in 4+1:2:6,18s,0
     #[arg(long, value_name = "ID", conflicts_with_all = ["sample", "replicas", "rounds", "twins"])]
     scenario: Option<Scenario>,
     /// Print the scenario's trace, one event per line
-    #[arg(long, value_name = "FILE", requires = "scenario")]
+    #[arg(long, value_name = "FILE", requires = "scenario", conflicts_with_all = ["sample", "replicas", "rounds", "twins"])]
     trace: Option<PathBuf>,
 }
 
@@ -276,7 +276,14 @@ fn duration(text: &str) -> Result<Duration, String> {
 }
 
 fn main() -> ExitCode {
-    match Arguments::parse().command {
+    let command = Arguments::parse().command;
+    if let Command::Run { setting, .. } | Command::Hunt { setting, .. } = &command
+        && let Some(why) = setting.options().contradiction()
+    {
+        eprintln!("conclave-sim: {why}");
+        return ExitCode::from(2);
+    }
+    match command {
         Command::Run { seed, setting, trace } => run_one(seed, &setting, trace),
         Command::Hunt { time, seeds, from, jobs, keep_going, setting } => {
             let until = time.map_or(Until::Seeds(seeds), Until::Elapsed);
@@ -321,7 +328,12 @@ fn hunt_unaided(mistakes: &[&'static Mistake], seeds: u64, jobs: usize) -> ExitC
             found.findings.first().filter(|it| run::seed(it.seed, &without).violation.is_none());
         match caught {
             Some(it) => {
-                print_line!("{name}: {seconds:.2} s, seed {}, {}", it.seed, it.violation.property)
+                print_line!("{name}: {seconds:.2} s, seed {}, {}", it.seed, it.violation.property);
+                print_line!(
+                    "  conclave-sim run --seed {}{} --mistake {name}",
+                    it.seed,
+                    protocol_arguments(protocol)
+                );
             }
             None => print_line!("{name}: SURVIVED {} seeds and {seconds:.2} s", found.seeds),
         }
@@ -331,9 +343,9 @@ fn hunt_unaided(mistakes: &[&'static Mistake], seeds: u64, jobs: usize) -> ExitC
     let (caught, median) =
         (times.iter().filter(|it| it.is_finite()).count(), times.get(times.len() / 2));
     print_line!(
-        "{caught} of {} mistakes caught, median {:.2} s",
+        "{caught} of {} mistakes caught, median {}",
         times.len(),
-        median.unwrap_or(&0.0)
+        median.filter(|it| it.is_finite()).map_or("none".to_owned(), |it| format!("{it:.2} s"))
     );
     if caught == times.len() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
@@ -344,7 +356,7 @@ fn show(searched: &Searched) {
     print_line!("{}: {}", mistake.name, mistake.wrong);
     match (caught, searched.command()) {
         (Some(caught), Some(command)) => {
-            print_line!("  caught by seed {seeds} that was tried: {}", caught.violation);
+            print_line!("  caught in run {seeds}: {}", caught.violation);
             print_line!("  {command}");
         }
         _ => print_line!("  SURVIVED {seeds} seeds; to be seen by {}", mistake.seen_by.join(", ")),
@@ -376,7 +388,7 @@ fn list_attacks() {
             print_line!("{:>2} {:<24} {}", entry.number, attack.name, attack.tries);
         }
         if let Some(place) = entry.elsewhere {
-            print_line!("{:>2} {:<24} in {place}", entry.number, entry.what);
+            print_line!("{:>2} {:<24} (not for --attack) in {place}", entry.number, entry.what);
         }
     }
 }

@@ -1,0 +1,90 @@
+//! Options that exclude each other. A run would ignore one of them, and pass without having tried it.
+
+use super::coordination::Coordination;
+use super::members::Changes;
+use super::pruning::Pruning;
+use super::{Attackers, Options, StoryChoice};
+use crate::adversary::catalogue;
+use crate::story;
+use conclave_config::Protocol;
+use std::ops::RangeInclusive;
+
+/// The catalogue's numbers of the attacks on pages, feeds and leases.
+const ON_COORDINATION: RangeInclusive<u8> = 47..=49;
+
+impl Options {
+    /// Says which option cannot take effect beside the others, if one cannot.
+    #[must_use]
+    pub fn contradiction(&self) -> Option<String> {
+        let (protocol, is_raft) = (self.protocol, self.protocol == Protocol::Raft);
+        let changes = self.wish.is_some() || self.pruning == Pruning::Always;
+        if let StoryChoice::Story(name) = self.story
+            && let Some(story) = story::named(name)
+        {
+            if !story.tell.is_of(protocol) {
+                return Some(format!(
+                    "{name} is not a story of {protocol}; choose another --protocol"
+                ));
+            }
+            if let Some(needed) =
+                story.replicas.filter(|it| self.replicas.is_some_and(|n| n != *it))
+            {
+                return Some(format!("the story {name} needs {needed} replicas"));
+            }
+            if name == "split-ledgers" && (changes || matches!(self.attackers, Attackers::Named(_)))
+            {
+                return Some(format!("the story {name} needs fixed members, none of whom lies"));
+            }
+        }
+        if let Attackers::Named(name) = &self.attackers {
+            if is_raft {
+                return Some("nobody lies in a run of raft, so it takes no --attack".to_owned());
+            }
+            if self.coordination == Coordination::Never
+                && catalogue::number_of(name).is_some_and(|it| ON_COORDINATION.contains(&it))
+            {
+                return Some(format!("{name} has nothing to attack with --coordination never"));
+            }
+        }
+        if let Some(name) = self.mistake.filter(|it| it.starts_with("raft-") && !is_raft) {
+            return Some(format!("the mistake {name} needs --protocol raft"));
+        }
+        if !is_raft && self.replicas.is_some_and(|n| n < 4) {
+            return Some(format!("{protocol} needs at least 4 replicas"));
+        }
+        (changes
+            && self.changes == Changes::Never
+            && self.coordination != Coordination::Always
+            && self.application.is_none())
+        .then(|| {
+            "--wish and --pruning always need changes, which --changes never forbids".to_owned()
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_story_refuses_another_size_and_another_protocol() {
+        let story = StoryChoice::Story("two-locks");
+        let refuses = |protocol, n| {
+            Options { story, protocol, replicas: Some(n), ..Options::default() }
+                .contradiction()
+                .is_some()
+        };
+        assert!(!refuses(Protocol::Tendermint, 4));
+        assert!(refuses(Protocol::Tendermint, 7) && refuses(Protocol::Pbft, 4));
+    }
+
+    #[test]
+    fn the_search_for_each_mistake_can_be_repeated() {
+        let refused = crate::mistakes::all().flat_map(|it| {
+            it.shapes
+                .iter()
+                .filter_map(|shape| Some((it.name, shape.options(Some(it.name)).contradiction()?)))
+        });
+        assert_eq!(Vec::from_iter(refused), []);
+    }
+}
