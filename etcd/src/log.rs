@@ -32,6 +32,10 @@ pub(crate) fn is_news(cause: &str) -> bool {
 pub enum WriteOutcome {
     /// It took effect, at this position if that is known.
     Done(Option<RequestPosition>),
+    /// An application has refused it, at this position.
+    RefusedAt(RequestPosition),
+    /// It repeats the call at this position, and has changed nothing itself.
+    Repeated(RequestPosition),
     /// It changed nothing.
     Refused,
     /// It may have taken effect, or may still.
@@ -51,6 +55,8 @@ impl Drop for WriteLine<'_> {
     fn drop(&mut self) {
         let (outcome, position) = match self.outcome {
             WriteOutcome::Done(position) => ("done", position),
+WriteOutcome::RefusedAt(position) => ("refused", Some(position)),
+WriteOutcome::Repeated(position) => ("repeated", Some(position)),
             WriteOutcome::Refused => ("refused", None),
             WriteOutcome::Unknown => ("unknown", None),
         };

@@ -26,6 +26,7 @@ fn a_repeated_call_pays_once_and_writes_have_receipts() {
     let (first, second) = (pay(&one, PAY, 200), pay(&other, PAY, 200));
     assert_eq!([&first["repeated"], &second["repeated"]], [false, true]);
     assert_eq!((&first["position"], &first["reply"]), (&second["position"], &second["reply"]));
+    other.logs(r#""outcome":"repeated""#);
     assert_eq!(pay(&one, "{}", 409)["error"], "key_reused");
     assert_eq!(
         one.post("/conclave/v1/applications/bank/query", r#"{"balance":"globex"}"#, 200)["reply"],

@@ -47,6 +47,10 @@ class Vectors(Case):
             with self.assertRaisesRegex(NotProvenError, reason):
                 signed_token(first, second, b"crane")
 
+    def test_a_store_call_shows_what_it_wrote(self) -> None:
+        verdict = self.verdict("receipt", TOKENS / "bare.json", TOKENS / "genesis.toml")
+        self.assertRegex(json.dumps(verdict["wrote"]), r'"puts": \[\{"key": "crane/')
+
     def test_each_signature_gets_its_verdict(self) -> None:
         for name, case in load(VECTORS / "signatures/expected.json").items():
             key, signature = bytes.fromhex(case["key"]), bytes.fromhex(case["signature"])

@@ -1,11 +1,13 @@
 """What a request asked and got, decoded from its signed bytes and never from `reading`."""
 
 from collections.abc import Callable
+from contextlib import suppress
 
 from .encoding import Reader
 from .errors import NotProvenError
 from .outcome import read_refusal
 from .request import Request, Tag
+from .store_call import StoreCall, puts_that_ran
 
 Fields = dict[str, object]
 """Named values. Keys and values of the store are bytes."""
@@ -16,7 +18,8 @@ _OPERATIONS = ("put", "get", "delete", "range")
 def contents(request: Request) -> Fields:
     """Return the `outcome`, and whichever of `refusal`, `asked` and `answered` the request has.
 
-    Transactions and calls of applications are decoded. Anything else is given as `hex`.
+    Transactions and calls of applications are decoded. Anything else is given as `hex`, a store
+    call also with what it `wrote`.
     """
     fields: Fields = {"outcome": request.outcome.kind}
     is_call = request.tag == Tag.APPLICATION
@@ -26,7 +29,18 @@ def contents(request: Request) -> Fields:
         fields["asked"] = _decoded(request.operations, _call if is_call else _transaction)
     if request.outcome.answer is not None:
         fields["answered"] = _decoded(request.outcome.answer, _reply if is_call else _answer)
+    with suppress(NotProvenError):
+        fields["wrote"] = _store_writes(StoreCall.decode(request))
     return fields
+
+
+def _store_writes(call: StoreCall) -> Fields:
+    kept = iter(call.kept)
+    puts = [
+        {"key": put.key, "value": next(kept, None) if put.value is None else put.value}
+        for put in puts_that_ran(call.operation, call.result)
+    ]
+    return {"puts": puts, "deleted": call.removed, "revision": call.revision}
 
 
 def _decoded(data: bytes, read: Callable[[Reader], Fields]) -> Fields:

@@ -1,4 +1,4 @@
-"""As much of a store call and its result as a fence needs (formats.md, "Store calls")."""
+"""The writes and locks in a store call and its result (formats.md, "Store calls")."""
 
 from dataclasses import dataclass
 
@@ -70,12 +70,13 @@ Result = list[Found] | BranchResults | None
 
 @dataclass(frozen=True)
 class StoreCall:
-    """An operation that succeeded, the values that its puts kept, and the revision after it."""
+    """An operation that succeeded, with the values that it kept and the keys that it removed."""
 
     operation: Operation
     result: Result
     kept: list[bytes]
     revision: int
+    removed: list[bytes]
 
     @staticmethod
     def decode(request: Request) -> "StoreCall":
@@ -87,13 +88,13 @@ class StoreCall:
         operation = _operation(call, 0)
         call.end()
         reply = Tag.STORE_CALL.reader(request.outcome.answer, "the store call's result")
-        _removed, kept = reply.listed(Reader.sized), reply.listed(Reader.sized)
+        removed, kept = reply.listed(Reader.sized), reply.listed(Reader.sized)
         require(reply.variant("response", "error") == "response", reason)
         revision = reply.number()
         require(reply.variant("barrier", "operation", "compact", "leases") == "operation", reason)
         result = _result(reply, 0)
         reply.end()
-        return StoreCall(operation, result, kept, revision)
+        return StoreCall(operation, result, kept, revision, removed)
 
 
 def branch_that_ran(operation: Operation, result: Result) -> list[tuple[Operation, Result]]:

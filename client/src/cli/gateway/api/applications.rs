@@ -119,7 +119,10 @@ impl Api {
             }
             Err(ApplicationError::Refused(refused)) => {
                 let problem = problem(&refused.reply, application);
-                if !refused.reply.is_of_application() {
+if let Failure::Repeated(first) = refused.reply {
+return Ok(OwnResponse { outcome: WriteOutcome::Repeated(first), ..problem.into() });
+}
+if !refused.reply.is_of_application() {
                     return Err(problem);
                 }
                 let (status, word) = problem.cause.parts();
@@ -148,8 +151,11 @@ impl Api {
                 Err(problem) => body.receipt_error = Some(problem.message),
             }
         }
-        let outcome =
-            if status.is_success() { WriteOutcome::Done(position) } else { WriteOutcome::Refused };
+        let outcome = match position {
+Some(first) if body.repeated => WriteOutcome::Repeated(first),
+_ if status.is_success() => WriteOutcome::Done(position),
+_ => position.map_or(WriteOutcome::Refused, WriteOutcome::RefusedAt),
+};
         Ok(OwnResponse {
             outcome,
             ..OwnResponse::new(status, serde_json::to_string(&body).expect("plain fields"))
@@ -181,7 +187,7 @@ fn problem(failure: &Failure, application: &str) -> Problem {
         Failure::Suspended => Cause::Suspended,
         Failure::Reader => Cause::Forbidden,
         Failure::Repeated(_) => {
-            return Cause::ResultUnavailable.because(format!("{failure}, which cannot be fetched"));
+            return Cause::ResultUnavailable.because(format!("{failure}, which cannot be fetched; it may have been refused there"));
         }
         Failure::KeyReused(_) => Cause::KeyReused,
     };
