@@ -1,0 +1,24 @@
+# Alerts for Prometheus about `conclave gateway`.
+# Checked by `promtool test rules ops/gateway_alerts_test.yml`.
+groups:
+  - name: conclave-gateway
+    rules:
+      - alert: ConclaveGatewayDown
+        expr: up{job="conclave-gateway"} == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The gateway {{ $labels.instance }} does not respond"
+          runbook: docs/use/etcd.md#as-a-service
+          action: >-
+            If the process has ended, `journalctl -u conclave-gateway` says why. If it runs, check that Prometheus can reach the
+            address of `--listen-metrics`.
+
+      - alert: ConclaveGatewayNotReady
+        expr: conclave_gateway_ready == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The gateway {{ $labels.instance }} cannot read from the cluster"
+          runbook: docs/operate/incidents.md#when-something-breaks
+          action: Its `/readyz` gives the reason. `conclave doctor` with the gateway's home names the replicas that it cannot reach.

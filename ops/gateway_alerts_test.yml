@@ -1,0 +1,19 @@
+# `promtool test rules ops/gateway_alerts_test.yml`: each alert fires for its cause, and none for a short outage or a replica.
+rule_files: [gateway_alerts.yml]
+evaluation_interval: 15s
+tests:
+  - interval: 15s
+    input_series:
+      - { series: 'up{job="conclave-gateway", instance="down"}', values: '1 0x5' }
+      - { series: 'up{job="conclave-gateway", instance="restarting"}', values: '1x4 0 0' }
+      - { series: 'up{job="conclave-gateway", instance="healthy"}', values: '1x6' }
+      - { series: 'up{job="conclave", instance="replica"}', values: '0x6' }
+      - { series: 'conclave_gateway_ready{instance="cut-off"}', values: '1 0x5' }
+      - { series: 'conclave_gateway_ready{instance="view-change"}', values: '1x4 0 0' }
+      - { series: 'conclave_gateway_ready{instance="healthy"}', values: '1x6' }
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing", severity="critical"})
+        eval_time: 90s
+        exp_samples:
+          - { labels: '{alertname="ConclaveGatewayDown", instance="down"}', value: 1 }
+          - { labels: '{alertname="ConclaveGatewayNotReady", instance="cut-off"}', value: 1 }
