@@ -40,7 +40,7 @@ COMPARE ?=
 
 # What `make conformance` runs, as in `make conformance SUITES="random etcdctl" PROTOCOLS=raft`; by default everything.
 SUITES ?=
-PROTOCOLS ?= pbft raft
+PROTOCOLS ?= pbft tendermint raft
 
 # With PROGRAMS=DIR, `make conformance` and `make dist` build nothing, and take the programs of that directory.
 PROGRAMS ?=
@@ -78,7 +78,7 @@ test-long:
 	$(ROCKSDB)
 	.ci/gate long
 
-## conformance: etcd's clients and test suites, and Kubernetes, against the gateway
+## conformance: etcd's clients and test suites, Kubernetes, Patroni and schemathesis against the gateway
 conformance: $(if $(PROGRAMS),,build)
 	exec tests/conformance/run --programs "$(or $(PROGRAMS),$(BIN))" --protocols "$(PROTOCOLS)" $(SUITES)
 

@@ -1,8 +1,6 @@
 package conformance
 
 import (
-	"os"
-	"regexp"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -16,11 +14,20 @@ func TestPython(t *testing.T) {
 	})
 }
 
+func TestEtcd3gw(t *testing.T) {
+	url := cluster.Start(t).URL()
+	for _, name := range []string{"kv", "txn", "lease", "lock", "watch", "members", "status"} {
+		t.Run(name, func(t *testing.T) {
+			succeeds(t, command(t, cluster.Installed("etcd3gw/bin/python"), "etcd3gw/cases.py", name, url))
+		})
+	}
+}
+
 func TestJavascript(t *testing.T) {
 	t.Run("Manual", func(t *testing.T) {
 		// Node.js looks for packages beside the script.
 		script := cluster.Installed("javascript/example.js")
-		require.NoError(t, os.WriteFile(script, []byte(read(t, "javascript/example.js")), 0o600))
+		write(t, script, read(t, "javascript/example.js"))
 		runExample(t, "js", "javascript/example.js", "node", script)
 	})
 }
@@ -34,15 +41,8 @@ func TestJava(t *testing.T) {
 // runExample runs a program that begins with the manual's lines for its language, and goes on with checks of its own.
 // The program's last argument is the gateway's URL.
 func runExample(t *testing.T, language, source, program string, args ...string) {
-	lines := regexp.MustCompile("(?s)```" + language + "\n(.*?)```").FindStringSubmatch(read(t, "../../docs/use/etcd.md"))
-	require.NotNil(t, lines, "the manual has no example in %s", language)
-	require.Contains(t, words(read(t, source)), words(lines[1]), "the manual's lines are not those of %s", source)
+	lines := manualBlock(t, "etcd.md", "Examples", language)
+	require.Contains(t, words(read(t, source)), words(lines), "the manual's lines are not those of %s", source)
 	output := succeeds(t, command(t, program, append(args, cluster.Start(t).URL())...))
 	require.Equal(t, "PUT ships/42 DELETE ships/42", words(output))
-}
-
-func read(t *testing.T, path string) string {
-	text, err := os.ReadFile(path)
-	require.NoError(t, err)
-	return string(text)
 }

@@ -28,6 +28,7 @@ type Cluster struct {
 	// Replicas is empty for a real etcd.
 	Replicas  []*Process
 	t         T
+	node      string
 	directory string
 	host      string
 	etcd      string
@@ -51,14 +52,16 @@ func Start(t T) *Cluster { return StartWithLiar(t, "") }
 
 // StartWithLiar is Start with replica 0, the first primary, running this attack of conclave-traitor.
 // Only PBFT tolerates a liar, so with another protocol all replicas are correct.
-func StartWithLiar(t T, attack string) *Cluster {
+func StartWithLiar(t T, attack string) *Cluster { return start(t, "conclave-node", attack) }
+
+func start(t T, node, attack string) *Cluster {
 	if path := os.Getenv(StartedVariable); path != "" {
 		Must(t, os.WriteFile(path, nil, 0o600))
 	}
 	if Protocol() == "etcd" {
 		return &Cluster{t: t, etcd: StartEtcd(t)}
 	}
-	c := &Cluster{t: t, directory: filepath.Join(t.TempDir(), "net"), host: Host()}
+	c := &Cluster{t: t, node: node, directory: filepath.Join(t.TempDir(), "net"), host: Host()}
 	c.Replicas = make([]*Process, map[string]int{"pbft": 4, "tendermint": 4, "raft": 3}[Protocol()])
 	c.run("conclave-node", "testnet", "--protocol", Protocol(), "--replicas", fmt.Sprint(len(c.Replicas)),
 		"--clients", "1", "--hosts", c.host, "--base-port", fmt.Sprint(basePort), "--out", c.directory)
@@ -94,29 +97,41 @@ func StartEtcd(t T) string {
 
 // StartReplica starts a correct replica that does not run.
 func (c *Cluster) StartReplica(id int) {
-	c.Replicas[id] = Spawn(c.t, program("conclave-node"), "start", "--home", c.home(id))
+	c.Replicas[id] = Spawn(c.t, program(c.node), "start", "--home", c.home(id))
 }
 
-// Gateway starts a gateway, and returns its URL and a function that kills it.
-func (c *Cluster) Gateway() (url string, kill func()) {
+// Reconfigure restarts each replica with these lines at the top of its node.toml.
+func (c *Cluster) Reconfigure(lines string) {
+	for id, replica := range c.Replicas {
+		replica.Interrupt()
+		path := filepath.Join(c.home(id), "node.toml")
+		rest, err := os.ReadFile(path)
+		Must(c.t, err)
+		Must(c.t, os.WriteFile(path, append([]byte(lines), rest...), 0o600))
+		c.StartReplica(id)
+	}
+}
+
+// Gateway starts a gateway with these options, and returns its URL and a function that kills it.
+func (c *Cluster) Gateway(options ...string) (url string, kill func()) {
 	if c.etcd != "" {
 		return c.etcd, func() {}
 	}
-	gateway := Spawn(c.t, program("conclave"), "--home", c.client(), "gateway", "--listen", "127.0.0.1:0")
+	gateway := Spawn(c.t, program("conclave"), append([]string{"--home", c.Client(), "gateway", "--listen", "127.0.0.1:0"}, options...)...)
 	serving := regexp.MustCompile(`Serving .* (http://\S+)\n`)
 	gateway.Await(c.t, "the gateway's URL", func() bool { return serving.MatchString(gateway.Output()) })
 	return serving.FindStringSubmatch(gateway.Output())[1], gateway.Kill
 }
 
 // URL starts a gateway that runs until the test ends, and returns its URL.
-func (c *Cluster) URL() string {
-	url, _ := c.Gateway()
+func (c *Cluster) URL(options ...string) string {
+	url, _ := c.Gateway(options...)
 	return url
 }
 
 // Conclave runs the client, and returns its standard output.
 func (c *Cluster) Conclave(args ...string) []byte {
-	return c.run("conclave", append([]string{"--home", c.client()}, args...)...)
+	return c.run("conclave", append([]string{"--home", c.Client()}, args...)...)
 }
 
 // Export stops a replica once it has caught up, and returns its blocks as JSON, one on each line.
@@ -132,7 +147,8 @@ func (c *Cluster) Export(id int) []byte {
 // Genesis returns the path of the genesis file.
 func (c *Cluster) Genesis() string { return filepath.Join(c.directory, "genesis.toml") }
 
-func (c *Cluster) client() string { return filepath.Join(c.directory, "client0") }
+// Client returns the home of the client, which is an admin.
+func (c *Cluster) Client() string { return filepath.Join(c.directory, "client0") }
 
 func (c *Cluster) home(id int) string { return filepath.Join(c.directory, fmt.Sprint("node", id)) }
 
