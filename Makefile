@@ -107,6 +107,8 @@ bench:
 ## compare: PBFT, Raft and etcd, if it is installed: a table and three plots, in ten to twenty minutes
 ifeq ($(strip $(COMPARE)),)
 compare: production
+	$(ROCKSDB)
+	$(CARGO) build --profile production --locked --workspace --bin conclave-bank-node
 	exec "$(PRODUCTION)/conclave-compare" --out "$(TARGET)/compare" $(MEASURE)
 else
 compare: protocols
