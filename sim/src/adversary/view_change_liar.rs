@@ -85,7 +85,7 @@ impl ViewChangeLiar {
     fn tell(&self, context: &TraitorContext<'_>, to: ReplicaId, truth: &ViewChange) -> ViewChange {
         let mut lie = truth.clone();
         let before = View(truth.view.0.saturating_sub(1));
-        let next = Sequence(truth.stable.0 + 1);
+        let next = truth.stable.next();
         match self.lie {
             Lie::Omits => lie.prepared.clear(),
             Lie::Forgets => {

@@ -72,6 +72,7 @@ use conclave_consensus::common::types::{ClientId, Epoch, Sequence, Term, Timesta
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::executor::Executed;
 use conclave_consensus::execution::governance::Governance;
+use conclave_consensus::execution::ledger::StoredBlock;
 use conclave_consensus::execution::staging::TransferTarget;
 use conclave_consensus::host::{NewFault, Offence};
 use conclave_crypto::PublicKey;
@@ -86,6 +87,8 @@ use std::sync::Arc;
 pub enum Fact<'a> {
     /// A process started.
     Started { replica: u16, boot: u64 },
+    /// A start found this last block. The process that wrote it may have died before it could report it.
+    FoundBlock { replica: u16, block: &'a StoredBlock },
     /// A process took a step.
     Stepped {
         replica: u16,

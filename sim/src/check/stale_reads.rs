@@ -6,9 +6,10 @@
 use super::revisions::steps;
 use super::{Check, Fact, Roles};
 use crate::history::Found;
+use conclave_consensus::common::message::{Batch, BlockHeader};
 use conclave_consensus::common::types::{Sequence, Timestamp};
-use conclave_consensus::execution::executor::Executed;
 use conclave_consensus::execution::kv::Operation;
+use conclave_consensus::execution::ledger::BlockResult;
 use std::collections::BTreeMap;
 
 /// The past of the store, as the transactions of the executed blocks made it.
@@ -28,7 +29,10 @@ impl Check for StaleReads {
     fn see(&mut self, fact: &Fact<'_>, roles: &Roles) -> Result<(), String> {
         match *fact {
             Fact::Executed { replica, executed } if roles.is_sound(replica) => {
-                self.follow(executed)
+                self.follow(&executed.header, &executed.batch, &executed.results)
+            }
+            Fact::FoundBlock { replica, block } if roles.is_sound(replica) => {
+                self.follow(&block.header, &block.batch, &block.results)
             }
             Fact::StaleRead { client, key, found, height, timestamp } => {
                 let tip = self.times.keys().next_back().copied().unwrap_or_default();
@@ -59,12 +63,12 @@ impl Check for StaleReads {
 }
 
 impl StaleReads {
-    fn follow(&mut self, executed: &Executed) {
-        let height = executed.header.height;
-        if self.times.insert(height, executed.header.timestamp).is_some() {
+    fn follow(&mut self, header: &BlockHeader, batch: &Batch, results: &[BlockResult]) {
+        let height = header.height;
+        if self.times.insert(height, header.timestamp).is_some() {
             return;
         }
-        for (request, result) in executed.batch.requests.iter().zip(&executed.results) {
+        for (request, result) in batch.requests.iter().zip(results) {
             let steps = request.operations().and_then(|it| steps(it, &result.outcome));
             for (operation, _) in steps.unwrap_or_default() {
                 let (key, value) = match operation {
