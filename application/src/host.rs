@@ -3,9 +3,12 @@
 //! [`Code`] is an application without its types, a function from JSON and [`Rows`] to a [`Run`]. So a host is compiled
 //! once, whatever applications it will run.
 
-use crate::{Application, Caller, Refused, State, fuel};
-use serde::Serialize;
-use serde::de::DeserializeOwned;
+pub use crate::invocation::{Fault, Invocation};
+
+use crate::forms::explain;
+use crate::invocation::invoke;
+use crate::state::Store;
+use crate::{Application, Forms, Input, Refused, State, fuel};
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -56,19 +59,6 @@ pub struct Environment {
     pub fuel: u64,
 }
 
-/// The function of an [`Application`] that is run, with its input as JSON.
-#[derive(Clone, Copy, Debug)]
-pub enum Invocation<'a> {
-    /// `deploy`, with the previous version and the setup.
-    Deploy(Option<u32>, &'a str),
-    /// `call`.
-    Call(&'a Caller, &'a str),
-    /// `query`.
-    Query(&'a str),
-    /// `check`.
-    Check,
-}
-
 /// The result of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Run {
@@ -78,19 +68,6 @@ pub struct Run {
     pub writes: Writes,
     /// The fuel that was used.
     pub fuel: u64,
-}
-
-/// Why a run has no reply.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Fault {
-    /// The application refused.
-    Refused(Refused),
-    /// The input is not JSON of the application's type.
-    Malformed,
-    /// The application panicked.
-    Panicked,
-    /// The fuel did not suffice.
-    OutOfFuel,
 }
 
 /// One version of an application.
@@ -103,34 +80,85 @@ pub struct Code {
     /// [`Application::SOURCE`].
     pub source: &'static [&'static str],
     invoke: fn(&mut State<'_>, Invocation<'_>) -> Result<String, Fault>,
+    forms: fn() -> Forms,
+    explain: fn(Input, &str) -> Option<String>,
 }
 
 impl Code {
     /// The code of an application.
     #[must_use]
     pub fn of<A: Application>() -> Self {
-        Self { name: A::NAME, version: A::VERSION, source: A::SOURCE, invoke: invoke::<A> }
+        Self {
+            name: A::NAME,
+            version: A::VERSION,
+            source: A::SOURCE,
+            invoke: invoke::<A>,
+            forms: Forms::of::<A>,
+            explain: explain::<A>,
+        }
     }
 
     /// Runs one function of the application. It changes no row, and catches a panic.
     #[must_use]
     pub fn run(&self, rows: &dyn Rows, environment: Environment, what: Invocation<'_>) -> Run {
-        let mut state = State::new(rows, environment);
-        IS_RUNNING.set(true);
-        let mut reply = catch_unwind(AssertUnwindSafe(|| {
-            state.burn(fuel::cost(fuel::START, what.input().len()))?;
-            let reply = (self.invoke)(&mut state, what)?;
-            state.burn(fuel::cost(0, reply.len()))?;
-            Ok(reply)
-        }))
-        .unwrap_or(Err(Fault::Panicked));
-        IS_RUNNING.set(false);
-        if state.is_out_of_fuel() {
-            reply = Err(Fault::OutOfFuel);
-        }
-        let (writes, fuel) = state.finish();
-        Run { reply, writes, fuel }
+        metered(rows, environment, what.input(), |state| {
+            caught(|| (self.invoke)(state, what)).unwrap_or(Err(Fault::Panicked))
+        })
     }
+
+    /// Samples of its inputs; `None` if making them panics.
+    #[must_use]
+    pub fn forms(&self) -> Option<Forms> {
+        caught(self.forms)
+    }
+
+    /// Names the field that makes this input malformed, if it is.
+    #[must_use]
+    pub fn explain(&self, input: Input, json: &str) -> Option<String> {
+        caught(|| (self.explain)(input, json))?
+    }
+}
+
+/// Code that a [`Sandbox`](crate::Sandbox) can run.
+pub trait Program: Send + Sync {
+    /// As [`Code::run`].
+    fn run(&self, rows: &dyn Rows, environment: Environment, what: Invocation<'_>) -> Run;
+}
+
+impl Program for Code {
+    fn run(&self, rows: &dyn Rows, environment: Environment, what: Invocation<'_>) -> Run {
+        Code::run(self, rows, environment, what)
+    }
+}
+
+/// Gives a function a state of its own, and charges for its input and its reply.
+pub fn metered(
+    rows: &dyn Rows,
+    environment: Environment,
+    input: &str,
+    function: impl FnOnce(&mut State<'_>) -> Result<String, Fault>,
+) -> Run {
+    let mut state = State(Store::new(rows, environment));
+    let begun = state.burn(fuel::cost(fuel::START, input.len()));
+    let mut reply = begun.map_err(Fault::from).and_then(|()| function(&mut state));
+    if state.burn(fuel::cost(0, reply.as_ref().map_or(0, String::len))).is_err() {
+        reply = Err(Fault::OutOfFuel);
+    }
+    let (writes, fuel) = state.0.finish();
+    Run { reply, writes, fuel }
+}
+
+/// The fuel that a run may still use.
+#[must_use]
+pub fn fuel_left(state: &State<'_>) -> u64 {
+    state.0.fuel_left()
+}
+
+fn caught<T>(function: impl FnOnce() -> T) -> Option<T> {
+    IS_RUNNING.set(true);
+    let result = catch_unwind(AssertUnwindSafe(function));
+    IS_RUNNING.set(false);
+    result.ok()
 }
 
 impl Invocation<'_> {
@@ -139,12 +167,6 @@ impl Invocation<'_> {
             Self::Deploy(_, json) | Self::Call(_, json) | Self::Query(json) => json,
             Self::Check => "",
         }
-    }
-}
-
-impl From<Refused> for Fault {
-    fn from(refused: Refused) -> Self {
-        Self::Refused(refused)
     }
 }
 
@@ -159,22 +181,4 @@ pub fn is_running() -> bool {
 pub fn is_valid_name(name: &str) -> bool {
     let is_allowed = |byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_');
     (1..=64).contains(&name.len()) && name.bytes().all(is_allowed)
-}
-
-fn invoke<A: Application>(state: &mut State<'_>, what: Invocation<'_>) -> Result<String, Fault> {
-    match what {
-        Invocation::Deploy(previous, setup) => encode(A::deploy(state, previous, decode(setup)?)),
-        Invocation::Call(caller, call) => encode(A::call(state, caller, decode(call)?)),
-        Invocation::Query(query) => encode(A::query(state, decode(query)?)),
-        Invocation::Check => encode(A::check(state)),
-    }
-}
-
-fn decode<T: DeserializeOwned>(json: &str) -> Result<T, Fault> {
-    serde_json::from_str(json).map_err(|_| Fault::Malformed)
-}
-
-fn encode(reply: Result<impl Serialize, Refused>) -> Result<String, Fault> {
-    serde_json::to_string(&reply?)
-        .map_err(|_| Refused::new("the reply cannot be written as JSON").into())
 }

@@ -2,7 +2,8 @@
 //!
 //! An [`Application`] owns the keys under one prefix of the store, and only its code changes them. That code sees them
 //! through a [`State`], learns from a [`Caller`] who asks, and may end with [`Refused`], in which case nothing changes.
-//! A [`Sandbox`] runs it in a unit test, and [`applications!`] lists it for `conclave_node::main`.
+//! A [`Sandbox`] runs it in a unit test. [`module!`] makes it a WebAssembly module, and [`applications!`] lists it as
+//! native code for `conclave_node::main`.
 //!
 //! The code has to be deterministic: given the same state and call, every replica must write the same rows and give the
 //! same reply. So it reads no clock, file, network or random number, keeps nothing outside its state, and never
@@ -45,21 +46,59 @@
 //! # Ok::<(), Refused>(())
 //! ```
 
+mod forms;
 pub mod fuel;
+#[cfg(target_arch = "wasm32")]
+#[doc(hidden)]
+pub mod guest;
+#[cfg(not(target_arch = "wasm32"))]
 pub mod host;
+pub mod interface;
+mod invocation;
+mod sample;
+#[cfg(not(target_arch = "wasm32"))]
 mod sandbox;
 mod state;
+#[cfg(not(target_arch = "wasm32"))]
 mod table;
 #[cfg(test)]
 mod tests;
 
+pub use forms::{Forms, Input};
+#[cfg(not(target_arch = "wasm32"))]
 pub use sandbox::Sandbox;
 pub use state::State;
+#[cfg(not(target_arch = "wasm32"))]
 pub use table::Applications;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fmt;
+
+/// Makes a program the WebAssembly module of this application. It is all that `main.rs` needs: `module!(bank::Bank);`.
+#[macro_export]
+macro_rules! module {
+    ($application:ty) => {
+        #[cfg(target_arch = "wasm32")]
+        const _: () = {
+            #[unsafe(no_mangle)]
+            extern "C" fn run(kind: u32) {
+                $crate::guest::run::<$application>(kind)
+            }
+
+            // The addition is compiled with the settings of the crate that uses this macro. Owners require it to trap.
+            #[unsafe(no_mangle)]
+            extern "C" fn overflow() {
+                ::core::hint::black_box(::core::hint::black_box(u8::MAX) + 1);
+            }
+        };
+
+        fn main() {
+            #[cfg(not(target_arch = "wasm32"))]
+            panic!("this program runs only as a module; `conclave application build` makes one");
+        }
+    };
+}
 
 /// One version of an application.
 ///
@@ -72,7 +111,8 @@ pub trait Application {
     const VERSION: u32;
     /// The texts that make up this version, as in `&[include_str!("lib.rs")]`. From cluster version 3 on, the owners
     /// vote on their digest, and a replica whose build has other texts does not run it. So these files must never change
-    /// once the version is deployed. The digest does not cover what they do not hold, such as dependencies.
+    /// once the version is deployed. The digest does not cover what they do not hold, such as dependencies. A module needs none,
+    /// since the owners vote on its bytes.
     const SOURCE: &[&str] = &[];
     /// The settings that the proposal to deploy it carries.
     type Setup: Json;

@@ -1,10 +1,12 @@
 //! Running an application in a unit test.
 
-use crate::host::{Code, Environment, Fault, Invocation, Rows, Run, Visitor};
+use crate::host::{Code, Environment, Fault, Invocation, Program, Rows, Run, Visitor};
+use crate::state::Store;
 use crate::{Application, Caller, Json, Refused, State, fuel};
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
 use std::ops::Bound;
+use std::panic::AssertUnwindSafe;
 
 /// How often everything is run. Two runs would iterate over a `HashMap` of two entries alike in half of all tests.
 const RUNS: usize = 16;
@@ -26,6 +28,7 @@ const FIRST: Environment = Environment {
 pub struct Sandbox<A> {
     memory: Memory,
     environment: Environment,
+    program: AssertUnwindSafe<Box<dyn Program>>,
     application: PhantomData<A>,
 }
 
@@ -40,8 +43,27 @@ impl<A: Application> Sandbox<A> {
     /// # Errors
     /// When the deployment is refused.
     pub fn deploy(organizations: &[&str], setup: A::Setup) -> Result<Self, Refused> {
+        Self::module(Code::of::<A>(), organizations, setup)
+    }
+
+    /// As [`Self::deploy`], with the application's build as a `conclave_module::Module`. That needs more fuel than its native
+    /// code.
+    ///
+    /// # Errors
+    /// When the deployment is refused.
+    pub fn module(
+        module: impl Program + 'static,
+        organizations: &[&str],
+        setup: A::Setup,
+    ) -> Result<Self, Refused> {
         let organizations = organizations.iter().map(ToString::to_string).collect();
-        Self::begin(Memory { rows: BTreeMap::new(), organizations }, FIRST, None, &setup)
+        Self::begin(
+            Box::new(module),
+            Memory { rows: BTreeMap::new(), organizations },
+            FIRST,
+            None,
+            &setup,
+        )
     }
 
     /// Replaces the application by a later version, which keeps the rows.
@@ -51,7 +73,13 @@ impl<A: Application> Sandbox<A> {
     pub fn upgrade<B: Application>(self, setup: B::Setup) -> Result<Sandbox<B>, Refused> {
         assert_eq!(B::NAME, A::NAME, "an upgrade keeps the name");
         assert!(B::VERSION > A::VERSION, "an upgrade has a higher version");
-        Sandbox::begin(self.memory, self.environment, Some(A::VERSION), &setup)
+        Sandbox::begin(
+            Box::new(Code::of::<B>()),
+            self.memory,
+            self.environment,
+            Some(A::VERSION),
+            &setup,
+        )
     }
 
     /// Executes a call.
@@ -74,7 +102,7 @@ impl<A: Application> Sandbox<A> {
     /// The rows, to be read with unlimited fuel.
     #[must_use]
     pub fn state(&self) -> State<'_> {
-        State::new(&self.memory, Environment { fuel: u64::MAX, ..self.environment })
+        State(Store::new(&self.memory, Environment { fuel: u64::MAX, ..self.environment }))
     }
 
     /// Lets time pass, which otherwise stands still.
@@ -83,12 +111,18 @@ impl<A: Application> Sandbox<A> {
     }
 
     fn begin(
+        program: Box<dyn Program>,
         memory: Memory,
         environment: Environment,
         previous: Option<u32>,
         setup: &A::Setup,
     ) -> Result<Self, Refused> {
-        let mut sandbox = Self { memory, environment, application: PhantomData };
+        let mut sandbox = Self {
+            memory,
+            environment,
+            program: AssertUnwindSafe(program),
+            application: PhantomData,
+        };
         sandbox.change(Invocation::Deploy(previous, &encode(setup)))?;
         Ok(sandbox)
     }
@@ -110,7 +144,7 @@ impl<A: Application> Sandbox<A> {
     }
 
     fn run(&self, what: Invocation<'_>) -> Run {
-        let run = || Code::of::<A>().run(&self.memory, self.environment, what);
+        let run = || self.program.run(&self.memory, self.environment, what);
         let first = run();
         if let Some(other) = (1..RUNS).map(|_| run()).find(|other| *other != first) {
             panic!(

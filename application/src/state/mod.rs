@@ -1,14 +1,21 @@
 //! An application's view of its rows.
 //!
-//! The refusals of this file become part of the ledger, so their words never change. For the same reason none of them
+//! The refusals of this module become part of the ledger, so their words never change. For the same reason none of them
 //! quotes an error of `serde_json`, whose releases word errors differently.
 
-use crate::host::{Environment, Rows, Writes};
-use crate::{Refused, fuel};
+#[cfg(target_arch = "wasm32")]
+mod imported;
+#[cfg(not(target_arch = "wasm32"))]
+mod metered;
+
+#[cfg(target_arch = "wasm32")]
+use imported::Store;
+#[cfg(not(target_arch = "wasm32"))]
+pub(crate) use metered::Store;
+
+use crate::Refused;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use std::cell::Cell;
-use std::ops::{Bound, ControlFlow};
 
 /// A key and its value.
 type Row = (Vec<u8>, Vec<u8>);
@@ -18,15 +25,10 @@ type Row = (Vec<u8>, Vec<u8>);
 /// Keys are relative to the application's prefix: with the prefix `bank/`, the key `acme` is `bank/acme` for clients.
 /// Reads see the earlier writes of the same call. The writes take effect together, and only if the call succeeds.
 ///
-/// Each operation costs [`fuel`] and fails when none is left. The call is refused then, whatever it returns.
-pub struct State<'a> {
-    rows: &'a dyn Rows,
-    environment: Environment,
-    writes: Writes,
-    burnt: Cell<u64>,
-}
+/// Each operation costs [`fuel`](crate::fuel) and fails when none is left. The call is refused then, whatever it returns.
+pub struct State<'a>(pub(crate) Store<'a>);
 
-impl<'a> State<'a> {
+impl State<'_> {
     /// The value of a key, decoded from JSON.
     ///
     /// # Errors
@@ -40,13 +42,7 @@ impl<'a> State<'a> {
     /// # Errors
     /// When no fuel is left.
     pub fn get_bytes(&self, key: &[u8]) -> Result<Option<Vec<u8>>, Refused> {
-        self.burn(fuel::cost(fuel::READ, key.len()))?;
-        let value = match self.writes.get(key) {
-            Some(written) => written.clone(),
-            None => self.rows.get(key)?,
-        };
-        self.burn(fuel::cost(0, value.as_ref().map_or(0, Vec::len)))?;
-        Ok(value)
+        self.0.get(key)
     }
 
     /// Sets a key to a value, encoded as JSON.
@@ -64,14 +60,7 @@ impl<'a> State<'a> {
     /// # Errors
     /// When the key or the value is larger than the cluster allows, or no fuel is left.
     pub fn put_bytes(&mut self, key: &[u8], value: impl Into<Vec<u8>>) -> Result<(), Refused> {
-        let value = value.into();
-        if key.len() > self.environment.key_bytes_max {
-            return Err("a key is longer than the cluster allows".into());
-        }
-        if value.len() > self.environment.value_bytes_max {
-            return Err("a value is larger than the cluster allows".into());
-        }
-        self.write(key, Some(value))
+        self.0.put(key, value.into())
     }
 
     /// Removes a key, if it exists.
@@ -79,7 +68,7 @@ impl<'a> State<'a> {
     /// # Errors
     /// When no fuel is left.
     pub fn delete(&mut self, key: impl AsRef<[u8]>) -> Result<(), Refused> {
-        self.write(key.as_ref(), None)
+        self.0.delete(key.as_ref())
     }
 
     /// All rows whose keys begin with `prefix`, in the order of their keys, decoded from JSON.
@@ -116,86 +105,40 @@ impl<'a> State<'a> {
         to: Option<&[u8]>,
         limit: usize,
     ) -> Result<Vec<Row>, Refused> {
-        self.burn(fuel::cost(fuel::READ, from.len() + to.map_or(0, <[u8]>::len)))?;
-        let mut found = Vec::new();
-        if limit == 0 || to.is_some_and(|to| to <= from) {
-            return Ok(found);
-        }
-        let mut take = |key: &[u8], value: Option<&[u8]>| {
-            let paid = self.burn(fuel::cost(fuel::READ, key.len() + value.map_or(0, <[u8]>::len)));
-            found.extend(value.map(|value| (key.to_vec(), value.to_vec())));
-            if paid.is_ok() && found.len() < limit {
-                ControlFlow::Continue(())
-            } else {
-                ControlFlow::Break(())
-            }
-        };
-        let bounds = (Bound::Included(from), to.map_or(Bound::Unbounded, Bound::Excluded));
-        let mut writes = self.writes.range::<[u8], _>(bounds).peekable();
-        let mut merge = |key: &[u8], stored: &[u8]| {
-            while let Some((key, value)) = writes.next_if(|(it, _)| it.as_slice() < key) {
-                take(key, value.as_deref())?;
-            }
-            let written = writes.next_if(|(it, _)| it.as_slice() == key);
-            take(key, written.map_or(Some(stored), |(_, value)| value.as_deref()))
-        };
-        let mut flow = ControlFlow::Continue(());
-        self.rows.visit(from, to, &mut |key, stored| {
-            flow = merge(key, stored);
-            flow
-        })?;
-        if flow.is_continue() {
-            let _ = writes.try_for_each(|(key, value)| take(key, value.as_deref()));
-        }
-        self.burn(0).map(|()| found)
+        self.0.range(from, to, limit)
     }
 
     /// The height of the block that executes the call; for a query, that of the last block.
     #[must_use]
     pub fn height(&self) -> u64 {
-        self.environment.height
+        self.0.height()
     }
 
     /// The time of that block, milliseconds since 1970. It never goes back. The block's proposer chose it, so it is only
     /// as exact as the cluster's limit `clock_window_ms` demands.
     #[must_use]
     pub fn time_ms(&self) -> u64 {
-        self.environment.time_ms
+        self.0.time_ms()
     }
 
     /// Whether the cluster has an organization of this name.
     #[must_use]
     pub fn is_organization(&self, name: &str) -> bool {
-        self.rows.is_organization(name)
+        self.0.is_organization(name)
     }
 
-    /// Pays for work that touches no row. Nothing else ends a long computation, so a loop whose length a caller
-    /// chooses should call this in each round.
+    /// Pays for work that touches no row. Nothing else ends a long computation of native code, so a loop whose length a
+    /// caller chooses should call this in each round. In a module it does nothing, since all its work is counted.
     ///
     /// # Errors
     /// When no fuel is left.
     pub fn burn(&self, fuel: u64) -> Result<(), Refused> {
-        self.burnt.set(self.burnt.get().saturating_add(fuel));
-        if self.is_out_of_fuel() { Err("no fuel is left".into()) } else { Ok(()) }
+        self.0.burn(fuel)
     }
 
-    pub(crate) fn new(rows: &'a dyn Rows, environment: Environment) -> Self {
-        Self { rows, environment, writes: Writes::new(), burnt: Cell::new(0) }
-    }
-
-    pub(crate) fn is_out_of_fuel(&self) -> bool {
-        self.burnt.get() > self.environment.fuel
-    }
-
-    /// The writes, and the fuel that was used.
-    pub(crate) fn finish(self) -> (Writes, u64) {
-        (self.writes, self.burnt.get().min(self.environment.fuel))
-    }
-
-    fn write(&mut self, key: &[u8], value: Option<Vec<u8>>) -> Result<(), Refused> {
-        self.burn(fuel::cost(fuel::WRITE, key.len() + value.as_ref().map_or(0, Vec::len)))?;
-        self.writes.insert(key.to_vec(), value);
-        Ok(())
+    #[cfg(target_arch = "wasm32")]
+    pub(crate) fn imported() -> Self {
+        Self(Store::default())
     }
 }
 

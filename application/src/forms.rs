@@ -1,0 +1,54 @@
+//! What an application tells people about its inputs. None of it enters the ledger, so its words may change.
+
+use crate::sample::samples;
+use crate::{Application, Json};
+use serde::{Deserialize, Serialize};
+
+/// Samples of an application's inputs as JSON, one for each variant of an enum. A type whose `Deserialize` refuses the
+/// sample's values has none.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Forms {
+    /// Of the setup.
+    pub setup: Vec<String>,
+    /// Of calls.
+    pub calls: Vec<String>,
+    /// Of queries.
+    pub queries: Vec<String>,
+}
+
+/// One of an application's three inputs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Input {
+    /// The setup of a deployment.
+    Setup,
+    /// A call.
+    Call,
+    /// A query.
+    Query,
+}
+
+impl Forms {
+    /// The forms of an application.
+    #[must_use]
+    pub fn of<A: Application>() -> Self {
+        Self {
+            setup: samples::<A::Setup>(),
+            calls: samples::<A::Call>(),
+            queries: samples::<A::Query>(),
+        }
+    }
+}
+
+/// Names the field that makes this input malformed, if it is.
+pub(crate) fn explain<A: Application>(input: Input, json: &str) -> Option<String> {
+    match input {
+        Input::Setup => error_in::<A::Setup>(json),
+        Input::Call => error_in::<A::Call>(json),
+        Input::Query => error_in::<A::Query>(json),
+    }
+}
+
+fn error_in<T: Json>(json: &str) -> Option<String> {
+    let text = &mut serde_json::Deserializer::from_str(json);
+    serde_path_to_error::deserialize::<_, T>(text).err().map(|error| error.to_string())
+}

@@ -1,0 +1,59 @@
+//! An application's functions with JSON for their types, for native code and modules alike.
+
+use crate::{Application, Caller, Refused, State};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+/// The function of an [`Application`] that is run, with its input as JSON.
+#[derive(Clone, Copy, Debug)]
+pub enum Invocation<'a> {
+    /// `deploy`, with the previous version and the setup.
+    Deploy(Option<u32>, &'a str),
+    /// `call`.
+    Call(&'a Caller, &'a str),
+    /// `query`.
+    Query(&'a str),
+    /// `check`.
+    Check,
+}
+
+/// Why a run has no reply.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(target_arch = "wasm32", expect(dead_code, reason = "the replica finds the last two"))]
+pub enum Fault {
+    /// The application refused.
+    Refused(Refused),
+    /// The input is not JSON of the application's type.
+    Malformed,
+    /// The application panicked.
+    Panicked,
+    /// The fuel did not suffice.
+    OutOfFuel,
+}
+
+impl From<Refused> for Fault {
+    fn from(refused: Refused) -> Self {
+        Self::Refused(refused)
+    }
+}
+
+pub(crate) fn invoke<A: Application>(
+    state: &mut State<'_>,
+    what: Invocation<'_>,
+) -> Result<String, Fault> {
+    match what {
+        Invocation::Deploy(previous, setup) => encode(A::deploy(state, previous, decode(setup)?)),
+        Invocation::Call(caller, call) => encode(A::call(state, caller, decode(call)?)),
+        Invocation::Query(query) => encode(A::query(state, decode(query)?)),
+        Invocation::Check => encode(A::check(state)),
+    }
+}
+
+fn decode<T: DeserializeOwned>(json: &str) -> Result<T, Fault> {
+    serde_json::from_str(json).map_err(|_| Fault::Malformed)
+}
+
+fn encode(reply: Result<impl Serialize, Refused>) -> Result<String, Fault> {
+    serde_json::to_string(&reply?)
+        .map_err(|_| Refused::new("the reply cannot be written as JSON").into())
+}

@@ -1,0 +1,26 @@
+//! Applications as WebAssembly modules.
+//!
+//! `check` holds a module against our [`limits`], `meter` inserts the fuel counter, and the interpreter wasmi translates
+//! the result. Each run then gets a fresh instance, whose `imports` lead to the same [`State`](conclave_application::State)
+//! that native code has. Neither the verdict nor the fuel depends on the interpreter's release.
+//!
+//! `docs/internals/modules.md` has the interface, and the rules with their reasons.
+
+mod check;
+mod imports;
+pub mod limits;
+mod meter;
+mod module;
+pub mod price;
+
+pub use check::BadModule;
+pub use module::{LoadError, Module, RuntimeError};
+
+use conclave_crypto::digest::Digest;
+use sha2::{Digest as _, Sha256};
+
+/// The plain SHA-256 of a module, as `sha256sum` prints it.
+#[must_use]
+pub fn digest(module: &[u8]) -> Digest {
+    Digest::from_bytes(Sha256::digest(module).into())
+}

@@ -1,0 +1,264 @@
+//! A translated module, and its runs.
+
+use crate::check::{BadModule, check};
+use crate::imports::{Arguments, Host, import, settle};
+use crate::limits;
+use crate::meter::{COUNTER, meter};
+use conclave_application::host::{
+    self, Environment, Fault, Invocation, Program, Rows, Run, Visitor,
+};
+use conclave_application::interface::{kind, status};
+use conclave_application::{Forms, Input, Refused, State, fuel};
+use conclave_crypto::mistake;
+use std::fmt::Display;
+use wasmi::{CompilationMode, Config, Engine, Extern, Instance, Store, TrapCode};
+
+/// Several times what the deepest calls of the largest functions take, so that only the depth of calls ends a recursion.
+const STACK_BYTES: usize = limits::CALL_DEPTH * limits::VALUES * 64;
+
+/// One version of an application as a module that is ready to run. Clones share its code.
+#[derive(Clone, Debug)]
+pub struct Module {
+    name: String,
+    version: u32,
+    code: wasmi::Module,
+    instance_fuel: u64,
+}
+
+/// Why bytes did not become a [`Module`].
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum LoadError {
+    /// Every replica refuses them alike.
+    #[error(transparent)]
+    Bad(#[from] BadModule),
+    /// They are a good module.
+    #[error(transparent)]
+    Runtime(#[from] RuntimeError),
+}
+
+/// A failure of this machine or its interpreter. Other replicas may not have it, so it must never become a refusal.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("the interpreter failed: {0}")]
+pub struct RuntimeError(String);
+
+#[derive(Clone, Copy)]
+enum Export {
+    Run,
+    Overflow,
+}
+
+/// How an instance ended.
+enum End {
+    Finished(u32, String),
+    Trapped(TrapCode),
+    Returned,
+}
+
+impl Module {
+    /// Checks a module and translates all of it, as this version of this application.
+    ///
+    /// # Errors
+    /// [`LoadError`].
+    pub fn load(name: &str, version: u32, bytes: &[u8]) -> Result<Self, LoadError> {
+        let outline = check(bytes)?;
+        let metered = meter(bytes, &outline).map_err(failed)?;
+        let mut config = Config::default();
+        config
+            .compilation_mode(CompilationMode::Eager)
+            .set_max_recursion_depth(limits::CALL_DEPTH)
+            .set_max_cached_stacks(1);
+        if !mistake!("module-stack-fills-first") {
+            config.set_max_stack_height(STACK_BYTES);
+        }
+        // wasmi frees code only with its engine, so each module has one.
+        let code = wasmi::Module::new(&Engine::new(&config), metered).map_err(failed)?;
+        Ok(Self { name: name.to_owned(), version, code, instance_fuel: outline.instance_fuel() })
+    }
+
+    /// The application's name.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Runs one function in a fresh instance. Also returns what the module said of a panic or a malformed input, which
+    /// the ledger does not record.
+    ///
+    /// # Errors
+    /// [`RuntimeError`].
+    pub fn run(
+        &self,
+        rows: &dyn Rows,
+        environment: Environment,
+        what: Invocation<'_>,
+    ) -> Result<(Run, String), RuntimeError> {
+        let arguments = match what {
+            Invocation::Deploy(previous, setup) => {
+                Arguments { previous, ..self.arguments(kind::DEPLOY, setup) }
+            }
+            Invocation::Call(caller, call) => {
+                Arguments { caller: Some(caller), ..self.arguments(kind::CALL, call) }
+            }
+            Invocation::Query(query) => self.arguments(kind::QUERY, query),
+            Invocation::Check => self.arguments(kind::CHECK, ""),
+        };
+        let mut remark = Ok(String::new());
+        let run = host::metered(rows, environment, arguments.input, |state| {
+            let (fault, words) = match self.instantiate(state, arguments, Export::Run) {
+                Ok(End::Finished(status::REPLY, reply)) => return Ok(reply),
+                Ok(End::Finished(status::REFUSED, reason)) => {
+                    return Err(Refused::new(reason).into());
+                }
+                Ok(End::Finished(status::MALFORMED, why)) => (Fault::Malformed, Ok(why)),
+                Ok(End::Finished(_, why)) => (Fault::Panicked, Ok(why)),
+                Ok(End::Trapped(trap)) => (Fault::Panicked, Ok(trap.to_string())),
+                Ok(End::Returned) => {
+                    (Fault::Panicked, Ok("it returned without `finish`".to_owned()))
+                }
+                Err(error) => (Fault::Panicked, Err(error)),
+            };
+            remark = words;
+            Err(fault)
+        });
+        Ok((run, remark?))
+    }
+
+    /// Samples of its inputs, if it has any to show.
+    #[must_use]
+    pub fn forms(&self) -> Option<Forms> {
+        let End::Finished(status::REPLY, json) =
+            self.ask(self.arguments(kind::FORMS, ""), Export::Run)?
+        else {
+            return None;
+        };
+        serde_json::from_str(&json).ok()
+    }
+
+    /// Its words on why this input is malformed, if it has any.
+    #[must_use]
+    pub fn explain(&self, input: Input, json: &str) -> Option<String> {
+        let arguments = self.arguments(kind::EXPLAIN + input as u32, json);
+        let End::Finished(status::MALFORMED, why) = self.ask(arguments, Export::Run)? else {
+            return None;
+        };
+        Some(why).filter(|why| !why.is_empty())
+    }
+
+    /// Whether its export `overflow` shows that it was built without checks for integer overflow.
+    #[must_use]
+    pub fn wraps_on_overflow(&self) -> bool {
+        self.code.get_export("overflow").is_some()
+            && matches!(
+                self.ask(self.arguments(kind::CHECK, ""), Export::Overflow),
+                Some(End::Returned)
+            )
+    }
+
+    fn arguments<'a>(&'a self, kind: u32, input: &'a str) -> Arguments<'a> {
+        Arguments { kind, input, name: &self.name, version: self.version, ..Arguments::default() }
+    }
+
+    /// Runs an export outside any ledger, with the fuel of a call.
+    fn ask(&self, arguments: Arguments<'_>, export: Export) -> Option<End> {
+        let nowhere = Environment {
+            height: 0,
+            time_ms: 0,
+            key_bytes_max: 0,
+            value_bytes_max: 0,
+            fuel: fuel::CALL_MAX,
+        };
+        let mut end = None;
+        host::metered(&NoRows, nowhere, "", |state| {
+            end = self.instantiate(state, arguments, export).ok();
+            Ok(String::new())
+        });
+        end
+    }
+
+    /// Makes an instance, and calls one of its exports.
+    fn instantiate(
+        &self,
+        state: &mut State<'_>,
+        arguments: Arguments<'_>,
+        export: Export,
+    ) -> Result<End, RuntimeError> {
+        if state.burn(self.instance_fuel).is_err() {
+            return Ok(End::Trapped(TrapCode::OutOfFuel));
+        }
+        let mut store = Store::new(self.code.engine(), Host::new(state, arguments));
+        store.limiter(|host| &mut host.allocator);
+        let imports = Vec::from_iter(
+            self.code.imports().map(|it| Extern::from(import(&mut store, it.name()))),
+        );
+        let instance = Instance::new(&mut store, &self.code, &imports).map_err(failed)?;
+        store.data_mut().exports =
+            instance.get_memory(&store, "memory").zip(instance.get_global(&store, COUNTER));
+        settle(&mut store);
+        let mut call = |name, parameters: &[_]| {
+            instance
+                .get_func(&store, name)
+                .map_or(Ok(()), |it| it.call(&mut store, parameters, &mut []))
+        };
+        let called = call("_initialize", &[]).and_then(|()| match export {
+            Export::Run => call("run", &[arguments.kind.cast_signed().into()]),
+            Export::Overflow => call("overflow", &[]),
+        });
+        settle(&mut store);
+        let host = store.into_data();
+        if host.allocator.has_failed {
+            return Err(failed(TrapCode::OutOfSystemMemory));
+        }
+        match (host.finished, called) {
+            (Some((status, text)), _) => Ok(End::Finished(status, text)),
+            (None, Ok(())) => Ok(End::Returned),
+            (None, Err(error)) => error
+                .as_trap_code()
+                .filter(|it| is_of_module(*it))
+                .map(End::Trapped)
+                .ok_or_else(|| failed(error)),
+        }
+    }
+}
+
+impl Program for Module {
+    fn run(&self, rows: &dyn Rows, environment: Environment, what: Invocation<'_>) -> Run {
+        Module::run(self, rows, environment, what).expect("the interpreter works").0
+    }
+}
+
+/// Whether every machine has this trap alike.
+fn is_of_module(trap: TrapCode) -> bool {
+    use TrapCode::*;
+    match trap {
+        UnreachableCodeReached
+        | MemoryOutOfBounds
+        | TableOutOfBounds
+        | IndirectCallToNull
+        | IntegerDivisionByZero
+        | IntegerOverflow
+        | BadConversionToInteger
+        | StackOverflow
+        | BadSignature => true,
+        OutOfFuel | GrowthOperationLimited | OutOfSystemMemory => false,
+    }
+}
+
+fn failed(why: impl Display) -> RuntimeError {
+    RuntimeError(why.to_string())
+}
+
+struct NoRows;
+
+impl Rows for NoRows {
+    fn get(&self, _: &[u8]) -> Result<Option<Vec<u8>>, Refused> {
+        Ok(None)
+    }
+
+    fn visit(&self, _: &[u8], _: Option<&[u8]>, _: Visitor<'_>) -> Result<(), Refused> {
+        Ok(())
+    }
+
+    fn is_organization(&self, _: &str) -> bool {
+        false
+    }
+}

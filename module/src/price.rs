@@ -1,0 +1,15 @@
+//! The fuel that a module pays beside [that of all applications](conclave_application::fuel). These numbers can change
+//! only with the cluster's version.
+
+/// Entering a function or a round of a loop. Each local and each operator outside inner loops adds one, executed or not.
+pub const ENTRY: u64 = 10;
+/// `memory.copy`, `memory.fill` and `memory.grow`, in place of one.
+pub const MEMORY_OPERATOR: u64 = 20;
+/// So many bytes cost one when they are copied, filled, or part of a segment of data.
+pub const BYTES_PER_UNIT: u64 = 8;
+/// A page of memory, initial or requested.
+pub const PAGE: u64 = 16_384;
+/// Each function, global, segment, element and table entry of an instance.
+pub const DEFINITION: u64 = 40;
+/// Calling an import. Each byte of its arguments and of its result adds one.
+pub const IMPORT: u64 = 100;
