@@ -25,6 +25,7 @@ use conclave_consensus::execution::applications::{Answer, Failure, Kind, Request
 use conclave_consensus::execution::governance::{Deployments, Operation, Reply};
 use conclave_consensus::execution::kv;
 use conclave_consensus::execution::sessions::RequestPosition;
+use serde::de::IgnoredAny;
 use std::time::{Duration, Instant};
 
 use crate::client::Client;
@@ -186,7 +187,9 @@ impl Replied<()> {
 
     fn answered(self, result: &[u8]) -> Result<Replied<String>, ApplicationError> {
         match Answer::decode(result).ok_or_else(|| ApplicationError::of_store(result))?.reply {
-            Ok(reply) => Ok(self.with(reply)),
+            Ok(reply) if serde_json::from_str::<IgnoredAny>(&reply).is_ok() => Ok(self.with(reply)),
+            // A module may reply with any text.
+            Ok(text) => Ok(self.with(serde_json::Value::from(text).to_string())),
             Err(reply) => Err(ApplicationError::Refused(self.with(reply))),
         }
     }
@@ -267,6 +270,15 @@ impl ApplicationError {
 pub(crate) fn reason(failure: &Failure) -> String {
     let Failure::Refused(text) = failure else { return failure.to_string() };
     format!("the application refused: {}", printable(text))
+}
+
+/// The same with further words of the application, which the ledger does not have.
+#[cfg(feature = "cli")]
+pub(crate) fn reason_with(failure: &Failure, words: Option<&str>) -> String {
+    let words = words.filter(|it| !it.is_empty()).map(|it| {
+        format!(": {}", printable(&it.chars().take(500).collect::<String>().replace('\n', " ")))
+    });
+    reason(failure) + &words.unwrap_or_default()
 }
 
 fn encode(input: &impl Json) -> Result<String, ClientError> {

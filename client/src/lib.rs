@@ -34,6 +34,7 @@
 
 #![warn(missing_docs)]
 
+mod advice;
 pub mod applications;
 pub mod browse;
 mod call_failure;

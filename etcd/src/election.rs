@@ -81,8 +81,9 @@ impl Gateway {
         let _waiting = self.metrics.streams.take()?;
         let CampaignRequest { name, mut lease, value } = request;
         if lease == 0 {
-let granting = self.exchange(Arc::clone(&exchange.caller), "LeaseGrant");
-            lease = self.grant(LeaseGrantRequest { ttl: DEFAULT_TTL_S, id: 0 }, &granting).await?.id;
+            let granting = self.exchange(Arc::clone(&exchange.caller), "LeaseGrant");
+            lease =
+                self.grant(LeaseGrantRequest { ttl: DEFAULT_TTL_S, id: 0 }, &granting).await?.id;
         }
         let sign = if lease < 0 { "-" } else { "" };
         let key = [&name, format!("/{sign}{:x}", lease.unsigned_abs()).as_bytes()].concat();

@@ -55,8 +55,8 @@ impl Drop for WriteLine<'_> {
     fn drop(&mut self) {
         let (outcome, position) = match self.outcome {
             WriteOutcome::Done(position) => ("done", position),
-WriteOutcome::RefusedAt(position) => ("refused", Some(position)),
-WriteOutcome::Repeated(position) => ("repeated", Some(position)),
+            WriteOutcome::RefusedAt(position) => ("refused", Some(position)),
+            WriteOutcome::Repeated(position) => ("repeated", Some(position)),
             WriteOutcome::Refused => ("refused", None),
             WriteOutcome::Unknown => ("unknown", None),
         };

@@ -1,18 +1,15 @@
-//! `conclave call`, `query` and `applications`.
+//! `conclave call` and `query`.
 
 use clap::Args;
 use conclave_config::ExitCode;
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::applications::{Failure as Reason, Kind};
-use conclave_consensus::execution::governance::Deployment;
-use serde_json::{Value, json};
 
 use super::common::json_input::read_json;
 use super::common::receipt_file::ReceiptTo;
-use super::common::{Common, close, closing};
-use super::governance::ask;
-use super::output::{Failure, Format, Table, print, print_json};
-use crate::applications::{ApplicationError, Replied};
+use super::common::{Common, close};
+use super::output::{Failure, Format, Table, print};
+use crate::applications::{ApplicationError, Replied, reason_with};
 use crate::client::Client;
 use crate::text::{printable, shown};
 
@@ -42,6 +39,9 @@ impl Invoke {
             }
             Kind::Query => receipt.beside(&client, client.query_json(&self.name, &json)).await,
         };
+        let is_malformed =
+            matches!(&result, Err(ApplicationError::Refused(it)) if it.reply == Reason::Malformed);
+        let field = if is_malformed { client.explain(kind, &self.name, &json).await } else { None };
         close(&client).await;
         let replied = match result {
             Ok(replied) => replied,
@@ -50,7 +50,10 @@ impl Invoke {
                     common.wrote_nothing();
                     receipt.write_text(refused.receipt()).await?;
                 }
-                return Err(error.into());
+                let named = field.map(|field| {
+                    Failure::new(ExitCode::Refused, reason_with(&Reason::Malformed, Some(&field)))
+                });
+                return Err(named.unwrap_or_else(|| error.into()));
             }
         };
         if kind == Kind::Call {
@@ -82,36 +85,6 @@ impl From<ApplicationError> for Failure {
             matches!(&error, ApplicationError::Refused(it) if it.reply == Reason::Unknown);
         let advice = if is_unlisted { "; `conclave applications` lists them" } else { "" };
         Self::new(error.exit_code(), format!("{error}{advice}"))
-    }
-}
-
-/// Lists the applications.
-pub(super) async fn list(common: &Common) -> Result<ExitCode, Failure> {
-    let client = common.connect()?;
-    let deployments = closing(&client, ask::applications(&client)).await?;
-    let mut table = Table::new(&["application", "version", "prefix", "state"]);
-    for (name, deployment) in &deployments.0 {
-        let version = deployment.version.map_or_else(|| "-".to_owned(), |it| it.to_string());
-        table.row([name.clone(), version, deployment.prefix.clone(), state(deployment).to_owned()]);
-    }
-    match common.format(Format::Table) {
-        Format::Json => print_json(&deployments.0.iter().map(deployment_json).collect())?,
-        Format::Simple | Format::Table => table.print()?,
-    }
-    Ok(ExitCode::Ok)
-}
-
-/// An entry of that list.
-pub(super) fn deployment_json((name, deployment): (&String, &Deployment)) -> Value {
-    let Deployment { version, prefix, .. } = deployment;
-    json!({"application": name, "version": version, "prefix": prefix, "state": state(deployment)})
-}
-
-fn state(deployment: &Deployment) -> &'static str {
-    match deployment.version {
-        None => "reserved",
-        Some(_) if deployment.suspended => "suspended",
-        Some(_) => "running",
     }
 }
 

@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 /// Each heading with its commands, in the order of `docs/reference/commands.md`.
 const GROUPS: [(&str, &[&str]); 10] = [
     ("Read and write", &["put", "get", "delete", "cas", "txn", "compact", "watch", "import"]),
-    ("Applications", &["call", "query", "applications"]),
+    ("Applications", &["call", "query", "applications", "application"]),
     ("Leases, locks and elections", &["lease", "lock", "elect", "token"]),
     ("Serve etcd's API", &["gateway"]),
     ("Inspect a cluster", &["status", "doctor", "view", "members", "organizations", "limits"]),

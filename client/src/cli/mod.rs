@@ -19,6 +19,7 @@ mod cluster;
 mod common;
 mod coordination;
 mod demo;
+mod deployments;
 #[doc(hidden)]
 pub mod for_demo;
 mod gateway;
@@ -28,6 +29,7 @@ mod help;
 pub mod import;
 mod keys;
 pub mod output;
+mod project;
 mod proofs;
 mod setup;
 mod view;
@@ -79,7 +81,9 @@ enum Command {
     /// Queries an application, which only reads its rows
     Query(application::Invoke),
     /// Lists the applications with their versions and prefixes
-    Applications,
+    Applications(deployments::List),
+    /// Makes and builds the project of an application
+    Application(project::Project),
     /// Grants, renews, revokes and inspects leases, with which keys expire
     Lease(coordination::lease::LeaseCommand),
     /// Holds a lock while a command runs, and gives the command a fencing token
@@ -218,7 +222,8 @@ fn dispatch(arguments: Arguments) -> Result<ExitCode, Failure> {
         Command::Compact(command) => common.block_on(command.run(common)),
         Command::Call(command) => common.block_on(command.run(Kind::Call, common)),
         Command::Query(command) => common.block_on(command.run(Kind::Query, common)),
-        Command::Applications => common.block_on(application::list(common)),
+        Command::Applications(command) => common.block_on(command.run(common)),
+        Command::Application(command) => command.run(common),
         Command::Lease(command) => command.run(common),
         Command::Lock(command) => command.run(common),
         Command::Elect(command) => command.run(common),

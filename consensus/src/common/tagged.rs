@@ -27,6 +27,9 @@ pub const LEASES: u8 = 5;
 /// The tag of a call or a query of an application.
 pub const APPLICATION: u8 = 6;
 
+/// The tag of a request for advice on an application. It is used in questions only, and never ordered.
+pub const ADVICE: u8 = 7;
+
 const MARK: [u8; 8] = [0xFF; 8];
 
 /// Puts the tag in front of an encoded operation or result.

@@ -63,6 +63,7 @@ class Rows:
         for _ in range(runs.number()):
             run = Application(runs.number(4), runs.optional(lambda it: it.take(32)))
             position, succeeded = (runs.number(), runs.number(4)), runs.flag()
+            _is_module, _voters, _reason = runs.flag(), runs.listed(Reader.text), runs.text()
             if succeeded and position < (block.height, request.index):
                 latest = run
         runs.end()

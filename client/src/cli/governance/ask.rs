@@ -137,7 +137,7 @@ pub(super) fn require_version(overview: &Overview, operation: &Operation) -> Res
 }
 
 /// The failure for an operation that did not take effect.
-pub(super) fn explain(error: GovernError) -> Failure {
+pub(in crate::cli) fn explain(error: GovernError) -> Failure {
     if let GovernError::Denied(denial) = &error {
         return denied(denial);
     }

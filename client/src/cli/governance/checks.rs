@@ -40,7 +40,7 @@ pub(super) fn leaver(motion: &Motion) -> Option<ReplicaId> {
         | Motion::Suspend { .. }
         | Motion::Recover { .. }
         | Motion::Compact { .. }
-        | Motion::Unassigned(_)
+        | Motion::DeployModule { .. }
         | Motion::DeployBuild { .. } => None,
     }
 }

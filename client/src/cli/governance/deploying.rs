@@ -166,7 +166,7 @@ fn judge(
             Code::Missing if is_own(id) => {
                 return Err(Failure::invalid(format!(
                     "your replica {id} lacks {wanted}, and would stop if that came into force; restart it with a program \
-                     that has it"
+                     that has it, or propose a module with --module"
                 )));
             }
             Code::Missing => warnings.push(format!("replica {id} does not have {wanted} yet")),

@@ -9,8 +9,8 @@
 //! | [`checks`] | the precautions that execution cannot take: evidence and warnings |
 //! | [`vote`]   | proposes and approves, with these precautions                             |
 //!
-//! `addresses`, `deploying`, `prefixes`, `readiness` and `repeated` have further precautions. `state_file` reads the
-//! keys of a recovery, and each of the others has a command or two.
+//! `addresses`, `deploying`, `module_file`, `prefixes`, `readiness`, `rehearsal` and `repeated` have further precautions.
+//! `state_file` reads the keys of a recovery, and each of the others has a command or two.
 
 mod addresses;
 pub(super) mod anchor;
@@ -22,11 +22,13 @@ mod deploying;
 #[cfg(test)]
 mod fixture;
 pub(crate) mod members;
+pub(super) mod module_file;
 mod prefixes;
 pub(super) mod proposals;
 pub(super) mod propose;
 mod readiness;
 pub(super) mod recover;
+mod rehearsal;
 mod repeated;
 pub(super) mod replica;
 pub(super) mod report;

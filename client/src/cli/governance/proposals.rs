@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::decision::{Decision, decide};
 use super::deploying::RowReader;
-use super::{ask, recover, report, vote};
+use super::{ask, module_file, recover, report, vote};
 use crate::cli::common::receipt_file::ReceiptTo;
 use crate::cli::common::{Common, closing};
 use crate::cli::output::{Failure, Format, print, print_json};
@@ -40,12 +40,15 @@ pub(in crate::cli) struct Proposals {
 pub(in crate::cli) struct Approve {
     /// The proposal's id, or its first digits
     id: String,
-    /// Votes even while another voter is unfit, or for an address, prefix or limit that looks wrong
+    /// Votes even while another voter is unfit, or for an address, prefix, limit or deployment that looks wrong
     #[arg(long)]
     force: bool,
     /// For a recovery, your own copy of the keys, which has to be the proposed one
     #[arg(long, value_name = "FILE")]
     state: Option<PathBuf>,
+    /// For the deployment of a module, your own build of it, which has to be the proposed one
+    #[arg(long, value_name = "FILE")]
+    module: Option<PathBuf>,
     #[command(flatten)]
     rows: RowReader,
     #[command(flatten)]
@@ -134,6 +137,7 @@ impl Approve {
         decide(common, &self.receipt, async |client, overview| {
             let proposal = ask::open_proposal(overview, &self.id)?;
             recover::compare(client, overview, &proposal.motion, self.state.as_deref()).await?;
+            module_file::compare(&proposal.motion, self.module.clone()).await?;
             let vote = vote::approval(client, overview, proposal, self.force).await?;
             self.rows.show(vote.taken_over.as_deref(), common).await?;
             Ok(Decision::of_vote(vote, proposal.motion.to_string()))

@@ -157,16 +157,22 @@ struct Owner {
 struct DeployVersion {
     /// The application's name
     name: String,
-    /// The version, which the programs of the replicas have to contain
+    /// Its version
     #[arg(value_name = "VERSION")]
     number: u32,
+    /// Its WebAssembly module [default: native code in the programs of the replicas]
+    #[arg(long, value_name = "FILE")]
+    module: Option<PathBuf>,
+    /// Proposes even a deployment that would fail on the present rows
+    #[arg(long)]
+    force: bool,
     /// The input of the application's `deploy`; - reads it from standard input
     #[arg(long, default_value = "null", allow_negative_numbers = true, value_name = "JSON")]
     setup: String,
     /// The prefix of its keys, which ends in / [default: its present one, or NAME/]
     #[arg(long)]
     prefix: Option<String>,
-    /// Does not wait for the vote of this replica, which stops if it lacks the code; repeat it for several
+    /// Does not wait for the vote of this replica, which stops if it lacks native code; repeat it for several
     #[arg(long, value_name = "ID")]
     without: Vec<u16>,
     #[command(flatten)]
@@ -232,11 +238,12 @@ impl Propose {
             | Subject::Resume(Suspension { receipt, .. }) => (receipt, None, false),
             Subject::Deploy(deploy) => {
                 (rows, keeps_prefix) = (deploy.rows, deploy.prefix.is_none());
-                (deploy.receipt, None, false)
+                (deploy.receipt, deploy.module, deploy.force)
             }
         };
+        let what = if motion.deployment().is_some() { "module" } else { "evidence" };
         let evidence = match evidence {
-            Some(path) => Some(read_file("evidence", path).await?),
+            Some(path) => Some(read_file(what, path).await?),
             None => None,
         };
         decide(common, &receipt, async |client, overview| {
@@ -246,7 +253,12 @@ impl Propose {
             {
                 deploy.prefix = known.prefix;
             }
-            let motion = deploying::with_digest(client, overview, motion).await?;
+            let motion = match (motion, &evidence) {
+                (Motion::Deploy(deploy), Some(module)) => {
+                    Motion::DeployModule { deploy, digest: conclave_module::digest(module) }
+                }
+                (motion, _) => deploying::with_digest(client, overview, motion).await?,
+            };
             let subject = motion.to_string();
             let vote = vote::proposal(client, overview, (motion, evidence), force).await?;
             rows.show(vote.taken_over.as_deref(), common).await?;

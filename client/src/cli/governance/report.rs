@@ -87,7 +87,7 @@ pub(in crate::cli) fn open(
         id: proposal.id,
         motion: proposal.motion.to_string(),
         proposed_by: those(&|id| state.owner_of(id) == Some(proposal.proposer)),
-        has_evidence: proposal.has_evidence,
+        has_evidence: proposal.has_evidence && proposal.motion.module().is_none(),
         next_n: next.n(),
         next_f: next.f(),
         quorum: state.votes_needed(proposal, voters, sizes(genesis, overview).quorum()),

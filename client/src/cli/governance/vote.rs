@@ -9,7 +9,10 @@ use conclave_consensus::execution::governance::{
     EVIDENCE_BYTES_MAX, Motion, Operation, Overview, Proposal, Reply,
 };
 
-use super::{addresses, ask, checks, deploying, prefixes, readiness, repeated, report};
+use super::{
+    addresses, ask, checks, deploying, module_file, prefixes, readiness, rehearsal, repeated,
+    report,
+};
 use crate::cli::common::require_proofs;
 use crate::cli::output::Failure;
 use crate::client::Client;
@@ -32,9 +35,9 @@ pub(in crate::cli) async fn proposal(
     (motion, evidence): (Motion, Option<Vec<u8>>),
     force: bool,
 ) -> Result<Vote, Failure> {
-    let proven = evidence.as_ref().map(|bytes| verify(client, &motion, bytes)).transpose()?;
+    let proven = proven(client, &motion, evidence.as_deref())?;
     repeated::refuse(overview, &motion)?;
-    let mut warnings = check(client, overview, &motion, force).await?;
+    let mut warnings = check(client, overview, (&motion, evidence.as_deref()), force).await?;
     if let Some(same) = overview.governance.proposals.iter().find(|it| it.motion == motion) {
         let id = report::short(&same.id);
         warnings.push(format!("proposal {id} asks for the same already; withdraw one of the two, or they split the votes"));
@@ -55,18 +58,24 @@ pub(in crate::cli) async fn approval(
     proposal: &Proposal,
     force: bool,
 ) -> Result<Vote, Failure> {
-    let mut proven = None;
+    let mut evidence = None;
     if proposal.has_evidence {
         let reply = ask::send(client, &Operation::ShowEvidence(proposal.id)).await?.reply;
         let Reply::Evidence(bytes) = reply else { return Err(ask::unexpected()) };
-        proven = Some(verify(client, &proposal.motion, &bytes)?);
+        evidence = Some(bytes);
     }
-    let warnings = check(client, overview, &proposal.motion, force).await?;
+    let proven = proven(client, &proposal.motion, evidence.as_deref())?;
+    let warnings = check(client, overview, (&proposal.motion, evidence.as_deref()), force).await?;
     let taken_over = deploying::taken_over(client, &proposal.motion).await?;
     Ok(Vote { operation: Operation::Approve(proposal.id), proven, warnings, taken_over })
 }
 
-fn verify(client: &Client, motion: &Motion, evidence: &[u8]) -> Result<Proven, Failure> {
+fn proven(
+    client: &Client,
+    motion: &Motion,
+    evidence: Option<&[u8]>,
+) -> Result<Option<Proven>, Failure> {
+    let Some(evidence) = evidence.filter(|_| motion.module().is_none()) else { return Ok(None) };
     require_proofs(client.genesis(), "evidence")?;
     if evidence.len() > EVIDENCE_BYTES_MAX {
         return Err(Failure::invalid(format!(
@@ -74,14 +83,14 @@ fn verify(client: &Client, motion: &Motion, evidence: &[u8]) -> Result<Proven, F
              the other owners"
         )));
     }
-    checks::verify_evidence(client.genesis(), motion, evidence)
+    checks::verify_evidence(client.genesis(), motion, evidence).map(Some)
 }
 
 /// Returns the warnings for a motion, unless a risk or missing code forbids it.
 async fn check(
     client: &Client,
     overview: &Overview,
-    motion: &Motion,
+    (motion, evidence): (&Motion, Option<&[u8]>),
     force: bool,
 ) -> Result<Vec<String>, Failure> {
     if motion.owner_join().is_some_and(Join::is_for_owner)
@@ -96,8 +105,15 @@ async fn check(
     if !force {
         warnings.extend(refuse_risks(client, overview, motion).await?);
     }
-    if let Some(deployment) = motion.deployment() {
-        warnings.extend(deploying::require_code(client, overview, deployment).await?);
+    let Some((deploy, digest)) = motion.deployment() else { return Ok(warnings) };
+    let load =
+        |_| module_file::load(&deploy.application, deploy.version, evidence.unwrap_or_default());
+    let module = motion.module().map(load).transpose()?;
+    if module.is_none() {
+        warnings.extend(deploying::require_code(client, overview, (deploy, digest)).await?);
+    }
+    if !force {
+        warnings.extend(rehearsal::rehearse(client, overview, deploy, module).await?);
     }
     Ok(warnings)
 }

@@ -98,6 +98,9 @@ pub enum Failure {
     /// A call with the same idempotency key and another input has run there.
     #[error("the idempotency key was used with another input, in request {} of block {}", .0.index, .0.height)]
     KeyReused(RequestPosition),
+    /// The module of a deployment is malformed, or beyond the limits.
+    #[error("the module is not one that replicas accept")]
+    BadModule,
 }
 
 impl<'a> Request<'a> {

@@ -1,7 +1,7 @@
 //! Users' own applications, as a replica runs them.
 //!
-//! An application is native code behind the interface of `conclave_application`. A proposal gives it a prefix of the
-//! store and puts one of its versions into force ([`Deployments`](super::governance::Deployments)). From then on only
+//! An application is a WebAssembly module or native code, behind the interface of `conclave_application`. A proposal gives
+//! it a prefix of the store and puts one of its versions into force ([`Deployments`](super::governance::Deployments)). From then on only
 //! that code writes there: `guard` refuses every other request that would.
 //!
 //! A client's [`Request`] is a call or a query. `running` executes it on the rows under the prefix, and writes the
@@ -11,6 +11,7 @@
 //! `docs/internals/application-rules.md` has the rules and their reasons, and `registry/tests/applications.rs` their tests.
 
 mod activity;
+mod advice;
 mod builds;
 mod fuel;
 mod guard;
@@ -19,6 +20,7 @@ mod message;
 mod running;
 
 pub use activity::{Activity, Running};
+pub use advice::{Advice, Inquiry};
 pub use builds::Build;
 pub(crate) use fuel::BlockFuel;
 pub use fuel::ORGANIZATION_FUEL_MAX;
@@ -26,7 +28,7 @@ pub(crate) use guard::refusal_of_trespass;
 pub use idempotency::IDEMPOTENCY_MS;
 pub(crate) use idempotency::KeyedCall;
 pub use message::{Answer, Failure, Kind, Request, Write};
-pub(crate) use running::{Site, caller};
+pub(crate) use running::{Program, Site, caller, interpreter_failed};
 
 use crate::common::types::Sequence;
 use conclave_application::Applications;

@@ -7,9 +7,12 @@ use crate::execution::governance::Governance;
 use crate::execution::kv::{Row, Writer, prefix_end};
 use crate::execution::state_machine::StateView;
 use crate::execution::storage::{StorageError, Table, TableReader};
-use conclave_application::host::{Code, Environment, Fault, Invocation, Rows, Visitor, Writes};
+use conclave_application::host::{
+    Code, Environment, Fault, Invocation, Rows, Run, Visitor, Writes,
+};
 use conclave_application::{Caller, Refused, fuel};
 use conclave_crypto::{mistake, reached};
+use conclave_module::Module;
 use std::cell::{Cell, OnceCell};
 use std::ops::ControlFlow;
 
@@ -22,6 +25,13 @@ pub(crate) struct Site<'a> {
     pub(crate) limits: &'a Limits,
     pub(crate) governance: Option<&'a Governance>,
     pub(crate) activity: &'a Activity,
+}
+
+/// The code of a version.
+#[derive(Clone, Copy)]
+pub(crate) enum Program<'a> {
+    Native(&'a Code),
+    Module(&'a Module),
 }
 
 /// The rows under one prefix. The application never gets the view, which also reaches sessions and the registry.
@@ -39,17 +49,11 @@ impl Site<'_> {
     pub(crate) fn run(
         &self,
         view: &mut dyn StateView,
-        code: &Code,
+        program: Program<'_>,
         invocation: Invocation<'_>,
     ) -> Result<(Answer, u64), StorageError> {
-        let Self { height, client, .. } = *self;
-        let running = Running { application: code.name, version: code.version, height, client };
-        let (error, is_reading) = (OnceCell::new(), Cell::new(false));
-        let rows = Prefixed { view: &*view, site: self, error, is_reading };
-        let environment = self.environment(invocation);
-        let run = self.activity.during(running, || code.run(&rows, environment, invocation));
-        rows.finish()?;
-        let reply = run.reply.map_err(failure);
+        let run = self.try_out(&*view, program, invocation)?;
+        let reply = run.reply.map_err(Failure::from);
         let mut writes = Vec::new();
         if is_applied(&reply) {
             writes = self.apply(view, run.writes)?;
@@ -58,6 +62,41 @@ impl Site<'_> {
             writes.clear();
         }
         Ok((Answer { writes, reply }, run.fuel))
+    }
+
+    /// Runs one function of an application, and changes nothing.
+    pub(crate) fn try_out(
+        &self,
+        view: &dyn TableReader,
+        program: Program<'_>,
+        invocation: Invocation<'_>,
+    ) -> Result<Run, StorageError> {
+        let environment = self.environment(invocation);
+        self.with_rows(view, |rows| match program {
+            Program::Native(code) => {
+                let Self { height, client, .. } = *self;
+                let running =
+                    Running { application: code.name, version: code.version, height, client };
+                Ok(self.activity.during(running, || code.run(rows, environment, invocation)))
+            }
+            // Its fuel ends it, so no watchdog has to know of it.
+            Program::Module(module) => module
+                .run(rows, environment, invocation)
+                .map(|(run, _)| run)
+                .map_err(|error| interpreter_failed(module.name(), &error)),
+        })?
+    }
+
+    /// Lets a function read the rows under the prefix.
+    pub(crate) fn with_rows<T>(
+        &self,
+        view: &dyn TableReader,
+        read: impl FnOnce(&dyn Rows) -> T,
+    ) -> Result<T, StorageError> {
+        let rows =
+            Prefixed { view, site: self, error: OnceCell::new(), is_reading: Cell::new(false) };
+        let result = read(&rows);
+        rows.finish().map(|()| result)
     }
 
     fn environment(&self, invocation: Invocation<'_>) -> Environment {
@@ -179,17 +218,28 @@ fn is_applied(reply: &Result<String, Failure>) -> bool {
     }
 }
 
-fn failure(fault: Fault) -> Failure {
-    match fault {
-        Fault::Refused(refused) => Failure::Refused(refused.reason().to_owned()),
-        Fault::Malformed => Failure::Malformed,
-        Fault::Panicked => {
-            reached!("an application panics");
-            Failure::Panicked
-        }
-        Fault::OutOfFuel => {
-            reached!("an application runs out of fuel");
-            Failure::OutOfFuel
+/// Stops the replica as a failed disk does, since its peers may execute what it cannot.
+pub(crate) fn interpreter_failed(application: &str, error: &dyn std::error::Error) -> StorageError {
+    StorageError {
+        operation: "execution",
+        location: format!("the module of {application}"),
+        reason: error.to_string(),
+    }
+}
+
+impl From<Fault> for Failure {
+    fn from(fault: Fault) -> Self {
+        match fault {
+            Fault::Refused(refused) => Failure::Refused(refused.reason().to_owned()),
+            Fault::Malformed => Failure::Malformed,
+            Fault::Panicked => {
+                reached!("an application panics");
+                Failure::Panicked
+            }
+            Fault::OutOfFuel => {
+                reached!("an application runs out of fuel");
+                Failure::OutOfFuel
+            }
         }
     }
 }

@@ -5,7 +5,8 @@ use super::leases::LeaseChanges;
 use crate::common::types::{ClientId, Sequence, Timestamp};
 use crate::common::version::ClusterVersion;
 use crate::execution::applications::{
-    Activity, Answer, BlockFuel, Build, Failure, KeyedCall, Kind, Request, Site, Version, caller,
+    Activity, Answer, BlockFuel, Build, Failure, KeyedCall, Kind, Program, Request, Site, Version,
+    caller, interpreter_failed,
 };
 use crate::execution::governance::{Deploy, Operation, Reply};
 use crate::execution::kv::ANSWER_BYTES_MAX;
@@ -13,11 +14,12 @@ use crate::execution::overlay::BlockView;
 use crate::execution::registry::Registry;
 use crate::execution::sessions::{RequestPosition, SessionTable};
 use crate::execution::state_machine::{Context, StateMachine};
-use crate::execution::storage::{Storage, StorageError};
+use crate::execution::storage::{Storage, StorageError, TableReader};
 use conclave_application::Applications;
 use conclave_application::host::Invocation;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::{mistake, reached};
+use conclave_module::{LoadError, Module};
 use std::sync::Arc;
 
 impl<S: Storage, M: StateMachine> Executor<S, M> {
@@ -49,8 +51,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         let (block, nobody) =
             ((self.tip.height, self.tip.timestamp), ClientId::from_bytes([0; 32]));
         for (name, deployment) in &self.registry.deployments().0 {
-            let code = deployment.version.and_then(|it| self.applications.find(name, it));
-            let Some(code) = code else { continue };
+            let Some(code) = self.program_in_force(&*self.storage, name)? else { continue };
             let site = self.site(&deployment.prefix, block, nobody);
             let (answer, _) =
                 site.run(&mut BlockView::new(&*self.storage), code, Invocation::Check)?;
@@ -119,8 +120,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
             return fail(Failure::Unknown);
         };
         // The version in force is in the table: `absent_version` was asked before the block or the read.
-        let Some(code) = deployment.version.and_then(|it| self.applications.find(application, it))
-        else {
+        let Some(code) = self.program_in_force(&*view, application)? else {
             return fail(Failure::Unknown);
         };
         if deployment.suspended && !mistake!("suspended-application-runs") {
@@ -153,27 +153,102 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         let Some((proposal, deploy, digest)) = self.approved_deployment(&reply) else {
             return Ok(reply);
         };
-        let Deploy { application, version, prefix, setup, .. } = &deploy;
+        let (mut ran, vote) = (Some(position), (owner, timestamp));
+        let answer = if self.registry.finds_foreign_keys(&*view, &deploy)? {
+            ran = None;
+            Failure::PrefixHasKeys.into()
+        } else if let Some(bytes) = self.registry.proposed_module(&*view, &proposal)? {
+            self.deploy_module(view, &deploy, bytes, vote)?
+        } else {
+            self.deploy_native(view, &deploy, digest, vote)?
+        };
+        self.registry.conclude_deployment(
+            view,
+            timestamp,
+            proposal,
+            (ran, answer.reply.as_ref().err()),
+        );
+        Ok(Reply::Deployed { proposal, answer })
+    }
+
+    /// Only the last vote checks and translates a module, so that no single owner can keep the replicas busy with that.
+    fn deploy_module(
+        &mut self,
+        view: &mut BlockView<'_, S>,
+        deploy: &Deploy,
+        bytes: Vec<u8>,
+        vote: (ClientId, Timestamp),
+    ) -> Result<Answer, StorageError> {
+        let module = match Module::load(&deploy.application, deploy.version, &bytes) {
+            Ok(module) => module,
+            Err(LoadError::Bad(_)) if !mistake!("bad-module-stops-replicas") => {
+                return Ok(Failure::BadModule.into());
+            }
+            Err(error) => return Err(interpreter_failed(&deploy.application, &error)),
+        };
+        let answer = self.run_deploy(view, deploy, Program::Module(&module), vote)?;
+        if answer.reply.is_ok() {
+            self.registry.set_module(view, &deploy.application, module, bytes);
+        }
+        Ok(answer)
+    }
+
+    fn deploy_native(
+        &mut self,
+        view: &mut BlockView<'_, S>,
+        deploy: &Deploy,
+        digest: Option<Digest>,
+        vote: (ClientId, Timestamp),
+    ) -> Result<Answer, StorageError> {
+        let Deploy { application, version, .. } = deploy;
         let needed = Version { application: application.clone(), number: *version };
         let is_other = self.is_other_build(application, *version, digest);
         let code = self.applications.find(application, *version).copied();
-        let mut ran = None;
-        let answer = if self.registry.finds_foreign_keys(&*view, &deploy)? {
-            Failure::PrefixHasKeys.into()
-        } else if let Some(code) = code.filter(|_| !is_other || self.builds.are_accepted) {
-            ran = Some(position);
-            self.note_other_build(is_other.then_some(needed));
-            reached!("an application is deployed");
-            let previous = self.registry.deployments().0.get(application).and_then(|it| it.version);
-            let site = self.site(prefix, (self.tip.height.next(), timestamp), owner);
-            site.run(view, &code, Invocation::Deploy(previous, setup))?.0
-        } else {
+        let Some(code) = code.filter(|_| !is_other || self.builds.are_accepted) else {
             // The block is abandoned, so nobody sees this answer.
             self.note_lacking(Some(needed));
-            Answer::from(Failure::Unknown)
+            return Ok(Failure::Unknown.into());
         };
-        self.registry.conclude_deployment(view, timestamp, proposal, (ran, answer.reply.is_ok()));
-        Ok(Reply::Deployed { proposal, answer })
+        self.note_other_build(is_other.then_some(needed));
+        let answer = self.run_deploy(view, deploy, Program::Native(&code), vote)?;
+        if answer.reply.is_ok() {
+            self.registry.remove_module(view, application);
+        }
+        Ok(answer)
+    }
+
+    fn run_deploy(
+        &self,
+        view: &mut BlockView<'_, S>,
+        deploy: &Deploy,
+        program: Program<'_>,
+        (owner, timestamp): (ClientId, Timestamp),
+    ) -> Result<Answer, StorageError> {
+        reached!("an application is deployed");
+        let previous =
+            self.registry.deployments().0.get(&deploy.application).and_then(|it| it.version);
+        let site = self.site(&deploy.prefix, (self.tip.height.next(), timestamp), owner);
+        Ok(site.run(view, program, Invocation::Deploy(previous, &deploy.setup))?.0)
+    }
+
+    /// The code of an application's version in force. A module overrides native code of the same version, which would
+    /// use less fuel than on the other replicas.
+    pub(super) fn program_in_force(
+        &self,
+        view: &dyn TableReader,
+        name: &str,
+    ) -> Result<Option<Program<'_>>, StorageError> {
+        let Some(version) = self.registry.deployments().0.get(name).and_then(|it| it.version)
+        else {
+            return Ok(None);
+        };
+        let native = self.applications.find(name, version).map(Program::Native);
+        let module = self.registry.module(view, name, version)?.map(Program::Module);
+        Ok(if mistake!("native-code-overrides-module") {
+            native.or(module)
+        } else {
+            module.or(native)
+        })
     }
 
     /// A version that is in force and not in this program, as after a state transfer or a restart with another program.
@@ -181,7 +256,8 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
     pub fn absent_version(&self) -> Option<Version> {
         let absent = self.registry.deployments().0.iter().find_map(|(name, deployment)| {
             let number = deployment.version?;
-            let is_absent = self.applications.find(name, number).is_none();
+            let is_absent =
+                !self.registry.has_module(name) && self.applications.find(name, number).is_none();
             is_absent.then(|| Version { application: name.clone(), number })
         });
         absent.or_else(|| self.other_build_in_force().filter(|_| !self.builds.are_accepted))
@@ -210,7 +286,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         Some((*proposal, deploy.clone(), digest))
     }
 
-    fn site<'a>(
+    pub(super) fn site<'a>(
         &'a self,
         prefix: &'a str,
         (height, timestamp): (Sequence, Timestamp),

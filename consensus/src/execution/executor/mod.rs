@@ -13,6 +13,7 @@
 //! An installed state counts as a checkpoint. Where replicas do not lie it may be that of any block, and its receiver
 //! may then honour other marks than its peers, until the next multiple of K. Headers and states do not depend on that.
 
+mod advising;
 mod anchoring;
 mod answer_budget;
 mod applications;

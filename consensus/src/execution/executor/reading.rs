@@ -6,7 +6,7 @@ use crate::common::authorize;
 use crate::common::outcome::{Found, State};
 use crate::common::types::ClientId;
 use crate::common::wire;
-use crate::execution::applications::{Kind, Request};
+use crate::execution::applications::{Inquiry, Kind, Request};
 use crate::execution::governance::Operation;
 use crate::execution::kv::call::{Call, CallError, Reply};
 use crate::execution::kv::{Answer, BlockBudget, is_refused_by_full_block};
@@ -14,6 +14,7 @@ use crate::execution::overlay::BlockView;
 use crate::execution::sessions::RequestPosition;
 use crate::execution::state_machine::{Context, StateMachine};
 use crate::execution::storage::{Storage, StorageError};
+use conclave_application::fuel::CALL_MAX;
 
 impl<S: Storage, M: StateMachine> Executor<S, M> {
     /// Runs a read-only transaction or call, a query of an application, or a read of governance, at the tip.
@@ -41,11 +42,18 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         let found = |answer| Found::State(State { height, timestamp, answer });
         if self.is_governance(operations) {
             return Ok(match Operation::decode(operations) {
-                Some(operation) if operation.is_read() => {
+                Some(operation)
+                    if operation.is_read() && self.configuration().has(operation.since()) =>
+                {
                     found(bounded(&self.registry.show(&*self.storage, &operation)?))
                 }
                 Some(_) | None => Found::NotReadOnly,
             });
+        }
+        if let Some(inquiry) = Inquiry::decode(operations) {
+            // It may take as long as the longest query, and gives way like one.
+            *fuel += CALL_MAX;
+            return Ok(found(self.advise((*client, &sender), inquiry)?.encode()));
         }
         let client = match authorize::transaction(&sender) {
             Ok(client) => client,

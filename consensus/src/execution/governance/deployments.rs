@@ -42,12 +42,18 @@ pub struct Deploy {
 pub struct DeployRun {
     /// The version.
     pub version: u32,
-    /// The digest of its source, if the motion named one.
+    /// The module's SHA-256, or the digest of its source if the motion named one.
     pub digest: Option<Digest>,
     /// The last vote. For a version that was in force at the switch, index 0 of the switch's block.
     pub position: RequestPosition,
     /// Whether the version came into force.
     pub succeeded: bool,
+    /// Whether it is a module.
+    pub is_module: bool,
+    /// The organization of each voter whose owner approved it; empty for a version that was in force at the switch.
+    pub approved_by: Vec<String>,
+    /// Why it failed, in the words of a receipt; empty if it succeeded.
+    pub reason: String,
 }
 
 impl Deployments {

@@ -9,6 +9,7 @@ use crate::common::types::{ClientId, ReplicaId};
 use crate::common::version::ClusterVersion;
 use crate::common::{tagged, wire};
 use conclave_crypto::digest::Digest;
+use conclave_crypto::mistake;
 use conclave_crypto::signature::Signed;
 use serde::{Deserialize, Serialize};
 
@@ -22,7 +23,7 @@ pub enum Operation {
         /// The decision that is asked for.
         motion: Motion,
         /// An evidence file against the replica that the motion removes, or nothing. Execution only keeps it: each
-        /// owner verifies it before voting.
+        /// owner verifies it before voting. A [`Motion::DeployModule`] has its module here.
         #[serde(with = "serde_bytes")]
         evidence: Vec<u8>,
     },
@@ -78,20 +79,14 @@ pub enum Operation {
     },
     /// Reads the applications.
     ListApplications,
-    /// No operation has this number yet, and no bytes decode as it.
-    #[doc(hidden)]
-    Unassigned(Unassigned),
+    /// Reads each deployment of this application; from cluster version 3 on.
+    ListDeployRuns(String),
     /// An owner adds [anchors](crate::execution::anchors) for blocks from before cluster version 3. The headers are
     /// consecutive, the lowest first, and end with that of the lowest anchor.
     Anchor(Vec<BlockHeader>),
     /// An owner submits the next part of the state that a [`Motion::Recover`] has decided.
     Recover(RecoveryPart),
 }
-
-/// The content of a variant that only keeps its number free.
-#[doc(hidden)]
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Unassigned {}
 
 impl Operation {
     /// The operations of a request that carries this.
@@ -117,9 +112,15 @@ impl Operation {
                     | Motion::Compact { .. },
                 ..
             } | Self::Anchor(_)
+                | Self::ListDeployRuns(_)
                 | Self::Recover(_)
         );
-        if is_new { ClusterVersion::THIRD } else { ClusterVersion::GOVERNED }
+        let is_module = matches!(self, Self::Propose { motion, .. } if motion.module().is_some());
+        if is_new || (is_module && !mistake!("module-before-switch")) {
+            ClusterVersion::THIRD
+        } else {
+            ClusterVersion::GOVERNED
+        }
     }
 
     /// Whether it changes nothing, and so need not be ordered.
@@ -127,7 +128,11 @@ impl Operation {
     pub fn is_read(&self) -> bool {
         matches!(
             self,
-            Self::Show | Self::ShowEvidence(_) | Self::ListClients { .. } | Self::ListApplications
+            Self::Show
+                | Self::ShowEvidence(_)
+                | Self::ListClients { .. }
+                | Self::ListApplications
+                | Self::ListDeployRuns(_)
         )
     }
 }
@@ -212,9 +217,13 @@ pub enum Motion {
         /// Whether its calls and queries are refused from now on.
         suspended: bool,
     },
-    /// No motion has this number yet, and no bytes decode as it.
-    #[doc(hidden)]
-    Unassigned(Unassigned),
+    /// As [`Self::Deploy`], for the WebAssembly module that is the proposal's evidence; from cluster version 3 on.
+    DeployModule {
+        /// The deployment.
+        deploy: Deploy,
+        /// The module's SHA-256.
+        digest: Digest,
+    },
     /// As [`Self::Deploy`], for one build of the version; from cluster version 3 on.
     DeployBuild {
         /// The deployment.
@@ -257,17 +266,25 @@ impl Motion {
             | Self::Suspend { .. }
             | Self::Recover { .. }
             | Self::Compact { .. }
-            | Self::Unassigned(_)
+            | Self::DeployModule { .. }
             | Self::DeployBuild { .. } => None,
         }
     }
 
-    /// The deployment that it asks for, with the digest of the source if it names one.
+    /// The SHA-256 of the module that it deploys.
+    #[must_use]
+    pub fn module(&self) -> Option<Digest> {
+        if let Self::DeployModule { digest, .. } = self { Some(*digest) } else { None }
+    }
+
+    /// The deployment that it asks for, with the digest of the source or the module if it names one.
     #[must_use]
     pub fn deployment(&self) -> Option<(&Deploy, Option<Digest>)> {
         match self {
             Self::Deploy(deploy) => Some((deploy, None)),
-            Self::DeployBuild { deploy, digest } => Some((deploy, Some(*digest))),
+            Self::DeployBuild { deploy, digest } | Self::DeployModule { deploy, digest } => {
+                Some((deploy, Some(*digest)))
+            }
             Self::AddReplica { .. }
             | Self::RemoveReplica { .. }
             | Self::SetOrganization { .. }
@@ -277,8 +294,7 @@ impl Motion {
             | Self::ReservePrefix { .. }
             | Self::Suspend { .. }
             | Self::Recover { .. }
-            | Self::Compact { .. }
-            | Self::Unassigned(_) => None,
+            | Self::Compact { .. } => None,
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The results of governance operations.
 
 use super::denial::Denial;
-use super::deployments::Deployments;
+use super::deployments::{DeployRun, Deployments};
 use super::state::Governance;
 use crate::common::configuration::Configuration;
 use crate::common::membership::{ClientEntry, Member};
@@ -56,6 +56,8 @@ pub enum Reply {
         /// The ascending indices of the rows whose keys existed, or belong to a deployed application.
         left_out: Vec<u32>,
     },
+    /// The deployments of an application, the oldest first.
+    DeployRuns(Vec<DeployRun>),
 }
 
 impl Reply {

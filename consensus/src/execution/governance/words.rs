@@ -20,7 +20,9 @@ impl Display for Operation {
                 write!(f, "name {} as this replica's owner (notice {number})", Key(&owner.value))
             }
             Self::Notice(Notice::Ready) => f.write_str("report that this replica is ready to vote"),
-            Self::Propose { motion, evidence } if evidence.is_empty() => {
+            Self::Propose { motion, evidence }
+                if evidence.is_empty() || motion.module().is_some() =>
+            {
                 write!(f, "propose to {motion}")
             }
             Self::Propose { motion, evidence } => {
@@ -58,7 +60,9 @@ impl Display for Operation {
             Self::ListClients { after: None } => f.write_str("list the clients"),
             Self::ListClients { after: Some(key) } => write!(f, "list the clients after {key}"),
             Self::ListApplications => f.write_str("list the applications"),
-            Self::Unassigned(never) => match *never {},
+            Self::ListDeployRuns(name) => {
+                write!(f, "list the deployments of {}", Quoted(name.as_bytes()))
+            }
             Self::Anchor(headers) => write!(f, "anchor {} earlier headers", headers.len()),
             Self::Recover(part) => write!(f, "recover {} rows", part.rows.len()),
         }
@@ -116,8 +120,12 @@ impl Display for Motion {
                 let verb = if *suspended { "suspend" } else { "resume" };
                 write!(f, "{verb} the application {}", Quoted(application.as_bytes()))
             }
-            Self::Unassigned(never) => match *never {},
-            Self::DeployBuild { deploy, digest } => deploy.describe(f, Some(digest)),
+            Self::DeployModule { deploy, digest } => {
+                deploy.describe(f, Some(("module with the SHA-256", digest)))
+            }
+            Self::DeployBuild { deploy, digest } => {
+                deploy.describe(f, Some(("source with the digest", digest)))
+            }
             Self::Recover { state, keys } => {
                 write!(f, "recover {keys} keys of an earlier cluster, with the digest {state}")
             }
@@ -133,14 +141,14 @@ impl Display for Deploy {
 }
 
 impl Deploy {
-    fn describe(&self, f: &mut Formatter<'_>, digest: Option<&Digest>) -> fmt::Result {
+    fn describe(&self, f: &mut Formatter<'_>, code: Option<(&str, &Digest)>) -> fmt::Result {
         let Self { application, version, prefix, setup, without } = self;
         let (application, prefix) = (Quoted(application.as_bytes()), Quoted(prefix.as_bytes()));
         write!(
             f,
             "deploy version {version} of the application {application} under the prefix {prefix}"
         )?;
-        digest.map_or(Ok(()), |digest| write!(f, ", from the source with the digest {digest}"))?;
+        code.map_or(Ok(()), |(what, digest)| write!(f, ", from the {what} {digest}"))?;
         for (index, replica) in without.iter().take(REPLICAS_MAX).enumerate() {
             write!(f, "{} replica {replica}", if index == 0 { ", without" } else { " and" })?;
         }
@@ -204,6 +212,7 @@ impl Display for Reply {
             Self::Evidence(bytes) => write!(f, "{} bytes of evidence", bytes.len()),
             Self::Clients { clients, .. } => write!(f, "clients listed: {}", clients.len()),
             Self::Applications(listed) => write!(f, "applications listed: {}", listed.0.len()),
+            Self::DeployRuns(runs) => write!(f, "{} deployments", runs.len()),
             Self::Recovered { proposal, left_out } => {
                 write!(f, "recovered by proposal {proposal}; rows left out: {}", left_out.len())
             }

@@ -5,6 +5,7 @@ use super::{APPLICATIONS, DEPLOYED, Registry, parse, row_key};
 use crate::common::types::{Sequence, Timestamp};
 use crate::common::version::ClusterVersion;
 use crate::common::wire;
+use crate::execution::applications::Failure;
 use crate::execution::governance::{
     APPLICATIONS_MAX, Closing, Denial, Deploy, DeployRun, Deployment, Deployments, SETUP_BYTES_MAX,
 };
@@ -31,9 +32,13 @@ impl Registry {
         self.runs.get(application).map_or(&[], Vec::as_slice)
     }
 
-    /// The digest of the source of this application's version in force, if its motion named one.
+    /// The digest of the source of this application's version in force, if that is native and its motion named one.
     pub(crate) fn digest_in_force(&self, application: &str) -> Option<Digest> {
-        self.deploy_runs(application).iter().rfind(|run| run.succeeded)?.digest
+        self.deploy_runs(application)
+            .iter()
+            .rfind(|run| run.succeeded)
+            .filter(|run| !run.is_module)?
+            .digest
     }
 
     /// Records the versions that are in force at the switch to version 3. They get no digest, since the replicas' builds
@@ -42,7 +47,15 @@ impl Registry {
         let position = RequestPosition { height, index: 0 };
         for (name, deployment) in &self.deployments.0 {
             let Some(version) = deployment.version else { continue };
-            let run = DeployRun { version, digest: None, position, succeeded: true };
+            let run = DeployRun {
+                version,
+                digest: None,
+                position,
+                succeeded: true,
+                is_module: false,
+                approved_by: Vec::new(),
+                reason: String::new(),
+            };
             record_run(&mut self.runs, view, name, run);
         }
     }
@@ -80,14 +93,26 @@ impl Registry {
         view: &mut dyn StateView,
         now: Timestamp,
         proposal: Digest,
-        (ran, succeeded): (Option<RequestPosition>, bool),
+        (ran, failure): (Option<RequestPosition>, Option<&Failure>),
     ) {
+        let succeeded = failure.is_none();
         self.update(view, now, |update| {
             let Ok(at) = update.find(proposal) else { return };
             if let Some(position) = ran.filter(|_| update.configuration.has(ClusterVersion::THIRD))
                 && let Some((deploy, digest)) = update.state.proposals[at].motion.deployment()
             {
-                let run = DeployRun { version: deploy.version, digest, position, succeeded };
+                let (proposal, voters) =
+                    (&update.state.proposals[at], update.configuration.members.iter());
+                let approvers = voters.filter(|voter| update.state.has_voted(proposal, voter.id));
+                let run = DeployRun {
+                    version: deploy.version,
+                    digest,
+                    position,
+                    succeeded,
+                    is_module: proposal.motion.module().is_some(),
+                    approved_by: approvers.map(|voter| voter.organization.clone()).collect(),
+                    reason: failure.map(ToString::to_string).unwrap_or_default(),
+                };
                 record_run(update.runs, update.view, &deploy.application, run);
             }
             if succeeded { update.pass(at) } else { update.close(at, Closing::Failed) }
@@ -104,11 +129,7 @@ impl Update<'_> {
         }
     }
 
-    pub(super) fn check_deployment(
-        &self,
-        deploy: &Deploy,
-        digest: Option<Digest>,
-    ) -> Result<(), Denial> {
+    pub(super) fn check_deployment(&self, deploy: &Deploy) -> Result<(), Denial> {
         let Deploy { application, version, prefix, setup, without } = deploy;
         if setup.len() > SETUP_BYTES_MAX {
             return Err(Denial::SetupTooLarge);
@@ -130,10 +151,19 @@ impl Update<'_> {
             }
             Some(_) => Ok(()),
             None => self.check_new_application(application, prefix),
-        }?;
+        }
+    }
+
+    pub(super) fn check_build(
+        &self,
+        deploy: &Deploy,
+        digest: Option<Digest>,
+    ) -> Result<(), Denial> {
+        self.check_deployment(deploy)?;
+        let Deploy { application, version, .. } = deploy;
         // An audit has one build of each version, with which it also executes the deployments that failed.
         let mut runs = self.runs.get(application).into_iter().flatten();
-        if runs.any(|run| run.version == *version && run.digest != digest)
+        if runs.any(|run| run.version == *version && !run.is_module && run.digest != digest)
             && !mistake!("failed-version-returns")
         {
             return Err(Denial::VersionRan(*version));

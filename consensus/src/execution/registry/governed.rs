@@ -186,6 +186,9 @@ impl Registry {
             let evidence = view.get(Table::Registry, &row_key(EVIDENCE, id.as_bytes()))?;
             return Ok(Reply::Evidence(evidence.unwrap_or_default()));
         }
+        if let Operation::ListDeployRuns(application) = operation {
+            return Ok(Reply::DeployRuns(self.deploy_runs(application).to_vec()));
+        }
         if *operation == Operation::ListApplications {
             return Ok(Reply::Applications(self.deployments.clone()));
         }

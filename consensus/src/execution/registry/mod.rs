@@ -11,11 +11,12 @@
 //! | `base`                             | the block after which the epoch in force began (8, little endian) |
 //! | `client/`, key (32)                | [`ClientEntry`], wire encoding                   |
 //! | `deployed/`, application's name    | the list of each [`DeployRun`], wire encoding; from version 3 on |
-//! | `evidence/`, proposal (32)         | the evidence file of an open proposal            |
+//! | `evidence/`, proposal (32)         | an open proposal's evidence file or module       |
 //! | `former-client/`, key (32)         | the organization of a client that was revoked    |
 //! | `former-key/`, key (32)            | 1; the key was a replica's                       |
 //! | `governance`                       | whether replicas may lie (1), [`Configuration`] and [`Governance`](super::governance::Governance), wire encoding; absent in version 1 |
 //! | `membership`                       | [`Membership`] in force, wire encoding           |
+//! | `module/`, application's name      | the WebAssembly module in force; from version 3 on |
 //! | `organization/`, index (4, BE)     | the name of an organization of the genesis       |
 //! | `rejoin/`, replica (2, BE)         | ledger time of its last Rejoin (8, little endian)|
 //! | `version/`, version (4, BE)        | the height of the block that switched to it (8, little endian); from version 3 on |
@@ -26,6 +27,7 @@
 mod applications;
 mod clients;
 mod governed;
+mod modules;
 mod owners;
 mod proposals;
 mod replicas;
@@ -47,9 +49,10 @@ use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::{PublicKey, VerifyingKey};
 use conclave_crypto::mistake;
 use conclave_crypto::signature::Signed;
+use conclave_module::Module;
 use governed::Governed;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 pub use applications::deployed_key;
 pub(crate) use applications::stored_deployments;
@@ -64,6 +67,7 @@ const FORMER_CLIENT: &[u8] = b"former-client/";
 const FORMER_KEY: &[u8] = b"former-key/";
 const GOVERNANCE: &[u8] = b"governance";
 const MEMBERSHIP: &[u8] = b"membership";
+const MODULE: &[u8] = b"module/";
 const ORGANIZATION: &[u8] = b"organization/";
 const REJOIN: &[u8] = b"rejoin/";
 const VERSION: &[u8] = b"version/";
@@ -85,6 +89,7 @@ pub struct Registry {
     former_keys: BTreeSet<PublicKey>,
     deployments: Deployments,
     runs: BTreeMap<String, Vec<DeployRun>>,
+    modules: BTreeMap<String, OnceLock<Module>>,
     switches: BTreeMap<ClusterVersion, Sequence>,
     /// Keys that were revoked, and whose sessions the executor has yet to close.
     revoked: Vec<ClientId>,
@@ -304,6 +309,7 @@ struct Rows {
     former_keys: BTreeSet<PublicKey>,
     deployments: Deployments,
     runs: BTreeMap<String, Vec<DeployRun>>,
+    modules: BTreeMap<String, OnceLock<Module>>,
     switches: BTreeMap<ClusterVersion, Sequence>,
 }
 
@@ -332,6 +338,9 @@ impl Rows {
         } else if let Some(name) = key.strip_prefix(DEPLOYED) {
             let name = str::from_utf8(name).map_err(|_| corrupt("an application's name"))?;
             self.runs.insert(name.to_owned(), parse("a list of deployments", &value)?);
+        } else if let Some(name) = key.strip_prefix(MODULE) {
+            let name = str::from_utf8(name).map_err(|_| corrupt("an application's name"))?;
+            self.modules.insert(name.to_owned(), OnceLock::new());
         } else if key == GOVERNANCE {
             self.governed = Some(parse("the state of governance", &value)?);
         } else if let Some(client) = key.strip_prefix(ADDED_BY) {
@@ -357,6 +366,7 @@ impl Rows {
             former_keys,
             deployments,
             runs,
+            modules,
             switches,
         } = self;
         let membership = Arc::new(membership.ok_or_else(|| corrupt("the missing membership"))?);
@@ -375,6 +385,7 @@ impl Rows {
             former_keys,
             deployments,
             runs,
+            modules,
             switches,
             revoked: Vec::new(),
             changed: false,

@@ -30,7 +30,10 @@ impl Update<'_> {
         if self.state.proposals.iter().filter(|it| it.proposer == proposer).count() >= most {
             return Err(Denial::TooManyProposals(count(most)));
         }
-        if evidence.len() > EVIDENCE_BYTES_MAX {
+        let is_other_module =
+            motion.module().is_some_and(|it| it != conclave_module::digest(&evidence))
+                && !mistake!("module-digest-unchecked");
+        if evidence.len() > EVIDENCE_BYTES_MAX || is_other_module {
             return Err(Denial::Malformed);
         }
         match motion.owner_join() {
@@ -130,10 +133,10 @@ impl Update<'_> {
             Motion::ReservePrefix { application, prefix } => {
                 self.check_reservation(application, prefix)
             }
-            Motion::Deploy(deploy) => self.check_deployment(deploy, None),
-            Motion::DeployBuild { deploy, digest } => self.check_deployment(deploy, Some(*digest)),
+            Motion::Deploy(deploy) => self.check_build(deploy, None),
+            Motion::DeployBuild { deploy, digest } => self.check_build(deploy, Some(*digest)),
             Motion::Recover { .. } | Motion::Compact { .. } => Ok(()),
-            Motion::Unassigned(never) => match *never {},
+            Motion::DeployModule { deploy, .. } => self.check_deployment(deploy),
             Motion::Suspend { application, suspended } => {
                 self.check_suspension(application, *suspended)
             }
@@ -174,8 +177,9 @@ impl Update<'_> {
             }
             // The executor carries these out, since they change the store.
             Motion::Recover { .. } | Motion::Compact { .. } => {}
-            Motion::Unassigned(never) => match never {},
-            Motion::Deploy(deploy) | Motion::DeployBuild { deploy, .. } => {
+            Motion::Deploy(deploy)
+            | Motion::DeployBuild { deploy, .. }
+            | Motion::DeployModule { deploy, .. } => {
                 self.set_application(deploy.application, deploy.prefix, Some(deploy.version));
             }
             Motion::Suspend { application, suspended } => self.suspend(&application, suspended),

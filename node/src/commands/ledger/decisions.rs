@@ -160,7 +160,7 @@ fn needs_no_vote(operation: &Operation) -> bool {
         | Operation::ShowEvidence(_)
         | Operation::ListClients { .. }
         | Operation::ListApplications
-        | Operation::Unassigned(_)
+        | Operation::ListDeployRuns(_)
         | Operation::Anchor(_)
         | Operation::Recover(_) => false,
     }

@@ -179,7 +179,7 @@ impl Governance {
             | Operation::ShowEvidence(_)
             | Operation::ListClients { .. }
             | Operation::ListApplications
-            | Operation::Unassigned(_)
+            | Operation::ListDeployRuns(_)
             | Operation::Anchor(_)
             | Operation::Recover(_) => {}
         }
@@ -259,7 +259,7 @@ impl Governance {
             | Motion::Recover { .. }
             | Motion::Compact { .. }
             | Motion::DeployBuild { .. }
-            | Motion::Unassigned(_) => {}
+            | Motion::DeployModule { .. } => {}
         }
         Ok(())
     }

@@ -12,8 +12,8 @@ use serde_json::value::RawValue;
 use super::Api;
 use super::parameters::Parameters;
 use super::problem::{Cause, Problem};
-use crate::applications::{ApplicationError, Replied, reason};
-use crate::cli::application::deployment_json;
+use crate::applications::{ApplicationError, Replied, reason, reason_with};
+use crate::cli::deployments::deployment_json;
 use crate::governing::GovernError;
 use crate::text::shown;
 
@@ -118,11 +118,18 @@ impl Api {
                 )
             }
             Err(ApplicationError::Refused(refused)) => {
-                let problem = problem(&refused.reply, application);
-if let Failure::Repeated(first) = refused.reply {
-return Ok(OwnResponse { outcome: WriteOutcome::Repeated(first), ..problem.into() });
-}
-if !refused.reply.is_of_application() {
+                let mut problem = problem(&refused.reply, application);
+                if refused.reply == Failure::Malformed {
+                    let field = Box::pin(client.explain(*kind, application, json)).await;
+                    problem.message = reason_with(&refused.reply, field.as_deref());
+                }
+                if let Failure::Repeated(first) = refused.reply {
+                    return Ok(OwnResponse {
+                        outcome: WriteOutcome::Repeated(first),
+                        ..problem.into()
+                    });
+                }
+                if !refused.reply.is_of_application() {
                     return Err(problem);
                 }
                 let (status, word) = problem.cause.parts();
@@ -152,10 +159,10 @@ if !refused.reply.is_of_application() {
             }
         }
         let outcome = match position {
-Some(first) if body.repeated => WriteOutcome::Repeated(first),
-_ if status.is_success() => WriteOutcome::Done(position),
-_ => position.map_or(WriteOutcome::Refused, WriteOutcome::RefusedAt),
-};
+            Some(first) if body.repeated => WriteOutcome::Repeated(first),
+            _ if status.is_success() => WriteOutcome::Done(position),
+            _ => position.map_or(WriteOutcome::Refused, WriteOutcome::RefusedAt),
+        };
         Ok(OwnResponse {
             outcome,
             ..OwnResponse::new(status, serde_json::to_string(&body).expect("plain fields"))
@@ -181,13 +188,16 @@ fn problem(failure: &Failure, application: &str) -> Problem {
         | Failure::Malformed
         | Failure::Panicked
         | Failure::OutOfFuel
+        | Failure::BadModule
         | Failure::PrefixHasKeys => Cause::Refused,
         Failure::Busy => Cause::Busy,
         Failure::Unknown => return unknown(application),
         Failure::Suspended => Cause::Suspended,
         Failure::Reader => Cause::Forbidden,
         Failure::Repeated(_) => {
-            return Cause::ResultUnavailable.because(format!("{failure}, which cannot be fetched; it may have been refused there"));
+            return Cause::ResultUnavailable.because(format!(
+                "{failure}, which cannot be fetched; it may have been refused there"
+            ));
         }
         Failure::KeyReused(_) => Cause::KeyReused,
     };

@@ -1,0 +1,58 @@
+//! What the replicas tell about an application: its deployments, the forms of its inputs, and why one is malformed.
+
+use conclave_application::{Forms, Input};
+use conclave_consensus::clients::frames::read_wire::Consistency;
+use conclave_consensus::common::version::ClusterVersion;
+use conclave_consensus::execution::applications::{Advice, Inquiry, Kind};
+use conclave_consensus::execution::governance::{DeployRun, Operation, Reply};
+use std::time::Instant;
+
+use crate::client::Client;
+use crate::error::ClientError;
+use crate::governing::GovernError;
+
+impl Client {
+    /// Reads each deployment of an application, the oldest first. A cluster records none before its version 3.
+    ///
+    /// # Errors
+    /// As [`Self::govern`].
+    pub async fn deploy_runs(&self, application: &str) -> Result<Vec<DeployRun>, GovernError> {
+        if self.cluster_version() < ClusterVersion::THIRD
+            && !self.overview().await?.configuration.has(ClusterVersion::THIRD)
+        {
+            return Ok(Vec::new());
+        }
+        let listed = self.inquire(&Operation::ListDeployRuns(application.to_owned())).await?;
+        let Reply::DeployRuns(runs) = listed.reply else {
+            return Err(ClientError::unreadable("a result that does not match the request").into());
+        };
+        Ok(runs)
+    }
+
+    /// Samples of an application's inputs; `None` if the replicas have none, or do not agree on them.
+    pub async fn forms(&self, application: &str) -> Option<Forms> {
+        let advice = self.advice(&Inquiry::Forms(application.to_owned())).await;
+        if let Advice::Forms(forms) = advice { Some(forms) } else { None }
+    }
+
+    /// Names the field for which an application takes this input for malformed, if the replicas can.
+    pub async fn explain(&self, kind: Kind, application: &str, json: &str) -> Option<String> {
+        let input = if kind == Kind::Call { Input::Call } else { Input::Query };
+        let advice =
+            self.advice(&Inquiry::Explain(application.to_owned(), input, json.to_owned())).await;
+        if let Advice::Explanation(words) = advice { Some(words) } else { None }
+    }
+
+    /// The advice of a quorum, or else of f+1 replicas, since their programs may differ.
+    pub(crate) async fn advice(&self, inquiry: &Inquiry) -> Advice {
+        let called = Instant::now();
+        for consistency in [Consistency::Linearizable, Consistency::Stale] {
+            if let Ok(Some(state)) =
+                self.read_unordered(inquiry.encode(), consistency, called).await
+            {
+                return Advice::decode(&state.answer);
+            }
+        }
+        Advice::None
+    }
+}

@@ -1,0 +1,123 @@
+//! `conclave applications`.
+
+use clap::Args;
+use conclave_application::Forms;
+use conclave_config::ExitCode;
+use conclave_consensus::execution::governance::{DeployRun, Deployment};
+use serde_json::{Value, json};
+
+use super::common::{Common, closing};
+use super::governance::ask;
+use super::output::{Failure, Format, Table, print, print_json};
+use crate::client::Client;
+use crate::text::{printable, shown};
+
+/// Arguments of `applications`.
+#[derive(Debug, Args)]
+pub(super) struct List {
+    /// Shows only this application, with each of its deployments and the forms of its inputs
+    name: Option<String>,
+}
+
+struct Listed {
+    name: String,
+    deployment: Deployment,
+    runs: Vec<DeployRun>,
+    forms: Forms,
+}
+
+impl List {
+    pub(super) async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
+        let (client, is_json) = (common.connect()?, common.format(Format::Table) == Format::Json);
+        let listed = closing(&client, self.read(&client, is_json || self.name.is_some())).await?;
+        if let Some(name) = self.name.as_ref().filter(|_| listed.is_empty()) {
+            let message = format!(
+                "no application {} is deployed; `conclave applications` lists them",
+                shown(name, 80)
+            );
+            return Err(Failure::new(ExitCode::Refused, message));
+        }
+        if is_json {
+            return print_json(&listed.iter().map(Listed::json).collect()).map(|()| ExitCode::Ok);
+        }
+        let mut table = Table::new(&["application", "version", "prefix", "state", "digest"]);
+        for Listed { name, deployment, runs, .. } in &listed {
+            let digest = runs.iter().rfind(|run| run.succeeded).and_then(|run| run.digest);
+            table.row([
+                name.clone(),
+                or_dash(deployment.version),
+                deployment.prefix.clone(),
+                state(deployment).to_owned(),
+                or_dash(digest),
+            ]);
+        }
+        table.print()?;
+        listed
+            .iter()
+            .filter(|_| self.name.is_some())
+            .try_for_each(|it| print(it.details().as_bytes()))?;
+        Ok(ExitCode::Ok)
+    }
+
+    async fn read(&self, client: &Client, with_forms: bool) -> Result<Vec<Listed>, Failure> {
+        let mut listed = Vec::new();
+        for (name, deployment) in ask::applications(client).await?.0 {
+            if self.name.as_ref().is_none_or(|wanted| *wanted == name) {
+                let runs = client.deploy_runs(&name).await.map_err(ask::explain)?;
+                let forms = if with_forms { client.forms(&name).await } else { None };
+                listed.push(Listed { name, deployment, runs, forms: forms.unwrap_or_default() });
+            }
+        }
+        Ok(listed)
+    }
+}
+
+impl Listed {
+    fn json(&self) -> Value {
+        let mut json = deployment_json((&self.name, &self.deployment));
+        (json["deployments"], json["forms"]) = (json!(self.runs), json!(self.forms));
+        json
+    }
+
+    fn details(&self) -> String {
+        let mut lines = vec![String::new()];
+        for DeployRun { version, digest, position, is_module, approved_by, reason, .. } in
+            &self.runs
+        {
+            let (code, height) =
+                (if *is_module { "module" } else { "native code" }, position.height);
+            lines.push(format!(
+                "version {version}, at height {height}: {code} {}",
+                or_dash(*digest)
+            ));
+            lines.extend(
+                (!approved_by.is_empty())
+                    .then(|| format!("  approved by {}", approved_by.join(", "))),
+            );
+            lines.extend((!reason.is_empty()).then(|| format!("  failed: {reason}")));
+        }
+        let Forms { setup, calls, queries } = &self.forms;
+        for (input, samples) in [("setup", setup), ("call", calls), ("query", queries)] {
+            lines.extend(samples.iter().map(|sample| format!("{input:<6} {sample}")));
+        }
+        lines.iter().map(|line| printable(line) + "\n").collect()
+    }
+}
+
+fn or_dash(value: Option<impl ToString>) -> String {
+    value.map_or_else(|| "-".to_owned(), |it| it.to_string())
+}
+
+/// An application without its details.
+pub(super) fn deployment_json((name, deployment): (&String, &Deployment)) -> Value {
+    let Deployment { version, prefix, .. } = deployment;
+    json!({"application": name, "version": version, "prefix": prefix, "state": state(deployment)})
+}
+
+fn state(deployment: &Deployment) -> &'static str {
+    match deployment.version {
+        None => "reserved",
+        Some(_) if deployment.suspended => "suspended",
+        Some(_) => "running",
+    }
+}

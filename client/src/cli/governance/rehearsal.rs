@@ -1,0 +1,135 @@
+//! Runs a deployment on the present rows before the vote, so that it does not fail only after the last one.
+//!
+//! A module runs here. Native code exists only in the replicas' programs, so they are asked.
+
+use conclave_application::host::{Environment, Invocation, Rows, Visitor};
+use conclave_application::{Input, Refused, fuel};
+use conclave_config::ExitCode;
+use conclave_consensus::execution::applications::{Advice, Failure as Reason, Inquiry};
+use conclave_consensus::execution::governance::{Deploy, Operation, Overview, Reply};
+use conclave_module::Module;
+use serde_bytes::ByteBuf;
+use std::cell::Cell;
+use std::ops::ControlFlow;
+use std::time::UNIX_EPOCH;
+use tokio::runtime::Handle;
+
+use super::ask;
+use crate::applications::reason_with;
+use crate::cli::common::run_blocking;
+use crate::cli::output::Failure;
+use crate::client::Client;
+
+/// An application's rows, fetched as its `deploy` reads them.
+struct RemoteRows {
+    client: Client,
+    runtime: Handle,
+    /// `None` for a new application, which has no rows.
+    application: Option<String>,
+    organizations: Vec<String>,
+    is_incomplete: Cell<bool>,
+}
+
+/// Refuses a deployment that would fail now. Returns a warning if that cannot be told.
+pub(super) async fn rehearse(
+    client: &Client,
+    overview: &Overview,
+    deploy: &Deploy,
+    module: Option<Module>,
+) -> Result<Option<String>, Failure> {
+    let advice = match module {
+        Some(module) => run(client, overview, deploy.clone(), module).await?,
+        None => client.advice(&Inquiry::Rehearse(deploy.clone())).await,
+    };
+    let Advice::Rehearsed(result) = advice else {
+        return Ok(Some("the deployment could not be tried before the vote".to_owned()));
+    };
+    result.map(|()| None).map_err(|(reason, words)| {
+        let message = format!(
+            "no vote was cast, since the deployment would fail: {}",
+            reason_with(&reason, words.as_deref())
+        );
+        Failure::new(ExitCode::Refused, message)
+    })
+}
+
+async fn run(
+    client: &Client,
+    overview: &Overview,
+    deploy: Deploy,
+    module: Module,
+) -> Result<Advice, Failure> {
+    let listed = ask::send(client, &Operation::ListApplications).await?;
+    let Reply::Applications(mut deployments) = listed.reply else { return Err(ask::unexpected()) };
+    let known = deployments.0.remove(&deploy.application);
+    let (previous, limits) =
+        (known.as_ref().and_then(|it| it.version), &overview.configuration.limits);
+    // The cluster denies this with better words than the module would.
+    if previous >= Some(deploy.version) {
+        return Ok(Advice::Rehearsed(Ok(())));
+    }
+    let environment = Environment {
+        height: listed.height.next().0,
+        time_ms: UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64,
+        key_bytes_max: (limits.key_bytes_max as usize).saturating_sub(deploy.prefix.len()),
+        value_bytes_max: limits.value_bytes_max as usize,
+        fuel: fuel::CALL_MAX,
+    };
+    let rows = RemoteRows {
+        client: client.clone(),
+        runtime: Handle::current(),
+        application: known.map(|_| deploy.application),
+        organizations: overview.governance.organizations.keys().cloned().collect(),
+        is_incomplete: Cell::new(false),
+    };
+    run_blocking(move || {
+        let ran = module.run(&rows, environment, Invocation::Deploy(previous, &deploy.setup));
+        let (run, remark) =
+            ran.map_err(|error| Failure::new(ExitCode::Error, error.to_string()))?;
+        let result = run.reply.map(drop).map_err(Reason::from).map_err(|reason| {
+            let words = if reason == Reason::Panicked {
+                Some(remark)
+            } else {
+                module.explain(Input::Setup, &deploy.setup)
+            };
+            (reason, words)
+        });
+        Ok(if rows.is_incomplete.get() { Advice::None } else { Advice::Rehearsed(result) })
+    })
+    .await
+}
+
+impl Rows for RemoteRows {
+    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, Refused> {
+        let mut found = None;
+        self.visit(key, Some(&after(key)), &mut |_, value| {
+            found = Some(value.to_vec());
+            ControlFlow::Break(())
+        })?;
+        Ok(found)
+    }
+
+    fn visit(&self, from: &[u8], to: Option<&[u8]>, visitor: Visitor<'_>) -> Result<(), Refused> {
+        let mut next = Some(ByteBuf::from(from));
+        while let Some((application, from)) = self.application.clone().zip(next) {
+            let inquiry = Inquiry::Rows { application, from, to: to.map(ByteBuf::from) };
+            let Advice::Rows(rows, more) = self.runtime.block_on(self.client.advice(&inquiry))
+            else {
+                self.is_incomplete.set(true);
+                return Err("the rows cannot be read".into());
+            };
+            let goes_on =
+                rows.iter().try_for_each(|(key, value)| visitor(key, value)).is_continue() && more;
+            next = rows.last().filter(|_| goes_on).map(|(key, _)| after(key));
+        }
+        Ok(())
+    }
+
+    fn is_organization(&self, name: &str) -> bool {
+        self.organizations.iter().any(|it| it == name)
+    }
+}
+
+fn after(key: &[u8]) -> ByteBuf {
+    [key, &[0]].concat().into()
+}

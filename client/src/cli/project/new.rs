@@ -1,0 +1,61 @@
+//! Writes a new project. It gets its own copy of `conclave_application`, so that every owner builds the same bytes from
+//! the project's directory alone.
+
+use conclave_application::host::is_valid_name;
+use std::fs;
+use std::path::Path;
+
+use crate::cli::output::{Failure, note};
+use crate::text::shown;
+
+/// Pairs each path with the content of that file of `conclave_application`.
+macro_rules! library {
+    ($($path:literal)*) => { &[$(($path, include_str!(concat!("../../../../application/", $path)))),*] };
+}
+
+const LIBRARY: &[(&str, &str)] = library! {
+    "Cargo.toml" "guest/Cargo.toml" "guest/src/lib.rs" "src/forms.rs" "src/fuel.rs" "src/guest.rs" "src/host.rs"
+    "src/interface.rs" "src/invocation.rs" "src/lib.rs" "src/sample.rs" "src/sandbox.rs" "src/state/imported.rs"
+    "src/state/metered.rs" "src/state/mod.rs" "src/table.rs" "src/tests.rs"
+};
+
+const TEMPLATE: &[(&str, &str)] = &[
+    ("Cargo.toml", include_str!("template/manifest.toml")),
+    ("src/lib.rs", include_str!("template/lib.rs")),
+    ("src/main.rs", "conclave_application::module!(rules::Escrow);\n"),
+    (".gitignore", "/target\n"),
+    // A checkout that changes the ends of lines would build other bytes.
+    (".gitattributes", "* -text\n"),
+];
+
+pub(super) fn create(name: &str) -> Result<(), Failure> {
+    if !is_valid_name(name) {
+        let name = shown(name, 80);
+        return Err(Failure::invalid(format!(
+            "{name} is not a valid name of an application: use at most 64 of a-z, 0-9, - and _"
+        )));
+    }
+    let root = Path::new(name);
+    if root.exists() {
+        return Err(Failure::invalid(format!(
+            "{name} exists already; choose another name or directory"
+        )));
+    }
+    for (path, text) in TEMPLATE {
+        write(
+            &root.join(path),
+            &text.replace("@NAME@", name).replace("@RELEASE@", env!("CARGO_PKG_VERSION")),
+        )?;
+    }
+    LIBRARY.iter().try_for_each(|(path, text)| write(&root.join("conclave").join(path), text))?;
+    note(&format!(
+        "the rules and their test are in {name}/src/lib.rs; next: conclave application build {name}"
+    ));
+    Ok(())
+}
+
+fn write(path: &Path, text: &str) -> Result<(), Failure> {
+    let written =
+        path.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(path, text));
+    written.map_err(|error| Failure::file("write", path, &error))
+}
