@@ -11,6 +11,11 @@ fn the_bank_keeps_its_sum_with_every_protocol() {
 }
 
 #[test]
+fn a_module_has_the_results_of_its_native_twin_with_every_protocol() {
+    Workload::named("module").unwrap().hunt(0..10).unwrap();
+}
+
+#[test]
 fn calls_that_try_every_rule_have_the_results_of_the_model() {
     let jobs = std::thread::available_parallelism().map_or(1, usize::from);
     let options = Workload::named("probe").unwrap().options(Protocol::Pbft);

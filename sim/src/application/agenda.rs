@@ -1,5 +1,6 @@
 //! The proposals of a run with an application. The operators make them one after the other, and accept any denial.
 
+use super::module::Modules;
 use super::{PREFIX, Workload};
 use crate::random::Random;
 use conclave_consensus::execution::applications::{Kind, Request};
@@ -14,6 +15,8 @@ pub struct Agenda(pub(crate) VecDeque<(u64, Item)>);
 #[derive(Clone, Debug)]
 pub(crate) enum Item {
     Decide(Box<Motion>),
+    /// The owners vote on a module, with the digest of the second one.
+    Module(Deploy, Vec<u8>, Vec<u8>),
     /// An owner adds a reader, which sends these operations.
     Reader(Vec<u8>),
 }
@@ -38,7 +41,16 @@ impl Agenda {
             items.push_back(decide(0, reserve("inner", format!("{PREFIX}inner/"))));
         }
         // A change of the voters may have ended the first attempt.
-        items.extend([decide(0, first.clone()), decide(0, first)]);
+        if let (Some(Modules { good, bad, .. }), Motion::Deploy(first)) =
+            (&workload.modules, &first)
+        {
+            let attempts = [(bad, good), (bad, bad), (good, good), (good, good)];
+            items.extend(attempts.map(|(sent, named)| {
+                (0, Item::Module(first.clone(), sent.clone(), named.clone()))
+            }));
+        } else {
+            items.extend([decide(0, first.clone()), decide(0, first)]);
+        }
         if random.chance(300) {
             let json = (workload.call)(random, &organizations[0], organizations);
             let call = Request { kind: Kind::Call, application: name, json: &json };

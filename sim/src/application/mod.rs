@@ -10,6 +10,7 @@ mod agenda;
 mod bank;
 mod calls;
 mod model;
+mod module;
 mod probe;
 mod replicas;
 
@@ -50,6 +51,8 @@ pub struct Workload {
     versions: Applications,
     /// Its newest version from another source.
     other_build: Option<Code>,
+    /// The modules of its first version, if that is not native.
+    modules: Option<module::Modules>,
     setup: Arc<MakeSetup>,
     call: Arc<MakeCall>,
     /// Whether the application copes with any rows, so that clients may write some before its prefix is closed.
@@ -94,6 +97,7 @@ impl Workload {
         Self {
             versions: applications![A],
             other_build: None,
+            modules: None,
             setup: Arc::new(move |organizations| json(&setup(organizations))),
             call: Arc::new(move |random, caller, all| json(&call(random, caller, all))),
             takes_any_rows: false,
@@ -108,7 +112,8 @@ impl Workload {
         match name {
             "bank" => Ok(bank::workload()),
             "probe" => Ok(probe::workload()),
-            _ => Err("there are bank and probe".to_owned()),
+            "module" => Ok(module::workload()),
+            _ => Err("there are bank, module and probe".to_owned()),
         }
     }
 
@@ -186,7 +191,7 @@ pub(crate) fn add(plan: &mut Plan, options: &Options) {
         members.agenda.name_source_of_upgrade(!is_late);
     }
     plan.application = Some(ApplicationRun {
-        model: Model::new(workload.versions.clone(), &organizations),
+        model: Model::new(workload, &organizations),
         workload: workload.clone(),
         organizations,
         outdated: is_late.then(|| random.below(plan.n.into()) as u16),

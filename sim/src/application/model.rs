@@ -1,7 +1,7 @@
 //! The model of a run with an application. It runs the application's code on rows of its own, and shares no other code
 //! with the executor.
 
-use super::PREFIX;
+use super::{PREFIX, Workload};
 use crate::check::store::Broken;
 use conclave_application::host::{Code, Environment, Fault, Invocation, Rows, Visitor};
 use conclave_application::{Applications, Caller, Refused, fuel};
@@ -9,6 +9,7 @@ use conclave_consensus::common::membership::{ClientEntry, Genesis, Role};
 use conclave_consensus::common::message::{Batch, BlockHeader, Change, SignedRequest};
 use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::types::{ClientId, Sequence};
+use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::applications::{
     Answer, Failure, Kind, ORGANIZATION_FUEL_MAX, Request, Write,
@@ -36,7 +37,9 @@ pub(super) type Block<'a> = (&'a BlockHeader, &'a Batch, &'a [BlockResult]);
 pub struct Model {
     versions: Applications,
     height: Sequence,
-    has_switched: bool,
+    cluster_version: ClusterVersion,
+    /// The digest of the only module that is valid.
+    good_module: Option<Digest>,
     /// The rows under the prefix, by their keys without it.
     rows: BTreeMap<Vec<u8>, Vec<u8>>,
     is_closed: bool,
@@ -60,11 +63,12 @@ struct Usage<'a> {
 }
 
 impl Model {
-    pub(super) fn new(versions: Applications, organizations: &[String]) -> Self {
+    pub(super) fn new(workload: &Workload, organizations: &[String]) -> Self {
         Self {
-            versions,
+            versions: workload.versions.clone(),
             height: Sequence(0),
-            has_switched: false,
+            cluster_version: ClusterVersion::FIRST,
+            good_module: workload.modules.as_ref().map(|it| conclave_module::digest(&it.good)),
             rows: BTreeMap::new(),
             is_closed: false,
             in_force: None,
@@ -107,8 +111,11 @@ impl Model {
             self.request(request, &result.outcome, &mut usage)?;
             usage.result_bytes += result.outcome.len();
         }
-        self.has_switched |=
-            matches!(batch.change, Some(Change::Version(_))) && header.next_epoch > header.epoch;
+        if let Some(Change::Version(switch)) = &batch.change
+            && header.next_epoch > header.epoch
+        {
+            self.cluster_version = switch.version;
+        }
         Ok(())
     }
 
@@ -129,7 +136,8 @@ impl Model {
             if usage.result_bytes > ANSWER_BYTES_MAX && found == Some(Failure::Busy.into()) {
                 return Ok(());
             }
-            let expected = self.has_switched.then(|| self.call(call, request.key().client, usage));
+            let expected = (self.cluster_version > ClusterVersion::FIRST)
+                .then(|| self.call(call, request.key().client, usage));
             return self.compare(&call, found, expected, usage);
         }
         if let Some((operation, reply)) = Operation::decode(operations).zip(Reply::decode(&result))
@@ -185,6 +193,15 @@ impl Model {
     ) -> Result<(), Broken> {
         match operation {
             _ if matches!(reply, Reply::Denied(_)) => return Ok(()),
+            Operation::Propose { motion: Motion::DeployModule { digest, .. }, evidence }
+                if self.cluster_version < ClusterVersion::THIRD
+                    || digest != conclave_module::digest(&evidence) =>
+            {
+                return Err((
+                    RESULTS,
+                    "a module is proposed too early, or under another digest".to_owned(),
+                ));
+            }
             Operation::Propose { motion, .. } => _ = self.proposals.insert(request, motion),
             Operation::Approve(_) => {}
             Operation::AddClient { join, role, prefix } => {
@@ -201,6 +218,9 @@ impl Model {
         };
         let motion = self.proposals.remove(&proposal);
         if let Some((deploy, digest)) = motion.as_ref().and_then(Motion::deployment) {
+            if matches!(motion, Some(Motion::DeployModule { .. })) && digest != self.good_module {
+                return self.compare(deploy, answer, Some(Failure::BadModule.into()), usage);
+            }
             if self.digests.get(&deploy.version).is_some_and(|known| Some(*known) != digest) {
                 return Err((RESULTS, format!("{deploy:?} runs again with another digest")));
             }

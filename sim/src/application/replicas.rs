@@ -24,6 +24,11 @@ impl Fabric {
     pub(crate) fn program(&self, replica: u16) -> Applications {
         let all = self.applications();
         let mut codes = all.codes().to_vec();
+        if let Some(modules) =
+            self.application.as_ref().and_then(|run| run.workload.modules.as_ref())
+        {
+            codes[0] = modules.decoy;
+        }
         if let Some(run) = self.application.as_ref().filter(|run| run.outdated == Some(replica)) {
             codes.pop();
             codes.extend(run.other_build);

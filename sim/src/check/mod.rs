@@ -187,6 +187,8 @@ pub enum Fact<'a> {
     Disputed { replica: u16, dispute: &'a Dispute },
     /// A replica's disks were lost, or replaced by copies.
     DisksReplaced { replica: u16 },
+    /// A replica that ran on an old copy of its disks has entered a new epoch, and no longer counts among the f.
+    OutgrewOldCopy { replica: u16 },
     /// A replica's ledger was rebuilt, so that it may sign other CHECKPOINTs than before.
     Rebuilt { replica: u16 },
     /// A replica takes a client's request, to order it or to look it up.

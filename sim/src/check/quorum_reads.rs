@@ -55,6 +55,10 @@ impl Check for QuorumReads {
                 self.stable.remove(&replica);
                 self.stable_when_asked.retain(|(asked, ..), _| *asked != replica);
             }
+            // It was faulty when these reads came.
+            Fact::OutgrewOldCopy { replica } => {
+                self.asked.retain(|(asked, ..), _| *asked != replica)
+            }
             Fact::AsksToRead { client } => {
                 self.began.insert(client, self.executed);
             }

@@ -6,7 +6,7 @@ use crate::plan::coordination::Coordination;
 use crate::plan::members::Changes;
 
 /// Faults, and an application that tries every rule. The command line takes no choice of coordination beside it.
-const PROBED: Shape = Shape {
+pub(super) const PROBED: Shape = Shape {
     application: Some("probe"),
     replicas: Some(4),
     coordination: Coordination::Random,

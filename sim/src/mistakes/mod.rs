@@ -9,6 +9,7 @@ mod coordination;
 mod disputes;
 mod headers;
 mod members;
+mod modules;
 mod proofs;
 mod pruning;
 mod reads;
@@ -232,6 +233,7 @@ pub fn all() -> impl Iterator<Item = &'static Mistake> {
         .chain(bundles::ALL)
         .chain(coordination::ALL)
         .chain(applications::ALL)
+        .chain(modules::ALL)
         .chain(tendermint::ALL)
         .chain(unaided::ALL)
 }
@@ -810,7 +812,9 @@ mod tests {
     #[test]
     fn the_list_names_every_mistake_of_the_product_and_no_other() {
         let mut found = BTreeSet::new();
-        for part in ["consensus/src", "config/src", "crypto/src/signature.rs", "node/src"] {
+        for part in
+            ["consensus/src", "config/src", "crypto/src/signature.rs", "module/src", "node/src"]
+        {
             names_below(part, "mistake!(\"", &mut found);
         }
         let listed: BTreeSet<String> = all().map(|it| it.name.to_owned()).collect();

@@ -77,7 +77,7 @@ pub(super) const ALL: &[Mistake] = &[
         "epoch-end-forgotten-at-start",
         "a start forgets that the last block ended the epoch",
         &["rounds and heights begin in order"],
-        &[Shape { calm: false, ..against("serial-rejoiner") }],
+        &[super::unaided::TENDERMINT],
     ),
     mistake("lock-not-journaled", "a lock is kept in memory only", &[JOURNALED], &[CALM]),
     mistake(

@@ -14,7 +14,7 @@ const PBFT: Shape = Shape {
     length: Length::Mixed,
     ..SEED
 };
-const TENDERMINT: Shape = Shape { protocol: Protocol::Tendermint, ..PBFT };
+pub(super) const TENDERMINT: Shape = Shape { protocol: Protocol::Tendermint, ..PBFT };
 const RAFT: Shape = Shape { protocol: Protocol::Raft, ..PBFT };
 
 pub(super) const ALL: &[Mistake] = &[

@@ -172,10 +172,14 @@ impl<E: Simulated> Node<E> {
             self.left = (status.epoch.0, self.left.1 + 1);
         }
         let good = status.normal && !status.is_rejoining();
+        let was_old_copy = matches!(self.lost, Some(Loss::Unseen(_)));
         self.lost = self.lost.filter(|lost| match lost {
             Loss::Known => !good,
             Loss::Unseen(epoch) => !good || status.epoch.0 <= *epoch,
         });
+        if was_old_copy && self.lost.is_none() {
+            fabric.saw(&Fact::OutgrewOldCopy { replica: self.id });
+        }
         let restored = |height: Sequence| {
             let tip = process.ledger.executor().tip().expect("memory can be read");
             tip.height >= height && tip.checkpoint.is_some_and(|it| it.height >= self.vouched)

@@ -107,7 +107,7 @@ impl Operators {
                 let motion = Motion::SetOwner { replica: ReplicaId(id), owner: owner.clone() };
                 vec![
                     register(Join::sign_for_owner(&heir, &organization)),
-                    Step::Propose(Box::new(motion), 0),
+                    Step::Propose(Box::new(motion), Vec::new()),
                     register(owner),
                     Step::Withdraw,
                 ]

@@ -9,7 +9,7 @@ use crate::keys;
 use conclave_consensus::common::join::Join;
 use conclave_consensus::common::membership::Role;
 use conclave_consensus::execution::applications::Build;
-use conclave_consensus::execution::governance::{Motion, Operation};
+use conclave_consensus::execution::governance::{Deploy, Motion, Operation};
 
 impl Operators {
     /// Begins the next item of the agenda once the last one has ended, beside all other errands.
@@ -19,12 +19,20 @@ impl Operators {
         }
         let Some((pause, item)) = self.agenda.0.pop_front() else { return };
         let mut steps = vec![Step::Pause(pause)];
+        // These may never name an owner.
+        let faulty = scene.faulty().filter(|node| scene.chronicle().is_voter(node.id));
+        let without = faulty.map(|node| keys::member(node.id).id).collect();
         match item {
+            Item::Module(deploy, sent, named) => {
+                let motion = Motion::DeployModule {
+                    deploy: Deploy { without, ..deploy },
+                    digest: conclave_module::digest(&named),
+                };
+                steps.extend([Step::Propose(Box::new(motion), sent), Step::Pass]);
+            }
             Item::Decide(mut motion) => {
                 if let Motion::Deploy(deploy) | Motion::DeployBuild { deploy, .. } = &mut *motion {
-                    // These may never name an owner.
-                    let faulty = scene.faulty().filter(|node| scene.chronicle().is_voter(node.id));
-                    deploy.without = faulty.map(|node| keys::member(node.id).id).collect();
+                    deploy.without = without;
                 }
                 if let Motion::DeployBuild { deploy, digest } = &mut *motion {
                     let builds = Build::all_in(&scene.fabric.applications());

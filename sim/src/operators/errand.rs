@@ -32,8 +32,8 @@ pub(super) enum Step {
     Replay(ClientId, usize),
     /// A key sends requests outside its session to the backups only, until it is revoked.
     Stray(ClientId),
-    /// An owner proposes a motion with so many bytes of evidence. The errand ends if that is denied.
-    Propose(Box<Motion>, usize),
+    /// An owner proposes a motion with this evidence. The errand ends if that is denied.
+    Propose(Box<Motion>, Vec<u8>),
     /// The present owner of this replica approves the proposal.
     Approve(u16),
     /// All owners approve the proposal. The errand ends unless it passes.
@@ -145,7 +145,7 @@ impl Errand {
             (Step::Propose(motion, evidence), None) => {
                 let mut owners = owners(scene);
                 let proposer = owners.drain(..).nth(random.index(chronicle.voters().len()));
-                let (motion, evidence) = (Motion::clone(motion), vec![0; *evidence]);
+                let (motion, evidence) = (Motion::clone(motion), evidence.clone());
                 (proposer.into_iter().collect(), Operation::Propose { motion, evidence }.encode())
             }
             (Step::Approve(id), None) => match governance.owner_of(ReplicaId(*id)) {

@@ -319,7 +319,7 @@ impl Operators {
         let mut number = scene.nodes[usize::from(id)].home.owner.as_ref()?.0;
         let last = Join::sign(&self.new_key(), &organization, None);
         let motion = Motion::SetOwner { replica, owner: last };
-        let mut steps = vec![Step::Propose(Box::new(motion), 0)];
+        let mut steps = vec![Step::Propose(Box::new(motion), Vec::new())];
         for confirm in [true, false] {
             let join = Join::sign(&self.new_key(), &organization, None);
             let owner = join.value.key;
@@ -338,13 +338,13 @@ impl Operators {
 
 /// The steps by which a motion passes.
 pub(super) fn decide(motion: Motion) -> Vec<Step> {
-    vec![Step::Propose(Box::new(motion), 0), Step::Pass]
+    vec![Step::Propose(Box::new(motion), Vec::new()), Step::Pass]
 }
 
 /// The steps by which a limit changes, with so many bytes of evidence in the proposal.
 pub(super) fn set_limit(name: &str, value: u64, evidence: usize) -> Vec<Step> {
     let motion = Motion::SetLimit { name: name.to_owned(), value };
-    vec![Step::Propose(Box::new(motion), evidence), Step::Pass, Step::Settle]
+    vec![Step::Propose(Box::new(motion), vec![0; evidence]), Step::Pass, Step::Settle]
 }
 
 /// The join file of a new replica.

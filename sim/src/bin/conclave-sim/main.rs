@@ -177,7 +177,7 @@ struct Setting {
     /// Whether clients use calls, reads at a revision, watches, leases and locks
     #[arg(long, value_enum, default_value_t)]
     coordination: Coordination,
-    /// Deploy and call this application: `bank`, or `probe`, which tries every rule of execution
+    /// Deploy and call this application: `bank`, or `probe` or `module`, which try the rules of execution and of modules
     #[arg(long, value_name = "NAME", value_parser = Workload::named, conflicts_with = "coordination")]
     application: Option<Workload>,
     /// Whether runs are a cluster's whole life, or go straight to one hard situation
