@@ -23,7 +23,7 @@ fn objection(bytes: &[u8]) -> Option<String> {
     }
 }
 
-/// `make fuzz` sets `CONCLAVE_MODULE_SEEDS` for more of them.
+/// `CONCLAVE_MODULE_SEEDS` asks for more of them.
 fn seeds() -> impl Iterator<Item = StdRng> {
     (0..std::env::var("CONCLAVE_MODULE_SEEDS").map_or(300, |it| it.parse().unwrap()))
         .map(StdRng::seed_from_u64)

@@ -93,6 +93,11 @@ fn the_bank_is_the_same_as_a_module() {
 }
 
 #[test]
+fn the_bank_is_the_same_in_assemblyscript() {
+    compare_bank("bank-assemblyscript");
+}
+
+#[test]
 fn custody_is_the_same_as_a_module() {
     compare::<Custody>("custody", "null", |random, _| {
         let (shipment, to) = (random.random_range(0..5).to_string(), ORGANIZATIONS.choose(random));

@@ -29,6 +29,7 @@ mod lost_disks;
 mod lost_update;
 mod manual;
 mod members;
+mod modules;
 mod monitoring;
 mod moved_replicas;
 mod normal_load;

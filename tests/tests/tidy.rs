@@ -169,6 +169,7 @@ fn sources() -> Vec<Source> {
     let mut sources = Vec::new();
     for package in [
         "application",
+        "module",
         "crypto",
         "consensus",
         "config",

@@ -18,6 +18,8 @@ use tokio::net::TcpStream;
 use super::figures::Sample;
 use super::grpc::Error;
 
+pub(super) const MODULE: &[u8] = include_bytes!("../../../examples/modules/bank.wasm");
+
 /// The opening balances, which no run uses up.
 pub(super) const SETUP: &str = r#"{"acme":1000000000}"#;
 

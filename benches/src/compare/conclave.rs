@@ -41,7 +41,7 @@ impl Programs {
         let testnet = Testnet::start(node, directory, protocol, case.replicas).await?;
         let cluster = Cluster { testnet, client: self.client.clone() };
         if case.load.calls_the_bank() {
-            cluster.deploy_bank(case.replicas)?;
+            cluster.deploy_bank(case.replicas, case.load == Load::Module)?;
         }
         Ok(cluster)
     }
@@ -64,7 +64,7 @@ impl Cluster {
                 let (_gateway, address) = self.start_gateway().await?;
                 etcd::load(address, loops).await.map_err(|error| gateway_failed(&error.to_string()))
             }
-            Load::Calls => {
+            Load::Calls | Load::Module => {
                 let sample = calls::by_library(&self.testnet.connect(false)?, loops).await;
                 sample.map_err(|error| Failure::new(ExitCode::Error, error.to_string()))
             }
@@ -80,7 +80,7 @@ impl Cluster {
         }
     }
 
-    fn deploy_bank(&self, owners: usize) -> Result<(), Failure> {
+    fn deploy_bank(&self, owners: usize, as_module: bool) -> Result<(), Failure> {
         // The replicas name their owners just after the switch of versions.
         let started = Instant::now();
         for owner in 0..owners {
@@ -90,8 +90,18 @@ impl Cluster {
                 std::thread::sleep(POLL_INTERVAL);
             }
         }
-        let id = self.as_owner(0, &["propose", "deploy", "bank", "1", "--setup", calls::SETUP])?;
-        (1..owners).try_for_each(|owner| self.as_owner(owner, &["approve", id.trim()]).map(drop))
+        let file = self.testnet.home().with_file_name("bank.wasm");
+        std::fs::write(&file, calls::MODULE)
+            .map_err(|error| Failure::file("write", &file, &error))?;
+        let module = ["--module", &file.to_string_lossy()];
+        let code = if as_module { &module[..] } else { &[] };
+        let id = self.as_owner(
+            0,
+            &[&["propose", "deploy", "bank", "1", "--setup", calls::SETUP], code].concat(),
+        )?;
+        (1..owners).try_for_each(|owner| {
+            self.as_owner(owner, &[&["approve", id.trim()], code].concat()).map(drop)
+        })
     }
 
     /// Runs a command with the key of a replica's owner, and returns what it prints.

@@ -40,6 +40,8 @@ pub(super) enum Part {
     GatewayPrice,
     /// Calls of the bank by the gateway's JSON against those by the library
     JsonCalls,
+    /// Calls of the bank as a module against those of its native code
+    Module,
     /// The latency of watchers' events against that of their puts
     Watchers,
     /// CPU time for leases that are kept alive
@@ -124,11 +126,13 @@ pub(super) enum Load {
     Calls,
     /// The same by the gateway's JSON.
     Json,
+    /// The same by the library, with the bank as a module.
+    Module,
 }
 
 impl Load {
     pub(super) fn calls_the_bank(self) -> bool {
-        matches!(self, Self::Calls | Self::Json)
+        matches!(self, Self::Calls | Self::Json | Self::Module)
     }
 }
 
@@ -244,6 +248,10 @@ impl Part {
             Self::JsonCalls => throughput(
                 "PBFT, 256 clients call the bank by JSON / by the library",
                 [Load::Json, Load::Calls].map(|load| Case { load, ..Pbft.with(256) }),
+            ),
+            Self::Module => throughput(
+                "PBFT, 256 clients call the bank as a module / as native code",
+                [Load::Module, Load::Calls].map(|load| Case { load, ..Pbft.with(256) }),
             ),
             Self::Watchers => row(
                 "PBFT, p99 of watchers' events / of their puts",

@@ -65,7 +65,8 @@ pub(super) fn verify_evidence(
 
 /// The consequences of a motion that its words do not show.
 pub(super) fn warnings(genesis: &Genesis, overview: &Overview, motion: &Motion) -> Vec<String> {
-    let of_code = motion.deployment().map(|(deploy, _)| warnings_of_deployment(genesis, deploy));
+    let native = motion.deployment().filter(|_| motion.module().is_none());
+    let of_code = native.map(|(deploy, _)| warnings_of_deployment(genesis, deploy));
     let next = next_voters(overview, motion);
     let of_voters = next.map(|next| warnings_of_voters(genesis, overview, &next));
     let of_recovery = matches!(motion, Motion::Recover { .. }).then(|| {

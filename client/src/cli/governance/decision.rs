@@ -17,6 +17,7 @@ use crate::client::Client;
 pub(super) struct Decision {
     operation: Operation,
     subject: String,
+    is_for_module: bool,
 }
 
 /// A decision to send, or in words one that needs no sending.
@@ -28,7 +29,7 @@ pub(super) enum Step {
 impl Decision {
     /// An operation that says itself what it does.
     pub(super) fn of(operation: Operation) -> Self {
-        Self { subject: operation.to_string(), operation }
+        Self { subject: operation.to_string(), operation, is_for_module: false }
     }
 
     /// A vote for a motion. This prints what the evidence proves, and the warnings.
@@ -41,7 +42,7 @@ impl Decision {
             ));
         }
         vote.warnings.iter().for_each(|warning| warn(warning));
-        Self { operation: vote.operation, subject }
+        Self { operation: vote.operation, subject, is_for_module: vote.is_for_module }
     }
 }
 
@@ -119,7 +120,10 @@ fn as_json(decision: &Decision, reply: &Reply, height: u64) -> Value {
     object
 }
 
-fn print_words(Decision { operation, subject }: &Decision, reply: &Reply) -> Result<(), Failure> {
+fn print_words(
+    Decision { operation, subject, is_for_module }: &Decision,
+    reply: &Reply,
+) -> Result<(), Failure> {
     if let Reply::Removed(keys) = reply {
         return keys.iter().try_for_each(|key| print(format!("revoked {key}\n").as_bytes()));
     }
@@ -127,12 +131,13 @@ fn print_words(Decision { operation, subject }: &Decision, reply: &Reply) -> Res
         return print(format!("OK: {subject}\n").as_bytes());
     };
     let id = report::short(proposal);
+    let option = if *is_for_module { " --module FILE" } else { "" };
     let state = if let Reply::Voted { votes, quorum, .. } = reply {
         if votes >= quorum {
             format!("passed with {votes} of {quorum} required votes")
         } else {
             format!(
-                "{votes} of {quorum} required votes; other owners vote with: conclave approve {id}"
+                "{votes} of {quorum} required votes; other owners vote with: conclave approve {id}{option}"
             )
         }
     } else {

@@ -26,6 +26,7 @@ pub(in crate::cli) struct Vote {
     pub(in crate::cli) warnings: Vec<String>,
     /// The reserved prefix whose rows an application takes over. The owner has to see them before the vote is sent.
     pub(in crate::cli) taken_over: Option<String>,
+    pub(super) is_for_module: bool,
 }
 
 /// Prepares a proposal. With `force` it may put the quorum or another organization's keys at risk.
@@ -45,9 +46,10 @@ pub(in crate::cli) async fn proposal(
         warnings.push("already done: this proposal changes nothing".to_owned());
     }
     let taken_over = deploying::taken_over(client, &motion).await?;
+    let is_for_module = motion.module().is_some();
     let operation = Operation::Propose { motion, evidence: evidence.unwrap_or_default() };
     ask::require_version(overview, &operation)?;
-    Ok(Vote { operation, proven, warnings, taken_over })
+    Ok(Vote { operation, proven, warnings, taken_over, is_for_module })
 }
 
 /// Prepares the approval of an open proposal. Execution only stores evidence, so this fetches and verifies it, and
@@ -67,7 +69,13 @@ pub(in crate::cli) async fn approval(
     let proven = proven(client, &proposal.motion, evidence.as_deref())?;
     let warnings = check(client, overview, (&proposal.motion, evidence.as_deref()), force).await?;
     let taken_over = deploying::taken_over(client, &proposal.motion).await?;
-    Ok(Vote { operation: Operation::Approve(proposal.id), proven, warnings, taken_over })
+    Ok(Vote {
+        operation: Operation::Approve(proposal.id),
+        proven,
+        warnings,
+        taken_over,
+        is_for_module: proposal.motion.module().is_some(),
+    })
 }
 
 fn proven(

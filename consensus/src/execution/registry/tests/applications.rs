@@ -19,6 +19,7 @@ use serde_bytes::Bytes;
 
 mod builds;
 mod idempotency;
+mod modules;
 
 /// Runs the steps that it is given, and replies with the keys that it listed.
 struct Script<const VERSION: u32>;
