@@ -126,7 +126,9 @@ impl HostileClient {
             sent: Vec::new(),
         };
         act(self.mind.as_mut(), &mut context);
-        for (to, bytes) in context.sent {
+        // A liar may have named a primary that does not exist.
+        let replicas = fabric.checks.roles().replicas;
+        for (to, bytes) in context.sent.into_iter().filter(|(to, _)| *to < replicas) {
             fabric.send_ask(self.index, to, &bytes);
         }
     }

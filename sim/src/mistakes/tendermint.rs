@@ -249,6 +249,12 @@ pub(super) const ALL: &[Mistake] = &[
         &[steered("dead-proposer")],
     ),
     mistake(
+        "rejoiner-stays-absent",
+        "a proposer is still skipped after its Rejoin",
+        &[PROMPT],
+        &[steered("absent-rejoiner")],
+    ),
+    mistake(
         "absent-for-ever",
         "a proposer that has let one timeout end is skipped for ever",
         &[PROMPT],

@@ -265,6 +265,12 @@ impl<E: Hooks> Core<E> {
         last.map_or(0, |last| last.plus(self.limits.rejoin_interval_ms).0)
     }
 
+    /// The member whose Rejoin began the epoch in force.
+    pub(crate) fn rejoiner(&self) -> Option<ReplicaId> {
+        let change = self.epoch_ends.iter().last()?.batch.change.as_ref()?;
+        if let Change::Rejoin(rejoin) = change { Some(rejoin.value.replica) } else { None }
+    }
+
     /// The time of this replica's last Rejoin.
     pub(crate) fn last_rejoin(&self, replica: ReplicaId) -> Option<Timestamp> {
         self.epoch_ends.rejoined(replica)

@@ -85,8 +85,7 @@ impl<E: Hooks> Core<E> {
         let switch = || self.pending_switch().map(|(switch, _)| Change::Version(switch.clone()));
         let other =
             || switch().or_else(|| self.pending_configure().cloned().map(Change::Configure));
-        let last = self.epoch_ends.iter().last().and_then(|end| end.batch.change.as_ref());
-        if matches!(last, Some(Change::Rejoin(_))) {
+        if self.rejoiner().is_some() {
             other().or_else(|| self.pending_rejoin())
         } else {
             self.pending_rejoin().or_else(other)

@@ -13,7 +13,7 @@ use crate::agreement::statements::certificate::CommitCertificate;
 use crate::common::message::Batch;
 use crate::common::types::{ReplicaId, Sequence};
 use conclave_crypto::digest::Digest;
-use conclave_crypto::reached;
+use conclave_crypto::{mistake, reached};
 use std::sync::Arc;
 
 impl Hooks for Tendermint {
@@ -90,7 +90,10 @@ impl Hooks for Tendermint {
             self.pace = Pace::new(core.limits.batch_bytes_max, 1);
             self.checkpoint_lag = CheckpointLag::new(&core.limits, core.limits.window);
         }
-        Arc::make_mut(&mut self.absent).retain(|member| core.membership.contains(*member));
+        // A member that has rejoined is back, although it has had no occasion to vote yet.
+        let back = core.rejoiner().filter(|_| !mistake!("rejoiner-stays-absent"));
+        Arc::make_mut(&mut self.absent)
+            .retain(|member| core.membership.contains(*member) && back != Some(*member));
         (self.position, self.found_reserved) = (Position::start(core.epoch()), Sequence(0));
         self.newest = NewestVotes::default();
         self.decisions.clear();

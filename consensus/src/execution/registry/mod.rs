@@ -49,10 +49,10 @@ use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::{PublicKey, VerifyingKey};
 use conclave_crypto::mistake;
 use conclave_crypto::signature::Signed;
-use conclave_module::Module;
 use governed::Governed;
+use modules::Translation;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 pub use applications::deployed_key;
 pub(crate) use applications::stored_deployments;
@@ -89,7 +89,7 @@ pub struct Registry {
     former_keys: BTreeSet<PublicKey>,
     deployments: Deployments,
     runs: BTreeMap<String, Vec<DeployRun>>,
-    modules: BTreeMap<String, OnceLock<Module>>,
+    modules: BTreeMap<String, Translation>,
     switches: BTreeMap<ClusterVersion, Sequence>,
     /// Keys that were revoked, and whose sessions the executor has yet to close.
     revoked: Vec<ClientId>,
@@ -309,7 +309,7 @@ struct Rows {
     former_keys: BTreeSet<PublicKey>,
     deployments: Deployments,
     runs: BTreeMap<String, Vec<DeployRun>>,
-    modules: BTreeMap<String, OnceLock<Module>>,
+    modules: BTreeMap<String, Translation>,
     switches: BTreeMap<ClusterVersion, Sequence>,
 }
 
@@ -340,7 +340,7 @@ impl Rows {
             self.runs.insert(name.to_owned(), parse("a list of deployments", &value)?);
         } else if let Some(name) = key.strip_prefix(MODULE) {
             let name = str::from_utf8(name).map_err(|_| corrupt("an application's name"))?;
-            self.modules.insert(name.to_owned(), OnceLock::new());
+            self.modules.insert(name.to_owned(), Translation::default());
         } else if key == GOVERNANCE {
             self.governed = Some(parse("the state of governance", &value)?);
         } else if let Some(client) = key.strip_prefix(ADDED_BY) {

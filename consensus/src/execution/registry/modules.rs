@@ -7,7 +7,19 @@ use crate::execution::storage::{StorageError, Table, TableReader};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::mistake;
 use conclave_module::Module;
+use std::fmt;
 use std::sync::OnceLock;
+
+/// The translation of a module, once it was needed.
+#[derive(Clone, Default)]
+pub(super) struct Translation(OnceLock<Module>);
+
+/// It is a cache, so two registries of one state look alike with and without it.
+impl fmt::Debug for Translation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Translation")
+    }
+}
 
 impl Registry {
     /// Whether this application's version in force is a module.
@@ -23,7 +35,7 @@ impl Registry {
         name: &str,
         version: u32,
     ) -> Result<Option<&Module>, StorageError> {
-        let Some(translated) = self.modules.get(name) else { return Ok(None) };
+        let Some(Translation(translated)) = self.modules.get(name) else { return Ok(None) };
         if translated.get().is_none() {
             let bytes = view.get(Table::Registry, &row_key(MODULE, name.as_bytes()))?;
             let module = Module::load(name, version, &bytes.ok_or_else(|| corrupt("a module"))?);
@@ -57,7 +69,7 @@ impl Registry {
         bytes: Vec<u8>,
     ) {
         view.set(Table::Registry, row_key(MODULE, name.as_bytes()), Some(bytes));
-        self.modules.insert(name.to_owned(), OnceLock::from(module));
+        self.modules.insert(name.to_owned(), Translation(module.into()));
     }
 
     /// Removes the module that native code replaces, if there is one.

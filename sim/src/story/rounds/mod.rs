@@ -49,6 +49,7 @@ pub(super) const ALL: &[StoryEntry] = &[
     story!("lone-request", LONE_REQUEST),
     story!("late-copies", LATE_COPIES),
     story!("idle-rejoin", IDLE_REJOIN),
+    story!("absent-rejoiner", ABSENT_REJOINER),
     story!("old-disks", OLD_DISKS),
 ];
 
@@ -294,6 +295,17 @@ const IDLE_REJOIN: &[Step] = &[
     Aim,
     Strike(|it| vec![Fault::GarbleJournal { id: it.id(D) }]),
     Demand(LIVENESS, "a Rejoin is not ordered", |it| it.node(A).epoch > it.course.epoch),
+];
+
+/// B misses its turn, and comes back to an idle cluster without its journal. Its Rejoin shows that it is there.
+const ABSENT_REJOINER: &[Step] = &[
+    Aim,
+    Strike(|it| vec![crash(it, B, FOR_GOOD_MS)]),
+    Await(|it| it.is_skipped(B)),
+    Busy(false),
+    Strike(|it| vec![Fault::GarbleJournal { id: it.id(B) }]),
+    Await(|it| EVERYONE.iter().all(|role| it.node(*role).epoch > it.course.epoch)),
+    Require(PROMPT, "a proposer that has rejoined is skipped", |it| !it.is_skipped(B)),
 ];
 
 /// D's disks are put back to a time before a precommit that the others hold. It has to notice, and rejoin.
