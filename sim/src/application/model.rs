@@ -162,7 +162,7 @@ impl Model {
         let client =
             self.added_clients.get(&key).or(founding).expect("the client of a call").clone();
         let used = usage.fuel.get(&client.organization).copied().unwrap_or(0);
-        if ORGANIZATION_FUEL_MAX - used < fuel::CALL_MAX {
+        if used + fuel::CALL_MAX > ORGANIZATION_FUEL_MAX {
             return Failure::Busy.into();
         }
         let Some(code) = self.in_force.filter(|code| code.name == call.application) else {
@@ -180,7 +180,10 @@ impl Model {
             Kind::Query => Invocation::Query(call.json),
         };
         let (answer, fuel) = self.run(&code, invocation, usage);
-        usage.fuel.insert(client.organization, used + fuel);
+        let surcharge = 3
+            * fuel.saturating_sub(1_000_000)
+            * u64::from(self.cluster_version >= ClusterVersion::THIRD);
+        usage.fuel.insert(client.organization, used + fuel + surcharge);
         answer
     }
 

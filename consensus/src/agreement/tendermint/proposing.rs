@@ -83,7 +83,18 @@ impl Tendermint {
             && self.may_sign(PROPOSAL)
             && (self.round() > View(0)
                 || self.correct_replica_voted()
-                || (self.checkpoint_lag.allows_batch(core.now_ms) && has_batch()))
+                || (self.checkpoint_lag.allows_batch(core.now_ms)
+                    && !self.waits_for_ledger()
+                    && has_batch()))
+    }
+
+    /// Whether a block waits behind the one that the ledger executes. Each block has budgets of its own, so many small
+    /// ones would let one client queue seconds of work. The wait ends well before the others give up on this proposer.
+    fn waits_for_ledger(&self) -> bool {
+        let core = &self.core;
+        core.delivered > core.executed.next()
+            && !core.checkpoints.stands_still()
+            && core.now_ms < core.delivered_ms + core.base_timeout_ms() / 4
     }
 
     /// Lines 15 to 19: proposes the valid value, or else a new batch.

@@ -101,7 +101,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         {
             keyed.remember(view, position, context.timestamp)?;
         }
-        fuel.charge(organization, used);
+        fuel.charge(organization, used, self.configuration().version);
         Ok(answer.encode())
     }
 
