@@ -6,6 +6,8 @@ use crate::invocation::{Fault, Invocation, invoke};
 use crate::{Application, Caller, Refused, Role, State};
 use conclave_guest::finish;
 
+pub use conclave_guest::Bump;
+
 /// Runs one function of the application, and reports its result to the replica.
 pub fn run<A: Application>(kind: u32) -> ! {
     std::panic::set_hook(Box::new(|panic| finish(status::PANICKED, &panic.to_string())));

@@ -81,6 +81,9 @@ macro_rules! module {
     ($application:ty) => {
         #[cfg(target_arch = "wasm32")]
         const _: () = {
+            #[global_allocator]
+            static ALLOCATOR: $crate::guest::Bump = $crate::guest::Bump;
+
             #[unsafe(no_mangle)]
             extern "C" fn run(kind: u32) {
                 $crate::guest::run::<$application>(kind)

@@ -50,12 +50,18 @@ pub(crate) fn check(bytes: &[u8]) -> Checked<Outline<'_>> {
     at_most(bytes.len(), limits::MODULE_BYTES, "bytes")?;
     require(bytes.starts_with(b"\0asm"), "it is not a WebAssembly binary")?;
     let (mut validator, mut outline) = (Validator::new_with_features(FEATURES), Outline::default());
+    let mut metered = 0;
     for payload in parser().parse_all(bytes) {
         let payload = payload?;
         if let ValidPayload::Func(function, body) = validator.payload(&payload)?
             && !mistake!("module-metered-unvalidated")
         {
-            check_function(function.into_validator(Default::default()), &body)?;
+            metered += check_function(function.into_validator(Default::default()), &body)?;
+            at_most(
+                metered,
+                limits::METERED_OPERATORS,
+                "loops and operators that copy, fill or grow memory",
+            )?;
         }
         outline.take(payload)?;
     }
@@ -225,19 +231,26 @@ impl<'a> Outline<'a> {
     }
 }
 
+/// Returns the number of its operators for which the meter inserts a payment.
 fn check_function(
     mut validator: FuncValidator<ValidatorResources>,
     body: &FunctionBody<'_>,
-) -> Checked {
+) -> Checked<usize> {
+    use Operator::{Loop, MemoryCopy, MemoryFill, MemoryGrow};
     at_most(body.range().len(), limits::FUNCTION_BYTES, "bytes in a function")?;
     for locals in body.get_locals_reader()? {
         let (count, kind) = locals?;
         require_number(kind)?;
         validator.define_locals(body.range().start, count, kind)?;
     }
+    let mut metered = 0;
     for operator in body.get_operators_reader()?.into_iter_with_offsets() {
         let (operator, offset) = operator?;
         check_operator(&operator)?;
+        metered += usize::from(matches!(
+            operator,
+            Loop { .. } | MemoryCopy { .. } | MemoryFill { .. } | MemoryGrow { .. }
+        ));
         validator.op(offset, &operator)?;
         let values = validator.len_locals() + validator.operand_stack_height();
         at_most(values as usize, limits::VALUES, "locals and operands in a function")?;
@@ -247,7 +260,8 @@ fn check_function(
             "nested blocks",
         )?;
     }
-    Ok(validator.finish(body.range().end)?)
+    validator.finish(body.range().end)?;
+    Ok(metered)
 }
 
 #[expect(

@@ -20,3 +20,5 @@ pub const VALUES: usize = 1_000;
 pub const BLOCK_DEPTH: usize = 1_000;
 /// The depth of calls.
 pub const CALL_DEPTH: usize = 1_000;
+/// Its loops and its `memory.copy`, `fill` and `grow` together. The meter adds a dozen operators to each.
+pub const METERED_OPERATORS: usize = 20_000;

@@ -115,6 +115,16 @@ fn charges(body: &FunctionBody<'_>) -> Result<Vec<(usize, Charge)>> {
                 payers.push(charges.len());
                 charges.push((operators.original_position(), Charge::Fixed(price::ENTRY)));
             }
+            Operator::F32Ceil
+            | Operator::F32Floor
+            | Operator::F32Trunc
+            | Operator::F32Nearest
+            | Operator::F32Sqrt
+            | Operator::F64Ceil
+            | Operator::F64Floor
+            | Operator::F64Trunc
+            | Operator::F64Nearest
+            | Operator::F64Sqrt => cost = price::SLOW_FLOAT,
             Operator::End => _ = payers.pop(),
             Operator::MemoryCopy { .. } | Operator::MemoryFill { .. } => {
                 cost = price::MEMORY_OPERATOR;

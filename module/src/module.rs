@@ -148,9 +148,9 @@ impl Module {
     #[must_use]
     pub fn wraps_on_overflow(&self) -> bool {
         self.code.get_export("overflow").is_some()
-            && matches!(
+            && !matches!(
                 self.ask(self.arguments(kind::CHECK, ""), Export::Overflow),
-                Some(End::Returned)
+                Some(End::Trapped(_) | End::Finished(status::PANICKED, _))
             )
     }
 

@@ -5,6 +5,8 @@
 pub const ENTRY: u64 = 10;
 /// `memory.copy`, `memory.fill` and `memory.grow`, in place of one.
 pub const MEMORY_OPERATOR: u64 = 20;
+/// Rounding a float or taking its square root, in place of one.
+pub const SLOW_FLOAT: u64 = 4;
 /// So many bytes cost one when they are copied, filled, or part of a segment of data.
 pub const BYTES_PER_UNIT: u64 = 8;
 /// A page of memory, initial or requested.

@@ -40,6 +40,7 @@ fn each_limit_is_exact_and_is_named() {
     check(1_000, "types", &|n| assemble(&"(type (func)) ".repeat(n - 8), ""));
     check(1_000, "segments", &|n| assemble(&"(data #0) ".repeat(n), ""));
     check(10_000, "its table", &|n| assemble(&format!("(table {n} funcref)"), ""));
+    check(20_000, "loops", &|n| assemble("", &"(loop) ".repeat(n)));
     check(32, "parameters", &|n| assemble(&format!("(func (param {}))", "i32 ".repeat(n)), ""));
     check(1_000, "locals", &|n| assemble("", &format!("(local {})", "i32 ".repeat(n - 1))));
     check(1_000, "operands", &|n| assemble("", &format!("{} return", "#0 ".repeat(n - 1))));

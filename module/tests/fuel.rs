@@ -10,7 +10,7 @@ fn each_step_has_its_price() {
     for (definitions, body, fuel) in [
         ("", "nop", 1),
         ("", "(local i64 f32)", 2),
-        ("", "(drop (f64.sqrt (f64.const 2)))", 3),
+        ("", "(drop (f64.sqrt (f64.const 2)))", 2 + 4),
         ("", "(if #0 (then nop nop) (else nop))", 7),
         ("", "return (loop nop)", 2),
         ("", thrice, 1 + 3 * (10 + 8)),

@@ -112,6 +112,7 @@ fn a_range_lists_keys_and_values_after_their_lengths() {
 #[test]
 fn a_build_that_wraps_is_recognized() {
     let wraps = |definitions| load(definitions, "").wraps_on_overflow();
+    assert!(wraps(r#"(func (export "overflow") (call $finish #0 #0 #0))"#));
     assert_eq!(
         [r#"(func (export "overflow"))"#, r#"(func (export "overflow") unreachable)"#, ""]
             .map(wraps),

@@ -2,6 +2,10 @@
 
 #![cfg(target_arch = "wasm32")]
 
+mod allocator;
+
+pub use allocator::Bump;
+
 mod raw {
     // The replica checks each address, and only `take` writes to the module's memory.
     #[link(wasm_import_module = "conclave")]
