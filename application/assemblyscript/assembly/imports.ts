@@ -1,0 +1,36 @@
+// The functions that a replica offers. docs/internals/modules.md describes them.
+
+import { Status, end } from "./host";
+
+@external("conclave", "argument")
+export declare function argument(which: i32): i32;
+
+@external("conclave", "number")
+export declare function number(which: i32): i64;
+
+@external("conclave", "take")
+export declare function take(into: ArrayBuffer): void;
+
+@external("conclave", "get")
+export declare function get(key: ArrayBuffer, length: i32): i32;
+
+@external("conclave", "range")
+export declare function range(from: ArrayBuffer, fromLength: i32, to: ArrayBuffer | null, toLength: i32, limit: u32): i32;
+
+@external("conclave", "put")
+export declare function put(key: ArrayBuffer, keyLength: i32, value: ArrayBuffer, valueLength: i32): i32;
+
+@external("conclave", "delete")
+export declare function remove(key: ArrayBuffer, length: i32): void;
+
+@external("conclave", "is_organization")
+export declare function isOrganization(name: ArrayBuffer, length: i32): bool;
+
+@external("conclave", "finish")
+export declare function finish(status: i32, text: ArrayBuffer, length: i32): void;
+
+/** asconfig.json puts this in place of the import `abort`, which `throw` and `assert` call. */
+@global
+function conclaveAbort(message: string | null = null, file: string | null = null, line: u32 = 0, column: u32 = 0): void {
+  end(Status.Panicked, `${file ? file : ""}:${line}:${column}: ${message ? message : "aborted"}`);
+}
