@@ -18,7 +18,7 @@ clean_up() {
     replicas=$(jobs -p)
     # shellcheck disable=SC2086
     [ -z "$replicas" ] || kill -KILL $replicas 2>/dev/null || true
-    wait
+    wait 2>/dev/null
     rm -rf "${LEFTOVERS[@]}"
     exit "$status"
 }
