@@ -276,6 +276,10 @@ fn a_presenter_tells_the_whole_story_with_a_clicker() {
     browser.until_text("h1", "3 of 4 vote");
     browser.click("#back");
     browser.until_text("h1", "Only Raft lost writes.");
+    while !browser.text("h1").contains("no write was lost") {
+        browser.click("#back");
+    }
+    browser.until_text(".side", "That elects the primary.");
     browser.click("#tabs [href='#members']");
     browser.until_text(".closed", "Baltic Port Authority");
     browser.inspect("members-after-story");

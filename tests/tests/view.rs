@@ -49,3 +49,23 @@ fn the_page_is_served_to_this_machine_alone() {
         cluster.conclave(0, &arguments).exits(3).says(&["other machines"]);
     }
 }
+
+#[test]
+fn a_block_is_always_shown_with_the_same_signers() {
+    let cluster = Cluster::start();
+    for _ in 0..10 {
+        cluster.conclave(0, &["put", "k", "v"]).succeeds();
+    }
+    let (tip, page) = (cluster.wait_settled(1), open(&cluster));
+    let blocks = || {
+        [tip - 5, tip].map(|last| {
+            let response = page.get(&format!("{}chain/{last}/5", page.path));
+            response.split_once("\r\n\r\n").expect("a body").1.to_owned()
+        })
+    };
+    let first = blocks();
+    assert_eq!(first.concat().matches("signature").count(), 30, "{first:?}");
+    for _ in 0..12 {
+        assert_eq!(blocks(), first);
+    }
+}

@@ -36,7 +36,7 @@ async fn chain(State(site): State<Site>, Path((last, count)): Path<(u64, u64)>) 
             "requests": block.count,
             "mark": block.mark.to_string(),
             "members": block.members,
-            "signers": block.signers.iter().map(signer).collect::<Vec<_>>(),
+            "signers": site.signers.of(&block).iter().map(signer).collect::<Vec<_>>(),
         }));
     }
     Ok(Json(json!(blocks)))

@@ -126,7 +126,7 @@ async fn block(State(site): State<Site>, Json(asked): Json<BlockPage>) -> Reply 
         "parent": block.header.parent.to_string(),
         "ends_epoch": block.header.next_epoch != block.header.epoch,
         "members": block.members,
-        "signers": Value::from_iter(block.signers.iter().map(signer)),
+        "signers": Value::from_iter(site.signers.of(&block).iter().map(signer)),
         "count": block.count,
         "transactions": Value::from_iter(transactions),
         "suspects": suspects(&browser),

@@ -10,6 +10,7 @@
 //! | `replay`        | the messages of a write, and of a change of primary             |
 //! | `timeline`      | puts these messages on one axis of time                         |
 //! | `chain`         | the latest blocks with their signers                            |
+//! | `signers`       | keeps to one set of signers for each block                      |
 //! | `liars`         | fetches and verifies the evidence behind accusations            |
 //! | `ledger*`       | keys, their changes and histories, blocks and receipts          |
 //! | `members`       | organizations, clients and proposals, and an owner's vote       |
@@ -29,6 +30,7 @@ mod members;
 mod picture;
 mod replay;
 mod server;
+mod signers;
 mod site;
 mod timeline;
 

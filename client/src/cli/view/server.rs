@@ -112,6 +112,7 @@ impl Page {
         let site = Site {
             client: Arc::new(client),
             feed: Arc::default(),
+            signers: Arc::default(),
             owner: self.owner.map(Arc::new),
             demonstration,
         };

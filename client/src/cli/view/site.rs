@@ -9,6 +9,7 @@ use std::sync::Arc;
 use super::demonstration::Demonstration;
 use super::feed::Feed;
 use super::members::Owner;
+use super::signers::ShownSigners;
 use crate::client::Client;
 
 /// The state of every route.
@@ -16,6 +17,7 @@ use crate::client::Client;
 pub(super) struct Site {
     pub client: Arc<Client>,
     pub feed: Arc<Feed>,
+    pub signers: Arc<ShownSigners>,
     /// `None` without `--owner`.
     pub owner: Option<Arc<Owner>>,
     /// `None` outside of `conclave demo --view`.

@@ -67,7 +67,7 @@ export function replay(kinds) {
   function begin(found) {
     const phases = (found && protocol(picture.protocol)[found.kind]?.(picture)) || [];
     const arrows = found?.arrows.filter(arrow => phases.some(phase => phase.message === arrow.message)) ?? [];
-    shown = arrows.length > 0 ? { ...found, arrows, scale: axis(phases, arrows), lanes: lanesOf(found, picture), signers: null, loadedAt: performance.now() } : null;
+    shown = arrows.length > 0 ? { ...found, arrows, scale: axis(phases, arrows), lanes: lanesOf(found, picture), cluster: picture, signers: null, loadedAt: performance.now() } : null;
     if (shown?.kind === "block" && picture.proves) loadSigners(shown);
     pause(1);
     if (shown && !matchMedia("(prefers-reduced-motion: reduce)").matches) play();
@@ -133,8 +133,9 @@ export function replay(kinds) {
     scrub.value = now * 1000;
     scrub.style.setProperty("--at", `${now * 100}%`);
     scrub.ariaValueText = `${millis(scale.timeAt(now) - scale.first)} ms, ${phase.plain}`;
-    const votes = tally(shown, picture, now);
-    redraw(side, [questions, votes, now >= 1], () => sideOf(votes, shown, write, picture, now >= 1));
+    // The votes are counted among the members of that time, of whom one may have left since.
+    const votes = tally(shown, shown.cluster, now);
+    redraw(side, [questions, votes, now >= 1], () => sideOf(votes, shown, write, shown.cluster, now >= 1));
   }
 
   onResize(area, draw);
@@ -190,8 +191,10 @@ function tally({ kind, arrows, voted_us, primary, scale, signers }, { replicas, 
 function sideOf(votes, { kind, lanes }, write, { quorum, enough, proves, protocol: name }, isOver) {
   const count = votes.filter(vote => vote.voted).length;
   const [verb, reached] = kind === "change" ? ["voted", `That elects the ${protocol(name).leader}.`] : [proves ? "signed" : "saved it", "That decides the block."];
+  // Only what was decided is replayed, but a replica that has restarted or left no longer reports its vote.
+  const lacking = isOver ? "Other votes are not on record." : `${capital(spelled(quorum))} are needed.`;
   const top = h(".total", h("b", `${count} of ${votes.length} ${count === 1 ? "has" : "have"} ${verb}`),
-    h("span.soft", count < quorum ? `${capital(spelled(quorum))} are needed.` : reached));
+    h("span.soft", count < quorum ? lacking : reached));
   const yours = write && h("li.yours", !write.receipt ? "There is no receipt." : isOver ? receiptButton(write) : [icon("file"), `A receipt takes ${enough} replies.`]);
   const replicas = lanes.filter(lane => lane.id !== null).map(lane => ({ ...lane, ...votes.find(vote => vote.id === lane.id) }));
   if (replicas.length > NAMED_MAX) {
