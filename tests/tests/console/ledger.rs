@@ -132,7 +132,7 @@ fn a_key_is_found_in_the_tree_and_each_version_has_its_block_and_receipt() {
         ["put shipment/5 new", "put shipment/6 back", "del shipment/4", "put quay/1 free"];
     transact(&cluster, 0, &changes.map(str::to_owned));
     browser.until_text("[data-key='shipment/4']", "deleted");
-    browser.until_text("li:has(> [data-key='shipment/4']) + li", "shipment/5");
+    browser.until_text("li:has(> [data-key='shipment/4']) + li > [data-key='shipment/5']", "5");
     browser.until_text("li:has(> [data-folder='policy/']) + li", "quay/");
     browser.inspect("ledger-changed");
     browser.click(".ledger .actions button");
@@ -170,19 +170,49 @@ fn hostile_keys_and_values_stay_text_and_long_lists_come_in_pages() {
     browser.inspect("ledger-hostile");
     browser.click(".value");
     browser.until_text("dialog", "It has 100,030 bytes.");
+    browser.until_text("dialog", &"W".repeat(100_000));
     browser.inspect("ledger-hostile-value");
     browser.press(ESCAPE);
     assert_eq!(browser.value("document.querySelectorAll('img, main script').length"), 0);
 
     browser.click("[data-folder='many/']");
     browser.click(".tree .link");
-    browser.until_text(".tree", "many/29");
+    browser.until_text("[data-key='many/29']", "29");
     go(&browser, "#ledger/key/often");
     browser.until_text(".earlier", "20 older versions are not shown.");
     browser.until_text(".transaction", "and 117 more");
     browser.inspect("ledger-long");
     browser.click(".earlier button");
     browser.until_text("h1", "often has 120 versions, and none is missing.");
+}
+
+#[test]
+fn long_values_show_what_changed_and_nested_keys_show_their_ends() {
+    let Some(browser) = Browser::start(1280, 720) else { return };
+    let cluster = Cluster::start();
+    let key = "trade/europe/bill-of-lading-2026-000417";
+    let bill = |holder, tons| {
+        format!(
+            r#"{{"goods":"copper cathodes","from":"Valparaíso","holder":"{holder}","to":"Rotterdam","tons":{tons}}}"#
+        )
+    };
+    for (holder, tons) in [("acme", 410), ("globex", 410), ("initech", 395)] {
+        cluster.conclave(0, &["put", key, &bill(holder, tons)]).succeeds();
+        let terms = format!("{}{holder}", "clause ".repeat(1000));
+        cluster.conclave(0, &["put", "trade/terms", &terms]).succeeds();
+    }
+    let page = open(&cluster);
+    browser.open(&format!("{}#ledger/key/{key}", page.url()));
+    browser.until_text(".value", &bill("initech", 395));
+    let marked = || browser.value("[...document.querySelectorAll('ins')].map(it => it.innerText)");
+    assert_eq!(marked(), json!(["initech", "395", "globex"]));
+    browser.until_text(".tree [aria-current] .name :last-child", "000417");
+    let lefts = "[...document.querySelectorAll('.tree bdi')].map(it => it.offsetLeft)";
+    assert_eq!(browser.value(&format!("(([a, b, c]) => a < b && b < c)({lefts})")), true);
+    browser.inspect("ledger-json");
+    browser.click("[data-key='trade/terms']");
+    browser.until_text(".value", "clause initech");
+    assert_eq!(marked(), json!(["initech", "globex"]));
 }
 
 #[test]

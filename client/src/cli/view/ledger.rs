@@ -15,6 +15,7 @@ use data_encoding::HEXUPPER_PERMISSIVE;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::difference::{boundary, difference};
 use super::site::{Problem, Reply, Site};
 use crate::browse::{Author, BlockRequest, Browser, Change, Child, HistoryOptions, Signer};
 use crate::cli::common::call_text::application_results;
@@ -35,11 +36,15 @@ const OPERATIONS_SHOWN_MAX: usize = 3;
 /// The characters that are shown of a key or value.
 const SHOWN_MAX: usize = 1000;
 
+/// The bytes that are shown of each end of a part of a longer value.
+const CONTEXT_BYTES: usize = 80;
+
 pub(super) fn routes() -> Router<Site> {
     Router::new()
         .route("/ledger/keys", post(keys))
         .route("/ledger/history", post(history))
         .route("/ledger/history/whole", post(whole_history))
+        .route("/ledger/value", post(whole_value))
         .route("/ledger/block", post(block))
 }
 
@@ -64,6 +69,15 @@ struct BlockPage {
     key: String,
 }
 
+/// A version of a key, and the transaction that wrote it.
+#[derive(Deserialize)]
+struct Version {
+    key: String,
+    version: u64,
+    height: u64,
+    index: u32,
+}
+
 async fn keys(State(site): State<Site>, Json(folder): Json<Folder>) -> Reply {
     let (prefix, from) = (from_id(&folder.prefix), from_id(&folder.from));
     let listed = Browser::open(&site.client).await?.children(&prefix, &from, PAGE).await?;
@@ -79,7 +93,10 @@ async fn keys(State(site): State<Site>, Json(folder): Json<Folder>) -> Reply {
 async fn history(State(site): State<Site>, Json(asked): Json<Key>) -> Reply {
     let (key, mut browser) = (from_id(&asked.key), Browser::open(&site.client).await?);
     let history = browser.history(&key, asked.options()).await?;
-    let changes = |changes: &[Change]| Value::from_iter(changes.iter().map(change_json));
+    let changes = |changes: &[Change]| {
+        let described = |(at, change)| change_json(change, changes.get(at + 1));
+        Value::from_iter(changes.iter().enumerate().map(described))
+    };
     let earlier = match &history.earlier {
         Some(Ok(earlier)) if history.version == 0 && earlier.changes.is_empty() => {
             return Err(no_key(&key, None).into());
@@ -108,6 +125,20 @@ async fn whole_history(State(site): State<Site>, Json(asked): Json<Key>) -> Repl
     let (key, mut browser) = (from_id(&asked.key), Browser::open(&site.client).await?);
     let history = browser.history(&key, asked.options()).await?;
     Ok(Json(history_json(&key, &history, &browser)))
+}
+
+/// Replies with a value of any length. It comes from its block, because reading the history again would add one.
+async fn whole_value(State(site): State<Site>, Json(asked): Json<Version>) -> Reply {
+    let (key, mut browser) = (from_id(&asked.key), Browser::open(&site.client).await?);
+    let block = browser.block(Sequence(asked.height), asked.index, 1).await?;
+    let changed = block.requests.iter().flat_map(|it| changes(&it.request, &it.result));
+    let found =
+        Vec::from_iter(changed.filter(|it| it.0 == key && it.1.version() == Some(asked.version)));
+    // A transaction that deletes a key and creates it again can write one version twice.
+    let [(_, KeyChange::Put { value, .. })] = &found[..] else {
+        return Err("only “Download history” has the rest of this value".into());
+    };
+    Ok(Json(json!({"text": text_up_to(value, usize::MAX)})))
 }
 
 async fn block(State(site): State<Site>, Json(asked): Json<BlockPage>) -> Reply {
@@ -141,14 +172,12 @@ impl Key {
     }
 }
 
-fn change_json(change: &Change) -> Value {
-    let value = match &change.change {
-        KeyChange::Put { value, .. } => Some(value),
-        KeyChange::Delete => None,
-    };
+fn change_json(change: &Change, before: Option<&Change>) -> Value {
+    let value = value_of(change);
     json!({
         "version": change.change.version(),
         "text": value.map(|value| text(value)),
+        "parts": before.and_then(value_of).zip(value).and_then(|(old, new)| parts_json(old, new)),
         "bytes": value.map(Vec::len),
         "author": author_json(&change.author),
         "time_ms": change.timestamp.0,
@@ -156,6 +185,25 @@ fn change_json(change: &Change) -> Value {
         "index": change.position.index,
         "mark": change.mark.to_string(),
     })
+}
+
+fn value_of(change: &Change) -> Option<&Vec<u8>> {
+    match &change.change {
+        KeyChange::Put { value, .. } => Some(value),
+        KeyChange::Delete => None,
+    }
+}
+
+/// The difference of two values. Long values lose the middle of each part, so that a change shows wherever it is.
+fn parts_json(old: &[u8], new: &[u8]) -> Option<Value> {
+    let shown = |part: &[u8]| {
+        if old.len().max(new.len()) <= SHOWN_MAX || part.len() <= 3 * CONTEXT_BYTES {
+            return text(part);
+        }
+        let [from, to] = [CONTEXT_BYTES, part.len() - CONTEXT_BYTES].map(|at| boundary(part, at));
+        format!("{} … {}", text(&part[..from]), text(&part[to..]))
+    };
+    Some(difference(old, new)?.iter().map(|(part, bytes)| json!([part, shown(bytes)])).collect())
 }
 
 /// A transaction by its changes, or by its other operations if it changed nothing.
@@ -198,10 +246,14 @@ fn suspects(browser: &Browser) -> Vec<String> {
 
 /// The beginning of a key or value as text. Bytes that are not UTF-8 are escaped.
 pub(super) fn text(bytes: &[u8]) -> String {
+    text_up_to(bytes, SHOWN_MAX)
+}
+
+fn text_up_to(bytes: &[u8], characters_max: usize) -> String {
     let mut characters = bytes.utf8_chunks().flat_map(|chunk| {
         chunk.valid().chars().chain(chunk.invalid().escape_ascii().map(char::from))
     });
-    let start: String = characters.by_ref().take(SHOWN_MAX).collect();
+    let start: String = characters.by_ref().take(characters_max).collect();
     printable(&start) + if characters.next().is_some() { "…" } else { "" }
 }
 

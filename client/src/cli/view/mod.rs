@@ -13,6 +13,7 @@
 //! | `signers`       | keeps to one set of signers for each block                      |
 //! | `liars`         | fetches and verifies the evidence behind accusations            |
 //! | `ledger*`       | keys, their changes and histories, blocks and receipts          |
+//! | `difference`    | what changed between two versions of a value                    |
 //! | `members`       | organizations, clients and proposals, and an owner's vote       |
 //! | `demonstration` | the story and the buttons of `conclave demo --view`             |
 //!
@@ -21,6 +22,7 @@
 mod assets;
 mod chain;
 pub(in crate::cli) mod demonstration;
+mod difference;
 mod feed;
 mod ledger;
 mod ledger_changes;

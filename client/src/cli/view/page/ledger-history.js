@@ -1,9 +1,16 @@
 // The card with the history of a key, and the verdict about it.
 
+import { call } from "./api.js";
 import { fill, foreign, h, icon } from "./dom.js";
 import { card, mark, openDialog } from "./frame.js";
 import { author, blockAddress, day, moment, suspects } from "./ledger-parts.js";
 import { capital, counted, cut, number, spelled } from "./words.js";
+
+/** If a value has more characters than this, each value gets the whole width of the table. */
+const NARROW_MAX = 22;
+
+/** The element for each `Part` of difference.rs. */
+const PARTS = { same: "span", new: "ins", removed: "del" };
 
 /** The headline and the text below it. */
 export function historyVerdict({ text, version, versions, gap, earlier, mark: kind }) {
@@ -37,10 +44,11 @@ export function historyCard(on) {
     const note = version > 1 && oldest < version ? `The versions run from ${number(version)} to ${number(oldest)} without a gap.` : null;
     frame.head("History", note, version === 0 ? earlier?.mark : history.mark);
     fill(caught, suspects(history.suspects));
-    const rows = changes => changes.map(change => row(change, hasReceipts));
+    const rows = changes => changes.map(change => row(history.id, change, hasReceipts));
     const older = h("tbody", { hidden: version > 0 }, rows(earlier?.changes ?? []));
     const titles = ["Version", "Value", "Written by", "Ledger time, UTC", "Block", hasReceipts && "Receipt"].filter(Boolean);
-    fill(list, h("table", h("thead", h("tr", titles.map(title => h("th", { scope: "col" }, title)))), h("tbody", rows(versions)), older));
+    const isWide = [...versions, ...earlier?.changes ?? []].some(change => change.text?.length > NARROW_MAX);
+    fill(list, h(isWide ? "table.wide" : "table", h("thead", h("tr", titles.map(title => h("th", { scope: "col" }, title)))), h("tbody", rows(versions)), older));
     list.scrollTop = 0;
     const more = h("button.link", { onclick: on.more }, "Show older ones");
     const parts = gap ? ["warn", h("span.alarm", foreign(`${capital(gap)}.`))]
@@ -70,11 +78,11 @@ export function historyCard(on) {
     return [`${subject} was deleted in `, block, ". ", version > 0 && reveal, h("br"), h("span.soft.small", certainty)];
   }
 
-  function row(change, hasReceipts) {
-    const { version, text, height } = change;
+  function row(key, change, hasReceipts) {
+    const { version, text, parts, height } = change;
     const name = version === null ? "the deletion" : `version ${version}`;
     const value = version === null ? h("span.soft", "deleted") : text === "" ? h("span.soft", "empty")
-      : h("button.value", { title: "Show the value", onclick: () => openValue(change) }, h("bdi.cut", text));
+      : h("button.value", { title: "Show the value", onclick: () => openValue(key, change) }, h("bdi", parts?.map(([part, words]) => h(PARTS[part], words)) ?? text));
     const element = h("tr", { onclick: () => choose(element, change) },
       h("td", version === null ? h("span.sign", { role: "img", "aria-label": "Deletion" }, icon("cross")) : h(`span.version${version > 1 ? ".more" : ""}`, String(version))),
       h("td", value),
@@ -94,7 +102,9 @@ export function historyCard(on) {
   return { element: frame.element, say, show };
 }
 
-function openValue({ version, text, bytes }) {
+function openValue(key, { version, text, bytes, height, index }) {
   const note = `It has ${counted(bytes, "byte")}. Control characters are escaped, and “Download history” has the exact value.`;
-  openDialog(`Version ${number(version)}`, h("p.whole.scroll", { tabindex: 0 }, foreign(text)), h("p.soft.small", note));
+  const [value, problem] = [foreign(text), h("p.alarm", { role: "alert" })];
+  openDialog(`Version ${number(version)}`, h("p.whole.scroll", { tabindex: 0 }, value), problem, h("p.soft.small", note));
+  if (text.endsWith("…")) call("ledger/value", { key, version, height, index }).then(whole => fill(value, whole.text), error => fill(problem, error.message));
 }

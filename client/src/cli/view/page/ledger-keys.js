@@ -15,6 +15,9 @@ const ROWS_MAX = 200;
 /** The latest changes are applied to each page again, since it may have been read before them. */
 const RECENT_MAX = 500;
 
+/** The characters at the end of a name that are never cut, since keys of one folder mostly differ there. */
+const END_LENGTH = 7;
+
 /** `onOpenAgain` is called when the selected key is clicked, which changes no address. */
 export function keyTree(onOpenAgain) {
   const opened = new Set();
@@ -79,7 +82,7 @@ export function keyTree(onOpenAgain) {
     const set = isOpen => {
       opened[isOpen ? "add" : "delete"](id);
       button.ariaExpanded = String(isOpen);
-      fill(button, icon(isOpen ? "open" : "right"), h("bdi.cut", text));
+      fill(button, icon(isOpen ? "open" : "right"), label(text));
       row.querySelector("ul")?.remove();
       if (isOpen) row.append(folder(id, "This folder is empty."));
     };
@@ -89,7 +92,7 @@ export function keyTree(onOpenAgain) {
 
   function keyRow({ id, text, version }) {
     const onclick = () => location.hash === keyAddress(id) && onOpenAgain();
-    const link = h("a.item", { href: keyAddress(id), "data-key": id, title: text, onclick }, h("bdi.cut", text), h("small"));
+    const link = h("a.item", { href: keyAddress(id), "data-key": id, title: text, onclick }, label(text), h("small"));
     describe(link, version);
     link.ariaCurrent = id === selected ? "true" : null;
     return h("li", link);
@@ -143,6 +146,13 @@ export function keyTree(onOpenAgain) {
   }
 
   return { element: frame.element, reset, select, apply };
+}
+
+/** The last part of a path. If it does not fit, it loses its middle. */
+function label(path) {
+  const name = [...path.slice(path.slice(0, -1).lastIndexOf("/") + 1)];
+  if (name.length <= END_LENGTH + 3) return h("bdi.cut", name.join(""));
+  return h("bdi.name", h("span.cut", name.slice(0, -END_LENGTH).join("")), h("span", name.slice(-END_LENGTH).join("")));
 }
 
 function rowId(row) {
