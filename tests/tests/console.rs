@@ -205,6 +205,21 @@ fn a_page_with_31_replicas_stays_smooth() {
 }
 
 #[test]
+fn a_spike_does_not_flatten_the_rest_of_a_chart() {
+    let Some(browser) = Browser::start(1280, 720) else { return };
+    browser.open(&crowd::serve(31));
+    let share = |values: &str, value: u32| {
+        let script = format!(
+            "import('./page/charts.js').then(it => it.valueAxis({values}, 10).share({value}))"
+        );
+        browser.value(&script).as_f64().expect("a number")
+    };
+    let spiked = "[40, null, 30000, 40, 0, 40]";
+    assert!(share(spiked, 40) > 0.3 && share(spiked, 30_000) <= 1.0);
+    assert!((share("[40, 60, 40]", 40) - 0.5).abs() < 1e-9, "without a spike the axis is linear");
+}
+
+#[test]
 fn a_presenter_tells_the_whole_story_with_a_clicker() {
     let Some(browser) = Browser::start(1280, 720) else { return };
     let page = Page::of(&["demo", "--view", "--fast"], None);
@@ -322,6 +337,8 @@ fn an_audience_breaks_the_cluster_of_a_demonstration_and_repairs_it() {
     browser.inspect("story-16-lie");
     browser.click("#tabs [href='#cluster']");
     browser.until_text(".verdict p", "Atlas Marine Insurance is proven to have lied.");
+    browser.until_text("h1 .alarm", "Atlas lied.");
+    browser.inspect("liar");
     browser.click("#proofs");
     browser.click("dialog .verify");
     browser.until_text("dialog", "Checked again");

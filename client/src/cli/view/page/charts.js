@@ -11,6 +11,9 @@ const SPANS_MS = [10_000, 30_000, 60_000, 120_000];
 /** A longer time between two pictures is a gap in the line: the page was in the background. */
 const GAP_MS = 5000;
 
+/** A peak of this many times the usual value makes the axis logarithmic, so that the rest does not lie flat. */
+const SPIKE = 10;
+
 const points = [];
 let lastEvent = null;
 
@@ -69,11 +72,11 @@ function chart(title, value, format, least) {
   function figure(width, height) {
     const now = points.at(-1)?.time ?? 0;
     const span = SPANS_MS.find(it => now - (points[0]?.time ?? now) <= it) ?? SPANS_MS.at(-1);
-    const top = roundUp(Math.max(least, ...points.map(value)));
+    const { top, middle, share, isLogarithmic } = valueAxis(points.map(value), least);
     const tick = it => format(it).replace(/\.0$/, "");
     const [left, bottom] = [8 + 7 * tick(top).length, height - 18];
     const x = time => left + (width - left) * (1 - (now - time) / span);
-    const y = it => bottom - ((bottom - 10) * it) / top;
+    const y = it => bottom - (bottom - 10) * share(it);
     const runs = [[]];
     for (const point of points) {
       if (value(point) === null) runs.push([]);
@@ -83,7 +86,7 @@ function chart(title, value, format, least) {
     const at = lastEvent && now - lastEvent.time < span ? x(lastEvent.time) : null;
     const isLeft = at > (left + width) / 2;
     return [
-      [0, top / 2, top].map(it => [
+      [0, middle, top].map(it => [
         svg(it ? "path.grid" : "path.axis", { d: `M${left} ${y(it)}H${width}` }),
         svg("text.s.e", { x: left - 6, y: y(it) + 4 }, tick(it)),
       ]),
@@ -96,13 +99,25 @@ function chart(title, value, format, least) {
         svg(isLeft ? "text.s.e.over" : "text.s.over", { x: at + (isLeft ? -5 : 5), y: 23 }, lastEvent.words),
       ],
       svg("text.s", { x: left, y: height - 2 }, `${ago(span)} ago`),
-      svg("text.s.m", { x: (left + width) / 2, y: height - 2 }, ago(span / 2)),
+      svg("text.s.m", { x: (left + width) / 2, y: height - 2 }, isLogarithmic ? "log scale" : ago(span / 2)),
       svg("text.s.e", { x: width, y: height - 2 }, "now"),
     ];
   }
 
   onResize(area, show);
   return { element, show };
+}
+
+/** The axis for these values: its upper two ticks, and the `share` of its height that a value takes. */
+export function valueAxis(values, least) {
+  const peak = Math.max(least, ...values);
+  const top = roundUp(peak);
+  const positive = values.filter(it => it > 0).sort((a, b) => a - b);
+  const usual = Math.max(least, positive[positive.length >> 2] ?? 0);
+  if (peak < SPIKE * usual) return { top, middle: top / 2, share: it => it / top, isLogarithmic: false };
+  const unit = least / 10;
+  const middle = 10 ** Math.round(Math.log10(top * unit) / 2);
+  return { top, middle, share: it => Math.log1p(it / unit) / Math.log1p(top / unit), isLogarithmic: true };
 }
 
 /** The next round number whose half is round too, with some space above the value. */

@@ -16,6 +16,11 @@ export function sentences(picture) {
   if (replicas.every(replica => replica.state === "silent")) {
     return [[h("em.alarm", "No replica answers"), " this console."], "Either the cluster is down, or this machine cannot reach it."];
   }
+  const liars = replicas.filter(replica => replica.lied);
+  if (takes_writes && liars.length > 0) {
+    const who = liars.length === 1 ? foreign(cut(liars[0].short, 16)) : `${liars.length} replicas`;
+    return [[h("em.alarm", who, " lied."), ` The ledger is writing: ${votes}.`], [troubles(picture)[0], margin(picture)]];
+  }
   if (takes_writes) return [["The ledger is writing: ", h("em", votes), needed], [troubles(picture)[0], margin(picture)]];
   if (takes_writes === null) {
     return [[h("em.alarm", "Writes may be paused"), `: ${votes} from here${needed}`], [troubles(picture)[0], "This console cannot tell more."]];
