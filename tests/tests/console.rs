@@ -253,6 +253,11 @@ fn a_presenter_tells_the_whole_story_with_a_clicker() {
             browser.inspect("story-10-vote");
             browser.press(PAGE_DOWN);
         }
+        if let "price" | "finale" = name {
+            browser.until_text(".contender .pending", "…");
+            assert_eq!(count(&browser, ".contender"), 3, "all are shown before they are measured");
+            browser.inspect(&format!("story-{number}-running"));
+        }
         browser.until_text("h1", headline);
         browser.until_text(".stage", shown);
         assert_eq!(browser.text(".counter"), format!("Step {number} of 16"));

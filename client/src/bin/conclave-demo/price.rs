@@ -17,7 +17,7 @@ use super::traitor::PROGRAM;
 
 /// The time for which the load warms up, and the time for which it is then measured.
 const WARM_UP: Duration = Duration::from_millis(1000);
-const MEASURED: Duration = Duration::from_millis(3000);
+const MEASURED: Duration = Duration::from_millis(2000);
 
 /// The time for which clients write to the lying leader.
 const DECEIVED: Duration = Duration::from_millis(1000);
@@ -29,8 +29,11 @@ const ABOVE: &[u8] = b"trusted0";
 /// The most attempts to let a client write to the lying leader.
 const ATTEMPTS: usize = 3;
 
+/// The words in the column of a protocol whose turn has not come.
+const WAITING: &str = "It waits for its turn.";
+
 /// The clusters, still running, and their measurements.
-pub(super) type Measured = Vec<(Cluster, Contender)>;
+pub(super) type Measured = (Vec<Cluster>, Vec<Contender>);
 
 impl Story {
     /// Measures a cluster of each protocol.
@@ -39,11 +42,15 @@ impl Story {
             .step(slides::PRICE, "The same load where replicas may crash, but must not lie")
             .await?;
         let _paused = self.traffic.pause().await;
-        let mut measured = Measured::new();
-        for protocol in Protocol::ALL {
-            measured.push(self.measure(protocol).await?);
+        let (mut clusters, mut contenders) = (Vec::new(), Protocol::ALL.map(unmeasured).to_vec());
+        for (at, protocol) in Protocol::ALL.into_iter().enumerate() {
+            contenders[at].pending = Some("32 writers are at work…");
+            self.stage.compare(&contenders);
+            let (cluster, measured) = self.measure(protocol).await?;
+            clusters.push(cluster);
+            contenders[at] = measured;
         }
-        let contenders: Vec<Contender> = measured.iter().map(|(_, it)| it.clone()).collect();
+        self.stage.compare(&contenders);
         let [slower, faster] = [true, false].map(|lies| {
             let chosen = contenders.iter().filter(|it| it.tolerates_lies == lies);
             chosen.map(|it| it.writes_per_second).max().unwrap_or(0)
@@ -54,13 +61,13 @@ impl Story {
             thousands(faster),
             faster as f64 / slower.max(1) as f64
         );
-        self.stage.done(slides::priced(contenders), &result)?;
-        Ok(measured)
+        self.stage.done(slides::priced(&contenders), &result)?;
+        Ok((clusters, contenders))
     }
 
     /// Starts a cluster in which one replica may fail, and measures it under load.
     async fn measure(&mut self, protocol: Protocol) -> Result<(Cluster, Contender), Failure> {
-        let replicas = *protocol.replicas().start().max(&3);
+        let replicas = unmeasured(protocol).replicas;
         let directory = self.directory.join(protocol.name());
         std::fs::create_dir_all(&directory)
             .map_err(|error| Failure::file("make", &directory, &error))?;
@@ -89,23 +96,26 @@ impl Story {
             return Err(wrong(format!("{} writers failed: {failure}", answered.failed.len())));
         }
         let rate = (written as f64 / seconds) as u64;
-        self.stage
-            .say(&format!("{replicas} replicas, {protocol}: {} writes/s", thousands(rate)))?;
+        self.stage.say(&format!(
+            "{replicas} replicas, {}: {} writes/s",
+            protocol.title(),
+            thousands(rate)
+        ))?;
         let contender = Contender {
-            protocol: protocol.title(),
-            tolerates_lies: Faults::tolerated_by(protocol.name()).replicas_may_lie(),
-            rotates: protocol.rotates(),
-            replicas,
+            pending: None,
             writes_per_second: rate,
             latency_us: u64::try_from(answered.latency.as_micros()).unwrap_or(u64::MAX),
             cpu_us: used_us / written.max(1) as u64,
-            deceit: None,
+            ..unmeasured(protocol)
         };
         Ok((cluster, contender))
     }
 
     /// Lets the leader of each cluster tell the same lie to its clients, and shows how many writes are lost.
-    pub(super) async fn deceive(&mut self, measured: Measured) -> Result<(), Failure> {
+    pub(super) async fn deceive(
+        &mut self,
+        (clusters, mut contenders): Measured,
+    ) -> Result<(), Failure> {
         self.stage
             .step(slides::DECEIT, "In each, the replica that leads lies to its clients")
             .await?;
@@ -113,24 +123,27 @@ impl Story {
         self.stage.say(
             "it tells writers that their writes are safe, and no other replica what they wrote",
         )?;
-        let (mut contenders, mut kept, mut lost, mut deceived) = (Vec::new(), 0, 0, 0);
-        for (cluster, contender) in measured {
-            let deceit = if contender.tolerates_lies {
-                let deceit = self.lie_in_vain(cluster, &program).await?;
-                kept += deceit.confirmed;
-                deceit
-            } else {
-                let deceit = self.lie_unnoticed(cluster, &program).await?;
-                (lost, deceived) = (deceit.lost, deceit.confirmed);
-                deceit
-            };
-            contenders.push(Contender { deceit: Some(deceit), ..contender });
+        for contender in &mut contenders {
+            contender.pending = Some(WAITING);
         }
-        let [kept, lost, deceived] = [kept, lost, deceived].map(|count| thousands(count as u64));
-        let result = format!(
-            "{lost} of {deceived} acknowledged writes are gone, and nobody noticed; where lies are tolerated none of {kept} was lost"
-        );
-        self.stage.done(slides::deceived(contenders), &result)
+        let mut result = String::new();
+        for (at, cluster) in clusters.into_iter().enumerate() {
+            contenders[at].pending = Some("Its leader is lying…");
+            self.stage.compare(&contenders);
+            let Contender { protocol, tolerates_lies, .. } = contenders[at];
+            let deceit = if tolerates_lies {
+                self.lie_in_vain(cluster, &program).await?
+            } else {
+                result =
+                    format!("with {protocol}, acknowledged writes are gone, and nobody noticed");
+                self.lie_unnoticed(cluster, &program).await?
+            };
+            let [lost, all] = [deceit.lost, deceit.confirmed].map(|count| thousands(count as u64));
+            self.stage.say(&format!("{protocol} lost {lost} of {all} acknowledged writes"))?;
+            (contenders[at].deceit, contenders[at].pending) = (Some(deceit), None);
+        }
+        self.stage.compare(&contenders);
+        self.stage.done(slides::deceived(&contenders), &result)
     }
 
     /// Tells the lie where clients wait for a second reply, and stops the cluster.
@@ -229,6 +242,17 @@ impl Story {
         client.close().await;
         cluster.nodes[liar].kill();
         Ok(answered.count())
+    }
+}
+
+fn unmeasured(protocol: Protocol) -> Contender {
+    Contender {
+        protocol: protocol.title(),
+        tolerates_lies: Faults::tolerated_by(protocol.name()).replicas_may_lie(),
+        rotates: protocol.rotates(),
+        replicas: *protocol.replicas().start().max(&3),
+        pending: Some(WAITING),
+        ..Contender::default()
     }
 }
 

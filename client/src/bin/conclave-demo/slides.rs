@@ -332,22 +332,22 @@ pub(super) fn fenced(holders: [&str; 2], tokens: [u64; 2], took: Duration) -> Ou
     }
 }
 
-pub(super) fn priced(contenders: Vec<Contender>) -> Outcome {
+pub(super) fn priced(contenders: &[Contender]) -> Outcome {
     let text = format!(
         "{}, which many databases use, survives crashes. {} also survive lies, so they sign and check everything.",
-        names(&contenders, false),
-        names(&contenders, true)
+        names(contenders, false),
+        names(contenders, true)
     );
-    Outcome { contenders, ..outcome("Tolerating a liar *has a price*.", text, []) }
+    outcome("Tolerating a liar *has a price*.", text, [])
 }
 
-pub(super) fn deceived(contenders: Vec<Contender>) -> Outcome {
+pub(super) fn deceived(contenders: &[Contender]) -> Outcome {
     let headline = format!(
         "Three leaders told the same lie. *Only {} lost writes.*",
-        names(&contenders, false)
+        names(contenders, false)
     );
     let text = "Each told writers that their writes were safe, and told no other replica. Then the confirmed writes were read back.";
-    Outcome { contenders, is_alarming: true, ..outcome(headline, text, []) }
+    Outcome { is_alarming: true, ..outcome(headline, text, []) }
 }
 
 /// The protocols that tolerate lies, or those that do not.

@@ -1,6 +1,6 @@
 //! The output of the demonstration: numbered steps, the result of each, and a table at the end.
 
-use conclave_client::cli::for_demo::{Ask, Board, Demonstration, Outcome, Slide, Step};
+use conclave_client::cli::for_demo::{Ask, Board, Contender, Demonstration, Outcome, Slide, Step};
 use conclave_client::cli::output::{Failure, Table, print};
 use conclave_config::ExitCode;
 use indicatif::{ProgressBar, ProgressStyle};
@@ -25,7 +25,6 @@ pub(super) struct Stage {
     started: Instant,
     step_started: Instant,
     rows: Vec<[String; 3]>,
-    title: String,
     spinner: Option<ProgressBar>,
     screen: Option<Screen>,
 }
@@ -39,7 +38,6 @@ impl Stage {
             started: now,
             step_started: now,
             rows: Vec::new(),
-            title: String::new(),
             spinner: None,
             screen: None,
         }
@@ -95,7 +93,6 @@ impl Stage {
         self.step += 1;
         self.show_step(self.step, slide);
         self.step_started = Instant::now();
-        self.title = title.to_owned();
         print(format!("\n[{}/{}] {title}\n", self.step, self.steps).as_bytes())
     }
 
@@ -107,7 +104,13 @@ impl Stage {
     fn show_step(&self, number: usize, slide: Slide) {
         self.show(|board| {
             board.next = None;
-            board.steps.push(Step { number, slide, lines: Vec::new(), outcome: None });
+            board.steps.push(Step {
+                number,
+                slide,
+                lines: Vec::new(),
+                contenders: Vec::new(),
+                outcome: None,
+            });
         });
     }
 
@@ -117,6 +120,11 @@ impl Stage {
                 change(step);
             }
         });
+    }
+
+    /// Shows the protocols side by side, as far as they are measured.
+    pub(super) fn compare(&self, contenders: &[Contender]) {
+        self.change_step(|step| step.contenders = contenders.to_vec());
     }
 
     /// Prints one line about the step.
@@ -151,10 +159,11 @@ impl Stage {
 
     /// Ends the step. The page shows `outcome`, and the terminal `result`.
     pub(super) fn done(&mut self, outcome: Outcome, result: &str) -> Result<(), Failure> {
+        let headline = outcome.headline.replace('*', "");
         self.change_step(|step| step.outcome = Some(outcome));
         let seconds = format!("{:.1} s", self.step_started.elapsed().as_secs_f64());
         self.say(&format!("{result} ({seconds})"))?;
-        self.rows.push([std::mem::take(&mut self.title), result.to_owned(), seconds]);
+        self.rows.push([self.step.to_string(), headline, seconds]);
         Ok(())
     }
 

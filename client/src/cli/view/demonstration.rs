@@ -32,6 +32,8 @@ pub struct Step {
     pub slide: Slide,
     /// The lines that the terminal shows about it, for operators.
     pub lines: Vec<String>,
+    /// The contents of [`Scene::Comparison`], as far as they are measured.
+    pub contenders: Vec<Contender>,
     /// Its result; `None` while it runs.
     pub outcome: Option<Outcome>,
 }
@@ -63,7 +65,7 @@ pub enum Scene {
     Proof,
     /// The proof of a lie, and the proposal to replace the liar.
     Vote,
-    /// The outcome's contenders, in place of the ring.
+    /// The step's contenders, in place of the ring.
     Comparison,
     /// The audience's buttons.
     Faults,
@@ -82,8 +84,6 @@ pub struct Outcome {
     pub figures: Vec<Figure>,
     /// The contents of [`Scene::Exhibits`].
     pub exhibits: Vec<Exhibit>,
-    /// The contents of [`Scene::Comparison`].
-    pub contenders: Vec<Contender>,
 }
 
 /// A number that is shown large.
@@ -111,7 +111,7 @@ pub struct Exhibit {
 }
 
 /// The measurements of one protocol.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Default, Serialize)]
 pub struct Contender {
     /// The protocol's name in a sentence.
     pub protocol: &'static str,
@@ -121,7 +121,9 @@ pub struct Contender {
     pub rotates: bool,
     /// The replicas that it needs to tolerate one fault.
     pub replicas: usize,
-    /// Confirmed writes per second.
+    /// What is being done to its cluster, or waits to be; `None` once the step has its result.
+    pub pending: Option<&'static str>,
+    /// Confirmed writes per second. This and the next two are 0 until they are measured.
     pub writes_per_second: u64,
     /// The median time of a write.
     pub latency_us: u64,

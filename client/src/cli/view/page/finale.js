@@ -12,10 +12,10 @@ const COSTS = [
 /** The scene. */
 export function comparison() {
   const element = h(".comparison");
-  const show = (_, { outcome }) => redraw(element, Boolean(outcome), () => {
-    const all = outcome?.contenders ?? [];
-    if (all.length === 0) return h(".card", !outcome && h("p.empty.running", "The step is running on real processes."));
-    return [h(".cards", all.map(it => column(it, all))), h(".row.moral", h("p", moral(all)), all[0].deceit && key())];
+  const show = (_, { outcome, contenders: all }) => redraw(element, [Boolean(outcome), all], () => {
+    if (all.length === 0) return h(".card");
+    const foot = outcome ? h("p", moral(all)) : h("p.soft", "The clusters take turns, so that each has the whole machine.");
+    return [h(".cards", all.map(it => column(it, all))), h(".row.moral", foot, all[0].deceit && key())];
   });
   return { element, show };
 }
@@ -23,7 +23,7 @@ export function comparison() {
 function column(contender, all) {
   const { protocol: name, tolerates_lies, replicas, deceit } = contender;
   const cost = ({ label, of, format }) => h(".cost", h("span.soft", label),
-    h("i", { style: { width: `${(100 * of(contender)) / Math.max(1, ...all.map(of))}%` } }), h("b", format(of(contender))));
+    h("i", { style: { width: `${(100 * of(contender)) / Math.max(1, ...all.map(of))}%` } }), h("b", of(contender) ? format(of(contender)) : "–"));
   return h("section.card.contender", { "aria-label": name },
     h(".row", h("h2", name), h("span.soft", tolerates_lies ? "tolerates a liar" : "tolerates crashes"),
       deceit && (deceit.lost ? h("b.end.alarm", icon("warn"), " Deceived") : h("b.end.accent", icon("check"), " Safe"))),
@@ -35,7 +35,7 @@ function column(contender, all) {
 
 const large = (tone, value, what, more) => h(".row.large", h(`span.${tone}`, number(value)), h("div", h("b", what), h(".soft", more)));
 
-function speed({ writes_per_second, tolerates_lies, rotates }) {
+function speed({ pending, writes_per_second, tolerates_lies, rotates }) {
   const points = [
     [true, "Survives a crash"],
     [tolerates_lies, tolerates_lies ? "Survives a member that lies" : "Trusts every member"],
@@ -43,7 +43,7 @@ function speed({ writes_per_second, tolerates_lies, rotates }) {
     [rotates, rotates ? "All members order writes in turn" : "One member orders all writes"],
   ];
   return [
-    large("accent", writes_per_second, "writes a second", "all on this machine"),
+    pending ? h(".pending.soft.running", pending) : large("accent", writes_per_second, "writes a second", "all on this machine"),
     h("ul.points", points.map(([has, text]) => h(has ? "li.row" : "li.row.soft", icon(has ? "check" : "cross"), text))),
   ];
 }
