@@ -243,7 +243,7 @@ fn a_presenter_tells_the_whole_story_with_a_clicker() {
         ("finale", "Only Raft lost writes.", "The others passed the turn on"),
     ];
     let place = || browser.value("JSON.stringify(next.getBoundingClientRect())");
-    let mut places = Vec::new();
+    let (mut places, mut liar) = (Vec::new(), String::new());
     for (number, (name, headline, shown)) in (1..).zip(steps) {
         if name == "expel" {
             browser.until_text(".ballot", "Two more pass it.");
@@ -269,6 +269,7 @@ fn a_presenter_tells_the_whole_story_with_a_clicker() {
         browser.inspect(&format!("story-{number:02}-{name}"));
         places.push(place());
         if name == "lie" {
+            liar = browser.text(".signature .hand");
             let hashes =
                 "new Set([...document.querySelectorAll('.differs code')].map(it => it.title)).size";
             assert_eq!((browser.value(hashes), count(&browser, ".node.liar")), (2.into(), 1));
@@ -302,6 +303,9 @@ fn a_presenter_tells_the_whole_story_with_a_clicker() {
     browser.until_text(".side", "That elects the primary.");
     browser.click("#tabs [href='#members']");
     browser.until_text(".closed", "Baltic Port Authority");
+    browser.until_text("h1", "Four organizations share this ledger");
+    let listed = browser.text(".organizations");
+    assert!(!listed.contains(&liar) && !listed.contains("may not write"), "{liar}: {listed}");
     browser.inspect("members-after-story");
 }
 

@@ -12,7 +12,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use super::slides;
-use super::story::{ORGANIZATIONS, Story, wrong};
+use super::story::{Story, wrong};
 
 const LOCK: &str = "crane/7";
 
@@ -39,7 +39,7 @@ struct Order {
 impl Story {
     /// Pauses a holder until another has the lock, and lets the crane, which asks no replica, refuse its late order.
     pub(super) async fn fence(&mut self, cluster: &Cluster) -> Result<(), Failure> {
-        let (first, second) = (ORGANIZATIONS[0], ORGANIZATIONS[1]);
+        let (first, second) = (self.writers[0], self.writers[1]);
         self.stage.step(slides::FENCE, "The holder of a lock is paused beyond its lease").await?;
         let genesis = genesis::load(&cluster.genesis)?;
         let mut crane = Fence::new(genesis, LOCK.as_bytes(), Revision(0)).strict();
@@ -83,7 +83,7 @@ impl Story {
     async fn pause_a_holder(&self) -> Result<(Holder, Order, u64), Failure> {
         let mut said = String::new();
         for attempt in 0..ATTEMPTS_MAX {
-            let ttl_s = (if self.fast { 2 } else { 5 }) << attempt;
+            let ttl_s = (if self.fast { 2 } else { 3 }) << attempt;
             let mut holder = self.start_holder(ttl_s)?;
             if let Ok(order) = holder.order().await {
                 signal(holder.pid(), Signal::STOP)?;

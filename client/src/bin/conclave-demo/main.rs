@@ -2,6 +2,7 @@
 //! survive.
 
 mod audience;
+mod commands;
 mod data;
 mod fencing;
 mod members;

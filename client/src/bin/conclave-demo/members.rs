@@ -1,15 +1,15 @@
 //! The steps in which the members change. They run the commands of docs/operate/members.md, as the organizations would.
 
-use conclave_client::cli::for_demo::{Ask, Cluster, Writers, check_receipt, listen_on, run_node};
+use conclave_client::cli::for_demo::{Ask, Cluster, Writers, check_receipt, listen_on};
 use conclave_client::cli::output::Failure;
 use conclave_client::text::thousands;
-use conclave_config::{ExitCode, genesis};
+use conclave_config::genesis;
 use conclave_consensus::common::membership::Genesis;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::process::Output;
 use std::time::Instant;
 
+use super::commands::{owner, run, succeeded};
 use super::slides;
 use super::story::{LOAD_BEFORE, ORGANIZATIONS, RECEIPT, Story, count_written, wrong};
 
@@ -21,8 +21,8 @@ pub(super) const NEWCOMER_ID: usize = ORGANIZATIONS.len();
 const PORT_STEP: u16 = 10;
 
 /// The prefix of the keys that are written while the seat changes hands, and the first key above all of them.
-const PREFIX: &str = "handover/";
-const ABOVE: &[u8] = b"handover0";
+const PREFIX: &str = "succession/";
+const ABOVE: &[u8] = b"succession0";
 
 /// The address at which peers reach the newcomer.
 pub(super) fn newcomer_address(genesis: &Genesis) -> Result<SocketAddr, Failure> {
@@ -77,6 +77,7 @@ impl Story {
         if voters != [&honest[..], &[NEWCOMER_ID]].concat() {
             return Err(wrong(format!("the voters are {voters:?}")));
         }
+        self.pass_on_rights(cluster, liar, &honest).await?;
         let pause = answered.pause_after(started);
         self.stage.done(
             slides::expelled(ORGANIZATIONS[liar], NEWCOMER, took, confirmed),
@@ -86,6 +87,31 @@ impl Story {
                 pause.as_secs_f64()
             ),
         )
+    }
+
+    /// Gives the newcomer a client in place of the liar's. An organization that only loses its replica can still write.
+    async fn pass_on_rights(
+        &mut self,
+        cluster: &mut Cluster,
+        liar: usize,
+        honest: &[usize],
+    ) -> Result<(), Failure> {
+        self.pass(&["organization", NEWCOMER, "--prefix", "", "--quota", "100"], honest).await?;
+        let (genesis, home) = (self.path("genesis.toml"), format!("client{NEWCOMER_ID}"));
+        self.conclave(&["init", "--genesis", &genesis, "--organization", NEWCOMER], &home).await?;
+        let join = self.path(&format!("{home}/client.join"));
+        let add = ["clients", "add", &join, "--role", "writer", "--prefix", ""];
+        self.conclave(&add, &owner(NEWCOMER_ID)).await?;
+        let successor = cluster.new_client(NEWCOMER_ID)?;
+        successor.put(b"berth/1", b"free").await?;
+        self.traffic.replace(liar, &successor).await;
+        std::mem::replace(&mut cluster.clients[liar], successor).close().await;
+        self.writers[liar] = NEWCOMER;
+
+        let expelled = ORGANIZATIONS[liar];
+        self.pass(&["remove-organization", expelled], honest).await?;
+        self.refused(&["put", "berth/1", "taken"], &format!("client{liar}")).await?;
+        self.stage.say(&format!("two more votes: {NEWCOMER} can write, and {expelled} is refused"))
     }
 
     /// Makes the newcomer's home, with keys that no other organization sees.
@@ -110,7 +136,7 @@ impl Story {
     async fn vote(&mut self, liar: usize, honest: &[usize]) -> Result<(), Failure> {
         let (evidence, join) =
             (self.path("liar.evidence"), self.path(&format!("node{NEWCOMER_ID}/replica.join")));
-        let (liar, owner) = (liar.to_string(), |id: usize| format!("node{id}/owner"));
+        let liar = liar.to_string();
         self.conclave(
             &["evidence", "get", &liar, "--out", &evidence],
             &format!("client{}", honest[0]),
@@ -168,14 +194,7 @@ impl Story {
         self.conclave(&["clients", "remove", &key], "client0").await?;
         self.stage
             .say("the organization's admin revokes the key; no other organization is asked")?;
-        let home = self.path("scanner");
-        let refused =
-            run(&self.client_binary(), &["put", "gate/5", "opened by a thief", "--home", &home])
-                .await?;
-        let said = String::from_utf8_lossy(&refused.stderr).trim().to_owned();
-        if refused.status.code() != Some(ExitCode::Refused as i32) {
-            return Err(wrong(format!("the revoked key was not refused: {said}")));
-        }
+        let said = self.refused(&["put", "gate/5", "opened by a thief"], "scanner").await?;
         self.stage.say(&said)?;
         self.stage.done(slides::revoked(organization), "the thief's next write is refused")
     }
@@ -210,39 +229,5 @@ impl Story {
             slides::receipts(&verified),
             "both verified offline, with the genesis of the first step",
         )
-    }
-
-    /// Runs `conclave` with this home, and returns its output.
-    async fn conclave(&self, arguments: &[&str], home: &str) -> Result<String, Failure> {
-        let home = self.path(home);
-        succeeded(run(&self.client_binary(), &[arguments, &["--home", &home]].concat()).await?)
-    }
-
-    pub(super) fn client_binary(&self) -> std::path::PathBuf {
-        self.binary.with_file_name("conclave")
-    }
-
-    /// The path of a file beside the cluster's homes.
-    pub(super) fn path(&self, name: &str) -> String {
-        self.directory.join("cluster").join(name).to_string_lossy().into_owned()
-    }
-}
-
-/// Runs a program on another thread, so that the page and the load go on meanwhile.
-async fn run(program: &Path, arguments: &[&str]) -> Result<Output, Failure> {
-    let program = program.to_path_buf();
-    let arguments: Vec<String> = arguments.iter().map(|&argument| argument.to_owned()).collect();
-    let running = tokio::task::spawn_blocking(move || {
-        run_node(&program, &arguments.iter().map(String::as_str).collect::<Vec<_>>())
-    });
-    running.await.map_err(|error| wrong(error.to_string()))?
-}
-
-fn succeeded(output: Output) -> Result<String, Failure> {
-    let text = |bytes| String::from_utf8_lossy(bytes).trim().to_owned();
-    if output.status.success() {
-        Ok(text(&output.stdout))
-    } else {
-        Err(wrong(text(&output.stderr)))
     }
 }

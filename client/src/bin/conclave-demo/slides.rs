@@ -248,7 +248,9 @@ pub(super) fn lied(liar: &str, next: Option<&str>, holders: usize, written: usiz
 pub(super) fn expelled(liar: &str, newcomer: &str, took: Duration, written: usize) -> Outcome {
     outcome(
         format!("The liar is out, and *{newcomer} has its seat*."),
-        format!("Three organizations voted, and {liar} was not asked. The ledger went on writing."),
+        format!(
+            "Three organizations voted, and {liar} was not asked. Its keys are revoked, and the ledger went on writing."
+        ),
         [
             figure("3 of 3", "votes passed it"),
             figure(seconds(took), "until the newcomer voted"),

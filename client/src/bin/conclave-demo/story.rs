@@ -44,6 +44,8 @@ pub(super) struct Story {
     pub(super) protocol: Protocol,
     pub(super) fast: bool,
     pub(super) stage: Stage,
+    /// The organization of each of the cluster's clients. The newcomer takes the liar's place.
+    pub(super) writers: [&'static str; 4],
     /// It runs only while a page tells the story.
     pub(super) traffic: Traffic,
     /// If the replicas are behind proxies: the address on which one listens, from that at which its peers reach it.
@@ -59,6 +61,7 @@ impl Story {
             protocol,
             fast,
             stage,
+            writers: ORGANIZATIONS,
             traffic: Traffic::default(),
             behind_proxy: None,
         }

@@ -24,32 +24,40 @@ const STAGES: [(usize, &str); 5] = [
 #[derive(Default)]
 pub(super) struct Traffic {
     tasks: JoinSet<()>,
-    /// Each write holds this for reading.
-    gate: Arc<RwLock<()>>,
+    /// The client of each organization. Each write holds the lock for reading.
+    clients: Arc<RwLock<Vec<Client>>>,
 }
 
 impl Traffic {
     /// Starts to write with the client of each organization.
     pub(super) fn start(&mut self, clients: &[Client]) {
+        self.clients = Arc::new(RwLock::new(clients.to_vec()));
         for first in 1..=SHIPMENTS {
-            self.tasks.spawn(ship(clients.to_vec(), first, Arc::clone(&self.gate)));
+            self.tasks.spawn(ship(Arc::clone(&self.clients), first));
         }
     }
 
     /// Waits for the writes in flight, and begins no others until the guard is dropped.
-    pub(super) async fn pause(&self) -> OwnedRwLockWriteGuard<()> {
-        Arc::clone(&self.gate).write_owned().await
+    pub(super) async fn pause(&self) -> OwnedRwLockWriteGuard<Vec<Client>> {
+        Arc::clone(&self.clients).write_owned().await
+    }
+
+    /// Lets another client take over the writes of an organization, if the load runs.
+    pub(super) async fn replace(&self, organization: usize, successor: &Client) {
+        if let Some(client) = self.pause().await.get_mut(organization) {
+            *client = successor.clone();
+        }
     }
 }
 
-async fn ship(clients: Vec<Client>, first: u64, gate: Arc<RwLock<()>>) {
+async fn ship(clients: Arc<RwLock<Vec<Client>>>, first: u64) {
     let mut ticks = tokio::time::interval(INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
     for shipment in (0..).map(|round| first + round * SHIPMENTS) {
         let key = format!("shipment/{shipment}");
         for (organization, stage) in STAGES {
             ticks.tick().await;
-            let _writing = gate.read().await;
+            let clients = clients.read().await;
             // The audience may have stopped the cluster, and the page shows that.
             let _ = clients[organization].put(key.as_bytes(), stage.as_bytes()).await;
         }

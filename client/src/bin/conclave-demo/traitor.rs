@@ -14,7 +14,10 @@ use super::story::{LOAD_AFTER, ORGANIZATIONS, Story, count_written, leads_now, w
 pub(super) const PROGRAM: &str = "conclave-traitor";
 
 /// The most attempts to replace the leading replica by a traitor that leads in its place.
-const TRIES: usize = 3;
+const TRIES: usize = 4;
+
+/// The replica of the organization whose client serves the page and watches the cluster. It must not be expelled.
+const PRESENTER: usize = 0;
 
 /// The prefix of the keys that this step writes, and the first key above all of them.
 const PREFIX: &str = "liar/";
@@ -36,7 +39,7 @@ impl Story {
             return self.skip_lie().map(|()| None);
         };
         let paused = self.traffic.pause().await;
-        let traitor = self.traitor_leads(cluster, &program, &[]).await?;
+        let traitor = self.traitor_leads(cluster, &program, &[], Some(PRESENTER)).await?;
         drop(paused);
         let organization = ORGANIZATIONS[traitor];
         self.stage.say(&format!("replica {traitor} ({organization}) runs a program that lies"))?;
@@ -91,15 +94,23 @@ impl Story {
     }
 
     /// Replaces the leading replica by a traitor. The replica is stopped in order and while nobody writes, so that the
-    /// traitor goes on leading; where replicas propose in turn, its turn comes anyway. Returns its number.
+    /// traitor goes on leading; where replicas propose in turn, its turn comes anyway. Returns its number, which
+    /// is not that of `spared`.
     pub(super) async fn traitor_leads(
         &mut self,
         cluster: &mut Cluster,
         program: &Path,
         arguments: &[&'static str],
+        spared: Option<usize>,
     ) -> Result<usize, Failure> {
         for _ in 0..TRIES {
-            let id = cluster.primary().await?;
+            let mut id = cluster.primary().await?;
+            if Some(id) == spared && self.protocol.rotates() {
+                id = (id + 1) % cluster.nodes.len();
+            } else if Some(id) == spared {
+                depose(cluster, id).await?;
+                continue;
+            }
             cluster.nodes[id].stop().await?;
             let honest = cluster.nodes[id].use_program(program);
             cluster.nodes[id].arguments = arguments.to_vec();
@@ -117,6 +128,14 @@ impl Story {
         }
         Err(wrong("the traitor does not come to lead".to_owned()))
     }
+}
+
+/// Stops the primary until a write has made the others choose another.
+async fn depose(cluster: &mut Cluster, primary: usize) -> Result<(), Failure> {
+    cluster.nodes[primary].stop().await?;
+    cluster.clients[primary].put(b"berth/2", b"free").await?;
+    cluster.nodes[primary].start()?;
+    cluster.all_caught_up("the former primary to come back").await.map(drop)
 }
 
 /// Checks every evidence file of the other replicas offline; returns what one of them proves.

@@ -1,0 +1,70 @@
+//! Runs the commands that the story's organizations would type.
+
+use conclave_client::cli::for_demo::run_node;
+use conclave_client::cli::output::Failure;
+use conclave_config::ExitCode;
+use std::path::Path;
+use std::process::Output;
+
+use super::story::{Story, wrong};
+
+impl Story {
+    /// Lets the owner of the first of these replicas propose a motion, and those of the others approve it.
+    pub(super) async fn pass(&self, motion: &[&str], voters: &[usize]) -> Result<(), Failure> {
+        let proposal = self.conclave(&[&["propose"], motion].concat(), &owner(voters[0])).await?;
+        for id in &voters[1..] {
+            self.conclave(&["approve", &proposal], &owner(*id)).await?;
+        }
+        Ok(())
+    }
+
+    /// Runs `conclave` with this home, and returns its output.
+    pub(super) async fn conclave(&self, arguments: &[&str], home: &str) -> Result<String, Failure> {
+        let home = self.path(home);
+        succeeded(run(&self.client_binary(), &[arguments, &["--home", &home]].concat()).await?)
+    }
+
+    /// Runs `conclave` with a home whose key is revoked, and returns the refusal.
+    pub(super) async fn refused(&self, arguments: &[&str], home: &str) -> Result<String, Failure> {
+        let home = self.path(home);
+        let output = run(&self.client_binary(), &[arguments, &["--home", &home]].concat()).await?;
+        let said = String::from_utf8_lossy(&output.stderr).trim().to_owned();
+        if output.status.code() != Some(ExitCode::Refused as i32) {
+            return Err(wrong(format!("the revoked key was not refused: {said}")));
+        }
+        Ok(said)
+    }
+
+    pub(super) fn client_binary(&self) -> std::path::PathBuf {
+        self.binary.with_file_name("conclave")
+    }
+
+    /// The path of a file beside the cluster's homes.
+    pub(super) fn path(&self, name: &str) -> String {
+        self.directory.join("cluster").join(name).to_string_lossy().into_owned()
+    }
+}
+
+/// The home of a replica's owner.
+pub(super) fn owner(id: usize) -> String {
+    format!("node{id}/owner")
+}
+
+/// Runs a program on another thread, so that the page and the load go on meanwhile.
+pub(super) async fn run(program: &Path, arguments: &[&str]) -> Result<Output, Failure> {
+    let program = program.to_path_buf();
+    let arguments: Vec<String> = arguments.iter().map(|&argument| argument.to_owned()).collect();
+    let running = tokio::task::spawn_blocking(move || {
+        run_node(&program, &arguments.iter().map(String::as_str).collect::<Vec<_>>())
+    });
+    running.await.map_err(|error| wrong(error.to_string()))?
+}
+
+pub(super) fn succeeded(output: Output) -> Result<String, Failure> {
+    let text = |bytes| String::from_utf8_lossy(bytes).trim().to_owned();
+    if output.status.success() {
+        Ok(text(&output.stdout))
+    } else {
+        Err(wrong(text(&output.stderr)))
+    }
+}
