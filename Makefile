@@ -85,7 +85,6 @@ conformance: $(if $(PROGRAMS),,build)
 ## demo: four organizations, one story: faults, recovery and proofs, in about a minute
 demo:
 	.ci/tools build
-	.ci/tools demo
 	$(ROCKSDB)
 	$(CARGO) build --release --locked --workspace $(addprefix --bin ,$(SHIPPED))
 	exec "$(BIN)/conclave" demo $(DEMO)

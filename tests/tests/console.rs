@@ -227,13 +227,13 @@ fn a_presenter_tells_the_whole_story_with_a_clicker() {
     browser.open(&page.url());
     let steps = [
         ("start", "none has to trust another", "That decides the block."),
-        ("import", "3,000 records", "records a second"),
-        ("read", "all get the same answer", "The value of records/"),
-        ("receipt", "a forgery fails", "The copy is refused"),
+        ("import", "3,000 shipments", "records a second"),
+        ("read", "all get the same answer", "The value of manifest/"),
+        ("receipt", "a forged amount fails", "The copy is refused"),
         ("kill", "no write was lost", "That elects the primary."),
         ("restart", "caught up by itself", "until it voted again"),
         ("wipe", "needed no backup", "of data were deleted"),
-        ("flip", "the check names block", "is damaged."),
+        ("tamper", "the check names block", "EUR 940,000, and is exposed."),
         ("lie", "its own signatures prove it", "Message B"),
         ("expel", "Baltic Port Authority has its seat", "until the newcomer voted"),
         ("revoke", "revoked a stolen key", "Gate 5 stays shut."),
@@ -274,7 +274,7 @@ fn a_presenter_tells_the_whole_story_with_a_clicker() {
                 "new Set([...document.querySelectorAll('.differs code')].map(it => it.title)).size";
             assert_eq!((browser.value(hashes), count(&browser, ".node.liar")), (2.into(), 1));
         }
-        if name == "flip" {
+        if name == "tamper" {
             browser.click("#details");
             browser.until_text("dialog", "blocks checked, all sound");
             browser.press(ESCAPE);
@@ -321,6 +321,8 @@ fn an_audience_breaks_the_cluster_of_a_demonstration_and_repairs_it() {
         browser.click(&format!("[data-act={button}]"));
         browser.until_text(".news li", result);
     };
+    press("flip-2", "Nordsee Customs: the check of its ledger named the damaged block");
+    browser.until_text("h1", "4 of 4 vote");
     press("kill-2", "Nordsee Customs: its replica was killed");
     browser.until_text(".verdict p", "Nordsee Customs has not answered");
     press("cut-1", "Meridian Freight: its network");

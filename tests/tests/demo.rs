@@ -41,6 +41,7 @@ fn demonstrate(arguments: &[&str]) -> String {
     assert!(told.contains("is stale: the lock has passed to the holder of token"), "{told}");
     assert!(told.contains("replica 4 votes in place of replica"), "{told}");
     assert!(told.contains("with Raft, acknowledged writes are gone, and nobody noticed"), "{told}");
+    assert!(told.contains("not the batch") && !told.contains("Corruption"), "{told}");
     let (_, table) = told.split_once("what was shown").expect("a summary");
     assert!(table.lines().all(|line| line.chars().count() <= 100), "{table}");
     told

@@ -10,7 +10,7 @@ use conclave_consensus::agreement::engine::Engine;
 use conclave_consensus::agreement::pbft::Pbft;
 use conclave_consensus::agreement::tendermint::Tendermint;
 use conclave_node::server::{self, EngineStart, Shutdown};
-use conclave_node::traitor::{Attack, Treason, lone_leader, start_around};
+use conclave_node::traitor::{Attack, Treason, alter_block, lone_leader, start_around};
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -43,6 +43,18 @@ enum Command {
         #[arg(long, conflicts_with_all = ["attack", "signal"])]
         alone: bool,
     },
+    /// Replace a text in a block of a stopped replica, with valid checksums in its database
+    Alter {
+        /// The replica's home: the directory of node.toml
+        #[arg(long)]
+        home: PathBuf,
+        /// The block
+        height: u64,
+        /// A text in one of its requests
+        old: String,
+        /// Another text of the same length
+        new: String,
+    },
     /// The attacks
     List,
 }
@@ -53,24 +65,31 @@ fn attack(name: &str) -> Result<Attack, String> {
 }
 
 fn main() -> ExitCode {
-    match Arguments::parse().command {
+    let done = match Arguments::parse().command {
         Command::List => {
             for attack in Attack::ALL {
                 println!("{}", attack.name());
             }
-            ExitCode::SUCCESS
+            Ok(())
         }
+        Command::Alter { home, height, old, new } => alter(&home, height, &old, &new),
         Command::Start { home, stop_on_eof, attack, signal, alone } => {
             let treason = if alone { Treason::Alone } else { Treason::Attack { attack, signal } };
-            match start(&home, stop_on_eof, treason) {
-                Ok(()) => ExitCode::SUCCESS,
-                Err(error) => {
-                    eprintln!("conclave-traitor: {error}");
-                    ExitCode::FAILURE
-                }
-            }
+            start(&home, stop_on_eof, treason)
+        }
+    };
+    match done {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("conclave-traitor: {error}");
+            ExitCode::FAILURE
         }
     }
+}
+
+fn alter(directory: &Path, height: u64, old: &str, new: &str) -> Result<(), String> {
+    let home = NodeHome::load(directory).map_err(|error| error.to_string())?;
+    alter_block(&home, height, old.as_bytes(), new.as_bytes()).map_err(|error| error.to_string())
 }
 
 fn start(directory: &Path, until_eof: bool, treason: Treason) -> Result<(), String> {

@@ -5,6 +5,7 @@
 //! a correct one, its honest half, which lets the node go on executing blocks and answering clients: a traitor that did
 //! nothing but lie would be found out too soon.
 
+mod altered_block;
 mod attacks;
 mod false_events;
 mod honest;
@@ -14,6 +15,7 @@ mod pbft;
 mod stale_ledger;
 mod tendermint;
 
+pub use altered_block::alter_block;
 pub use attacks::{Attack, AttackContext};
 pub use honest::Honest;
 

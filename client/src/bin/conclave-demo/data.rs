@@ -1,68 +1,28 @@
-//! The records that the demonstration imports: real ones if they are installed, and generated ones otherwise.
-//!
-//! The real ones are the IEEE's register of hardware addresses, which names the organization of each block of
-//! addresses. Debian's package `ieee-data` installs it. The generated ones are as many shipments, which are the same on
-//! every machine, because they come from a linear congruential generator with a fixed seed.
+//! The shipments that the demonstration imports. They are the same on every machine, because they come from a linear
+//! congruential generator with a fixed seed.
 
 use std::fmt::Write as _;
-use std::path::{Path, PathBuf};
 
-/// The path at which Debian installs the register.
-const REGISTER: &str = "/usr/share/ieee-data/oui.csv";
+/// The column with the key.
+pub(super) const KEY: &str = "Shipment";
 
-/// The number of generated shipments; the register has as many records.
-const SHIPMENTS: u32 = 32_530;
+/// The shipment that the story follows.
+pub(super) const SHIPMENT: &str = "SH000007";
 
-/// A CSV file with a description of its records.
-#[derive(Debug, Clone)]
-pub(super) struct Data {
-    pub(super) path: PathBuf,
-    /// The column with the key.
-    pub(super) key: &'static str,
-    /// A description of the records, in one line.
-    pub(super) about: String,
-    /// A key that every organization reads.
-    pub(super) sample: String,
+/// The amount for which it is insured, and the amount that forgers claim. Both have the same length.
+pub(super) const INSURED: &str = "EUR 240,000";
+pub(super) const FORGED: &str = "EUR 940,000";
+
+/// An imported shipment in one line.
+pub(super) fn in_words(record: &[u8]) -> Option<String> {
+    let record: serde_json::Value = serde_json::from_slice(record).ok()?;
+    let [count, goods, from, to] =
+        ["Containers", "Goods", "From", "To"].map(|it| record[it].as_str());
+    Some(format!("{} containers of {} from {} to {}", count?, goods?, from?, to?))
 }
 
-/// Writes the register, or else generated shipments, to a file in `directory`. It has at most `records_max` records.
-pub(super) fn prepare(directory: &Path, records_max: Option<usize>) -> std::io::Result<Data> {
-    let register = std::fs::read_to_string(REGISTER).ok().filter(|text| sample(text).is_some());
-    let (text, name, key, about) = match register {
-        Some(text) => (
-            text,
-            "oui.csv",
-            "Assignment",
-            "the IEEE's register of hardware addresses (oui.csv of ieee-data)",
-        ),
-        None => (
-            shipments(SHIPMENTS),
-            "shipments.csv",
-            "Shipment",
-            "a generated ledger of shipments; install the package ieee-data for a real data set",
-        ),
-    };
-    let cut: String = match records_max {
-        Some(records) => text.split_inclusive('\n').take(records + 1).collect(),
-        None => text,
-    };
-    let path = directory.join(name);
-    std::fs::write(&path, &cut)?;
-    let sample = sample(&cut).unwrap_or_default();
-    Ok(Data { path, key, about: about.to_owned(), sample })
-}
-
-/// The key of the first record. Splitting the line at commas is enough, because both files have the key before any
-/// quoted field.
-fn sample(text: &str) -> Option<String> {
-    let header = text.lines().next()?;
-    let column = header.split(',').position(|name| name == "Assignment" || name == "Shipment")?;
-    let row = text.lines().nth(1)?;
-    row.split(',').nth(column).map(str::to_owned)
-}
-
-/// A header and `count` rows.
-fn shipments(count: u32) -> String {
+/// A CSV file with a header and `count` rows.
+pub(super) fn shipments(count: u32) -> String {
     const PORTS: [&str; 12] = [
         "Århus",
         "Antwerpen",
@@ -130,15 +90,6 @@ mod tests {
             .map(Result::unwrap)
             .collect();
         assert_eq!(records.len(), 1000);
-        assert_eq!(sample(&text).as_deref(), Some("SH000000"));
-    }
-
-    #[test]
-    fn demo_data_cut_to_ten_records_keep_their_header() {
-        let directory = tempfile::tempdir().unwrap();
-        let data = prepare(directory.path(), Some(10)).unwrap();
-        let text = std::fs::read_to_string(&data.path).unwrap();
-        assert_eq!(text.lines().count(), 11);
-        assert!(text.contains(&data.sample) && !data.sample.is_empty());
+        assert!(text.contains(SHIPMENT));
     }
 }

@@ -10,6 +10,8 @@ mod price;
 mod slides;
 mod stage;
 mod story;
+mod tampering;
+mod trade;
 mod traffic;
 mod traitor;
 

@@ -10,8 +10,10 @@ use std::path::Path;
 use std::time::Instant;
 
 use super::commands::{owner, run, succeeded};
+use super::data::SHIPMENT;
 use super::slides;
-use super::story::{LOAD_BEFORE, ORGANIZATIONS, RECEIPT, Story, count_written, wrong};
+use super::story::{LOAD_BEFORE, ORGANIZATIONS, Story, count_written, wrong};
+use super::trade::RECEIPT;
 
 /// The organization that takes the liar's seat, and the id of its replica.
 pub(super) const NEWCOMER: &str = "Baltic Port Authority";
@@ -207,14 +209,12 @@ impl Story {
                 "Receipts from before and after verify against the same genesis",
             )
             .await?;
-        let (before, after) =
-            (self.directory.join(RECEIPT), self.directory.join("receipt-after.json"));
-        let (_, committed) = cluster.clients[1].put(b"bill-of-lading/8", b"released").await?;
+        let key = format!("bill-of-lading/{SHIPMENT}");
+        let (_, committed) = cluster.clients[1].put(key.as_bytes(), b"released").await?;
         let text = committed.receipt().ok_or_else(|| wrong("no receipt".to_owned()))?;
-        std::fs::write(&after, text).map_err(|error| Failure::file("write", &after, &error))?;
         let genesis = genesis::load(&cluster.genesis)?;
         let mut verified = Vec::new();
-        for path in [before, after] {
+        for path in [self.directory.join(RECEIPT), self.save("receipt-after.json", &text)?] {
             let proven = check_receipt(&path, &genesis, &[])?;
             let who: Vec<&str> =
                 proven.attested_by.iter().map(|it| it.organization.as_str()).collect();

@@ -3,8 +3,9 @@
 
 use conclave_client::cli::for_demo::{Contender, Exhibit, Figure, Outcome, Scene, Slide};
 use conclave_client::text::thousands;
-use std::collections::BTreeMap;
 use std::time::Duration;
+
+use super::data::{FORGED, INSURED, SHIPMENT};
 
 const fn slide(scene: Scene, title: &'static str, intro: &'static str) -> Slide {
     Slide { scene, title, intro }
@@ -14,7 +15,7 @@ pub(super) const START: Slide =
     slide(Scene::Block, "Four organizations start", "Each of them starts a replica of its own.");
 pub(super) const IMPORT: Slide = slide(
     Scene::Charts,
-    "One of them imports its records",
+    "One of them imports its shipments",
     "The others check and sign every block.",
 );
 pub(super) const READ: Slide = slide(
@@ -23,7 +24,7 @@ pub(super) const READ: Slide = slide(
     "Each organization asks with a key of its own.",
 );
 pub(super) const RECEIPT: Slide =
-    slide(Scene::Exhibits, "A receipt, and a forged one", "A receipt needs no running replica.");
+    slide(Scene::Exhibits, "A receipt, and a forged amount", "A receipt needs no running replica.");
 pub(super) const KILL: Slide = slide(
     Scene::Change,
     "The primary’s server dies",
@@ -44,8 +45,11 @@ pub(super) const WIPE: Slide = slide(
     "A disk is lost",
     "One organization loses all of its data, and has no backup.",
 );
-pub(super) const FLIP: Slide =
-    slide(Scene::Exhibits, "A byte flips on a disk", "One bit of one stored block is changed.");
+pub(super) const TAMPER: Slide = slide(
+    Scene::Exhibits,
+    "An administrator edits the past",
+    "The insured amount is raised in a stored block, and the database’s checksum is repaired.",
+);
 pub(super) const LIE: Slide = slide(
     Scene::Proof,
     "The primary lies",
@@ -98,7 +102,7 @@ pub(super) fn started() -> Outcome {
 
 pub(super) fn imported(organization: &str, records: u64, took: Duration) -> Outcome {
     outcome(
-        format!("{organization} imported *{} records*, and all are final.", thousands(records)),
+        format!("{organization} imported *{} shipments*, and all are final.", thousands(records)),
         "Every organization now has its own copy, and none can change it alone.",
         [
             proven(thousands(records), "records confirmed"),
@@ -112,7 +116,7 @@ pub(super) fn imported(organization: &str, records: u64, took: Duration) -> Outc
 pub(super) fn read(key: &str, values: Vec<(&str, String)>) -> Outcome {
     let exhibit = |(organization, value): (&str, String)| Exhibit {
         title: organization.to_owned(),
-        text: fields(&value).unwrap_or(value),
+        text: value,
         note: format!("The value of {key}"),
         holds: true,
     };
@@ -129,25 +133,25 @@ pub(super) fn read(key: &str, values: Vec<(&str, String)>) -> Outcome {
 }
 
 pub(super) fn receipt(writer: &str, height: u64, attesters: &str) -> Outcome {
-    let text = |value| format!("{writer} set bill-of-lading/7 to “{value}”.");
+    let text = |amount| format!("{writer} insures {SHIPMENT} for {amount}.");
     let exhibits = vec![
         Exhibit {
             title: "The receipt is genuine".to_owned(),
-            text: text("released"),
+            text: text(INSURED),
             note: format!("It is in block {}, and {attesters} attest it.", thousands(height)),
             holds: true,
         },
         Exhibit {
             title: "The copy is refused".to_owned(),
-            text: text("deleased"),
-            note: "One letter was changed, so the signatures no longer match.".to_owned(),
+            text: text(FORGED),
+            note: "One digit was changed, so the signatures no longer match.".to_owned(),
             holds: false,
         },
     ];
     Outcome {
         exhibits,
         ..outcome(
-            "A receipt proves a write to anybody, and *a forgery fails*.",
+            "A receipt proves the policy to anybody, and *a forged amount fails*.",
             "An auditor or a court needs only the receipt and the genesis file, which lists the members’ keys.",
             [
                 proven("2", "replicas signed the receipt"),
@@ -194,18 +198,19 @@ pub(super) fn wiped(organization: &str, took: Duration, bytes: u64) -> Outcome {
     )
 }
 
-pub(super) fn flipped(organization: &str, height: u64) -> Outcome {
+pub(super) fn tampered(organization: &str, height: u64) -> Outcome {
     let exhibits = vec![
         Exhibit {
             title: "Before".to_owned(),
-            text: "Every block is sound.".to_owned(),
+            text: format!("Block {} says {INSURED}, and is sound.", thousands(height)),
             note: format!("{organization} checked its whole ledger, block by block."),
             holds: true,
         },
         Exhibit {
-            title: "After one bit changed".to_owned(),
-            text: format!("Block {} is damaged.", thousands(height)),
-            note: "The same check fails, and names the block.".to_owned(),
+            title: "After the edit".to_owned(),
+            text: format!("Block {} says {FORGED}, and is exposed.", thousands(height)),
+            note: "Its contents no longer match the hash that three organizations signed."
+                .to_owned(),
             holds: false,
         },
     ];
@@ -213,11 +218,11 @@ pub(super) fn flipped(organization: &str, height: u64) -> Outcome {
         exhibits,
         ..outcome(
             format!(
-                "One bit changed on a disk, and *the check names block {}*.",
+                "An administrator raised the amount, and *the check names block {}*.",
                 thousands(height)
             ),
-            "A failing disk and a tampering administrator are found in the same way. The bit was then put back.",
-            [figure("1", "bit was changed"), figure("3", "other copies were untouched")],
+            "An administrator can repair the database’s checksum, but not the partners’ signatures. The amount was then put back.",
+            [figure("1", "digit was changed"), figure("3", "other copies were untouched")],
         )
     }
 }
@@ -286,11 +291,15 @@ pub(super) fn revoked(organization: &str) -> Outcome {
 
 /// `verified` has the height and the attesters of the receipt from before the changes, and of the one from after them.
 pub(super) fn receipts(verified: &[(u64, String)]) -> Outcome {
-    let receipts =
-        [("From before the change", 7), ("From after the change", 8)].into_iter().zip(verified);
-    let exhibits = receipts.map(|((title, bill), (height, attesters))| Exhibit {
+    let receipts = [
+        ("From before the change", format!("insured for {INSURED}")),
+        ("From after the change", "released to its buyer".to_owned()),
+    ]
+    .into_iter()
+    .zip(verified);
+    let exhibits = receipts.map(|((title, fact), (height, attesters))| Exhibit {
         title: title.to_owned(),
-        text: format!("bill-of-lading/{bill} is “released”."),
+        text: format!("{SHIPMENT} is {fact}."),
         note: format!("It is in block {}, and {attesters} attest it.", thousands(*height)),
         holds: true,
     });
@@ -373,15 +382,6 @@ fn outcome(
         figures: figures.into(),
         ..Outcome::default()
     }
-}
-
-/// A line for each field of an imported record, the shortest first.
-fn fields(record: &str) -> Option<String> {
-    let fields: BTreeMap<String, String> = serde_json::from_str(record).ok()?;
-    let mut lines: Vec<String> =
-        fields.iter().map(|(name, value)| format!("{name}: {value}")).collect();
-    lines.sort_by_key(String::len);
-    Some(lines.join("\n"))
 }
 
 fn figure(value: impl Into<String>, label: &'static str) -> Figure {

@@ -1,42 +1,26 @@
 //! The steps of the story. Each fault comes only after the replica that the last one hit has caught up.
 
-use conclave_client::cli::for_demo::{
-    Cluster, Shape, Writers, check_receipt, import_csv, run_node,
-};
+use conclave_client::cli::for_demo::{Cluster, Shape, Writers};
 use conclave_client::cli::output::Failure;
 use conclave_client::client::Client;
 use conclave_client::text::thousands;
 use conclave_config::home::bytes_below;
-use conclave_config::{ExitCode, Protocol, genesis};
-use conclave_consensus::execution::kv::Transaction;
+use conclave_config::{ExitCode, Protocol};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use super::slides;
 use super::stage::Stage;
 use super::traffic::Traffic;
-use super::{data, slides};
 
 /// The organizations, each of which runs a replica.
 pub(super) const ORGANIZATIONS: [&str; 4] =
     ["Harbor Logistics", "Meridian Freight", "Nordsee Customs", "Atlas Marine Insurance"];
 
-/// The prefix of the imported keys.
-const RECORDS: &str = "records/";
-
-/// The file of the story's first receipt.
-pub(super) const RECEIPT: &str = "receipt.json";
-
-/// Records that `--fast` imports.
-const FAST_RECORDS: usize = 3_000;
-
 /// The time for which the load runs before a replica is killed, and after.
-pub(super) const LOAD_BEFORE: Duration = Duration::from_millis(1500);
-pub(super) const LOAD_AFTER: Duration = Duration::from_millis(2500);
-
-/// The length of the value that marks the block to damage. The value is random, so that no compression changes it and
-/// it is found on the disk.
-const MARK_BYTES: usize = 4096;
+pub(super) const LOAD_BEFORE: Duration = Duration::from_millis(1000);
+pub(super) const LOAD_AFTER: Duration = Duration::from_millis(1500);
 
 pub(super) struct Story {
     pub(super) binary: PathBuf,
@@ -94,13 +78,13 @@ impl Story {
     /// Runs the steps in which the organizations use the cluster, it survives each fault that it promises to
     /// survive, its members change, and a lock passes on.
     pub(super) async fn survive(&mut self, cluster: &mut Cluster) -> Result<(), Failure> {
-        let sample = self.import(cluster).await?;
-        self.read(cluster, &sample).await?;
-        self.prove(cluster).await?;
+        self.import(cluster).await?;
+        self.read(cluster).await?;
+        let insured_at = self.insure(cluster).await?;
         let killed = self.kill_primary(cluster).await?;
         self.restart(cluster, killed).await?;
         let wiped = self.wipe(cluster, killed).await?;
-        self.damage(cluster, &[killed, wiped]).await?;
+        self.tamper(cluster, &[killed, wiped], insured_at).await?;
         let liar = self.run_lying_primary(cluster).await?;
         self.expel(cluster, liar).await?;
         self.revoke().await?;
@@ -132,94 +116,6 @@ impl Story {
             slides::started(),
             "4 replicas agree by votes that they sign; any one of them may fail or lie",
         )
-    }
-
-    /// Imports the data; returns the key of one of its records.
-    async fn import(&mut self, cluster: &mut Cluster) -> Result<String, Failure> {
-        self.stage.step(slides::IMPORT, "One of them imports a data set").await?;
-        let records_max = self.fast.then_some(FAST_RECORDS);
-        let data = data::prepare(&self.directory, records_max)
-            .map_err(|error| Failure::file("write to", &self.directory, &error))?;
-        self.stage.say(&data.about)?;
-        let started = Instant::now();
-        let imported = import_csv(&cluster.clients[0], data.path, data.key, RECORDS).await?;
-        let took = started.elapsed();
-        let rate = imported.records as f64 / took.as_secs_f64();
-        let outcome = slides::imported(ORGANIZATIONS[0], imported.records, took);
-        self.stage.done(
-            outcome,
-            &format!(
-                "{} records in {} signed transactions, {rate:.0} records/s, each final and proven",
-                thousands(imported.records),
-                imported.transactions
-            ),
-        )?;
-        Ok(format!("{RECORDS}{}", data.sample))
-    }
-
-    async fn read(&mut self, cluster: &Cluster, key: &str) -> Result<(), Failure> {
-        self.stage
-            .step(slides::READ, &format!("Each organization reads '{key}' with a key of its own"))
-            .await?;
-        let (mut answers, mut values) = (Vec::new(), Vec::new());
-        for (client, organization) in cluster.clients.iter().zip(ORGANIZATIONS) {
-            let (found, committed) = client.get(key.as_bytes()).await?;
-            let found =
-                found.ok_or_else(|| wrong(format!("{organization} does not find {key}")))?;
-            let text = String::from_utf8_lossy(&found.value).into_owned();
-            let shown: String = text.chars().take(60).collect();
-            self.stage.say(&format!(
-                "{organization:<24}{shown}…  (version {}, read at height {})",
-                found.version, committed.height
-            ))?;
-            answers.push(found);
-            values.push((organization, text));
-        }
-        if answers.iter().any(|answer| *answer != answers[0]) {
-            return Err(wrong("the answers differ".to_owned()));
-        }
-        self.stage.done(
-            slides::read(key, values),
-            "the same answer four times, each attested by 2 replicas or more",
-        )
-    }
-
-    async fn prove(&mut self, cluster: &Cluster) -> Result<(), Failure> {
-        self.stage
-            .step(
-                slides::RECEIPT,
-                "A receipt proves a write to anybody who has the genesis file, offline",
-            )
-            .await?;
-        let (genuine, path) = (self.directory.join(RECEIPT), self.directory.join("forged.json"));
-        let (_, committed) = cluster.clients[1].put(b"bill-of-lading/7", b"released").await?;
-        let text = committed.receipt().ok_or_else(|| wrong("no receipt".to_owned()))?;
-        let write = |path: &Path, text: &[u8]| {
-            std::fs::write(path, text).map_err(|error| Failure::file("write", path, &error))
-        };
-        write(&genuine, &text)?;
-        let genesis = genesis::load(&cluster.genesis)?;
-        let proven = check_receipt(&genuine, &genesis, &[])?;
-        let who: Vec<&str> = proven.attested_by.iter().map(|m| m.organization.as_str()).collect();
-        let who = who.join(" and ");
-        self.stage.say(&format!("verified: height {}, attested by {who}", proven.height))?;
-        let outcome = slides::receipt(ORGANIZATIONS[1], committed.height.0, &who);
-        // Change one letter wherever the receipt has the value: as text and in hexadecimal.
-        let text = String::from_utf8_lossy(&text).into_owned();
-        let tampered =
-            text.replace("released", "deleased").replace("72656c6561736564", "64656c6561736564");
-        if tampered == text {
-            return Err(wrong("the receipt does not hold what was written".to_owned()));
-        }
-        write(&path, tampered.as_bytes())?;
-        match check_receipt(&path, &genesis, &[]) {
-            Ok(_) => Err(wrong("a tampered receipt was accepted".to_owned())),
-            Err(refused) => {
-                let reason = refused.message.split_once("nothing: ").map_or("", |(_, why)| why);
-                self.stage.say(&format!("one letter changed: {reason}"))?;
-                self.stage.done(outcome, "receipt verified offline; the tampered one refused")
-            }
-        }
     }
 
     /// Kills the primary under load; returns its number.
@@ -342,119 +238,10 @@ impl Story {
         ))?;
         Ok(victim)
     }
-
-    async fn damage(&mut self, cluster: &mut Cluster, used: &[usize]) -> Result<(), Failure> {
-        let primary = cluster.primary().await?;
-        let victim = (0..4).find(|id| !used.contains(id) && *id != primary);
-        let victim = victim.or_else(|| (0..4).find(|id| *id != primary)).unwrap_or(0);
-        let organization = ORGANIZATIONS[victim];
-        self.stage
-            .step(slides::FLIP, &format!("One byte flips on the disk of {organization}"))
-            .await?;
-        let height = self.flip(cluster, victim).await?;
-        cluster.all_caught_up("the repaired replica to come back").await?;
-        self.stage.done(
-            slides::flipped(organization, height),
-            &format!("`ledger verify` names the block of height {height}"),
-        )
-    }
-
-    /// Writes a block, damages it on the disk of this replica, has `ledger verify` find the damage, and undoes it.
-    /// Returns the block's height.
-    pub(super) async fn flip(
-        &mut self,
-        cluster: &mut Cluster,
-        victim: usize,
-    ) -> Result<u64, Failure> {
-        let mut mark = vec![0; MARK_BYTES];
-        rand::Rng::fill_bytes(&mut rand::rng(), &mut mark);
-        // The mark is in the branch that does not run, so that the block holds it and the state does not.
-        let otherwise = Transaction::put("inspection/1", mark.clone()).then;
-        let marked = Transaction { otherwise, ..Transaction::put("inspection/1", "passed") };
-        let committed = cluster.clients[3].transact(&marked).await?;
-        let height = committed.height.0;
-        cluster
-            .until("the replica to execute the block", |rows| {
-                let status = rows[victim].as_ref()?;
-                (status.height.0 >= height).then_some(())
-            })
-            .await?;
-        cluster.nodes[victim].stop().await?;
-        let home = cluster.nodes[victim].home.clone();
-        self.stage.waiting("checking the whole ledger, block by block");
-        let (ok, said) = verify(&cluster.binary, &home)?;
-        if !ok {
-            return Err(wrong(format!("the sound ledger does not verify: {said}")));
-        }
-        self.stage.say(&format!("before: {said}"))?;
-        let flipped = Flip::find(&cluster.nodes[victim].data().join("ledger"), &mark)?;
-        flipped.flip()?;
-        let (ok, said) = verify(&cluster.binary, &home)?;
-        flipped.flip()?;
-        if ok || !said.starts_with(&format!("block {height}:")) {
-            return Err(wrong(format!("block {height} was damaged, and verifying found: {said}")));
-        }
-        self.stage.say(&format!("after:  {said}"))?;
-        cluster.nodes[victim].start()?;
-        self.stage.waiting("the byte is put back; the replica returns");
-        Ok(height)
-    }
 }
 
 pub(super) fn leads_now(id: usize) -> String {
     format!("replica {id} ({}) leads now", ORGANIZATIONS[id])
-}
-
-/// Runs `ledger verify`; returns whether the ledger is sound, and the result in one line.
-fn verify(binary: &Path, home: &Path) -> Result<(bool, String), Failure> {
-    let output =
-        run_node(binary, &["ledger", "verify", "-w", "json", "--home", &home.to_string_lossy()])?;
-    let json: serde_json::Value = serde_json::from_slice(&output.stdout).map_err(|_| {
-        wrong(format!("ledger verify: {}", String::from_utf8_lossy(&output.stderr).trim()))
-    })?;
-    let ok = output.status.success() && json["ok"] == true;
-    let said = if ok {
-        format!("{} blocks checked, all sound", json["blocks_checked"])
-    } else {
-        format!(
-            "block {}: {}",
-            json["first_bad_height"],
-            json["reason"].as_str().unwrap_or("no reason given")
-        )
-    };
-    Ok((ok, said))
-}
-
-/// A byte of a file of which one bit can be flipped, and flipped back.
-struct Flip {
-    path: PathBuf,
-    offset: usize,
-}
-
-impl Flip {
-    /// Finds the beginning of `mark` in a ledger's files.
-    fn find(ledger: &Path, mark: &[u8]) -> Result<Self, Failure> {
-        let (failed, needle) = (|error| Failure::file("read", ledger, &error), &mark[..64]);
-        for entry in std::fs::read_dir(ledger).map_err(failed)? {
-            let path = entry.map_err(failed)?.path();
-            let bytes = std::fs::read(&path).map_err(failed)?;
-            if let Some(at) = bytes.windows(needle.len()).position(|window| window == needle) {
-                return Ok(Self { path, offset: at + needle.len() - 1 });
-            }
-        }
-        Err(wrong(format!("the block is not found in {}", ledger.display())))
-    }
-
-    fn flip(&self) -> Result<(), Failure> {
-        let flip = || -> std::io::Result<()> {
-            use std::os::unix::fs::FileExt as _;
-            let file = std::fs::OpenOptions::new().read(true).write(true).open(&self.path)?;
-            let mut byte = [0];
-            file.read_exact_at(&mut byte, self.offset as u64)?;
-            file.write_all_at(&[byte[0] ^ 1], self.offset as u64)
-        };
-        flip().map_err(|error| Failure::file("change", &self.path, &error))
-    }
 }
 
 fn highest(rows: &[Option<conclave_consensus::clients::frames::client_wire::NodeStatus>]) -> u64 {
