@@ -233,7 +233,7 @@ fn a_presenter_tells_the_whole_story_with_a_clicker() {
         ("kill", "no write was lost", "That elects the primary."),
         ("restart", "caught up by itself", "until it voted again"),
         ("wipe", "needed no backup", "of data were deleted"),
-        ("tamper", "the check names block", "EUR 940,000, and is exposed."),
+        ("tamper", "the check names block", "$940,000, and is exposed."),
         ("lie", "its own signatures prove it", "Message B"),
         ("expel", "Baltic Port Authority has its seat", "until the newcomer voted"),
         ("revoke", "revoked a stolen key", "Gate 5 stays shut."),

@@ -10,8 +10,8 @@ pub(super) const KEY: &str = "Shipment";
 pub(super) const SHIPMENT: &str = "SH000007";
 
 /// The amount for which it is insured, and the amount that forgers claim. Both have the same length.
-pub(super) const INSURED: &str = "EUR 240,000";
-pub(super) const FORGED: &str = "EUR 940,000";
+pub(super) const INSURED: &str = "$240,000";
+pub(super) const FORGED: &str = "$940,000";
 
 /// An imported shipment in one line.
 pub(super) fn in_words(record: &[u8]) -> Option<String> {

@@ -151,7 +151,7 @@ pub(super) fn receipt(writer: &str, height: u64, attesters: &str) -> Outcome {
     Outcome {
         exhibits,
         ..outcome(
-            "A receipt proves the policy to anybody, and *a forged amount fails*.",
+            "A receipt proves the policy, and *a forged amount fails*.",
             "An auditor or a court needs only the receipt and the genesis file, which lists the members’ keys.",
             [
                 proven("2", "replicas signed the receipt"),
@@ -217,10 +217,7 @@ pub(super) fn tampered(organization: &str, height: u64) -> Outcome {
     Outcome {
         exhibits,
         ..outcome(
-            format!(
-                "An administrator raised the amount, and *the check names block {}*.",
-                thousands(height)
-            ),
+            format!("The past was edited, and *the check names block {}*.", thousands(height)),
             "An administrator can repair the database’s checksum, but not the partners’ signatures. The amount was then put back.",
             [figure("1", "digit was changed"), figure("3", "other copies were untouched")],
         )

@@ -82,7 +82,7 @@ export function historyCard(on) {
     const { version, text, parts, height } = change;
     const name = version === null ? "the deletion" : `version ${version}`;
     const value = version === null ? h("span.soft", "deleted") : text === "" ? h("span.soft", "empty")
-      : h("button.value", { title: "Show the value", onclick: () => openValue(key, change) }, h("bdi", parts?.map(([part, words]) => h(PARTS[part], words)) ?? text));
+      : h("button.value", { title: "Show the value", onclick: () => openValue(key, change) }, h("bdi", parts?.map(([part, words]) => h(PARTS[part], breakable(words))) ?? breakable(text)));
     const element = h("tr", { onclick: () => choose(element, change) },
       h("td", version === null ? h("span.sign", { role: "img", "aria-label": "Deletion" }, icon("cross")) : h(`span.version${version > 1 ? ".more" : ""}`, String(version))),
       h("td", value),
@@ -101,6 +101,9 @@ export function historyCard(on) {
 
   return { element: frame.element, say, show };
 }
+
+/** Lets a line break between the fields of compact JSON, which has no spaces. */
+const breakable = text => text.split(/(?<=,)(?=")/).map((field, i) => [i > 0 && h("wbr"), field]);
 
 function openValue(key, { version, text, bytes, height, index }) {
   const note = `It has ${counted(bytes, "byte")}. Control characters are escaped, and “Download history” has the exact value.`;

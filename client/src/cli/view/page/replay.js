@@ -192,7 +192,7 @@ function sideOf(votes, { kind, lanes }, write, { quorum, enough, proves, protoco
   const count = votes.filter(vote => vote.voted).length;
   const [verb, reached] = kind === "change" ? ["voted", `That elects the ${protocol(name).leader}.`] : [proves ? "signed" : "saved it", "That decides the block."];
   // Only what was decided is replayed, but a replica that has restarted or left no longer reports its vote.
-  const lacking = isOver ? "Other votes are not on record." : `${capital(spelled(quorum))} are needed.`;
+  const lacking = isOver ? "No more are on record." : `${capital(spelled(quorum))} are needed.`;
   const top = h(".total", h("b", `${count} of ${votes.length} ${count === 1 ? "has" : "have"} ${verb}`),
     h("span.soft", count < quorum ? lacking : reached));
   const yours = write && h("li.yours", !write.receipt ? "There is no receipt." : isOver ? receiptButton(write) : [icon("file"), `A receipt takes ${enough} replies.`]);
