@@ -1,5 +1,6 @@
 //! The screens of the console in a browser. `make screenshots` keeps a picture of each state that is inspected here.
 
+mod applications;
 mod ledger;
 
 use conclave_config::Protocol;

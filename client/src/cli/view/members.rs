@@ -6,7 +6,7 @@ use axum::{Json, Router};
 use conclave_consensus::common::membership::Member;
 use conclave_consensus::common::types::ClientId;
 use conclave_consensus::execution::governance::{
-    self, ClientRow, Motion, Operation, Overview, Proposal, Seating,
+    self, ClientRow, Closed, Motion, Operation, Overview, Proposal, Seating,
 };
 use conclave_crypto::Digest;
 use serde::Deserialize;
@@ -29,6 +29,9 @@ pub(super) struct Owner {
 #[derive(Deserialize)]
 struct Approval {
     id: Digest,
+    /// The SHA-256 of the owner's own copy of a proposed module, as typed.
+    #[serde(default)]
+    sha256: String,
 }
 
 pub(super) fn routes() -> Router<Site> {
@@ -56,7 +59,7 @@ async fn members(State(site): State<Site>) -> Reply {
         json!({ "name": name, "prefixes": prefixes.collect::<Vec<_>>(), "quota": organization.quota })
     });
     let open = state.proposals.iter().map(|it| proposal(client, &overview, it));
-    let closed = state.closed.iter().rev().take(CLOSED_MAX).map(report::closed);
+    let closed = state.closed.iter().rev().take(CLOSED_MAX).map(closed);
     Ok(Json(json!({
         "quorum": report::sizes(client.genesis(), &overview).quorum(),
         "owner": key,
@@ -71,11 +74,17 @@ async fn members(State(site): State<Site>) -> Reply {
 }
 
 /// Votes with the owner's key, after the same checks as `conclave approve`.
-async fn approve(State(site): State<Site>, Json(Approval { id }): Json<Approval>) -> Reply {
+async fn approve(State(site): State<Site>, Json(Approval { id, sha256 }): Json<Approval>) -> Reply {
     let Owner { client, .. } = &**site.owner.as_ref().ok_or("this console has no owner's key")?;
     let voted = async {
         let overview = ask::overview(client).await?;
         let proposal = ask::open_proposal(&overview, &id.to_string())?;
+        if proposal.motion.module().is_some_and(|it| !it.to_string().eq_ignore_ascii_case(&sha256))
+        {
+            return Err(Failure::invalid(
+                "your module is not the proposed one: its SHA-256 differs, so no vote was cast",
+            ));
+        }
         let vote = vote::approval(client, &overview, proposal, false).await?;
         if matches!(proposal.motion, Motion::Recover { .. }) {
             return Err(Failure::invalid(
@@ -97,7 +106,20 @@ fn proposal(client: &Client, overview: &Overview, proposal: &Proposal) -> Value 
     if let Motion::AddReplica { join, seating: Seating::Replacing(leaver), .. } = &proposal.motion {
         described["replacement"] = json!({ "leaver": leaver, "joiner": join.value.organization });
     }
+    described["is_module"] = proposal.motion.module().is_some().into();
+    described["deploy"] = deploy(proposal);
     described
+}
+
+fn closed(closed: &Closed) -> Value {
+    let mut described = json!(report::closed(closed));
+    described["deploy"] = deploy(&closed.proposal);
+    described
+}
+
+fn deploy(proposal: &Proposal) -> Value {
+    let Some((deploy, _)) = proposal.motion.deployment() else { return Value::Null };
+    json!({ "application": deploy.application, "version": deploy.version })
 }
 
 fn replica(member: &Member, standing: &str) -> Value {

@@ -14,11 +14,13 @@
 //! | `liars`         | fetches and verifies the evidence behind accusations            |
 //! | `ledger*`       | keys, their changes and histories, blocks and receipts          |
 //! | `difference`    | what changed between two versions of a value                    |
+//! | `applications`  | deployments with their votes, and calls and queries             |
 //! | `members`       | organizations, clients and proposals, and an owner's vote       |
 //! | `demonstration` | the story and the buttons of `conclave demo --view`             |
 //!
 //! All signatures are checked here and none in the browser.
 
+mod applications;
 mod assets;
 mod chain;
 pub(in crate::cli) mod demonstration;

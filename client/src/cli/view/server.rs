@@ -30,7 +30,9 @@ use tokio::net::TcpListener;
 use super::demonstration::{Ask, Demonstration};
 use super::members::Owner;
 use super::site::{Reply, Site};
-use super::{assets, chain, ledger, ledger_changes, ledger_receipts, members, replay};
+use super::{
+    applications, assets, chain, ledger, ledger_changes, ledger_receipts, members, replay,
+};
 use crate::cli::output::Failure;
 use crate::client::Client;
 
@@ -138,6 +140,7 @@ fn routes() -> Router<Site> {
         .route("/events", get(events))
         .route("/ask", post(ask))
         .route("/proof/{replica}", get(proof))
+        .merge(applications::routes())
         .merge(chain::routes())
         .merge(members::routes())
         .merge(replay::routes())

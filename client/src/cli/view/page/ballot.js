@@ -23,7 +23,8 @@ export function reader(onRead) {
 }
 
 /** A proposal as a heading. */
-export function title({ replacement, motion, voted, not_voted }) {
+export function title({ replacement, deploy, motion, voted, not_voted }) {
+  if (deploy) return [`Deploy version ${deploy.version} of `, foreign(deploy.application)];
   const leaver = [...voted, ...not_voted].find(it => it.replica === replacement?.leaver);
   return leaver ? ["Replace ", foreign(leaver.organization), " by ", foreign(replacement.joiner)] : foreign(capital(motion));
 }

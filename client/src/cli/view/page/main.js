@@ -8,6 +8,7 @@
 // `#id/`, still percent-encoded. `state.picture` is made by picture.rs, and `state.board` by a demonstration.
 
 import { listen } from "./api.js";
+import { applications } from "./applications.js";
 import { record } from "./charts.js";
 import { cluster } from "./cluster.js";
 import { fill, h, redraw } from "./dom.js";
@@ -17,7 +18,7 @@ import { story } from "./story.js";
 import { summary } from "./verdict.js";
 import { named } from "./words.js";
 
-const SCREENS = [cluster, ledger, members, story];
+const SCREENS = [cluster, ledger, applications, members, story];
 
 const state = { picture: null, board: null };
 const created = new Map();

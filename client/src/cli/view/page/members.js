@@ -3,7 +3,7 @@
 import { call } from "./api.js";
 import { reader, title, votes } from "./ballot.js";
 import { foreign, h, redraw } from "./dom.js";
-import { card, legend, verdict } from "./frame.js";
+import { card, legend, openDialog, verdict } from "./frame.js";
 import { capital, counted, hash, number, spelled } from "./words.js";
 
 export const members = { id: "members", title: "Members", create };
@@ -35,7 +35,7 @@ function create() {
     proposals.head("Proposals", all.owner ? "" : "To vote here, start the console with --owner.", certainty);
     redraw(proposed, [all.proposals, all.waiting, all.closed], () => [
       open + all.waiting.length === 0 && h("p.none.soft", "Nothing waits for a vote. An owner opens a proposal with conclave propose."),
-      all.proposals.map(it => proposal(it, voter => all.owner && voter.owner === all.owner && (() => approve(it.id)))),
+      all.proposals.map(it => proposal(it, voter => all.owner && voter.owner === all.owner && (() => (it.is_module ? openComparison(it.id, () => read(true)) : approve(it.id))))),
       all.waiting.map(it => h("article", h("h3", foreign(capital(it.change))), h("p.soft", foreign(`It waits for ${it.waits_for}.`)))),
       all.closed.length > 0 && h("ul.closed", { "aria-label": "Closed proposals" }, all.closed.map(closed)),
     ]);
@@ -55,6 +55,28 @@ function create() {
   return { element: h(".screen.members", head.element, cards, foot.element), show };
 }
 
+/** Votes for a module once the owner has named its SHA-256, so that nobody reviews one program and approves another. */
+function openComparison(id, onVoted) {
+  const input = h("input", { name: "sha256", autocomplete: "off", spellcheck: "false", required: true });
+  const [button, problem] = [h("button.main", "Compare and approve"), h("p.alarm", { role: "alert" })];
+  const onsubmit = async event => {
+    event.preventDefault();
+    [button.disabled, problem.textContent] = [true, ""];
+    try {
+      // sha256sum prints the file's name after the digest.
+      await call("approve", { id, sha256: input.value.trim().split(/\s/)[0] });
+      if (button.isConnected) dialog.close();
+      onVoted();
+    } catch (error) {
+      [button.disabled, problem.textContent] = [false, error.message];
+    }
+  };
+  const dialog = openDialog("Approve a module", h("form", { onsubmit },
+    h("p.soft", "Every replica will run this code. Build it from the source that you reviewed, and paste what ", h("code", "sha256sum FILE"), " prints for your build."),
+    h("label", "SHA-256 of your module", input), problem, button));
+  input.focus();
+}
+
 function organization({ name, prefixes, quota }, { replicas, clients }) {
   const own = all => all.filter(it => it.organization === name);
   const row = (kind, detail, key) => h("li", h("span", kind), h("bdi.soft.cut", { title: detail }, detail), h("code.soft", { title: key }, hash(key)));
@@ -69,14 +91,17 @@ function organization({ name, prefixes, quota }, { replicas, clients }) {
 
 function proposal(it, approve) {
   const afterwards = `Afterwards ${counted(it.next_n, "replica")} vote, and ${spelled(it.next_f)} may fail.`;
-  const evidence = it.has_evidence ? " Its evidence is verified before each vote." : "";
+  const attached = it.is_module ? " Each owner compares the module with their own build." : it.has_evidence ? " Its evidence is verified before each vote." : "";
   return h("article",
     h("h3", title(it)),
-    h("p.soft", it.replacement && [foreign(capital(it.motion)), ". "], `${afterwards}${evidence} It expires on ${day(it.expires)}.`),
+    h("p.soft", (it.replacement || it.deploy) && [foreign(capital(it.motion)), ". "], `${it.deploy ? "" : afterwards}${attached} It expires on ${day(it.expires)}.`),
     it.warnings.map(warning => h("p.alarm", foreign(`${capital(warning)}.`))),
     votes(it, [...it.voted, ...it.not_voted], approve));
 }
 
-const closed = ({ outcome, motion, at }) => h("li", h("b", capital(outcome)), h("bdi.cut", { title: motion }, capital(motion)), h("span.soft", day(at)));
+function closed({ outcome, motion, deploy, at }) {
+  const why = outcome === "failed" && deploy && [h("a", { href: `#applications/${deploy.application}` }, "See why"), " · "];
+  return h("li", h(why ? "b.alarm" : "b", capital(outcome)), h("bdi.cut", { title: motion }, capital(motion)), h("span.soft", why, day(at)));
+}
 
 const day = time => new Date(time).toLocaleDateString("en-GB", { day: "numeric", month: "short", year: "numeric" });

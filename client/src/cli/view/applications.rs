@@ -1,0 +1,144 @@
+//! The routes of the screen "Applications": what is deployed and by whose votes, and calls and queries.
+
+use axum::extract::State;
+use axum::routing::post;
+use axum::{Json, Router};
+use conclave_consensus::common::version::ClusterVersion;
+use conclave_consensus::execution::applications::{Failure, Kind};
+use conclave_consensus::execution::governance::{Closing, DeployRun, Deployments, Overview};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+use super::site::{Reply, Site};
+use crate::applications::{ApplicationError, Replied, reason};
+use crate::cli::common::json_input::check_json;
+use crate::cli::deployments::deployment_json;
+use crate::text::printable;
+
+pub(super) fn routes() -> Router<Site> {
+    Router::new()
+        .route("/applications", post(applications))
+        .route("/applications/forms", post(forms))
+        .route("/applications/invoke", post(invoke))
+}
+
+#[derive(Deserialize)]
+struct Named {
+    name: String,
+}
+
+#[derive(Deserialize)]
+struct Invocation {
+    name: String,
+    is_call: bool,
+    /// JSON as it was typed. It stays text both ways, because a browser rounds numbers of more than 53 bits.
+    input: String,
+}
+
+/// Replies with all applications, and the deployments of the named one; without a name, of the first that runs. This
+/// adds no block.
+async fn applications(State(site): State<Site>, Json(Named { name }): Json<Named>) -> Reply {
+    let client = &site.client;
+    let (overview, deployments) = tokio::try_join!(client.overview(), client.applications())?;
+    let listed = listed(&overview, &deployments);
+    let first = listed.iter().min_by_key(|(_, it)| it["state"] != "running");
+    let name = first.filter(|_| name.is_empty()).map_or(&name, |(first, _)| first);
+    let is_recorded = overview.configuration.has(ClusterVersion::THIRD);
+    let runs = if is_recorded && listed.contains_key(name) {
+        client.deploy_runs(name).await?
+    } else {
+        Vec::new()
+    };
+    let proposed = overview.governance.proposals.iter().filter_map(|it| it.motion.deployment());
+    let proposed = proposed.filter(|(it, _)| it.application == *name).map(|(it, _)| it.version);
+    Ok(Json(json!({
+        "applications": Vec::from_iter(listed.values()),
+        "chosen": listed.get(name),
+        "is_recorded": is_recorded,
+        "runs": Value::from_iter(runs.iter().rev().map(run_json)),
+        "proposed": Value::from_iter(proposed),
+        "failed_without_run": failed_without_run(&overview, name, &runs),
+    })))
+}
+
+/// Replies with samples of an application's calls and queries.
+async fn forms(State(site): State<Site>, Json(Named { name }): Json<Named>) -> Reply {
+    let forms = site.client.forms(&name).await.unwrap_or_default();
+    Ok(Json(json!({ "calls": forms.calls, "queries": forms.queries })))
+}
+
+/// Runs a call or a query. A refusal is a result, and has a receipt like a reply.
+async fn invoke(State(site): State<Site>, Json(asked): Json<Invocation>) -> Reply {
+    let (client, name, input) = (&site.client, &asked.name, asked.input.trim());
+    check_json("input", input).map_err(|failure| failure.message)?;
+    let (kind, result) = if asked.is_call {
+        (Kind::Call, client.call_json(name, input).await)
+    } else {
+        (Kind::Query, client.query_json(name, input).await)
+    };
+    Ok(Json(match result {
+        Ok(replied) => result_json(&replied, false, &replied.reply),
+        Err(ApplicationError::Refused(refused)) => {
+            let mut text = reason(&refused.reply);
+            if refused.reply == Failure::Malformed
+                && let Some(field) = client.explain(kind, name, input).await
+            {
+                text = format!("{text}: {field}");
+            }
+            result_json(&refused, true, &text)
+        }
+        Err(error) => return Err(error.into()),
+    }))
+}
+
+/// The registry's applications, and those whose first version is proposed or has recently failed.
+fn listed(overview: &Overview, deployments: &Deployments) -> BTreeMap<String, Value> {
+    let state = &overview.governance;
+    let failed = state.closed.iter().filter(|it| it.closing == Closing::Failed);
+    let failed = failed.map(|it| (&it.proposal, "failed"));
+    let proposals = failed.chain(state.proposals.iter().map(|it| (it, "proposed")));
+    let mut listed = BTreeMap::new();
+    listed.extend(proposals.filter_map(|(proposal, state)| {
+        let name = &proposal.motion.deployment()?.0.application;
+        Some((name.clone(), json!({ "application": name, "state": state })))
+    }));
+    listed.extend(deployments.0.iter().map(|it| (it.0.clone(), deployment_json(it))));
+    listed
+}
+
+/// The versions of this application's recently failed proposals for which the registry has no run.
+fn failed_without_run(overview: &Overview, name: &str, runs: &[DeployRun]) -> Vec<u32> {
+    let failed = overview.governance.closed.iter().filter(|it| it.closing == Closing::Failed);
+    let deploys = failed.rev().filter_map(|it| Some(it.proposal.motion.deployment()?.0));
+    let mut versions =
+        Vec::from_iter(deploys.filter(|it| it.application == name).map(|it| it.version));
+    for run in runs.iter().filter(|run| !run.succeeded) {
+        if let Some(at) = versions.iter().position(|version| *version == run.version) {
+            versions.remove(at);
+        }
+    }
+    versions
+}
+
+fn run_json(run: &DeployRun) -> Value {
+    json!({
+        "version": run.version,
+        "digest": run.digest,
+        "height": run.position.height.0,
+        "succeeded": run.succeeded,
+        "is_module": run.is_module,
+        "approved_by": run.approved_by,
+        "reason": printable(&run.reason),
+    })
+}
+
+fn result_json<T>(result: &Replied<T>, is_refused: bool, text: &str) -> Value {
+    json!({
+        "is_refused": is_refused,
+        "text": printable(text),
+        "height": result.height.0,
+        "is_ordered": result.position().is_some(),
+        "receipt": result.receipt().and_then(|receipt| String::from_utf8(receipt).ok()),
+    })
+}

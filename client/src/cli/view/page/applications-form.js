@@ -1,0 +1,98 @@
+// The card that sends a call or a query to an application, and shows the reply or the refusal with its receipt.
+
+import { call } from "./api.js";
+import { download, fill, foreign, h, icon } from "./dom.js";
+import { card, mark } from "./frame.js";
+import { blockAddress, newestOnly } from "./ledger-parts.js";
+import { capital, cut, number } from "./words.js";
+
+/** The card. `show` takes an entry of the list of applications, and whether the cluster's replicas sign. */
+export function formCard() {
+  let [name, version, isCall, proves] = [undefined, undefined, true, false];
+  let forms = { calls: [], queries: [] };
+  /** The text of the kind that is not chosen. */
+  let draft = "";
+  const input = h("textarea", { "aria-label": "Input as JSON", placeholder: "The input, as JSON", spellcheck: "false", autocapitalize: "off", required: true,
+    onkeydown: event => event.key === "Enter" && (event.ctrlKey || event.metaKey) && form.requestSubmit() });
+  const kinds = ["Call", "Query"].map((kind, i) => h("button", { type: "button", "data-kind": kind, onclick: () => choose(i === 0) }, kind));
+  const [samples, note, send] = [h(".row.samples"), h("span.soft.small"), h("button.main.end", { id: "send" })];
+  const result = h(".outcome", { role: "status" });
+  const form = h("form", { onsubmit }, h(".switch", kinds), samples, input, h(".row", note, send), result);
+  const absent = h("p.empty", "No version is in force, so there is nothing to call.");
+  const { element, head } = card("invoke", form, absent);
+  const newestForms = newestOnly();
+  head("Use it");
+
+  function show(chosen, hasReceipts) {
+    proves = hasReceipts;
+    const isDeployed = chosen?.version != null;
+    [form.hidden, absent.hidden] = [!isDeployed, isDeployed];
+    if (!isDeployed || (chosen.application === name && chosen.version === version)) return;
+    if (chosen.application !== name) {
+      [input.value, draft] = ["", ""];
+      say("", h("p.empty", proves ? "The reply or the refusal appears here, with its receipt." : "The reply or the refusal appears here."));
+    }
+    [name, version] = [chosen.application, chosen.version];
+    offer({ calls: [], queries: [] });
+    // The form works without samples.
+    newestForms(call("applications/forms", { name }), offer, () => null);
+  }
+
+  function offer(found) {
+    forms = found;
+    choose(isCall);
+  }
+
+  function choose(wantsCall) {
+    if (wantsCall !== isCall) [input.value, draft, isCall] = [draft, input.value, wantsCall];
+    const texts = isCall ? forms.calls : forms.queries;
+    input.value ||= texts[0] ?? "";
+    kinds.forEach((button, i) => { button.ariaPressed = String(isCall === (i === 0)); });
+    fill(samples, texts.length > 1 && [h("span.soft.small", "Start from"), texts.map(sample)]);
+    note.textContent = isCall ? "This client’s key signs the call, and the ledger keeps it for good." : "A query changes no key.";
+    send.textContent = isCall ? "Send the call" : "Send the query";
+  }
+
+  /** A sample's first string is the name of its variant. */
+  function sample(text) {
+    const onclick = () => {
+      input.value = text;
+      input.focus();
+    };
+    return h("button", { type: "button", onclick }, foreign(cut(text.match(/"([^"]+)"/)?.[1] ?? text, 20)));
+  }
+
+  async function onsubmit(event) {
+    event.preventDefault();
+    // A second press would make a second payment.
+    if (send.ariaDisabled === "true") return;
+    const asked = { name, is_call: isCall, input: input.value };
+    send.ariaDisabled = "true";
+    say("", h("p.empty.running", "Waiting for the replicas…"));
+    try {
+      const replied = await call("applications/invoke", asked);
+      say(replied.is_refused ? "fails" : "genuine", described(asked, replied, proves));
+    } catch (error) {
+      say("fails", h("strong", "There is no result."), h("p", foreign(error.message)));
+    }
+    send.ariaDisabled = "false";
+  }
+
+  function say(look, ...content) {
+    result.dataset.look = look;
+    fill(result, content);
+  }
+
+  return { element, show };
+}
+
+function described({ name, is_call }, { is_refused, text, height, is_ordered, receipt }, proves) {
+  const headline = is_refused ? "Refused, and nothing changed." : is_call ? "The call took effect." : "The query has a reply.";
+  const save = () => download(`${name}-receipt-${height}.json`, receipt);
+  return [
+    h(".row", h("strong", headline), h("span.end", mark(receipt ? "proven" : proves ? "agreed" : "reported"))),
+    h(is_refused ? "p.scroll" : "code.scroll", { tabindex: 0 }, foreign(is_refused ? `${capital(text)}.` : text)),
+    h(".row", h("span.soft", foreign(name), is_ordered ? ", in " : ", as of ", h("a", { href: blockAddress(height) }, `block ${number(height)}`)),
+      receipt ? h("button.end.receipt", { type: "button", onclick: save }, icon("down"), "Get the receipt") : h("span.soft.end", "There is no receipt.")),
+  ];
+}

@@ -1,0 +1,74 @@
+// The screen "Applications": what is deployed and by whose votes, and a form for calls and queries.
+//
+// The address `#applications/NAME` chooses an application.
+
+import { call } from "./api.js";
+import { formCard } from "./applications-form.js";
+import { versions } from "./applications-versions.js";
+import { foreign, h, redraw } from "./dom.js";
+import { card, legend, verdict } from "./frame.js";
+import { newestOnly } from "./ledger-parts.js";
+import { cut, spelled } from "./words.js";
+
+export const applications = { id: "applications", title: "Applications", create };
+
+/** The least time between two readings. Each makes every replica read its registry. */
+const PAUSE_MS = 1000;
+
+function create() {
+  let [picture, name, readAt] = [null, null, -Infinity];
+  const [head, foot, form, newest] = [verdict(), legend(), formCard(), newestOnly()];
+  const [names, runs] = [h("ul.tree.scroll"), h("ol.scrolls", { tabindex: 0, "aria-label": "Deployments" })];
+  const [list, history] = [card("listed", names), card("deployments", runs)];
+  const cards = h(".cards", { hidden: true }, list.element, history.element, form.element);
+  const guide = h(".card.guide", { hidden: true }, h(".empty",
+    h("p", "An owner proposes a WebAssembly module, and the others approve it:"),
+    h("code", "conclave propose deploy NAME 1 --module FILE"), h("code", "conclave approve ID --module FILE")));
+  head.show("Asking the replicas…", "");
+
+  function show(state, rest) {
+    picture = state.picture;
+    foot.show(picture, "conclave applications");
+    if (rest === name && performance.now() - readAt < PAUSE_MS) return;
+    [name, readAt] = [rest, Infinity];
+    // The cards stay after a failure, so that it loses neither a typed call nor a receipt.
+    newest(call("applications", { name }), draw, sentence => head.show("The applications cannot be read.", sentence))
+      .finally(() => { readAt = performance.now(); });
+  }
+
+  function draw(read) {
+    const { applications: all, chosen } = read;
+    // Without a name in the address, a new application could take the form away from a user who is typing.
+    if (chosen && location.hash.match(/^#applications\/?$/)) location.replace(address(chosen));
+    const certainty = picture.proves ? "agreed" : "reported";
+    [cards.hidden, guide.hidden] = [all.length === 0, all.length > 0];
+    head.show(...sentences(read));
+    list.head("Names", "", certainty);
+    redraw(names, all, () => all.map(it => h("li",
+      h("a.item", { href: address(it), title: it.application }, h("bdi.cut", it.application), h("small", it.state)))));
+    for (const link of names.querySelectorAll("a")) link.ariaCurrent = link.title === chosen?.application ? "true" : null;
+    history.head("Deployments", "", certainty);
+    redraw(runs, read, () => chosen && versions(read));
+    form.show(chosen, picture.proves);
+  }
+
+  return { element: h(".screen.applications", head.element, cards, guide, foot.element), show };
+}
+
+const address = ({ application }) => `#applications/${application}`;
+
+/** The headline and the text below it. */
+function sentences({ applications: all, chosen, runs }) {
+  if (all.length === 0) return ["No application is deployed.", "An application is a set of rules that every replica enforces, so that no partner can bypass them."];
+  if (!chosen) return ["No application has this name.", "Choose one from the list."];
+  const { application, state, version, prefix } = chosen;
+  const name = h("em", foreign(cut(application, 24)));
+  const keys = ["the keys under “", foreign(cut(prefix ?? "", 40)), "”"];
+  if (state === "proposed") return [[name, " waits for votes."], "Its rules come into force when the owners have approved them."];
+  if (state === "failed") return [[name, " had its votes, but ", h("em.alarm", "its deployment failed"), "."], "Nothing was changed. An owner can propose it again."];
+  if (state === "reserved") return [[name, " is not deployed yet."], ["The owners have reserved ", keys, " for it."]];
+  if (state === "suspended") return [[name, " is ", h("em.alarm", "suspended"), "."], "All calls and queries are refused until the owners resume it."];
+  const voters = new Set(runs.find(run => run.succeeded)?.approved_by).size;
+  const votes = voters > 0 && `, which ${spelled(voters)} organization${voters === 1 ? "" : "s"} approved`;
+  return [[name, ` runs version ${version}`, votes, "."], ["Only its calls change ", keys, ", and every replica checks each call against its rules."]];
+}

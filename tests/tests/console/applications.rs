@@ -1,0 +1,149 @@
+//! The console's screen "Applications" in a browser, and the vote on a module.
+
+use conclave_client::Client;
+use conclave_config::home::client_config::ClientHome;
+use conclave_consensus::execution::governance::{Deploy, Motion, Operation, Reply};
+use conclave_tests::browser::Browser;
+use conclave_tests::cluster::{Cluster, Setup};
+use conclave_tests::page::Page;
+use conclave_tests::wait;
+use serde_json::json;
+
+use super::{ENTER, count};
+use crate::view::open;
+
+const BANK: &[u8] = include_bytes!("../../../examples/modules/bank.wasm");
+
+#[test]
+fn a_module_is_approved_by_its_digest_and_replies_and_refusals_have_receipts() {
+    let Some(browser) = Browser::start(1280, 720) else { return };
+    let cluster = Cluster::start();
+    let owner = cluster.nodes[3].home.join("owner");
+    let view = ["view", "--listen", "127.0.0.1:0", "--owner", &owner.to_string_lossy()];
+    let page = Page::of(&view, Some(&cluster.client_home(0)));
+    browser.open(&format!("{}#applications", page.url()));
+    browser.until_text("h1", "No application is deployed.");
+    browser.inspect("applications-none");
+
+    // The balance has more bits than a browser's numbers.
+    vote_for_bank(&cluster, r#"{"acme": 9007199254741003}"#, 3);
+    browser.until_text("h1", "bank waits for votes.");
+    browser.click(".deployments a");
+    let digest = conclave_module::digest(BANK).to_string();
+    browser.until_text(".proposals", &digest);
+    assert!(!browser.text(".proposals").contains("evidence"));
+    browser.inspect("members-module");
+    browser.click("[data-approve='3']");
+    browser.press(&format!("{}{ENTER}", conclave_module::digest(b"another")));
+    browser.until_text("dialog", "its SHA-256 differs");
+    browser.inspect("members-other-module");
+    browser.run("document.querySelector('dialog input').select()");
+    browser.press(&format!("{digest}  bank.wasm{ENTER}"));
+    browser.until_text(".closed", "Passed");
+    browser.click("#tabs [href='#applications']");
+    browser.until_text("h1", "bank runs version 1, which four organizations approved.");
+    assert_eq!(browser.text(".digest"), digest);
+    assert_eq!(browser.text(".approvers"), "acme\nglobex\ninitech\numbrella");
+
+    browser.click(".samples button:last-child");
+    assert_eq!(browser.value("document.querySelector('textarea').value.includes('payroll')"), true);
+    send(
+        &browser,
+        r#"{"transfer": {"from": "acme", "to": "globex", "amount": 10}}"#,
+        "9007199254740993",
+    );
+    assert!(verified_receipt(&browser, &cluster).contains("9007199254740993"));
+    browser.inspect("applications-reply");
+    let theft = r#"{"transfer": {"from": "<img src=x>", "to": "acme", "amount": 1}}"#;
+    send(&browser, theft, "acme does not own the account <img src=x>");
+    assert_eq!(count(&browser, "img"), 0);
+    assert!(verified_receipt(&browser, &cluster).contains("does not own"));
+    browser.prefer(&[("prefers-color-scheme", "dark")]);
+    browser.inspect("applications-refusal-dark");
+    send(
+        &browser,
+        r#"{"transfer": {"from": "acme", "to": "globex", "amount": "1"}}"#,
+        "transfer.amount",
+    );
+    send(&browser, r#"{"to" 1}"#, "line 1 column 7");
+    browser.click("[data-kind=Query]");
+    send(&browser, r#"{"balance": "globex"}"#, "The query has a reply.");
+    assert_eq!(browser.text(".outcome code"), "10");
+    browser.run("location.hash = '#applications/escrow'");
+    browser.until_text("h1", "No application has this name.");
+}
+
+#[test]
+fn a_failed_deployment_says_why_and_with_raft_a_reply_has_no_receipt() {
+    let Some(browser) = Browser::start(1280, 720) else { return };
+    let cluster = Cluster::start_with(&Setup::raft());
+    vote_for_bank(&cluster, r#"{"<img src=x>": 1}"#, cluster.nodes.len());
+    let page = open(&cluster);
+    browser.open(&format!("{}#members", page.url()));
+    browser.click(".closed a");
+    browser.until_text("h1", "bank had its votes, but its deployment failed.");
+    browser.until_text(".caught", "<img src=x>");
+    assert_eq!((count(&browser, "img"), count(&browser, ".caught")), (0, 1));
+    browser.inspect("applications-failed");
+
+    vote_for_bank(&cluster, r#"{"acme": 100}"#, cluster.nodes.len());
+    browser.until_text("h1", "bank runs version 1");
+    let transfer = r#"{"transfer": {"from": "acme", "to": "globex", "amount": 10}}"#;
+    send(&browser, transfer, "There is no receipt.");
+    assert_eq!(browser.text(".outcome code"), "90");
+    assert_eq!(count(&browser, ".mark.proven, .mark.agreed"), 0);
+    browser.inspect("applications-raft");
+}
+
+/// Lets so many owners vote for the bank. They use the library, since the commands refuse a deployment that would fail.
+fn vote_for_bank(cluster: &Cluster, setup: &str, owners: usize) {
+    let deploy = Deploy {
+        application: "bank".into(),
+        version: 1,
+        prefix: "bank/".into(),
+        setup: setup.into(),
+        without: Vec::new(),
+    };
+    let motion = Motion::DeployModule { deploy, digest: conclave_module::digest(BANK) };
+    let mut vote = Operation::Propose { motion, evidence: BANK.to_vec() };
+    tokio::runtime::Runtime::new().expect("a runtime").block_on(async {
+        for node in &cluster.nodes[..owners] {
+            let home = ClientHome::load(node.home.join("owner")).expect("a home");
+            let owner = Client::connect(home).expect("a client").with_timeout(wait::DEADLINE);
+            owner.govern(&vote).await.expect("the vote counts");
+            if let Ok(Reply::Overview(overview)) =
+                owner.govern(&Operation::Show).await.map(|it| it.reply)
+                && let Some(open) = overview.governance.proposals.first()
+            {
+                vote = Operation::Approve(open.id);
+            }
+            owner.close().await;
+        }
+    });
+}
+
+/// Sends this input, and waits for these words in the result.
+pub(super) fn send(browser: &Browser, input: &str, result: &str) {
+    browser.run(&format!("document.querySelector('textarea').value = {}", json!(input)));
+    browser.click("#send");
+    browser.until_text(".outcome", result);
+}
+
+/// Takes the file that the result's button saves, and returns what `conclave receipt verify` prints for it.
+fn verified_receipt(browser: &Browser, cluster: &Cluster) -> String {
+    browser.run("void (URL.createObjectURL = file => (window.saved = file, ''), HTMLAnchorElement.prototype.click = () => {})");
+    browser.click(".outcome .receipt");
+    let (path, genesis) = (cluster.scratch("receipt.json"), cluster.genesis());
+    std::fs::write(&path, browser.value("saved.text()").as_str().expect("text"))
+        .expect("our own directory");
+    let verify = [
+        "receipt",
+        "verify",
+        &path.to_string_lossy(),
+        "--genesis",
+        &genesis.to_string_lossy(),
+        "-w",
+        "json",
+    ];
+    cluster.conclave(0, &verify).succeeds().stdout
+}
