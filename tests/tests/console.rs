@@ -230,6 +230,8 @@ fn a_presenter_tells_the_whole_story_with_a_clicker() {
         ("start", "none has to trust another", "That decides the block."),
         ("import", "3,000 shipments", "records a second"),
         ("read", "all get the same answer", "The value of manifest/"),
+        ("deploy", "none of them can bypass", "Approved version 1 of custody."),
+        ("handover", "the rules refused a theft", "is not on offer to Atlas"),
         ("receipt", "a forged amount fails", "The copy is refused"),
         ("kill", "no write was lost", "That elects the primary."),
         ("restart", "caught up by itself", "until it voted again"),
@@ -251,7 +253,7 @@ fn a_presenter_tells_the_whole_story_with_a_clicker() {
             browser.click("[data-approve]");
             browser.until_text(".ballot", "One more passes it.");
             browser.until_text(".controls", "The next organization approves");
-            browser.inspect("story-10-vote");
+            browser.inspect("story-12-vote");
             browser.press(PAGE_DOWN);
         }
         if let "price" | "finale" = name {
@@ -261,7 +263,7 @@ fn a_presenter_tells_the_whole_story_with_a_clicker() {
         }
         browser.until_text("h1", headline);
         browser.until_text(".stage", shown);
-        assert_eq!(browser.text(".counter"), format!("Step {number} of 16"));
+        assert_eq!(browser.text(".counter"), format!("Step {number} of 18"));
         assert!(!browser.text("main").contains("Corruption"), "RocksDB's words are folded away");
         browser.prefer(&[
             STILL,
@@ -274,6 +276,19 @@ fn a_presenter_tells_the_whole_story_with_a_clicker() {
             let hashes =
                 "new Set([...document.querySelectorAll('.differs code')].map(it => it.title)).size";
             assert_eq!((browser.value(hashes), count(&browser, ".node.liar")), (2.into(), 1));
+        }
+        if name == "handover" {
+            browser.click("#tabs [href='#applications']");
+            browser.until_text(".samples", "accept");
+            let theft = r#"{"offer": {"shipment": "SH000007", "to": "Nordsee Customs"}}"#;
+            applications::send(&browser, theft, "Meridian Freight holds SH000007");
+            browser.inspect("applications");
+            browser.run("location.hash = '#ledger/key/custody/SH000007'");
+            browser.until_text("h1", "has three versions");
+            browser.click(".get");
+            browser.until_text(".result", "This receipt is genuine.");
+            browser.inspect("ledger-custody");
+            browser.click("#tabs [href='#story']");
         }
         if name == "tamper" {
             browser.click("#details");
@@ -317,7 +332,7 @@ fn an_audience_breaks_the_cluster_of_a_demonstration_and_repairs_it() {
     browser.prefer(&[STILL]);
     browser.open(&page.url());
     browser.click("#skip");
-    browser.until_text(".counter", "Step 16 of 16");
+    browser.until_text(".counter", "Step 18 of 18");
     let press = |button: &str, result: &str| {
         browser.click(&format!("[data-act={button}]"));
         browser.until_text(".news li", result);
@@ -329,7 +344,7 @@ fn an_audience_breaks_the_cluster_of_a_demonstration_and_repairs_it() {
     press("cut-1", "Meridian Freight: its network");
     browser.until_text("h1", "Stopped to stay safe");
     browser.until_text(".labels", "Cut off");
-    browser.inspect("story-16-stopped");
+    browser.inspect("story-18-stopped");
     press("repair-1", "Meridian Freight: its replica runs");
     browser.until_text("h1", "The ledger is writing: 3 of 4");
 
@@ -346,7 +361,7 @@ fn an_audience_breaks_the_cluster_of_a_demonstration_and_repairs_it() {
     press("lie-3", "Atlas Marine Insurance: its replica now");
     browser.until_text(".labels", "Proven liar");
     browser.until_text(".proof", "CHECKPOINT");
-    browser.inspect("story-16-lie");
+    browser.inspect("story-18-lie");
     browser.click("#tabs [href='#cluster']");
     browser.until_text(".verdict p", "Atlas Marine Insurance is proven to have lied.");
     browser.until_text("h1 .alarm", "Atlas lied.");

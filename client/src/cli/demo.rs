@@ -18,12 +18,11 @@ const PROGRAM: &str = "conclave-demo";
 /// Arguments of `demo`.
 #[derive(Debug, PartialEq, Eq, Args)]
 #[command(after_help = "\
-Starts four replicas of four organizations on this machine, and imports a data set: Debian's
-ieee-data, or a generated one where that is not installed. Then it reads it as each organization,
-proves a write offline, kills the primary under load, brings replicas back after a crash and after
-the loss of a disk, finds a flipped byte in a ledger, and proves who lied when a replica does. At the
-end it shows what that costs, and what a lie does where only crashes are tolerated. Takes about a
-minute, uses a directory of its own, and leaves nothing running.")]
+Starts four replicas of four trading organizations on this machine. They import shipments and vote
+on the rules of custody, which allow a handover and refuse a theft. A forged amount is found in a
+receipt and in a stored block. The cluster survives a crash and the loss of a disk, and expels a
+replica that lies. At the end it shows what that costs, and what a lie does where only crashes are
+tolerated. Takes about a minute, uses a directory of its own, and leaves nothing running.")]
 pub struct Demo {
     /// How the replicas of the story agree: pbft or tendermint
     #[arg(long, value_name = "NAME", default_value_t, value_parser = protocol_that_tolerates_lies)]

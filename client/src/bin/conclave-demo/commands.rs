@@ -24,13 +24,13 @@ impl Story {
         succeeded(run(&self.client_binary(), &[arguments, &["--home", &home]].concat()).await?)
     }
 
-    /// Runs `conclave` with a home whose key is revoked, and returns the refusal.
+    /// Runs `conclave` for a write that the cluster must refuse, and returns the refusal.
     pub(super) async fn refused(&self, arguments: &[&str], home: &str) -> Result<String, Failure> {
         let home = self.path(home);
         let output = run(&self.client_binary(), &[arguments, &["--home", &home]].concat()).await?;
         let said = String::from_utf8_lossy(&output.stderr).trim().to_owned();
         if output.status.code() != Some(ExitCode::Refused as i32) {
-            return Err(wrong(format!("the revoked key was not refused: {said}")));
+            return Err(wrong(format!("a forbidden write was not refused: {said}")));
         }
         Ok(said)
     }

@@ -3,6 +3,7 @@
 
 mod audience;
 mod commands;
+mod custody;
 mod data;
 mod fencing;
 mod members;

@@ -23,6 +23,16 @@ pub(super) const READ: Slide = slide(
     "Everybody reads the same",
     "Each organization asks with a key of its own.",
 );
+pub(super) const DEPLOY: Slide = slide(
+    Scene::Exhibits,
+    "They vote on the rules of custody",
+    "One owner proposes a WebAssembly module, and the others have to approve it.",
+);
+pub(super) const HANDOVER: Slide = slide(
+    Scene::Exhibits,
+    "A handover, and a theft",
+    "A carrier offers a shipment to the next one, and somebody else claims it first.",
+);
 pub(super) const RECEIPT: Slide =
     slide(Scene::Exhibits, "A receipt, and a forged amount", "A receipt needs no running replica.");
 pub(super) const KILL: Slide = slide(
@@ -128,6 +138,56 @@ pub(super) fn read(key: &str, values: Vec<(&str, String)>) -> Outcome {
             "Four organizations ask, and *all get the same answer*.",
             "Nobody takes one replica’s word. A reply counts when two replicas sign the same.",
             figures,
+        )
+    }
+}
+
+/// The first of `voters` proposed the module.
+pub(super) fn deployed(voters: &[&str], digest: &str, bytes: usize) -> Outcome {
+    let exhibit = |(index, voter): (usize, &&str)| Exhibit {
+        title: (*voter).to_owned(),
+        text: format!("{} version 1 of custody.", if index == 0 { "Proposed" } else { "Approved" }),
+        note: format!("Its file has the SHA-256 {digest:.16}…"),
+        holds: true,
+    };
+    Outcome {
+        exhibits: voters.iter().enumerate().map(exhibit).collect(),
+        ..outcome(
+            "All four voted for *rules that none of them can bypass*.",
+            "Only a shipment’s holder can offer it, and only the carrier that it names can accept it.",
+            [
+                figure("4 of 4", "owners approved the code"),
+                figure(format!("{} KiB", bytes >> 10), "of WebAssembly on the ledger"),
+                figure("0", "replicas were restarted"),
+            ],
+        )
+    }
+}
+
+pub(super) fn handed_over([giver, taker, thief]: [&str; 3], height: u64, reason: &str) -> Outcome {
+    let exhibits = vec![
+        Exhibit {
+            title: "The handover succeeds".to_owned(),
+            text: format!("{giver} offers {SHIPMENT}, and {taker} accepts it."),
+            note: format!("The new holder is responsible from block {} on.", thousands(height)),
+            holds: true,
+        },
+        Exhibit {
+            title: "The theft is refused".to_owned(),
+            text: format!("A thief at {thief} claims it, with a valid key."),
+            note: format!("The rules reply: “{reason}.”"),
+            holds: false,
+        },
+    ];
+    Outcome {
+        exhibits,
+        ..outcome(
+            "The shipment changed hands, and *the rules refused a theft*.",
+            "Every replica runs the rules. The thief also tried to write the shipment’s row directly, in vain.",
+            [
+                proven("2", "receipts: the handover and the refusal"),
+                figure("0", "rows were changed by the thief"),
+            ],
         )
     }
 }

@@ -38,7 +38,7 @@ pub(super) struct Story {
 
 impl Story {
     pub(super) fn new(binary: &Path, directory: &Path, protocol: Protocol, fast: bool) -> Self {
-        let stage = Stage::new(15);
+        let stage = Stage::new(17);
         Self {
             binary: binary.to_path_buf(),
             directory: directory.to_path_buf(),
@@ -80,6 +80,8 @@ impl Story {
     pub(super) async fn survive(&mut self, cluster: &mut Cluster) -> Result<(), Failure> {
         self.import(cluster).await?;
         self.read(cluster).await?;
+        self.deploy(cluster).await?;
+        self.hand_over(cluster).await?;
         let insured_at = self.insure(cluster).await?;
         let killed = self.kill_primary(cluster).await?;
         self.restart(cluster, killed).await?;

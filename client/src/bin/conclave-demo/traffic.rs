@@ -1,4 +1,4 @@
-//! The light load that runs while the page tells the story: shipments that pass from one organization to the next.
+//! The light load that runs while the page tells the story: reports on the way of other shipments.
 
 use conclave_client::client::Client;
 use std::sync::Arc;
@@ -6,6 +6,9 @@ use std::time::Duration;
 use tokio::sync::{OwnedRwLockWriteGuard, RwLock};
 use tokio::task::JoinSet;
 use tokio::time::MissedTickBehavior;
+
+/// The number of the first shipment, which is above that of the one that the story follows.
+const FIRST: u64 = 100;
 
 /// Shipments that are in flight at once, and the time between two writes about one of them.
 const SHIPMENTS: u64 = 4;
@@ -32,7 +35,7 @@ impl Traffic {
     /// Starts to write with the client of each organization.
     pub(super) fn start(&mut self, clients: &[Client]) {
         self.clients = Arc::new(RwLock::new(clients.to_vec()));
-        for first in 1..=SHIPMENTS {
+        for first in FIRST..FIRST + SHIPMENTS {
             self.tasks.spawn(ship(Arc::clone(&self.clients), first));
         }
     }
@@ -54,7 +57,7 @@ async fn ship(clients: Arc<RwLock<Vec<Client>>>, first: u64) {
     let mut ticks = tokio::time::interval(INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
     for shipment in (0..).map(|round| first + round * SHIPMENTS) {
-        let key = format!("shipment/{shipment}");
+        let key = format!("tracking/SH{shipment:06}");
         for (organization, stage) in STAGES {
             ticks.tick().await;
             let clients = clients.read().await;

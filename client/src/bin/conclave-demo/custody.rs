@@ -1,0 +1,116 @@
+//! The steps in which the organizations vote the rules of `examples/custody` into force, and these decide who gets a
+//! shipment.
+
+use conclave_client::cli::for_demo::{Cluster, check_receipt};
+use conclave_client::cli::output::Failure;
+use conclave_client::{ApplicationError, Client};
+use conclave_config::genesis;
+use conclave_consensus::common::version::ClusterVersion;
+use conclave_consensus::execution::applications::Failure as Reason;
+use serde_json::{Value, json};
+use std::time::{Duration, Instant};
+
+use super::commands::owner;
+use super::data::SHIPMENT;
+use super::slides;
+use super::story::{ORGANIZATIONS, Story, wrong};
+
+const NAME: &str = "custody";
+
+/// A committed build, so that the demonstration needs no compiler for WebAssembly.
+const MODULE: &[u8] = include_bytes!("../../../../examples/modules/custody.wasm");
+
+/// The organizations that hand the shipment over, that take it over, and whose key a thief uses.
+const GIVER: usize = 0;
+const TAKER: usize = 1;
+const THIEF: usize = 3;
+
+/// The longest wait for a new cluster to accept modules, and the time between two looks.
+const SWITCH_TIMEOUT: Duration = Duration::from_secs(60);
+const SWITCH_POLL: Duration = Duration::from_millis(100);
+
+impl Story {
+    /// Lets one owner propose the module, and all others approve it.
+    pub(super) async fn deploy(&mut self, cluster: &Cluster) -> Result<(), Failure> {
+        self.stage
+            .step(slides::DEPLOY, "The four owners vote the rules of custody into force")
+            .await?;
+        until_owners_can_deploy(&cluster.clients[0]).await?;
+        let path = self.save("custody.wasm", MODULE)?;
+        let (file, digest) = (path.to_string_lossy(), conclave_module::digest(MODULE).to_string());
+        self.stage.say(&format!("SHA-256 of custody.wasm: {digest}"))?;
+        let propose = ["propose", "deploy", NAME, "1", "--module", &file];
+        let proposal = self.conclave(&propose, &owner(0)).await?;
+        self.stage.say(&format!("{} proposes the module", ORGANIZATIONS[0]))?;
+        for (id, organization) in ORGANIZATIONS.iter().enumerate().skip(1) {
+            self.conclave(&["approve", &proposal, "--module", &file], &owner(id)).await?;
+            self.stage.say(&format!("{organization} compares it with the file, and approves"))?;
+        }
+        self.stage.done(
+            slides::deployed(&ORGANIZATIONS, &digest, MODULE.len()),
+            "every replica runs the WebAssembly module, and none was restarted",
+        )
+    }
+
+    /// Passes the shipment from one carrier to the next, while a third organization tries to take it.
+    pub(super) async fn hand_over(&mut self, cluster: &Cluster) -> Result<(), Failure> {
+        let [giver, taker, thief] = [GIVER, TAKER, THIEF].map(|id| ORGANIZATIONS[id]);
+        self.stage
+            .step(slides::HANDOVER, "A shipment changes hands, and a thief tries to take it")
+            .await?;
+        let call = async |id: usize, call: &Value| {
+            cluster.clients[id].call_json(NAME, &call.to_string()).await
+        };
+        let accept = json!({"accept": {"shipment": SHIPMENT}});
+        call(GIVER, &json!({"register": {"shipment": SHIPMENT}})).await?;
+        call(GIVER, &json!({"offer": {"shipment": SHIPMENT, "to": taker}})).await?;
+        self.stage.say(&format!("{giver} registers {SHIPMENT}, and offers it to {taker}"))?;
+
+        let refused = match call(THIEF, &accept).await {
+            Err(ApplicationError::Refused(refused)) => refused,
+            other => return Err(wrong(format!("the theft ended with {:?}", other?.reply))),
+        };
+        let Reason::Refused(reason) = &refused.reply else {
+            return Err(wrong(format!("the rules did not judge the theft: {}", refused.reply)));
+        };
+        self.stage.say(&format!("a thief claims it, and is refused: {reason}"))?;
+        let (row, held) = (format!("{NAME}/{SHIPMENT}"), json!({"holder": thief}).to_string());
+        self.refused(&["put", &row, &held], &format!("client{THIEF}")).await?;
+        self.stage.say(&format!("the thief writes {row} directly, and is refused again"))?;
+
+        let accepted = call(TAKER, &accept).await?;
+        if !serde_json::from_str::<Value>(&accepted.reply).is_ok_and(|it| it["holder"] == taker) {
+            return Err(wrong(format!("the handover ended with {}", accepted.reply)));
+        }
+        let genesis = genesis::load(&cluster.genesis)?;
+        for (name, receipt) in
+            [("theft.json", refused.receipt()), ("handover.json", accepted.receipt())]
+        {
+            let receipt = receipt.ok_or_else(|| wrong("no receipt".to_owned()))?;
+            check_receipt(&self.save(name, &receipt)?, &genesis, &[])?;
+        }
+        self.stage.done(
+            slides::handed_over([giver, taker, thief], accepted.height.0, reason),
+            &format!("{taker} accepts and holds it; receipts prove the handover and the refusal"),
+        )
+    }
+}
+
+/// A new cluster switches its version and names its owners by itself, in its first seconds.
+async fn until_owners_can_deploy(client: &Client) -> Result<(), Failure> {
+    let deadline = Instant::now() + SWITCH_TIMEOUT;
+    while Instant::now() < deadline {
+        if let Ok(it) = client.overview().await
+            && it.configuration.has(ClusterVersion::THIRD)
+            && it
+                .configuration
+                .members
+                .iter()
+                .all(|voter| it.governance.owner_of(voter.id).is_some())
+        {
+            return Ok(());
+        }
+        tokio::time::sleep(SWITCH_POLL).await;
+    }
+    Err(wrong("the cluster has not switched to version 3 and named its owners".to_owned()))
+}
