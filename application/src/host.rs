@@ -4,59 +4,17 @@
 //! once, whatever applications it will run.
 
 pub use crate::invocation::{Fault, Invocation};
+pub use crate::rows::{Environment, Rows, Visitor, Writes};
 
 use crate::forms::explain;
 use crate::invocation::invoke;
 use crate::state::Store;
-use crate::{Application, Forms, Input, Refused, State, fuel};
+use crate::{Application, Forms, Input, State, fuel};
 use std::cell::Cell;
-use std::collections::BTreeMap;
-use std::ops::ControlFlow;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 thread_local! {
     static IS_RUNNING: Cell<bool> = const { Cell::new(false) };
-}
-
-/// The last write of each key; `None` removes it.
-pub type Writes = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
-
-/// A function that is shown keys and values until it breaks off.
-pub type Visitor<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> ControlFlow<()>;
-
-/// The state before a run. Keys are relative to the application's prefix.
-///
-/// The application may ignore an error, so a host whose storage fails has to remember that itself.
-pub trait Rows {
-    /// The value of a key.
-    ///
-    /// # Errors
-    /// When the storage fails.
-    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, Refused>;
-
-    /// Shows the rows from `from` on and below `to` in the order of their keys. `to` lies above `from`.
-    ///
-    /// # Errors
-    /// When the storage fails.
-    fn visit(&self, from: &[u8], to: Option<&[u8]>, visitor: Visitor<'_>) -> Result<(), Refused>;
-
-    /// Whether the cluster has an organization of this name.
-    fn is_organization(&self, name: &str) -> bool;
-}
-
-/// The block and the limits of a run.
-#[derive(Clone, Copy, Debug)]
-pub struct Environment {
-    /// The block's height.
-    pub height: u64,
-    /// The block's time, milliseconds since 1970.
-    pub time_ms: u64,
-    /// The longest key that may be written, without the prefix.
-    pub key_bytes_max: usize,
-    /// The largest value that may be written.
-    pub value_bytes_max: usize,
-    /// The fuel that the run may use.
-    pub fuel: u64,
 }
 
 /// The result of a run.

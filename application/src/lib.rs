@@ -55,6 +55,8 @@ pub mod guest;
 pub mod host;
 pub mod interface;
 mod invocation;
+#[cfg(not(target_arch = "wasm32"))]
+mod rows;
 mod sample;
 #[cfg(not(target_arch = "wasm32"))]
 mod sandbox;

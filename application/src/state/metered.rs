@@ -1,7 +1,7 @@
 //! The rows as a replica has them during a run: with the writes held back, and fuel for each step.
 
 use super::Row;
-use crate::host::{Environment, Rows, Writes};
+use crate::rows::{Environment, Rows, Writes};
 use crate::{Refused, fuel};
 use std::cell::Cell;
 use std::ops::{Bound, ControlFlow};
