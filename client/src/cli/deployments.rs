@@ -86,8 +86,9 @@ impl Listed {
         {
             let (code, height) =
                 (if *is_module { "module" } else { "native code" }, position.height);
+            let when = if approved_by.is_empty() { "in force before" } else { "at" };
             lines.push(format!(
-                "version {version}, at height {height}: {code} {}",
+                "version {version}, {when} height {height}: {code} {}",
                 or_dash(*digest)
             ));
             lines.extend(
@@ -98,6 +99,7 @@ impl Listed {
         }
         let Forms { setup, calls, queries } = &self.forms;
         for (input, samples) in [("setup", setup), ("call", calls), ("query", queries)] {
+            lines.extend(samples.is_empty().then(|| format!("{input:<6} (no sample)")));
             lines.extend(samples.iter().map(|sample| format!("{input:<6} {sample}")));
         }
         lines.iter().map(|line| printable(line) + "\n").collect()

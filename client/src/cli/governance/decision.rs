@@ -17,7 +17,8 @@ use crate::client::Client;
 pub(super) struct Decision {
     operation: Operation,
     subject: String,
-    is_for_module: bool,
+    /// The options that the other owners' votes need.
+    options: String,
 }
 
 /// A decision to send, or in words one that needs no sending.
@@ -29,7 +30,7 @@ pub(super) enum Step {
 impl Decision {
     /// An operation that says itself what it does.
     pub(super) fn of(operation: Operation) -> Self {
-        Self { subject: operation.to_string(), operation, is_for_module: false }
+        Self { subject: operation.to_string(), operation, options: String::new() }
     }
 
     /// A vote for a motion. This prints what the evidence proves, and the warnings.
@@ -42,7 +43,15 @@ impl Decision {
             ));
         }
         vote.warnings.iter().for_each(|warning| warn(warning));
-        Self { operation: vote.operation, subject, is_for_module: vote.is_for_module }
+        let options = [
+            vote.is_for_module.then_some(" --module FILE"),
+            vote.taken_over.map(|_| " --reader DIR"),
+        ];
+        Self {
+            operation: vote.operation,
+            subject,
+            options: options.into_iter().flatten().collect(),
+        }
     }
 }
 
@@ -121,7 +130,7 @@ fn as_json(decision: &Decision, reply: &Reply, height: u64) -> Value {
 }
 
 fn print_words(
-    Decision { operation, subject, is_for_module }: &Decision,
+    Decision { operation, subject, options }: &Decision,
     reply: &Reply,
 ) -> Result<(), Failure> {
     if let Reply::Removed(keys) = reply {
@@ -131,13 +140,12 @@ fn print_words(
         return print(format!("OK: {subject}\n").as_bytes());
     };
     let id = report::short(proposal);
-    let option = if *is_for_module { " --module FILE" } else { "" };
     let state = if let Reply::Voted { votes, quorum, .. } = reply {
         if votes >= quorum {
             format!("passed with {votes} of {quorum} required votes")
         } else {
             format!(
-                "{votes} of {quorum} required votes; other owners vote with: conclave approve {id}{option}"
+                "{votes} of {quorum} required votes; other owners vote with: conclave approve {id}{options}"
             )
         }
     } else {

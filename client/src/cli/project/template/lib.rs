@@ -4,7 +4,7 @@ use conclave_application::{Application, Caller, Refused, State};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The application. Replace its rules with your own.
+/// The application. Replace its rules with your own. If you rename it, do so in `main.rs` too.
 pub struct Escrow;
 
 /// A step of a deal. The reply is the balance of the caller's organization.

@@ -35,7 +35,7 @@ function create() {
     proposals.head("Proposals", all.owner ? "" : "To vote here, start the console with --owner.", certainty);
     redraw(proposed, [all.proposals, all.waiting, all.closed], () => [
       open + all.waiting.length === 0 && h("p.none.soft", "Nothing waits for a vote. An owner opens a proposal with conclave propose."),
-      all.proposals.map(it => proposal(it, voter => all.owner && voter.owner === all.owner && (() => (it.is_module ? openComparison(it.id, () => read(true)) : approve(it.id))))),
+      all.proposals.map(it => proposal(it, voter => all.owner && voter.owner === all.owner && (() => (it.is_module ? openComparison(it, () => read(true)) : approve(it.id))))),
       all.waiting.map(it => h("article", h("h3", foreign(capital(it.change))), h("p.soft", foreign(`It waits for ${it.waits_for}.`)))),
       all.closed.length > 0 && h("ul.closed", { "aria-label": "Closed proposals" }, all.closed.map(closed)),
     ]);
@@ -56,7 +56,7 @@ function create() {
 }
 
 /** Votes for a module once the owner has named its SHA-256, so that nobody reviews one program and approves another. */
-function openComparison(id, onVoted) {
+function openComparison(it, onVoted) {
   const input = h("input", { name: "sha256", autocomplete: "off", spellcheck: "false", required: true });
   const [button, problem] = [h("button.main", "Compare and approve"), h("p.alarm", { role: "alert" })];
   const onsubmit = async event => {
@@ -64,7 +64,7 @@ function openComparison(id, onVoted) {
     [button.disabled, problem.textContent] = [true, ""];
     try {
       // sha256sum prints the file's name after the digest.
-      await call("approve", { id, sha256: input.value.trim().split(/\s/)[0] });
+      await call("approve", { id: it.id, sha256: input.value.trim().split(/\s/)[0] });
       if (button.isConnected) dialog.close();
       onVoted();
     } catch (error) {
@@ -72,6 +72,7 @@ function openComparison(id, onVoted) {
     }
   };
   const dialog = openDialog("Approve a module", h("form", { onsubmit },
+    h("p", title(it)),
     h("p.soft", "Every replica will run this code. Build it from the source that you reviewed, and paste what ", h("code", "sha256sum FILE"), " prints for your build."),
     h("label", "SHA-256 of your module", input), problem, button));
   input.focus();

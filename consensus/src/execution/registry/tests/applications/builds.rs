@@ -84,7 +84,11 @@ fn a_digest_is_motion_10_and_malformed_before_version_3() {
         Reply::Denied(Denial::Malformed).encode()
     );
     operations[variant] = 9;
-    assert_eq!(Operation::decode(&operations), None);
+    assert!(matches!(
+        Operation::decode(&operations),
+        Some(Operation::Propose { motion: Motion::DeployModule { .. }, .. })
+    ));
+    assert_eq!(cluster.result(OWNER, operations), Reply::Denied(Denial::Malformed).encode());
 }
 
 #[test]
