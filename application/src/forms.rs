@@ -1,4 +1,4 @@
-//! What an application tells people about its inputs. None of it enters the ledger, so its words may change.
+//! Describes an application's inputs for people. None of this enters the ledger, so the words may change.
 
 use crate::sample::samples;
 use crate::{Application, Json};

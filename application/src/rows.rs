@@ -1,4 +1,4 @@
-//! What a host gives to a run: the rows, the block and the limits.
+//! A host gives each run its rows, its block and its limits.
 
 use crate::Refused;
 use std::collections::BTreeMap;

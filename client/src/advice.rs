@@ -1,4 +1,4 @@
-//! What the replicas tell about an application: its deployments, the forms of its inputs, and why one is malformed.
+//! Asks the replicas about an application: its deployments, the forms of its inputs, and why one is malformed.
 
 use conclave_application::{Forms, Input};
 use conclave_consensus::clients::frames::read_wire::Consistency;

@@ -28,7 +28,7 @@ pub struct BadModule(String);
 
 type Checked<T = ()> = Result<T, BadModule>;
 
-/// What the meter and a run need to know of a module.
+/// A module's exports and sizes, for the meter and for the price of an instance.
 #[derive(Default)]
 pub(crate) struct Outline<'a> {
     pub(crate) globals: u32,

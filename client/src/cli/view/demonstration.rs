@@ -121,7 +121,7 @@ pub struct Contender {
     pub rotates: bool,
     /// The replicas that it needs to tolerate one fault.
     pub replicas: usize,
-    /// What is being done to its cluster, or waits to be; `None` once the step has its result.
+    /// The present or next stage of its measurement; `None` once the step has its result.
     pub pending: Option<&'static str>,
     /// Confirmed writes per second. This and the next two are 0 until they are measured.
     pub writes_per_second: u64,

@@ -8,7 +8,7 @@ const WORD_BYTES_MAX: usize = 64;
 /// If more words lie between the first change and the last, all of them count as changed: aligning is quadratic.
 const ALIGNED_WORDS_MAX: usize = 160;
 
-/// What became of a part of a value.
+/// Says how a part of a value has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Part {

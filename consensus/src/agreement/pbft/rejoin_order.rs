@@ -1,4 +1,4 @@
-//! What goes before a repeated Rejoin.
+//! Waiting requests and changes go before a repeated Rejoin.
 //!
 //! A Rejoin chooses the next primary, and each epoch restarts the timers. Where `rejoin_interval_ms` is short, two
 //! liars with neighbouring ids could thus lead for ever and order nothing else. So an epoch first serves what the one

@@ -17,7 +17,7 @@ pub enum Inquiry {
     Forms(String),
     /// Why that version takes this input for malformed.
     Explain(String, Input, String),
-    /// What the replica's native code would make of this deployment now. Only owners get an answer.
+    /// Tries this deployment with the replica's native code, and changes nothing. Only owners get an answer.
     Rehearse(Deploy),
     /// A page of an application's rows, for an owner who rehearses a module.
     Rows {
