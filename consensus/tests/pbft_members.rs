@@ -14,10 +14,12 @@ use conclave_consensus::agreement::pbft::message::Message;
 use conclave_consensus::agreement::pbft::{Pbft, PbftConfig};
 use conclave_consensus::common::epoch_chain::EpochLink;
 use conclave_consensus::common::membership::{Limits, Member};
-use conclave_consensus::common::message::{Configure, kind};
+use conclave_consensus::common::message::{Configure, Request, RequestBody, SignedRequest, kind};
 use conclave_consensus::common::roster::{Learner, Stage};
 use conclave_consensus::common::tagged;
-use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, View};
+use conclave_consensus::common::types::{
+    Epoch, ReplicaId, RequestNumber, Sequence, SessionId, View,
+};
 use conclave_crypto::digest::Digest;
 use std::cell::Cell;
 use std::rc::Rc;
@@ -284,6 +286,39 @@ fn a_revoked_clients_request_leaves_the_queue_and_a_forward_loses_only_that_requ
     assert!(network.has_executed(2, &[other.digest()]));
     assert!(!network.has_executed(2, &[revoked.digest()]));
     assert_no_suspicion(&network);
+}
+
+#[test]
+fn a_primary_that_leaves_out_a_notice_is_replaced() {
+    let mut network = switched(4, 9);
+    admit(&mut network, 4, Stage::CatchingUp);
+    let body = RequestBody::Submit {
+        session: SessionId(1),
+        number: RequestNumber(1),
+        acknowledged: RequestNumber(0),
+        operations: tagged::join(tagged::GOVERNANCE, &[9]),
+    };
+    let key = replica_key(4);
+    let notice = Arc::new(SignedRequest::sign(
+        &Request { client: key.public(), body },
+        &key,
+        &network.cluster(),
+    ));
+    let primary =
+        network.up().into_iter().find(|id| network.engine(*id).status().role == "leader").unwrap();
+    network.filter = Some(Box::new(move |_, _, to, message| {
+        to != primary || !matches!(message, Message::Forward(_))
+    }));
+    let (backup, other) = ((primary + 1) % 4, (primary + 2) % 4);
+    network.send(other, backup, &Message::Forward(vec![Arc::clone(&notice)]));
+    network.run_ms(50);
+    assert_eq!(
+        network.engine(backup).status().pending,
+        0,
+        "a backup takes it only from its signer"
+    );
+    network.ask_with(4, Arc::clone(&notice));
+    network.run_until("the notice is executed", |it| it.has_executed(backup, &[notice.digest()]));
 }
 
 #[test]

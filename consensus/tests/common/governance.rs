@@ -30,7 +30,10 @@ pub enum Edit {
 pub fn edit(roster: &mut Roster, request: &SignedRequest) {
     let body = request.operations().and_then(|it| tagged::body(tagged::GOVERNANCE, it));
     match body.and_then(|body| wire::decode(body, wire::FRAME_BYTES_MAX).ok()) {
-        Some(Edit::Admit(learner)) => roster.learners.push(learner),
+        Some(Edit::Admit(learner)) => {
+            Arc::make_mut(&mut roster.senders).insert(learner.member.key);
+            roster.learners.push(learner);
+        }
         Some(Edit::Dismiss(id)) => roster.learners.retain(|learner| learner.member.id != id),
         Some(Edit::Revoke(client)) => {
             Arc::make_mut(&mut roster.senders).remove(&client);

@@ -26,7 +26,7 @@ pub const CATALOGUE: &[Entry] = &[
     run(1, "equivocating primary", &["equivocating-primary"]),
     run(2, "silent primary, or a proposer that stays silent and votes", &["silent-primary"]),
     run(3, "slow primary", &["slow-primary"]),
-    run(4, "censor", &["censor"]),
+    run(4, "censor", &["censor", "notice-censor"]),
     run(5, "selective sender", &["selective-sender"]),
     run(6, "vote equivocator", &["vote-equivocator"]),
     run(7, "corrupt-signature flooder", &["signature-flooder"]),

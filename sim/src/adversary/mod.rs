@@ -53,6 +53,7 @@ mod lone_vote;
 mod malformed;
 mod mutator;
 mod new_view_liar;
+mod notice_censor;
 mod outsider;
 mod page_liar;
 mod polka_forger;
@@ -121,7 +122,9 @@ pub fn late() -> Vec<Attack> {
 /// Attacks on changes of versions and members. Only seeds with such changes draw them.
 #[must_use]
 pub fn of_members() -> Vec<Attack> {
-    [[outsider::attack(), change_forger::attack()], consent_liars::attacks()].concat()
+    let mut attacks = vec![outsider::attack(), change_forger::attack(), notice_censor::attack()];
+    attacks.extend(consent_liars::attacks());
+    attacks
 }
 
 /// Attacks on bundles. Only seeds that switch draw them.

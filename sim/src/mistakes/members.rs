@@ -261,6 +261,12 @@ pub(super) const ALL: &[Mistake] = &[
         &[wanting("clients")],
     ),
     mistake(
+        "notice-only-to-the-primary",
+        "only the primary hears that a learner is ready",
+        &["changes take effect"],
+        &[Shape { wish: Some("add"), ..lying("notice-censor") }],
+    ),
+    mistake(
         "forward-refused-whole",
         "one unknown key makes a replica refuse a whole FORWARD",
         &["forwarded requests arrive"],

@@ -96,7 +96,7 @@ impl<E: Hooks> Core<E> {
     }
 
     /// An entry may come more than once.
-    fn known_replicas(&self) -> impl Iterator<Item = &Member> {
+    pub(crate) fn known_replicas(&self) -> impl Iterator<Item = &Member> {
         // The roster of an earlier epoch may name voters that have left since.
         let roster = Some(&self.roster).filter(|roster| roster.epoch >= self.epoch());
         let next = roster.into_iter().flat_map(|roster| {

@@ -53,6 +53,9 @@ const _: () = assert!(own_votes_bytes_max(4, 3_190) <= wire::FRAME_BYTES_MAX);
 const _: () = assert!(own_votes_bytes_max(31, 256) <= wire::FRAME_BYTES_MAX);
 const _: () = assert!(VOTE_BYTES + 8 + (4 << 20) + (1 << 20) <= wire::FRAME_BYTES_MAX);
 
+/// A FORWARD that holds one notice is no larger.
+const NOTICE_BYTES_MAX: usize = 4 << 10;
+
 pub(super) fn decode(
     context: &DecodeContext<Progress>,
     from: ReplicaId,
@@ -75,9 +78,13 @@ pub(super) fn decode(
         let head = rest.get(..56).ok_or(Reject::Malformed("DECIDED"))?;
         decoder.decided_head(&parse(head)?)?;
     }
-    // A FORWARD for another primary is refused before it is parsed. It is no fault: its sender may be a view ahead or
-    // behind.
-    if large == Some(Large::Forward) && decoder.primary(context.progress.view) != context.me {
+    // A FORWARD for another primary is refused before it is parsed, unless it may hold a notice. It is no fault: its
+    // sender may be a view ahead or behind.
+    let may_be_notice = decoder.configuration.is_governed() && bytes.len() <= NOTICE_BYTES_MAX;
+    if large == Some(Large::Forward)
+        && decoder.primary(context.progress.view) != context.me
+        && !may_be_notice
+    {
         return Err(Reject::View);
     }
     let mut message: Message = parse(bytes)?;

@@ -15,13 +15,20 @@ use crate::agreement::requests::{self, Offered, Origin};
 use crate::agreement::statements::certificate::{CommitCertificate, Statement};
 use crate::agreement::statements::prepared::{PreparedCertificate, prepares_needed};
 use crate::common::message::{Batch, SignedRequest, kind};
+use crate::common::tagged;
 use crate::common::types::{ReplicaId, Sequence};
 use crate::common::version::Consent;
 use crate::common::wire;
 use conclave_crypto::digest::Digest;
+use conclave_crypto::keys::PublicKey;
 use conclave_crypto::signature::Signed;
 use conclave_crypto::{mistake, reached};
 use std::sync::Arc;
+
+/// Whether a request is a notice of the replica with this key.
+fn is_notice_of(key: &PublicKey, request: &SignedRequest) -> bool {
+    request.key().client == *key && request.has_tag(tagged::GOVERNANCE)
+}
 
 impl Pbft {
     /// Takes requests from clients of this replica. A backup forwards them at once, so that it knows that the primary
@@ -58,8 +65,15 @@ impl Pbft {
             .then_some(request)
     }
 
-    /// Sends requests to the primary.
-    pub(super) fn forward(&mut self, requests: Vec<Arc<SignedRequest>>) {
+    /// Sends requests to the primary. This replica is the client of its notices, and sends them to everybody as a
+    /// client does: a primary that leaves them out is suspected only by those that know them.
+    pub(super) fn forward(&mut self, mut requests: Vec<Arc<SignedRequest>>) {
+        if !mistake!("notice-only-to-the-primary") {
+            let own_key = self.core.key.public();
+            for notice in requests.extract_if(.., |request| is_notice_of(&own_key, request)) {
+                self.core.send_after(To::Others, Message::Forward(vec![notice]), 0);
+            }
+        }
         let to = To::One(self.primary());
         for frame in requests::frames(requests) {
             self.core.send_after(to, Message::Forward(frame), 0);
@@ -68,7 +82,13 @@ impl Pbft {
 
     pub(super) fn on_forward(&mut self, from: ReplicaId, requests: Vec<Arc<SignedRequest>>) {
         if !self.is_primary() {
-            return self.core.reject(from, Reject::View);
+            let is_notice = matches!(&requests[..], [request]
+                if self.core.known_replicas().any(|it| it.id == from && is_notice_of(&it.key, request)));
+            return if is_notice {
+                self.on_requests(requests)
+            } else {
+                self.core.reject(from, Reject::View)
+            };
         }
         // Each peer that forwards has a share of the queue's memory.
         if !self.core.knows(from) {
