@@ -1,15 +1,16 @@
-//! Transfers of the example bank, by the library and by the gateway's JSON.
+//! Transfers of the example bank, by the library and by the gateway's JSON, and puts beside its most expensive calls.
 
 use bytes::Bytes;
-use conclave_client::Client;
 use conclave_client::cli::bench::recorder::{Ended, Recorder};
 use conclave_client::cli::for_demo::Loops;
+use conclave_client::{ApplicationError, Client};
 use futures_util::future::try_join_all;
 use http::Request;
 use http::header::HOST;
 use http_body_util::{BodyExt as _, Full};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
+use serde_json::json;
 use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
 use std::time::Instant;
@@ -17,11 +18,53 @@ use tokio::net::TcpStream;
 
 use super::figures::Sample;
 use super::grpc::Error;
+use super::plan::Load;
 
-pub(super) const MODULE: &[u8] = include_bytes!("../../../examples/modules/bank.wasm");
+const MODULE: &[u8] = include_bytes!("../../../examples/modules/bank.wasm");
 
 /// The opening balances, which no run uses up.
 pub(super) const SETUP: &str = r#"{"acme":1000000000}"#;
+
+/// Only its deployment ends.
+const ENDLESS: &str = r#"(module
+    (import "conclave" "finish" (func $finish (param i32 i32 i32)))
+    (memory (export "memory") 1)
+    (func (export "run") (param $kind i32)
+        (loop (br_if 0 (local.get $kind)))
+        (call $finish (i32.const 0) (i32.const 0) (i32.const 0))))"#;
+
+/// The module that is deployed as the bank; `None` for native code.
+pub(super) fn module(load: Load) -> Option<Vec<u8>> {
+    let endless = (load == Load::Endless).then(|| wat::parse_str(ENDLESS).expect("our own text"));
+    endless.or((load == Load::Module).then(|| MODULE.to_vec()))
+}
+
+/// Measures the puts of `writer`, while `crowd` keeps 64 payrolls under way that use about all fuel of a call.
+pub(super) async fn puts_beside(
+    writer: &Client,
+    crowd: &Client,
+    loops: &Loops,
+) -> Result<Sample, Error> {
+    let caller = async |caller| {
+        for round in 0_u64.. {
+            let to =
+                Vec::from_iter((0..1300).map(|payee| format!("acme/{caller}.{round}.{payee}")));
+            let call = json!({"payroll": {"from": "acme", "to": to, "amount": 0}}).to_string();
+            if let Err(error) = crowd.call_json("bank", &call).await
+                && !matches!(error, ApplicationError::Refused(_))
+            {
+                return Err(error);
+            }
+        }
+        Ok(())
+    };
+    let put =
+        async |value: String| Ok(writer.put(b"globex/key", value.as_bytes()).await.map(drop)?);
+    tokio::select! {
+        Err(error) = try_join_all((0..64).map(caller)) => Err(error.into()),
+        sample = run(vec![put], loops) => sample,
+    }
+}
 
 pub(super) async fn by_library(client: &Client, loops: &Loops) -> Result<Sample, Error> {
     let caller = |_| async |call: String| Ok(client.call_json("bank", &call).await.map(drop)?);

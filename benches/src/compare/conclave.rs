@@ -1,8 +1,10 @@
 //! A build of Conclave as a side: its testnets, under the load of `conclave bench`, of etcd's clients through
 //! `conclave gateway`, or of watches, leases and locks.
 
+use conclave_client::Client;
 use conclave_client::cli::for_demo::{Loops, Process, Testnet, find_program, log_to};
 use conclave_client::cli::output::Failure;
+use conclave_config::home::client_config::ClientHome;
 use conclave_config::{ExitCode, Protocol};
 use std::fs::{File, read_to_string};
 use std::net::SocketAddr;
@@ -41,7 +43,7 @@ impl Programs {
         let testnet = Testnet::start(node, directory, protocol, case.replicas).await?;
         let cluster = Cluster { testnet, client: self.client.clone() };
         if case.load.calls_the_bank() {
-            cluster.deploy_bank(case.replicas, case.load == Load::Module)?;
+            cluster.deploy_bank(case.replicas, calls::module(case.load))?;
         }
         Ok(cluster)
     }
@@ -68,6 +70,14 @@ impl Cluster {
                 let sample = calls::by_library(&self.testnet.connect(false)?, loops).await;
                 sample.map_err(|error| Failure::new(ExitCode::Error, error.to_string()))
             }
+            Load::Endless | Load::Payrolls => {
+                let writer = Client::connect_without_receipts(ClientHome::load(
+                    self.testnet.home().with_file_name("client1"),
+                )?)?;
+                let sample =
+                    calls::puts_beside(&writer, &self.testnet.connect(false)?, loops).await;
+                sample.map_err(|error| Failure::new(ExitCode::Error, error.to_string()))
+            }
             Load::Json => {
                 let (_gateway, address) = self.start_gateway().await?;
                 calls::by_json(address, loops)
@@ -80,7 +90,7 @@ impl Cluster {
         }
     }
 
-    fn deploy_bank(&self, owners: usize, as_module: bool) -> Result<(), Failure> {
+    fn deploy_bank(&self, owners: usize, module: Option<Vec<u8>>) -> Result<(), Failure> {
         // The replicas name their owners just after the switch of versions.
         let started = Instant::now();
         for owner in 0..owners {
@@ -91,10 +101,11 @@ impl Cluster {
             }
         }
         let file = self.testnet.home().with_file_name("bank.wasm");
-        std::fs::write(&file, calls::MODULE)
-            .map_err(|error| Failure::file("write", &file, &error))?;
-        let module = ["--module", &file.to_string_lossy()];
-        let code = if as_module { &module[..] } else { &[] };
+        if let Some(bytes) = &module {
+            std::fs::write(&file, bytes).map_err(|error| Failure::file("write", &file, &error))?;
+        }
+        let flag = ["--module", &file.to_string_lossy()];
+        let code = if module.is_some() { &flag[..] } else { &[] };
         let id = self.as_owner(
             0,
             &[&["propose", "deploy", "bank", "1", "--setup", calls::SETUP], code].concat(),

@@ -42,6 +42,10 @@ pub(super) enum Part {
     JsonCalls,
     /// Calls of the bank as a module against those of its native code
     Module,
+    /// The p99 of one client's puts beside another organization's endless calls
+    Endless,
+    /// The same beside its largest payrolls in native code
+    Payrolls,
     /// The latency of watchers' events against that of their puts
     Watchers,
     /// CPU time for leases that are kept alive
@@ -128,11 +132,15 @@ pub(super) enum Load {
     Json,
     /// The same by the library, with the bank as a module.
     Module,
+    /// Puts, while another organization calls a module that never ends.
+    Endless,
+    /// Puts, while another organization has the native bank pay its largest payrolls.
+    Payrolls,
 }
 
 impl Load {
     pub(super) fn calls_the_bank(self) -> bool {
-        matches!(self, Self::Calls | Self::Json | Self::Module)
+        matches!(self, Self::Calls | Self::Json | Self::Module | Self::Endless | Self::Payrolls)
     }
 }
 
@@ -185,6 +193,8 @@ impl fmt::Display for Case {
 pub(super) enum Metric {
     Throughput,
     Latency,
+    /// The p99.
+    TailLatency,
     CpuOfEachReplica,
     /// Of one case: the p99 of its events, and that of its puts.
     EventLatency,
@@ -252,6 +262,16 @@ impl Part {
             Self::Module => throughput(
                 "PBFT, 256 clients call the bank as a module / as native code",
                 [Load::Module, Load::Calls].map(|load| Case { load, ..Pbft.with(256) }),
+            ),
+            Self::Endless => row(
+                "PBFT, one client's p99 beside 64 callers of an endless loop / alone",
+                Metric::TailLatency,
+                [Case { load: Load::Endless, ..Pbft.with(1) }, Pbft.with(1)],
+            ),
+            Self::Payrolls => row(
+                "PBFT, one client's p99 beside 64 callers of the largest payrolls / alone",
+                Metric::TailLatency,
+                [Case { load: Load::Payrolls, ..Pbft.with(1) }, Pbft.with(1)],
             ),
             Self::Watchers => row(
                 "PBFT, p99 of watchers' events / of their puts",

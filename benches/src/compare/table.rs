@@ -27,6 +27,7 @@ impl Line {
         let value = |run: &Run, side: usize| match metric {
             Metric::Throughput => Some(run.sample.ops_per_second),
             Metric::Latency => Some(run.sample.p50_ms),
+            Metric::TailLatency => Some(run.sample.p99_ms),
             Metric::CpuOfEachReplica => Some(run.sample.cpu_us_per_op? / run.case.replicas as f64),
             Metric::EventLatency => [run.sample.event_p99_ms, Some(run.sample.p99_ms)][side],
             Metric::Cores => [run.sample.cores(), Some(1.0)][side],
@@ -35,7 +36,7 @@ impl Line {
             Metric::Throughput if cases[0].reads => "reads/s",
             Metric::Throughput if cases[0].load.calls_the_bank() => "calls/s",
             Metric::Throughput => "puts/s",
-            Metric::Latency | Metric::EventLatency => "ms",
+            Metric::Latency | Metric::TailLatency | Metric::EventLatency => "ms",
             Metric::Cores => "cores",
             Metric::CpuOfEachReplica => "µs",
         };
