@@ -6,6 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use super::new::altered_library_file;
 use crate::cli::governance::module_file;
 use crate::cli::output::{Failure, Format, note, print, print_json};
 
@@ -21,7 +22,16 @@ pub(super) fn build(project: &Path, format: Format) -> Result<(), Failure> {
             "{project} has no Cargo.toml; `conclave application new` makes a project"
         )));
     }
-    let built = compile(project)?;
+    if let Some(file) = altered_library_file(project) {
+        note(&format!(
+            "{} is not that of this release of Conclave; review it as part of the rules",
+            file.display()
+        ));
+    }
+    // Cargo would trust the files in a `target` that came with the project.
+    let directory = tempfile::tempdir()
+        .map_err(|error| Failure::file("write", &std::env::temp_dir(), &error))?;
+    let built = compile(project, directory.path())?;
     let bytes = fs::read(&built).map_err(|error| Failure::file("read", &built, &error))?;
     module_file::load("", 0, &bytes)?;
     let name = built.file_name().unwrap_or_default().to_string_lossy();
@@ -38,8 +48,8 @@ pub(super) fn build(project: &Path, format: Format) -> Result<(), Failure> {
     print(format!("{digest}  {file}\n").as_bytes())
 }
 
-/// Returns the path of the module in cargo's directory.
-fn compile(project: &Path) -> Result<PathBuf, Failure> {
+/// Returns the path of the module in `directory`.
+fn compile(project: &Path, directory: &Path) -> Result<PathBuf, Failure> {
     let libraries =
         output(tool("rustc", project).args(["--print", "target-libdir", "--target", TARGET]))?;
     if !Path::new(&libraries).is_dir() {
@@ -56,6 +66,7 @@ fn compile(project: &Path) -> Result<PathBuf, Failure> {
         TARGET,
         "--message-format=json-render-diagnostics",
     ]);
+    cargo.env("CARGO_TARGET_DIR", directory).env("CARGO_BUILD_BUILD_DIR", directory);
     let messages = output(
         cargo.env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f")).env("CARGO_INCREMENTAL", "0"),
     )?;

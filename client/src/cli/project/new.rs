@@ -3,7 +3,7 @@
 
 use conclave_application::host::is_valid_name;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use crate::cli::output::{Failure, note};
 use crate::text::shown;
@@ -52,6 +52,15 @@ pub(super) fn create(name: &str) -> Result<(), Failure> {
         "the rules and their test are in {name}/src/lib.rs; next: conclave application build {name}"
     ));
     Ok(())
+}
+
+/// The first file of a project's copy of the library that differs from this program's.
+pub(super) fn altered_library_file(project: &Path) -> Option<PathBuf> {
+    let copy = Some(project.join("conclave")).filter(|copy| copy.is_dir())?;
+    let mut files = LIBRARY.iter().map(|(path, text)| (copy.join(path), text));
+    files
+        .find(|(file, text)| !fs::read(file).is_ok_and(|bytes| bytes == text.as_bytes()))
+        .map(|(file, _)| file)
 }
 
 fn write(path: &Path, text: &str) -> Result<(), Failure> {
