@@ -10,6 +10,8 @@ use std::time::Instant;
 use crate::client::Client;
 use crate::error::ClientError;
 use crate::governing::GovernError;
+#[cfg(feature = "cli")]
+use {crate::applications::reason_with, conclave_consensus::execution::applications::Failure};
 
 impl Client {
     /// Reads each deployment of an application, the oldest first. A cluster records none before its version 3.
@@ -43,12 +45,28 @@ impl Client {
         if let Advice::Explanation(words) = advice { Some(words) } else { None }
     }
 
+    /// Says why an application refused this input, with the field if the input is malformed.
+    #[cfg(feature = "cli")]
+    pub(crate) async fn refusal_in_words(
+        &self,
+        failure: &Failure,
+        kind: Kind,
+        application: &str,
+        json: &str,
+    ) -> String {
+        let field = if *failure == Failure::Malformed {
+            Box::pin(self.explain(kind, application, json)).await
+        } else {
+            None
+        };
+        reason_with(failure, field.as_deref())
+    }
+
     /// The advice of a quorum, or else of f+1 replicas, since their programs may differ.
     pub(crate) async fn advice(&self, inquiry: &Inquiry) -> Advice {
-        let called = Instant::now();
         for consistency in [Consistency::Linearizable, Consistency::Stale] {
             if let Ok(Some(state)) =
-                self.read_unordered(inquiry.encode(), consistency, called).await
+                self.read_unordered(inquiry.encode(), consistency, Instant::now()).await
             {
                 return Advice::decode(&state.answer);
             }

@@ -67,6 +67,23 @@ fn a_repeated_call_pays_once_and_writes_have_receipts() {
 }
 
 #[test]
+fn a_history_ends_early_at_16_mib_of_values() {
+    let cluster = Cluster::start_with(&Setup::raft());
+    let gateway = Gateway::start(&cluster, "gateway", &[]);
+    let put = cluster.scratch("put");
+    // Each value has 768 KiB.
+    fs::write(&put, json!({"key": "YQ==", "value": "dnZ2".repeat(256 << 10)}).to_string())
+        .expect("our own directory");
+    for _ in 0..24 {
+        gateway.post("/v3/kv/put", &format!("@{}", put.display()), 200);
+    }
+    assert_eq!(
+        gateway.get("history?key=a&limit=100", 200)["versions"].as_array().map(Vec::len),
+        Some(22)
+    );
+}
+
+#[test]
 fn an_election_by_json_has_one_leader_at_a_time() {
     let cluster = Cluster::start_with(&Setup::raft());
     let gateway = Gateway::start(&cluster, "gateway", &[]);

@@ -9,7 +9,7 @@ use super::common::json_input::read_json;
 use super::common::receipt_file::ReceiptTo;
 use super::common::{Common, close};
 use super::output::{Failure, Format, Table, print};
-use crate::applications::{ApplicationError, Replied, reason_with};
+use crate::applications::{ApplicationError, Replied};
 use crate::client::Client;
 use crate::text::{printable, shown};
 
@@ -39,9 +39,12 @@ impl Invoke {
             }
             Kind::Query => receipt.beside(&client, client.query_json(&self.name, &json)).await,
         };
-        let is_malformed =
-            matches!(&result, Err(ApplicationError::Refused(it)) if it.reply == Reason::Malformed);
-        let field = if is_malformed { client.explain(kind, &self.name, &json).await } else { None };
+        let explained = match &result {
+            Err(ApplicationError::Refused(it)) if it.reply == Reason::Malformed => {
+                Some(client.refusal_in_words(&it.reply, kind, &self.name, &json).await)
+            }
+            _ => None,
+        };
         close(&client).await;
         let replied = match result {
             Ok(replied) => replied,
@@ -50,10 +53,8 @@ impl Invoke {
                     common.wrote_nothing();
                     receipt.write_text(refused.receipt()).await?;
                 }
-                let named = field.map(|field| {
-                    Failure::new(ExitCode::Refused, reason_with(&Reason::Malformed, Some(&field)))
-                });
-                return Err(named.unwrap_or_else(|| error.into()));
+                return Err(explained
+                    .map_or_else(|| error.into(), |words| Failure::new(ExitCode::Refused, words)));
             }
         };
         if kind == Kind::Call {

@@ -54,6 +54,9 @@ fn a_module_is_approved_by_its_digest_and_replies_and_refusals_have_receipts() {
     );
     assert!(verified_receipt(&browser, &cluster).contains("9007199254740993"));
     browser.inspect("applications-reply");
+    // Neither a double click nor a held key pays again, as the query below shows.
+    browser.run("document.querySelector('#send').dispatchEvent(new MouseEvent('click', {detail: 2, cancelable: true}))");
+    browser.run("document.querySelector('textarea').dispatchEvent(new KeyboardEvent('keydown', {key: 'Enter', ctrlKey: true, repeat: true}))");
     let theft = r#"{"transfer": {"from": "<img src=x>", "to": "acme", "amount": 1}}"#;
     send(&browser, theft, "acme does not own the account <img src=x>");
     assert_eq!(count(&browser, "img"), 0);

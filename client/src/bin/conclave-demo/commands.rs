@@ -32,7 +32,8 @@ impl Story {
         if output.status.code() != Some(ExitCode::Refused as i32) {
             return Err(wrong(format!("a forbidden write was not refused: {said}")));
         }
-        Ok(said)
+        // The rest is an address and the word "error", as if the demonstration had failed.
+        Ok(said.rsplit(": ").next().unwrap_or_default().to_owned())
     }
 
     pub(super) fn client_binary(&self) -> std::path::PathBuf {

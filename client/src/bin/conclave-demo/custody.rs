@@ -22,7 +22,7 @@ const MODULE: &[u8] = include_bytes!("../../../../examples/modules/custody.wasm"
 
 /// The organizations that hand the shipment over, that take it over, and whose key a thief uses.
 const GIVER: usize = 0;
-const TAKER: usize = 1;
+pub(super) const TAKER: usize = 1;
 const THIEF: usize = 3;
 
 /// The longest wait for a new cluster to accept modules, and the time between two looks.
@@ -45,6 +45,12 @@ impl Story {
         for (id, organization) in ORGANIZATIONS.iter().enumerate().skip(1) {
             self.conclave(&["approve", &proposal, "--module", &file], &owner(id)).await?;
             self.stage.say(&format!("{organization} compares it with the file, and approves"))?;
+        }
+        let runs =
+            cluster.clients[0].deploy_runs(NAME).await.map_err(|error| wrong(error.to_string()))?;
+        if !matches!(&runs[..], [run] if run.succeeded && run.digest == Some(conclave_module::digest(MODULE)) && run.approved_by.len() == ORGANIZATIONS.len())
+        {
+            return Err(wrong(format!("the ledger records these deployments: {runs:?}")));
         }
         self.stage.done(
             slides::deployed(&ORGANIZATIONS, &digest, MODULE.len()),

@@ -196,8 +196,8 @@ impl Story {
         self.conclave(&["clients", "remove", &key], "client0").await?;
         self.stage
             .say("the organization's admin revokes the key; no other organization is asked")?;
-        let said = self.refused(&["put", "gate/5", "opened by a thief"], "scanner").await?;
-        self.stage.say(&said)?;
+        let reason = self.refused(&["put", "gate/5", "opened by a thief"], "scanner").await?;
+        self.stage.say(&format!("the replicas refuse the key: {reason}"))?;
         self.stage.done(slides::revoked(organization), "the thief's next write is refused")
     }
 

@@ -152,7 +152,7 @@ impl Story {
         mut cluster: Cluster,
         program: &Path,
     ) -> Result<Deceit, Failure> {
-        let liar = self.traitor_leads(&mut cluster, program, &["--alone"], None).await?;
+        let liar = self.traitor_leads(&mut cluster, program, &["--alone"], &[]).await?;
         let height = |rows: &[Option<NodeStatus>]| rows[liar].as_ref().map(|row| row.height);
         let before = height(&cluster.status().await?);
         let (load, started) = (Writers::start(&cluster.clients[1], PREFIX), Instant::now());

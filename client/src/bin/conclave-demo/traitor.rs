@@ -7,6 +7,7 @@ use conclave_config::genesis;
 use conclave_consensus::agreement::evidence::Proven;
 use std::path::Path;
 
+use super::custody::TAKER;
 use super::slides;
 use super::story::{LOAD_AFTER, ORGANIZATIONS, Story, count_written, leads_now, wrong};
 
@@ -14,10 +15,11 @@ use super::story::{LOAD_AFTER, ORGANIZATIONS, Story, count_written, leads_now, w
 pub(super) const PROGRAM: &str = "conclave-traitor";
 
 /// The most attempts to replace the leading replica by a traitor that leads in its place.
-const TRIES: usize = 4;
+const TRIES: usize = 6;
 
-/// The replica of the organization whose client serves the page and watches the cluster. It must not be expelled.
-const PRESENTER: usize = 0;
+/// The replicas that must not be expelled: that of the organization whose client serves the page, and that of the
+/// shipment's holder.
+const SPARED: &[usize] = &[0, TAKER];
 
 /// The prefix of the keys that this step writes, and the first key above all of them.
 const PREFIX: &str = "liar/";
@@ -39,7 +41,7 @@ impl Story {
             return self.skip_lie().map(|()| None);
         };
         let paused = self.traffic.pause().await;
-        let traitor = self.traitor_leads(cluster, &program, &[], Some(PRESENTER)).await?;
+        let traitor = self.traitor_leads(cluster, &program, &[], SPARED).await?;
         drop(paused);
         let organization = ORGANIZATIONS[traitor];
         self.stage.say(&format!("replica {traitor} ({organization}) runs a program that lies"))?;
@@ -72,7 +74,7 @@ impl Story {
         let next = self.next_primary(cluster).await?;
         self.stage.say(&format!(
             "{}; all {} acknowledged writes were read back",
-            next.map_or_else(|| "no two replicas decided differently".to_owned(), leads_now),
+            next.map_or_else(|| "the others went on".to_owned(), leads_now),
             thousands(answered.count() as u64)
         ))?;
         let proven = check_files(cluster, traitor)?;
@@ -95,19 +97,20 @@ impl Story {
 
     /// Replaces the leading replica by a traitor. The replica is stopped in order and while nobody writes, so that the
     /// traitor goes on leading; where replicas propose in turn, its turn comes anyway. Returns its number, which
-    /// is not that of `spared`.
+    /// is none of `spared`.
     pub(super) async fn traitor_leads(
         &mut self,
         cluster: &mut Cluster,
         program: &Path,
         arguments: &[&'static str],
-        spared: Option<usize>,
+        spared: &[usize],
     ) -> Result<usize, Failure> {
         for _ in 0..TRIES {
             let mut id = cluster.primary().await?;
-            if Some(id) == spared && self.protocol.rotates() {
+            while spared.contains(&id) && self.protocol.rotates() {
                 id = (id + 1) % cluster.nodes.len();
-            } else if Some(id) == spared {
+            }
+            if spared.contains(&id) {
                 depose(cluster, id).await?;
                 continue;
             }
@@ -145,6 +148,7 @@ fn check_files(cluster: &Cluster, traitor: usize) -> Result<Proven, Failure> {
     for (id, node) in cluster.nodes.iter().enumerate().filter(|(id, _)| *id != traitor) {
         let directory = node.data().join("evidence");
         let failed = |error| Failure::file("read", &directory, &error);
+        proven = None;
         for entry in std::fs::read_dir(&directory).map_err(failed)? {
             let path = entry.map_err(failed)?.path();
             if path.extension().is_some_and(|extension| extension == "evidence") {
@@ -155,6 +159,9 @@ fn check_files(cluster: &Cluster, traitor: usize) -> Result<Proven, Failure> {
                 proven = Some(this);
             }
         }
+        if proven.is_none() {
+            break;
+        }
     }
-    proven.ok_or_else(|| wrong("no replica has an evidence file".to_owned()))
+    proven.ok_or_else(|| wrong("a replica has no evidence file".to_owned()))
 }

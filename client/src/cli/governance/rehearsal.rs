@@ -90,7 +90,9 @@ async fn run(
             let words = if reason == Reason::Panicked {
                 Some(remark)
             } else {
-                module.explain(Input::Setup, &deploy.setup)
+                // The setup of another application fits even less, which is beside the point.
+                let is_another = matches!(&reason, Reason::Refused(why) if why.starts_with("the module is version "));
+                module.explain(Input::Setup, &deploy.setup).filter(|_| !is_another)
             };
             (reason, words)
         });

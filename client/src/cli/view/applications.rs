@@ -4,14 +4,14 @@ use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
 use conclave_consensus::common::version::ClusterVersion;
-use conclave_consensus::execution::applications::{Failure, Kind};
+use conclave_consensus::execution::applications::Kind;
 use conclave_consensus::execution::governance::{Closing, DeployRun, Deployments, Overview};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 use super::site::{Reply, Site};
-use crate::applications::{ApplicationError, Replied, reason};
+use crate::applications::{ApplicationError, Replied};
 use crate::cli::common::json_input::check_json;
 use crate::cli::deployments::deployment_json;
 use crate::text::printable;
@@ -45,11 +45,7 @@ async fn applications(State(site): State<Site>, Json(Named { name }): Json<Named
     let first = listed.iter().min_by_key(|(_, it)| it["state"] != "running");
     let name = first.filter(|_| name.is_empty()).map_or(&name, |(first, _)| first);
     let is_recorded = overview.configuration.has(ClusterVersion::THIRD);
-    let runs = if is_recorded && listed.contains_key(name) {
-        client.deploy_runs(name).await?
-    } else {
-        Vec::new()
-    };
+    let runs = if listed.contains_key(name) { client.deploy_runs(name).await? } else { Vec::new() };
     let proposed = overview.governance.proposals.iter().filter_map(|it| it.motion.deployment());
     let proposed = proposed.filter(|(it, _)| it.application == *name).map(|(it, _)| it.version);
     Ok(Json(json!({
@@ -80,13 +76,11 @@ async fn invoke(State(site): State<Site>, Json(asked): Json<Invocation>) -> Repl
     Ok(Json(match result {
         Ok(replied) => result_json(&replied, false, &replied.reply),
         Err(ApplicationError::Refused(refused)) => {
-            let mut text = reason(&refused.reply);
-            if refused.reply == Failure::Malformed
-                && let Some(field) = client.explain(kind, name, input).await
-            {
-                text = format!("{text}: {field}");
-            }
+            let text = client.refusal_in_words(&refused.reply, kind, name, input).await;
             result_json(&refused, true, &text)
+        }
+        Err(error) if error.is_unknown() => {
+            json!({ "error": error.to_string(), "is_unknown": true })
         }
         Err(error) => return Err(error.into()),
     }))

@@ -15,7 +15,7 @@ pub(super) enum Part {
     Same,
     /// It was added, or took the place of something else.
     New,
-    /// Only the old value has it, and nothing took its place.
+    /// Only the old value has it. A single word that was replaced is left out.
     Removed,
 }
 
@@ -30,10 +30,11 @@ pub(super) fn difference(old: &[u8], new: &[u8]) -> Option<Vec<(Part, Vec<u8>)>>
     let after = new[new.len() - end..].iter().map(|word| (Part::Same, *word));
     let mut parts: Vec<(Part, Vec<u8>)> = Vec::new();
     for (part, word) in before.chain(between).chain(after) {
-        parts.pop_if(|(last, _)| (*last, part) == (Part::Removed, Part::New));
+        parts.pop_if(|(last, bytes)| {
+            (*last, part) == (Part::Removed, Part::New) && words(bytes).len() == 1
+        });
         match parts.last_mut() {
             Some((last, bytes)) if *last == part => bytes.extend(word),
-            Some((Part::New, _)) if part == Part::Removed => {}
             Some(_) | None => parts.push((part, word.to_vec())),
         }
     }
@@ -110,6 +111,7 @@ mod tests {
         for (old, new, expected) in [
             ("{a:1,b:2,c:3}", "{a:7,b:2,c:34}", Some("{a:<7>,b:2,c:<34>}")),
             ("[tea,fish]", "[tea]", Some("[tea~,fish~]")),
+            ("{a:1,lien:2}", "{a:7}", Some("{a:~1,lien:2~<7>}")),
             ("tea", "tea tea", Some("tea< tea>")),
             ("tea", "tea", Some("tea")),
             ("at sea", "in port", None),

@@ -96,6 +96,12 @@ async fn approve(State(site): State<Site>, Json(Approval { id, sha256 }): Json<A
                 "the application takes over rows; vote with `conclave approve`, which shows them",
             ));
         }
+        let shown = report::open(client.genesis(), &overview, proposal).warnings;
+        if let Some(warning) = vote.warnings.iter().find(|it| !shown.contains(it)) {
+            return Err(Failure::invalid(format!(
+                "{warning}; to vote all the same, use `conclave approve`"
+            )));
+        }
         ask::send(client, &vote.operation).await
     };
     Ok(Json(json!({ "height": voted.await.map_err(|failure| failure.message)?.height.0 })))

@@ -189,11 +189,19 @@ fn client_arrows(
     replies.chain(requests).collect()
 }
 
-/// The messages of the latest change of primary that f+1 replicas report.
+/// The messages of the latest change of primary that f+1 replicas report. One of an earlier epoch is left out,
+/// since it may have had other members.
 fn change(cluster: &Cluster<'_>) -> Option<Value> {
     let mut reports: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    let epoch = median(
+        cluster
+            .rows
+            .iter()
+            .filter_map(|row| Some(row.replica.status.as_ref().ok()?.engine.epoch.0))
+            .collect(),
+    );
     for (id, details) in details(cluster.rows) {
-        if let Some(change) = &details.view_change {
+        if let Some(change) = details.view_change.as_ref().filter(|it| Some(it.epoch) >= epoch) {
             reports.entry((change.epoch, change.view)).or_default().push((id, details, change));
         }
     }

@@ -12,7 +12,7 @@ use serde_json::value::RawValue;
 use super::Api;
 use super::parameters::Parameters;
 use super::problem::{Cause, Problem};
-use crate::applications::{ApplicationError, Replied, reason, reason_with};
+use crate::applications::{ApplicationError, Replied, reason};
 use crate::cli::deployments::deployment_json;
 use crate::governing::GovernError;
 use crate::text::shown;
@@ -120,8 +120,8 @@ impl Api {
             Err(ApplicationError::Refused(refused)) => {
                 let mut problem = problem(&refused.reply, application);
                 if refused.reply == Failure::Malformed {
-                    let field = Box::pin(client.explain(*kind, application, json)).await;
-                    problem.message = reason_with(&refused.reply, field.as_deref());
+                    problem.message =
+                        client.refusal_in_words(&refused.reply, *kind, application, json).await;
                 }
                 if let Failure::Repeated(first) = refused.reply {
                     return Ok(OwnResponse {

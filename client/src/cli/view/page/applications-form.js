@@ -8,14 +8,16 @@ import { capital, cut, number } from "./words.js";
 
 /** The card. `show` takes an entry of the list of applications, and whether the cluster's replicas sign. */
 export function formCard() {
-  let [name, version, isCall, proves] = [undefined, undefined, true, false];
+  let [name, version, state, isCall, proves] = [undefined, undefined, undefined, true, false];
   let forms = { calls: [], queries: [] };
   /** The text of the kind that is not chosen. */
   let draft = "";
   const input = h("textarea", { "aria-label": "Input as JSON", placeholder: "The input, as JSON", spellcheck: "false", autocapitalize: "off", required: true,
-    onkeydown: event => event.key === "Enter" && (event.ctrlKey || event.metaKey) && form.requestSubmit() });
+    onkeydown: event => event.key === "Enter" && !event.repeat && (event.ctrlKey || event.metaKey) && form.requestSubmit() });
   const kinds = ["Call", "Query"].map((kind, i) => h("button", { type: "button", "data-kind": kind, onclick: () => choose(i === 0) }, kind));
-  const [samples, note, send] = [h(".row.samples"), h("span.soft.small"), h("button.main.end", { id: "send" })];
+  const [samples, note] = [h(".row.samples"), h("span.soft.small")];
+  // A call can be over before the second half of a double click.
+  const send = h("button.main.end", { id: "send", onclick: event => { if (event.detail > 1) event.preventDefault(); } });
   const result = h(".outcome", { role: "status" });
   const form = h("form", { onsubmit }, h(".switch", kinds), samples, input, h(".row", note, send), result);
   const absent = h("p.empty", "No version is in force, so there is nothing to call.");
@@ -27,12 +29,12 @@ export function formCard() {
     proves = hasReceipts;
     const isDeployed = chosen?.version != null;
     [form.hidden, absent.hidden] = [!isDeployed, isDeployed];
-    if (!isDeployed || (chosen.application === name && chosen.version === version)) return;
+    if (!isDeployed || (chosen.application === name && chosen.version === version && chosen.state === state)) return;
     if (chosen.application !== name) {
       [input.value, draft] = ["", ""];
       say("", h("p.empty", proves ? "The reply or the refusal appears here, with its receipt." : "The reply or the refusal appears here."));
     }
-    [name, version] = [chosen.application, chosen.version];
+    [name, version, state] = [chosen.application, chosen.version, chosen.state];
     offer({ calls: [], queries: [] });
     // The form works without samples.
     newestForms(call("applications/forms", { name }), offer, () => null);
@@ -73,7 +75,8 @@ export function formCard() {
       const replied = await call("applications/invoke", asked);
       say(replied.is_refused ? "fails" : "genuine", described(asked, replied, proves));
     } catch (error) {
-      say("fails", h("strong", "There is no result."), h("p", foreign(error.message)));
+      const isOpen = asked.is_call && error.isUnknown;
+      say("fails", h("strong", isOpen ? "The call may have taken effect. Check before you send it again." : "There is no result."), h("p", foreign(error.message)));
     }
     send.ariaDisabled = "false";
   }

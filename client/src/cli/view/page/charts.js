@@ -99,7 +99,7 @@ function chart(title, value, format, least) {
         svg(isLeft ? "text.s.e.over" : "text.s.over", { x: at + (isLeft ? -5 : 5), y: 23 }, lastEvent.words),
       ],
       svg("text.s", { x: left, y: height - 2 }, `${ago(span)} ago`),
-      svg("text.s.m", { x: (left + width) / 2, y: height - 2 }, isLogarithmic ? "log scale" : ago(span / 2)),
+      svg("text.s.m", { x: (left + width) / 2, y: height - 2 }, isLogarithmic ? "↕ log scale" : ago(span / 2)),
       svg("text.s.e", { x: width, y: height - 2 }, "now"),
     ];
   }

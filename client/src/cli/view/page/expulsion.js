@@ -37,7 +37,7 @@ export function expulsion(proof) {
   function show(newState, newStep) {
     const hasMoved = state?.board !== newState.board;
     [state, step] = [{ ...newState }, newStep];
-    members.show(state.picture, "as they are now");
+    members.show(state.picture, "right now");
     proof.show(state, step);
     draw();
     if (!step.outcome) read(hasMoved);

@@ -102,7 +102,7 @@ function proposal(it, approve) {
 
 function closed({ outcome, motion, deploy, at }) {
   const why = outcome === "failed" && deploy && [h("a", { href: `#applications/${deploy.application}` }, "See why"), " · "];
-  return h("li", h(why ? "b.alarm" : "b", capital(outcome)), h("bdi.cut", { title: motion }, capital(motion)), h("span.soft", why, day(at)));
+  return h("li", h(why ? "b.alarm" : "b", capital(outcome)), h("bdi", capital(motion)), h("span.soft", why, day(at)));
 }
 
 const day = time => new Date(time).toLocaleDateString("en-GB", { day: "numeric", month: "short", year: "numeric" });

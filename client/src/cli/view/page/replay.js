@@ -37,6 +37,9 @@ export function replay(kinds) {
 
   function show(next) {
     picture = next;
+    // A step of the story keeps its replay. The screen "Cluster" shows today's members.
+    const members = ({ replicas }) => String(replicas.map(it => it.id));
+    if (switcher && shown && members(shown.cluster) !== members(next)) choose(kind);
     if (!shown && !write && performance.now() - askedAt > RETRY_MS) load();
     draw();
   }
@@ -150,7 +153,7 @@ function heading(kind, shown, write, { leader, view }) {
 
 function absence(kind, write, { leader }) {
   if (write) return [`Your write is in block ${number(write.height)}, but the replicas have no notes of its messages.`, write.receipt && receiptButton(write)];
-  return kind === "block" ? "No block was written since this page was opened. Write something to watch it." : `The replicas remember no change of ${leader}.`;
+  return kind === "block" ? "No block was written since this page was opened. Write something to watch it." : `The replicas remember no change of ${leader} in this epoch.`;
 }
 
 const receiptButton = ({ height, receipt }) =>

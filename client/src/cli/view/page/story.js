@@ -112,7 +112,7 @@ function besideRing(panel) {
   const element = h(".cards.scene", members.element, h(".cards.panel", panel.element, numbers));
   const figure = ({ value, label, is_proven }) => h("li", h(".row", h("b", value), is_proven && mark("proven")), h("span.soft", label));
   const show = (state, step) => {
-    members.show(state.picture, "as they are now");
+    members.show(state.picture, "right now");
     redraw(numbers, Boolean(step.outcome), () => step.outcome?.figures.map(figure) ?? h("li.soft.running", "The step is running on real processes."));
     panel.show(state, step);
   };
