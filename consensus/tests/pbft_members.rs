@@ -304,8 +304,7 @@ fn a_primary_that_leaves_out_a_notice_is_replaced() {
         &key,
         &network.cluster(),
     ));
-    let primary =
-        network.up().into_iter().find(|id| network.engine(*id).status().role == "leader").unwrap();
+    let primary = network.engine(0).status().primary.unwrap().0;
     network.filter = Some(Box::new(move |_, _, to, message| {
         to != primary || !matches!(message, Message::Forward(_))
     }));
