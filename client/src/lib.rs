@@ -53,6 +53,7 @@ mod idempotent;
 pub mod lease;
 pub mod listing;
 pub mod lock;
+mod names;
 mod proven_height;
 mod renewal;
 mod request_size;

@@ -226,7 +226,7 @@ impl Browser {
     pub(super) fn author(&self, client: ClientId) -> Author {
         let organization = self.organizations.get(&client).cloned().flatten();
         let replica = self.replicas.iter().find(|it| it.key == client).map(|it| it.id);
-        Author { client, organization, replica, proposal: None, recovered: false }
+        Author { client, organization, name: None, replica, proposal: None, recovered: false }
     }
 }
 

@@ -191,7 +191,22 @@ impl Browser {
         // The read's own block counts too, if it decided where the walk began.
         let own = self.headers.get(&height).map(|attested| attested.mark);
         let mark = current.iter().map(|change| change.mark).chain(own).fold(read, Mark::min);
-        Ok(History { height, version, current, mark, gap, earlier })
+        let mut history = History { height, version, current, mark, gap, earlier };
+        self.name_authors(&mut history).await;
+        Ok(history)
+    }
+
+    /// A history is whole without names, so it does not fail for them.
+    async fn name_authors(&self, history: &mut History) {
+        let mut changes = Vec::from_iter(&mut history.current);
+        if let Some(Ok(earlier)) = &mut history.earlier {
+            changes.extend(&mut earlier.changes);
+        }
+        let clients = changes.iter().map(|change| change.author.client).collect();
+        let names = Box::pin(self.client.names(clients)).await.unwrap_or_default();
+        for Change { author, .. } in changes {
+            author.name = names.get(&author.client).cloned();
+        }
     }
 
     /// All changes of a key in one block, the newest first. This adds no block.

@@ -56,6 +56,8 @@ pub struct Author {
     pub client: ClientId,
     /// Its organization, which the genesis proves or the replicas name; `None` if neither knows the client.
     pub organization: Option<(String, Mark)>,
+    /// In a history, the name that its organization gives it today, if any. No signature proves it.
+    pub name: Option<String>,
     /// The current replica that has this key, if any. Replicas sign notices, and the votes that end leases.
     pub replica: Option<ReplicaId>,
     /// For a change that a deployment or a recovery made, the proposal on which the owners voted. `client` only cast the

@@ -16,7 +16,7 @@ const GROUPS: [(&str, &[&str]); 10] = [
     ),
     ("Browse the ledger and check proofs", &["history", "block", "receipt", "anchor", "evidence"]),
     ("Measure and try", &["bench", "demo"]),
-    ("Set up a cluster", &["genesis", "recover"]),
+    ("Set up a cluster", &["join-file", "genesis", "recover"]),
     ("Help", &["completions", "manual"]),
 ];
 

@@ -5,13 +5,14 @@
 
 use crate::error::ConfigError;
 use crate::files::write_file;
-use crate::genesis::{join_file, text::render};
+use crate::genesis::{founders::Founders, text::render};
 use crate::parse::document::shown;
 use crate::parse::name;
 use crate::protocol::Protocol;
 use conclave_consensus::common::limits;
-use conclave_consensus::common::membership::{Genesis, Limits, Member, Membership};
+use conclave_consensus::common::membership::{Genesis, Limits, Membership};
 use conclave_consensus::common::types::{Epoch, ReplicaId};
+use conclave_consensus::execution::governance::FirstKeys;
 use conclave_crypto::Digest;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -32,16 +33,37 @@ pub struct AssembleOptions {
     pub files: Vec<PathBuf>,
 }
 
-/// Assembles a genesis without clients. The replicas are numbered from 0, in the order of the ids in their files, then of
+/// A genesis, and the keys of its organizations.
+#[derive(Clone, Debug)]
+pub struct Founding {
+    /// The genesis.
+    pub genesis: Genesis,
+    /// By organization; empty unless the join files are complete.
+    pub keys: BTreeMap<String, FirstKeys>,
+}
+
+/// Assembles a genesis. The replicas are numbered from 0, in the order of the ids in their files, then of
 /// their organizations and keys; so the founders need not agree on ids.
 ///
 /// # Errors
-/// When a file was altered or is not a replica's, two share a key or an address, or an option is invalid.
+/// When a file was altered or is not a replica's, two do not fit together, or an option is invalid.
 pub fn assemble(options: &AssembleOptions) -> Result<Genesis, ConfigError> {
+    found(options).map(|founding| founding.genesis)
+}
+
+/// As [`assemble`], with the owners, which a genesis does not hold.
+///
+/// # Errors
+/// As [`assemble`].
+pub fn found(options: &AssembleOptions) -> Result<Founding, ConfigError> {
     let name = name::checked(&options.name).map_err(|expected| {
         ConfigError::Option(format!("--name is {}; expected {expected}", shown(&options.name)))
     })?;
-    let mut members = replicas(&options.files)?;
+    let founders = Founders::read(&options.files, options.limits.key_bytes_max as usize)?;
+    let mut members = Vec::from_iter(founders.replicas.into_iter().map(|(member, _)| member));
+    let keys = BTreeMap::from_iter(founders.keys.into_iter().map(|(name, (keys, _))| (name, keys)));
+    let mut clients = Vec::from_iter(keys.values().map(FirstKeys::client_entry));
+    clients.sort_by_key(|client| client.key);
     let count = members.len();
     options.protocol.check_replicas(count).map_err(|expected| {
         ConfigError::Option(format!("the join files name {count} replicas; {expected}"))
@@ -52,14 +74,15 @@ pub fn assemble(options: &AssembleOptions) -> Result<Genesis, ConfigError> {
         member.id = ReplicaId(id);
     }
     let organizations: BTreeSet<_> = members.iter().map(|it| it.organization.clone()).collect();
-    Ok(Genesis {
+    let genesis = Genesis {
         name,
         protocol: options.protocol.name().to_owned(),
         limits: options.limits.clone(),
         organizations: organizations.into_iter().collect(),
         membership: Membership { epoch: Epoch(0), first: 0, members },
-        clients: Vec::new(),
-    })
+        clients,
+    };
+    Ok(Founding { genesis, keys })
 }
 
 /// Writes a genesis file. A file that has this content already is left as it is.
@@ -85,29 +108,4 @@ pub fn fingerprint(cluster: &Digest) -> String {
     let digits = cluster.to_string();
     let groups = (0..FINGERPRINT_DIGITS).step_by(4).map(|at| &digits[at..at + 4]);
     groups.collect::<Vec<_>>().join(" ")
-}
-
-fn replicas(files: &[PathBuf]) -> Result<Vec<Member>, ConfigError> {
-    let mut taken = BTreeMap::new();
-    let mut members = Vec::new();
-    for path in files {
-        let invalid = |message| ConfigError::Invalid { path: path.clone(), line: None, message };
-        let member = join_file::load(path)?.value.member().ok_or_else(|| {
-            invalid(
-                "this join file has no addresses, so it is not a replica's; clients are added once the cluster runs"
-                    .to_owned(),
-            )
-        })?;
-        let addresses = [&member.address, &member.client_address].map(|it| format!("address {it}"));
-        for claim in std::iter::once(format!("key {}", member.key)).chain(addresses) {
-            if let Some(other) = taken.insert(claim.clone(), path) {
-                let other = other.display();
-                return Err(invalid(format!(
-                    "the {claim} is also in {other}; each replica needs its own"
-                )));
-            }
-        }
-        members.push(member);
-    }
-    Ok(members)
 }

@@ -11,6 +11,10 @@
 //! signature = "…128 hexadecimal digits…"
 //! ```
 //!
+//! A *complete* join file is a replica's, followed by the tables `[owner]` and `[client]` with the statements of those
+//! keys, and by `[terms]` with the organization's `prefix` and the client's `signature` over everything. A genesis has
+//! that client's key, so its fingerprint vouches for the owner too.
+//!
 //! A statement has exactly one text, the one that [`render`] gives, and every other text is refused. So no comment that
 //! somebody added on the way can mislead the owner who reads the file.
 
@@ -23,8 +27,10 @@ use crate::parse::document::{self, Section, Source, shown};
 use crate::parse::name;
 use conclave_consensus::common::join::{Join, Seat};
 use conclave_consensus::common::types::ReplicaId;
-use conclave_crypto::SecretKey;
-use conclave_crypto::signature::Signed;
+use conclave_consensus::common::{kind, wire};
+use conclave_consensus::execution::governance::FirstKeys;
+use conclave_crypto::signature::{Signed, signing_bytes};
+use conclave_crypto::{Digest, SecretKey, Signature, VerifyingKey};
 use std::path::Path;
 use std::str::FromStr;
 
@@ -55,6 +61,16 @@ pub fn organization_name(text: &str) -> Result<String, ConfigError> {
     })
 }
 
+/// The name of a client as a cluster holds it.
+///
+/// # Errors
+/// When it is not a valid name.
+pub fn client_name(text: &str) -> Result<String, ConfigError> {
+    name::checked(text).map_err(|expected| {
+        ConfigError::Option(format!("the name is {}; expected {expected}", shown(text)))
+    })
+}
+
 /// The text of a join file.
 #[must_use]
 pub fn render(join: &Signed<Join>) -> String {
@@ -78,13 +94,41 @@ pub fn load(path: impl AsRef<Path>) -> Result<Signed<Join>, ConfigError> {
     parse(path, &document::read(path)?)
 }
 
-/// Reads the join file of a key that is to become an owner's, and verifies its signature.
+/// Reads the join file of a key that is to become an owner's, or the owner in a complete one, and verifies its signature.
 ///
 /// # Errors
 /// When it cannot be read, is not a join file, or was altered.
 pub fn load_owner(path: impl AsRef<Path>) -> Result<Signed<Join>, ConfigError> {
     let path = path.as_ref();
-    parse_any(path, &document::read(path)?)
+    let (join, keys) = parse_any(path, &document::read(path)?)?;
+    Ok(keys.map_or(join, |keys| keys.owner))
+}
+
+/// Reads a join file, with its further keys if it is complete.
+///
+/// # Errors
+/// When it cannot be read, is not a join file, or was altered.
+pub fn load_with_keys(path: &Path) -> Result<(Signed<Join>, Option<FirstKeys>), ConfigError> {
+    let (join, keys) = parse_any(path, &document::read(path)?)?;
+    Ok((refuse_owner(path, join)?, keys))
+}
+
+/// The bytes that the client of a complete join file signs.
+pub(crate) fn terms(replica: &Signed<Join>, keys: &FirstKeys) -> Vec<u8> {
+    signing_bytes(&Digest::ZERO, 0, kind::COMPLETE_JOIN, &wire::encode(&(replica, keys)))
+}
+
+/// The text of a complete join file.
+pub(crate) fn render_complete(
+    replica: &Signed<Join>,
+    keys: &FirstKeys,
+    signature: Signature,
+) -> String {
+    let (replica, prefix) = (render(replica), quoted(&keys.prefix));
+    let [owner, client] = [&keys.owner, &keys.client].map(fields);
+    format!(
+        "{replica}\n[owner]\n{owner}\n[client]\n{client}\n[terms]\nprefix = {prefix}\nsignature = \"{signature}\"\n"
+    )
 }
 
 /// Verifies the text of a join file. Messages call the file `path`.
@@ -92,26 +136,77 @@ pub fn load_owner(path: impl AsRef<Path>) -> Result<Signed<Join>, ConfigError> {
 /// # Errors
 /// As [`load`], but for errors of reading.
 pub fn parse(path: &Path, text: &str) -> Result<Signed<Join>, ConfigError> {
-    let join = parse_any(path, text)?;
+    let (join, None) = parse_any(path, text)? else {
+        let message = "this is the join file of a whole organization; expected that of one key, such as client.join in its home";
+        return Err(Source::new(path, text).error(None, message));
+    };
+    refuse_owner(path, join)
+}
+
+fn refuse_owner(path: &Path, join: Signed<Join>) -> Result<Signed<Join>, ConfigError> {
     if Join::is_for_owner(&join) {
         let message = "this key was made with `conclave init --owner`, so it can only become an owner; make another key";
-        return Err(Source::new(path, text).error(None, message));
+        return Err(invalid(path, message));
     }
     Ok(join)
 }
 
-fn parse_any(path: &Path, text: &str) -> Result<Signed<Join>, ConfigError> {
+/// The error for a file as a whole.
+pub(crate) fn invalid(path: &Path, message: impl Into<String>) -> ConfigError {
+    ConfigError::Invalid { path: path.to_owned(), line: None, message: message.into() }
+}
+
+fn parse_any(path: &Path, text: &str) -> Result<(Signed<Join>, Option<FirstKeys>), ConfigError> {
     let source = Source::new(path, text);
-    let keys = ["organization", "key", "id", "address", "client_address", "role", "signature"];
+    let keys = [
+        "organization",
+        "key",
+        "id",
+        "address",
+        "client_address",
+        "role",
+        "signature",
+        "owner",
+        "client",
+        "terms",
+    ];
     let table = source.parse().ok();
     let file = table.as_ref().and_then(|table| Section::root(source, table, &keys).ok());
-    let join = file.and_then(|file| statement(&file)).filter(|join| render(join) == text);
+    let join = file.and_then(|file| {
+        let join = statement(&file)?;
+        if render(&join) == text {
+            return Some((join, None));
+        }
+        let (keys, signature) = first_keys(&file, &join)?;
+        (render_complete(&join, &keys, signature) == text).then_some((join, Some(keys)))
+    });
     join.ok_or_else(|| {
         source.error(
             None,
             "this is not a join file as its key signed it; ask for the file again, and copy it byte for byte",
         )
     })
+}
+
+/// Reads the tables of a complete join file; `None` unless they belong to this replica.
+fn first_keys(file: &Section<'_>, replica: &Signed<Join>) -> Option<(FirstKeys, Signature)> {
+    let key = |name| {
+        let join = statement(
+            &file.section(name, name, &["organization", "key", "role", "signature"]).ok()?,
+        )?;
+        (join.value.organization == replica.value.organization).then_some(join)
+    };
+    let table = file.section("terms", "[terms]", &["prefix", "signature"]).ok()?;
+    let (owner, client) = (key("owner")?, key("client").filter(Join::is_authentic)?);
+    let (keys, signature) = (
+        FirstKeys { owner, client, prefix: field(&table, "prefix")? },
+        field(&table, "signature")?,
+    );
+    VerifyingKey::try_from(&keys.client.value.key)
+        .ok()?
+        .verify(&terms(replica, &keys), &signature)
+        .ok()?;
+    Some((keys, signature))
 }
 
 /// The lines of a statement and its signature.

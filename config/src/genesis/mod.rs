@@ -29,7 +29,9 @@
 //! compute the same cluster id.
 
 pub mod assemble;
+pub(crate) mod founders;
 pub mod join_file;
+pub mod settings;
 pub mod text;
 pub mod warnings;
 

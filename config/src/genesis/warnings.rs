@@ -1,4 +1,4 @@
-//! What is valid in a genesis and probably not what its authors meant.
+//! Warnings of settings that are valid in a genesis, and that its authors probably did not mean.
 //!
 //! Once a cluster runs, most of these mistakes take a vote to correct, so they are best found before. None of them is an error,
 //! because clusters with such a genesis may exist.
@@ -46,7 +46,7 @@ pub fn overweight(genesis: &Genesis) -> Vec<String> {
         .collect()
 }
 
-/// A genesis without any clients is not a mistake: an assembled one has none.
+/// A genesis without any clients is not a mistake: an assembled one may have none.
 fn no_writers(genesis: &Genesis) -> Option<String> {
     let only_read = genesis.clients.iter().all(|client| client.role == Role::Reader);
     (only_read && !genesis.clients.is_empty()).then(|| {

@@ -20,6 +20,7 @@ pub mod client_config;
 pub mod client_home;
 pub mod consent_file;
 pub(crate) mod file_names;
+pub mod first_homes;
 pub mod from_key;
 pub mod members_file;
 pub mod node_config;
@@ -33,6 +34,7 @@ use crate::files::{
     partial, write_partial,
 };
 use crate::genesis;
+use crate::genesis::assemble::{self, Founding};
 use crate::genesis::join_file;
 use crate::genesis::text::quoted;
 use crate::protocol::Protocol;
@@ -202,6 +204,37 @@ pub fn init_with<E: From<ConfigError>>(
     .into())
 }
 
+/// As [`init`], for a founder. It writes the genesis to `options.genesis`, and takes the owner from the join files.
+///
+/// # Errors
+/// As [`init`]. Then the genesis is not left behind.
+pub fn init_founder<E: From<ConfigError>>(
+    options: &InitOptions,
+    founding: &Founding,
+    prepare: impl FnOnce(&NewReplica<'_>) -> Result<(), E>,
+) -> Result<Owner, E> {
+    client_home::refuse_home(&options.home)?;
+    let key = SecretKey::read_pem(&options.key).map_err(ConfigError::from)?.public();
+    let member = founding.genesis.membership.by_key(&key).ok_or_else(|| {
+        join_file::invalid(
+            &options.key,
+            "none of the join files has this key; include the file that this server made",
+        )
+    })?;
+    let keys = founding.keys.get(&member.organization).ok_or_else(|| {
+        ConfigError::Option("the join files have no owners, prefixes and clients; each organization adds them with `conclave join-file`".to_owned())
+    })?;
+    let governance = GovernanceOptions { owner: Some(keys.owner.clone()), ..Default::default() };
+    let is_new = !options.genesis.exists();
+    create_directory(&options.home)?;
+    assemble::save(&options.genesis, &founding.genesis)?;
+    let made = init_with(options, &governance, prepare);
+    if made.is_err() && is_new {
+        let _ = fs::remove_file(&options.genesis);
+    }
+    made
+}
+
 /// Makes the home of a replica that joins a running cluster, and returns its statement, which is also in
 /// `HOME/replica.join`. The key is made together with the journal, so it cannot have voted before.
 ///
@@ -209,6 +242,21 @@ pub fn init_with<E: From<ConfigError>>(
 /// When an option is invalid, the id is known to be taken, the home is taken, or `prepare` fails. Then nothing new stays
 /// behind.
 pub fn join<E: From<ConfigError>>(
+    options: &JoinOptions,
+    prepare: impl FnOnce(&NewReplica<'_>) -> Result<(), E>,
+) -> Result<Signed<Join>, E> {
+    let governance = GovernanceOptions { owner: options.owner.clone(), ..Default::default() };
+    join_without_owner(options, |replica| {
+        write_governance(&options.home, replica, &governance)?;
+        prepare(replica)
+    })
+}
+
+/// As [`join`], for a replica whose owner the vote on its complete join file names. It ignores `options.owner`.
+///
+/// # Errors
+/// As [`join`].
+pub fn join_without_owner<E: From<ConfigError>>(
     options: &JoinOptions,
     prepare: impl FnOnce(&NewReplica<'_>) -> Result<(), E>,
 ) -> Result<Signed<Join>, E> {
@@ -223,13 +271,12 @@ pub fn join<E: From<ConfigError>>(
     let given = std::iter::once(&options.genesis).chain(&options.members);
     let _lock = lock_vacant(home, &given.map(PathBuf::as_path).collect::<Vec<_>>())?;
     let http = options.http_address.or_else(|| default_http(&member));
-    let governance = GovernanceOptions { owner: options.owner.clone(), ..Default::default() };
     write_node(home, &genesis, &member, &key, &place, http, |replica| {
         // The join file comes before the key, because it tells `remove_new_files` that the key was made here.
         join_file::save(home.join(replica_keys::JOIN_FILE_NAME), &join)?;
         key.write_pem(home.join("key")).map_err(ConfigError::from)?;
         members.store(home, &genesis)?;
-        write_governance(home, replica, &governance)?;
+        consent(ClusterVersion::NEWEST).give(home)?;
         prepare(replica)
     })?;
     Ok(join)
@@ -249,7 +296,12 @@ fn require_new_id(
     }
 }
 
-/// Writes a new replica's consent, which leaves nobody behind, and names its owner.
+/// A new replica's consent, which leaves nobody behind.
+fn consent(version: ClusterVersion) -> ConsentFile {
+    ConsentFile { version, leaves_behind: LeftBehind::Named(Vec::new()) }
+}
+
+/// Writes a new replica's consent, and names its owner.
 fn write_governance(
     home: &Path,
     replica: &NewReplica<'_>,
@@ -258,8 +310,7 @@ fn write_governance(
     if options.version == ClusterVersion::FIRST {
         return Ok(());
     }
-    ConsentFile { version: options.version, leaves_behind: LeftBehind::Named(Vec::new()) }
-        .give(home)?;
+    consent(options.version).give(home)?;
     match &options.owner {
         Some(owner) => OwnerFile::first(home, replica.member, owner.clone()),
         None => OwnerFile::ensure(home, replica.genesis, replica.member),

@@ -33,3 +33,5 @@ pub const SAVE_SNAPSHOT: u8 = 14;
 pub const OWNER_JOIN: u8 = 15;
 /// The statement of a lock's holder that a fencing token is its own. It is signed for epoch 0, and no replica sees it.
 pub const TOKEN: u8 = 16;
+/// A first client's signature over its organization's whole join file. It is signed as [`JOIN`] is, and no replica sees it.
+pub const COMPLETE_JOIN: u8 = 17;

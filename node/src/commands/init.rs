@@ -2,11 +2,13 @@
 
 use super::join_file::SeatArgs;
 use super::{CommandError, cluster_version, create_journal, warn_of};
-use conclave_config::genesis::join_file;
+use conclave_config::genesis::assemble::{self, AssembleOptions, Founding, fingerprint};
+use conclave_config::genesis::{join_file, settings};
+use conclave_config::home::{self, from_key, owner_file, replica_keys};
 use conclave_config::home::{GovernanceOptions, InitOptions, JoinOptions, Owner, init_with, join};
-use conclave_config::home::{from_key, owner_file, replica_keys};
 use conclave_config::{ExitCode, Protocol, genesis, shell_word};
-use conclave_consensus::common::membership::Member;
+use conclave_consensus::common::join::Join;
+use conclave_consensus::common::membership::{Genesis, Member};
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_crypto::SecretKey;
 use std::io::Write;
@@ -21,10 +23,13 @@ use std::path::{Path, PathBuf};
 #[command(group(clap::ArgGroup::new("joining").args(["id", "organization"]).multiple(true).requires("join")))]
 pub struct InitArgs {
     /// The genesis file that all members share.
-    #[arg(long, value_name = "FILE")]
-    genesis: PathBuf,
-    /// The private key, as `keygen` makes it.
-    #[arg(long, value_name = "FILE", required_unless_present = "join")]
+    #[arg(long, value_name = "FILE", required_unless_present = "founders")]
+    #[arg(conflicts_with_all = ["founders", "name", "protocol", "limit"])]
+    genesis: Option<PathBuf>,
+    #[command(flatten)]
+    founding: FoundingArgs,
+    /// The private key, as `keygen` makes it [default with --founders: HOME/key].
+    #[arg(long, value_name = "FILE", required_unless_present_any = ["join", "founders"])]
     #[arg(conflicts_with_all = ["join", "id", "organization"])]
     key: Option<PathBuf>,
     /// The home to make: absent, empty, or holding nothing but the key and the genesis.
@@ -43,6 +48,9 @@ pub struct InitArgs {
     /// The join file of the key that votes for the replica [default: a new key in HOME/owner].
     #[arg(long, value_name = "FILE")]
     owner: Option<PathBuf>,
+    /// With --join: make no owner, since `conclave join-file` adds one to the join file.
+    #[arg(long, requires = "join", conflicts_with_all = ["owner", "key", "founders"])]
+    no_owner: bool,
     /// Make a replica that joins a running cluster, with a new key.
     #[arg(long, requires_all = ["id", "organization"], conflicts_with_all = ["new_cluster", "cluster_version"])]
     join: bool,
@@ -60,10 +68,37 @@ pub struct InitArgs {
     seat: SeatArgs,
 }
 
+/// The options of `conclave genesis assemble`.
+#[derive(Clone, Debug, clap::Args)]
+struct FoundingArgs {
+    /// Assemble the genesis from these complete join files, which also name the owner.
+    #[arg(long, value_name = "FILE", num_args = 1.., requires = "name")]
+    #[arg(conflicts_with_all = ["join", "restore", "owner", "cluster_version", "id", "organization", "members"])]
+    founders: Vec<PathBuf>,
+    /// With --founders: the cluster's name.
+    #[arg(long, value_name = "NAME")]
+    name: Option<String>,
+    /// With --founders: how the replicas agree.
+    #[arg(long, default_value_t, value_name = "NAME")]
+    protocol: Protocol,
+    /// With --founders: set a limit; repeat it for several.
+    #[arg(long, value_name = "NAME=VALUE")]
+    limit: Vec<String>,
+}
+
+impl FoundingArgs {
+    fn assemble(self) -> Result<Option<Founding>, CommandError> {
+        let Self { founders: files, name: Some(name), protocol, limit } = self else {
+            return Ok(None);
+        };
+        let limits = settings::limits(&limit, files.len())?;
+        Ok(Some(assemble::found(&AssembleOptions { name, protocol, limits, files })?))
+    }
+}
+
 /// Refuses a new journal, which has no votes, to a replica that may have voted before, if its protocol does not let it
 /// rejoin: nobody could tell it what it voted for.
-fn refuse_to_return(options: &InitOptions) -> Result<(), CommandError> {
-    let genesis = genesis::load(&options.genesis)?;
+fn refuse_to_return(options: &InitOptions, genesis: &Genesis) -> Result<(), CommandError> {
     let protocol: Protocol = genesis.protocol.parse()?;
     if protocol.rejoins() {
         return Ok(());
@@ -86,12 +121,13 @@ fn refuse_to_return(options: &InitOptions) -> Result<(), CommandError> {
 pub fn run(args: InitArgs) -> Result<(), CommandError> {
     let owner = args.owner.map(join_file::load_owner).transpose()?;
     let InitArgs { genesis, home, http_address, members, .. } = args;
+    let genesis = genesis.unwrap_or_else(|| home.join("genesis.toml"));
     if let (Some(seat), Some(organization)) = (args.seat.seat(), args.organization) {
         let options =
             JoinOptions { genesis, members, organization, seat, home, http_address, owner };
-        return join_cluster(&options);
+        return join_cluster(&options, args.no_owner);
     }
-    let key = args.key.expect("clap asks for a key unless a replica joins");
+    let key = args.key.unwrap_or_else(|| home.join("key"));
     let options = InitOptions { genesis, key, home, http_address };
     let governance = GovernanceOptions { version: args.cluster_version, owner };
     if args.restore {
@@ -110,11 +146,17 @@ pub fn run(args: InitArgs) -> Result<(), CommandError> {
             "it keeps its owner; repeat any changes that you had made in node.toml"
         )?);
     }
+    let founding = args.founding.assemble()?;
+    let genesis = founding
+        .as_ref()
+        .map_or_else(|| genesis::load(&options.genesis), |it| Ok(it.genesis.clone()))?;
     if !args.new_cluster {
-        refuse_to_return(&options)?;
+        refuse_to_return(&options, &genesis)?;
     }
-    let owner = init_with(&options, &governance, create_journal)?;
-    let genesis = genesis::load(&options.genesis)?;
+    let owner = match &founding {
+        Some(founding) => home::init_founder(&options, founding, create_journal)?,
+        None => init_with(&options, &governance, create_journal)?,
+    };
     warn_of(&genesis);
     let home = shell_word(&options.home);
     let mut out = std::io::stdout().lock();
@@ -130,6 +172,9 @@ pub fn run(args: InitArgs) -> Result<(), CommandError> {
             writeln!(out, "client of {organization}: conclave --home {home} status")?;
         }
     }
+    if founding.is_some() {
+        return Ok(writeln!(out, "fingerprint {}", fingerprint(&genesis.cluster()))?);
+    }
     writeln!(out, "cluster {}; every member must have this id", genesis.cluster())?;
     print_owner(&options.home, &mut out)?;
     if !args.new_cluster && options.home.join(owner_file::HOME_NAME).exists() {
@@ -142,12 +187,21 @@ pub fn run(args: InitArgs) -> Result<(), CommandError> {
 }
 
 /// Makes the home of a replica that joins a running cluster, and says how it is admitted.
-fn join_cluster(options: &JoinOptions) -> Result<(), CommandError> {
-    let organization = join(options, create_journal)?.value.organization;
+fn join_cluster(options: &JoinOptions, no_owner: bool) -> Result<(), CommandError> {
+    let join = if no_owner { home::join_without_owner } else { join };
+    let Join { organization, key, .. } = join(options, create_journal)?.value;
     let (id, home) = (options.seat.id, shell_word(&options.home));
     let file = shell_word(&options.home.join(replica_keys::JOIN_FILE_NAME));
     let mut out = std::io::stdout().lock();
     writeln!(out, "replica {id} of {organization}: conclave-node start --home {home}")?;
+    if no_owner {
+        writeln!(out, "its key is {key}; complete a copy of {file} with `conclave join-file`")?;
+        return Ok(writeln!(
+            out,
+            "fingerprint {}",
+            fingerprint(&genesis::load(&options.genesis)?.cluster())
+        )?);
+    }
     writeln!(out, "an owner proposes it with: conclave propose add-replica {file}")?;
     Ok(print_owner(&options.home, &mut out)?)
 }

@@ -1,6 +1,7 @@
 //! `conclave-node join-file` and `next-key`: the signed statements with which keys enter a cluster.
 
 use super::CommandError;
+use conclave_config::files::directory_of;
 use conclave_config::genesis::join_file;
 use conclave_config::home::node_config::NodeHome;
 use conclave_config::home::replica_keys;
@@ -9,6 +10,7 @@ use conclave_consensus::common::join::Seat;
 use conclave_consensus::common::types::ReplicaId;
 use conclave_crypto::SecretKey;
 use std::io::Write as _;
+use std::net::Ipv6Addr;
 use std::path::PathBuf;
 
 /// The name of the next key's join file in a node's home.
@@ -21,6 +23,9 @@ pub struct JoinFileArgs {
     /// The private key, as `keygen` makes it.
     #[arg(long, value_name = "FILE")]
     key: PathBuf,
+    /// Make that key and its directory, unless the key exists.
+    #[arg(long)]
+    make_key: bool,
     /// The key's organization.
     #[arg(long, value_name = "NAME")]
     organization: String,
@@ -30,12 +35,16 @@ pub struct JoinFileArgs {
 
 /// The id and the addresses of a new replica.
 #[derive(Clone, Debug, clap::Args)]
+#[command(group(clap::ArgGroup::new("place").args(["host", "address"])))]
 pub(super) struct SeatArgs {
     /// The replica's id, which no replica of the cluster has had.
-    #[arg(long, value_name = "ID", requires_all = ["address", "client_address"])]
+    #[arg(long, value_name = "ID", requires = "place")]
     id: Option<u16>,
+    /// Its server's name or IP address, for the ports 27100 and 27101; in place of the next two options.
+    #[arg(long, value_name = "HOST", requires = "id", conflicts_with = "client_address", value_parser = host)]
+    host: Option<String>,
     /// Where the other replicas reach it.
-    #[arg(long, value_name = "HOST:PORT", requires = "id")]
+    #[arg(long, value_name = "HOST:PORT", requires_all = ["id", "client_address"])]
     address: Option<String>,
     /// Where clients reach it.
     #[arg(long, value_name = "HOST:PORT", requires = "id")]
@@ -44,8 +53,21 @@ pub(super) struct SeatArgs {
 
 impl SeatArgs {
     pub(super) fn seat(self) -> Option<Seat> {
-        let (id, address) = (ReplicaId(self.id?), self.address?);
-        Some(Seat { id, address, client_address: self.client_address? })
+        let on_host = |port: u16| Some(format!("{}:{port}", self.host.as_ref()?));
+        let (address, client_address) =
+            (self.address.or(on_host(27100))?, self.client_address.or(on_host(27101))?);
+        Some(Seat { id: ReplicaId(self.id?), address, client_address })
+    }
+}
+
+/// Parses `--host` into the part of an address before its port.
+fn host(text: &str) -> Result<String, &'static str> {
+    match text.trim_matches(['[', ']']).parse::<Ipv6Addr>() {
+        Ok(ip) => Ok(format!("[{ip}]")),
+        Err(_) if text.contains(':') => {
+            Err("expected no port; for other ports use --address and --client-address")
+        }
+        Err(_) => Ok(text.to_owned()),
     }
 }
 
@@ -62,8 +84,18 @@ pub struct NextKeyArgs {
 /// # Errors
 /// When the key cannot be read, or the name, the id or an address is not valid.
 pub fn run(args: JoinFileArgs) -> Result<(), CommandError> {
-    let key = SecretKey::read_pem(&args.key)?;
+    let is_new = args.make_key && !args.key.exists();
+    let key = if is_new { SecretKey::generate() } else { SecretKey::read_pem(&args.key)? };
     let join = join_file::sign(&key, &args.organization, args.seat.seat())?;
+    if is_new {
+        // Writing the key reports a directory that could not be made.
+        let _ = std::fs::create_dir_all(directory_of(&args.key));
+        key.write_pem(&args.key)?;
+    }
+    if args.make_key {
+        let _ =
+            writeln!(std::io::stderr(), "the key in {} is {}", shell_word(&args.key), key.public());
+    }
     Ok(std::io::stdout().lock().write_all(join_file::render(&join).as_bytes())?)
 }
 

@@ -18,8 +18,7 @@ pub(super) fn next_voters(overview: &Overview, motion: &Motion) -> Option<Vec<Me
     let present = &overview.configuration.members;
     let mut next = present.clone();
     next.retain(|voter| Some(voter.id) != leaver(motion));
-    if let Motion::AddReplica { join, seating: Seating::Voter | Seating::Replacing(_), .. } = motion
-    {
+    if let Some((join, Seating::Voter | Seating::Replacing(_))) = motion.admission() {
         next.extend(join.value.member());
     }
     (next != *present).then_some(next)
@@ -29,8 +28,10 @@ pub(super) fn next_voters(overview: &Overview, motion: &Motion) -> Option<Vec<Me
 pub(super) fn leaver(motion: &Motion) -> Option<ReplicaId> {
     match motion {
         Motion::AddReplica { seating: Seating::Replacing(replica), .. }
+        | Motion::AddOrganization { seating: Seating::Replacing(replica), .. }
         | Motion::RemoveReplica { replica, .. } => Some(*replica),
         Motion::AddReplica { .. }
+        | Motion::AddOrganization { .. }
         | Motion::SetOrganization { .. }
         | Motion::RemoveOrganization { .. }
         | Motion::SetLimit { .. }

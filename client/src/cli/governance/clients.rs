@@ -9,6 +9,7 @@ use conclave_consensus::common::membership::{ClientEntry, Role};
 use conclave_consensus::execution::governance::{ClientRow, Denial, Operation};
 use conclave_crypto::PublicKey;
 use serde_json::{Map, Value, json};
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use super::decision::{Decision, decide};
@@ -22,6 +23,8 @@ use crate::text::{insert_bytes, shown};
 const ROLES: [Role; 3] = [Role::Admin, Role::Writer, Role::Reader];
 /// The digits of the key that added a client, in a table.
 const ADDED_BY_DIGITS: usize = 16;
+
+type Names = BTreeMap<PublicKey, String>;
 
 /// Arguments of `clients`.
 #[derive(Debug, Args)]
@@ -38,6 +41,8 @@ enum Action {
     Add(Add),
     /// Revokes a client of this admin's or owner's organization
     Remove(Remove),
+    /// Gives a client of this admin's or owner's organization a name
+    Name(Name),
 }
 
 #[derive(Debug, Args)]
@@ -57,6 +62,9 @@ struct Add {
     /// The keys that it may write start with this; required unless it is a reader
     #[arg(long, value_name = "PREFIX", required_if_eq_any = [("role", "admin"), ("role", "writer")])]
     prefix: Option<String>,
+    /// A name for it, which `clients list` and `history` show
+    #[arg(long, value_name = "NAME")]
+    name: Option<String>,
     #[command(flatten)]
     receipt: ReceiptTo,
 }
@@ -72,19 +80,26 @@ struct Remove {
     receipt: ReceiptTo,
 }
 
+#[derive(Debug, Args)]
+struct Name {
+    /// The client's public key, or its first digits
+    key: String,
+    /// The name; an empty one removes it
+    name: String,
+    #[command(flatten)]
+    receipt: ReceiptTo,
+}
+
 impl Clients {
     pub(in crate::cli) async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
         match self.action {
             Action::List(list) => list.run(common).await,
-            Action::Add(Add { file, role, prefix, receipt }) => {
-                let (join, prefix) =
-                    (join_file::load(file)?, prefix.unwrap_or_default().into_bytes());
-                decide(common, &receipt, async |client, _| {
-                    if let Some(known) = client.entry_of(join.value.key).await? {
-                        return Err(added_before(&known, role, &prefix));
-                    }
-                    prefixes::oddity(&prefix).iter().for_each(|warning| warn(warning));
-                    Ok(Decision::of(Operation::AddClient { join, role, prefix }))
+            Action::Add(add) => add.run(common).await,
+            Action::Name(Name { key, name, receipt }) => {
+                let name = if name.is_empty() { name } else { join_file::client_name(&name)? };
+                decide(common, &receipt, async |client, overview| {
+                    let naming = Operation::NameClient { key: resolve(client, &key).await?, name };
+                    ask::require_version(overview, &naming).map(|()| Decision::of(naming))
                 })
                 .await
             }
@@ -99,16 +114,50 @@ impl Clients {
     }
 }
 
+impl Add {
+    async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
+        let Self { file, role, prefix, name, receipt } = self;
+        let (join, prefix) = (join_file::load(file)?, prefix.unwrap_or_default().into_bytes());
+        let (key, name) =
+            (join.value.key, name.as_deref().map(join_file::client_name).transpose()?);
+        let naming = name.map(|name| Operation::NameClient { key, name });
+        decide(common, &receipt, async |client, overview| {
+            naming.iter().try_for_each(|naming| ask::require_version(overview, naming))?;
+            if let Some(known) = client.entry_of(key).await? {
+                return Err(added_before(&known, role, &prefix));
+            }
+            prefixes::oddity(&prefix).iter().for_each(|warning| warn(warning));
+            Ok(Decision::of(Operation::AddClient { join, role, prefix }))
+        })
+        .await?;
+        if let Some(naming) = naming {
+            let client = common.connect()?;
+            closing(&client, ask::send(&client, &naming)).await.map_err(|failure| {
+                Failure::new(
+                    failure.code,
+                    format!("the client was added, but needs `clients name`: {failure}"),
+                )
+            })?;
+        }
+        Ok(ExitCode::Ok)
+    }
+}
+
 impl List {
     async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
         let only = self.organization.as_deref().map(join_file::organization_name).transpose()?;
         let client = common.connect()?;
-        let mut rows = closing(&client, ask::clients(&client)).await?;
+        let read = async {
+            let rows = ask::clients(&client).await?;
+            let names = client.names(rows.iter().map(|row| row.entry.key).collect()).await;
+            names.map(|names| (rows, names)).map_err(ask::explain)
+        };
+        let (mut rows, names) = closing(&client, read).await?;
         rows.retain(|row| only.as_ref().is_none_or(|name| row.entry.organization == *name));
         rows.sort_by(|a, b| a.entry.organization.cmp(&b.entry.organization));
         match common.format(Format::Table) {
-            Format::Json => print_json(&rows.iter().map(as_json).collect())?,
-            Format::Simple | Format::Table => table(&rows).print()?,
+            Format::Json => print_json(&rows.iter().map(|row| as_json(row, &names)).collect())?,
+            Format::Simple | Format::Table => table(&rows, &names).print()?,
         }
         Ok(ExitCode::Ok)
     }
@@ -137,32 +186,36 @@ async fn resolve(client: &Client, digits: &str) -> Result<PublicKey, Failure> {
     }
     let rows = ask::clients(client).await?;
     let keys = rows.iter().flat_map(|row| row.added_by.into_iter().chain([row.entry.key]));
-    let keys: std::collections::BTreeSet<PublicKey> = keys.collect();
+    let keys: BTreeSet<PublicKey> = keys.collect();
     let found = ask::unique("key", digits, keys.into_iter(), ToString::to_string)?;
     found.ok_or_else(|| ask::denied(&Denial::UnknownClient))
 }
 
-fn as_json(ClientRow { entry, added_by }: &ClientRow) -> Value {
+fn as_json(ClientRow { entry, added_by }: &ClientRow, names: &Names) -> Value {
     let mut object = Map::new();
     object.insert("key".into(), json!(entry.key));
     object.insert("organization".into(), json!(entry.organization));
     object.insert("role".into(), json!(role_name(entry.role)));
     insert_bytes(&mut object, "prefix", &entry.prefix);
     object.insert("added_by".into(), json!(added_by));
+    object.insert("name".into(), json!(names.get(&entry.key)));
     object.into()
 }
 
-fn table(rows: &[ClientRow]) -> Table {
-    let mut table = Table::new(&["organization", "role", "prefix", "key", "added by"]);
+fn table(rows: &[ClientRow], names: &Names) -> Table {
+    let mut header = vec!["organization", "role", "prefix", "key", "added by"];
+    header.extend((!names.is_empty()).then_some("name"));
+    let mut table = Table::new(&header);
     for ClientRow { entry, added_by } in rows {
         let added_by = added_by.map(|key| key.to_string().chars().take(ADDED_BY_DIGITS).collect());
-        table.row([
+        let cells = [
             entry.organization.clone(),
             role_name(entry.role).to_owned(),
             format!("\"{}\"", String::from_utf8_lossy(&entry.prefix)),
             entry.key.to_string(),
             added_by.unwrap_or_else(|| "the genesis".to_owned()),
-        ]);
+        ];
+        table.row(cells.into_iter().chain(names.get(&entry.key).cloned()));
     }
     table
 }

@@ -23,7 +23,7 @@ mod deploying;
 mod fixture;
 pub(crate) mod members;
 pub(super) mod module_file;
-mod prefixes;
+pub(super) mod prefixes;
 pub(super) mod proposals;
 pub(super) mod propose;
 mod readiness;

@@ -60,8 +60,19 @@ pub(super) fn refuse_cut_word(overview: &Overview, motion: &Motion) -> Result<()
     Ok(())
 }
 
+/// Refuses a newcomer's prefix that overlaps another organization's. Nobody but the newcomer has typed it.
+pub(super) fn refuse_overlap(overview: &Overview, motion: &Motion) -> Result<(), Failure> {
+    let Some(prefix) = motion.first_keys().map(|keys| keys.prefix.as_bytes()) else {
+        return Ok(());
+    };
+    overlaps(overview, motion, prefix).next().map_or(Ok(()), |(other, theirs)| {
+let (prefix, theirs, other) = (quoted(prefix), quoted(theirs), shown(other, 80));
+Err(Failure::invalid(format!("the newcomer's prefix {prefix} overlaps {theirs} of {other}; ask for a join file with another, or add --force")))
+})
+}
+
 /// Warns of a prefix that was probably meant as a pattern, or copied with a space.
-pub(super) fn oddity(prefix: &[u8]) -> Option<String> {
+pub(in crate::cli) fn oddity(prefix: &[u8]) -> Option<String> {
     (prefix.contains(&b'*') || prefix.trim_ascii() != prefix).then(|| {
         format!("a prefix is not a pattern: keys have to begin with exactly {}", quoted(prefix))
     })
@@ -69,6 +80,9 @@ pub(super) fn oddity(prefix: &[u8]) -> Option<String> {
 
 /// The prefixes that a motion gives an organization, each with its name.
 fn granted(motion: &Motion) -> Vec<(&str, &[u8])> {
+    if let Some(keys) = motion.first_keys() {
+        return vec![(&keys.client.value.organization, keys.prefix.as_bytes())];
+    }
     let Motion::SetOrganization { name, prefixes: Some(prefixes), .. } = motion else {
         return Vec::new();
     };

@@ -3,13 +3,13 @@
 use clap::{Args, Subcommand};
 use conclave_config::ExitCode;
 use conclave_config::genesis::join_file;
+use conclave_config::genesis::settings::parse_limit;
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::execution::governance::{Deploy, Motion, Seating};
 use std::path::PathBuf;
 
 use super::decision::{Decision, Step, decide, decide_if_needed};
 use super::deploying::{self, RowReader};
-use super::settings::parse_limit;
 use super::{ask, recover, repeated, vote};
 use crate::cli::common::json_input::read_json;
 use crate::cli::common::receipt_file::ReceiptTo;
@@ -57,7 +57,7 @@ enum Subject {
 
 #[derive(Debug, Args)]
 struct AddReplica {
-    /// The join file that `conclave-node init --join` has made
+    /// The join file that `conclave-node init --join` has made; a complete one also admits an owner, a client and a prefix
     file: PathBuf,
     /// The voter that is removed when the new replica is ready
     #[arg(long, value_name = "ID")]
@@ -92,7 +92,7 @@ struct Risks {
     /// Says in the proposal that one organization may then run more voters than may be faulty
     #[arg(long)]
     allow_concentration: bool,
-    /// Proposes even while another voter is unfit, or with an address that looks wrong
+    /// Proposes even while another voter is unfit, or with an address or prefix that looks wrong
     #[arg(long)]
     force: bool,
 }
@@ -291,18 +291,27 @@ async fn propose_or_approve(
     .await
 }
 
+impl AddReplica {
+    fn motion(&self) -> Result<Motion, Failure> {
+        let seating = match self.replaces {
+            Some(id) => Seating::Replacing(ReplicaId(id)),
+            None if self.observer => Seating::Observer,
+            None => Seating::Voter,
+        };
+        let concentrates = self.risks.allow_concentration;
+        Ok(match join_file::load_with_keys(&self.file)? {
+            (join, None) => Motion::AddReplica { join, seating, concentrates },
+            (join, Some(keys)) => {
+                Motion::AddOrganization { join, seating, concentrates, keys: Box::new(keys) }
+            }
+        })
+    }
+}
+
 impl Subject {
     async fn motion(&self, common: &Common) -> Result<Motion, Failure> {
         Ok(match self {
-            Self::AddReplica(add) => Motion::AddReplica {
-                join: join_file::load(&add.file)?,
-                seating: match add.replaces {
-                    Some(id) => Seating::Replacing(ReplicaId(id)),
-                    None if add.observer => Seating::Observer,
-                    None => Seating::Voter,
-                },
-                concentrates: add.risks.allow_concentration,
-            },
+            Self::AddReplica(add) => add.motion()?,
             Self::RemoveReplica(remove) => Motion::RemoveReplica {
                 replica: ReplicaId(remove.id),
                 concentrates: remove.risks.allow_concentration,

@@ -14,7 +14,7 @@ pub(super) fn already_done(what: &str) -> Failure {
 /// Refuses a motion that has been carried out, and cannot be proposed again.
 pub(super) fn refuse(overview: &Overview, motion: &Motion) -> Result<(), Failure> {
     let state = &overview.governance;
-    let done = if let Motion::AddReplica { join, .. } = motion {
+    let done = if let Some((join, _)) = motion.admission() {
         let member = overview.replicas().find(|member| member.key == join.value.key);
         let is_same = |id: &_| join.value.seat.as_ref().is_some_and(|seat| seat.id == *id);
         member
@@ -28,7 +28,12 @@ pub(super) fn refuse(overview: &Overview, motion: &Motion) -> Result<(), Failure
     } else {
         None
     };
-    done.map_or(Ok(()), |what| Err(already_done(&what)))
+    done.map_or(Ok(()), |what| Err(already_done(&what)))?;
+    let newcomer = motion.first_keys().map(|keys| &keys.client.value.organization);
+    newcomer.filter(|name| state.organizations.contains_key(*name)).map_or(Ok(()), |name| {
+let message = format!("{} is a member already, and a complete join file is for a new organization; propose the replica.join of its replica's home", shown(name, 80));
+Err(Failure::new(ExitCode::Refused, message))
+})
 }
 
 /// Whether a motion on an organization or an owner would change nothing. The cluster accepts such a motion.

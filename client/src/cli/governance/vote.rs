@@ -102,6 +102,7 @@ async fn check(
     force: bool,
 ) -> Result<Vec<String>, Failure> {
     if motion.owner_join().is_some_and(Join::is_for_owner)
+        && motion.first_keys().is_none()
         && !overview.configuration.has(ClusterVersion::THIRD)
     {
         return Err(Failure::new(
@@ -132,6 +133,7 @@ async fn refuse_risks(
     overview: &Overview,
     motion: &Motion,
 ) -> Result<Vec<String>, Failure> {
+    prefixes::refuse_overlap(overview, motion)?;
     prefixes::refuse_cut_word(overview, motion)?;
     let leaver = checks::leaver(motion);
     if checks::next_voters(overview, motion).is_some() {

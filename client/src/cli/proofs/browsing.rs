@@ -50,7 +50,8 @@ pub(crate) fn author_text(author: &Author) -> String {
     }
     let organization = author.organization.as_ref().map(|(name, _)| name.clone());
     let replica = author.replica.map(|id| format!("replica {id}"));
-    organization.or(replica).unwrap_or_else(|| format!("client {}", author.client))
+    let name = author.name.as_ref().map_or_else(String::new, |name| format!(" ({name})"));
+    organization.or(replica).unwrap_or_else(|| format!("client {}", author.client)) + &name
 }
 
 /// Adds the fields that name a client to a JSON object.
@@ -59,6 +60,7 @@ pub(crate) fn insert_author(object: &mut Map<String, Value>, author: &Author) {
     object.insert("client".into(), author.client.to_string().into());
     object.insert("organization".into(), name.into());
     object.insert("organization_mark".into(), mark.map(|mark| mark.to_string()).into());
+    object.extend(author.name.clone().map(|name| ("client_name".into(), name.into())));
     if let Some(proposal) = author.proposal {
         object.insert("proposal".into(), proposal.to_string().into());
         object.insert("recovered".into(), author.recovered.into());

@@ -2,15 +2,17 @@
 
 use clap::{Args, Subcommand};
 use conclave_config::genesis::assemble::{self, AssembleOptions, fingerprint};
+use conclave_config::genesis::settings::limits;
 use conclave_config::genesis::warnings::warnings;
+use conclave_config::home::first_homes;
+use conclave_config::home::members_file::MembersFile;
 use conclave_config::{ExitCode, Protocol};
-use conclave_consensus::common::membership::Limits;
 use serde_json::json;
 use std::path::PathBuf;
 
+use super::join_file::{keys_json, keys_table};
 use crate::cli::common::Common;
 use crate::cli::governance::members::{entry_json, entry_table};
-use crate::cli::governance::settings::parse_limit;
 use crate::cli::output::{Failure, Format, print, print_json, warn};
 
 /// Arguments of `genesis`.
@@ -43,42 +45,39 @@ struct Assemble {
     /// The file to write; it is never overwritten
     #[arg(long, default_value = "genesis.toml", value_name = "FILE")]
     out: PathBuf,
+    /// Finishes these homes, whose keys `conclave join-file` has made
+    #[arg(long, value_name = "DIR,…", value_delimiter = ',')]
+    homes: Vec<PathBuf>,
 }
 
 impl GenesisCommand {
     pub(crate) fn run(self, common: &Common) -> Result<ExitCode, Failure> {
-        let Action::Assemble(Assemble { files, name, protocol, limit, out }) = self.action;
+        let Action::Assemble(Assemble { files, name, protocol, limit, out, homes }) = self.action;
         let options =
             AssembleOptions { name, protocol, limits: limits(&limit, files.len())?, files };
-        let genesis = assemble::assemble(&options)?;
-        assemble::save(&out, &genesis)?;
-        warnings(&genesis).iter().for_each(|warning| warn(warning));
+        let founding = assemble::found(&options)?;
+        let (genesis, keys) = (&founding.genesis, founding.keys.values());
+        homes.iter().try_for_each(|home| first_homes::require_founder(home, &founding))?;
+        assemble::save(&out, genesis)?;
+        homes
+            .iter()
+            .try_for_each(|home| first_homes::finish(home, genesis, &MembersFile::default()))?;
+        warnings(genesis).iter().for_each(|warning| warn(warning));
         let (members, cluster) = (&genesis.membership.members, genesis.cluster());
         match common.format(Format::Simple) {
             Format::Json => print_json(&json!({
                 "cluster": cluster,
                 "fingerprint": fingerprint(&cluster),
                 "replicas": members.iter().map(entry_json).collect::<Vec<_>>(),
+                "organizations": keys.map(keys_json).collect::<Vec<_>>(),
             }))?,
             Format::Simple | Format::Table => {
                 let (table, fingerprint) = (entry_table(members).render(), fingerprint(&cluster));
-                print(format!("{table}\nfingerprint {fingerprint}\n").as_bytes())?;
+                let keys =
+                    if founding.keys.is_empty() { String::new() } else { keys_table(keys) + "\n" };
+                print(format!("{table}\n{keys}fingerprint {fingerprint}\n").as_bytes())?;
             }
         }
         Ok(ExitCode::Ok)
     }
-}
-
-fn limits(settings: &[String], replicas: usize) -> Result<Limits, Failure> {
-    let (mut limits, mut has_window) = (Limits::for_replicas(replicas), false);
-    for setting in settings {
-        let (limit, value) = parse_limit(setting)?;
-        (limit.set)(&mut limits, value);
-        has_window |= limit.key == "window";
-    }
-    // The window follows from the interval, as in a genesis file.
-    if !has_window {
-        limits.window = 2 * limits.checkpoint_interval;
-    }
-    Ok(limits)
 }

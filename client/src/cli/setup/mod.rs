@@ -2,3 +2,4 @@
 
 pub(crate) mod genesis;
 pub(crate) mod init;
+pub(crate) mod join_file;

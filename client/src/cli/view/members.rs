@@ -109,7 +109,7 @@ async fn approve(State(site): State<Site>, Json(Approval { id, sha256 }): Json<A
 
 fn proposal(client: &Client, overview: &Overview, proposal: &Proposal) -> Value {
     let mut described = json!(report::open(client.genesis(), overview, proposal));
-    if let Motion::AddReplica { join, seating: Seating::Replacing(leaver), .. } = &proposal.motion {
+    if let Some((join, Seating::Replacing(leaver))) = proposal.motion.admission() {
         described["replacement"] = json!({ "leaver": leaver, "joiner": join.value.organization });
     }
     described["is_module"] = proposal.motion.module().is_some().into();

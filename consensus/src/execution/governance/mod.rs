@@ -24,7 +24,7 @@ mod words;
 
 pub use denial::Denial;
 pub use deployments::{Deploy, DeployRun, Deployment, Deployments};
-pub use operation::{Motion, Notice, Operation, Seating};
+pub use operation::{FirstKeys, Motion, Notice, Operation, Seating};
 pub use recovery::RecoveryPart;
 pub use reply::{ClientRow, Overview, Reply};
 pub use state::{

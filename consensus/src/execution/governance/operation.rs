@@ -3,7 +3,7 @@
 use super::deployments::Deploy;
 use super::recovery::RecoveryPart;
 use crate::common::join::Join;
-use crate::common::membership::Role;
+use crate::common::membership::{ClientEntry, Role};
 use crate::common::message::BlockHeader;
 use crate::common::types::{ClientId, ReplicaId};
 use crate::common::version::ClusterVersion;
@@ -86,6 +86,15 @@ pub enum Operation {
     Anchor(Vec<BlockHeader>),
     /// An owner submits the next part of the state that a [`Motion::Recover`] has decided.
     Recover(RecoveryPart),
+    /// Names a client of the sender's organization; from cluster version 3 on.
+    NameClient {
+        /// Its key.
+        key: ClientId,
+        /// Its name, which outlasts a revocation. An empty one removes the name.
+        name: String,
+    },
+    /// Reads the names of up to a page of clients; from cluster version 3 on.
+    ListNames(Vec<ClientId>),
 }
 
 impl Operation {
@@ -108,12 +117,15 @@ impl Operation {
             self,
             Self::Propose {
                 motion: Motion::DeployBuild { .. }
+                    | Motion::AddOrganization { .. }
                     | Motion::Recover { .. }
                     | Motion::Compact { .. },
                 ..
             } | Self::Anchor(_)
                 | Self::ListDeployRuns(_)
                 | Self::Recover(_)
+                | Self::NameClient { .. }
+                | Self::ListNames(_)
         );
         let is_module = matches!(self, Self::Propose { motion, .. } if motion.module().is_some());
         if is_new || (is_module && !mistake!("module-before-switch")) {
@@ -132,6 +144,7 @@ impl Operation {
                 | Self::ShowEvidence(_)
                 | Self::ListClients { .. }
                 | Self::ListApplications
+                | Self::ListNames(_)
                 | Self::ListDeployRuns(_)
         )
     }
@@ -243,20 +256,84 @@ pub enum Motion {
         /// The oldest revision that can be read afterwards.
         revision: u64,
     },
+    /// As [`Self::AddReplica`], for a new organization that can write and vote at once; from cluster version 3 on.
+    AddOrganization {
+        /// Its replica's key, id and addresses.
+        join: Signed<Join>,
+        /// The place that the replica takes once it is ready.
+        seating: Seating,
+        /// Whether an organization may come to have more than f voters by this.
+        concentrates: bool,
+        /// Its owner, first client and prefix.
+        keys: Box<FirstKeys>,
+    },
+}
+
+/// The keys with which an organization begins, beside that of its replica.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FirstKeys {
+    /// The owner of its replica.
+    pub owner: Signed<Join>,
+    /// A writer.
+    pub client: Signed<Join>,
+    /// The prefix of the organization, and of that writer.
+    pub prefix: String,
+}
+
+impl FirstKeys {
+    /// The entry of the writer.
+    #[must_use]
+    pub fn client_entry(&self) -> ClientEntry {
+        let Join { key, organization, .. } = self.client.value.clone();
+        ClientEntry {
+            key,
+            organization,
+            role: Role::Writer,
+            prefix: self.prefix.clone().into_bytes(),
+        }
+    }
 }
 
 impl Motion {
     /// The join file of the owner that it names.
     #[must_use]
     pub fn owner_join(&self) -> Option<&Signed<Join>> {
-        self.join().filter(|_| !matches!(self, Self::AddReplica { .. }))
+        let of_newcomer = self.first_keys().map(|keys| &keys.owner);
+        of_newcomer.or(self.join().filter(|_| self.admission().is_none()))
+    }
+
+    /// The join file and the place of the replica that it admits.
+    #[must_use]
+    pub fn admission(&self) -> Option<(&Signed<Join>, Seating)> {
+        let (Self::AddReplica { join, seating, .. } | Self::AddOrganization { join, seating, .. }) =
+            self
+        else {
+            return None;
+        };
+        Some((join, *seating))
+    }
+
+    /// The owner, client and prefix that it admits together with a replica.
+    #[must_use]
+    pub fn first_keys(&self) -> Option<&FirstKeys> {
+        if let Self::AddOrganization { keys, .. } = self { Some(keys) } else { None }
+    }
+
+    /// The statements of all keys that it names.
+    pub fn joins(&self) -> impl Iterator<Item = &Signed<Join>> {
+        self.first_keys()
+            .into_iter()
+            .flat_map(|keys| [&keys.owner, &keys.client])
+            .chain(self.join())
     }
 
     /// The join file that it carries.
     #[must_use]
     pub fn join(&self) -> Option<&Signed<Join>> {
         match self {
-            Self::AddReplica { join, .. } | Self::SetOwner { owner: join, .. } => Some(join),
+            Self::AddReplica { join, .. }
+            | Self::AddOrganization { join, .. }
+            | Self::SetOwner { owner: join, .. } => Some(join),
             Self::SetOrganization { owner, .. } => owner.as_ref(),
             Self::RemoveReplica { .. }
             | Self::RemoveOrganization { .. }
@@ -286,6 +363,7 @@ impl Motion {
                 Some((deploy, Some(*digest)))
             }
             Self::AddReplica { .. }
+            | Self::AddOrganization { .. }
             | Self::RemoveReplica { .. }
             | Self::SetOrganization { .. }
             | Self::RemoveOrganization { .. }

@@ -58,6 +58,8 @@ pub enum Reply {
     },
     /// The deployments of an application, the oldest first.
     DeployRuns(Vec<DeployRun>),
+    /// Those of the requested clients that have a name, with it.
+    Names(Vec<(ClientId, String)>),
 }
 
 impl Reply {

@@ -4,8 +4,8 @@
 //! variant never changes. A [`Denial`](super::Denial) may be worded otherwise later, and is therefore not quoted.
 
 use super::{
-    Deploy, Motion, Notice, Operation, PREFIXES_MAX, Reply, SETUP_BYTES_MAX, Seating, Step,
-    TEXT_BYTES_MAX,
+    Deploy, FirstKeys, Motion, Notice, Operation, PREFIXES_MAX, Reply, SETUP_BYTES_MAX, Seating,
+    Step, TEXT_BYTES_MAX,
 };
 use crate::common::join::Join;
 use crate::common::limits::REPLICAS_MAX;
@@ -63,6 +63,10 @@ impl Display for Operation {
             Self::ListDeployRuns(name) => {
                 write!(f, "list the deployments of {}", Quoted(name.as_bytes()))
             }
+            Self::NameClient { key, name } => {
+                write!(f, "give client {key} the name {}", Quoted(name.as_bytes()))
+            }
+            Self::ListNames(keys) => write!(f, "list the names of {} clients", keys.len()),
             Self::Anchor(headers) => write!(f, "anchor {} earlier headers", headers.len()),
             Self::Recover(part) => write!(f, "recover {} rows", part.rows.len()),
         }
@@ -73,7 +77,8 @@ impl Display for Operation {
 impl Display for Motion {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self {
-            Self::AddReplica { join, seating, concentrates } => {
+            Self::AddReplica { join, seating, concentrates }
+            | Self::AddOrganization { join, seating, concentrates, .. } => {
                 let Join { key, organization, seat } = &join.value;
                 let organization = Quoted(organization.as_bytes());
                 match seat {
@@ -86,7 +91,16 @@ impl Display for Motion {
                     )?,
                     None => write!(f, "add a replica of {organization} (key {key})")?,
                 }
-                write!(f, " {seating}{}", concentration(*concentrates))
+                write!(f, " {seating}")?;
+                if let Some(FirstKeys { owner, client, prefix }) = self.first_keys() {
+                    let (owner, client, prefix) =
+                        (owner.value.key, client.value.key, Quoted(prefix.as_bytes()));
+                    write!(
+                        f,
+                        ", with the owner {owner}, the prefix {prefix} and the writer {client}"
+                    )?;
+                }
+                write!(f, "{}", concentration(*concentrates))
             }
             Self::RemoveReplica { replica, concentrates } => {
                 write!(f, "remove replica {replica}{}", concentration(*concentrates))
@@ -212,6 +226,7 @@ impl Display for Reply {
             Self::Evidence(bytes) => write!(f, "{} bytes of evidence", bytes.len()),
             Self::Clients { clients, .. } => write!(f, "clients listed: {}", clients.len()),
             Self::Applications(listed) => write!(f, "applications listed: {}", listed.0.len()),
+            Self::Names(names) => write!(f, "names listed: {}", names.len()),
             Self::DeployRuns(runs) => write!(f, "{} deployments", runs.len()),
             Self::Recovered { proposal, left_out } => {
                 write!(f, "recovered by proposal {proposal}; rows left out: {}", left_out.len())

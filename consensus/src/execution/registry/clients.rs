@@ -1,7 +1,7 @@
 //! Organizations and their clients.
 
 use super::governed::{Update, check_join, check_plain_join, check_text};
-use super::{client_key, former_client_key};
+use super::{NAME, client_key, former_client_key, row_key};
 use crate::common::authorize::{self, Management, Sender};
 use crate::common::join::Join;
 use crate::common::limits::ORGANIZATIONS_MAX;
@@ -9,7 +9,7 @@ use crate::common::membership::{ClientEntry, Role};
 use crate::common::types::ClientId;
 use crate::common::wire;
 use crate::execution::governance::{
-    Denial, Organization, PREFIXES_MAX, QUOTA_HEADROOM, QUOTA_MAX, Reply, TEXT_BYTES_MAX,
+    Denial, FirstKeys, Organization, PREFIXES_MAX, QUOTA_HEADROOM, QUOTA_MAX, Reply, TEXT_BYTES_MAX,
 };
 use crate::execution::storage::Table;
 use conclave_crypto::signature::Signed;
@@ -39,10 +39,52 @@ impl Update<'_> {
         if own.count() >= quota as usize {
             return Err(Denial::Quota(quota));
         }
+        self.register(entry, by);
+        Ok(Reply::Done)
+    }
+
+    fn register(&mut self, entry: ClientEntry, by: ClientId) {
         reached!("a client is added");
+        let key = entry.key;
         self.view.set(Table::Registry, client_key(&key), Some(wire::encode(&entry)));
         self.clients.insert(key, Arc::new(entry));
         self.set_added_by(key, Some(by));
+    }
+
+    /// Checks the keys that come with this replica. Its organization must be new, or it would lose its prefixes.
+    pub(super) fn check_first_keys(&self, replica: &Join, keys: &FirstKeys) -> Result<(), Denial> {
+        let (name, owner, client) = (&replica.organization, &keys.owner.value, &keys.client.value);
+        if self.state.organizations.contains_key(name) {
+            return Err(Denial::NameTaken(name.clone()));
+        }
+        self.check_organization(name, &[keys.prefix.clone().into_bytes()], None, Some(owner))?;
+        check_plain_join(client, name)?;
+        if owner.key == client.key || [owner.key, client.key].contains(&replica.key) {
+            return Err(Denial::KeyTaken);
+        }
+        self.check_new_key(&client.key)
+    }
+
+    pub(super) fn admit_first_keys(&mut self, replica: &Join, keys: &FirstKeys) {
+        let Some(seat) = &replica.seat else { return };
+        let (owner, entry) = (keys.owner.value.key, keys.client_entry());
+        self.admit_organization(&replica.organization).prefixes = vec![entry.prefix.clone()];
+        // The vote takes the place of the first notice, so an owner that the server made for itself never counts.
+        self.state.ownerships.entry(seat.id).or_default().last_notice = 1;
+        self.set_owner(seat.id, owner);
+        self.register(entry, owner);
+    }
+
+    pub(super) fn name_client(
+        &mut self,
+        sender: (ClientId, &Sender),
+        key: ClientId,
+        name: String,
+    ) -> Result<Reply, Denial> {
+        self.authorize(sender, self.clients.get(&key).ok_or(Denial::UnknownClient)?)?;
+        let name = Some(name).filter(|name| !name.is_empty());
+        name.as_deref().map_or(Ok(()), check_text)?;
+        self.view.set(Table::Registry, row_key(NAME, key.as_bytes()), name.map(String::into_bytes));
         Ok(Reply::Done)
     }
 

@@ -1,6 +1,8 @@
 //! The registry's state after the switch, and the dispatch of governance operations.
 
-use super::{ADDED_BY, EVIDENCE, FORMER_KEY, GOVERNANCE, Registry, row_key, stored_organization};
+use super::{
+    ADDED_BY, EVIDENCE, FORMER_KEY, GOVERNANCE, NAME, Registry, row_key, stored_organization,
+};
 use crate::common::authorize::Sender;
 use crate::common::configuration::Configuration;
 use crate::common::join::Join;
@@ -149,7 +151,7 @@ impl Registry {
             return self.show(view, &operation);
         }
         // A key stays with its first organization, to which histories attribute all of its writes.
-        if let Operation::AddClient { join, .. } = &operation
+        if let Some(join) = new_client(&operation)
             && stored_organization(&*view, &join.value.key)?
                 .is_some_and(|it| it != join.value.organization)
         {
@@ -188,6 +190,17 @@ impl Registry {
         }
         if let Operation::ListDeployRuns(application) = operation {
             return Ok(Reply::DeployRuns(self.deploy_runs(application).to_vec()));
+        }
+        if let Operation::ListNames(keys) = operation {
+            if keys.len() > CLIENTS_PER_PAGE {
+                return Ok(Reply::Denied(Denial::Malformed));
+            }
+            let mut names = Vec::new();
+            for key in keys {
+                let row = view.get(Table::Registry, &row_key(NAME, key.as_bytes()))?;
+                names.extend(row.map(|name| (*key, String::from_utf8_lossy(&name).into_owned())));
+            }
+            return Ok(Reply::Names(names));
         }
         if *operation == Operation::ListApplications {
             return Ok(Reply::Applications(self.deployments.clone()));
@@ -296,6 +309,9 @@ impl Update<'_> {
             (_, Operation::RemoveClient { key: client, with_added }) => {
                 self.remove_client((key, sender), client, with_added)
             }
+            (_, Operation::NameClient { key: client, name }) => {
+                self.name_client((key, sender), client, name)
+            }
             _ => Err(Denial::NotAuthorized),
         }
     }
@@ -335,7 +351,7 @@ impl Update<'_> {
     /// Checks that no open proposal names this key. Otherwise the thief of an owner's key could void each vote on its
     /// successor, by registering that key first.
     pub(super) fn check_unproposed(&self, key: &PublicKey) -> Result<(), Denial> {
-        let mut joins = self.state.proposals.iter().filter_map(|proposal| proposal.motion.join());
+        let mut joins = self.state.proposals.iter().flat_map(|proposal| proposal.motion.joins());
         let is_proposed =
             self.configuration.has(ClusterVersion::THIRD) && joins.any(|it| it.value.key == *key);
         if is_proposed && !mistake!("proposed-key-registered") {
@@ -371,6 +387,14 @@ impl Update<'_> {
         let row = by.map(|by| wire::encode(&by));
         self.view.set(Table::Registry, row_key(ADDED_BY, client.as_bytes()), row);
     }
+}
+
+/// The client that an operation registers, or proposes to.
+fn new_client(operation: &Operation) -> Option<&Signed<Join>> {
+    if let Operation::Propose { motion, .. } = operation {
+        return motion.first_keys().map(|keys| &keys.client);
+    }
+    if let Operation::AddClient { join, .. } = operation { Some(join) } else { None }
 }
 
 /// Checks the signature of a join file, and that its texts can be shown.

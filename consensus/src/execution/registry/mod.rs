@@ -2,7 +2,7 @@
 //!
 //! Replicated state in [`Table::Registry`], written from genesis at height 0. It changes when a [`Change`] in a block
 //! takes effect, and from cluster version 2 on by the operations of [`governance`](super::governance). It is small, so
-//! the executor holds all of it parsed, except for evidence and revoked clients.
+//! the executor holds all of it parsed, except for evidence, names and revoked clients.
 //!
 //! | key                                | value                                            |
 //! |------------------------------------|--------------------------------------------------|
@@ -17,6 +17,7 @@
 //! | `governance`                       | whether replicas may lie (1), [`Configuration`] and [`Governance`](super::governance::Governance), wire encoding; absent in version 1 |
 //! | `membership`                       | [`Membership`] in force, wire encoding           |
 //! | `module/`, application's name      | the WebAssembly module in force; from version 3 on |
+//! | `name/`, client's key (32)         | its name; from version 3 on                      |
 //! | `organization/`, index (4, BE)     | the name of an organization of the genesis       |
 //! | `rejoin/`, replica (2, BE)         | ledger time of its last Rejoin (8, little endian)|
 //! | `version/`, version (4, BE)        | the height of the block that switched to it (8, little endian); from version 3 on |
@@ -68,6 +69,7 @@ const FORMER_KEY: &[u8] = b"former-key/";
 const GOVERNANCE: &[u8] = b"governance";
 const MEMBERSHIP: &[u8] = b"membership";
 const MODULE: &[u8] = b"module/";
+const NAME: &[u8] = b"name/";
 const ORGANIZATION: &[u8] = b"organization/";
 const REJOIN: &[u8] = b"rejoin/";
 const VERSION: &[u8] = b"version/";
@@ -348,7 +350,8 @@ impl Rows {
                 .insert(parse("a client's key", client)?, parse("an admin's key", &value)?);
         } else if let Some(former) = key.strip_prefix(FORMER_KEY) {
             self.former_keys.insert(parse("a former replica's key", former)?);
-        } else if !key.starts_with(EVIDENCE) && !key.starts_with(FORMER_CLIENT) {
+        } else if ![EVIDENCE, FORMER_CLIENT, NAME].iter().any(|unparsed| key.starts_with(unparsed))
+        {
             return Err(corrupt("a row's key"));
         }
         Ok(())

@@ -36,10 +36,9 @@ impl Update<'_> {
         if evidence.len() > EVIDENCE_BYTES_MAX || is_other_module {
             return Err(Denial::Malformed);
         }
-        match motion.owner_join() {
-            Some(owner) => self.check_owner_join(owner)?,
-            None => motion.join().map_or(Ok(()), check_join)?,
-        }
+        motion.owner_join().map_or(Ok(()), |owner| self.check_owner_join(owner))?;
+        motion.admission().map_or(Ok(()), |(replica, _)| check_join(replica))?;
+        motion.first_keys().map_or(Ok(()), |keys| check_join(&keys.client))?;
         self.check_motion(&motion)?;
         let has_evidence = !evidence.is_empty();
         if has_evidence {
@@ -117,6 +116,10 @@ impl Update<'_> {
             Motion::AddReplica { join, seating, concentrates } => {
                 self.check_admission(&join.value, *seating, *concentrates)
             }
+            Motion::AddOrganization { join, seating, concentrates, keys } => {
+                self.check_admission(&join.value, *seating, *concentrates)?;
+                self.check_first_keys(&join.value, keys)
+            }
             Motion::RemoveReplica { replica, concentrates } => {
                 self.check_removal(*replica, *concentrates)
             }
@@ -164,6 +167,10 @@ impl Update<'_> {
         match motion {
             Motion::AddReplica { join, seating, concentrates } => {
                 self.admit(&join.value, seating, concentrates);
+            }
+            Motion::AddOrganization { join, seating, concentrates, keys } => {
+                self.admit(&join.value, seating, concentrates);
+                self.admit_first_keys(&join.value, &keys);
             }
             Motion::RemoveReplica { replica, concentrates } => self.remove(replica, concentrates),
             Motion::SetOrganization { name, prefixes, quota, owner } => {

@@ -151,6 +151,7 @@ fn needs_no_vote(operation: &Operation) -> bool {
         | Operation::ChangeReplica { .. }
         | Operation::DecideOwner { .. }
         | Operation::AddClient { .. }
+        | Operation::NameClient { .. }
         | Operation::RemoveClient { .. } => true,
         Operation::Notice(Notice::Ready)
         | Operation::Propose { .. }
@@ -160,6 +161,7 @@ fn needs_no_vote(operation: &Operation) -> bool {
         | Operation::ShowEvidence(_)
         | Operation::ListClients { .. }
         | Operation::ListApplications
+        | Operation::ListNames(_)
         | Operation::ListDeployRuns(_)
         | Operation::Anchor(_)
         | Operation::Recover(_) => false,

@@ -139,7 +139,7 @@ impl Governance {
         match operation {
             Operation::Notice(notice) => return self.notice(sender, notice),
             Operation::Propose { motion, .. } => {
-                motion.join().map_or(Ok(()), is_signed)?;
+                motion.joins().try_for_each(is_signed)?;
                 self.proposals.insert(id, (motion, [sender].into()));
             }
             Operation::Approve(id) => _ = self.approvals(&id)?.insert(sender),
@@ -162,8 +162,7 @@ impl Governance {
             Operation::AddClient { join, role, prefix } => {
                 is_signed(&join)?;
                 for (id, (motion, _)) in &self.proposals {
-                    if self.reserves_keys
-                        && motion.join().is_some_and(|it| it.value.key == join.value.key)
+                    if self.reserves_keys && motion.joins().any(|it| it.value.key == join.value.key)
                     {
                         self.defeated.insert(*id);
                     }
@@ -178,6 +177,8 @@ impl Governance {
             Operation::Show
             | Operation::ShowEvidence(_)
             | Operation::ListClients { .. }
+            | Operation::NameClient { .. }
+            | Operation::ListNames(_)
             | Operation::ListApplications
             | Operation::ListDeployRuns(_)
             | Operation::Anchor(_)
@@ -241,6 +242,17 @@ impl Governance {
             Motion::AddReplica { join, seating, concentrates } => {
                 self.clients.set_organization(&join.value.organization, None, None)?;
                 self.replicas.admit(&join.value, seating, concentrates)?;
+            }
+            Motion::AddOrganization { join, seating, concentrates, keys } => {
+                let (owner, writer) = (keys.owner.value.key, keys.client_entry());
+                self.clients.set_organization(
+                    &writer.organization,
+                    Some(vec![writer.prefix.clone()]),
+                    None,
+                )?;
+                self.clients.add((owner, true), &keys.client.value, writer.role, writer.prefix)?;
+                self.replicas.admit(&join.value, seating, concentrates)?;
+                self.owners.extend(join.value.seat.map(|seat| (seat.id, owner)));
             }
             Motion::RemoveReplica { replica, concentrates } => {
                 self.replicas.remove(replica, concentrates, roles);

@@ -21,9 +21,9 @@ export const clock = ms => new Date(ms % 86_400_000).toISOString().slice(11, 19)
 export const moment = ms => `${day(ms, "short")} ${clock(ms)}`;
 
 /** The vote on a deployment or a recovery, the organization of a client, or else its key. A name that the genesis does not prove says so in its tooltip. */
-export function author({ client, organization, mark, proposal, recovered }) {
+export function author({ client, client_name, organization, mark, proposal, recovered }) {
   const name = proposal ? `${recovered ? "Recovered by" : "The vote on"} proposal ${hash(proposal)}` : organization ?? `Client ${hash(client)}`;
-  return h("bdi", { title: mark && mark !== "proven" ? `${name} (${mark})` : name }, name);
+  return h("bdi", { title: mark && mark !== "proven" ? `${name} (${mark})` : name }, name, client_name && !proposal && [" (", foreign(client_name), ")"]);
 }
 
 /** A line for each replica that the console caught omitting or inventing something. */

@@ -5,6 +5,7 @@ mod applications;
 mod budgets;
 mod clients;
 mod leases;
+mod newcomers;
 mod owners;
 mod proposals;
 mod replicas;

@@ -1,0 +1,35 @@
+//! Reads the names that organizations have given their clients.
+
+use conclave_consensus::common::types::ClientId;
+use conclave_consensus::common::version::ClusterVersion;
+use conclave_consensus::execution::governance::{CLIENTS_PER_PAGE, Operation, Reply};
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::client::Client;
+use crate::error::ClientError;
+use crate::governing::GovernError;
+
+impl Client {
+    /// The present names of those of these clients that have one. Call it after another request, from which this client
+    /// has learned the cluster's version: there are no names before version 3.
+    pub(crate) async fn names(
+        &self,
+        clients: BTreeSet<ClientId>,
+    ) -> Result<BTreeMap<ClientId, String>, GovernError> {
+        let mut all = BTreeMap::new();
+        if self.cluster_version() < ClusterVersion::THIRD {
+            return Ok(all);
+        }
+        for page in Vec::from_iter(clients).chunks(CLIENTS_PER_PAGE) {
+            let Reply::Names(names) =
+                self.inquire(&Operation::ListNames(page.to_vec())).await?.reply
+            else {
+                return Err(
+                    ClientError::unreadable("a result that does not match the request").into()
+                );
+            };
+            all.extend(names);
+        }
+        Ok(all)
+    }
+}

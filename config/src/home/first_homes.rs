@@ -1,0 +1,137 @@
+//! The homes of an organization's owner and first client. Their keys are made before the genesis, which is assembled from
+//! them. Until then each directory has only `key` and `client.join`.
+
+use super::client_config::{self, ClientConfig};
+use super::client_home::{JOIN_FILE_NAME, write_client};
+use super::file_names;
+use super::members_file::MembersFile;
+use crate::error::ConfigError;
+use crate::files::{HomePaths, create_private_directory, write_file};
+use crate::genesis::assemble::Founding;
+use crate::genesis::founders::check_prefix;
+use crate::genesis::join_file::{self, invalid};
+use crate::genesis::text::render;
+use conclave_consensus::common::join::Join;
+use conclave_consensus::common::membership::Genesis;
+use conclave_consensus::execution::governance::FirstKeys;
+use conclave_crypto::SecretKey;
+use std::path::Path;
+
+/// Adds an owner, a client and a prefix to a replica's join file, in place of any that it has. A home keeps its key, or
+/// gets a new one. Returns the replica's statement with the keys.
+///
+/// # Errors
+/// When the file is not a replica's, the prefix is not valid, or a home is somebody else's.
+pub fn complete_join_file(
+    file: &Path,
+    prefix: &str,
+    homes: [&Path; 2],
+) -> Result<(Join, FirstKeys), ConfigError> {
+    let (replica, _) = join_file::load_with_keys(file)?;
+    let name = &replica.value.organization;
+    if replica.value.seat.is_none() {
+        return Err(invalid(
+            file,
+            "this join file has no addresses; expected that of your replica",
+        ));
+    }
+    if file.ends_with(file_names::REPLICA_JOIN) && file.with_file_name(file_names::NODE).exists() {
+        return Err(invalid(
+            file,
+            "the replica needs this file as it is; complete a copy, on another machine",
+        ));
+    }
+    check_prefix(prefix, usize::MAX).map_err(ConfigError::Option)?;
+    homes.iter().try_for_each(|home| require_organization(home, name))?;
+    let (owner, client) = (key_of(homes[0])?, key_of(homes[1])?);
+    if owner.public() == client.public()
+        || [owner.public(), client.public()].contains(&replica.value.key)
+    {
+        return Err(ConfigError::Option(
+            "the replica, the owner and the client each need a key of their own".to_owned(),
+        ));
+    }
+    let keys = FirstKeys {
+        owner: Join::sign_for_owner(&owner, name),
+        client: Join::sign(&client, name, None),
+        prefix: prefix.to_owned(),
+    };
+    let signature = client.sign(&join_file::terms(&replica, &keys));
+    for (home, join) in homes.iter().zip([&keys.owner, &keys.client]) {
+        join_file::save(home.join(JOIN_FILE_NAME), join)?;
+    }
+    write_file(file, &join_file::render_complete(&replica, &keys, signature))?;
+    Ok((replica.value, keys))
+}
+
+/// Checks that the founders' files have the key of this home.
+///
+/// # Errors
+/// When they do not, or as [`require_cluster`].
+pub fn require_founder(home: &Path, founding: &Founding) -> Result<(), ConfigError> {
+    let file = home.join(JOIN_FILE_NAME);
+    if !file.exists() {
+        return Err(invalid(
+            home,
+            "there is no owner or client here; `conclave join-file` makes both",
+        ));
+    }
+    let own = join_file::load_owner(file)?;
+    if !founding.keys.values().any(|keys| keys.owner == own || keys.client == own) {
+        let name = &own.value.organization;
+        return Err(invalid(
+            home,
+            format!(
+                "none of the join files has this key of {name}; use the file that `conclave join-file` completed on this machine"
+            ),
+        ));
+    }
+    require_cluster(home, &founding.genesis)
+}
+
+/// Checks that a directory is not a home in another cluster.
+///
+/// # Errors
+/// When it is.
+pub fn require_cluster(home: &Path, genesis: &Genesis) -> Result<(), ConfigError> {
+    let path = home.join(client_config::FILE_NAME);
+    if !path.exists() || ClientConfig::load(home)?.cluster == Some(genesis.cluster()) {
+        return Ok(());
+    }
+    Err(ConfigError::Exists {
+        path,
+        what: "belongs to a cluster with another fingerprint",
+        advice: "if that cluster never ran, remove this file",
+    })
+}
+
+/// Turns a directory with a key into a home, unless it is one.
+///
+/// # Errors
+/// When something cannot be written.
+pub fn finish(home: &Path, genesis: &Genesis, members: &MembersFile) -> Result<(), ConfigError> {
+    if home.join(client_config::FILE_NAME).exists() {
+        return Ok(());
+    }
+    let place = HomePaths { genesis: "genesis.toml".to_owned(), key: "key".to_owned() };
+    write_file(&home.join(&place.genesis), &render(genesis))?;
+    members.store(home, genesis)?;
+    write_client(home, genesis.cluster(), &place)
+}
+
+fn require_organization(home: &Path, name: &str) -> Result<(), ConfigError> {
+    let file = home.join(JOIN_FILE_NAME);
+    let known = file.exists().then(|| join_file::load_owner(file)).transpose()?;
+    known.map(|it| it.value.organization).filter(|known| known != name).map_or(Ok(()), |known| {
+        Err(invalid(home, format!("this key is of {known}, and the join file is of {name}; each organization completes its own file")))
+    })
+}
+
+fn key_of(home: &Path) -> Result<SecretKey, ConfigError> {
+    let file = home.join("key");
+    if !file.exists() {
+        create_private_directory(home)?;
+        SecretKey::generate().write_pem(&file)?;
+    }
+    Ok(SecretKey::read_pem(file)?)
+}
