@@ -1,9 +1,10 @@
 //! The first month of a cluster that was set up by the tutorial: the manual's procedures one after the other, with the
-//! mistakes that people make in them. Its clients are not in the genesis, and none of them may write all keys.
+//! mistakes that people make in them. None of its clients may write all keys.
 
+use super::machines::Machines;
 use super::page;
 use super::shell::Shell;
-use super::tutorial::{Founded, follow};
+use super::tutorial::{adapted, between, follow};
 use conclave_config::Protocol;
 use conclave_tests::wait;
 
@@ -49,20 +50,18 @@ fn live_through(protocol: Protocol) {
 
 struct Month {
     protocol: Protocol,
-    cluster: Founded,
+    cluster: Machines,
 }
 
 impl Month {
     fn found(protocol: Protocol, name: &str) -> Self {
-        let options = format!("--name {name} --protocol {protocol}");
-        let mut page = page("start/tutorial.md").replace("--name trade-ledger", &options);
-        if protocol == Protocol::Raft {
-            let at = |words| page.find(words).expect("a part of the tutorial");
-            page.replace_range(at("Anybody who has the genesis")..at("## 7."), "");
-            page = page.replace(" --receipt exchange/receipt.json", "");
-            page = page.replace("conclave-node init ", "conclave-node init --new-cluster ");
+        let mut page = page("start/tutorial.md");
+        // One cluster is founded the earlier way, so its clients are not in the genesis.
+        if protocol == Protocol::Tendermint {
+            page =
+                page.replace(between(&page, "## 2.", "## 5."), include_str!("separate_files.md"));
         }
-        Self { protocol, cluster: follow(&page) }
+        Self { protocol, cluster: follow(&adapted(&page, protocol, name)) }
     }
 
     fn work(&mut self) {

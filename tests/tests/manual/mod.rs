@@ -6,6 +6,7 @@ mod configuration;
 mod coordination;
 mod first_month;
 mod links;
+mod machines;
 mod members;
 mod security;
 mod shell;

@@ -1,93 +1,102 @@
-//! Runs the commands of `docs/start/tutorial.md`, with a directory for each machine and a loopback address for each server.
-//!
-//! The first line of an `sh` block says where it runs. A `text` block is the output of the block before it.
+//! Runs the commands of `docs/start/tutorial.md`, and makes the mistakes that founders make.
 
-use super::shell::{Running, Shell, blocks, matches};
-use super::{page, rows};
-use conclave_tests::hosts::Network;
-use std::fs;
-use std::path::Path;
-use tempfile::TempDir;
+use super::machines::Machines;
+use super::page;
+use super::shell::blocks;
+use conclave_config::Protocol;
 
-/// A server or workstation of one organization.
-struct Machine {
-    /// The first lines of the blocks that run here.
-    labels: [String; 2],
-    shell: Shell,
+/// The page for another protocol and name.
+pub(super) fn adapted(page: &str, protocol: Protocol, name: &str) -> String {
+    let mut page =
+        page.replace("--name trade-ledger", &format!("--name {name} --protocol {protocol}"));
+    if protocol == Protocol::Raft {
+        page = page.replace(between(&page, "Anybody who has the genesis", "## 6."), "");
+        page = page.replace(" --receipt exchange/receipt.json", "");
+        page = page.replace("conclave-node init ", "conclave-node init --new-cluster ");
+    }
+    page
 }
 
-/// The cluster at the end of the tutorial.
-pub(super) struct Founded {
-    pub(super) nodes: Vec<Running>,
-    pub(super) servers: Vec<Shell>,
-    pub(super) workstations: Vec<Shell>,
-    pub(super) root: TempDir,
-    pub(super) network: Network,
+/// Follows this text of the page, up to the step that needs the Debian package and systemd.
+pub(super) fn follow(page: &str) -> Machines {
+    let mut machines = Machines::empty();
+    machines.follow(between(page, "", "## 7."));
+    assert_eq!(machines.nodes.len(), 4);
+    assert!(machines.nodes.iter_mut().all(|node| node.ended().is_none()), "a node has ended");
+    machines
+}
+
+/// The text from `first` up to `end`.
+pub(super) fn between<'a>(page: &'a str, first: &str, end: &str) -> &'a str {
+    let rest = &page[page.find(first).expect(first)..];
+    &rest[..rest.find(end).expect(end)]
+}
+
+/// The number of commands in the blocks whose first line has this word.
+pub(super) fn commands(text: &str, word: &str) -> usize {
+    let own = blocks(text)
+        .filter(|(language, it)| *language == "sh" && between(it, "", "\n").contains(word));
+    own.flat_map(|(_, it)| it.lines().skip(1)).filter(|line| !line.starts_with(' ')).count()
 }
 
 #[test]
-fn the_tutorial_leads_from_empty_machines_to_a_verified_receipt() {
-    let founded = follow(&page("start/tutorial.md"));
-    assert!(founded.root.path().join("exchange/receipt.json").is_file());
+fn the_tutorial_takes_six_commands_one_file_and_no_vote() {
+    let page = page("start/tutorial.md");
+    assert_eq!(commands(between(&page, "", "Carrier can read it"), "On"), 6);
+    let machines = follow(&page);
+    assert!(machines.warnings.is_empty(), "{:?}", machines.warnings);
+    let sent = machines.servers[0].run("test ! -e replica/owner; LC_ALL=C ls exchange").stdout;
+    assert_eq!(sent, "Carrier.join\nCustoms.join\nHarbor.join\nInsurer.join\nreceipt.json\n");
 }
 
-/// Runs the commands of this text of the page.
-pub(super) fn follow(page: &str) -> Founded {
-    let (root, network) = (tempfile::tempdir().expect("a directory"), Network::take());
-    let machines = machines(page, root.path(), &network);
-    let (mut nodes, mut outputs, mut not_run) = (Vec::new(), Vec::<String>::new(), Vec::new());
-    for (language, text) in blocks(page) {
-        if language == "text" {
-            assert!(!outputs.is_empty(), "no command printed:\n{text}");
-            for output in &outputs {
-                assert!(matches(text, output), "the page shows:\n{text}\nprinted was:\n{output}");
-            }
-            continue;
-        }
-        let (label, script) = text.split_once('\n').expect("a label and commands");
-        let here = |machine: &&Machine| machine.labels.iter().any(|own| own == label);
-        if !machines.iter().any(|machine| here(&machine)) {
-            not_run.push(label);
-        }
-        outputs.clear();
-        for machine in machines.iter().filter(here) {
-            if script.starts_with("conclave-node start") {
-                nodes.push(machine.shell.start(script));
-            } else {
-                let outcome = machine.shell.run(script);
-                assert!(!outcome.stderr.contains("warning"), "{script}: {}", outcome.stderr);
-                outputs.push(outcome.stdout);
-            }
-        }
+#[test]
+fn join_files_that_do_not_fit_are_refused_and_nothing_changes() {
+    let (page, mut machines) = (page("start/tutorial.md"), Machines::empty());
+    machines.follow(between(&page, "", "## 3."));
+    let (server, workstation) = (&machines.servers[0], &machines.workstations[0]);
+    let init = "conclave-node init --founders exchange/*.join --name t --home replica";
+    let assemble = "conclave genesis assemble exchange/*.join --name t --homes owner,client";
+    let functions = r#"begin() { conclave-node join-file --make-key --key k --organization $1 --id 4 --host $2 >exchange/X.join; }
+        complete() { rm -rf o c; conclave join-file exchange/$1.join --prefix "$2" --owner-home o --client-home c; }"#;
+    let spoil = |script: &str| machines.workstations[1].run(&format!("{functions}\n{script}"));
+    spoil("cp -rL exchange good");
+    let mend = "rm exchange/*; cp good/* exchange";
+    for (mistake, cause) in [
+        ("complete Carrier Harbor/ships/", "overlaps"),
+        ("complete Carrier ''", "overlaps"),
+        ("begin Bank $HOST; complete X Bank/", ":27100 is also in exchange/Carrier.join"),
+        ("begin Bank ::1", "has no owner, prefix and client"),
+        ("begin Carrier ::1; complete X Carrier/", "gives Carrier another owner"),
+        ("sed -i s,Carrier/,Other/, exchange/Carrier.join", "as its key signed it"),
+        // Each part has a true signature, but the owner is somebody else's choice.
+        (
+            r"complete Harbor Harbor/; sed -i '/^.client/,$d' exchange/Harbor.join; sed -n '/^.client/,$p' good/Harbor.join >>exchange/Harbor.join",
+            "as its key signed it",
+        ),
+        (
+            "rm exchange/Harbor.join; begin Harbor ::1; complete X Harbor/",
+            "none of the join files has this key",
+        ),
+    ] {
+        spoil(mistake);
+        server.attempt(init).exits(3).says(&[cause]);
+        workstation.attempt(assemble).exits(3).says(&[cause]);
+        spoil(mend);
     }
-    // This step needs the Debian package and systemd.
-    assert_eq!(not_run, ["# As root"]);
-    assert_eq!(nodes.len(), 4);
-    for node in &mut nodes {
-        assert_eq!(node.ended(), None, "a node has ended");
-    }
-    let (servers, workstations) =
-        machines.into_iter().partition(|it| it.labels[0].ends_with("server"));
-    let shells = |machines: Vec<Machine>| machines.into_iter().map(|it| it.shell).collect();
-    Founded { nodes, servers: shells(servers), workstations: shells(workstations), root, network }
-}
-
-/// Two empty machines for each organization in the page's first table. They share only the directory `exchange`.
-fn machines(page: &str, root: &Path, network: &Network) -> Vec<Machine> {
-    let exchange = root.join("exchange");
-    fs::create_dir(&exchange).expect("a directory");
-    let mut machines = Vec::new();
-    for (index, row) in rows(page).iter().enumerate() {
-        let (organization, id, host) = (row[0], row[1], network.host(index));
-        for kind in ["server", "workstation"] {
-            let directory = root.join(format!("{organization}-{kind}"));
-            fs::create_dir(&directory).expect("a directory");
-            std::os::unix::fs::symlink(&exchange, directory.join("exchange")).expect("a link");
-            machines.push(Machine {
-                labels: [format!("# On each {kind}"), format!("# On {organization}'s {kind}")],
-                shell: Shell::new(directory, &format!("ORG={organization} ID={id} HOST={host}")),
-            });
-        }
-    }
-    machines
+    workstation
+        .attempt("conclave join-file exchange/Carrier.join --prefix a/")
+        .exits(3)
+        .says(&["its own file"]);
+    server.run("test $(ls replica) = key");
+    workstation.run("test ! -e genesis.toml; test ! -e owner/client.toml; conclave join-file exchange/Harbor.join --prefix Harbor/");
+    spoil("diff -r good exchange/");
+    assert_eq!(
+        server.run(init).stdout.lines().last(),
+        workstation.run(assemble).stdout.lines().last()
+    );
+    server.attempt(init).exits(3).says(&["has been made"]);
+    workstation
+        .attempt(&format!("{assemble} --protocol raft"))
+        .exits(3)
+        .says(&["another fingerprint"]);
 }

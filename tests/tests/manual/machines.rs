@@ -1,0 +1,89 @@
+//! The machines of the tutorial, with a directory for each and a loopback address for each server.
+//!
+//! The first line of an `sh` block says where it runs. A `text` block is the output of the block before it.
+
+use super::shell::{Running, Shell, blocks, matches};
+use super::{page, rows};
+use conclave_tests::hosts::Network;
+use std::fs;
+use tempfile::TempDir;
+
+/// The organization of the last two machines, which is no founder.
+const NEWCOMER: &str = "Bank";
+
+/// Two machines for each founder and for a newcomer. They share only the directory `exchange`.
+pub(super) struct Machines {
+    pub(super) nodes: Vec<Running>,
+    pub(super) servers: Vec<Shell>,
+    pub(super) workstations: Vec<Shell>,
+    /// The output of the blocks that warned of something.
+    pub(super) warnings: Vec<String>,
+    organizations: Vec<String>,
+    pub(super) root: TempDir,
+    pub(super) network: Network,
+}
+
+impl Machines {
+    pub(super) fn empty() -> Self {
+        let (root, network) = (tempfile::tempdir().expect("a directory"), Network::take());
+        let exchange = root.path().join("exchange");
+        fs::create_dir(&exchange).expect("a directory");
+        let page = page("start/tutorial.md");
+        let mut rows = rows(&page);
+        rows.push(vec![NEWCOMER, "4"]);
+        let [servers, workstations] = ["server", "workstation"].map(|kind| {
+            Vec::from_iter(rows.iter().enumerate().map(|(index, row)| {
+                let (organization, id, host) = (row[0], row[1], network.host(index));
+                let directory = root.path().join(format!("{organization}-{kind}"));
+                fs::create_dir(&directory).expect("a directory");
+                std::os::unix::fs::symlink(&exchange, directory.join("exchange")).expect("a link");
+                Shell::new(directory, &format!("ORG={organization} ID={id} HOST={host}"))
+            }))
+        });
+        let organizations = rows.iter().map(|row| row[0].to_owned()).collect();
+        Self {
+            nodes: Vec::new(),
+            servers,
+            workstations,
+            warnings: Vec::new(),
+            organizations,
+            root,
+            network,
+        }
+    }
+
+    /// Runs the blocks of this text. A block's last command may start a node.
+    pub(super) fn follow(&mut self, text: &str) {
+        let mut outputs = Vec::<String>::new();
+        for (language, text) in blocks(text) {
+            if language == "text" {
+                assert!(!outputs.is_empty(), "no command printed:\n{text}");
+                for output in &outputs {
+                    assert!(
+                        matches(text, output),
+                        "the page shows:\n{text}\nprinted was:\n{output}"
+                    );
+                }
+                continue;
+            }
+            let (label, script) = text.split_once('\n').expect("a label and commands");
+            let (script, start) =
+                script.split_at(script.find("conclave-node start").unwrap_or(script.len()));
+            let shells = if label.contains("server") { &self.servers } else { &self.workstations };
+            let is_meant = |name: &str| {
+                label.contains(name)
+                    || label.contains(if name == NEWCOMER { "the new" } else { "each" })
+            };
+            outputs.clear();
+            for (shell, _) in
+                shells.iter().zip(&self.organizations).filter(|(_, name)| is_meant(name))
+            {
+                let outcome = shell.run(script);
+                outputs.push(outcome.stdout);
+                self.warnings.extend(Some(outcome.stderr).filter(|it| it.contains("warning")));
+                self.nodes.extend((!start.is_empty()).then(|| shell.start(start)));
+            }
+            assert!(!outputs.is_empty(), "{label} names no machine");
+        }
+    }
+}
