@@ -1,6 +1,6 @@
 //! §5.3, §5.5, §7 and §8. Quotations are the paper's.
 
-use super::lone::{Lone, append, appended, at, heartbeat};
+use super::lone::{Lone, append, appended, at, entry, heartbeat};
 use conclave_consensus::agreement::engine::{Engine, Verifier};
 use conclave_consensus::agreement::raft::message::Message;
 use conclave_consensus::common::message::SignedRequest;
@@ -248,4 +248,15 @@ fn a_replica_that_does_not_lead_or_no_longer_leads_serves_no_read() {
     lone.read(3);
     let lines = lone.hear(2, heartbeat(2, 0));
     assert_eq!(lines[..2], ["no read 2", "no read 3"]);
+}
+
+/// Under load, the leader's log would have moved on again by the time that a timer ends.
+#[test]
+fn a_follower_that_has_fetched_all_from_anybody_tells_its_leader_at_once() {
+    let mut lone = Lone::with_log(3, 1, &[1], 1);
+    lone.hear(1, heartbeat(1, 3));
+    let decided = |index| Message::Decided { index: Sequence(index), entry: entry(1, index) };
+    assert_eq!(lone.hear(2, decided(2)), ["executes 2"]);
+    assert_eq!(lone.hear(2, decided(3)), ["executes 3", "-> r1: FETCH after 3"]);
+    assert_eq!(lone.hear(2, decided(4)), ["executes 4"]);
 }

@@ -213,10 +213,21 @@ impl Raft {
         if self.decided_without_gap() > known {
             // Entries behind a gap are no progress: this follower asks again for those in it.
             self.fetching.moved(bytes, self.now_ms, self.election_timeout_ms());
-            if self.fetching.has_whole_run(self.decided_without_gap()) {
+            let caught_up = self.caught_up_since(known);
+            if caught_up {
+                self.fetching.from = self.leader;
+            }
+            if caught_up || self.fetching.has_whole_run(self.decided_without_gap()) {
                 self.fetch_more();
             }
         }
+    }
+
+    /// Whether the entries above `known` have brought this replica as far as its leader is known to be. It has to say so
+    /// at once: under load, the leader's log moves on while it waits for the rest of a short run.
+    fn caught_up_since(&self, known: Sequence) -> bool {
+        let taken = known.next()..=self.decided_without_gap();
+        self.leader.is_some() && taken.contains(&self.following.leader_executed())
     }
 
     fn take_decided(&mut self, from: ReplicaId, index: Sequence, entry: Entry) {
