@@ -242,7 +242,7 @@ impl Model {
             Some(Motion::Suspend { suspended, .. }) => {
                 (self.is_suspended, self.has_news) = (suspended, true);
             }
-            Some(Motion::AddReplica { join, .. }) => {
+            Some(Motion::AddReplica { join, .. } | Motion::AddOrganization { join, .. }) => {
                 self.organizations.insert(join.value.organization);
             }
             Some(Motion::SetOrganization { name, .. }) => _ = self.organizations.insert(name),

@@ -9,7 +9,7 @@ use crate::keys;
 use conclave_consensus::common::join::{Join, Seat};
 use conclave_consensus::common::membership::Role;
 use conclave_consensus::common::types::{ClientId, ReplicaId};
-use conclave_consensus::execution::governance::{Motion, Operation, Seating};
+use conclave_consensus::execution::governance::{FirstKeys, Motion, Operation, Seating};
 use conclave_consensus::execution::kv::Transaction;
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::signature::Signed;
@@ -198,11 +198,20 @@ impl Operators {
             let now = scene.fabric.now;
             scene.fabric.trace.line(now, format_args!("r{id} will lie: {attacks:?}"));
         }
+        let is_complete = organization.is_none()
+            && scene.chronicle().has_newest_version()
+            && self.random.chance(300);
         let organization = organization.unwrap_or_else(|| keys::organization(id));
         let owner = Join::sign(&keys::owner(id), &organization, None);
-        scene.nodes[usize::from(id)].home.owner = Some((1, owner));
+        scene.nodes[usize::from(id)].home.owner = (!is_complete).then(|| (1, owner.clone()));
         let join = join_replica(id, &keys::replica(id), &organization);
-        let mut steps = decide(Motion::AddReplica { join, seating, concentrates: false });
+        let mut steps = decide(if is_complete {
+            let client = Join::sign(&self.new_key(), &organization, None);
+            let keys = Box::new(FirstKeys { owner, client, prefix: format!("{organization}/") });
+            Motion::AddOrganization { join, seating, concentrates: false, keys }
+        } else {
+            Motion::AddReplica { join, seating, concentrates: false }
+        });
         // Some operators start their replica before it is admitted.
         steps.insert(if self.random.chance(250) { 1 } else { 2 }, Step::Start(id));
         steps.extend([Step::Ready(id), Step::Settle]);

@@ -653,7 +653,14 @@ impl<E: Simulated> World<E> {
         let (now, timeout) = (self.fabric.now, self.timeout());
         match self.stability {
             Stability::Never => self.done = true,
-            Stability::Later => self.stability = Stability::Settling(now.max(self.settles_from)),
+            Stability::Later => {
+                self.stability = Stability::Settling(now.max(self.settles_from));
+                // A replica's turns are skipped until it has voted again, for which it needs a block.
+                if E::PROTOCOL.rotates() {
+                    self.content_at = None;
+                    self.ask_for(AFTER_HEALING);
+                }
+            }
             Stability::Settling(from) if now > from + 2 * timeout => {
                 self.stability = Stability::Since(now);
                 self.content_at = None;
