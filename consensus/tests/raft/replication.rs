@@ -257,6 +257,6 @@ fn a_follower_that_has_fetched_all_from_anybody_tells_its_leader_at_once() {
     lone.hear(1, heartbeat(1, 3));
     let decided = |index| Message::Decided { index: Sequence(index), entry: entry(1, index) };
     assert_eq!(lone.hear(2, decided(2)), ["executes 2"]);
-    assert_eq!(lone.hear(2, decided(3)), ["executes 3", "-> r1: FETCH after 3"]);
+    assert_eq!(lone.hear(2, decided(3)), ["-> r1: FETCH after 3", "executes 3"]);
     assert_eq!(lone.hear(2, decided(4)), ["executes 4"]);
 }
