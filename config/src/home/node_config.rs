@@ -24,6 +24,8 @@
 //! write_buffer_mb = 96
 //! ```
 
+mod environment;
+
 use crate::error::ConfigError;
 use crate::genesis;
 use crate::genesis::join_file;
@@ -122,14 +124,15 @@ impl NodeConfig {
     /// Default of the log filter.
     pub const LOG_FILTER: &'static str = "info";
 
-    /// Reads `node.toml` of a home.
+    /// Reads `node.toml` of a home, and the environment variables that override it.
     ///
     /// # Errors
     /// When the file cannot be read or its content is invalid.
     pub fn load(home: impl AsRef<Path>) -> Result<Self, ConfigError> {
         let (home, other) = (home.as_ref(), file_names::CLIENT);
         let text = document::read_in_home(home, FILE_NAME, "replica", other)?;
-        Self::parse(&home.join(FILE_NAME), &text)
+        Self::parse(&home.join(FILE_NAME), &text)?
+            .with_variables(home, |name| std::env::var_os(name))
     }
 
     /// Checks the text of a node's file. Messages call the file `path`, and relative paths start from its directory.

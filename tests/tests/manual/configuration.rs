@@ -40,6 +40,32 @@ fn the_page_describes_every_key_of_a_node() {
 }
 
 #[test]
+fn every_key_of_a_node_has_a_variable_with_the_same_effect() {
+    let least = Values::from([("replica".to_owned(), "0".to_owned())]);
+    let parse =
+        |values: &Values| NodeConfig::parse(Path::new("home/node.toml"), &toml(values)).unwrap();
+    let page = page("reference/configuration.md");
+    let (_, text) = sections(&page).find(|(heading, _)| *heading == "node.toml").unwrap();
+    for row in rows(text) {
+        let key = row[0].trim_matches('`');
+        let quoted = |text: &str| (text.to_owned(), format!("'{text}'"));
+        let (variable, in_file) = match key {
+            "addresses" => ("1=a:1, 2=b:2".to_owned(), "{ 1 = 'a:1', 2 = 'b:2' }".to_owned()),
+            "cluster" => quoted(&"1".repeat(64)),
+            _ if key.ends_with("address") => quoted("[::1]:7"),
+            _ if row[1].contains(" to ") => ("77".to_owned(), "77".to_owned()),
+            _ => quoted("json"),
+        };
+        let name = format!("CONCLAVE_NODE_{}", key.replace('.', "_").to_uppercase());
+        let environment = |asked: &str| Some(if asked == name { &variable } else { "" }.into());
+        let mut values = least.clone();
+        values.insert(key.to_owned(), in_file);
+        let overridden = parse(&least).with_variables(Path::new("home"), environment).unwrap();
+        assert_eq!(overridden, parse(&values), "{name}");
+    }
+}
+
+#[test]
 fn the_page_describes_every_key_of_a_client() {
     check("client.toml", &[], ClientConfig::parse);
 }

@@ -1,0 +1,73 @@
+//! The environment variables that override `node.toml`: `log.filter` is `CONCLAVE_NODE_LOG_FILTER`.
+//!
+//! Each value is turned into a line of TOML for the file's parser, so both accept the same values.
+
+use super::{FILE_NAME, NodeConfig};
+use crate::error::ConfigError;
+use crate::genesis::text::quoted;
+use std::ffi::OsString;
+use std::path::Path;
+
+/// A key of the file, the conversion of a variable to its TOML, and the assignment of its field.
+type Setting = (&'static str, fn(&str) -> String, fn(&mut NodeConfig, NodeConfig));
+
+const SETTINGS: [Setting; 15] = [
+    ("replica", number, |to, from| to.replica = from.replica),
+    ("genesis", quoted, |to, from| to.genesis = from.genesis),
+    ("cluster", quoted, |to, from| to.cluster = from.cluster),
+    ("key", quoted, |to, from| to.key = from.key),
+    ("data", quoted, |to, from| to.data = from.data),
+    ("listen_address", quoted, |to, from| to.listen_address = from.listen_address),
+    ("client_listen_address", quoted, |to, from| {
+        to.client_listen_address = from.client_listen_address;
+    }),
+    ("http_address", quoted, |to, from| to.http_address = from.http_address),
+    ("keep_hours", number, |to, from| to.keep = from.keep),
+    ("snapshot_after_mb", number, |to, from| to.snapshot_after_mb = from.snapshot_after_mb),
+    ("addresses", table, |to, from| to.addresses = from.addresses),
+    ("log.format", quoted, |to, from| to.log_format = from.log_format),
+    ("log.filter", quoted, |to, from| to.log_filter = from.log_filter),
+    ("memory.block_cache_mb", number, |to, from| to.block_cache_mb = from.block_cache_mb),
+    ("memory.write_buffer_mb", number, |to, from| to.write_buffer_mb = from.write_buffer_mb),
+];
+
+impl NodeConfig {
+    /// Overrides each setting for which `variable` returns a value that is not empty. Relative paths start from `home`.
+    ///
+    /// # Errors
+    /// When a value is invalid.
+    pub fn with_variables(
+        mut self,
+        home: &Path,
+        variable: impl Fn(&str) -> Option<OsString>,
+    ) -> Result<Self, ConfigError> {
+        for (key, to_toml, assign) in SETTINGS {
+            let name = format!("CONCLAVE_NODE_{}", key.replace('.', "_").to_uppercase());
+            let Some(value) = variable(&name).filter(|value| !value.is_empty()) else { continue };
+            let invalid = |message: &str| ConfigError::Option(format!("{name}: {message}"));
+            let value = value.to_str().ok_or_else(|| invalid("the value is not UTF-8 text"))?;
+            let required = if key == "replica" { "" } else { "replica = 0\n" };
+            let text = format!("{required}{key} = {}", to_toml(value.trim()));
+            match Self::parse(&home.join(FILE_NAME), &text) {
+                Err(ConfigError::Invalid { message, .. }) => return Err(invalid(&message)),
+                parsed => assign(&mut self, parsed?),
+            }
+        }
+        Ok(self)
+    }
+}
+
+/// Anything but a number becomes a text, so that the parser says which numbers it expects.
+fn number(value: &str) -> String {
+    let number = value.parse::<f64>().ok().filter(|number| number.is_finite());
+    number.map_or_else(|| quoted(value), |number| number.to_string())
+}
+
+/// Converts `2=host:port,3=host:port`.
+fn table(value: &str) -> String {
+    let entries = value.split_terminator(',').map(|entry| {
+        let (id, address) = entry.split_once('=').unwrap_or((entry, ""));
+        format!("{} = {}", quoted(id.trim()), quoted(address.trim()))
+    });
+    format!("{{ {} }}", entries.collect::<Vec<_>>().join(", "))
+}
