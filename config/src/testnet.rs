@@ -10,6 +10,8 @@
 //! Every key of the cluster is made here, on one machine, which is the opposite of what real organizations do: there,
 //! each makes its own key, all assemble one genesis from their join files, and each runs [`init`](crate::home::init).
 
+pub mod volumes;
+
 pub use crate::genesis::warnings::overweight;
 
 use crate::error::ConfigError;

@@ -3,8 +3,8 @@
 //! Clap parses the arguments, each command interprets them and runs, and `main` turns the result into the exit code.
 
 use crate::commands::{
-    CommandError, check_genesis, consent, init, join_file, keygen, ledger, recover, snapshot,
-    testnet, transfer_leadership,
+    CommandError, check_genesis, consent, init, join_file, keygen, ledger, prepare, probe, recover,
+    snapshot, testnet, transfer_leadership,
 };
 use crate::log::{self, LineFormat};
 use crate::server::{
@@ -50,6 +50,10 @@ enum Command {
     Init(init::InitArgs),
     /// Run the replica of a home.
     Start(StartArgs),
+    /// Check or make a replica's home on the volume of a container.
+    Prepare(prepare::PrepareArgs),
+    /// Exit with 0 if a replica or gateway is ready, and otherwise with 1.
+    Probe(probe::ProbeArgs),
     /// Make a private key.
     Keygen(keygen::KeygenArgs),
     /// Print the public half of a private key.
@@ -91,6 +95,8 @@ struct StartArgs {
     /// Run this program's applications even if the owners voted on other sources; for an emergency fix.
     #[arg(long)]
     accept_build: bool,
+    #[command(flatten)]
+    source: prepare::SourceArgs,
 }
 
 #[derive(Clone, Copy, clap::ValueEnum)]
@@ -142,6 +148,8 @@ fn run(command: Command) -> Result<ExitCode, CommandError> {
         Command::Testnet(args) => testnet::run(args).map(|()| ExitCode::Ok),
         Command::CheckGenesis(args) => check_genesis::run(args).map(|()| ExitCode::Ok),
         Command::Init(args) => init::run(args).map(|()| ExitCode::Ok),
+        Command::Prepare(args) => prepare::run(args).map(|()| ExitCode::Ok),
+        Command::Probe(args) => probe::run(args).map(|()| ExitCode::Ok),
         Command::Keygen(args) => keygen::run(args).map(|()| ExitCode::Ok),
         Command::ShowKey(args) => keygen::show(args).map(|()| ExitCode::Ok),
         Command::JoinFile(args) => join_file::run(args).map(|()| ExitCode::Ok),
@@ -172,6 +180,9 @@ fn start(args: StartArgs) -> Result<(), CommandError> {
         log::report_failures_as_json();
         // That has replaced the panic hook.
         machine::log_panics_of_applications();
+    }
+    if let Some(source) = args.source.load()? {
+        source.prepare(&args.home)?;
     }
     let home = NodeHome::load(&args.home)?;
     let _log = log_to_stderr(args.log_format, &home)?;
@@ -265,8 +276,11 @@ fn log_to_stderr(asked: Option<Format>, home: &NodeHome) -> Result<WorkerGuard, 
     };
     let filter = &home.config.log_filter;
     let filter = tracing_subscriber::EnvFilter::try_new(filter).map_err(|error| {
+        let variable = "CONCLAVE_NODE_LOG_FILTER";
+        let is_set = std::env::var_os(variable).is_some_and(|value| !value.is_empty());
+        let place = if is_set { variable } else { "node.toml" };
         let message =
-            format!("log.filter {filter:?} in node.toml: {error}; the usual one is \"info\"");
+            format!("log.filter {filter:?} in {place}: {error}; the usual one is \"info\"");
         CommandError::new(ExitCode::InvalidInput, message)
     })?;
     // A variable NO_COLOR that is not empty turns colours off (no-color.org).

@@ -54,5 +54,6 @@ mod tokens;
 mod traitors;
 mod vectors;
 mod view;
+mod volumes;
 mod watch;
 mod went_back;

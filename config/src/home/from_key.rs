@@ -2,6 +2,8 @@
 //!
 //! The replica has voted before, so the home gets no new journal. Nor does it get a new owner: the cluster knows one.
 
+pub mod source;
+
 use super::consent_file::ConsentFile;
 use super::members_file::MembersFile;
 use super::owner_file::OwnerFile;
@@ -31,7 +33,9 @@ pub fn restore(
         None => MembersFile::of_home(home, &genesis)?,
     };
     let key = SecretKey::read_pem(&options.key)?;
-    let member = entry_of(key.public(), &genesis, &members).map_err(|message| {
+    let advice = "give --members a new file from `conclave members --save`, or for the key of an owner or client use \
+                  `conclave init --key`";
+    let member = entry_of(key.public(), &genesis, &members, advice).map_err(|message| {
         ConfigError::Invalid { path: options.key.clone(), line: None, message }
     })?;
     require_restorable(home, &member, genesis.protocol.parse()?)?;
@@ -57,8 +61,13 @@ pub fn restore(
     replace_file(&home.join(node_config::FILE_NAME), &text).map(|()| member)
 }
 
-/// The present entry with this key, or why there is none.
-fn entry_of(key: PublicKey, genesis: &Genesis, members: &MembersFile) -> Result<Member, String> {
+/// The present entry with this key, or why there is none. `advice` is for a key that no replica has had.
+fn entry_of(
+    key: PublicKey,
+    genesis: &Genesis,
+    members: &MembersFile,
+    advice: &str,
+) -> Result<Member, String> {
     let present = members.replicas(genesis);
     if let Some(member) = present.iter().find(|member| member.key == key) {
         return Ok(member.clone());
@@ -66,10 +75,7 @@ fn entry_of(key: PublicKey, genesis: &Genesis, members: &MembersFile) -> Result<
     let later = members.links.iter().flat_map(|link| &link.members);
     let former = genesis.membership.members.iter().chain(later).find(|member| member.key == key);
     let Some(Member { id, .. }) = former else {
-        return Err(format!(
-            "no replica is known to have the key {key}; give --members a new file from `conclave members --save`, or \
-             for the key of an owner or client use `conclave init --key`"
-        ));
+        return Err(format!("no replica is known to have the key {key}; {advice}"));
     };
     Err(match present.iter().find(|member| member.id == *id) {
         Some(member) => format!(

@@ -11,6 +11,8 @@ pub mod join_file;
 pub mod keygen;
 pub mod ledger;
 mod own_replica;
+pub mod prepare;
+pub mod probe;
 pub mod recover;
 pub mod snapshot;
 mod snapshot_input;
@@ -123,6 +125,19 @@ fn create_journal(replica: &NewReplica<'_>) -> Result<(), CommandError> {
     let resources = SharedResources::default();
     Journal::create(&path, &replica.cluster, &resources, layout, 0, replica.records)?;
     Ok(())
+}
+
+/// Refuses the variables that would make several homes look like one, for a command that compares them.
+fn require_distinct_homes() -> Result<(), CommandError> {
+    let is_set = |name: &&str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
+    ["CONCLAVE_NODE_DATA", "CONCLAVE_NODE_REPLICA"].into_iter().find(is_set).map_or(
+        Ok(()),
+        |name| {
+            let message =
+                format!("{name} would apply to all homes that this command compares; unset it");
+            Err(CommandError::new(ExitCode::InvalidInput, message))
+        },
+    )
 }
 
 /// Parses `--cluster-version`.

@@ -14,7 +14,7 @@ const CONNECT_TIME_MAX: Duration = Duration::from_secs(10);
 /// The most that is read of a response's head, and of a body that is one line of text. Bytes.
 const TEXT_BYTES_MAX: u64 = 64 << 10;
 
-/// The response to an order that the replica accepted.
+/// A response whose head has been read.
 pub(super) struct Response {
     head: String,
     /// The body, which ends with the connection.
@@ -22,6 +22,11 @@ pub(super) struct Response {
 }
 
 impl Response {
+    /// The status code.
+    pub(super) fn code(&self) -> Option<&str> {
+        self.head.split(' ').nth(1)
+    }
+
     /// The value of a header, whose name is given in lower case.
     pub(super) fn header(&self, name: &str) -> Option<&str> {
         self.head.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
@@ -54,7 +59,7 @@ pub(super) fn post(
         let message = format!("cannot reach the replica at {address}: {error}; is it running?");
         CommandError::new(ExitCode::Unreachable, message)
     })?;
-    let refusal = match response.head.split(' ').nth(1) {
+    let refusal = match response.code() {
         Some("200") => return Ok(response),
         Some("404") => {
             "the replica runs an earlier release; start it again with this one".to_owned()
@@ -69,7 +74,8 @@ pub(super) fn status(address: SocketAddr, silence_max: Duration) -> Option<serde
     serde_json::from_str(&exchange(address, "GET", "/status", "", silence_max).ok()?.text()).ok()
 }
 
-fn exchange(
+/// Sends one request, and reads the head of its response.
+pub(super) fn exchange(
     address: SocketAddr,
     method: &str,
     path: &str,

@@ -1,6 +1,7 @@
 //! `conclave-node testnet`: a whole cluster in one directory.
 
 use super::{CommandError, cluster_version, create_journal, warn_of};
+use conclave_config::testnet::volumes::{self, Founded};
 use conclave_config::testnet::{TestnetOptions, testnet_at};
 use conclave_config::{Address, AddressError, Protocol, shell_word};
 use conclave_consensus::common::membership::Limits;
@@ -44,6 +45,9 @@ pub struct TestnetArgs {
     /// The directory to make; absent or empty.
     #[arg(long, value_name = "DIR")]
     out: PathBuf,
+    /// Keep keys, data and clients in separate directories, for the volumes of containers; changes nothing if they hold a cluster.
+    #[arg(long)]
+    volumes: bool,
 }
 
 fn host(text: &str) -> Result<String, &'static str> {
@@ -75,6 +79,9 @@ pub fn run(args: TestnetArgs) -> Result<(), CommandError> {
         .unwrap_or(limits.view_change_timeout_ms.saturating_mul(slowdown(on_one_host)));
     limits.rejoin_interval_ms = args.rejoin_interval_ms.unwrap_or(limits.rejoin_interval_ms);
 
+    if args.volumes {
+        return found_on_volumes(&options, args.cluster_version);
+    }
     let net = testnet_at(&options, args.cluster_version, create_journal)?;
     warn_of(&net.genesis);
     let mut out = std::io::stdout().lock();
@@ -92,6 +99,15 @@ pub fn run(args: TestnetArgs) -> Result<(), CommandError> {
         writeln!(out, "then try: conclave --home {} put greeting hello", shell_word(home))?;
     }
     Ok(())
+}
+
+fn found_on_volumes(options: &TestnetOptions, version: ClusterVersion) -> Result<(), CommandError> {
+    let (genesis, state) = match volumes::found(options, version, create_journal)? {
+        Founded::Now(genesis) => (genesis, "is founded"),
+        Founded::Before(genesis) => (genesis, "exists already, and stays as it is"),
+    };
+    warn_of(&genesis);
+    Ok(writeln!(std::io::stdout(), "{} cluster {} {state}", genesis.protocol, genesis.cluster())?)
 }
 
 /// The factor by which timeouts grow when one host sends and checks all n² votes of this many replicas.

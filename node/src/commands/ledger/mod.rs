@@ -173,6 +173,7 @@ pub fn run_to(args: LedgerArgs, out: &mut impl Write) -> Result<ExitCode, Comman
             rebuild::run(&Home::load(&of.home)?, snapshot.as_deref(), of.output, out)
         }
         LedgerCommand::Diff { of, other } => {
+            super::require_distinct_homes()?;
             diff::run(&Home::load(&of.home)?, &Home::load(&other)?, of.output, out)
         }
     }

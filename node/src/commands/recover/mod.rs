@@ -61,6 +61,9 @@ pub fn run(args: RecoverArgs, out: &mut impl Write) -> Result<(), CommandError> 
         let message = format!("{} exists already; choose another --out", file.display());
         return Err(CommandError::new(ExitCode::InvalidInput, message));
     }
+    if args.homes.len() > 1 {
+        super::require_distinct_homes()?;
+    }
     let homes = load(&args.homes)?;
     let examine = |(path, home)| Survivor::examine(path, home);
     let paths = args.homes.iter().map(PathBuf::as_path);
