@@ -42,15 +42,19 @@ COMPARE ?=
 SUITES ?=
 PROTOCOLS ?= pbft tendermint raft
 
-# With PROGRAMS=DIR, `make conformance` and `make dist` build nothing, and take the programs of that directory.
+# With PROGRAMS=DIR, the targets conformance, dist, image and test-containers compile nothing, and take the programs there.
 PROGRAMS ?=
 
-.PHONY: help build production test test-long conformance demo screenshots bench compare protocols fuzz sim models siege dist tools
+# The name that `make image` gives the image, and the program that builds it; by default docker, or else podman.
+IMAGE ?= localhost/conclave
+ENGINE ?=
+
+.PHONY: help build production test test-long test-containers conformance demo screenshots bench compare protocols fuzz sim models siege dist image tools
 
 ## help: this list
 help:
 	echo "Usage: make TARGET"
-	sed -n 's/^## \([a-z-]*\): \(.*\)/  \1\t\2/p' $(MAKEFILE_LIST) | expand -t 15
+	sed -n 's/^## \([a-z-]*\): \(.*\)/  \1\t\2/p' $(MAKEFILE_LIST) | expand -t 19
 
 ## build: all programs, in target/release
 build:
@@ -77,6 +81,10 @@ test-long:
 	.ci/tools build
 	$(ROCKSDB)
 	.ci/gate long
+
+## test-containers: the image, the Compose file under podman, and the chart against a kube-apiserver
+test-containers: $(if $(PROGRAMS),,build)
+	exec tests/containers/run "$(or $(PROGRAMS),$(BIN))" $(SUITES)
 
 ## conformance: etcd's clients and test suites, Kubernetes, Patroni and schemathesis against the gateway
 conformance: $(if $(PROGRAMS),,build)
@@ -144,6 +152,10 @@ siege:
 dist: $(if $(PROGRAMS),,production)
 	.ci/tools dist
 	node/packaging/dist "$(or $(PROGRAMS),$(PRODUCTION))"
+
+## image: the container image, without a registry (make image PROGRAMS=target/release)
+image: $(if $(PROGRAMS),,production)
+	node/packaging/image "$(or $(PROGRAMS),$(PRODUCTION))" "$(IMAGE)" $(ENGINE)
 
 ## tools: checks for what the build needs, and installs what it may
 tools:

@@ -1,0 +1,68 @@
+{{/* The two names are also the jobs that the alerts expect. */}}
+{{- define "conclave.replicaLabels" -}}
+app.kubernetes.io/name: conclave
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
+{{- define "conclave.gatewayLabels" -}}
+app.kubernetes.io/name: conclave-gateway
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
+{{- define "conclave.pod" -}}
+automountServiceAccountToken: false
+enableServiceLinks: false
+imagePullSecrets: {{ toJson .Values.imagePullSecrets }}
+nodeSelector: {{ toJson .Values.nodeSelector }}
+tolerations: {{ toJson .Values.tolerations }}
+securityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: { type: RuntimeDefault }
+{{- end }}
+
+{{- define "conclave.container" -}}
+image: {{ required "image is missing; give the name of the image in your registry" .Values.image | quote }}
+terminationMessagePolicy: FallbackToLogsOnError
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: { drop: [ALL] }
+{{- end }}
+
+{{- define "conclave.replicaContainer" -}}
+{{ include "conclave.container" . }}
+resources: {{ toJson .Values.resources }}
+env:
+  - { name: CONCLAVE_HOME, value: /var/lib/conclave }
+  - { name: CONCLAVE_SOURCE, value: /etc/conclave }
+  - name: CONCLAVE_CLUSTER_VERSION
+    value: {{ .Values.clusterVersion | default "" | required "clusterVersion is missing; give the one that `conclave status` shows, or 3 for a new cluster" | quote }}
+  {{- range $key, $value := .Values.settings }}
+  - { name: CONCLAVE_NODE_{{ upper $key }}, value: {{ quote $value }} }
+  {{- end }}
+volumeMounts:
+  - { name: home, mountPath: /var/lib/conclave }
+  - { name: source, mountPath: /etc/conclave, readOnly: true }
+  - { name: tmp, mountPath: /tmp }
+{{- end }}
+
+{{/* The texts are quoted, because a join file is refused if any byte changes. */}}
+{{- define "conclave.clusterFiles" -}}
+genesis.toml: {{ required "genesis is missing; pass --set-file genesis=genesis.toml" .Values.genesis | quote }}
+{{- with .Values.members }}
+members.json: {{ quote . }}
+{{- end }}
+{{- end }}
+
+{{- define "conclave.replicaService" -}}
+# A replica becomes ready only after the others have reached it.
+publishNotReadyAddresses: true
+selector: {{- include "conclave.replicaLabels" . | nindent 2 }}
+ports:
+  - { name: peers, port: 27100, protocol: UDP }
+  - { name: clients, port: 27101, protocol: UDP }
+{{- end }}

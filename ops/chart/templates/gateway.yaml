@@ -1,0 +1,86 @@
+{{- if .Values.gateway.enabled }}
+{{- $name := printf "%s-gateway" .Release.Name }}
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $name }}
+  labels: {{- include "conclave.gatewayLabels" . | nindent 4 }}
+data:
+  {{- include "conclave.clusterFiles" . | nindent 2 }}
+  client.toml: |
+    genesis = "genesis.toml"
+    session = "/tmp/session.json"
+---
+# The gateway has its own Pod, which cannot read the replica's key and serves while the replica is down.
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: {{ $name }}
+  labels: {{- include "conclave.gatewayLabels" . | nindent 4 }}
+spec:
+  selector:
+    matchLabels: {{- include "conclave.gatewayLabels" . | nindent 6 }}
+  template:
+    metadata:
+      labels: {{- include "conclave.gatewayLabels" . | nindent 8 }}
+    spec:
+      {{- include "conclave.pod" . | nindent 6 }}
+      containers:
+        - name: gateway
+          {{- include "conclave.container" . | nindent 10 }}
+          command:
+            - conclave
+            - gateway
+            - --listen={{ .Values.gateway.listenHost }}:2379
+            - --listen-metrics={{ .Values.gateway.listenHost }}:2381
+            - --advertise-client-url=https://{{ $name }}.{{ .Release.Namespace }}.svc:2379
+            - --cert-file=/etc/tls/tls.crt
+            - --key-file=/etc/tls/tls.key
+            - --trusted-ca-file=/etc/tls/ca.crt
+            {{- range .Values.gateway.options }}
+            - {{ quote . }}
+            {{- end }}
+          env:
+            - { name: CONCLAVE_HOME, value: /etc/conclave }
+          resources: {{ toJson .Values.gateway.resources }}
+          ports:
+            - { name: etcd, containerPort: 2379 }
+            - { name: http, containerPort: 2381 }
+          livenessProbe:
+            httpGet: { path: /livez, port: http }
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: { path: /readyz, port: http }
+            timeoutSeconds: 5
+          volumeMounts:
+            - { name: home, mountPath: /etc/conclave, readOnly: true }
+            - { name: tls, mountPath: /etc/tls, readOnly: true }
+            - { name: tmp, mountPath: /tmp }
+      volumes:
+        - name: tmp
+          emptyDir: {}
+        - name: home
+          projected:
+            defaultMode: 288 # 0440
+            sources:
+              - configMap: { name: {{ $name }} }
+              - secret:
+                  name: {{ required "gateway.keySecret is missing; name the Secret that has a client's key" .Values.gateway.keySecret | quote }}
+        - name: tls
+          projected:
+            defaultMode: 288
+            sources:
+              - secret:
+                  name: {{ required "gateway.tlsSecret is missing; a gateway that other Pods reach needs mutual TLS" .Values.gateway.tlsSecret | quote }}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}
+  labels: {{- include "conclave.gatewayLabels" . | nindent 4 }}
+spec:
+  selector: {{- include "conclave.gatewayLabels" . | nindent 4 }}
+  ports:
+    - { name: etcd, port: 2379 }
+{{- end }}

@@ -1,0 +1,67 @@
+# One release is one replica. docs/operate/containers.md has the procedures.
+
+# Required: the image, as you have pushed it to your registry.
+image: ""
+imagePullSecrets: []
+
+# Required: the text of genesis.toml (--set-file).
+genesis: ""
+# Required: the version that the cluster has or is founded with. A new home consents to it, and a consent is final.
+clusterVersion: 0
+# Required: the name of a Secret with the replica's `key`, and during a rotation its `next-key`.
+keySecret: ""
+# The text of the owner's join file (--set-file); needed for the first start.
+owner: ""
+# The text of a members file (--set-file); needed if the replica joined later or has rotated its key.
+members: ""
+
+# With an empty volume, wait for the operator instead of asking to rejoin. No value makes a journal.
+awaitFirstStart: false
+
+# Settings of node.toml, such as `keep_hours: 720` or `log_filter: debug`. With IPv6, listen on "[::]". Keep the ports.
+settings:
+  listen_address: 0.0.0.0:27100
+  client_listen_address: 0.0.0.0:27101
+  http_address: 0.0.0.0:27102
+
+# Kubernetes does not let an upgrade change these.
+storage:
+  size: 20Gi
+  className: ""
+
+resources:
+  requests: { cpu: "1", memory: 1Gi }
+nodeSelector: {}
+tolerations: []
+affinity: {}
+
+# A second Service, for replicas and clients outside of this Kubernetes cluster.
+external:
+  enabled: false
+  type: LoadBalancer
+  annotations: {}
+
+# `replica`: a drain does not evict this replica while it is ready, because Kubernetes cannot see the others.
+# `namespace`: a drain evicts one of the namespace's replicas at a time. Set it in one release, and `none` in the others.
+disruptionBudget: replica
+
+gateway:
+  enabled: false
+  # The name of a Secret with the `key` of a client.
+  keySecret: ""
+  # The name of a Secret with `tls.crt`, `tls.key`, and the `ca.crt` that signs the callers' certificates.
+  tlsSecret: ""
+  # With IPv6, "[::]".
+  listenHost: 0.0.0.0
+  # Further options of `conclave gateway`, such as --allowed-name=shop.
+  options: []
+  resources:
+    requests: { cpu: 100m, memory: 128Mi }
+
+# Objects for the Prometheus Operator.
+prometheus:
+  podMonitor: false
+  # The alerts cover all replicas and gateways, so one release is enough.
+  rules: false
+  # The labels by which your Prometheus selects these objects.
+  labels: {}
