@@ -42,7 +42,7 @@ impl Check for Proofs {
         let Fact::Accepted { replica, from, cluster, members, message } = *fact else {
             return Ok(());
         };
-        if roles.traitors.is_empty() || !roles.is_correct(replica) {
+        if !roles.is_correct(replica) {
             return Ok(());
         }
         self.cluster = *cluster;
@@ -51,7 +51,8 @@ impl Check for Proofs {
                 members.members.iter().filter_map(|it| Some((it.id, (&it.key).try_into().ok()?)));
             (members.clone(), keys.collect())
         });
-        if roles.is_correct(from) {
+        // Epochs without a liar count too: one that joins later may pass on their certificates.
+        if roles.traitors.is_empty() || roles.is_correct(from) {
             return Ok(());
         }
         self.judge(ReplicaId(from), members, message)
