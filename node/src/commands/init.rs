@@ -76,13 +76,13 @@ struct FoundingArgs {
     #[arg(conflicts_with_all = ["join", "restore", "owner", "cluster_version", "id", "organization", "members"])]
     founders: Vec<PathBuf>,
     /// With --founders: the cluster's name.
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", requires = "founders")]
     name: Option<String>,
     /// With --founders: how the replicas agree.
-    #[arg(long, default_value_t, value_name = "NAME")]
+    #[arg(long, default_value_t, value_name = "NAME", requires = "founders")]
     protocol: Protocol,
     /// With --founders: set a limit; repeat it for several.
-    #[arg(long, value_name = "NAME=VALUE")]
+    #[arg(long, value_name = "NAME=VALUE", requires = "founders")]
     limit: Vec<String>,
 }
 
