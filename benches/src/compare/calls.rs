@@ -39,7 +39,7 @@ pub(super) fn module(load: Load) -> Option<Vec<u8>> {
     endless.or((load == Load::Module).then(|| MODULE.to_vec()))
 }
 
-/// Measures the puts of `writer`, while `crowd` keeps 64 payrolls under way that use about all fuel of a call.
+/// Measures the puts of `writer`, while `crowd` keeps 64 payrolls in flight that use about all fuel of a call.
 pub(super) async fn puts_beside(
     writer: &Client,
     crowd: &Client,

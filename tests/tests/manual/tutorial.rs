@@ -60,7 +60,7 @@ fn join_files_that_do_not_fit_are_refused_and_nothing_changes() {
         complete() { rm -rf o c; conclave join-file exchange/$1.join --prefix "$2" --owner-home o --client-home c; }"#;
     let spoil = |script: &str| machines.workstations[1].run(&format!("{functions}\n{script}"));
     spoil("cp -rL exchange good");
-    let mend = "rm exchange/*; cp good/* exchange";
+    let restore = "rm exchange/*; cp good/* exchange";
     for (mistake, cause) in [
         ("complete Carrier Harbor/ships/", "overlaps"),
         ("complete Carrier ''", "overlaps"),
@@ -81,7 +81,7 @@ fn join_files_that_do_not_fit_are_refused_and_nothing_changes() {
         spoil(mistake);
         server.attempt(init).exits(3).says(&[cause]);
         workstation.attempt(assemble).exits(3).says(&[cause]);
-        spoil(mend);
+        spoil(restore);
     }
     workstation
         .attempt("conclave join-file exchange/Carrier.join --prefix a/")
