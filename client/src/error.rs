@@ -3,6 +3,7 @@
 use conclave_config::{ConfigError, ExitCode};
 use conclave_consensus::common::outcome::Refusal;
 use conclave_consensus::common::types::Sequence;
+use conclave_crypto::SigningError;
 use std::io;
 use std::path::PathBuf;
 
@@ -56,7 +57,7 @@ pub enum ClientError {
     /// send it again as a new one.
     #[error("{0}")]
     Answer(String),
-    /// A file of the client's home cannot be read or is wrong.
+    /// A file of the client's home cannot be read or is wrong, or its key did not sign.
     #[error(transparent)]
     Config(#[from] ConfigError),
     /// The session file of the home cannot be used.
@@ -79,6 +80,12 @@ pub enum ClientError {
     /// The task that serves this client is gone.
     #[error("the client was closed")]
     Stopped,
+}
+
+impl From<SigningError> for ClientError {
+    fn from(error: SigningError) -> Self {
+        Self::Config(error.into())
+    }
 }
 
 impl ClientError {

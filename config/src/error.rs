@@ -1,7 +1,7 @@
 //! The errors of files, options and places on the disk.
 
 use crate::program::exit_code::ExitCode;
-use conclave_crypto::KeyError;
+use conclave_crypto::{KeyError, SigningError};
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -52,6 +52,12 @@ pub enum ConfigError {
     Key(#[from] KeyError),
 }
 
+impl From<SigningError> for ConfigError {
+    fn from(error: SigningError) -> Self {
+        Self::Key(error.into())
+    }
+}
+
 impl ConfigError {
     /// The exit code of a process that ends with this error.
     #[must_use]
@@ -68,7 +74,7 @@ impl ConfigError {
 #[must_use]
 pub fn key_exit_code(error: &KeyError) -> ExitCode {
     match error {
-        KeyError::Read { .. } | KeyError::Write { .. } => ExitCode::Io,
+        KeyError::Read { .. } | KeyError::Write { .. } | KeyError::Signing(_) => ExitCode::Io,
         KeyError::NotOnCurve(_)
         | KeyError::NonCanonical(_)
         | KeyError::Weak(_)

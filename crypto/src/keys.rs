@@ -14,6 +14,7 @@ use std::collections::{HashMap, VecDeque};
 use std::fmt;
 use std::io;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use ed25519_dalek::Signer as _;
 use rand::TryRng as _;
@@ -21,6 +22,7 @@ use zeroize::Zeroizing;
 
 use crate::cpu_time::Purpose;
 use crate::digest::Hasher;
+use crate::external::{ExternalSigner, SigningError};
 use crate::hex::fixed_bytes;
 use crate::raw_signature::{Signature, SignatureError, count_made};
 
@@ -84,6 +86,9 @@ pub enum KeyError {
         /// The system's error.
         source: io::Error,
     },
+    /// An external key did not sign.
+    #[error(transparent)]
+    Signing(#[from] SigningError),
 }
 
 /// A public key as somebody states it, without any guarantee that it is one.
@@ -199,11 +204,40 @@ impl fmt::Debug for VerifyingKey {
     }
 }
 
-/// A private key.
+/// A private key, in this process or [outside](Self::external).
 ///
 /// Invariants: its memory is zeroed when it is dropped, `Debug` shows the public half only, and it is neither `Clone`
 /// nor serializable: share it by reference or `Arc`. It lives on the heap, so that moving it leaves no copy behind.
-pub struct SecretKey(Box<ed25519_dalek::SigningKey>);
+pub struct SecretKey(Holder);
+
+#[derive(Clone)]
+enum Holder {
+    Local(Arc<ed25519_dalek::SigningKey>),
+    External(Arc<External>),
+}
+
+struct External {
+    key: VerifyingKey,
+    signer: Box<dyn ExternalSigner>,
+    /// The signature of [`SECRET_MESSAGE`], which takes the place of the seed in [`SecretKey::derive`].
+    secret: Zeroizing<[u8; 64]>,
+}
+
+/// No message of Conclave, TLS or SSH begins like this, so its signature is never published.
+const SECRET_MESSAGE: &[u8] = b"conclave/derived-secret";
+
+impl External {
+    /// Checks the signature too, because replicas take a wrong one for an attack.
+    fn sign(&self, message: &[u8]) -> Result<Signature, SigningError> {
+        let signature = self.signer.sign(message)?;
+        self.key.verify(message, &signature).map(|()| signature).map_err(|_| {
+            SigningError(format!(
+                "the holder of the key {} made an invalid signature",
+                self.key.public()
+            ))
+        })
+    }
+}
 
 impl SecretKey {
     /// A new key from the operating system's random source.
@@ -223,42 +257,94 @@ impl SecretKey {
         Self::from_seed_ref(&Zeroizing::new(seed))
     }
 
+    /// A client's key that stays with `signer`, who is asked for a first signature here.
+    ///
+    /// # Errors
+    /// When `public` is not a valid key, or the signer does not sign for it.
+    pub fn external(
+        public: PublicKey,
+        signer: impl ExternalSigner + 'static,
+    ) -> Result<Self, KeyError> {
+        let key = VerifyingKey::try_from(&public)?;
+        let mut external =
+            External { key, signer: Box::new(signer), secret: Zeroizing::new([0; 64]) };
+        *external.secret = *external.sign(SECRET_MESSAGE)?.as_bytes();
+        Ok(Self(Holder::External(Arc::new(external))))
+    }
+
+    /// Whether the key is outside this process, so that signing can fail.
+    pub fn is_external(&self) -> bool {
+        matches!(self.0, Holder::External(_))
+    }
+
+    /// Another handle to this key. The secret is not copied, and is zeroed when the last handle is dropped.
+    #[must_use]
+    pub fn share(&self) -> Self {
+        Self(self.0.clone())
+    }
+
     /// The identity that goes with it.
     pub fn public(&self) -> PublicKey {
-        PublicKey(self.0.verifying_key().to_bytes())
+        self.verifying().public()
     }
 
     /// The checked public half.
     pub fn verifying(&self) -> VerifyingKey {
-        VerifyingKey(self.0.verifying_key())
+        match &self.0 {
+            Holder::Local(key) => VerifyingKey(key.verifying_key()),
+            Holder::External(external) => external.key,
+        }
     }
 
     /// Signs exactly these bytes; callers pass [`signing_bytes`](crate::signing_bytes). Deterministic.
+    ///
+    /// # Panics
+    /// If an external key fails, as does every function that signs and returns no `Result`. The key of a client's home
+    /// may be external, so use [`Self::try_sign`] with it.
     pub fn sign(&self, message: &[u8]) -> Signature {
+        self.try_sign(message).expect("the key is not external")
+    }
+
+    /// As [`Self::sign`], for a key that may be external.
+    ///
+    /// # Errors
+    /// When an external key does not sign.
+    pub fn try_sign(&self, message: &[u8]) -> Result<Signature, SigningError> {
+        let key = match &self.0 {
+            Holder::Local(key) => key,
+            Holder::External(external) => return external.sign(message),
+        };
         #[cfg(feature = "simulation")]
         if let Some(keyed) = crate::simulation::sign(self.public().as_bytes(), message) {
-            return Signature::from_bytes(keyed);
+            return Ok(Signature::from_bytes(keyed));
         }
         let _time = Purpose::Signing.begin();
         count_made();
-        Signature::from_bytes(self.0.sign(message).to_bytes())
+        Ok(Signature::from_bytes(key.sign(message).to_bytes()))
     }
 
     /// A secret for another purpose that is a function of this key, such as QUIC's stateless reset key.
     /// The domain keeps the purposes apart, and none of them reveals the key.
     pub fn derive(&self, domain: &'static str) -> Zeroizing<[u8; 32]> {
+        let secret: &[u8] = match &self.0 {
+            Holder::Local(key) => key.as_bytes(),
+            Holder::External(external) => &*external.secret,
+        };
         let mut hasher = Hasher::new("derived-secret");
-        hasher.update_delimited(domain.as_bytes()).update(self.0.as_bytes());
+        hasher.update_delimited(domain.as_bytes()).update(secret);
         Zeroizing::new(*hasher.finish().as_bytes())
     }
 
-    pub(crate) fn seed(&self) -> &[u8; 32] {
-        self.0.as_bytes()
+    pub(crate) fn seed(&self) -> Option<&[u8; 32]> {
+        match &self.0 {
+            Holder::Local(key) => Some(key.as_bytes()),
+            Holder::External(_) => None,
+        }
     }
 
     /// Takes the seed from where it lies, so that no copy of it is made on the way.
-    pub(crate) fn from_seed_ref(seed: &[u8; 32]) -> Self {
-        Self(Box::new(ed25519_dalek::SigningKey::from_bytes(seed)))
+    pub fn from_seed_ref(seed: &[u8; 32]) -> Self {
+        Self(Holder::Local(Arc::new(ed25519_dalek::SigningKey::from_bytes(seed))))
     }
 }
 

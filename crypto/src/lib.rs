@@ -42,7 +42,9 @@ mod busy_keys;
 pub mod cpu_time;
 pub mod digest;
 mod equation;
+mod external;
 mod hex;
+mod key_file;
 pub mod keys;
 pub mod merkle;
 mod multiples;
@@ -57,7 +59,9 @@ pub mod strict;
 pub mod versions;
 
 pub use digest::{Digest, Hasher, digest};
+pub use external::{ExternalSigner, SigningError};
 pub use hex::HexError;
+pub use key_file::KeyFile;
 pub use keys::{KeyCache, KeyError, PublicKey, SecretKey, VerifyingKey};
 pub use merkle::{MerkleError, MerklePath, MerkleTree, merkle_leaf};
 #[cfg(feature = "quic")]

@@ -19,7 +19,7 @@ pub struct SignatureError;
 static MADE: AtomicU64 = AtomicU64::new(0);
 static CHECKED: AtomicU64 = AtomicU64::new(0);
 
-/// Signatures that this process made, excluding TLS handshakes.
+/// Signatures that this process made, excluding TLS handshakes and those of external keys.
 #[must_use]
 pub fn made() -> u64 {
     MADE.load(Ordering::Relaxed)

@@ -15,6 +15,7 @@
 //! sequence) is the body's matter.
 
 use crate::digest::Digest;
+use crate::external::SigningError;
 use crate::keys::{SecretKey, VerifyingKey};
 use crate::mistake;
 use serde::{Deserialize, Serialize};
@@ -78,6 +79,14 @@ impl<T: Signable> Signed<T> {
     pub fn sign(value: T, key: &SecretKey, cluster: &Digest) -> Self {
         let signature = key.sign(&covered(&value, cluster));
         Self { value, signature }
+    }
+
+    /// As [`Self::sign`], for a key that may be external.
+    ///
+    /// # Errors
+    /// When an external key does not sign.
+    pub fn try_sign(value: T, key: &SecretKey, cluster: &Digest) -> Result<Self, SigningError> {
+        Ok(Self { signature: key.try_sign(&covered(&value, cluster))?, value })
     }
 
     /// Checks the signature strictly.

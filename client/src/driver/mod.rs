@@ -19,7 +19,7 @@ mod watching;
 use conclave_config::Addresses;
 use conclave_consensus::clients::client::client_session::{
     ClientConfig, ClientSession, Completion, Destination, Event, RejectedSubmit, SessionState,
-    SubmitError, Ticket,
+    SigningFailure, SubmitError, Ticket,
 };
 use conclave_consensus::clients::client::continuity::Continuity;
 use conclave_consensus::clients::client::direct_reader::DirectReader;
@@ -742,6 +742,24 @@ impl Driver {
                     self.reset(replica);
                 }
             }
+        }
+        if let Some(failure) = self.session.as_mut().and_then(ClientSession::take_signing_failure) {
+            self.on_signing_failure(failure);
+        }
+    }
+
+    /// Fails the requests that were not signed. The next request asks the key again.
+    fn on_signing_failure(&mut self, SigningFailure { error, tickets }: SigningFailure) {
+        if tickets.is_empty() {
+            (self.session, self.turn, self.waiting_bytes) = (None, None, 0);
+            for transact in self.waiting.drain(..) {
+                let _ = transact.reply.send(Err(error.clone().into()));
+            }
+        }
+        for ticket in tickets {
+            let Some(caller) = self.callers.remove(&ticket) else { continue };
+            self.deadlines.remove(&(caller.deadline, ticket));
+            let _ = caller.reply.send(Err(error.clone().into()));
         }
     }
 

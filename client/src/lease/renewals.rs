@@ -3,11 +3,13 @@
 //! Every renewal has to be ordered, and stays in the ledger. In a shared call it takes 8 bytes instead of a signed
 //! request. A renewal leaves at once, unless another call left within the last 100 ms.
 
+use conclave_config::ConfigError;
 use conclave_consensus::common::outcome::Refusal;
 use conclave_consensus::execution::kv::call::{
     Call, LeaseCall, LeaseId, LeaseResponse, Renewal, Response, Revision,
 };
 use conclave_consensus::execution::leases::RENEWALS_MAX;
+use conclave_crypto::KeyError;
 use std::io;
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
@@ -118,6 +120,7 @@ fn copy_error(error: &ClientError) -> ClientError {
         ClientError::Rejected { ref reason, foreign } => {
             ClientError::Rejected { reason: reason.clone(), foreign }
         }
+        ClientError::Config(ConfigError::Key(KeyError::Signing(ref error))) => error.clone().into(),
         ClientError::Invalid(_) | ClientError::Config(_) => ClientError::Invalid(error.to_string()),
         ClientError::Answer(ref text) => ClientError::Answer(text.clone()),
         ClientError::Home { ref path, ref source } => {

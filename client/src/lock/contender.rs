@@ -2,7 +2,7 @@
 
 use conclave_consensus::clients::client::watch::WatchOptions;
 use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::clients::lock::{Claim, Standing, token_text};
+use conclave_consensus::clients::lock::{Claim, Standing, try_token_text};
 use conclave_consensus::clients::receipt::Receipt;
 use conclave_consensus::execution::kv::call::{
     Call, CallError, Delete, KeyRange, LeaseCall, Range, Revision,
@@ -71,7 +71,7 @@ impl Contender {
             let creation = receipt(&called);
             loop {
                 let (created, predecessor) = match standing(&called)? {
-                    Standing::Holds { token } => return Ok(self.acquired(token, creation, &called)),
+                    Standing::Holds { token } => return self.acquired(token, creation, &called),
                     Standing::Waits { created, predecessor } => (created, predecessor),
                     Standing::Removed => return Err(LockError::Removed),
                 };
@@ -94,7 +94,7 @@ impl Contender {
             let called = self.enqueue(value).await?;
             match standing(&called)? {
                 Standing::Holds { token } => {
-                    Ok(Some(self.acquired(token, receipt(&called), &called)))
+                    self.acquired(token, receipt(&called), &called).map(Some)
                 }
                 Standing::Waits { .. } => Ok(None),
                 Standing::Removed => Err(LockError::Removed),
@@ -186,11 +186,18 @@ impl Contender {
         inspect().await
     }
 
-    fn acquired(&self, token: Revision, creation: Option<Receipt>, held: &Called) -> Acquired {
+    fn acquired(
+        &self,
+        token: Revision,
+        creation: Option<Receipt>,
+        held: &Called,
+    ) -> Result<Acquired, LockError> {
         let text = creation
             .zip(receipt(held))
-            .map(|(created, held)| token_text(created, held, self.client.secret_key()));
-        Acquired { token, receipt: text.map(String::into_bytes), revision: held.revision }
+            .map(|(created, held)| try_token_text(created, held, self.client.secret_key()))
+            .transpose()
+            .map_err(|error| CallFailure::Client(error.into()))?;
+        Ok(Acquired { token, receipt: text.map(String::into_bytes), revision: held.revision })
     }
 
     /// Runs `work` until the lease is lost. Its result counts only if the lease is still valid: a reply may be old.

@@ -11,6 +11,7 @@ use super::kind;
 use super::membership::Member;
 use super::types::ReplicaId;
 use super::wire;
+use conclave_crypto::SigningError;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::{PublicKey, SecretKey, VerifyingKey};
 use conclave_crypto::mistake;
@@ -54,15 +55,38 @@ impl Join {
     /// Signs the statement of this key.
     #[must_use]
     pub fn sign(key: &SecretKey, organization: &str, seat: Option<Seat>) -> Signed<Self> {
+        Self::try_sign(key, organization, seat).expect("the key is not external")
+    }
+
+    /// As [`Self::sign`], for a key that may be external.
+    ///
+    /// # Errors
+    /// When an external key does not sign.
+    pub fn try_sign(
+        key: &SecretKey,
+        organization: &str,
+        seat: Option<Seat>,
+    ) -> Result<Signed<Self>, SigningError> {
         let join = Self { key: key.public(), organization: organization.to_owned(), seat };
-        Signed::sign(join, key, &Digest::ZERO)
+        Signed::try_sign(join, key, &Digest::ZERO)
     }
 
     /// Signs a statement by which this key can only become an owner, from cluster version 3 on.
     #[must_use]
     pub fn sign_for_owner(key: &SecretKey, organization: &str) -> Signed<Self> {
+        Self::try_sign_for_owner(key, organization).expect("the key is not external")
+    }
+
+    /// As [`Self::sign_for_owner`], for a key that may be external.
+    ///
+    /// # Errors
+    /// When an external key does not sign.
+    pub fn try_sign_for_owner(
+        key: &SecretKey,
+        organization: &str,
+    ) -> Result<Signed<Self>, SigningError> {
         let value = Self { key: key.public(), organization: organization.to_owned(), seat: None };
-        Signed { signature: key.sign(&value.owner_bytes()), value }
+        Ok(Signed { signature: key.try_sign(&value.owner_bytes())?, value })
     }
 
     /// Whether the key is usable and has signed the statement [for an owner](Self::sign_for_owner).

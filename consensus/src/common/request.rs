@@ -8,6 +8,7 @@ use super::quorum::Faults;
 use super::tagged;
 use super::types::{ClientId, RequestNumber, SessionId};
 use super::wire::{self, WireError};
+use conclave_crypto::SigningError;
 use conclave_crypto::digest::{Digest, digest};
 use conclave_crypto::keys::{KeyCache, SecretKey, VerifyingKey};
 use conclave_crypto::merkle::{MerkleTree, PathWalker};
@@ -128,19 +129,30 @@ impl SignedRequest {
     /// Signs a request of ours.
     #[must_use]
     pub fn sign(request: &Request, key: &SecretKey, cluster: &Digest) -> Self {
-        let bytes = wire::encode(request);
-        let signature = key.sign(&signing_bytes(cluster, 0, kind::REQUEST, &bytes));
-        Self::from_parts(bytes, signature).expect("our own request is well formed")
+        Self::issue(request, key, cluster, Faults::Byzantine)
     }
 
     /// Signs a request of ours if replicas may lie, since one of them may pass it on. Otherwise the connection on which
     /// it arrives identifies its client, and the signature is all zeros.
     #[must_use]
     pub fn issue(request: &Request, key: &SecretKey, cluster: &Digest, faults: Faults) -> Self {
-        if faults.replicas_may_lie() {
-            return Self::sign(request, key, cluster);
-        }
-        Self::from_parts(wire::encode(request), unsigned()).expect("our own request is well formed")
+        Self::try_issue(request, key, cluster, faults).expect("the key is not external")
+    }
+
+    /// As [`Self::issue`], for a key that may be external.
+    pub(crate) fn try_issue(
+        request: &Request,
+        key: &SecretKey,
+        cluster: &Digest,
+        faults: Faults,
+    ) -> Result<Self, SigningError> {
+        let bytes = wire::encode(request);
+        let signature = if faults.replicas_may_lie() {
+            key.try_sign(&signing_bytes(cluster, 0, kind::REQUEST, &bytes))?
+        } else {
+            unsigned()
+        };
+        Ok(Self::from_parts(bytes, signature).expect("our own request is well formed"))
     }
 
     /// Signs requests of ours as one [`bundle`].
@@ -154,6 +166,16 @@ impl SignedRequest {
         key: &SecretKey,
         cluster: &Digest,
     ) -> Vec<Self> {
+        Self::try_bundle(requests, salts, key, cluster).expect("the key is not external")
+    }
+
+    /// As [`Self::bundle`], for a key that may be external.
+    pub(crate) fn try_bundle(
+        requests: &[Request],
+        salts: &mut Salts,
+        key: &SecretKey,
+        cluster: &Digest,
+    ) -> Result<Vec<Self>, SigningError> {
         assert!(requests.len() <= BUNDLE_MAX, "a bundle is bounded");
         let salted = |request: &Request| {
             let mut bytes = Vec::with_capacity(
@@ -165,14 +187,14 @@ impl SignedRequest {
         };
         let salted: Vec<_> = requests.iter().map(salted).collect();
         let tree = MerkleTree::new(salted.iter().map(|(it, ..)| bundle::leaf(it)).collect());
-        let signature = key.sign(&bundle::covered(cluster, &tree.root()));
+        let signature = key.try_sign(&bundle::covered(cluster, &tree.root()))?;
         let signed = salted.into_iter().enumerate().map(|(index, (digest, salt, mut bytes))| {
             let path_offset = bytes.len();
             wire::append(&mut bytes, &BundlePath { salt, path: tree.path(index) });
             let (key, acknowledged, _) = parse_request(&bytes).expect("it is well formed");
             Self { bytes, path_offset, signature, key, acknowledged, digest }
         });
-        signed.collect()
+        Ok(signed.collect())
     }
 
     /// Parses the signed bytes; checks shape and window, not the signature.

@@ -5,6 +5,7 @@
 //! congestion control.
 
 pub mod congestion;
+mod external_key;
 pub mod framing;
 mod negotiated;
 mod refusal;

@@ -41,6 +41,7 @@ use rustls::{
 };
 
 use crate::keys::{PublicKey, SecretKey, VerifyingKey};
+use crate::quic::external_key::ExternalKey;
 use crate::versions::WireProtocol;
 
 /// The server name to hand to `quinn::Endpoint::connect`. It is neither sent nor checked: a peer is its key.
@@ -180,8 +181,12 @@ pub fn from_spki(bytes: &[u8]) -> Option<PublicKey> {
 
 /// This side's identity, as rustls wants it: the raw key takes the place of the certificate.
 fn certified(key: &SecretKey) -> Result<Arc<CertifiedKey>, Error> {
-    let der = key.to_pkcs8_der();
-    let signer = rustls::crypto::ring::sign::any_eddsa_type(&PrivatePkcs8KeyDer::from(&der[..]))?;
+    let signer = if key.is_external() {
+        Arc::new(ExternalKey(key.share()))
+    } else {
+        let der = key.to_pkcs8_der();
+        rustls::crypto::ring::sign::any_eddsa_type(&PrivatePkcs8KeyDer::from(&der[..]))?
+    };
     let shown = CertificateDer::from(spki(&key.public()).to_vec());
     Ok(Arc::new(CertifiedKey::new(vec![shown], signer)))
 }

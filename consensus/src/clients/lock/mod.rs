@@ -15,6 +15,7 @@ mod proven_call;
 #[cfg(test)]
 mod tests;
 
+use conclave_crypto::SigningError;
 use conclave_crypto::keys::SecretKey;
 
 use self::proven_call::ProvenCall;
@@ -159,10 +160,22 @@ pub fn holder(name: &[u8]) -> Range {
 /// version 3 it is the bare receipt `held`, because fences of earlier releases read nothing else.
 #[must_use]
 pub fn token_text(created: Receipt, held: Receipt, key: &SecretKey) -> String {
+    try_token_text(created, held, key).expect("the key is not external")
+}
+
+/// As [`token_text`], for a key that may be external.
+///
+/// # Errors
+/// When an external key does not sign.
+pub fn try_token_text(
+    created: Receipt,
+    held: Receipt,
+    key: &SecretKey,
+) -> Result<String, SigningError> {
     if ProvenCall::of_own(&held).is_some_and(|call| call.stamp.is_some()) {
-        TokenFile::sign(created, held, key).to_json()
+        Ok(TokenFile::try_sign(created, held, key)?.to_json())
     } else {
-        held.to_json()
+        Ok(held.to_json())
     }
 }
 

@@ -14,6 +14,7 @@
 //! | 32, 32 | of `created`: the hash of its header, and its [`result_leaf`]   |
 //! | 32, 32 | the same of `held`                                              |
 
+use conclave_crypto::SigningError;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::{SecretKey, VerifyingKey};
 use conclave_crypto::signature::{Signable, Signature, Signed};
@@ -61,8 +62,20 @@ impl TokenFile {
     /// Signs two receipts. `key` has to be that of the client of `created`.
     #[must_use]
     pub fn sign(created: Receipt, held: Receipt, key: &SecretKey) -> Self {
-        let signed = Signed::sign(Statement::of(&created, &held), key, &held.header.cluster);
-        Self { created, held, signature: signed.signature }
+        Self::try_sign(created, held, key).expect("the key is not external")
+    }
+
+    /// As [`Self::sign`], for a key that may be external.
+    ///
+    /// # Errors
+    /// When an external key does not sign.
+    pub fn try_sign(
+        created: Receipt,
+        held: Receipt,
+        key: &SecretKey,
+    ) -> Result<Self, SigningError> {
+        let signed = Signed::try_sign(Statement::of(&created, &held), key, &held.header.cluster)?;
+        Ok(Self { created, held, signature: signed.signature })
     }
 
     /// Whether the client of [`Self::created`] has made the signature.

@@ -2,18 +2,22 @@
 //! what it has, and then sends.
 
 use super::{
-    ClientSession, Event, OUTSTANDING_BYTES_MAX, Phase, RejectedSubmit, SubmitError, Ticket,
-    WindowEntry,
+    ClientSession, Event, OUTSTANDING_BYTES_MAX, Phase, RejectedSubmit, SigningFailure,
+    SubmitError, Ticket, WindowEntry,
 };
 use crate::common::bundle::{BUNDLE_MAX, BUNDLE_PATH_BYTES_MAX};
 use crate::common::message::{REQUEST_WINDOW, Request, RequestBody, SignedRequest};
 use crate::common::types::RequestNumber;
 use crate::common::version::ClusterVersion;
+use conclave_crypto::SigningError;
 use conclave_crypto::reached;
 
 /// From this size on, a lone request is a bundle of one: its signature then covers a root, which spares the client and
 /// the replicas a second hash of its operations. Bytes.
 const LARGE_BYTES: usize = 4096;
+
+/// From this size on, an external key signs a bundle of one even for a receipt: `ssh-agent` takes 256 KiB at most.
+const EXTERNAL_LARGE_BYTES: usize = 255 << 10;
 
 impl ClientSession {
     /// Numbers, signs and sends one transaction, together with any that were [gathered](Self::gather).
@@ -57,17 +61,29 @@ impl ClientSession {
     /// Signs and sends the gathered transactions, in bundles if the session [makes any](Self::makes_bundles).
     #[must_use]
     pub fn send_gathered(&mut self, now_ms: u64) -> Vec<Event> {
+        let taken = self.in_window();
         let gathered = std::mem::take(&mut self.gathered);
+        self.outstanding_bytes -= gathered.iter().map(Request::operations_bytes).sum::<usize>();
         let limit = self.bundled_bytes_max();
         let fits = |request: &Request| limit.is_some_and(|it| request.operations_bytes() <= it);
         let runs = gathered.chunk_by(|one, next| fits(one) && fits(next));
         for requests in runs.flat_map(|run| run.chunks(BUNDLE_MAX)) {
             let signed = match requests {
-                [lone] if !(fits(lone) && self.is_bundled_alone(lone)) => vec![self.issue(lone)],
+                [lone] if !(fits(lone) && self.is_bundled_alone(lone)) => {
+                    self.issue(lone).map(|it| vec![it])
+                }
                 _ => self.bundle(requests),
             };
-            self.outstanding_bytes -= requests.iter().map(Request::operations_bytes).sum::<usize>();
-            signed.into_iter().for_each(|request| self.send_new(request, now_ms));
+            match signed {
+                Ok(signed) => signed.into_iter().for_each(|it| self.send_new(it, now_ms)),
+                Err(error) => {
+                    // The later requests fail too, because the window could never move past a gap.
+                    let unsent = self.in_window() + 1..=taken;
+                    let tickets = unsent.map(|place| Ticket(self.acknowledged + place)).collect();
+                    self.signing_failure = Some(SigningFailure { error, tickets });
+                    break;
+                }
+            }
             self.ask_status(now_ms);
         }
         self.drain()
@@ -94,12 +110,14 @@ impl ClientSession {
 
     /// A caller that sends one request at a time gets only receipts that earlier releases verify.
     fn is_bundled_alone(&self, request: &Request) -> bool {
-        !self.config.receipts && request.operations_bytes() >= LARGE_BYTES
+        let bytes = request.operations_bytes();
+        (!self.config.receipts && bytes >= LARGE_BYTES)
+            || (self.config.key.is_external() && bytes >= EXTERNAL_LARGE_BYTES)
     }
 
-    fn bundle(&mut self, requests: &[Request]) -> Vec<SignedRequest> {
+    fn bundle(&mut self, requests: &[Request]) -> Result<Vec<SignedRequest>, SigningError> {
         reached!("a client signs a bundle");
-        SignedRequest::bundle(requests, &mut self.salts, &self.config.key, &self.config.cluster)
+        SignedRequest::try_bundle(requests, &mut self.salts, &self.config.key, &self.config.cluster)
     }
 
     fn send_new(&mut self, request: SignedRequest, now_ms: u64) {

@@ -9,6 +9,7 @@ use crate::common::message::SignedRequest;
 use crate::common::outcome::{Outcome, Refusal};
 use crate::common::quorum::Faults;
 use crate::common::types::{Epoch, ReplicaId, SessionId};
+use conclave_crypto::SigningError;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::merkle::MerklePath;
@@ -67,6 +68,16 @@ pub struct RejectedSubmit {
     pub reason: SubmitError,
     /// Its operations, for another attempt.
     pub operations: Vec<u8>,
+}
+
+/// Requests that were never sent, because an external key did not sign them.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SigningFailure {
+    /// The reason.
+    pub error: SigningError,
+    /// Their tickets, which later requests get again. If there are none, the request was the one that opens the
+    /// session, which therefore never opens.
+    pub tickets: Vec<Ticket>,
 }
 
 /// The proof of an outcome: all of a receipt but the changes of members before it.

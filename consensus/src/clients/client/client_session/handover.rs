@@ -11,8 +11,8 @@
 //!    the caller may submit the transaction in a new session. No other refusal permits that: a session that is closed
 //!    has forgotten what it executed.
 
-use super::{ClientSession, Destination, OPENING, Phase};
-use crate::common::message::{BlockHeader, Request, RequestBody};
+use super::{ClientSession, OPENING, Phase};
+use crate::common::message::{BlockHeader, RequestBody};
 use crate::common::outcome::{Outcome, Refusal};
 use crate::common::salt::PLAIN_MAX;
 use crate::common::types::{Epoch, RequestNumber, Sequence, SessionId};
@@ -62,11 +62,8 @@ impl ClientSession {
     pub(super) fn reopen(&mut self, handover: Handover, now_ms: u64) {
         let Handover { session, close, nonce, .. } = handover;
         let body = RequestBody::OpenSession { opened: session.minus(1).0, close, nonce };
-        let request = self.issue(&Request { client: self.config.key.public(), body });
         self.inheriting = Some(handover);
-        let pending = self.launch(OPENING, request, Destination::All, now_ms);
-        self.phase = Phase::Opening { pending: Box::new(pending), attempts: 0 };
-        self.ask_status(now_ms);
+        self.send_opening(body, 0, now_ms);
     }
 
     /// Whether replicas have replied to the heir's question, and a view-change timeout has passed without a proof. Their

@@ -35,7 +35,7 @@ mod tests;
 
 pub use event::{
     ClientConfig, Completion, Event, Misbehaviour, Proof, RejectedSubmit, SessionState,
-    SubmitError, Ticket,
+    SigningFailure, SubmitError, Ticket,
 };
 pub use handover::Handover;
 pub use primary_guess::{COPIES_MS, Destination};
@@ -50,6 +50,7 @@ use crate::common::message::{Request, ResultEntry, SignedRequest};
 use crate::common::outcome::Outcome;
 use crate::common::quorum::Faults;
 use crate::common::types::{Epoch, ReplicaId, SessionId};
+use conclave_crypto::SigningError;
 use conclave_crypto::digest::Digest;
 use listening::AnswerSelection;
 use primary_guess::PrimaryGuess;
@@ -129,6 +130,7 @@ pub struct ClientSession {
     /// The requests after those, which are not signed yet.
     gathered: Vec<Request>,
     salts: Salts,
+    signing_failure: Option<SigningFailure>,
     outstanding: usize,
     outstanding_bytes: usize,
     by_digest: BTreeMap<Digest, u64>,
@@ -194,6 +196,7 @@ impl ClientSession {
             acknowledged: 0,
             slots: VecDeque::new(),
             gathered: Vec::new(),
+            signing_failure: None,
             outstanding: 0,
             outstanding_bytes: 0,
             by_digest: BTreeMap::new(),
@@ -262,10 +265,15 @@ impl ClientSession {
         self.timers.first().map(|(due, _)| *due).into_iter().chain(ends).min()
     }
 
+    /// The requests that the last call could not sign. With an external key, ask after each call that returns events.
+    pub fn take_signing_failure(&mut self) -> Option<SigningFailure> {
+        self.signing_failure.take()
+    }
+
     /// Signs a request of this client, where the cluster's replicas ask for a signature.
-    pub(crate) fn issue(&self, request: &Request) -> SignedRequest {
+    fn issue(&self, request: &Request) -> Result<SignedRequest, SigningError> {
         let ClientConfig { key, cluster, faults, .. } = &self.config;
-        SignedRequest::issue(request, key, cluster, *faults)
+        SignedRequest::try_issue(request, key, cluster, *faults)
     }
 
     /// Handles a new connection to this replica: attaches to it, and resends the requests that it may have missed.

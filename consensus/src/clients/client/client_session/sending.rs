@@ -1,6 +1,8 @@
 //! Sending and resending, and how long to wait in between.
 
-use super::{ClientSession, Destination, Fallback, OPENING, Pending, Phase, WindowEntry};
+use super::{
+    ClientSession, Destination, Fallback, OPENING, Pending, Phase, SigningFailure, WindowEntry,
+};
 use crate::clients::frames::client_wire::ClientFrame;
 use crate::common::message::{Request, RequestBody, SignedRequest};
 use crate::common::types::{ReplicaId, SessionId};
@@ -12,8 +14,18 @@ const FALLBACK_RESENDS_MAX: u32 = 3;
 impl ClientSession {
     pub(super) fn open(&mut self, close: Option<SessionId>, attempts: u32, now_ms: u64) {
         let body = RequestBody::OpenSession { opened: self.state.opened, close, nonce: self.nonce };
-        let request = Request { client: self.config.key.public(), body };
-        let request = self.issue(&request);
+        self.send_opening(body, attempts, now_ms);
+    }
+
+    pub(super) fn send_opening(&mut self, body: RequestBody, attempts: u32, now_ms: u64) {
+        let request = match self.issue(&Request { client: self.config.key.public(), body }) {
+            Ok(request) => request,
+            Err(error) => {
+                self.signing_failure = Some(SigningFailure { error, tickets: Vec::new() });
+                self.phase = Phase::Failed;
+                return;
+            }
+        };
         let pending = self.launch(OPENING, request, Destination::All, now_ms);
         self.phase = Phase::Opening { pending: Box::new(pending), attempts };
         self.ask_status(now_ms);
