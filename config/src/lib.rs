@@ -20,6 +20,7 @@
 //! |--------------|------------------------------------------------------------------------------|
 //! | [`genesis`]  | the genesis file, and the join files from which it is assembled              |
 //! | [`home`]     | the directory of a replica or a client, with a module for each of its files  |
+//! | [`client_key`] | a client's key: plain, under a passphrase, or in `ssh-agent`               |
 //! | [`protocol`] | the protocols by name, and what each requires of a cluster                   |
 //! | [`testnet`]  | a whole cluster in one directory                                             |
 //! | [`program`]  | exit codes, completions and output, which all programs share                 |
@@ -33,6 +34,7 @@
 //! [`ExitCode`]. An unknown key or name comes with the [`nearest()`] valid one.
 #![warn(missing_docs)]
 
+pub mod client_key;
 pub mod dial;
 mod error;
 pub mod files;

@@ -11,6 +11,7 @@
 //! 2 = "node2.example.org:27101"
 //! ```
 
+use crate::client_key::{self, KeyAccess};
 use crate::error::ConfigError;
 use crate::genesis;
 use crate::home::addresses::{Addresses, addresses, check_addresses};
@@ -33,7 +34,7 @@ pub struct ClientConfig {
     pub genesis: PathBuf,
     /// The cluster id that the genesis must have, where it is pinned.
     pub cluster: Option<Digest>,
-    /// The private key file.
+    /// The key file, of any [kind](client_key).
     pub key: PathBuf,
     /// Where the session of the last process is remembered.
     pub session: PathBuf,
@@ -87,18 +88,30 @@ pub struct ClientHome {
     pub genesis: Genesis,
     /// The cluster id.
     pub cluster: Digest,
-    /// The private key.
+    /// The private key. It may be in an agent, so sign with [`SecretKey::try_sign`].
     pub key: SecretKey,
     /// This client's entry in the genesis. `None` is no error here, because the cluster decides what a client may do.
     pub entry: Option<ClientEntry>,
 }
 
 impl ClientHome {
-    /// Reads a home: its `client.toml`, the genesis and the key.
+    /// Reads a home: its `client.toml`, the genesis and the key. A key with a passphrase or in an agent is opened
+    /// with the default [`KeyAccess`], which may ask on the terminal.
     ///
     /// # Errors
     /// When one of them cannot be read or is wrong, or when they do not belong together.
     pub fn load(home: impl AsRef<Path>) -> Result<Self, ConfigError> {
+        Self::load_with(home, |key| client_key::read(key, &KeyAccess::default()))
+    }
+
+    /// As [`Self::load`], but `open` gets the path of the key file and opens it, usually with [`client_key::read`].
+    ///
+    /// # Errors
+    /// As [`Self::load`].
+    pub fn load_with(
+        home: impl AsRef<Path>,
+        open: impl FnOnce(&Path) -> Result<SecretKey, ConfigError>,
+    ) -> Result<Self, ConfigError> {
         let path = home.as_ref().join(FILE_NAME);
         let config = ClientConfig::load(&home)?;
         let genesis = genesis::load(&config.genesis)?;
@@ -107,7 +120,7 @@ impl ClientHome {
             let members = MembersFile::of_home(&home, &genesis)?;
             check_addresses(&path, &config.addresses, &genesis, &members)?;
         }
-        let key = SecretKey::read_pem(&config.key)?;
+        let key = open(&config.key)?;
         if let Some(member) = genesis.membership.by_key(&key.public()) {
             return Err(ConfigError::Invalid {
                 path: config.key.clone(),

@@ -2,7 +2,7 @@
 //!
 //! | file           | content                                                  |
 //! |----------------|----------------------------------------------------------|
-//! | `key`          | the private key                                          |
+//! | `key`          | the key, of any [kind](client_key)                       |
 //! | `client.join`  | its [join file](crate::genesis::join_file), to be sent to an admin or owner |
 //! | `genesis.toml` | a copy of the genesis                                    |
 //! | `members.json` | the [members](crate::home::members_file), if they have changed |
@@ -10,6 +10,7 @@
 //!
 //! The home refers to nothing outside itself, so it can be moved to another machine.
 
+use crate::client_key::{self, KeySource, UnwrittenKey};
 use crate::error::ConfigError;
 use crate::files::{
     HomePaths, create_directory, create_private_directory, is_of_the_file_system, write_file,
@@ -22,7 +23,7 @@ use crate::home::members_file::MembersFile;
 use conclave_consensus::common::join::Join;
 use conclave_consensus::common::membership::Genesis;
 use conclave_crypto::signature::Signed;
-use conclave_crypto::{Digest, SecretKey};
+use conclave_crypto::{Digest, PublicKey, SecretKey};
 use std::fs;
 use std::path::Path;
 
@@ -45,7 +46,7 @@ pub struct ClientOptions<'a> {
 /// # Errors
 /// When the organization's name is not valid, the directory is not empty, or something cannot be written.
 pub fn create(home: &Path, options: &ClientOptions<'_>) -> Result<Signed<Join>, ConfigError> {
-    create_with(home, options, &SecretKey::generate(), sign_for_any_use)
+    create_from(home, options, KeySource::New, false)
 }
 
 /// As [`create`], for a key that can only become an owner.
@@ -53,7 +54,7 @@ pub fn create(home: &Path, options: &ClientOptions<'_>) -> Result<Signed<Join>, 
 /// # Errors
 /// As [`create`].
 pub fn create_owner(home: &Path, options: &ClientOptions<'_>) -> Result<Signed<Join>, ConfigError> {
-    create_with(home, options, &SecretKey::generate(), Join::sign_for_owner)
+    create_from(home, options, KeySource::New, true)
 }
 
 /// Makes the home of a key that exists, such as a backup, and returns the key's statement. The file is copied unless it is
@@ -67,17 +68,51 @@ pub fn create_with_key(
     file: &Path,
     only_owner: bool,
 ) -> Result<Signed<Join>, ConfigError> {
-    let key = SecretKey::read_pem(file)?;
+    create_from(home, options, KeySource::File(file), only_owner)
+}
+
+/// As [`create_with_key`], for a key from any source.
+///
+/// # Errors
+/// As [`create_with_key`]. A wrong passphrase or a failing agent leaves nothing behind.
+pub fn create_from(
+    home: &Path,
+    options: &ClientOptions<'_>,
+    source: KeySource<'_>,
+    only_owner: bool,
+) -> Result<Signed<Join>, ConfigError> {
+    let ClientOptions { genesis, members, organization } = *options;
+    let given = match source {
+        KeySource::File(file) => Some(given_key(options, file)?),
+        KeySource::New | KeySource::NewWithPassphrase => None,
+    };
+    let organization = join_file::organization_name(organization)?;
+    require_vacant(home, given)?;
+    let new = UnwrittenKey::new(home, source)?;
+    let join = if only_owner {
+        Join::try_sign_for_owner(&new.key, &organization)?
+    } else {
+        Join::try_sign(&new.key, &organization, None)?
+    };
+    new.write(home)?;
+    write_file(&home.join("genesis.toml"), &render(genesis))?;
+    members.store(home, genesis)?;
+    write_beside_key(home, genesis.cluster(), "genesis.toml", join)
+}
+
+/// The public key of a file, unless it is a replica's or another organization's.
+fn given_key(options: &ClientOptions<'_>, file: &Path) -> Result<PublicKey, ConfigError> {
+    let key = client_key::public(file)?;
     let replicas = options.members.replicas(options.genesis);
     let mut replicas = replicas.iter().chain(&options.genesis.membership.members);
-    if let Some(member) = replicas.find(|member| member.key == key.public()) {
+    if let Some(member) = replicas.find(|member| member.key == key) {
         let message = format!(
             "this is a key of replica {}, whose home `conclave-node init --restore` makes",
             member.id
         );
         return Err(ConfigError::Invalid { path: file.to_path_buf(), line: None, message });
     }
-    let listed = options.genesis.clients.iter().find(|client| client.key == key.public());
+    let listed = options.genesis.clients.iter().find(|client| client.key == key);
     if let Some(client) = listed.filter(|client| client.organization != options.organization) {
         let message = format!(
             "the genesis gives this key to {}; correct --organization",
@@ -85,12 +120,7 @@ pub fn create_with_key(
         );
         return Err(ConfigError::Invalid { path: file.to_path_buf(), line: None, message });
     }
-    create_with(
-        home,
-        options,
-        &key,
-        if only_owner { Join::sign_for_owner } else { sign_for_any_use },
-    )
+    Ok(key)
 }
 
 /// Tells somebody who repeats an `init` that the first one has worked.
@@ -112,16 +142,9 @@ pub(crate) fn sign_for_any_use(key: &SecretKey, organization: &str) -> Signed<Jo
     Join::sign(key, organization, None)
 }
 
-fn create_with(
-    home: &Path,
-    options: &ClientOptions<'_>,
-    key: &SecretKey,
-    sign: Sign,
-) -> Result<Signed<Join>, ConfigError> {
-    let ClientOptions { genesis, members, organization } = *options;
-    let organization = join_file::organization_name(organization)?;
+fn require_vacant(home: &Path, given: Option<PublicKey>) -> Result<(), ConfigError> {
     refuse_home(home)?;
-    let has_key = SecretKey::read_pem(home.join("key")).is_ok_and(|it| it.public() == key.public());
+    let has_key = given.is_some_and(|key| client_key::is_in(home, key));
     let is_given = |entry: &fs::DirEntry| has_key && entry.file_name() == "key";
     let mut entries = fs::read_dir(home).into_iter().flatten().flatten();
     if entries.any(|entry| !is_of_the_file_system(&entry) && !is_given(&entry)) {
@@ -131,13 +154,7 @@ fn create_with(
             advice: "a home is never overwritten: choose another directory, or use this one as it is",
         });
     }
-    create_private_directory(home)?;
-    write_file(&home.join("genesis.toml"), &render(genesis))?;
-    members.store(home, genesis)?;
-    if !has_key {
-        key.write_pem(home.join("key"))?;
-    }
-    write_beside_key(home, genesis.cluster(), "genesis.toml", sign(key, &organization))
+    Ok(())
 }
 
 /// Makes a key, its join file and `client.toml`, which finds the genesis at the path `genesis`.

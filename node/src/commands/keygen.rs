@@ -1,7 +1,8 @@
 //! `conclave-node keygen` and `show-key`: private key files and their public halves.
 
 use super::CommandError;
-use conclave_crypto::SecretKey;
+use conclave_config::client_key;
+use conclave_crypto::{PublicKey, SecretKey};
 use std::io::Write as _;
 use std::path::PathBuf;
 
@@ -16,7 +17,7 @@ pub struct KeygenArgs {
 /// Prints the public half of a private key: what the genesis lists.
 #[derive(Clone, Debug, clap::Args)]
 pub struct ShowKeyArgs {
-    /// The private key file.
+    /// The key file, which may have a passphrase or name a key in ssh-agent.
     file: PathBuf,
 }
 
@@ -27,7 +28,7 @@ pub struct ShowKeyArgs {
 pub fn run(args: KeygenArgs) -> Result<(), CommandError> {
     let key = SecretKey::generate();
     key.write_pem(&args.out)?;
-    print(&key)
+    print(key.public())
 }
 
 /// Shows a key.
@@ -35,10 +36,10 @@ pub fn run(args: KeygenArgs) -> Result<(), CommandError> {
 /// # Errors
 /// When the file cannot be read or holds no key.
 pub fn show(args: ShowKeyArgs) -> Result<(), CommandError> {
-    print(&SecretKey::read_pem(&args.file)?)
+    print(client_key::public(&args.file)?)
 }
 
-fn print(key: &SecretKey) -> Result<(), CommandError> {
-    writeln!(std::io::stdout().lock(), "{}", key.public())?;
+fn print(key: PublicKey) -> Result<(), CommandError> {
+    writeln!(std::io::stdout().lock(), "{key}")?;
     Ok(())
 }

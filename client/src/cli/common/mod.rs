@@ -8,10 +8,12 @@ pub(crate) mod typed;
 
 use clap::Args;
 use conclave_config::ExitCode;
+use conclave_config::client_key::{self, KeyAccess};
 use conclave_config::home::client_config::{self, ClientHome};
 use conclave_config::home::node_config;
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::execution::kv::KeyValue;
+use conclave_crypto::SecretKey;
 use serde_json::{Map, Value};
 use std::future::Future;
 use std::io::Read as _;
@@ -50,6 +52,9 @@ pub(super) struct Common {
     /// The height at which the command's write became final; `None` if the answer is that nothing was written.
     #[arg(skip)]
     written: OnceLock<Option<u64>>,
+    /// The home's key, so that a command asks for its passphrase only once.
+    #[arg(skip)]
+    key: OnceLock<SecretKey>,
 }
 
 fn parse_timeout(text: &str) -> Result<Duration, String> {
@@ -74,7 +79,12 @@ impl Common {
 
     /// Reads and checks the client's home.
     pub(super) fn home(&self) -> Result<ClientHome, Failure> {
-        Ok(ClientHome::load(self.home_path()?)?)
+        let home = ClientHome::load_with(self.home_path()?, |file| match self.key.get() {
+            Some(key) => Ok(key.share()),
+            None => client_key::read(file, &KeyAccess::default()),
+        })?;
+        self.key.get_or_init(|| home.key.share());
+        Ok(home)
     }
 
     /// As [`Self::home`], for a command that only asks for the status, which a replica's key may do too.

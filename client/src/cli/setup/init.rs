@@ -1,6 +1,7 @@
 //! `conclave init`: a client or owner makes its key, its join file and its home.
 
 use clap::Args;
+use conclave_config::client_key::KeySource;
 use conclave_config::genesis::assemble::fingerprint;
 use conclave_config::home::client_home::{self, ClientOptions};
 use conclave_config::home::members_file::MembersFile;
@@ -29,9 +30,12 @@ pub(crate) struct Init {
     /// Makes a key that can only become an owner, so that nobody can register it as a client first
     #[arg(long)]
     owner: bool,
-    /// Makes the home of this key, such as a backup, and no new key
+    /// Makes the home of this key, and no new key: a backup, or the public key file of a key in ssh-agent
     #[arg(long, value_name = "FILE")]
     key: Option<PathBuf>,
+    /// Encrypts the new key with a passphrase from the terminal, or from the file that CONCLAVE_PASSPHRASE_FILE names
+    #[arg(long, conflicts_with = "key")]
+    passphrase: bool,
 }
 
 impl Init {
@@ -43,12 +47,12 @@ impl Init {
         let members = self.members.map(|path| MembersFile::load(path, genesis)).transpose()?;
         let (members, organization) = (&members.unwrap_or_default(), &self.organization);
         let options = &ClientOptions { genesis, members, organization };
-        let join = match &self.key {
-            Some(key) => client_home::create_with_key(home, options, key, self.owner),
-            None if self.owner => client_home::create_owner(home, options),
-            None => client_home::create(home, options),
+        let source = match &self.key {
+            Some(file) => KeySource::File(file),
+            None if self.passphrase => KeySource::NewWithPassphrase,
+            None => KeySource::New,
         };
-        let join = join?.value;
+        let join = client_home::create_from(home, options, source, self.owner)?.value;
         let (file, cluster) = (home.join(client_home::JOIN_FILE_NAME), genesis.cluster());
         match common.format(Format::Simple) {
             Format::Json => print_json(&json!({

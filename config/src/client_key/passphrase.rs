@@ -1,0 +1,98 @@
+//! Gets a passphrase from a file or from the terminal. Arguments and the environment never hold one, because other
+//! processes see those.
+
+use super::{invalid, path_in};
+use crate::error::ConfigError;
+use crate::program::terminal::for_terminal;
+use std::fmt;
+use std::fs::File;
+use std::io::{self, Read as _};
+use std::path::Path;
+use zeroize::Zeroizing;
+
+/// The environment variable that names a file whose first line is the passphrase.
+pub const PASSPHRASE_VARIABLE: &str = "CONCLAVE_PASSPHRASE_FILE";
+
+/// The longest passphrase that `ssh-add` reads.
+const BYTES_MAX: usize = 1023;
+
+/// A passphrase of 1 to 1,023 bytes, which are zeroed when it is dropped.
+pub struct Passphrase(Zeroizing<Vec<u8>>);
+
+impl Passphrase {
+    /// Takes these bytes, unless there are none or too many.
+    pub fn new(bytes: impl Into<Vec<u8>>) -> Option<Self> {
+        let bytes = Zeroizing::new(bytes.into());
+        (1..=BYTES_MAX).contains(&bytes.len()).then_some(Self(bytes))
+    }
+
+    /// Reads the first line of a file, which may be a pipe.
+    ///
+    /// # Errors
+    /// When the file cannot be read, or the line is empty or too long.
+    pub fn read(path: &Path) -> Result<Self, ConfigError> {
+        // A buffer that grew would leave copies in freed memory.
+        let mut bytes = Zeroizing::new(Vec::with_capacity(2 * BYTES_MAX));
+        File::open(path)
+            .and_then(|file| file.take(BYTES_MAX as u64 + 1).read_to_end(&mut bytes))
+            .map_err(|source| ConfigError::Read { path: path.to_path_buf(), source })?;
+        let line = bytes.split(|byte| b"\r\n".contains(byte)).next().unwrap_or_default();
+        Self::checked(path, line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line))
+    }
+
+    /// The passphrase for the new key file `key`: from the file of [`PASSPHRASE_VARIABLE`], or else typed twice.
+    ///
+    /// # Errors
+    /// As [`Self::read`] and [`Self::ask_twice`].
+    pub fn for_new_key(key: &Path) -> Result<Self, ConfigError> {
+        let ask = || Self::ask_twice(key, PASSPHRASE_VARIABLE);
+        path_in(PASSPHRASE_VARIABLE).map_or_else(ask, |file| Self::read(&file))
+    }
+
+    /// Asks on the terminal for a new passphrase of `key`. `option` is the way to name a file instead.
+    ///
+    /// # Errors
+    /// When there is no terminal, nothing is typed, or the two differ.
+    pub fn ask_twice(key: &Path, option: &str) -> Result<Self, ConfigError> {
+        let first = Self::ask("New passphrase", key, option)?;
+        if Self::ask("Repeat the passphrase", key, option)?.0 != first.0 {
+            return Err(invalid(key, "the two passphrases differ; try again"));
+        }
+        Ok(first)
+    }
+
+    pub(super) fn for_key(key: &Path) -> Result<Self, ConfigError> {
+        let ask = || Self::ask("Passphrase", key, PASSPHRASE_VARIABLE);
+        path_in(PASSPHRASE_VARIABLE).map_or_else(ask, |file| Self::read(&file))
+    }
+
+    pub(super) fn as_bytes(&self) -> &[u8] {
+        &self.0
+    }
+
+    fn ask(prompt: &str, key: &Path, option: &str) -> Result<Self, ConfigError> {
+        let prompt = format!("{prompt} for {}: ", key.display());
+        let typed =
+            rpassword::prompt_password(for_terminal(prompt.as_bytes())).map_err(|error| {
+                if matches!(error.kind(), io::ErrorKind::Interrupted | io::ErrorKind::UnexpectedEof)
+                {
+                    return invalid(key, "no passphrase was typed");
+                }
+                let cause = "there is no terminal on which to ask for the passphrase";
+                invalid(key, format!("{cause}; name a file that holds it with {option}"))
+            })?;
+        Self::checked(key, typed)
+    }
+
+    fn checked(path: &Path, bytes: impl Into<Vec<u8>>) -> Result<Self, ConfigError> {
+        Self::new(bytes).ok_or_else(|| {
+            invalid(path, format!("the passphrase is empty or longer than {BYTES_MAX} bytes"))
+        })
+    }
+}
+
+impl fmt::Debug for Passphrase {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str("Passphrase")
+    }
+}
