@@ -12,7 +12,16 @@ const GROUPS: [(&str, &[&str]); 10] = [
     ("Inspect a cluster", &["status", "doctor", "view", "members", "organizations", "limits"]),
     (
         "Change members, clients and limits",
-        &["propose", "proposals", "approve", "withdraw", "replica", "init", "clients"],
+        &[
+            "propose",
+            "proposals",
+            "approve",
+            "withdraw",
+            "replica",
+            "init",
+            "passphrase",
+            "clients",
+        ],
     ),
     ("Browse the ledger and check proofs", &["history", "block", "receipt", "anchor", "evidence"]),
     ("Measure and try", &["bench", "demo"]),

@@ -8,7 +8,7 @@
 //! | `proofs`       | `history`, `block`, `receipt`, `token`, `evidence`              |
 //! | `health`       | `status`, `doctor`                                              |
 //! | `governance`   | `members`, `clients`, `propose`, `approve` and their relatives  |
-//! | `setup`        | `init`, `join-file`, `genesis`                                  |
+//! | `setup`        | `init`, `join-file`, `passphrase`, `genesis`                    |
 //!
 //! A larger command has a folder of its name. `common` has the options and helpers that the commands share, and
 //! `cluster` starts the clusters of the demonstration and of comparisons.
@@ -130,6 +130,8 @@ enum Command {
     Init(setup::init::Init),
     /// Adds an owner, a first client and a prefix to a replica's join file
     JoinFile(setup::join_file::JoinFile),
+    /// Adds, changes or removes the passphrase of a client's or owner's key
+    Passphrase(setup::passphrase::SetPassphrase),
     /// Assembles the genesis of a new cluster
     Genesis(setup::genesis::GenesisCommand),
     /// Fetches the receipt of any version of a key, or checks a receipt offline
@@ -249,6 +251,7 @@ fn dispatch(arguments: Arguments) -> Result<ExitCode, Failure> {
         Command::Recover(command) => common.block_on(command.run(common)),
         Command::Init(command) => command.run(common),
         Command::JoinFile(command) => command.run(common),
+        Command::Passphrase(command) => command.run(common),
         Command::Genesis(command) => command.run(common),
         Command::Receipt(command) => command.run(common),
         Command::Anchor => common.block_on(governance::anchor::run(common)),

@@ -3,3 +3,4 @@
 pub(crate) mod genesis;
 pub(crate) mod init;
 pub(crate) mod join_file;
+pub(crate) mod passphrase;
