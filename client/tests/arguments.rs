@@ -268,7 +268,7 @@ fn a_reader_that_leaves_ends_a_long_answer_quietly() {
     for key in ["a", "b", "c"] {
         prints(&fed(&cluster, &["put", key, "--stdin"], &value), "OK\n");
     }
-    let before = cluster.ordered().len();
+    let before = cluster.requests();
     let mut child = command(&cluster, &["get", "", "--prefix"])
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
@@ -278,7 +278,7 @@ fn a_reader_that_leaves_ends_a_long_answer_quietly() {
     let output = child.wait_with_output().expect("our own child");
     assert_eq!((output.status.code(), stderr(&output).as_str()), (Some(0), ""));
     // The command opened a session, and read only the first of three pages.
-    assert_eq!(cluster.ordered().len() - before, 2);
+    assert_eq!(cluster.requests() - before, 2);
 }
 
 #[test]

@@ -96,9 +96,9 @@ fn change_value(entry: &mut Entry) {
 #[test]
 fn a_history_lists_every_life_of_a_key_and_adds_only_its_read_to_the_ledger() {
     let cluster = cluster();
-    let before = cluster.ordered().len();
+    let before = cluster.requests();
     let history = json(&run(&cluster, &["history", "k", "--deleted", "-w", "json"]));
-    assert_eq!(cluster.ordered().len(), before + 2, "a session and a read");
+    assert_eq!(cluster.requests(), before + 2, "a session and a read");
     assert_eq!(values(&history["versions"]), VALUES);
     assert_eq!((&history["complete"], &history["mark"]), (&json!(true), &json!("proven")));
     assert_eq!(values(&history["earlier"]["changes"]), ["-", "c", "-", "b", "a"]);

@@ -11,7 +11,6 @@ use conclave_consensus::common::types::SessionId;
 use conclave_consensus::execution::kv::{Operation, Transaction};
 use conclave_crypto::keys::SecretKey;
 use sequencer::{FIRST_OF_TODAY, Mode, Sequencer};
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 const CORRECT: [Mode; 4] = [Mode::Correct; 4];
@@ -61,10 +60,10 @@ fn a_read_that_large_reads_crowd_out_of_its_block_is_repeated() {
             then: vec![Operation::Get { key: b"large".to_vec() }; times],
             ..Transaction::get("large")
         };
-        let before = cluster.ordered().len();
+        let before = cluster.requests();
         let refused = client.transact(&reading(5)).await.unwrap_err();
         assert!(matches!(refused, ClientError::Refused(_)), "{refused}");
-        assert_eq!(cluster.ordered().len(), before + 1, "it is too large in any block");
+        assert_eq!(cluster.requests(), before + 1, "it is too large in any block");
 
         // A block has capacity for the results of sixteen of these.
         cluster.gather(18);
@@ -97,9 +96,8 @@ fn many_callers_share_one_session_and_all_are_answered_once() {
         assert!(callers.join_all().await.into_iter().all(|version| version == 1));
         client.close().await;
     });
-    // One OpenSession and every put; on a slow machine some were sent again, with the same bytes.
-    let distinct: BTreeSet<_> = cluster.ordered().iter().map(|request| request.digest()).collect();
-    assert_eq!(distinct.len(), 1501);
+    // One OpenSession and every put.
+    assert_eq!(cluster.requests(), 1501);
 }
 
 #[test]

@@ -199,6 +199,11 @@ impl Sequencer {
     pub(crate) fn ordered(&self) -> Vec<Arc<SignedRequest>> {
         self.shared.lock().unwrap().ordered.clone()
     }
+
+    /// The number of requests, without the copies that a client sends when an answer is slow.
+    pub(crate) fn requests(&self) -> usize {
+        self.ordered().iter().map(|request| request.digest()).collect::<BTreeSet<_>>().len()
+    }
 }
 
 async fn serve(
