@@ -235,10 +235,10 @@ fn a_presenter_tells_the_whole_story_with_a_clicker() {
         ("receipt", "a forged amount fails", "The copy is refused"),
         ("kill", "no write was lost", "That elects the primary."),
         ("restart", "caught up by itself", "until it voted again"),
-        ("wipe", "needed no backup", "of data were deleted"),
-        ("tamper", "the check names block", "$940,000, and is exposed."),
         ("lie", "its own signatures prove it", "Message B"),
         ("expel", "Baltic Port Authority has its seat", "until the newcomer voted"),
+        ("wipe", "needed no backup", "of data were deleted"),
+        ("tamper", "the check names block", "$940,000, and is exposed."),
         ("revoke", "revoked a stolen key", "Gate 5 stays shut."),
         ("receipts", "every receipt still holds", "From after the change"),
         ("fence", "its late order fails", "The late order is refused"),
@@ -253,7 +253,7 @@ fn a_presenter_tells_the_whole_story_with_a_clicker() {
             browser.click("[data-approve]");
             browser.until_text(".ballot", "One more passes it.");
             browser.until_text(".controls", "The next organization approves");
-            browser.inspect("story-12-vote");
+            browser.inspect("story-10-vote");
             browser.press(PAGE_DOWN);
         }
         if let "price" | "finale" = name {

@@ -85,10 +85,10 @@ impl Story {
         let insured_at = self.insure(cluster).await?;
         let killed = self.kill_primary(cluster).await?;
         self.restart(cluster, killed).await?;
-        let wiped = self.wipe(cluster, killed).await?;
-        self.tamper(cluster, &[killed, wiped], insured_at).await?;
         let liar = self.run_lying_primary(cluster).await?;
         self.expel(cluster, liar).await?;
+        let wiped = self.wipe(cluster, killed).await?;
+        self.tamper(cluster, wiped, insured_at).await?;
         self.revoke().await?;
         self.prove_across_changes(cluster).await?;
         self.fence(cluster).await
@@ -211,8 +211,7 @@ impl Story {
 
     /// Wipes the disk of a backup; returns its number.
     async fn wipe(&mut self, cluster: &mut Cluster, killed: usize) -> Result<usize, Failure> {
-        let primary = cluster.primary().await?;
-        let victim = (0..4).find(|id| *id != killed && *id != primary).unwrap_or(3);
+        let victim = backup_other_than(cluster, killed).await?;
         self.stage.step(slides::WIPE, &format!("{} loses its disk", ORGANIZATIONS[victim])).await?;
         let epoch = highest_epoch(&cluster.status().await?);
         cluster.nodes[victim].kill();
@@ -227,7 +226,7 @@ impl Story {
         cluster.nodes[victim].start()?;
         self.stage.waiting("it fetches certified state, and asks the others to let it vote again");
         let all = cluster.all_caught_up("the wiped replica to come back").await?;
-        let now = all[victim].engine.epoch.0;
+        let now = all.iter().map(|status| status.engine.epoch.0).max().unwrap_or(0);
         if now <= epoch {
             return Err(wrong(format!(
                 "replica {victim} votes again without a Rejoin: the epoch is still {now}"
@@ -240,6 +239,17 @@ impl Story {
         ))?;
         Ok(victim)
     }
+}
+
+/// A founder that is still a member, does not lead, and is not `spared`.
+pub(super) async fn backup_other_than(
+    cluster: &mut Cluster,
+    spared: usize,
+) -> Result<usize, Failure> {
+    let primary = cluster.primary().await?;
+    (0..ORGANIZATIONS.len())
+        .rfind(|id| ![spared, primary].contains(id) && cluster.nodes[*id].is_member())
+        .ok_or_else(|| wrong("fewer than three founders are left".to_owned()))
 }
 
 pub(super) fn leads_now(id: usize) -> String {

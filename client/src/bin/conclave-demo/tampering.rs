@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use super::commands::{run, succeeded};
 use super::data::{FORGED, INSURED};
 use super::slides;
-use super::story::{ORGANIZATIONS, Story, wrong};
+use super::story::{ORGANIZATIONS, Story, backup_other_than, wrong};
 use super::traitor::PROGRAM;
 
 /// The length of the value that marks the block to damage. The value is random, so that no compression changes it and
@@ -16,16 +16,15 @@ use super::traitor::PROGRAM;
 const MARK_BYTES: usize = 4096;
 
 impl Story {
-    /// Raises the insured amount in the block of this height, on a replica that is not among `used`. The database
+    /// Raises the insured amount in the block of this height, on a replica that was not `wiped`. The database
     /// gets valid checksums, so only the ledger's own hashes can tell.
     pub(super) async fn tamper(
         &mut self,
         cluster: &mut Cluster,
-        used: &[usize],
+        wiped: usize,
         height: u64,
     ) -> Result<(), Failure> {
-        let primary = cluster.primary().await?;
-        let victim = (0..4).find(|id| !used.contains(id) && *id != primary).unwrap_or(0);
+        let victim = backup_other_than(cluster, wiped).await?;
         let organization = ORGANIZATIONS[victim];
         let title = format!("An administrator of {organization} rewrites a block");
         self.stage.step(slides::TAMPER, &title).await?;
