@@ -169,6 +169,12 @@ pub(crate) fn is_in(directory: &Path, key: PublicKey) -> bool {
     public(&directory.join(FILE_NAME)).is_ok_and(|found| found == key)
 }
 
+/// Whether a key file is encrypted.
+pub(crate) fn has_passphrase(path: &Path) -> Result<bool, ConfigError> {
+    let content = openssh::parse(&KeyFile::read(path)?)?;
+    Ok(matches!(content, Some((_, Content::Private(key))) if key.is_encrypted()))
+}
+
 fn unlock(file: &KeyFile, access: &KeyAccess) -> Result<SecretKey, ConfigError> {
     let path = file.path();
     match openssh::parse(file)? {

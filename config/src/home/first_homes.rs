@@ -5,8 +5,9 @@ use super::client_config::{self, ClientConfig};
 use super::client_home::{JOIN_FILE_NAME, write_client};
 use super::file_names;
 use super::members_file::MembersFile;
+use crate::client_key::{self, KeySource, UnwrittenKey};
 use crate::error::ConfigError;
-use crate::files::{HomePaths, create_private_directory, write_file};
+use crate::files::{HomePaths, write_file};
 use crate::genesis::assemble::Founding;
 use crate::genesis::founders::check_prefix;
 use crate::genesis::join_file::{self, invalid};
@@ -14,18 +15,18 @@ use crate::genesis::text::render;
 use conclave_consensus::common::join::Join;
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::execution::governance::FirstKeys;
-use conclave_crypto::SecretKey;
 use std::path::Path;
 
 /// Adds an owner, a client and a prefix to a replica's join file, in place of any that it has. A home keeps its key, or
-/// gets a new one. Returns the replica's statement with the keys.
+/// gets one from its source. Returns the replica's statement with the keys.
 ///
 /// # Errors
-/// When the file is not a replica's, the prefix is not valid, or a home is somebody else's.
+/// When the file is not a replica's, the prefix is not valid, a key does not sign, or a home is somebody else's.
 pub fn complete_join_file(
     file: &Path,
     prefix: &str,
     homes: [&Path; 2],
+    sources: [KeySource<'_>; 2],
 ) -> Result<(Join, FirstKeys), ConfigError> {
     let (replica, _) = join_file::load_with_keys(file)?;
     let name = &replica.value.organization;
@@ -43,8 +44,10 @@ pub fn complete_join_file(
     }
     check_prefix(prefix, usize::MAX).map_err(ConfigError::Option)?;
     homes.iter().try_for_each(|home| require_organization(home, name))?;
-    let (owner, client) = (key_of(homes[0])?, key_of(homes[1])?);
-    if owner.public() == client.public()
+    let unwritten = [key_of(homes[0], sources[0])?, key_of(homes[1], sources[1])?];
+    let [owner, client] = unwritten.each_ref().map(|it| &it.key);
+    if std::path::absolute(homes[0]).ok() == std::path::absolute(homes[1]).ok()
+        || owner.public() == client.public()
         || [owner.public(), client.public()].contains(&replica.value.key)
     {
         return Err(ConfigError::Option(
@@ -52,12 +55,13 @@ pub fn complete_join_file(
         ));
     }
     let keys = FirstKeys {
-        owner: Join::sign_for_owner(&owner, name),
-        client: Join::sign(&client, name, None),
+        owner: Join::try_sign_for_owner(owner, name)?,
+        client: Join::try_sign(client, name, None)?,
         prefix: prefix.to_owned(),
     };
-    let signature = client.sign(&join_file::terms(&replica, &keys));
-    for (home, join) in homes.iter().zip([&keys.owner, &keys.client]) {
+    let signature = client.try_sign(&join_file::terms(&replica, &keys))?;
+    for ((home, key), join) in homes.iter().zip(&unwritten).zip([&keys.owner, &keys.client]) {
+        key.write(home)?;
         join_file::save(home.join(JOIN_FILE_NAME), join)?;
     }
     write_file(file, &join_file::render_complete(&replica, &keys, signature))?;
@@ -127,11 +131,21 @@ fn require_organization(home: &Path, name: &str) -> Result<(), ConfigError> {
     })
 }
 
-fn key_of(home: &Path) -> Result<SecretKey, ConfigError> {
-    let file = home.join("key");
+fn key_of(home: &Path, source: KeySource<'_>) -> Result<UnwrittenKey, ConfigError> {
+    let file = home.join(client_key::FILE_NAME);
     if !file.exists() {
-        create_private_directory(home)?;
-        SecretKey::generate().write_pem(&file)?;
+        return UnwrittenKey::new(home, source);
     }
-    Ok(SecretKey::read_pem(file)?)
+    match source {
+        KeySource::File(given) if !client_key::is_in(home, client_key::public(given)?) => {
+            Err(invalid(&file, "this file has another key, and a key is never overwritten"))
+        }
+        KeySource::NewWithPassphrase if !client_key::has_passphrase(&file)? => Err(invalid(
+            &file,
+            "this key was made without a passphrase; `conclave passphrase` adds one",
+        )),
+        KeySource::New | KeySource::NewWithPassphrase | KeySource::File(_) => {
+            UnwrittenKey::new(home, KeySource::File(&file))
+        }
+    }
 }

@@ -105,19 +105,27 @@ pub fn run(args: JoinFileArgs) -> Result<(), CommandError> {
 /// When the home cannot be read or written.
 pub fn next_key(args: NextKeyArgs) -> Result<(), CommandError> {
     let home = NodeHome::load(&args.home)?;
+    let next = args.home.join(replica_keys::NEXT_KEY_NAME);
+    if let (Ok(target), false) = (std::fs::read_link(&next), next.exists()) {
+        let message = format!(
+            "this home takes its next key from {}; make one with `conclave-node keygen`, and put it there",
+            shell_word(&target)
+        );
+        return Err(CommandError::new(conclave_config::ExitCode::InvalidInput, message));
+    }
     replica_keys::finish_rotation(&args.home, &home.member)?;
     let key = match replica_keys::next_key(&args.home)? {
         Some(key) => key,
         None => {
             let key = SecretKey::generate();
-            key.write_pem(args.home.join(replica_keys::NEXT_KEY_NAME))?;
+            key.write_pem(&next)?;
             key
         }
     };
     let file = args.home.join(NEXT_JOIN_FILE_NAME);
     join_file::save(&file, &join_file::sign(&key, &home.member.organization, None)?)?;
     let (id, file) = (home.member.id, shell_word(&file));
-    let next = shell_word(&args.home.join(replica_keys::NEXT_KEY_NAME));
+    let next = shell_word(&next);
     // The advice must not fail the command, whose output goes to stdout.
     let _ = writeln!(
         std::io::stderr(),

@@ -53,6 +53,28 @@ fn init_names_the_fault_of_an_agent_or_key_and_makes_nothing() {
 }
 
 #[test]
+fn a_join_file_takes_an_owner_with_a_passphrase_and_a_client_in_the_agent() {
+    let user = User::new(Cluster::generate(&Setup::default()));
+    user.run(
+        "ssh-keygen -t ed25519 -N '' -f shop
+        conclave-node join-file --make-key --key eve/key --organization eve --id 4 --host eve.example > eve.join",
+    )
+    .succeeds();
+    let complete = "CONCLAVE_PASSPHRASE_FILE=right conclave join-file eve.join --prefix eve/";
+    let protected = &format!("{complete} --passphrase --client-key shop.pub");
+    user.is_refused(protected, 6, "cannot be reached");
+    assert!(!user.cluster.scratch("owner").exists());
+
+    let _agent = start_agent(&user);
+    let keys = user.run(&format!("ssh-add shop; {protected}")).succeeds().stdout;
+    user.run("cmp shop.pub client/key; grep OPENSSH owner/key").succeeds();
+    assert_eq!(user.run(protected).succeeds().stdout, keys);
+    user.is_refused(&complete.replace("right", "other"), 3, "passphrase");
+    user.is_refused(&format!("{complete} --owner-key shop.pub"), 3, "never overwritten");
+    user.is_refused(&format!("{protected} --owner-home eve"), 3, "made without a passphrase");
+}
+
+#[test]
 fn a_client_sends_nothing_while_its_agent_fails_and_continues_afterwards() {
     let (user, agent) = with_agent(Cluster::start());
     let runtime = Runtime::new().unwrap();

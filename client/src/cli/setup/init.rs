@@ -7,7 +7,7 @@ use conclave_config::home::client_home::{self, ClientOptions};
 use conclave_config::home::members_file::MembersFile;
 use conclave_config::{ExitCode, genesis, shell_word};
 use serde_json::json;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use crate::cli::common::Common;
 use crate::cli::output::{Failure, Format, note, print, print_json};
@@ -38,6 +38,14 @@ pub(crate) struct Init {
     passphrase: bool,
 }
 
+pub(super) fn key_source(file: Option<&Path>, passphrase: bool) -> KeySource<'_> {
+    match file {
+        Some(file) => KeySource::File(file),
+        None if passphrase => KeySource::NewWithPassphrase,
+        None => KeySource::New,
+    }
+}
+
 impl Init {
     pub(crate) fn run(self, common: &Common) -> Result<ExitCode, Failure> {
         let home = common.given_home().ok_or_else(|| {
@@ -47,11 +55,7 @@ impl Init {
         let members = self.members.map(|path| MembersFile::load(path, genesis)).transpose()?;
         let (members, organization) = (&members.unwrap_or_default(), &self.organization);
         let options = &ClientOptions { genesis, members, organization };
-        let source = match &self.key {
-            Some(file) => KeySource::File(file),
-            None if self.passphrase => KeySource::NewWithPassphrase,
-            None => KeySource::New,
-        };
+        let source = key_source(self.key.as_deref(), self.passphrase);
         let join = client_home::create_from(home, options, source, self.owner)?.value;
         let (file, cluster) = (home.join(client_home::JOIN_FILE_NAME), genesis.cluster());
         match common.format(Format::Simple) {

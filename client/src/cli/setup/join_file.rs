@@ -9,6 +9,7 @@ use conclave_consensus::execution::governance::FirstKeys;
 use serde_json::{Value, json};
 use std::path::PathBuf;
 
+use super::init::key_source;
 use crate::cli::common::Common;
 use crate::cli::governance::prefixes::oddity;
 use crate::cli::output::{Failure, Format, Table, note, print, print_json, warn};
@@ -30,6 +31,15 @@ pub(crate) struct JoinFile {
     /// The first client's home
     #[arg(long, default_value = "client", value_name = "DIR")]
     client_home: PathBuf,
+    /// Encrypts the owner's new key with a passphrase from the terminal, or from the file that CONCLAVE_PASSPHRASE_FILE names
+    #[arg(long, conflicts_with = "owner_key")]
+    passphrase: bool,
+    /// The owner's key instead of a new one, such as the public key file of a key in ssh-agent
+    #[arg(long, value_name = "FILE")]
+    owner_key: Option<PathBuf>,
+    /// The first client's key instead of a new one
+    #[arg(long, value_name = "FILE")]
+    client_key: Option<PathBuf>,
     /// The genesis of the running cluster that you join
     #[arg(long, value_name = "FILE")]
     genesis: Option<PathBuf>,
@@ -51,7 +61,12 @@ impl JoinFile {
         if let Some(genesis) = &genesis {
             homes.iter().try_for_each(|home| first_homes::require_cluster(home, genesis))?;
         }
-        let (replica, keys) = first_homes::complete_join_file(&self.file, &self.prefix, homes)?;
+        let sources = [
+            key_source(self.owner_key.as_deref(), self.passphrase),
+            key_source(self.client_key.as_deref(), false),
+        ];
+        let (replica, keys) =
+            first_homes::complete_join_file(&self.file, &self.prefix, homes, sources)?;
         if let Some(genesis) = &genesis {
             homes.iter().try_for_each(|home| first_homes::finish(home, genesis, &members))?;
         }
