@@ -25,13 +25,13 @@ table! {
         |_| {},
         "client0" => "no-quorum" "reaches no replica" ":27101";
     an_owner_before_the_first_start_of_the_last: pbft(),
-        |it| it.start(3),
+        |it| { it.sh(WAIT_FOR_ALL); it.start(3) },
         "node0/owner" => "client-refused" "all replicas run" "(3)";
     a_node_before_the_first_start_of_the_last: pbft(),
-        |it| it.start(3),
+        |it| { it.sh(WAIT_FOR_ALL); it.start(3) },
         "node0" => "switch-waits" "(3)" "start those";
     an_operator_has_not_consented: pbft(),
-        |it| { it.sh("rm node2/consent.toml"); it.start(4) },
+        |it| { it.sh(WAIT_FOR_ALL); it.sh("rm node2/consent.toml"); it.start(4) },
         "node0" => "switch-waits" "(2)" "conclave-node consent";
     one_of_four_is_dead: pbft(),
         |it| it.run().kill(&[2]),
@@ -131,6 +131,9 @@ table! {
         "client0" => "view-changes" "harmless" "notice";
 }
 
+/// Gives the replicas the consents of founders, since a testnet switches as soon as a quorum runs.
+const WAIT_FOR_ALL: &str =
+    "for home in node?; do rm $home/consent.toml; conclave-node consent 3 --home $home; done";
 const NEW_KEY: &str = "conclave init --genesis genesis.toml --organization acme --home new";
 const TAKE_ADDRESS: &str = "conclave replica 2 --address $NET.1:27100 --force --home node2/owner";
 
