@@ -51,6 +51,8 @@ fn live_through(protocol: Protocol) {
 struct Month {
     protocol: Protocol,
     cluster: Machines,
+    /// The revision at which the owners have compacted the store.
+    compacted: u64,
 }
 
 impl Month {
@@ -61,7 +63,7 @@ impl Month {
             page =
                 page.replace(between(&page, "## 2.", "## 5."), include_str!("separate_files.md"));
         }
-        Self { protocol, cluster: follow(&adapted(&page, protocol, name)) }
+        Self { protocol, cluster: follow(&adapted(&page, protocol, name)), compacted: 0 }
     }
 
     fn work(&mut self) {
@@ -95,13 +97,18 @@ impl Month {
             .says(&["Harbor/"]);
         self.workstation(1).run(&format!("conclave --home owner withdraw {id}"));
         self.pass("limit value_bytes_max=65536", 3);
+        // The revisions depend on how much the tutorial wrote before the switch of versions.
+        let day =
+            self.workstation(0).run("conclave --home client get Harbor/day --rev 0 -w json").json();
+        let revision = day["revision"].as_u64().expect("a read names its revision");
         self.workstation(0)
-            .attempt("conclave --home client compact 3")
+            .attempt(&format!("conclave --home client compact {revision}"))
             .exits(4)
             .says(&["propose compact"]);
-        self.pass("compact 3", 3);
+        self.pass(&format!("compact {revision}"), 3);
+        self.compacted = revision;
         self.workstation(0)
-            .attempt("conclave --home client get Harbor/day --rev 2")
+            .attempt(&format!("conclave --home client get Harbor/day --rev {}", revision - 1))
             .exits(4)
             .says(&["compacted"]);
     }
@@ -182,7 +189,11 @@ impl Month {
         let audit = self
             .server(3)
             .run("conclave-node ledger audit exchange/blocks --genesis replica/genesis.toml");
-        assert!(audit.stdout.contains("discard the revisions below 3"), "{}", audit.stdout);
+        assert!(
+            audit.stdout.contains(&format!("discard the revisions below {}", self.compacted)),
+            "{}",
+            audit.stdout
+        );
     }
 
     fn join_and_leave(&mut self) {
