@@ -43,6 +43,17 @@ fn without_etcd_a_row_has_one_side_and_the_saved_figures_give_the_same_table_and
 }
 
 #[test]
+fn another_build_is_one_more_side() {
+    let (out, programs) = (TempDir::new().unwrap(), binaries::conclave().with_file_name(""));
+    let options =
+        |baseline: &Path| format!("{SHORT} --only one-client --baseline {}", baseline.display());
+    compare(&[], out.path(), &options(out.path())).exits(6).says(&["cannot run"]);
+    let table = compare(&["PATH=/nonexistent"], out.path(), &options(&programs)).succeeds().stdout;
+    assert!(rows(out.path())[1]["ratio"]["median"].as_f64() > Some(0.0), "{table}");
+    assert!(table.contains("| PBFT on 4 replicas, 1 client, baseline |"), "{table}");
+}
+
+#[test]
 fn a_turn_of_bench_has_a_step_for_each_number_of_clients_and_an_outage() {
     let arguments = format!("bench --compare raft,raft --clients 2 {SHORT} -w json");
     let ended = command::run_with_input(&binaries::conclave(), arguments.split(' '), "", LIMIT);

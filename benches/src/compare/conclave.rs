@@ -27,6 +27,7 @@ pub(super) struct Programs {
 pub(super) struct Cluster {
     testnet: Testnet,
     client: PathBuf,
+    is_baseline: bool,
 }
 
 impl Programs {
@@ -35,13 +36,24 @@ impl Programs {
         Ok(Self { node: find("conclave-node")?, client: find("conclave")? })
     }
 
+    /// The programs of another build.
+    pub(super) fn in_directory(directory: &Path) -> Self {
+        Self { node: directory.join("conclave-node"), client: directory.join("conclave") }
+    }
+
+    /// Checks that both programs run, and returns the node's name for its version.
+    pub(super) fn version(&self) -> Result<String, Failure> {
+        output_of(Command::new(&self.client).arg("--version"))?;
+        Ok(output_of(Command::new(&self.node).arg("--version"))?.trim().to_owned())
+    }
+
     /// Starts a testnet, and waits until it is ready for a load.
     pub(super) async fn start(&self, case: &Case, directory: TempDir) -> Result<Cluster, Failure> {
         let protocol = if case.system == System::Raft { Protocol::Raft } else { Protocol::Pbft };
         let node =
             if case.load.calls_the_bank() { &find("conclave-bank-node")? } else { &self.node };
         let testnet = Testnet::start(node, directory, protocol, case.replicas).await?;
-        let cluster = Cluster { testnet, client: self.client.clone() };
+        let cluster = Cluster { testnet, client: self.client.clone(), is_baseline: case.baseline };
         if case.load.calls_the_bank() {
             cluster.deploy_bank(case.replicas, calls::module(case.load))?;
         }
@@ -50,6 +62,10 @@ impl Programs {
 }
 
 impl Cluster {
+    pub(super) fn processes(&self) -> Vec<u32> {
+        self.testnet.processes()
+    }
+
     pub(super) async fn load(
         &self,
         load: Load,
@@ -61,6 +77,7 @@ impl Cluster {
             Ok(coordination::Run { clients, warm_up: loops.warm_up, duration: loops.duration })
         };
         match load {
+            Load::Requests if self.is_baseline => self.bench(loops).await,
             Load::Requests => Sample::of_testnet(&self.testnet.measure(loops).await?),
             Load::Gateway => {
                 let (_gateway, address) = self.start_gateway().await?;
@@ -88,6 +105,36 @@ impl Cluster {
             Load::Leases => run()?.leases(sizes).await,
             Load::Handovers => run()?.handovers().await,
         }
+    }
+
+    /// Runs the build's own `conclave bench`, since its client is a part of its speed.
+    async fn bench(&self, loops: &Loops) -> Result<Sample, Failure> {
+        let mut command = Command::new(&self.client);
+        command.args(["bench", "-w", "json", "--home"]).arg(self.testnet.home()).args([
+            format!("--clients={}", loops.clients),
+            format!("--identities={}", loops.identities),
+            format!("--size={}", loops.size),
+            format!("--ops-per-transaction={}", loops.puts),
+            format!("--warm-up={}ms", loops.warm_up.as_millis()),
+            format!("--duration={}ms", loops.duration.as_millis()),
+            format!("--timeout={}s", Testnet::TIMEOUT.as_secs()),
+        ]);
+        let (mut bench, [out, log]) = self.spawn(&mut command, "bench")?;
+        while bench.ended().is_none() {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        let failure =
+            Failure::new(ExitCode::Error, format!("conclave bench: {}", read(&log)?.trim()));
+        serde_json::from_str(&read(&out)?).map_err(|_| failure)
+    }
+
+    /// Starts a command, and returns it with the files that get its stdout and stderr.
+    fn spawn(&self, command: &mut Command, name: &str) -> Result<(Process, [PathBuf; 2]), Failure> {
+        let [out, log] =
+            ["out", "log"].map(|it| self.testnet.home().with_file_name(format!("{name}.{it}")));
+        log_to(command, &log)?;
+        command.stdout(File::create(&out).map_err(|error| Failure::file("write", &out, &error))?);
+        Ok((Process::start(command)?, [out, log]))
     }
 
     fn deploy_bank(&self, owners: usize, module: Option<Vec<u8>>) -> Result<(), Failure> {
@@ -118,28 +165,17 @@ impl Cluster {
     /// Runs a command with the key of a replica's owner, and returns what it prints.
     fn as_owner(&self, replica: usize, arguments: &[&str]) -> Result<String, Failure> {
         let home = self.testnet.home().with_file_name(format!("node{replica}/owner"));
-        let output = Command::new(&self.client).arg("--home").arg(home).args(arguments).output();
-        let output = output.map_err(|error| Failure::file("run", &self.client, &error))?;
-        if !output.status.success() {
-            return Err(Failure::new(
-                ExitCode::Error,
-                String::from_utf8_lossy(&output.stderr).trim(),
-            ));
-        }
-        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+        output_of(Command::new(&self.client).arg("--home").arg(home).args(arguments))
     }
 
     /// Starts the gateway, and waits until it has printed its address.
     async fn start_gateway(&self) -> Result<(Process, SocketAddr), Failure> {
-        let home = self.testnet.home();
-        let [out, log] = ["gateway.out", "gateway.log"].map(|name| home.with_file_name(name));
         let mut command = Command::new(&self.client);
-        command.arg("--home").arg(&home);
+        command.arg("--home").arg(self.testnet.home());
         command.args(["--timeout", &format!("{}s", Testnet::TIMEOUT.as_secs())]);
         command.args(["gateway", "--listen", "127.0.0.1:0", "--allow-calls", "--stop-on-eof"]);
-        log_to(&mut command, &log)?;
-        command.stdout(File::create(&out).map_err(|error| Failure::file("write", &out, &error))?);
-        let (gateway, started) = (Process::start(&mut command)?, Instant::now());
+        let (gateway, [out, log]) = self.spawn(&mut command, "gateway")?;
+        let started = Instant::now();
         while started.elapsed() < Testnet::TIMEOUT {
             let line = read(&out)?;
             let address = line.strip_suffix('\n').and_then(|line| line.rsplit_once("http://"));
@@ -159,6 +195,17 @@ fn find(name: &str) -> Result<PathBuf, Failure> {
             format!("there is no {name} beside this program; run `make compare`"),
         )
     })
+}
+
+/// Runs a command that has to succeed, and returns what it prints.
+fn output_of(command: &mut Command) -> Result<String, Failure> {
+    let output = command.output();
+    let output =
+        output.map_err(|error| Failure::file("run", Path::new(command.get_program()), &error))?;
+    if !output.status.success() {
+        return Err(Failure::new(ExitCode::Error, String::from_utf8_lossy(&output.stderr).trim()));
+    }
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 fn read(path: &Path) -> Result<String, Failure> {

@@ -109,6 +109,10 @@ impl Program {
 }
 
 impl Cluster {
+    pub(super) fn processes(&self) -> Vec<u32> {
+        self.nodes.iter().map(Process::id).collect()
+    }
+
     pub(super) async fn load(&self, loops: &Loops) -> Result<Sample, Failure> {
         let leader = self.leader().await.map_err(failed)?;
         load(leader, loops).await.map_err(failed)

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use std::path::Path;
 
 use super::plan::{Case, Plan};
+use super::usage::Usage;
 
 /// The result of one run. The fields up to `mean_bundle` are those of `conclave bench -w json`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -29,6 +30,7 @@ pub(super) struct Sample {
     pub(super) replicas_cores: Option<f64>,
     /// The same of the client.
     pub(super) client_cores: Option<f64>,
+    pub(super) usage: Option<Usage>,
 }
 
 impl Sample {

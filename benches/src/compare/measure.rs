@@ -7,11 +7,13 @@ use std::time::Duration;
 
 use super::figures::Sample;
 use super::plan::{Case, Load, Sizes, System};
+use super::usage::Readings;
 use super::{conclave, etcd};
 
 /// The programs, the place and the times with which cases are measured.
 pub(super) struct Bench<'a> {
     conclave: conclave::Programs,
+    baseline: Option<conclave::Programs>,
     etcd: Option<etcd::Program>,
     runner: &'a Runner,
     sizes: Sizes,
@@ -28,13 +30,14 @@ enum Cluster {
 impl<'a> Bench<'a> {
     pub(super) fn new(
         runner: &'a Runner,
+        baseline: Option<conclave::Programs>,
         etcd: Option<&Path>,
         sizes: Sizes,
         warm_up: Duration,
         duration: Duration,
     ) -> Result<Self, Failure> {
         let (conclave, etcd) = (conclave::Programs::find()?, etcd::Program::find(etcd)?);
-        Ok(Self { conclave, etcd, runner, sizes, warm_up, duration })
+        Ok(Self { conclave, baseline, etcd, runner, sizes, warm_up, duration })
     }
 
     pub(super) fn etcd_version(&self) -> Option<String> {
@@ -68,18 +71,24 @@ impl<'a> Bench<'a> {
 
     async fn start(&self, case: &Case) -> Result<Cluster, Failure> {
         let directory = self.runner.directory()?;
+        let programs = self.baseline.as_ref().filter(|_| case.baseline).unwrap_or(&self.conclave);
         Ok(match self.etcd.as_ref().filter(|_| case.system == System::Etcd) {
             Some(etcd) => Cluster::Etcd(etcd.start(case, directory).await?),
-            None => Cluster::Conclave(self.conclave.start(case, directory).await?),
+            None => Cluster::Conclave(programs.start(case, directory).await?),
         })
     }
 }
 
 impl Cluster {
     async fn load(&self, load: Load, loops: &Loops, sizes: Sizes) -> Result<Sample, Failure> {
-        match self {
-            Self::Conclave(cluster) => cluster.load(load, loops, sizes).await,
-            Self::Etcd(cluster) => cluster.load(loops).await,
-        }
+        let (sample, readings) = match self {
+            Self::Conclave(it) => {
+                Readings::during(&it.processes(), it.load(load, loops, sizes)).await
+            }
+            Self::Etcd(it) => Readings::during(&it.processes(), it.load(loops)).await,
+        };
+        let sample = sample?;
+        let usage = readings.usage(loops.duration, sample.ops_per_second);
+        Ok(Sample { usage: usage.filter(|_| load == Load::Requests), ..sample })
     }
 }

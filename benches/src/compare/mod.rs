@@ -16,6 +16,7 @@ mod measure;
 mod plan;
 mod plots;
 mod table;
+mod usage;
 
 use clap::{Parser, ValueEnum as _};
 use conclave_client::cli::for_demo::{Runner, alternate, note_build};
@@ -66,8 +67,11 @@ struct Arguments {
     /// The program of etcd [default: etcd, if it is installed]
     #[arg(long, value_name = "PROGRAM")]
     etcd: Option<PathBuf>,
+    /// Also measures the puts of another build, whose conclave and conclave-node are in this directory
+    #[arg(long, value_name = "DIR")]
+    baseline: Option<PathBuf>,
     /// Measures nothing, and makes table and plots from this figures.json
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["only", "rounds", "duration", "warm_up", "growth_keys", "replicas", "watchers", "write_rate", "leases", "etcd"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["only", "rounds", "duration", "warm_up", "growth_keys", "replicas", "watchers", "write_rate", "leases", "etcd", "baseline"])]
     from: Option<PathBuf>,
 }
 
@@ -112,7 +116,9 @@ async fn measure(arguments: &Arguments, runner: &Runner) -> Result<Figures, Fail
     if duration.is_zero() {
         return Err(Failure::invalid("--duration must be greater than 0"));
     }
+    let baseline = arguments.baseline.as_deref().map(conclave::Programs::in_directory);
     let plan = Plan {
+        baseline: baseline.as_ref().map(conclave::Programs::version).transpose()?,
         parts: if only.is_empty() { Part::value_variants().to_vec() } else { only.clone() },
         replicas: arguments.replicas.clone(),
         rounds: *rounds,
@@ -120,8 +126,14 @@ async fn measure(arguments: &Arguments, runner: &Runner) -> Result<Figures, Fail
         duration_s: duration.as_secs_f64(),
         sizes: arguments.sizes,
     };
-    let bench =
-        Bench::new(runner, arguments.etcd.as_deref(), arguments.sizes, *warm_up, *duration)?;
+    let bench = Bench::new(
+        runner,
+        baseline,
+        arguments.etcd.as_deref(),
+        arguments.sizes,
+        *warm_up,
+        *duration,
+    )?;
     note_build();
     let mut figures = Figures::new(plan.clone(), runner.machine(), bench.etcd_version());
     let cases: Vec<_> = plan.cases().into_iter().filter(|case| bench.can_run(case)).collect();

@@ -84,7 +84,17 @@ impl System {
     pub(super) fn with(self, clients: u32) -> Case {
         let replicas = if self == Self::Pbft { 4 } else { 3 };
         let (puts, identities, receipts, reads, load) = (1, 1, false, false, Load::Requests);
-        Case { system: self, replicas, clients, puts, identities, receipts, reads, load }
+        Case {
+            system: self,
+            replicas,
+            clients,
+            puts,
+            identities,
+            receipts,
+            reads,
+            load,
+            baseline: false,
+        }
     }
 
     /// Closed loops of large transactions.
@@ -109,6 +119,9 @@ pub(super) struct Case {
     pub(super) reads: bool,
     #[serde(default)]
     pub(super) load: Load,
+    /// Whether the programs are those of `--baseline`.
+    #[serde(default)]
+    pub(super) baseline: bool,
 }
 
 /// The work of a case's clients.
@@ -164,6 +177,10 @@ impl Case {
         Self { replicas, ..System::Pbft.with(256) }
     }
 
+    pub(super) fn of_baseline(self) -> Self {
+        Self { baseline: true, ..self }
+    }
+
     /// Its puts or reads, for so long.
     pub(super) fn loops(&self, warm_up: Duration, duration: Duration) -> Loops {
         let Self { clients, puts, identities, receipts, reads, .. } = *self;
@@ -174,7 +191,8 @@ impl Case {
 
 impl fmt::Display for Case {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { system, replicas, clients, puts, identities, receipts, reads, load } = *self;
+        let Self { system, replicas, clients, puts, identities, receipts, reads, load, baseline } =
+            *self;
         let plural = if clients == 1 { "" } else { "s" };
         write!(f, "{} on {replicas} replicas, {clients} client{plural}", system.name())?;
         let details = [
@@ -183,6 +201,7 @@ impl fmt::Display for Case {
             (receipts, "receipts".to_owned()),
             (reads, "reads".to_owned()),
             (load != Load::Requests, format!("{load:?}").to_lowercase()),
+            (baseline, "baseline".to_owned()),
         ];
         details.iter().filter(|(applies, _)| *applies).try_for_each(|(_, it)| write!(f, ", {it}"))
     }
@@ -196,6 +215,7 @@ pub(super) enum Metric {
     /// The p99.
     TailLatency,
     CpuOfEachReplica,
+    WrittenBytes,
     /// Of one case: the p99 of its events, and that of its puts.
     EventLatency,
     /// Of one case: the CPU time of replicas and client together, and that of one core.
@@ -205,16 +225,36 @@ pub(super) enum Metric {
 /// A row of the table: the ratio of a metric in the first case to that in the second.
 pub(super) struct Row {
     pub(super) part: Part,
-    pub(super) title: &'static str,
+    pub(super) title: String,
     pub(super) metric: Metric,
     pub(super) cases: [Case; 2],
+}
+
+impl Row {
+    /// The rows that compare its first case with the same case of the baseline.
+    fn against_baseline(self) -> Vec<Self> {
+        use Part::{Identities, OneClient, Puts, Raft, Transactions};
+        let Self { part, title, metric, cases: [case, _] } = self;
+        let row = |title, metric| Self { part, title, metric, cases: [case, case.of_baseline()] };
+        let mut rows = Vec::new();
+        if [Puts, Identities, Transactions, OneClient, Raft].contains(&part) {
+            rows.push(row(title.replace("/ etcd", "/ baseline"), metric));
+        }
+        if part == Transactions {
+            let title = "bytes that a replica writes for a put of such a transaction / baseline";
+            rows.push(row(title.to_owned(), Metric::WrittenBytes));
+        }
+        rows
+    }
 }
 
 impl Part {
     /// `None` for a plot.
     fn row(self) -> Option<Row> {
         use System::{Etcd, Pbft, Raft};
-        let row = |title, metric, cases| Some(Row { part: self, title, metric, cases });
+        let row = |title: &str, metric, cases| {
+            Some(Row { part: self, title: title.to_owned(), metric, cases })
+        };
         let throughput = |title, cases| row(title, Metric::Throughput, cases);
         match self {
             Self::Puts => throughput("PBFT, 256 clients / etcd", [Pbft.with(256), Etcd.with(256)]),
@@ -304,6 +344,8 @@ pub(super) struct Plan {
     pub(super) duration_s: f64,
     #[serde(default)]
     pub(super) sizes: Sizes,
+    /// The version of the other build, if one is measured.
+    pub(super) baseline: Option<String>,
 }
 
 impl Plan {
@@ -312,7 +354,8 @@ impl Plan {
     }
 
     pub(super) fn rows(&self) -> impl Iterator<Item = Row> {
-        self.parts.iter().filter_map(|part| part.row())
+        let rows = || self.parts.iter().filter_map(|part| part.row());
+        rows().chain(rows().filter(|_| self.baseline.is_some()).flat_map(Row::against_baseline))
     }
 
     /// The cases of one round, each once. Those with the same load follow each other, since they are compared.
@@ -327,8 +370,28 @@ impl Plan {
             cases.extend(self.replicas.iter().copied().map(Case::of_replicas));
         }
         cases.sort_by_key(|case| {
-            let Case { system, replicas, clients, puts, identities, receipts, reads, load } = *case;
-            (reads, puts, clients, replicas, system as u8, identities, receipts, load as u8)
+            let Case {
+                system,
+                replicas,
+                clients,
+                puts,
+                identities,
+                receipts,
+                reads,
+                load,
+                baseline,
+            } = *case;
+            (
+                reads,
+                puts,
+                clients,
+                replicas,
+                system as u8,
+                identities,
+                receipts,
+                load as u8,
+                baseline,
+            )
         });
         cases.dedup();
         cases
@@ -336,7 +399,8 @@ impl Plan {
 
     /// The cases whose ledgers grow, once each.
     pub(super) fn growth(&self) -> Vec<Case> {
-        let cases = System::ALL.map(System::in_bulk).into_iter();
+        let baseline = self.baseline.iter().map(|_| System::Pbft.in_bulk().of_baseline());
+        let cases = baseline.chain(System::ALL.map(System::in_bulk));
         cases.filter(|_| self.has(Part::GrowthPlot)).collect()
     }
 }

@@ -42,7 +42,11 @@ fn latency(figures: &Figures) -> Option<String> {
 }
 
 fn growth(figures: &Figures) -> Option<String> {
-    let series = figures.growth.iter().map(|it| (it.case.system, by_size(&it.samples)));
+    let series = figures
+        .growth
+        .iter()
+        .filter(|it| !it.case.baseline)
+        .map(|it| (it.case.system, by_size(&it.samples)));
     let series: Vec<Series> = series.collect();
     let (x, y) = extent(&series)?;
     let x = Axis::linear("keys in the ledger", 0.0, x.most);

@@ -5,14 +5,15 @@ use conclave_client::text::thousands;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::figures::{Figures, Run};
-use super::plan::{LEASE_TTL, Metric, Part, Row, Sizes, VALUE_BYTES};
+use super::figures::{Figures, Growth, Run, Sample};
+use super::plan::{Case, LEASE_TTL, Metric, Part, Row, Sizes, System, VALUE_BYTES};
+use super::usage::Usage;
 
 /// A row with its figures.
 #[derive(Debug, Serialize)]
 struct Line {
     row: Part,
-    title: &'static str,
+    title: String,
     unit: &'static str,
     first: Option<Spread>,
     second: Option<Spread>,
@@ -29,6 +30,7 @@ impl Line {
             Metric::Latency => Some(run.sample.p50_ms),
             Metric::TailLatency => Some(run.sample.p99_ms),
             Metric::CpuOfEachReplica => Some(run.sample.cpu_us_per_op? / run.case.replicas as f64),
+            Metric::WrittenBytes => Some(run.sample.usage?.written_bytes),
             Metric::EventLatency => [run.sample.event_p99_ms, Some(run.sample.p99_ms)][side],
             Metric::Cores => [run.sample.cores(), Some(1.0)][side],
         };
@@ -38,6 +40,7 @@ impl Line {
             Metric::Throughput => "puts/s",
             Metric::Latency | Metric::TailLatency | Metric::EventLatency => "ms",
             Metric::Cores => "cores",
+            Metric::WrittenBytes => "bytes",
             Metric::CpuOfEachReplica => "µs",
         };
         let [first, second] = [0, 1].map(|side| {
@@ -78,11 +81,60 @@ pub(super) fn json(figures: &Figures) -> Value {
 pub(super) fn markdown(figures: &Figures) -> String {
     let conditions = conditions(figures).join("\n");
     let rows: String = lines(figures).iter().map(Line::markdown).collect();
-    if rows.is_empty() {
-        return format!("{conditions}\n");
+    let tables = [
+        ("| | ratio | numerator | denominator | mean bundle |", rows),
+        (
+            "| for one operation | CPU of the busiest node | of the busiest thread | written by each node |",
+            usage(figures),
+        ),
+        (
+            "| as the ledger grows | keys at the end | first ten seconds | last ten seconds | ratio |",
+            figures.growth.iter().map(growth).collect(),
+        ),
+    ];
+    let tables = tables.iter().filter(|(_, rows)| !rows.is_empty()).map(|(header, rows)| {
+        format!("{header}\n{}|\n{rows}\n", "|---".repeat(header.matches('|').count() - 1))
+    });
+    tables.chain([conditions + "\n"]).collect()
+}
+
+/// A row for each case of the first table whose nodes were measured.
+fn usage(figures: &Figures) -> String {
+    let row = |case: Case| {
+        let median = |figure: fn(Usage) -> f64| {
+            median_of(figures.runs_of(case).filter_map(|run| run.sample.usage.map(figure)))
+                .map(number)
+        };
+        let (node, written) = (median(|it| it.node_us)?, median(|it| it.written_bytes)?);
+        // Go moves its work from thread to thread.
+        let thread = if case.system == System::Etcd {
+            String::new()
+        } else {
+            median(|it| it.thread_us)? + " µs"
+        };
+        Some(format!("| {case} | {node} µs | {thread} | {written} bytes |\n"))
+    };
+    let is_shown = |case: &Case| figures.plan.rows().any(|row| row.cases.contains(case));
+    figures.plan.cases().into_iter().filter(is_shown).filter_map(row).collect()
+}
+
+fn growth(Growth { case, samples }: &Growth) -> String {
+    let keys = thousands(samples.iter().map(|sample| sample.operations).sum());
+    let (first, last) =
+        (rate_of_ten_seconds(samples.iter()), rate_of_ten_seconds(samples.iter().rev()));
+    let [first, last, ratio] = [first, last, last / first].map(number);
+    format!("| {case} | {keys} | {first} puts/s | {last} puts/s | {ratio} |\n")
+}
+
+fn rate_of_ten_seconds<'a>(mut samples: impl Iterator<Item = &'a Sample>) -> f64 {
+    let (mut operations, mut seconds) = (0, 0.0);
+    while seconds < 10.0
+        && let Some(sample) = samples.next()
+    {
+        operations += sample.operations;
+        seconds += sample.duration_s;
     }
-    let header = "| | ratio | numerator | denominator | mean bundle |\n|---|---|---|---|---|";
-    format!("{header}\n{rows}\n{conditions}\n")
+    operations as f64 / seconds
 }
 
 /// The sentences that a reader needs to judge the figures.
@@ -110,6 +162,11 @@ fn conditions(figures: &Figures) -> Vec<String> {
         },
     ];
     sentences.extend(figures.build.iter().map(|build| format!("Conclave was the {build} build.")));
+    sentences.extend(
+        plan.baseline
+            .iter()
+            .map(|version| format!("The baseline was {version}, with its own client.")),
+    );
     sentences.extend(coordination(figures));
     let failed = figures.runs.iter().filter(|run| run.sample.errors > 0);
     sentences.extend(
@@ -145,15 +202,22 @@ fn coordination(figures: &Figures) -> impl Iterator<Item = String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::figures::Sample;
-    use super::super::plan::{Case, Load, Plan, System};
+    use super::super::plan::{Load, Plan};
     use super::*;
     use conclave_client::cli::for_demo::Machine;
 
     fn figures(part: Part, runs: &[(Case, u32, f64)]) -> Figures {
         let (parts, replicas) = (vec![part], Vec::new());
         let sizes = Sizes { watchers: 1_000, write_rate: 3_000, leases: 10_000 };
-        let plan = Plan { parts, replicas, sizes, rounds: 3, warm_up_s: 1.0, duration_s: 4.0 };
+        let plan = Plan {
+            parts,
+            replicas,
+            sizes,
+            rounds: 3,
+            warm_up_s: 1.0,
+            duration_s: 4.0,
+            baseline: None,
+        };
         let mut figures = Figures::new(plan, Machine::default(), None);
         for &(case, round, value) in runs {
             let sample =

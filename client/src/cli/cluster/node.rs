@@ -84,6 +84,10 @@ impl Node {
         self.home.join("data")
     }
 
+    pub(in crate::cli) fn process_id(&self) -> Option<u32> {
+        self.process.as_ref().map(Process::id)
+    }
+
     /// Sets the program to run from the next start on; returns the previous one.
     pub fn use_program(&mut self, program: &Path) -> PathBuf {
         std::mem::replace(&mut self.binary, program.to_path_buf())

@@ -1,6 +1,7 @@
 //! A new cluster of Conclave for one run, and its measurement under the load of `conclave bench`.
 
 use conclave_config::home::client_config::ClientHome;
+use conclave_config::home::consent_file::ConsentFile;
 use conclave_config::home::node_config::NodeConfig;
 use conclave_config::{ExitCode, Protocol};
 use conclave_consensus::common::version::ClusterVersion;
@@ -72,15 +73,21 @@ impl Testnet {
         Ok(Self { metrics: metrics.collect::<Result<_, _>>()?, cluster, _directory: directory })
     }
 
-    /// Starts the replicas. Waits until they have switched to the newest version, since a write costs something else
+    /// Starts the replicas. Waits until they have switched to their newest version, since a write costs something else
     /// before that, and until all of them vote.
     pub(in crate::cli::bench) async fn run(&mut self) -> Result<(), Failure> {
         self.cluster.run()?;
         let client = self.cluster.clients[0].clone();
-        let has_switched =
-            |_: &_| (client.cluster_version() == ClusterVersion::NEWEST).then_some(());
+        let consent = ConsentFile::of_home(&self.cluster.nodes[0].home)?;
+        let newest = consent.map_or(ClusterVersion::FIRST, |consent| consent.version);
+        let has_switched = |_: &_| (client.cluster_version() == newest).then_some(());
         self.cluster.until("the newest version", has_switched).await?;
         self.cluster.all_caught_up("the replicas to see each other").await.map(drop)
+    }
+
+    /// The ids of the replicas' processes.
+    pub fn processes(&self) -> Vec<u32> {
+        self.cluster.nodes.iter().filter_map(|node| node.process_id()).collect()
     }
 
     /// The home of the testnet's client, which is an admin.
