@@ -47,7 +47,7 @@ disruptionBudget: replica
 
 gateway:
   enabled: false
-  # The name of a Secret with the `key` of a client.
+  # The name of a Secret with the `key` of a client, and its `passphrase` if it has one.
   keySecret: ""
   # The name of a Secret with `tls.crt`, `tls.key`, and the `ca.crt` that signs the callers' certificates.
   tlsSecret: ""

@@ -6,6 +6,7 @@ use crate::parse::document::shown;
 use conclave_consensus::common::membership::Member;
 use conclave_consensus::execution::governance::{FirstKeys, TEXT_BYTES_MAX};
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 /// The content of the join files, each part with the file that has it.
@@ -26,8 +27,8 @@ impl<'a> Founders<'a> {
             let member = join.value.member().ok_or_else(|| {
                 invalid(path, "this join file has no addresses, so it is not a replica's; clients are added once the cluster runs")
             })?;
-            let addresses =
-                [&member.address, &member.client_address].map(|it| format!("address {it}"));
+            let addresses = [&member.address, &member.client_address]
+                .map(|it| format!("address {}", unmapped(it)));
             for claim in std::iter::once(format!("key {}", member.key)).chain(addresses) {
                 founders.claim(claim, "replica", path)?;
             }
@@ -85,6 +86,12 @@ impl<'a> Founders<'a> {
             ))
         })
     }
+}
+
+/// Writes an IPv4 address that is mapped to IPv6 as what it is.
+fn unmapped(address: &str) -> String {
+    let canonical = |it: SocketAddr| SocketAddr::new(it.ip().to_canonical(), it.port()).to_string();
+    address.parse().map_or_else(|_| address.to_owned(), canonical)
 }
 
 /// Checks an organization's first prefix.

@@ -54,6 +54,12 @@ pub fn complete_join_file(
             "the replica, the owner and the client each need a key of their own".to_owned(),
         ));
     }
+    if homes[1].join(JOIN_FILE_NAME).exists() && !client_key::is_in(homes[0], owner.public()) {
+        return Err(invalid(
+            homes[1],
+            "this client is older than the owner, and a fingerprint changes only with the client; remove it too, or name another --client-home",
+        ));
+    }
     let keys = FirstKeys {
         owner: Join::try_sign_for_owner(owner, name)?,
         client: Join::try_sign(client, name, None)?,
@@ -81,6 +87,12 @@ pub fn require_founder(home: &Path, founding: &Founding) -> Result<(), ConfigErr
         ));
     }
     let own = join_file::load_owner(file)?;
+    if !client_key::is_in(home, own.value.key) {
+        return Err(invalid(
+            home,
+            "the key that signed client.join is not here; put it back as `key`",
+        ));
+    }
     if !founding.keys.values().any(|keys| keys.owner == own || keys.client == own) {
         let name = &own.value.organization;
         return Err(invalid(
@@ -91,6 +103,25 @@ pub fn require_founder(home: &Path, founding: &Founding) -> Result<(), ConfigErr
         ));
     }
     require_cluster(home, &founding.genesis)
+}
+
+/// Checks that the organization of a replica's join file has no voter yet.
+///
+/// # Errors
+/// When it has, or the file cannot be read.
+pub fn require_newcomer(
+    file: &Path,
+    genesis: &Genesis,
+    members: &MembersFile,
+) -> Result<(), ConfigError> {
+    let Join { organization, key, .. } = join_file::load_with_keys(file)?.0.value;
+    if members.voters(genesis).iter().any(|it| it.organization == organization && it.key != key) {
+        return Err(invalid(
+            file,
+            format!("{organization} is a member already, so this file is proposed as it is"),
+        ));
+    }
+    Ok(())
 }
 
 /// Checks that a directory is not a home in another cluster.

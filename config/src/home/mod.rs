@@ -245,9 +245,8 @@ pub fn join<E: From<ConfigError>>(
     options: &JoinOptions,
     prepare: impl FnOnce(&NewReplica<'_>) -> Result<(), E>,
 ) -> Result<Signed<Join>, E> {
-    let governance = GovernanceOptions { owner: options.owner.clone(), ..Default::default() };
     join_without_owner(options, |replica| {
-        write_governance(&options.home, replica, &governance)?;
+        name_owner(&options.home, replica, options.owner.as_ref())?;
         prepare(replica)
     })
 }
@@ -310,8 +309,18 @@ fn write_governance(
     if options.version == ClusterVersion::FIRST {
         return Ok(());
     }
-    consent(options.version).give(home)?;
-    match &options.owner {
+    name_owner(home, replica, options.owner.as_ref())?;
+    // A consent is final, so it follows everything that may be refused.
+    consent(options.version).give(home).map(drop)
+}
+
+/// Names this owner, or else one whose key is made here.
+fn name_owner(
+    home: &Path,
+    replica: &NewReplica<'_>,
+    owner: Option<&Signed<Join>>,
+) -> Result<(), ConfigError> {
+    match owner {
         Some(owner) => OwnerFile::first(home, replica.member, owner.clone()),
         None => OwnerFile::ensure(home, replica.genesis, replica.member),
     }
@@ -329,6 +338,15 @@ pub(crate) fn write_node<E: From<ConfigError>>(
     prepare: impl FnOnce(&NewReplica<'_>) -> Result<(), E>,
 ) -> Result<(), E> {
     let (file, data) = (home.join(node_config::FILE_NAME), home.join("data"));
+    if std::env::var_os("CONCLAVE_NODE_DATA")
+        .is_some_and(|it| !it.is_empty() && home.join(it) != data)
+    {
+        let message = format!(
+            "the first journal is made in {}, but CONCLAVE_NODE_DATA names another place; unset it, and move the data afterwards",
+            data.display()
+        );
+        return Err(ConfigError::Option(message).into());
+    }
     let cluster = genesis.cluster();
     let records = genesis.protocol.parse::<Protocol>()?.initial_records();
     create_directory(home)?;

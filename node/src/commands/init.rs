@@ -167,6 +167,9 @@ pub fn run(args: InitArgs) -> Result<(), CommandError> {
                 "replica {} of {}: conclave-node start --home {home}",
                 member.id, member.organization
             )?;
+            if let Some(keys) = founding.as_ref().and_then(|it| it.keys.get(&member.organization)) {
+                writeln!(out, "owner {}", keys.owner.value.key)?;
+            }
         }
         Owner::Client { organization } => {
             writeln!(out, "client of {organization}: conclave --home {home} status")?;

@@ -42,6 +42,7 @@ spec:
             {{- end }}
           env:
             - { name: CONCLAVE_HOME, value: /etc/conclave }
+            - { name: CONCLAVE_PASSPHRASE_FILE, value: /etc/conclave/passphrase }
           resources: {{ toJson .Values.gateway.resources }}
           ports:
             - { name: etcd, containerPort: 2379 }

@@ -60,6 +60,10 @@ fn every_procedure_of_the_page_has_a_test() {
 fn an_organization_joins_and_another_leaves() {
     assert_eq!(commands(between(&page("operate/members.md"), "## Join", "## Leave"), "Bank"), 5);
     let mut reader = Reader::new(Protocol::Pbft);
+    reader.0.workstations[0]
+        .run("conclave-node join-file --make-key --key k --organization Eve --id 9 --host ::1 >eve.join
+            conclave --home owner withdraw $(conclave --home owner propose add-replica eve.join --force)")
+        .says(&["has no owner, prefix and client"]);
     reader.follow("Join");
     reader.ends_with_voters(&[0, 1, 2, 3, 4]);
     reader.0.servers[4].run("test ! -e replica/owner");

@@ -65,6 +65,7 @@ fn join_files_that_do_not_fit_are_refused_and_nothing_changes() {
         ("complete Carrier Harbor/ships/", "overlaps"),
         ("complete Carrier ''", "overlaps"),
         ("begin Bank $HOST; complete X Bank/", ":27100 is also in exchange/Carrier.join"),
+        ("begin Bank ::ffff:$HOST; complete X Bank/", ":27100 is also in exchange/Carrier.join"),
         ("begin Bank ::1", "has no owner, prefix and client"),
         ("begin Carrier ::1; complete X Carrier/", "gives Carrier another owner"),
         ("sed -i s,Carrier/,Other/, exchange/Carrier.join", "as its key signed it"),
@@ -87,6 +88,13 @@ fn join_files_that_do_not_fit_are_refused_and_nothing_changes() {
         .attempt("conclave join-file exchange/Carrier.join --prefix a/")
         .exits(3)
         .says(&["its own file"]);
+    workstation
+        .attempt("conclave join-file exchange/Harbor.join --prefix Harbor/ --owner-home second")
+        .exits(3)
+        .says(&["older than the owner"]);
+    workstation.attempt(&format!("mv client/key away; {assemble}")).exits(3).says(&["put it back"]);
+    workstation.run("mv away client/key");
+    server.attempt(&format!("CONCLAVE_NODE_DATA=disk {init}")).exits(3).says(&["another place"]);
     server.run("test $(ls replica) = key");
     workstation.run("test ! -e genesis.toml; test ! -e owner/client.toml; conclave join-file exchange/Harbor.join --prefix Harbor/");
     spoil("diff -r good exchange/");
@@ -99,4 +107,9 @@ fn join_files_that_do_not_fit_are_refused_and_nothing_changes() {
         .attempt(&format!("{assemble} --protocol raft"))
         .exits(3)
         .says(&["another fingerprint"]);
+    spoil("begin Harbor ::1");
+    workstation
+        .attempt("conclave join-file exchange/X.join --prefix Harbor/ --genesis genesis.toml")
+        .exits(3)
+        .says(&["a member already"]);
 }

@@ -4,6 +4,7 @@ use conclave_config::ExitCode;
 use conclave_consensus::agreement::evidence::{EvidenceFile, Proven};
 use conclave_consensus::common::membership::{Genesis, Member};
 use conclave_consensus::common::types::ReplicaId;
+use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::governance::{Deploy, Motion, Overview, Seating};
 use std::time::Duration;
 
@@ -79,8 +80,19 @@ pub(super) fn warnings(genesis: &Genesis, overview: &Overview, motion: &Motion) 
         .flatten()
         .chain(prefixes::warnings(overview, motion))
         .chain(of_recovery)
+        .chain(incomplete_join(overview, motion))
         .chain(repeated::second_recovery(overview, motion))
         .collect()
+}
+
+/// Warns of a new organization's voter whose join file may have been sent before it was completed.
+fn incomplete_join(overview: &Overview, motion: &Motion) -> Option<String> {
+    let Motion::AddReplica { join, seating, .. } = motion else { return None };
+    let is_new = !overview.governance.organizations.contains_key(&join.value.organization);
+    (is_new && *seating != Seating::Observer && overview.configuration.has(ClusterVersion::THIRD)).then(|| {
+        "this join file has no owner, prefix and client, so its organization cannot write before a second vote; \
+         `conclave join-file` adds them".to_owned()
+    })
 }
 
 /// The consequences of a change from the present voters to these.

@@ -59,6 +59,7 @@ impl JoinFile {
             .map(|(path, it)| MembersFile::load(path, it));
         let members = members.transpose()?.unwrap_or_default();
         if let Some(genesis) = &genesis {
+            first_homes::require_newcomer(&self.file, genesis, &members)?;
             homes.iter().try_for_each(|home| first_homes::require_cluster(home, genesis))?;
         }
         let sources = [
