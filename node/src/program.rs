@@ -186,6 +186,7 @@ fn start(args: StartArgs) -> Result<(), CommandError> {
     }
     let home = NodeHome::load(&args.home)?;
     let _log = log_to_stderr(args.log_format, &home)?;
+    warn_of_settings(&home.config);
     if args.accept_build {
         machine::accept_builds();
     }
@@ -225,6 +226,23 @@ fn start(args: StartArgs) -> Result<(), CommandError> {
         }
     };
     ended.map_err(|error: NodeError| CommandError::new(error.exit_code(), error.to_string()))
+}
+
+/// Names the mistakes in settings with which a replica still runs.
+fn warn_of_settings(config: &NodeConfig) {
+    for name in std::env::vars_os().filter_map(|(name, _)| name.into_string().ok()) {
+        if let Some(meant) = NodeConfig::meant_variable(&name) {
+            tracing::warn!("{name} is no setting and is ignored; did you mean {meant}?");
+        }
+    }
+    // A word that is no level counts as the name of a module, and then nothing is logged, this warning included.
+    let filter = &config.log_filter;
+    if !tracing::enabled!(tracing::Level::ERROR) && filter != "off" && !filter.contains("conclave")
+    {
+        crate::commands::tell(&format!(
+            "log.filter {filter:?} hides all of this replica's log; the usual one is \"info\""
+        ));
+    }
 }
 
 fn recover_pbft(from: Recovery) -> Recovered<Pbft> {

@@ -64,7 +64,7 @@ impl Agent {
             if self.notes_timeout(&error) {
                 return late();
             }
-            format!("cannot be reached ({}); start it, or correct SSH_AUTH_SOCK", error.kind())
+            format!("cannot be reached ({error}); start it, or correct SSH_AUTH_SOCK")
         })?;
         let broken = || "closed the connection or sent an invalid reply; restart it".to_owned();
         match client.sign(&self.key, message) {

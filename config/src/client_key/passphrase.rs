@@ -46,7 +46,7 @@ impl Passphrase {
     /// As [`Self::read`] and [`Self::ask_twice`].
     pub fn for_new_key(key: &Path) -> Result<Self, ConfigError> {
         let ask = || Self::ask_twice(key, PASSPHRASE_VARIABLE);
-        path_in(PASSPHRASE_VARIABLE).map_or_else(ask, |file| Self::read(&file))
+        path_in(PASSPHRASE_VARIABLE).map_or_else(ask, |file| Self::of_variable(&file))
     }
 
     /// Asks on the terminal for a new passphrase of `key`. `option` is the way to name a file instead.
@@ -63,11 +63,21 @@ impl Passphrase {
 
     pub(super) fn for_key(key: &Path) -> Result<Self, ConfigError> {
         let ask = || Self::ask("Passphrase", key, PASSPHRASE_VARIABLE);
-        path_in(PASSPHRASE_VARIABLE).map_or_else(ask, |file| Self::read(&file))
+        path_in(PASSPHRASE_VARIABLE).map_or_else(ask, |file| Self::of_variable(&file))
     }
 
     pub(super) fn as_bytes(&self) -> &[u8] {
         &self.0
+    }
+
+    fn of_variable(file: &Path) -> Result<Self, ConfigError> {
+        if !file.exists() {
+            // The value is not shown, because it may be the passphrase itself.
+            return Err(ConfigError::Option(format!(
+                "{PASSPHRASE_VARIABLE} names no file that exists"
+            )));
+        }
+        Self::read(file)
     }
 
     fn ask(prompt: &str, key: &Path, option: &str) -> Result<Self, ConfigError> {

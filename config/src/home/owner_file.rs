@@ -142,6 +142,6 @@ fn check(member: &Member, owner: &Join) -> Result<(), ConfigError> {
         return Ok(());
     };
     Err(ConfigError::Option(format!(
-        "the owner's join file is {problem}; make an owner with `conclave init`"
+        "the owner's join file is {problem}; use that of your own owner, or make an owner with `conclave init`"
     )))
 }

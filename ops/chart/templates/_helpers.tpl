@@ -52,6 +52,14 @@ volumeMounts:
 
 {{/* The texts are quoted, because a join file is refused if any byte changes. */}}
 {{- define "conclave.clusterFiles" -}}
+{{- range $name, $sign := dict "genesis" "replica" "owner" "signature" "members" "{" }}
+{{- $text := index $.Values $name }}
+{{- if contains "PRIVATE KEY" $text }}
+{{- fail (printf "%s is a private key, which must not go into a ConfigMap" $name) }}
+{{- else if and $text (not (and (contains $sign $text) (contains "\"" $text))) }}
+{{- fail (printf "%s is not the text of such a file; pass the file with --set-file" $name) }}
+{{- end }}
+{{- end -}}
 genesis.toml: {{ required "genesis is missing; pass --set-file genesis=genesis.toml" .Values.genesis | quote }}
 {{- with .Values.members }}
 members.json: {{ quote . }}

@@ -69,6 +69,7 @@ fn a_join_file_takes_an_owner_with_a_passphrase_and_a_client_in_the_agent() {
     let keys = user.run(&format!("ssh-add shop; {protected}")).succeeds().stdout;
     user.run("cmp shop.pub client/key; grep OPENSSH owner/key").succeeds();
     assert_eq!(user.run(protected).succeeds().stdout, keys);
+    user.is_refused(&complete.replace("right", "hunter2"), 3, "names no file");
     user.is_refused(&complete.replace("right", "other"), 3, "passphrase");
     user.is_refused(&format!("{complete} --owner-key shop.pub"), 3, "never overwritten");
     user.is_refused(&format!("{protected} --owner-home eve"), 3, "made without a passphrase");

@@ -31,9 +31,13 @@ pub(super) fn refuse(overview: &Overview, motion: &Motion) -> Result<(), Failure
     done.map_or(Ok(()), |what| Err(already_done(&what)))?;
     let newcomer = motion.first_keys().map(|keys| &keys.client.value.organization);
     newcomer.filter(|name| state.organizations.contains_key(*name)).map_or(Ok(()), |name| {
-let message = format!("{} is a member already, and a complete join file is for a new organization; propose the replica.join of its replica's home", shown(name, 80));
-Err(Failure::new(ExitCode::Refused, message))
-})
+        let message = format!(
+            "{} is a member already, and a complete join file is for a new organization; propose the file as its \
+             server made it",
+            shown(name, 80)
+        );
+        Err(Failure::new(ExitCode::Refused, message))
+    })
 }
 
 /// Whether a motion on an organization or an owner would change nothing. The cluster accepts such a motion.

@@ -18,6 +18,7 @@ use crate::genesis::{self, join_file};
 use crate::home::members_file::{self, MembersFile};
 use crate::home::node_config::{self, NodeConfig};
 use crate::home::{self, GovernanceOptions, InitOptions, NewReplica, replica_keys};
+use crate::protocol::Protocol;
 use conclave_consensus::common::membership::{Genesis, Member};
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_crypto::SecretKey;
@@ -69,7 +70,7 @@ impl Source {
             self.require_own(home)?;
             return self.link_next_key(home).map(|()| Found::Home);
         }
-        self.entry()?;
+        let id = self.entry()?.0.id;
         require_no_data(home)?;
         let options = InitOptions {
             genesis: self.directory.join(GENESIS),
@@ -77,6 +78,13 @@ impl Source {
             home: home.to_path_buf(),
             http_address: None,
         };
+        if !self.genesis.protocol.parse::<Protocol>()?.rejoins() {
+            let message = format!(
+                "the volume is empty, and replica {id} cannot return without its journal; replace it with `conclave propose \
+                 add-replica --replaces {id}`, or only if it has never run, type `conclave-node prepare --first-start`"
+            );
+            return Err(invalid(home, message));
+        }
         restore(&options, self.optional(members_file::FILE_NAME).as_deref(), &self.governance()?)?;
         self.link_next_key(home).map(|()| Found::LostDisk)
     }

@@ -5,8 +5,11 @@
 use super::{FILE_NAME, NodeConfig};
 use crate::error::ConfigError;
 use crate::genesis::text::quoted;
+use crate::parse::nearest::nearest;
 use std::ffi::OsString;
 use std::path::Path;
+
+const PREFIX: &str = "CONCLAVE_NODE_";
 
 /// A key of the file, the conversion of a variable to its TOML, and the assignment of its field.
 type Setting = (&'static str, fn(&str) -> String, fn(&mut NodeConfig, NodeConfig));
@@ -42,7 +45,7 @@ impl NodeConfig {
         variable: impl Fn(&str) -> Option<OsString>,
     ) -> Result<Self, ConfigError> {
         for (key, to_toml, assign) in SETTINGS {
-            let name = format!("CONCLAVE_NODE_{}", key.replace('.', "_").to_uppercase());
+            let name = variable_of(key);
             let Some(value) = variable(&name).filter(|value| !value.is_empty()) else { continue };
             let invalid = |message: &str| ConfigError::Option(format!("{name}: {message}"));
             let value = value.to_str().ok_or_else(|| invalid("the value is not UTF-8 text"))?;
@@ -55,6 +58,20 @@ impl NodeConfig {
         }
         Ok(self)
     }
+
+    /// The setting's variable that is probably meant by this one, if it is misspelt. Other names may well begin alike, such
+    /// as those that Kubernetes sets for a Service.
+    #[must_use]
+    pub fn meant_variable(name: &str) -> Option<String> {
+        let known = SETTINGS.map(|(key, ..)| variable_of(key));
+        let meant =
+            nearest(name.strip_prefix(PREFIX)?, known.iter().map(|it| &it[PREFIX.len()..]))?;
+        Some(format!("{PREFIX}{meant}")).filter(|meant| meant != name)
+    }
+}
+
+fn variable_of(key: &str) -> String {
+    format!("{PREFIX}{}", key.replace('.', "_").to_uppercase())
 }
 
 /// Anything but a number becomes a text, so that the parser says which numbers it expects.
@@ -70,4 +87,16 @@ fn table(value: &str) -> String {
         format!("{} = {}", quoted(id.trim()), quoted(address.trim()))
     });
     format!("{{ {} }}", entries.collect::<Vec<_>>().join(", "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_misspelt_variable_gets_a_suggestion() {
+        let meant = |name| NodeConfig::meant_variable(&format!("{PREFIX}{name}"));
+        assert_eq!(meant("KEEP_HOUR").as_deref(), Some("CONCLAVE_NODE_KEEP_HOURS"));
+        assert_eq!([meant("KEEP_HOURS"), meant("SERVICE_HOST")], [None, None]);
+    }
 }
