@@ -15,15 +15,18 @@
 //!
 //! A write becomes durable in the file [`LOG_FILE`] beside RocksDB's own (the `log` module says why). One record of
 //! this file is one write: for each journal record the key's length (1), the key, the value's length (4, LE) and the
-//! value. RocksDB gets the same records later, many at once and unsynced, and flushes them whenever half of the file is
-//! full.
+//! value. RocksDB gets only the records that outlive their segment of this file (`ring`).
 //!
 //! A journal can also lie in any other [`Storage`], such as a simulated disk. Then it has no log of its own, and each
 //! write is one synced batch.
 
+#[cfg(test)]
+mod crash_tests;
 mod disk;
+mod encoding;
 mod inspect;
 mod log;
+mod ring;
 mod set_aside;
 mod thread;
 
@@ -42,34 +45,26 @@ use conclave_consensus::execution::storage::{
     Durability, Storage, StorageError, Table, TableReader, WriteBatch,
 };
 use conclave_crypto::digest::Digest;
+use encoding::{
+    KEY_END, KEY_LOG, KEY_LOG_BYTES, KEY_NAMED, KEY_NUMBER, KEY_TRUNCATED, batch, decode_key,
+    decode_payload, encode_key, payload_bytes,
+};
 use log::{Expected, Log, Replay};
 use rand::RngExt as _;
+use ring::Ring;
 use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::thread::JoinHandle;
 
 /// The write-ahead log's name in the journal's directory.
 pub const LOG_FILE: &str = "write-ahead";
-
-const KEY_LOG: &[u8] = b"log";
-const KEY_LOG_BYTES: &[u8] = b"log_bytes";
-const KEY_NUMBER: &[u8] = &[0];
-const KEY_TRUNCATED: &[u8] = &[0, 1];
-const KEY_NAMED: u8 = 1;
-const KEY_SEQUENCED: u8 = 2;
-/// Above every key.
-const KEY_END: &[u8] = &[3];
 
 /// A journal makes fewer writes than 2 to this power: at 10,000 a second that takes 13 years.
 const LIFE_BITS: u32 = 42;
 
 /// Records read at once while loading.
 const LOAD_STEP: usize = 256;
-
-/// Changes that are not in RocksDB yet, and their bytes in the log: once there are so many, all are written to RocksDB.
-const BEHIND_MAX: (usize, usize) = (1024, 256 << 10);
 
 /// The records of a journal, in the order of their keys.
 pub type Records = Vec<(JournalKey, Vec<u8>)>;
@@ -125,11 +120,8 @@ impl JournalError {
 /// Invariant: every record that a [`Journal::write`] reported is on the disk.
 pub struct Journal {
     storage: Arc<dyn Storage>,
-    ahead: Option<WriteAhead>,
-    /// Changes that are not yet in the storage. The log has them, except for truncations.
-    behind: WriteBatch,
-    /// Bytes of these changes in the payloads of the log.
-    behind_bytes: usize,
+    /// `None` in another storage than RocksDB.
+    ring: Option<Ring>,
     durable: Arc<AtomicU64>,
     number: u64,
     truncated: Sequence,
@@ -166,12 +158,24 @@ impl Journal {
         number: u64,
         records: &[Record],
     ) -> Result<Self, JournalError> {
+        Self::create_with(path, cluster, resources, (layout, log::SEGMENT_BYTES), number, records)
+    }
+
+    fn create_with(
+        path: &Path,
+        cluster: &Digest,
+        resources: &SharedResources,
+        (layout, segment_bytes): (Layout, u64),
+        number: u64,
+        records: &[Record],
+    ) -> Result<Self, JournalError> {
         let id: [u8; 8] = rand::rng().random();
         let storage =
             RocksStorage::create_with(Kind::Journal, path, cluster, resources, |storage| {
                 let file = storage.path().join(LOG_FILE);
-                Log::create(&file, id, layout).map_err(|error| log_failed(&file, &error))?;
-                let mut batch = batch(number, records.iter().cloned());
+                Log::create(&file, id, layout, segment_bytes)
+                    .map_err(|error| log_failed(&file, &error))?;
+                let mut batch = batch(number, records.to_vec());
                 batch.put(Table::Meta, KEY_LOG, id);
                 batch.put(Table::Meta, KEY_LOG_BYTES, log::NEW_BYTES.to_be_bytes());
                 storage.write(batch, Durability::Synced)
@@ -215,12 +219,9 @@ impl Journal {
         }
         let truncated = truncated_of(&*storage)?;
         let durable = Arc::new(AtomicU64::new(number));
-        let (behind, behind_bytes) = (WriteBatch::default(), 0);
         Ok(Self {
             storage,
-            ahead: None,
-            behind,
-            behind_bytes,
+            ring: None,
             durable,
             number,
             truncated,
@@ -244,12 +245,12 @@ impl Journal {
             storage.flush()?;
         }
         let mut journal = Self::over(Arc::<RocksStorage>::clone(&storage), recorded)?;
-        let mut ahead = WriteAhead { log, storage, flushing: None };
+        let is_recorded = expected.bytes == Some(log.bytes());
+        let ring = journal.ring.insert(Ring::new(log, storage));
         // An earlier release wrote the log, or the process ended while the log grew.
-        if expected.bytes != Some(ahead.log.bytes()) {
-            ahead.grow_for(0)?;
+        if !is_recorded {
+            ring.grow_for(0)?;
         }
-        journal.ahead = Some(ahead);
         journal.damaged = damaged;
         Ok(journal)
     }
@@ -264,7 +265,7 @@ impl Journal {
 
     /// The RocksDB instance that holds it; `None` for a journal in another storage.
     pub(crate) fn instance(&self) -> Option<Arc<RocksStorage>> {
-        self.ahead.as_ref().map(|ahead| Arc::clone(&ahead.storage))
+        self.ring.as_ref().map(|ring| Arc::clone(ring.storage()))
     }
 
     /// Returns every record in the order of keys: the named ones, then by sequence and part.
@@ -272,7 +273,7 @@ impl Journal {
     /// # Errors
     /// When the storage fails or holds a key that is none of ours.
     pub fn load(&mut self) -> Result<Records, JournalError> {
-        self.drain_buffer()?;
+        self.drain()?;
         let mut records = Vec::new();
         let mut from = vec![KEY_NAMED];
         loop {
@@ -305,60 +306,26 @@ impl Journal {
         // Cleared when this write has succeeded.
         self.failed = true;
         self.number += 1;
-        let bytes = payload_bytes(&writes);
-        if self.ahead.as_ref().is_some_and(|ahead| !ahead.log.has_room(bytes)) {
-            // The half of the log that is full is freed by a flush of RocksDB, which therefore needs its records. A
-            // write that is too large for the log goes to RocksDB directly, after all earlier ones.
-            self.drain_buffer()?;
+        let records = writes.into_iter().flat_map(|write| write.records).collect();
+        match &mut self.ring {
+            Some(ring) => self.number = ring.write(self.number, records)?,
+            None => self.storage.write(batch(self.number, records), Durability::Synced)?,
         }
-        let logged = match &mut self.ahead {
-            Some(ahead) => ahead.append(self.number, bytes, &writes)?,
-            None => false,
-        };
-        let batch = batch(self.number, writes.into_iter().flat_map(|write| write.records));
-        if logged {
-            // The write is durable already. Its report need not wait until RocksDB has the records in memory.
-            self.durable.store(self.number, Ordering::Release);
-            report(last);
-            self.behind.writes.extend(batch.writes);
-            self.behind_bytes += bytes;
-            if self.behind.writes.len() >= BEHIND_MAX.0 || self.behind_bytes >= BEHIND_MAX.1 {
-                self.drain_buffer()?;
-            }
-        } else {
-            self.storage.write(batch, Durability::Synced)?;
-            self.log_empty_write()?;
-            self.durable.store(self.number, Ordering::Release);
-            report(last);
-        }
+        self.durable.store(self.number, Ordering::Release);
+        report(last);
         self.failed = false;
-        Ok(())
-    }
-
-    /// Follows a write that bypassed the log with an empty one in the log. Should RocksDB's files ever lose the large
-    /// write, the gap in the numbers shows it.
-    fn log_empty_write(&mut self) -> Result<(), StorageError> {
-        let Some(ahead) = &mut self.ahead else { return Ok(()) };
-        self.number += 1;
-        ahead.append(self.number, 0, &[])?;
-        self.behind.writes.extend(batch(self.number, std::iter::empty()).writes);
         Ok(())
     }
 
     /// Whether one sync of the log makes these writes durable, without any other work.
     fn takes_at_once(&self, writes: &[JournalWrite]) -> bool {
-        let bytes = payload_bytes(writes);
-        self.ahead.as_ref().is_some_and(|it| it.log.has_room(bytes) && it.log.is_grown_for(bytes))
+        let bytes = payload_bytes(writes.iter().flat_map(|write| &write.records));
+        self.ring.as_ref().is_some_and(|ring| ring.takes_at_once(bytes))
     }
 
-    /// Writes to the storage the changes that it does not have yet. One write of many records costs little more than a
-    /// write of one.
-    fn drain_buffer(&mut self) -> Result<(), StorageError> {
-        if self.behind.writes.is_empty() {
-            return Ok(());
-        }
-        self.behind_bytes = 0;
-        self.storage.write(std::mem::take(&mut self.behind), Durability::Buffered)
+    /// Writes to the storage the records that only the log has.
+    fn drain(&mut self) -> Result<(), StorageError> {
+        self.ring.as_mut().map_or(Ok(()), Ring::drain).inspect_err(|_| self.failed = true)
     }
 
     /// Drops the records of every sequence up to and including `through`.
@@ -375,10 +342,12 @@ impl Journal {
         // range of a process begins at zero and removes records that came late to an earlier process.
         let from = encode_key(JournalKey::Sequenced(self.swept, 0));
         let to = encode_key(JournalKey::Sequenced(through.next(), 0));
-        self.behind.delete_range(Table::Journal, from, to);
-        self.behind.put(Table::Journal, KEY_TRUNCATED, through.0.to_be_bytes());
-        if self.ahead.is_none() {
-            self.drain_buffer()?;
+        let mut deletion = WriteBatch::default();
+        deletion.delete_range(Table::Journal, from, to);
+        deletion.put(Table::Journal, KEY_TRUNCATED, through.0.to_be_bytes());
+        match &mut self.ring {
+            Some(ring) => ring.truncate(through, deletion),
+            None => self.storage.write(deletion, Durability::Buffered)?,
         }
         self.truncated = through;
         self.swept = through;
@@ -398,84 +367,8 @@ impl Drop for Journal {
             return;
         }
         // A failure loses nothing, because the log has the records.
-        if let Err(error) = self.drain_buffer() {
+        if let Err(error) = self.drain() {
             tracing::warn!(%error, "the journal's last records did not reach its storage");
-        }
-    }
-}
-
-/// The log, and the flush that frees the half of it that is not being filled.
-struct WriteAhead {
-    log: Log,
-    storage: Arc<RocksStorage>,
-    flushing: Option<JoinHandle<Result<(), StorageError>>>,
-}
-
-impl WriteAhead {
-    /// Makes one write durable; false where it is larger than the log takes.
-    fn append(
-        &mut self,
-        number: u64,
-        payload_bytes: usize,
-        writes: &[JournalWrite],
-    ) -> Result<bool, StorageError> {
-        if !self.log.can_hold(payload_bytes) {
-            return Ok(false);
-        }
-        if !self.log.has_room(payload_bytes) {
-            self.switch_halves()?;
-        }
-        if !self.log.is_grown_for(payload_bytes) {
-            self.grow_for(payload_bytes)?;
-        }
-        let appended = self.log.append(number, |buffer| encode_payload(buffer, writes));
-        appended.map_err(|error| log_failed(self.storage.path(), &error))?;
-        Ok(true)
-    }
-
-    /// Makes the log long enough for such a payload, and records its length durably, so that a cut is found out. A log
-    /// grows some sixteen times in its life.
-    fn grow_for(&mut self, payload_bytes: usize) -> Result<(), StorageError> {
-        let grown = self.log.grow_for(payload_bytes);
-        let bytes = grown.map_err(|error| log_failed(self.storage.path(), &error))?;
-        let mut batch = WriteBatch::default();
-        batch.put(Table::Meta, KEY_LOG_BYTES, bytes.to_be_bytes());
-        self.storage.write(batch, Durability::Buffered)?;
-        self.storage.flush_table(Table::Meta)
-    }
-
-    /// Waits until the other half is flushed, and has this one flushed while the other fills.
-    fn switch_halves(&mut self) -> Result<(), StorageError> {
-        self.flushed()?;
-        self.log.switch_halves();
-        let storage = Arc::clone(&self.storage);
-        let flush = std::thread::Builder::new()
-            .name("journal-flush".to_owned())
-            .spawn(move || storage.flush())
-            .map_err(|error| log_failed(self.storage.path(), &error))?;
-        self.flushing = Some(flush);
-        Ok(())
-    }
-
-    fn flushed(&mut self) -> Result<(), StorageError> {
-        match self.flushing.take().map(JoinHandle::join) {
-            None => Ok(()),
-            Some(Ok(result)) => result,
-            Some(Err(_)) => Err(StorageError {
-                operation: "flush of the journal",
-                location: self.storage.path().display().to_string(),
-                reason: "its thread panicked".to_owned(),
-            }),
-        }
-    }
-}
-
-impl Drop for WriteAhead {
-    fn drop(&mut self) {
-        // Otherwise the directory would stay locked for a moment after the journal is gone. A failure loses nothing:
-        // the log still holds what was not flushed.
-        if let Err(error) = self.flushed() {
-            tracing::warn!(%error, "the journal's last flush failed");
         }
     }
 }
@@ -538,77 +431,4 @@ fn log_failed(path: &Path, error: &std::io::Error) -> StorageError {
         location: path.display().to_string(),
         reason: error.to_string(),
     }
-}
-
-fn batch(number: u64, records: impl Iterator<Item = Record>) -> WriteBatch {
-    let mut batch = WriteBatch::default();
-    for record in records {
-        batch.put(Table::Journal, encode_key(record.key), record.bytes);
-    }
-    batch.put(Table::Journal, KEY_NUMBER, number.to_be_bytes());
-    batch
-}
-
-fn payload_bytes(writes: &[JournalWrite]) -> usize {
-    let records = writes.iter().flat_map(|write| &write.records);
-    records.map(|record| 1 + encode_key(record.key).len() + 4 + record.bytes.len()).sum()
-}
-
-fn encode_payload(buffer: &mut Vec<u8>, writes: &[JournalWrite]) {
-    for record in writes.iter().flat_map(|write| &write.records) {
-        let key = encode_key(record.key);
-        let length = u32::try_from(record.bytes.len()).expect("the log took its size");
-        buffer.push(u8::try_from(key.len()).expect("a key is at most 10 bytes"));
-        buffer.extend_from_slice(&key);
-        buffer.extend_from_slice(&length.to_le_bytes());
-        buffer.extend_from_slice(&record.bytes);
-    }
-}
-
-fn decode_payload(number: u64, mut payload: &[u8]) -> Result<WriteBatch, JournalError> {
-    let mut records = Vec::new();
-    while !payload.is_empty() {
-        let record = take_record(&mut payload);
-        records.push(record.ok_or_else(|| JournalError::Malformed(format!("write {number}")))??);
-    }
-    Ok(batch(number, records.into_iter()))
-}
-
-fn take_record(payload: &mut &[u8]) -> Option<Result<Record, JournalError>> {
-    let (length, rest) = payload.split_first()?;
-    let (key, rest) = rest.split_at_checked(usize::from(*length))?;
-    let (length, rest) = rest.split_first_chunk::<4>()?;
-    let (bytes, rest) = rest.split_at_checked(u32::from_le_bytes(*length) as usize)?;
-    *payload = rest;
-    Some(decode_key(key).map(|key| Record { key, bytes: bytes.to_vec(), lazy: false }))
-}
-
-fn encode_key(key: JournalKey) -> Vec<u8> {
-    match key {
-        JournalKey::Named(name) => vec![KEY_NAMED, name],
-        JournalKey::Sequenced(sequence, part) => {
-            let mut key = Vec::with_capacity(10);
-            key.push(KEY_SEQUENCED);
-            key.extend_from_slice(&sequence.0.to_be_bytes());
-            key.push(part);
-            key
-        }
-    }
-}
-
-fn decode_key(key: &[u8]) -> Result<JournalKey, JournalError> {
-    match key {
-        [KEY_NAMED, name] => Ok(JournalKey::Named(*name)),
-        [KEY_SEQUENCED, sequence @ .., part] => match <[u8; 8]>::try_from(sequence) {
-            Ok(sequence) => {
-                Ok(JournalKey::Sequenced(Sequence(u64::from_be_bytes(sequence)), *part))
-            }
-            Err(_) => Err(malformed(key)),
-        },
-        _ => Err(malformed(key)),
-    }
-}
-
-fn malformed(key: &[u8]) -> JournalError {
-    JournalError::Malformed(format!("the key {key:02x?}"))
 }

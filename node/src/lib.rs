@@ -10,6 +10,7 @@ pub mod log;
 mod machine;
 pub mod metrics;
 mod new_file;
+mod planted;
 pub mod process;
 mod program;
 pub mod runtime;

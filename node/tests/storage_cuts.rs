@@ -92,7 +92,8 @@ fn a_log_that_was_cut_at_any_kind_of_boundary_is_refused() {
         let bytes = if layout == Layout::Plain { 262_000 } else { 257_900 };
         (1..=20).for_each(|sequence| write(&mut journal, sequence, bytes));
         let log = path.join(LOG_FILE);
-        let (record, whole) = (64 * BLOCK, BLOCK + 2 * STEP);
+        // Such large writes make the file grow by the rest of a segment.
+        let (record, whole) = (64 * BLOCK, BLOCK + 8 * STEP);
         assert_eq!(fs::metadata(&log).unwrap().len(), whole);
         assert!(fs::read(&log).unwrap()[(BLOCK + STEP) as usize..].starts_with(b"CjR1"));
         let in_header = [0, 39, 40, BLOCK];

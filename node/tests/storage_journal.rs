@@ -394,13 +394,13 @@ fn truncated_records_never_reach_a_table_file_and_the_log_stays_small() {
     let bytes = |ending: &str| -> u64 {
         files(&path, &[ending]).iter().map(|file| std::fs::metadata(file).unwrap().len()).sum()
     };
-    assert!(bytes(LOG_FILE) < 80 << 20, "{} bytes of log", bytes(LOG_FILE));
+    assert!(bytes(LOG_FILE) < 100 << 20, "{} bytes of log", bytes(LOG_FILE));
     assert!(bytes(".log") < 1 << 20, "{} bytes of RocksDB's own log", bytes(".log"));
-    assert!(bytes(".sst") < 16 << 20, "{} bytes of table files", bytes(".sst"));
+    assert!(bytes(".sst") < 8 << 20, "{} bytes of table files", bytes(".sst"));
 }
 
 #[test]
-fn a_kill_after_the_log_has_switched_halves_loses_nothing() {
+fn a_kill_after_the_log_has_reused_its_segments_loses_nothing() {
     let directory = tempfile::tempdir().unwrap();
     let (path, copy) = (directory.path().join("journal"), directory.path().join("killed"));
     let mut journal = create(&path);

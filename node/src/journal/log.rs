@@ -6,15 +6,15 @@
 //! log, which cannot reuse its files and still tell a torn last record from a garbled one. So RocksDB keeps the
 //! records, without a log of its own, and this file makes them durable.
 //!
-//! The file is a header of 4,096 bytes and two halves. One half fills while RocksDB flushes what the other half made
-//! durable; then they change places. Most records are truncated before that and never reach a table file. The file
-//! grows by whole steps of zeros during its first two halves.
+//! The file is a header of 4,096 bytes and segments of equal size, which `ring` fills in any order. It grows by whole steps
+//! of zeros. Earlier releases fill only the first two segments, but read all of them. Only a start reads the file, so
+//! writes bypass the page cache where the file system allows that.
 //!
 //! | header             | bytes |   | record             | bytes                        |
 //! |--------------------|-------|---|--------------------|------------------------------|
 //! | `conclave journal` | 16    |   | magic              | 4                            |
 //! | format, LE         | 4     |   | CRC-32, LE         | 4, over all that follows     |
-//! | half, bytes, LE    | 8     |   | payload length, LE | 4                            |
+//! | segment, bytes, LE | 8     |   | payload length, LE | 4                            |
 //! | log id             | 8     |   | number, LE         | 8                            |
 //! | CRC-32, LE         | 4     |   | log id             | 8                            |
 //! |                    |       |   | payload            | length, then zeros to a block|
@@ -37,7 +37,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{Error, ErrorKind, Result};
-use std::os::unix::fs::FileExt as _;
+use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::Path;
 
 const HEADER_BYTES: u64 = 4096;
@@ -51,8 +51,10 @@ const BLOCK_BYTES: usize = 4096;
 const STAMP_BYTES: usize = 8;
 /// The file grows by this much at a time. Bytes.
 const STEP_BYTES: u64 = 4 << 20;
-/// Half of the file. Bytes.
-const HALF_BYTES: u64 = 32 << 20;
+/// The least payload that is a sign of a heavy load. Bytes.
+const LARGE_BYTES: usize = 32 << 10;
+/// One segment of a new log. Bytes.
+pub(super) const SEGMENT_BYTES: u64 = 32 << 20;
 /// The length of a new file. Bytes.
 pub(super) const NEW_BYTES: u64 = HEADER_BYTES + STEP_BYTES;
 
@@ -89,15 +91,13 @@ impl Layout {
         (RECORD_HEADER_BYTES + payload_bytes).div_ceil(self.sector_holds()) * SECTOR_BYTES
     }
 
-    /// Spreads a record over its sectors.
-    fn lay_out(self, record: &mut Vec<u8>, number: u64) {
-        let length = record.len();
-        record.resize(self.record_bytes(length - RECORD_HEADER_BYTES), 0);
+    /// Spreads the first `length` bytes of a record's blocks over their sectors.
+    fn lay_out(self, record: &mut [u8], length: usize, number: u64) {
         if self == Self::Plain {
             return;
         }
         let holds = self.sector_holds();
-        for sector in (0..record.len() / SECTOR_BYTES).rev() {
+        for sector in (0..length.div_ceil(holds)).rev() {
             let (from, to) = (sector * holds, length.min((sector + 1) * holds));
             let start = sector * SECTOR_BYTES;
             record.copy_within(from..to, start);
@@ -129,14 +129,17 @@ impl Layout {
 /// The open log.
 pub(super) struct Log {
     file: File,
+    /// The same file, opened for writes that bypass the page cache.
+    direct: Option<File>,
     id: [u8; 8],
     layout: Layout,
-    half_bytes: u64,
+    segment_bytes: u64,
     /// The file is written up to here.
     grown: u64,
     /// Where the next record goes.
     position: u64,
-    second_half: bool,
+    /// The end of the segment that is being filled.
+    end: u64,
     /// The next record is built here; kept for its memory.
     buffer: Vec<u8>,
 }
@@ -173,12 +176,17 @@ impl Replay {
 
 impl Log {
     /// Creates the file; durable once its directory is synced.
-    pub(super) fn create(path: &Path, id: [u8; 8], layout: Layout) -> Result<()> {
+    pub(super) fn create(
+        path: &Path,
+        id: [u8; 8],
+        layout: Layout,
+        segment_bytes: u64,
+    ) -> Result<()> {
         let file = File::create_new(path)?;
         let mut header = Vec::with_capacity(40);
         header.extend_from_slice(HEADER_MAGIC);
         header.extend_from_slice(&layout.format().to_le_bytes());
-        header.extend_from_slice(&HALF_BYTES.to_le_bytes());
+        header.extend_from_slice(&segment_bytes.to_le_bytes());
         header.extend_from_slice(&id);
         header.extend_from_slice(&crc32fast::hash(&header).to_le_bytes());
         header.resize(HEADER_BYTES as usize, 0);
@@ -196,27 +204,28 @@ impl Log {
         let Expected { id, flushed, .. } = expected;
         let file = File::options().read(true).write(true).open(path)?;
         let bytes = std::fs::read(path)?;
-        let (layout, half_bytes, replay) = parse(&bytes, expected)?;
+        let (layout, segment_bytes, replay) = parse(&bytes, expected)?;
         if layout == Layout::Stamped && replay.damaged.is_none() {
             let next = replay.writes.last().map_or(flushed, |(number, _)| *number) + 1;
             erase(&file, &bytes, next)?;
         }
         let log = Self {
             file,
+            direct: File::options().write(true).custom_flags(libc::O_DIRECT).open(path).ok(),
             id,
             layout,
-            half_bytes,
+            segment_bytes,
             grown: bytes.len() as u64,
             position: HEADER_BYTES,
-            second_half: false,
+            end: HEADER_BYTES + segment_bytes,
             buffer: Vec::new(),
         };
         Ok((log, replay))
     }
 
-    /// Whether an empty half has room for such a payload.
+    /// Whether an empty segment has room for such a payload.
     pub(super) fn can_hold(&self, payload_bytes: usize) -> bool {
-        self.taken(payload_bytes) <= self.half_bytes
+        self.taken(payload_bytes) <= self.segment_bytes
     }
 
     /// Bytes that a record with such a payload takes of the file.
@@ -224,10 +233,9 @@ impl Log {
         self.layout.record_bytes(payload_bytes).next_multiple_of(BLOCK_BYTES) as u64
     }
 
-    /// Whether the half that is being filled has room for such a payload.
+    /// Whether the segment that is being filled has room for such a payload.
     pub(super) fn has_room(&self, payload_bytes: usize) -> bool {
-        let end = HEADER_BYTES + self.half_bytes * if self.second_half { 2 } else { 1 };
-        self.position + self.taken(payload_bytes) <= end
+        self.position + self.taken(payload_bytes) <= self.end
     }
 
     /// Whether the file is long enough for such a payload.
@@ -235,11 +243,17 @@ impl Log {
         self.position + self.taken(payload_bytes) <= self.grown
     }
 
-    /// Writes zeros, by whole steps, until the file is long enough for such a payload. Returns its length, which is
+    /// Adds zeros, by whole steps, until the file is long enough for such a payload. Returns its length, which is
     /// durable.
     pub(super) fn grow_for(&mut self, payload_bytes: usize) -> Result<u64> {
+        // Written zeros make the syncs of small records quick. Beside large ones they would only double the work.
+        if payload_bytes >= LARGE_BYTES && self.allocate_segment() {
+            self.grown = self.end;
+        }
         while !self.is_grown_for(payload_bytes) {
-            self.file.write_all_at(&vec![0; STEP_BYTES as usize], self.grown)?;
+            let start = self.clear_buffer(STEP_BYTES as usize);
+            self.buffer.resize(start + STEP_BYTES as usize, 0);
+            self.write_buffer(start, self.grown)?;
             self.grown += STEP_BYTES;
         }
         self.file.sync_data()?;
@@ -251,48 +265,89 @@ impl Log {
         self.grown
     }
 
-    /// Goes on at the start of the other half. All records that the other half made durable must have been flushed.
-    pub(super) fn switch_halves(&mut self) {
-        self.second_half = !self.second_half;
-        self.position = HEADER_BYTES + if self.second_half { self.half_bytes } else { 0 };
+    pub(super) fn segment_bytes(&self) -> u64 {
+        self.segment_bytes
+    }
+
+    /// Goes on at the start of a segment. All records that it made durable must have been flushed.
+    pub(super) fn begin_segment(&mut self, index: u64) {
+        self.position = HEADER_BYTES + index * self.segment_bytes;
+        self.end = self.position + self.segment_bytes;
     }
 
     /// Writes one record and syncs it. `fill` appends the payload.
     ///
     /// # Panics
-    /// If the half or the file is too short for it; see [`Self::has_room`] and [`Self::is_grown_for`].
-    pub(super) fn append(&mut self, number: u64, fill: impl FnOnce(&mut Vec<u8>)) -> Result<()> {
-        self.buffer.clear();
-        self.buffer.resize(RECORD_HEADER_BYTES, 0);
-        fill(&mut self.buffer);
-        let payload_bytes = self.buffer.len() - RECORD_HEADER_BYTES;
-        assert!(self.has_room(payload_bytes), "the caller turns the halves first");
+    /// If the segment or the file is too short for it; see [`Self::has_room`] and [`Self::is_grown_for`].
+    pub(super) fn append(
+        &mut self,
+        number: u64,
+        payload_bytes: usize,
+        fill: impl FnOnce(&mut Vec<u8>),
+    ) -> Result<()> {
+        assert!(self.has_room(payload_bytes), "the caller begins a segment first");
         assert!(self.is_grown_for(payload_bytes), "the caller grows the file first");
-        let length = u32::try_from(payload_bytes).expect("less than a half, which is 32 MiB");
-        self.buffer[..4].copy_from_slice(&RECORD_MAGIC);
-        self.buffer[8..12].copy_from_slice(&length.to_le_bytes());
-        self.buffer[12..20].copy_from_slice(&number.to_le_bytes());
-        self.buffer[20..28].copy_from_slice(&self.id);
-        let checksum = crc32fast::hash(&self.buffer[8..]);
-        self.buffer[4..8].copy_from_slice(&checksum.to_le_bytes());
-        self.layout.lay_out(&mut self.buffer, number);
-        self.buffer.resize(self.buffer.len().next_multiple_of(BLOCK_BYTES), 0);
-        self.file.write_all_at(&self.buffer, self.position)?;
+        let (taken, filled) =
+            (self.taken(payload_bytes) as usize, RECORD_HEADER_BYTES + payload_bytes);
+        let start = self.clear_buffer(taken);
+        self.buffer.resize(start + RECORD_HEADER_BYTES, 0);
+        fill(&mut self.buffer);
+        assert_eq!(self.buffer.len(), start + filled, "the payload has its stated size");
+        self.buffer.resize(start + taken, 0);
+        let record = &mut self.buffer[start..];
+        let length = u32::try_from(payload_bytes).expect("less than a segment");
+        record[..4].copy_from_slice(&RECORD_MAGIC);
+        record[8..12].copy_from_slice(&length.to_le_bytes());
+        record[12..20].copy_from_slice(&number.to_le_bytes());
+        record[20..28].copy_from_slice(&self.id);
+        let checksum = crc32fast::hash(&record[8..filled]);
+        record[4..8].copy_from_slice(&checksum.to_le_bytes());
+        self.layout.lay_out(record, filled, number);
+        self.write_buffer(start, self.position)?;
         self.file.sync_data()?;
-        self.position += self.buffer.len() as u64;
+        self.position += taken as u64;
         // One huge record must not hold its memory for ever.
         self.buffer.shrink_to(STEP_BYTES as usize);
         Ok(())
     }
+
+    /// Extends the file to the end of the present segment without writing it; false if the file system cannot.
+    fn allocate_segment(&self) -> bool {
+        let missing = self.end.saturating_sub(self.grown);
+        rustix::fs::fallocate(&self.file, rustix::fs::FallocateFlags::empty(), self.grown, missing)
+            .is_ok()
+    }
+
+    /// Makes room for so many bytes at an address that suits a direct write, and returns their offset in the buffer.
+    fn clear_buffer(&mut self, bytes: usize) -> usize {
+        self.buffer.clear();
+        self.buffer.reserve(BLOCK_BYTES + bytes);
+        self.buffer.as_ptr().addr().wrapping_neg() % BLOCK_BYTES
+    }
+
+    #[cfg(test)]
+    pub(super) fn fill_the_disk(&mut self) {
+        self.direct = File::options().write(true).open("/dev/full").ok();
+    }
+
+    fn write_buffer(&self, start: usize, position: u64) -> Result<()> {
+        let write = |file: &File| file.write_all_at(&self.buffer[start..], position);
+        match self.direct.as_ref().map(write) {
+            // The disk has larger blocks, or a crash has left the file with an odd length.
+            Some(Err(error)) if error.kind() == ErrorKind::InvalidInput => write(&self.file),
+            Some(written) => written,
+            None => write(&self.file),
+        }
+    }
 }
 
-/// Checks a file's content, and returns its layout, the size of a half, and the records after the flushed ones.
+/// Checks a file's content, and returns its layout, the size of a segment, and the records after the flushed ones.
 fn parse(bytes: &[u8], expected: Expected) -> Result<(Layout, u64, Replay)> {
     let Expected { id, flushed, bytes: recorded } = expected;
-    let (layout, half_bytes) = check_header(bytes, id)?;
+    let (layout, segment_bytes) = check_header(bytes, id)?;
     check_length(bytes, recorded)?;
     let replay = follow(records(bytes, id, layout, flushed), flushed)?;
-    Ok((layout, half_bytes, replay))
+    Ok((layout, segment_bytes, replay))
 }
 
 /// Refuses a file that was cut short. It may be longer than recorded, if the process ended while the file grew.
@@ -330,7 +385,7 @@ fn invalid(reason: String) -> Error {
     Error::new(ErrorKind::InvalidData, reason)
 }
 
-/// Checks the header and answers the layout and the size of a half.
+/// Checks the header and answers the layout and the size of a segment.
 fn check_header(bytes: &[u8], id: [u8; 8]) -> Result<(Layout, u64)> {
     let Some((header, checksum)) =
         bytes.get(..40).and_then(|header| header.split_last_chunk::<4>())

@@ -441,7 +441,6 @@ mod tests {
     use crate::journal::Layout;
     use crate::storage::SharedResources;
     use conclave_consensus::agreement::engine::{JournalKey, Record};
-    use conclave_consensus::execution::memory_storage::MemoryStorage;
     use conclave_crypto::digest::Digest;
     use std::path::Path;
     use std::sync::mpsc;
@@ -546,26 +545,16 @@ mod tests {
     fn a_write_that_fails_in_a_helping_thread_calls_the_abort_hook_and_is_the_last() {
         let directory = tempfile::tempdir().expect("a directory");
         let mut journal = create(&directory.path().join("journal"));
-        let storage = MemoryStorage::new();
-        storage.fail_at(0);
-        journal.storage = Arc::new(storage);
+        journal.ring.as_mut().expect("it has a log").log.fill_the_disk();
         let (thread, _reported, aborted) = sleeping(journal);
         let help = thread.help();
-        // So many records that they are written to the storage, which fails.
-        for number in 1..=8 {
-            let mut write = write(number, 1);
-            write.records = vec![write.records[0].clone(); 200];
-            thread.write_silently(write);
-        }
+        thread.write_silently(write(1, 1));
         thread.shared.slow.store(false, Ordering::Relaxed);
         let disk = &thread.shared.metrics.disk;
         assert_eq!(disk.trouble(), None);
         assert!(!help.write(|_| {}), "the write fails");
         assert!(disk.trouble().is_some_and(|said| said.contains("the journal failed")), "{disk:?}");
-        assert_eq!(
-            aborted.recv_timeout(LONG),
-            Ok("the test ends this process before write 0".to_owned())
-        );
+        assert!(aborted.recv_timeout(LONG).is_ok_and(|reason| reason.contains("No space")));
         thread.write_silently(write(9, 1));
         assert!(!help.write(|number| panic!("{number:?} was written after a failure")));
         assert!(thread.stop().is_err(), "a stop reports the failed write");
