@@ -263,6 +263,11 @@ pub trait Storage: TableReader + Send + Sync + 'static {
     /// Asks the storage to free the disk space of the rows in `from..to` that were deleted. Returns at once.
     fn reclaim(&self, _table: Table, _from: &[u8], _to: &[u8]) {}
 
+    /// Whether a sync now has to flush all tables, which takes much longer than syncing a log.
+    fn syncs_by_flushing(&self) -> bool {
+        false
+    }
+
     /// Returns a view of the tables as they are now.
     ///
     /// # Errors

@@ -66,7 +66,7 @@ pub enum LedgerTask {
 pub enum LedgerNews {
     /// The disk holds a checkpoint.
     Checkpointed(Box<Checkpointed>),
-    /// The disk holds the certificate of a stable checkpoint.
+    /// The disk holds a stable checkpoint, and the ledger has its certificate.
     StableStored(Sequence),
     /// A certified state is installed.
     Installed {
@@ -321,7 +321,8 @@ impl<S: Storage, M: StateMachine, C> LedgerHost<S, M, C> {
     }
 
     fn stable(&mut self, certificate: CheckpointCertificate) -> Result<(), StorageError> {
-        self.executor.stable(&certificate)?;
+        // An engine reports only checkpoints that this ledger has made, and those are durable.
+        self.executor.store_stable(&certificate, true)?;
         let height = certificate.checkpoint.height;
         if (self.sought..=self.executor.height()).contains(&height) {
             self.executor.drop_staged()?;

@@ -19,9 +19,13 @@ use std::time::{Duration, Instant};
 /// A peer's task follows each of this replica's own: checkpoints may take all the time that there is.
 const PORTION: Portion = Portion { internal: 1, others: 1, bytes: usize::MAX };
 
+/// A ledger without writes for so long logs again.
+const IDLE: Duration = Duration::from_secs(1);
+
 pub(crate) struct Background<E: Engine> {
     pub inbox: Arc<Inbox<BackgroundTask>>,
     pub executor: Arc<Inbox<Task>>,
+    pub ledger: Arc<RocksStorage>,
     pub host: BackgroundHost<RocksStorage>,
     /// Start of the clock by which the rates of supplies to peers are limited.
     pub started: Instant,
@@ -34,12 +38,14 @@ pub(crate) struct Background<E: Engine> {
 impl<E: Engine> Background<E> {
     pub(crate) fn run(mut self) {
         let mut taken = Vec::new();
-        while self.inbox.drain_portion(Duration::from_secs(3600), PORTION, &mut taken) {
-            for task in taken.drain(..) {
-                if let Err(error) = self.carry_out(task) {
-                    self.failure.storage(&error);
-                    return;
-                }
+        while self.inbox.drain_portion(IDLE, PORTION, &mut taken) {
+            let done = if taken.is_empty() {
+                self.ledger.resume_log_if_idle()
+            } else {
+                taken.drain(..).try_for_each(|task| self.carry_out(task))
+            };
+            if let Err(error) = done {
+                return self.failure.storage(&error);
             }
         }
     }

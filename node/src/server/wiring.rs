@@ -132,7 +132,8 @@ pub(super) fn background<E: Engine>(
     Ok(Background {
         inbox: queues.background.clone(),
         executor: queues.executor.clone(),
-        host: BackgroundHost::new(ledger, executor.reader()),
+        host: BackgroundHost::new(ledger.clone(), executor.reader()),
+        ledger,
         started: Instant::now(),
         mesh: mesh.clone(),
         evidence,

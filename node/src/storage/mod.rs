@@ -3,7 +3,8 @@
 //! Both are directories of one RocksDB instance each and share a block cache and the memory of unflushed writes
 //! ([`SharedResources`]). They are two instances because a sync of one must not carry the other's bytes to the disk: a
 //! vote waits for the journal alone. The ledger's batches, the small ones many at once (`write_buffer`), go into
-//! RocksDB's own log and reach the disk when that is synced. The journal has a log of its own ([`crate::journal`]) and
+//! RocksDB's own log and reach the disk when that is synced, except under bulk load (`logging`).
+//! The journal has a log of its own ([`crate::journal`]) and
 //! uses none of RocksDB's, so that a durable write through this module is a flush.
 //!
 //! | column family     | journal             | ledger                                      |
@@ -34,6 +35,9 @@ mod disk;
 mod families;
 mod layered;
 mod lengths;
+mod logging;
+#[cfg(test)]
+mod logging_tests;
 mod open;
 mod options;
 mod pinned;
@@ -60,7 +64,8 @@ use conclave_consensus::execution::storage::{
 use conclave_crypto::PublicKey;
 use conclave_crypto::cpu_time::Purpose;
 use families::{Database, Families, Handle, existing_handle, facts_handle, table_handle};
-use parking_lot::RwLock;
+use logging::Logging;
+use parking_lot::{Mutex, RwLock};
 use reclaiming::Reclaimer;
 use rocksdb::DBRawIteratorWithThreadMode;
 use std::path::{Path, PathBuf};
@@ -158,6 +163,9 @@ pub struct RocksStorage {
     disk: LedgerDisk,
     /// Small writes that wait. `None` in the journal, which keeps its own, and where nothing is written.
     behind: Option<RwLock<WriteBuffer>>,
+    logging: Logging,
+    /// Held by a flush and by the creation of a table, so that no flush leaves out a new table.
+    tables: Mutex<()>,
     /// The first write that failed: none is tried after it.
     broken: OnceLock<StorageError>,
     opened: Instant,
@@ -199,6 +207,8 @@ impl RocksStorage {
             journal_number: None,
             disk,
             behind,
+            logging: Logging::default(),
+            tables: Mutex::default(),
             broken,
             opened,
             reclaimer,
@@ -264,7 +274,7 @@ impl RocksStorage {
             let (name, value) = fact.map_err(|e| old.failed("read", &e))?;
             native.put(name, value);
         }
-        self.put(native, Durability::Buffered)
+        self.put(native)
     }
 
     /// Records that the replica with this key writes this ledger from now on.
@@ -274,7 +284,7 @@ impl RocksStorage {
     pub fn record_replica(&self, replica: &PublicKey) -> Result<(), StorageError> {
         let mut native = rocksdb::WriteBatch::default();
         native.put(FACT_REPLICA, replica.as_bytes());
-        self.put(native, Durability::Buffered)
+        self.put(native)
     }
 
     /// Raises the format to [`CONSENTED_FORMAT`], durably.
@@ -297,9 +307,8 @@ impl RocksStorage {
         }
         let mut native = rocksdb::WriteBatch::default();
         native.put(FACT_FORMAT, format);
-        self.put(native, Durability::Synced)?;
-        // The journal uses no log of RocksDB, so only a flush makes the fact durable.
-        self.db.flush_cf(&facts_handle(&self.db)?).map_err(|e| self.failed("flush", &e))
+        self.put(native)?;
+        self.flush()
     }
 
     /// Moves everything into table files and syncs them: the last act of a graceful stop, after
@@ -309,17 +318,32 @@ impl RocksStorage {
     /// When the storage fails.
     pub fn flush(&self) -> Result<(), StorageError> {
         self.drain_buffer()?;
-        let handles = self.handles()?;
-        let (handles, options) = (Vec::from_iter(&handles), rocksdb::FlushOptions::default());
-        self.db.flush_cfs_opt(&handles, &options).map_err(|e| self.failed("flush", &e))
+        self.flush_memtables()
     }
 
-    /// Moves one table into a table file and syncs it.
+    fn flush_memtables(&self) -> Result<(), StorageError> {
+        let _tables = self.tables.lock();
+        let handles = self.handles()?;
+        let (handles, options) = (Vec::from_iter(&handles), rocksdb::FlushOptions::default());
+        self.attempt("flush", || self.db.flush_cfs_opt(&handles, &options))
+    }
+
+    /// Ends a bulk load if nothing was written since the last call, so that a kill does not take its last blocks, and
+    /// other processes see them.
+    pub(crate) fn resume_log_if_idle(&self) -> Result<(), StorageError> {
+        if !self.logging.is_off() {
+            return Ok(());
+        }
+        self.drain_buffer()?;
+        self.disk.write(true, || self.logging.resume_if_idle(|| self.flush_memtables()))
+    }
+
+    /// Moves one table of the journal into a table file and syncs it.
     ///
     /// # Errors
     /// When the storage fails.
     pub(crate) fn flush_table(&self, table: Table) -> Result<(), StorageError> {
-        self.drain_buffer()?;
+        assert_eq!(self.kind, Kind::Journal, "a ledger flushes all tables together");
         self.db.flush_cf(&table_handle(&self.db, table)?).map_err(|e| self.failed("flush", &e))
     }
 
@@ -357,6 +381,7 @@ impl RocksStorage {
             let fills = |write: &Write| matches!(write, Write::Put(into, ..) if into == table);
             if self.db.cf_handle(table.name()).is_none() && batch.writes.iter().any(fills) {
                 let options = options::column_family(Some(*table), &self.resources);
+                let _tables = self.tables.lock();
                 let created = self.db.create_cf(table.name(), &options);
                 created.map_err(|e| self.failed("creation of a table", &e))?;
             }
@@ -383,12 +408,12 @@ impl RocksStorage {
         for (table, key, value) in behind.iter() {
             families.change(&mut native, table, key, value)?;
         }
-        self.put(native, Durability::Buffered)?;
+        self.put(native)?;
         behind.clear();
         Ok(())
     }
 
-    fn put_batch(&self, batch: &WriteBatch, durability: Durability) -> Result<(), StorageError> {
+    fn put_batch(&self, batch: &WriteBatch) -> Result<(), StorageError> {
         // Reserves room for the whole batch: if it had to grow, the values of large blocks would be copied once more.
         let bytes: usize = batch.writes.iter().map(|write| write.bytes() + RECORD_BYTES).sum();
         let mut native = rocksdb::WriteBatch::with_capacity_bytes(bytes + 4 * RECORD_BYTES);
@@ -408,28 +433,38 @@ impl RocksStorage {
                 }
             }
         }
-        self.put(native, durability)
+        self.put(native)
     }
 
-    fn put(
-        &self,
-        mut native: rocksdb::WriteBatch,
-        durability: Durability,
-    ) -> Result<(), StorageError> {
+    fn put(&self, mut native: rocksdb::WriteBatch) -> Result<(), StorageError> {
         let _time = Purpose::Storage.begin_long();
-        if let Some(error) = self.broken.get() {
-            return Err(error.clone());
-        }
         if let Some(number) = &self.journal_number {
             native.put(FACT_JOURNAL_NUMBER, number.load(Ordering::Acquire).to_be_bytes());
         }
-        let synced = durability == Durability::Synced;
-        let options =
-            if self.is_draft { options::unlogged() } else { options::write(self.kind, synced) };
-        self.disk.write(synced, || self.db.write_opt(native, &options)).map_err(|error| {
-            let error = self.failed("write", &error);
-            self.broken.get_or_init(|| error).clone()
+        let bytes = native.size_in_bytes();
+        let write = |is_logged| {
+            self.attempt("write", || self.db.write_opt(native, &options::write(is_logged)))
+        };
+        self.disk.write(false, || {
+            if self.may_log() { self.logging.write(bytes, write) } else { write(false) }
         })
+    }
+
+    /// The journal has a log of its own, and a draft needs none.
+    fn may_log(&self) -> bool {
+        self.kind == Kind::Ledger && !self.is_draft
+    }
+
+    /// Changes the files, unless an earlier change has failed.
+    fn attempt(
+        &self,
+        operation: &'static str,
+        change: impl FnOnce() -> Result<(), rocksdb::Error>,
+    ) -> Result<(), StorageError> {
+        if let Some(error) = self.broken.get() {
+            return Err(error.clone());
+        }
+        change().map_err(|error| self.broken.get_or_init(|| self.failed(operation, &error)).clone())
     }
 
     fn failed(&self, operation: &'static str, error: &rocksdb::Error) -> StorageError {
@@ -549,10 +584,9 @@ impl Storage for RocksStorage {
         }
         // The buffered writes go first, so that no write can be there without an earlier one.
         self.drain_buffer()?;
-        self.put_batch(&batch, durability)?;
-        // The journal uses no log of RocksDB's, so only a flush makes its write durable.
-        let flush = durability == Durability::Synced && self.kind == Kind::Journal;
-        if flush { self.flush() } else { Ok(()) }
+        self.put_batch(&batch)?;
+        // A write with RocksDB's own sync would hold up all other writers meanwhile.
+        if durability == Durability::Synced { self.sync() } else { Ok(()) }
     }
 
     fn sync(&self) -> Result<(), StorageError> {
@@ -561,10 +595,14 @@ impl Storage for RocksStorage {
         match self.kind {
             Kind::Journal => self.flush(),
             Kind::Ledger => {
-                let sync = || self.db.flush_wal(true);
-                self.disk.write(true, sync).map_err(|e| self.failed("sync", &e))
+                let sync_log = || self.attempt("sync", || self.db.flush_wal(true));
+                self.disk.write(true, || self.logging.sync(sync_log, || self.flush_memtables()))
             }
         }
+    }
+
+    fn syncs_by_flushing(&self) -> bool {
+        self.logging.is_off()
     }
 }
 

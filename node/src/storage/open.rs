@@ -340,7 +340,7 @@ impl Named<'_> {
         facts.put(FACT_KIND, self.kind.name());
         facts.put(FACT_FORMAT, FORMAT.to_be_bytes());
         facts.put(FACT_CLUSTER, cluster.as_bytes());
-        db.write_opt(facts, &options::write(self.kind, true)).map_err(|e| self.refused(&e))?;
+        db.write_opt(facts, &options::write(false)).map_err(|e| self.refused(&e))?;
         let mut storage = RocksStorage::over(db, self.kind, draft.to_owned(), resources, true);
         storage.is_draft = true;
         Ok(storage)

@@ -1,6 +1,7 @@
 //! RocksDB's settings, and why each differs from RocksDB's own choice.
 
 use super::Kind;
+use crate::planted::mistake;
 use conclave_config::home::node_config::NodeConfig;
 use conclave_consensus::execution::storage::Table;
 use rocksdb::{
@@ -10,7 +11,7 @@ use rocksdb::{
 };
 use std::path::Path;
 
-/// One memtable of the journal: larger than half of its write-ahead log, because a full half causes the flush. Bytes.
+/// One memtable of the journal: larger than a segment of its write-ahead log, which is flushed at once. Bytes.
 const JOURNAL_BUFFER_BYTES: usize = 48 << 20;
 /// One memtable of a busy ledger table. Bytes.
 const LEDGER_BUFFER_BYTES: usize = 16 << 20;
@@ -24,6 +25,8 @@ const VALUE_BLOB_BYTES_MIN: u64 = 256;
 const OLDEST_VALUE_FILES: f64 = 0.05;
 /// Once this share of the oldest blob files is overwritten, they are compacted without waiting for further writes.
 const OVERWRITTEN_VALUES: f64 = 0.5;
+/// The share of the store's memtables that their Bloom filters take.
+const MEMTABLE_FILTER: f64 = 0.005;
 /// Up to this size the trie has one level below the flushed files, so that a compaction copies each node once. Bytes.
 const TRIE_LEVEL_BYTES: u64 = 2 << 30;
 /// One table file: small, so that one compaction does not hold up the next for long. Bytes.
@@ -110,6 +113,7 @@ pub(super) fn database(
     options.create_missing_column_families(how == OpenMode::Create);
     options.set_error_if_exists(how == OpenMode::Create);
     options.set_paranoid_checks(true);
+    options.set_atomic_flush(kind == Kind::Ledger && !mistake("flush-not-atomic"));
     options.set_write_buffer_manager(&resources.write_buffers);
     options.set_wal_recovery_mode(recovery(kind, how));
     options.set_track_and_verify_wals_in_manifest(true);
@@ -271,7 +275,9 @@ pub(super) fn column_family(table: Option<Table>, resources: &SharedResources) -
         options.set_enable_blob_gc(true);
         options.set_blob_gc_age_cutoff(OLDEST_VALUE_FILES);
         options.set_blob_gc_force_threshold(OVERWRITTEN_VALUES);
-        options.set_blob_compression_type(DBCompressionType::Lz4);
+        // Each put first looks for its key, which is seldom in a memtable.
+        options.set_memtable_whole_key_filtering(true);
+        options.set_memtable_prefix_bloom_ratio(MEMTABLE_FILTER);
     }
     if table == Some(Table::Trie) {
         options.set_max_bytes_for_level_base(TRIE_LEVEL_BYTES);
@@ -281,7 +287,7 @@ pub(super) fn column_family(table: Option<Table>, resources: &SharedResources) -
         options.set_min_blob_size(BODY_BLOB_BYTES_MIN);
         options.set_blob_file_size(64 << 20);
     }
-    // The changelog is bounded and mostly never read, so compressing it would only cost time.
+    // A batch compresses well. The values of the store would be compressed one by one, and the changelog is bounded.
     if table == Some(Table::Bodies) {
         options.set_blob_compression_type(DBCompressionType::Lz4);
     }
@@ -299,20 +305,9 @@ fn compression(table: Option<Table>) -> [DBCompressionType; 7] {
 }
 
 /// How a batch is written.
-pub(super) fn write(kind: Kind, synced: bool) -> WriteOptions {
-    // The journal has a write-ahead log of its own.
-    if kind == Kind::Journal {
-        return unlogged();
-    }
+pub(super) fn write(is_logged: bool) -> WriteOptions {
     let mut options = WriteOptions::default();
-    options.set_sync(synced);
-    options
-}
-
-/// How a batch is written that only a flush makes durable.
-pub(super) fn unlogged() -> WriteOptions {
-    let mut options = WriteOptions::default();
-    options.disable_wal(true);
+    options.disable_wal(!is_logged);
     options
 }
 

@@ -3,7 +3,7 @@
 use super::families::Database;
 use super::options::{self, OpenMode};
 use super::{Kind, OpenError, RocksStorage, SharedResources};
-use conclave_consensus::execution::storage::{Durability, Table, TableReader as _, WriteBatch};
+use conclave_consensus::execution::storage::{Table, TableReader as _, WriteBatch};
 use conclave_crypto::Digest;
 use rocksdb::ColumnFamilyDescriptor;
 use std::fs::{self, File};
@@ -31,7 +31,9 @@ fn write_several_logs(ledger: &Path) -> (RocksStorage, Ends) {
         family.set_min_write_buffer_number_to_merge(99);
         ColumnFamilyDescriptor::new(table.map_or(super::FACTS, Table::name), family)
     });
-    let database = options::database(Kind::Ledger, OpenMode::Serve, &resources, ledger);
+    let mut database = options::database(Kind::Ledger, OpenMode::Serve, &resources, ledger);
+    // An atomic flush would not wait for so many memtables.
+    database.set_atomic_flush(false);
     let db = Database::open_cf_descriptors(&database, ledger, families)
         .expect("the ledger can be opened");
     let storage = RocksStorage::over(db, Kind::Ledger, ledger.to_owned(), &resources, true);
@@ -39,7 +41,7 @@ fn write_several_logs(ledger: &Path) -> (RocksStorage, Ends) {
     for number in 0..WRITES {
         let mut batch = WriteBatch::default();
         batch.put(Table::Store, number.to_be_bytes(), vec![7; 2000]);
-        storage.put_batch(&batch, Durability::Buffered).expect("room");
+        storage.put_batch(&batch).expect("room");
         let log = newest_log(ledger);
         let length = fs::metadata(&log).expect("a log").len();
         ends.push((log, length));

@@ -40,6 +40,7 @@ pub const MARKS: &[Mark] = &[
     required("a batch is fetched by its digest", "Normal case"),
     required("a block that differs is set aside", "Checkpoints"),
     required("a ledger is disputed", "Checkpoints"),
+    required("a stable certificate is stored without a sync", "Checkpoints"),
     required("a dispute ends", "Checkpoints"),
     required("a value is proven", "Proofs"),
     required("a receipt hangs on an anchor", "Proofs"),

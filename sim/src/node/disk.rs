@@ -279,6 +279,11 @@ impl Storage for LedgerDisk {
         self.room("sync")?;
         self.memory.sync()
     }
+
+    /// A real ledger changes its mode with the load.
+    fn syncs_by_flushing(&self) -> bool {
+        !self.memory.syncs().is_multiple_of(3)
+    }
 }
 
 #[cfg(test)]

@@ -8,7 +8,8 @@ use crate::common::types::Sequence;
 use crate::common::wire;
 use crate::execution::ledger::{META_EPOCH, certificate_key, epoch_end_key};
 use crate::execution::state_machine::StateMachine;
-use crate::execution::storage::{Storage, StorageError, Table, WriteBatch};
+use crate::execution::storage::{Durability, Storage, StorageError, Table, WriteBatch};
+use conclave_crypto::reached;
 
 /// The most certificates that are read from the table. It holds at most two: the newest that the ledger has reached,
 /// and one above the tip.
@@ -22,6 +23,16 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
     /// # Errors
     /// When the storage fails.
     pub fn stable(&mut self, certificate: &CheckpointCertificate) -> Result<(), StorageError> {
+        self.store_stable(certificate, false)
+    }
+
+    /// As [`Self::stable`]. If the checkpoint `is_durable` here, a certificate that changes nothing else is not worth a
+    /// flush: the journal knows the stable height by itself.
+    pub(crate) fn store_stable(
+        &mut self,
+        certificate: &CheckpointCertificate,
+        is_durable: bool,
+    ) -> Result<(), StorageError> {
         let height = certificate.checkpoint.height;
         let settles = |dispute: &Dispute| dispute.checkpoint.height <= height;
         let mut write = WriteBatch::default();
@@ -41,6 +52,11 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
             }
         }
         write.put(Table::Checkpoints, certificate_key(height), wire::encode(certificate));
+        let changes_more = self.epoch.is_some() || self.is_disputed();
+        if is_durable && !changes_more && self.storage.syncs_by_flushing() {
+            reached!("a stable certificate is stored without a sync");
+            return self.storage.write(write, Durability::Buffered);
+        }
         self.end_epoch(&mut write, certificate);
         self.write_proof(write, settles)
     }
