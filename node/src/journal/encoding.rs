@@ -41,13 +41,17 @@ pub(super) fn encode_payload(buffer: &mut Vec<u8>, records: &[Record]) {
     }
 }
 
-pub(super) fn decode_payload(number: u64, mut payload: &[u8]) -> Result<WriteBatch, JournalError> {
+pub(super) fn decode_payload(number: u64, payload: &[u8]) -> Result<WriteBatch, JournalError> {
+    Ok(batch(number, decode_records(number, payload)?))
+}
+
+pub(super) fn decode_records(number: u64, mut payload: &[u8]) -> Result<Vec<Record>, JournalError> {
     let mut records = Vec::new();
     while !payload.is_empty() {
         let record = take_record(&mut payload);
         records.push(record.ok_or_else(|| JournalError::Malformed(format!("write {number}")))??);
     }
-    Ok(batch(number, records))
+    Ok(records)
 }
 
 fn take_record(payload: &mut &[u8]) -> Option<Result<Record, JournalError>> {

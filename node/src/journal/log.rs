@@ -7,7 +7,7 @@
 //! records, without a log of its own, and this file makes them durable.
 //!
 //! The file is a header of 4,096 bytes and segments of equal size, which `ring` fills in any order. It grows by whole steps
-//! of zeros. Earlier releases fill only the first two segments, but read all of them. Only a start reads the file, so
+//! of zeros. Earlier releases fill only the first two segments, but read all of them. The file is seldom read, so
 //! writes bypass the page cache where the file system allows that.
 //!
 //! | header             | bytes |   | record             | bytes                        |
@@ -39,6 +39,7 @@ use std::fs::File;
 use std::io::{Error, ErrorKind, Result};
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::Path;
+use std::sync::Arc;
 
 const HEADER_BYTES: u64 = 4096;
 const HEADER_MAGIC: &[u8; 16] = b"conclave journal";
@@ -128,7 +129,7 @@ impl Layout {
 
 /// The open log.
 pub(super) struct Log {
-    file: File,
+    file: Arc<File>,
     /// The same file, opened for writes that bypass the page cache.
     direct: Option<File>,
     id: [u8; 8],
@@ -144,7 +145,15 @@ pub(super) struct Log {
     buffer: Vec<u8>,
 }
 
-/// What the journal's storage says about its log.
+/// The place of one write in the file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Place {
+    pub(super) number: u64,
+    position: u64,
+    bytes: usize,
+}
+
+/// The facts that the journal's storage has about its log.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Expected {
     /// The log's id.
@@ -210,7 +219,7 @@ impl Log {
             erase(&file, &bytes, next)?;
         }
         let log = Self {
-            file,
+            file: Arc::new(file),
             direct: File::options().write(true).custom_flags(libc::O_DIRECT).open(path).ok(),
             id,
             layout,
@@ -284,7 +293,7 @@ impl Log {
         number: u64,
         payload_bytes: usize,
         fill: impl FnOnce(&mut Vec<u8>),
-    ) -> Result<()> {
+    ) -> Result<Place> {
         assert!(self.has_room(payload_bytes), "the caller begins a segment first");
         assert!(self.is_grown_for(payload_bytes), "the caller grows the file first");
         let (taken, filled) =
@@ -305,10 +314,23 @@ impl Log {
         self.layout.lay_out(record, filled, number);
         self.write_buffer(start, self.position)?;
         self.file.sync_data()?;
+        let place = Place { number, position: self.position, bytes: taken };
         self.position += taken as u64;
         // One huge record must not hold its memory for ever.
         self.buffer.shrink_to(STEP_BYTES as usize);
-        Ok(())
+        Ok(place)
+    }
+
+    /// Returns a function with which any thread reads the payload of a record, until its segment is reused.
+    pub(super) fn reader(&self) -> impl Fn(Place) -> Result<Vec<u8>> + use<> {
+        let (file, id, layout) = (Arc::clone(&self.file), self.id, self.layout);
+        move |Place { number, position, bytes }| {
+            let mut blocks = vec![0; bytes];
+            file.read_exact_at(&mut blocks, position)?;
+            let record = records(&blocks, id, layout, 0).intact.remove(&number);
+            let record = record.ok_or_else(|| invalid(format!("write {number} is damaged")))?;
+            Ok(record[RECORD_HEADER_BYTES..].to_vec())
+        }
     }
 
     /// Extends the file to the end of the present segment without writing it; false if the file system cannot.
@@ -424,7 +446,7 @@ struct Records<'a> {
 
 fn records(bytes: &[u8], id: [u8; 8], layout: Layout, flushed: u64) -> Records<'_> {
     let mut records = Records::default();
-    let mut position = HEADER_BYTES as usize;
+    let mut position = 0;
     while let Some(header) = bytes.get(position..position + RECORD_HEADER_BYTES) {
         let mut step = SECTOR_BYTES;
         if header[..4] == RECORD_MAGIC && header[20..28] == id {

@@ -1,6 +1,6 @@
 //! Decides which segment of the log is filled next, and when RocksDB gets the records of a full one.
 //!
-//! Most batches are truncated within seconds, so they wait in memory and RocksDB never sees them. A segment *retires*
+//! Most batches are truncated within seconds, and RocksDB never sees them. A segment *retires*
 //! once little of it is left, or when the ring is full: RocksDB gets its remaining records together with the number of its
 //! last write, and flushes them. A start replays the log from that number on.
 //!
@@ -12,9 +12,9 @@
 //! | A full ring spills into RocksDB. | Truncation needs a checkpoint, which needs votes, which need room. |
 
 use super::encoding::{
-    KEY_LOG_BYTES, KEY_NUMBER, batch, encode_key, encode_payload, payload_bytes,
+    KEY_LOG_BYTES, KEY_NUMBER, batch, decode_records, encode_key, encode_payload, payload_bytes,
 };
-use super::log::Log;
+use super::log::{Log, Place};
 use super::log_failed;
 use crate::planted::mistake;
 use crate::storage::RocksStorage;
@@ -23,11 +23,11 @@ use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::storage::{
     Durability, Storage as _, StorageError, Table, WriteBatch,
 };
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::sync::Arc;
 
-/// The most segments, which also bounds the records in memory. A light load uses two.
+/// The most segments, since a start reads them all. A light load uses two.
 const SEGMENTS_MAX: u64 = 5;
 /// A segment retires when at most one part in so many is left of it. Some records are never truncated.
 const REMAINDER: u64 = 16;
@@ -53,24 +53,35 @@ pub(super) struct Ring {
 #[derive(Default)]
 struct Segment {
     index: u64,
-    /// The records that are neither truncated nor in RocksDB.
-    records: BTreeMap<JournalKey, Vec<u8>>,
+    /// The place and size of each record that is neither truncated nor in RocksDB.
+    records: BTreeMap<JournalKey, (Place, usize)>,
     /// The number of its last write, until RocksDB has it.
     last: Option<u64>,
 }
 
 impl Segment {
     fn bytes(&self) -> u64 {
-        self.records.values().map(|bytes| bytes.len() as u64).sum()
+        self.records.values().map(|(_, bytes)| *bytes as u64).sum()
     }
 
-    fn move_into(&mut self, batch: &mut WriteBatch) {
-        for (key, bytes) in std::mem::take(&mut self.records) {
-            batch.put(Table::Journal, encode_key(key), bytes);
+    /// Reads its remaining records from the log into a batch for RocksDB.
+    fn move_into(
+        &mut self,
+        batch: &mut WriteBatch,
+        read: impl Fn(Place) -> io::Result<Vec<u8>>,
+    ) -> io::Result<()> {
+        let remaining = std::mem::take(&mut self.records);
+        for place in remaining.values().map(|(place, _)| *place).collect::<BTreeSet<_>>() {
+            for record in decode_records(place.number, &read(place)?).map_err(io::Error::other)? {
+                if remaining.get(&record.key).is_some_and(|(newest, _)| *newest == place) {
+                    batch.put(Table::Journal, encode_key(record.key), record.bytes);
+                }
+            }
         }
         if let Some(number) = self.last.take() {
             batch.put(Table::Journal, KEY_NUMBER, number.to_be_bytes());
         }
+        Ok(())
     }
 }
 
@@ -108,8 +119,8 @@ impl Ring {
             self.grow_for(bytes)?;
         }
         let appended = self.log.append(number, bytes, |buffer| encode_payload(buffer, &records));
-        appended.map_err(|error| self.failed(&error))?;
-        self.current.records.extend(records.into_iter().map(|record| (record.key, record.bytes)));
+        let place = appended.map_err(|error| self.failed(&error))?;
+        self.current.records.extend(records.iter().map(|it| (it.key, (place, it.bytes.len()))));
         self.current.last = Some(number);
         Ok(number)
     }
@@ -128,7 +139,10 @@ impl Ring {
     pub(super) fn drain(&mut self) -> Result<(), StorageError> {
         self.wait_for_flush()?;
         let mut batch = std::mem::take(&mut self.truncations);
-        self.full.iter_mut().chain([&mut self.current]).for_each(|it| it.move_into(&mut batch));
+        for segment in self.full.iter_mut().chain([&mut self.current]) {
+            let moved = segment.move_into(&mut batch, self.log.reader());
+            moved.map_err(|error| log_failed(self.storage.path(), &error))?;
+        }
         if batch.writes.is_empty() {
             Ok(())
         } else {
@@ -166,8 +180,13 @@ impl Ring {
         if retiring > 0 {
             let (storage, mut batch) =
                 (Arc::clone(&self.storage), std::mem::take(&mut self.truncations));
-            self.full.drain(..retiring).for_each(|mut segment| segment.move_into(&mut batch));
-            let started = (self.start)(Box::new(move || storage.write(batch, Durability::Synced)));
+            let (mut retired, read) =
+                (Vec::from_iter(self.full.drain(..retiring)), self.log.reader());
+            let started = (self.start)(Box::new(move || {
+                let moved = retired.iter_mut().try_for_each(|it| it.move_into(&mut batch, &read));
+                moved.map_err(|error| log_failed(storage.path(), &error))?;
+                storage.write(batch, Durability::Synced)
+            }));
             self.flushing = Some(started.map_err(|error| self.failed(&error))?);
         }
         Ok(())
