@@ -145,3 +145,40 @@ fn a_far_peer_gets_a_stream_window_each_round_trip() {
     // There were forty round trips; in the first ones the congestion window grows.
     assert!(windows >= 26, "{windows} windows in 6 s");
 }
+
+/// Connects two members with wide windows, and returns the sender's end.
+fn connect_wide(network: &mut Network) -> usize {
+    let limits = TransportLimits::peer().with_mtu(1452).wide();
+    let end = network.connect(&limits.config(), 0, 1);
+    network.ends[end + 1].connection().set_receive_window(limits.connection_window());
+    end
+}
+
+#[test]
+fn only_a_widened_connection_fills_a_long_fast_link() {
+    let far = Line { delay: Duration::from_millis(75), ..FAST };
+    let mut network = Network::new(1, &[far, far]);
+    let stranger = network.connect(&TransportLimits::peer().wide().config(), 0, 1);
+    let senders =
+        [stranger, connect_wide(&mut network)].map(|end| (end, network.ends[end].open(BODIES)));
+    // Forty round trips.
+    let received = saturate(&mut network, &senders, Duration::from_secs(6));
+    assert!(received[0] <= 41 * (256 << 10) && received[1] >= 40 * (2 << 20), "{received:?}");
+}
+
+#[test]
+fn on_a_slow_link_wide_windows_put_less_than_a_narrow_one_in_front_of_a_vote() {
+    let far = Line { delay: Duration::from_millis(75), ..FAST };
+    let slow = Line { rate: Some(1.25e6), queue: Duration::from_secs(10), ..far };
+    let mut network = Network::new(1, &[slow, far]);
+    let end = connect_wide(&mut network);
+    let [votes, bodies] = [VOTES, BODIES].map(|priority| network.ends[end].open(priority));
+    // Longer than any estimate of the path is remembered.
+    let before = saturate(&mut network, &[(end, bodies)], Duration::from_secs(130))[0];
+    network.ends[end].send(votes, 100);
+    assert!(
+        network.run_until(Duration::from_secs(9), |it| it.ends[end + 1].received(votes) == 100)
+    );
+    let in_front = network.ends[end + 1].received(bodies) - before;
+    assert!(before > 140_000_000 && in_front < 400 << 10, "{in_front} bytes, after {before}");
+}

@@ -5,7 +5,7 @@ use super::task::Part;
 use crate::common::types::ReplicaId;
 
 /// The most unanswered requests to all peers together, without the late ones.
-pub(super) const FLIGHTS_MAX: usize = 8;
+pub(super) const FLIGHTS_MAX: usize = 24;
 
 /// The most late requests whose answers are still accepted.
 pub(super) const LATE_MAX: usize = 2 * FLIGHTS_MAX;

@@ -6,16 +6,13 @@
 //! has nothing else to send is asked for the parts that another one is slow to send, so that no peer can hold up the
 //! end of a transfer. A peer that sent a part that is not certified is not asked again in this transfer.
 
-use super::in_flight::{FLIGHTS_MAX, LATE_MAX, Peer, PendingRequest};
+use super::in_flight::{FLIGHTS_MAX, LATE_MAX, PendingRequest};
 use super::missing_parts::{StateSync, SyncAction};
 use super::request::next_request;
 use super::task::Part;
 use crate::common::types::ReplicaId;
 use conclave_crypto::reached;
 use std::collections::BTreeSet;
-
-/// The most unanswered requests to one peer. A slow one has one at a time.
-const FLIGHTS_PER_PEER: usize = 2;
 
 /// An answer that is late for longer than this is not expected any more.
 const LATE_MS_MAX: u64 = 60_000;
@@ -142,7 +139,7 @@ impl StateSync {
                 .peers
                 .iter()
                 .filter(|(_, peer)| !peer.faulty && peer.rest_until_ms <= now_ms)
-                .filter(|(_, peer)| peer.flights < flights_max(peer))
+                .filter(|(_, peer)| peer.flights < peer.timeout.flights_max())
                 .min_by_key(|(_, peer)| (peer.flights, peer.last_asked))
                 .map(|(id, peer)| (*id, peer.timeout.wait_ms()))
             else {
@@ -181,8 +178,4 @@ impl StateSync {
             self.remote = request.share();
         }
     }
-}
-
-fn flights_max(peer: &Peer) -> usize {
-    if peer.timeout.is_slow() { 1 } else { FLIGHTS_PER_PEER }
 }

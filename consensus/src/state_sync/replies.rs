@@ -68,7 +68,10 @@ impl StateSync {
                 actions.push(SyncAction::Blame { peer: from, what });
             }
             None => {
-                peer.timeout.answered(now_ms.saturating_sub(request.sent_ms));
+                let took_ms = now_ms.saturating_sub(request.sent_ms);
+                peer.timeout.answered(took_ms);
+                peer.timeout
+                    .measured(batch.writes.iter().map(|write| write.bytes()).sum(), took_ms);
                 (peer.unavailable, peer.busy_since_ms, peer.rest_until_ms) = (false, None, 0);
             }
         }

@@ -1,4 +1,4 @@
-//! How long a peer has to answer.
+//! How long a peer has to answer, and how many requests it gets at once.
 //!
 //! An answer may hold megabytes, and takes long on a slow link, where it also waits behind the answers that were asked
 //! for before it. So late answers are accepted and measured, and the peer then has twice as long as its slowest answer
@@ -15,12 +15,20 @@ const DOUBLINGS_MAX: u32 = 4;
 /// A slow peer has at most this long, so that one that stalls on purpose does not hold its requests for ever.
 const SLOW_MS_MAX: u64 = 30_000;
 
+/// The unanswered requests that a peer may have at first, and how many it can earn.
+const FLIGHTS: usize = 2;
+const MORE_FLIGHTS_MAX: usize = 6;
+
+/// A smaller answer says nothing of a link's bandwidth.
+const LARGE_BYTES: usize = 128 << 10;
+
 /// The time that one peer has to answer, from what its earlier answers took.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct ResponseTimeout {
     response_time: ResponseTime,
     /// The number of requests in a row that were not answered in time.
     missed: u32,
+    more_flights: usize,
 }
 
 impl ResponseTimeout {
@@ -30,9 +38,18 @@ impl ResponseTimeout {
         self.response_time.timeout_ms(silent_ms, 0, SLOW_MS_MAX)
     }
 
-    /// Whether answers of this peer take so long that a second request would only wait behind the first.
-    pub(super) fn is_slow(&self) -> bool {
-        self.response_time.slowest_ms() >= ANSWER_MS
+    /// The most unanswered requests to this peer. With a slow one, a second request would only wait behind the first.
+    pub(super) fn flights_max(&self) -> usize {
+        if self.response_time.slowest_ms() >= ANSWER_MS { 1 } else { FLIGHTS + self.more_flights }
+    }
+
+    /// Allows one more request after a large answer that came quickly, so that a distant peer's link stays full.
+    pub(super) fn measured(&mut self, bytes: usize, took_ms: u64) {
+        if took_ms > ANSWER_MS / 2 {
+            self.more_flights = self.more_flights.saturating_sub(1);
+        } else if bytes >= LARGE_BYTES {
+            self.more_flights = MORE_FLIGHTS_MAX.min(self.more_flights + 1);
+        }
     }
 
     /// Whether the peer did not answer the last request in time.
@@ -60,6 +77,15 @@ impl ResponseTimeout {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_large_quick_answers_earn_more_requests() {
+        let mut timeout = ResponseTimeout::default();
+        for (bytes, took_ms, expected) in [(100, 150, 2), (1 << 20, 200, 8), (1 << 20, 800, 2)] {
+            (0..10).for_each(|_| timeout.measured(bytes, took_ms));
+            assert_eq!(timeout.flights_max(), expected);
+        }
+    }
 
     #[test]
     fn a_silent_peer_has_longer_each_time_until_it_answers() {

@@ -27,6 +27,8 @@ use std::time::{Duration, Instant};
 use quinn::congestion::{Controller, ControllerFactory, ControllerMetrics, CubicConfig};
 use quinn_proto::RttEstimator;
 
+use super::capacity::Capacity;
+
 /// One byte in this many may be lost without being taken for a sign of congestion.
 pub const TOLERATED: u64 = 32;
 
@@ -70,6 +72,7 @@ impl ControllerFactory for LossTolerantConfig {
             floor: Floor { packets: FLOOR_MAX, acknowledged: 0, lowered: None },
             shortest: Shortest::new(now),
             recent: Shortest::new(now),
+            capacity: Capacity::new(now),
         })
     }
 }
@@ -85,6 +88,7 @@ struct LossTolerant {
     shortest: Shortest,
     /// The shortest round trip of the last one to two round-trip times.
     recent: Shortest,
+    capacity: Capacity,
 }
 
 impl LossTolerant {
@@ -115,7 +119,10 @@ impl Controller for LossTolerant {
         if !app_limited {
             self.floor.on_ack(sent, bytes, self.mtu);
         }
-        self.cubic.on_ack(now, sent, bytes, app_limited, rtt);
+        self.capacity.on_ack(now, bytes, rtt.min());
+        // A window that is not used must not grow, or a loss would not slow the connection.
+        let is_unused = app_limited || self.cubic.window() > self.window();
+        self.cubic.on_ack(now, sent, bytes, is_unused, rtt);
     }
 
     fn on_end_acks(
@@ -152,7 +159,8 @@ impl Controller for LossTolerant {
     }
 
     fn window(&self) -> u64 {
-        self.cubic.window().max(self.floor.packets * self.mtu)
+        let limit = self.capacity.limit().max(self.cubic.initial_window());
+        self.cubic.window().min(limit).max(self.floor.packets * self.mtu)
     }
 
     fn metrics(&self) -> ControllerMetrics {

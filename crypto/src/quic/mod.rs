@@ -4,6 +4,7 @@
 //! the hello and the frames, [`transport_limits`] the streams and bytes that a peer may use, and [`congestion`] the
 //! congestion control.
 
+mod capacity;
 pub mod congestion;
 mod external_key;
 pub mod framing;

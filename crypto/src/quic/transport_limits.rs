@@ -9,15 +9,16 @@
 //! - The connection's window is the sum of its streams' windows. One stream that its reader has stopped reading can
 //!   then never take the window that another one needs: a stalled transfer of state delays no vote. The send window
 //!   holds more than all of them, for the same reason.
-//! - A stream carries at most its window in a round trip. Between replicas that is 512 KiB: 13 MB/s where a round trip
-//!   takes 40 ms, 3.5 MB/s where it takes 150 ms. It is also the most that can wait in front of a vote on a slow line.
+//! - A stream carries at most its window in a round trip. A [wide](TransportLimits::wide) one has 4 MiB: 28 MB/s where a round
+//!   trip takes 150 ms. The sender keeps only as much in flight as the path holds, so that little waits in front of a vote.
 //! - The next packet is for the stream of the highest priority that has something to send. This needs quinn's send
 //!   fairness: without it a stream that is partly sent goes first whatever its priority, and votes wait for whole
 //!   batches.
 //! - Loss makes a connection slower only where it is a sign of congestion: see [`congestion`](crate::quic::congestion).
 //! - Acknowledgements are asked for every 16 packets or after 5 ms. Votes go both ways all the time, so nearly every
 //!   acknowledgement rides on a packet that leaves anyway, where quinn's default sends a packet of its own for every
-//!   second one received, each of which costs both sides a system call and a wake-up.
+//!   second one received, each of which costs both sides a system call and a wake-up. Most of a client's connections carry only
+//!   replies, so there the delay is 25 ms.
 //! - Packets grow to what the path carries. On loopback and on networks with jumbo frames one of 6,000 bytes costs
 //!   hardly more than one of 1,452, and batches need a quarter of the packets; elsewhere the few larger probes are lost
 //!   without harm.
@@ -41,6 +42,12 @@ pub const MTU_MIN: u16 = 1200;
 /// The size of the buffer that a replica asks the kernel for, for each direction of a socket, bytes. A replica's burst
 /// to all others must fit into it. The kernel may grant less.
 pub const REPLICA_SOCKET_BUFFER: usize = 8 << 20;
+
+/// The window of a stream that is [wide](TransportLimits::wide), bytes.
+const WIDE_WINDOW: u32 = 4 << 20;
+
+/// The window of a connection with wide streams until it is widened, bytes.
+const NARROW_WINDOW: u32 = 256 << 10;
 
 /// Limits of one connection. Every field is a cap or an interval; none has an "unlimited".
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,7 +86,7 @@ impl TransportLimits {
             uni_streams: 3,
             bidi_streams: 0,
             incoming_streams: 3,
-            send_window: 2 << 20,
+            send_window: 4 * WIDE_WINDOW,
             keep_alive: Duration::from_secs(1),
             idle: Duration::from_secs(5),
             initial_rtt: Duration::from_millis(30),
@@ -109,6 +116,7 @@ impl TransportLimits {
         Self {
             stream_window: 512 << 10,
             bidi_streams: 0,
+            send_window: WIDE_WINDOW,
             keep_alive: Duration::from_secs(1),
             ..Self::node()
         }
@@ -120,20 +128,37 @@ impl TransportLimits {
         Self { mtu, ..self }
     }
 
+    /// The same limits with windows for a distant sender. The connection's own window is narrow until the receiver knows the
+    /// sender, and sets it to [`Self::connection_window`].
+    #[must_use]
+    pub const fn wide(self) -> Self {
+        Self { stream_window: WIDE_WINDOW, ..self }
+    }
+
+    /// The sum of the streams' windows.
+    pub fn connection_window(&self) -> VarInt {
+        self.stream_window.saturating_mul(u32::from(self.incoming_streams.max(1))).into()
+    }
+
     /// These limits as quinn's settings.
     pub fn config(&self) -> Arc<TransportConfig> {
-        let window = self.stream_window.saturating_mul(u32::from(self.incoming_streams.max(1)));
+        let window = if self.stream_window == WIDE_WINDOW {
+            NARROW_WINDOW.into()
+        } else {
+            self.connection_window()
+        };
+        let is_of_a_client = self.uni_streams == 0;
         let mtu = self.mtu.clamp(MTU_MIN, MTU_MAX);
         let congestion = LossTolerantConfig::new(u64::from(self.initial_window));
         let mut acks = AckFrequencyConfig::default();
         acks.ack_eliciting_threshold(VarInt::from_u32(16))
-            .max_ack_delay(Some(Duration::from_millis(5)));
+            .max_ack_delay(Some(Duration::from_millis(if is_of_a_client { 25 } else { 5 })));
         let mut discovery = MtuDiscoveryConfig::default();
         discovery.upper_bound(mtu);
         let mut config = TransportConfig::default();
         config
             .stream_receive_window(VarInt::from_u32(self.stream_window))
-            .receive_window(VarInt::from_u32(window))
+            .receive_window(window)
             .send_window(u64::from(self.send_window))
             .max_concurrent_uni_streams(VarInt::from_u32(u32::from(self.uni_streams)))
             .max_concurrent_bidi_streams(VarInt::from_u32(u32::from(self.bidi_streams)))

@@ -14,9 +14,12 @@ use crate::transport::{
     PeerEvent, PeerLimits, PeerMesh, PeerMeshConfig, PeerMeshHandle, Port, TransportThread,
     client_frame_max,
 };
+use conclave_config::home::consent_file::ConsentFile;
 use conclave_consensus::agreement::engine::{Engine, Input};
+use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::host::ReplicaEvent;
 use parking_lot::RwLock;
+use std::path::Path;
 use std::sync::Arc;
 
 /// A handle that is set after its user was created. The stop of a run empties the cell, because the
@@ -64,7 +67,7 @@ pub(super) fn start_mesh<E: Engine + 'static>(
         abuse_budget: verify.peer_abuse_budget(),
         resolver: conclave_config::dial::system_resolver(),
         clock: wall,
-        limits: PeerLimits::default(),
+        limits: peer_limits(&node.home),
     };
     let (verify, replica, transfer) = (verify.clone(), replica.clone(), transfer.handle());
     let sink = move |event: PeerEvent| match event {
@@ -138,4 +141,12 @@ pub(super) fn sent(mesh: &PeerMeshHandle, clients: &ClientEndpointHandle) -> Sen
         sent.frames += peer.frames_sent;
     }
     sent
+}
+
+/// Release 0.4 fills any window, also on a slow link in front of its votes. So windows are wide only in a replica that has
+/// consented to leave that release behind. The home's thread reports a consent that cannot be read.
+fn peer_limits(home: &Path) -> PeerLimits {
+    let (limits, consent) = (PeerLimits::default(), ConsentFile::of_home(home).ok().flatten());
+    let is_wide = consent.is_some_and(|consent| consent.version >= ClusterVersion::THIRD);
+    if is_wide { PeerLimits { transport: limits.transport.wide(), ..limits } } else { limits }
 }

@@ -36,6 +36,7 @@ use super::{
 };
 
 mod connection;
+mod widening;
 
 /// One connection of a client. Never used twice by a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -129,6 +130,7 @@ struct Shared {
     /// Credit of all clients together: for long frames under way, and for what was delivered.
     partial: Pool,
     delivered: Pool,
+    wide_places: tokio::sync::Semaphore,
     traffic: Arc<Traffic>,
     refusals: Arc<Refusals>,
     warnings: Throttle,
@@ -180,6 +182,7 @@ impl ClientEndpoint {
             gate: Gate::new(limits.handshakes),
             abuse_budget: config.abuse_budget,
             partial: Pool::new(limits.inbound_bytes_total_max, limits.frame_max),
+            wide_places: tokio::sync::Semaphore::new(widening::WIDE_MAX),
             delivered: Pool::new(limits.inbound_bytes_total_max, limits.frame_max),
             traffic: Arc::default(),
             refusals,

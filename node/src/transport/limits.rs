@@ -170,7 +170,7 @@ impl Default for ClientLimits {
             queue_bytes_max: 16 << 20,
             inbound_bytes_max: 8 << 20,
             inbound_bytes_total_max: 64 << 20,
-            transport: TransportLimits::node(),
+            transport: TransportLimits::node().wide(),
             hello_time: Duration::from_secs(5),
             frame_time: Duration::from_secs(10),
         }

@@ -14,6 +14,7 @@ use super::super::admission::HalfOpenSlot;
 use super::super::counters::Refusals;
 use super::super::inbound::{End, FrameReader, Pools, read_first_frame, write_hello};
 use super::super::lane::{Lane, write_lane};
+use super::widening::widen;
 use super::{ClientEvent, Connected, ConnectionId, ConnectionSlot, Shared};
 
 /// Accepts connections until the endpoint is closed. Tasks are bounded by the quotas.
@@ -144,6 +145,7 @@ async fn run(shared: &Arc<Shared>, connection: Connection, admitted: Admitted) {
         _ = connection.closed() => End::Closed,
         end = write_lane(Arc::clone(&lane), replies) => end.into(),
         end = report_free_capacity(shared, &lane) => end,
+        end = widen(&connection, &shared.limits.transport, &shared.wide_places) => end,
         end = read(shared, id, client, slot.pools(), requests) => end,
     };
     match end {

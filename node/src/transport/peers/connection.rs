@@ -47,6 +47,7 @@ pub(super) async fn run(
         Ok(up) => up,
         Err((code, reason)) => return connection.close(code.code(), reason.as_bytes()),
     };
+    connection.set_receive_window(mesh.limits.transport.connection_window());
     let mut tasks = JoinSet::new();
     for (lane, stream) in up.lanes.clone().into_iter().zip(streams) {
         tasks.spawn(async move { Outcome::Ended(write_lane(lane, stream).await.into()) });
