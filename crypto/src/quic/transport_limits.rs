@@ -87,7 +87,8 @@ impl TransportLimits {
             bidi_streams: 0,
             incoming_streams: 3,
             send_window: 4 * WIDE_WINDOW,
-            keep_alive: Duration::from_secs(1),
+            // Longer than the pause between the datagrams with the time, which do the same job.
+            keep_alive: Duration::from_millis(1500),
             idle: Duration::from_secs(5),
             initial_rtt: Duration::from_millis(30),
             mtu: MTU_MAX,

@@ -38,9 +38,6 @@ pub(crate) struct ReplicaCell<E: Engine> {
     since_sleep: AtomicUsize,
 }
 
-/// The interval between two ticks of the engine, and the longest that the replica's thread sleeps.
-const TICK: Duration = Duration::from_millis(10);
-
 /// The longest the executor's thread sleeps; nothing depends on it.
 const IDLE: Duration = Duration::from_secs(3600);
 
@@ -73,11 +70,11 @@ impl<E: Engine + 'static> ReplicaCell<E> {
             let Some(replica) = place.as_mut() else { unreachable!("only its thread takes it") };
             let now = Instant::now();
             let tick = now >= next_tick;
+            let goes_on = replica.step(tick);
             if tick {
                 // One tick after a pause, never a burst.
-                next_tick = now + TICK;
+                next_tick = now + replica.tick_interval(now);
             }
-            let goes_on = replica.step(tick);
             // A write may be left to the transport's thread, which may not have slept since.
             self.wake_journal();
             if !(goes_on && open)

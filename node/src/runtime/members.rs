@@ -58,6 +58,10 @@ impl Members {
         self.faults.of(self.voters()).quorum()
     }
 
+    pub(crate) fn is_large_and_byzantine(&self) -> bool {
+        self.faults.replicas_may_lie() && self.faults.of(self.voters()).is_large()
+    }
+
     pub(crate) fn is_voter(&self, replica: ReplicaId) -> bool {
         let roster = self.roster.read();
         roster.configuration.members.binary_search_by_key(&replica, |member| member.id).is_ok()

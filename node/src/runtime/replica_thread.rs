@@ -32,6 +32,11 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+/// The interval between two ticks of the engine, and the longest one in a large cluster that has been idle for a while.
+const TICK: Duration = Duration::from_millis(10);
+const IDLE_TICK: Duration = Duration::from_millis(100);
+const IDLE_AFTER: Duration = Duration::from_secs(3);
+
 /// Events taken in one step at most, so that one write does not grow without bound.
 const DRAIN_MAX: usize = 512;
 
@@ -64,6 +69,8 @@ pub(crate) struct ReplicaThread<E: Engine> {
     /// Whether the present step runs on a thread that delivered an event. That thread wakes the executor's and the
     /// journal's threads afterwards.
     pub helped: bool,
+    /// When a request last waited, or a message took a step for a slot.
+    pub busy_at: Instant,
     /// Empty between turns; kept for its memory.
     pub taken: Vec<ReplicaEvent<E::Message>>,
 }
@@ -78,6 +85,23 @@ impl<E: Engine + 'static> ReplicaThread<E> {
     pub(crate) fn step(&mut self, tick: bool) -> bool {
         self.turn(DRAIN_MAX, tick);
         self.host.stop().is_none()
+    }
+
+    /// The time until the next tick, which is the longest that the replica's thread sleeps.
+    pub(crate) fn tick_interval(&mut self, now: Instant) -> Duration {
+        let status = self.status.lock().unwrap_or_else(PoisonError::into_inner);
+        if status.pending > 0 || !status.normal {
+            self.busy_at = now;
+        }
+        // A tick costs more with each peer, and a late timer matters less where blocks take long. Raft needs every tick
+        // for its heartbeats and leases.
+        if now < self.busy_at + IDLE_AFTER || !self.members.is_large_and_byzantine() {
+            return TICK;
+        }
+        let timeout = Duration::from_millis(
+            self.members.roster().configuration.limits.view_change_timeout_ms,
+        );
+        (timeout / 10).clamp(TICK, IDLE_TICK)
     }
 
     /// Makes the last write of a clean stop, and returns the journal's thread.
@@ -139,6 +163,9 @@ impl<E: Engine + 'static> ReplicaThread<E> {
     /// Notes the step that a message takes for a slot or a view; `from` is `None` for messages of this replica.
     fn note_step(&mut self, from: Option<ReplicaId>, message: &E::Message) {
         let step = E::slot_step(message);
+        if step.is_some() {
+            self.busy_at = Instant::now();
+        }
         self.times.step(step.as_ref());
         self.own_proposals.step(step.as_ref(), from.is_none());
         self.slots.step(from, || step);

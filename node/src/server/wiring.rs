@@ -243,6 +243,7 @@ pub(super) fn replica_thread<E: Engine + 'static>(
         clocks: shared.clocks.clone(),
         lost_entries: shared.lost_entries.clone(),
         helped: false,
+        busy_at: Instant::now(),
         taken: Vec::new(),
     }
 }

@@ -224,11 +224,16 @@ impl Queue {
 }
 
 /// Writes a lane's frames to its stream until the stream or the connection is closed.
-pub(super) async fn write_lane(lane: Arc<Lane>, mut stream: SendStream) -> WriteError {
+pub(super) async fn write_lane(
+    lane: Arc<Lane>,
+    mut stream: SendStream,
+    before_write: impl Fn(),
+) -> WriteError {
     let mut frames = VecDeque::new();
     let mut pieces = Vec::new();
     loop {
         lane.take(&mut frames).await;
+        before_write();
         let count = frames.len();
         let bytes = coalesce(&mut frames, &mut pieces);
         if let Err(error) = stream.write_all_chunks(&mut pieces).await {

@@ -3,20 +3,58 @@
 //! No message between replicas has the time, and none can gain a field. So each side sends its time, 8 bytes in
 //! milliseconds since 1970, least significant first, as a QUIC datagram every second. Earlier releases say in their
 //! transport parameters that they accept no datagrams, and are sent none.
+//!
+//! If votes or a STATUS go to the peer anyway, the time rides in their packet. That halves the packets of an idle cluster.
 
 use parking_lot::Mutex;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant, SystemTime};
 
 use bytes::Bytes;
 use quinn::Connection;
-use tokio::time::interval;
+use tokio::time::{MissedTickBehavior, interval_at};
 
 use super::{Member, Mesh};
 
 /// Interval between clock datagrams.
 const INTERVAL: Duration = Duration::from_secs(1);
+
+/// The timers of all peers count from here, so that they wake the thread together.
+static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
+
+/// Sends this replica's time on one connection.
+pub(super) struct TimeSender {
+    mesh: Arc<Mesh>,
+    connection: Connection,
+    /// When the time last left together with frames.
+    rode: Mutex<Option<Instant>>,
+}
+
+impl TimeSender {
+    pub(super) fn new(mesh: Arc<Mesh>, connection: Connection) -> Arc<Self> {
+        Arc::new(Self { mesh, connection, rode: Mutex::new(None) })
+    }
+
+    /// Called when frames are about to leave.
+    pub(super) fn ride_along(&self) {
+        if !self.rode_within(INTERVAL * 3 / 4) {
+            *self.rode.lock() = Some(Instant::now());
+            self.send();
+        }
+    }
+
+    fn rode_within(&self, span: Duration) -> bool {
+        self.rode.lock().is_some_and(|at| at.elapsed() < span)
+    }
+
+    fn send(&self) {
+        // This fails if the peer's release accepts no datagrams.
+        let _ = self
+            .connection
+            .send_datagram(Bytes::copy_from_slice(&(self.mesh.clock)().0.to_le_bytes()));
+    }
+}
 
 /// By how much a peer's clock is ahead of this one's, milliseconds.
 #[derive(Debug, Default)]
@@ -55,15 +93,17 @@ impl Measurement {
 }
 
 /// Tells a peer the time and listens to what it says, until the connection ends.
-pub(super) async fn compare(mesh: Arc<Mesh>, member: Arc<Member>, connection: Connection) {
-    let mut every = interval(INTERVAL);
+pub(super) async fn compare(sender: Arc<TimeSender>, member: Arc<Member>) {
+    let TimeSender { mesh, connection, .. } = &*sender;
+    let mut every = interval_at((*ORIGIN).into(), INTERVAL);
+    every.set_missed_tick_behavior(MissedTickBehavior::Skip);
     let mut was_apart = false;
     loop {
         tokio::select! {
             _ = every.tick() => {
-                let time = (mesh.clock)().0.to_le_bytes();
-                // This fails if the peer's release accepts no datagrams.
-                let _ = connection.send_datagram(Bytes::copy_from_slice(&time));
+                if !sender.rode_within(INTERVAL * 5 / 4) {
+                    sender.send();
+                }
                 let ahead_ms = member.clock.get().unwrap_or(0);
                 let is_apart = ahead_ms.unsigned_abs() > mesh.clock_window_ms.load(Ordering::Relaxed);
                 if is_apart && !was_apart && mesh.warnings.pass().is_some() {

@@ -48,12 +48,16 @@ pub(super) async fn run(
         Err((code, reason)) => return connection.close(code.code(), reason.as_bytes()),
     };
     connection.set_receive_window(mesh.limits.transport.connection_window());
-    let mut tasks = JoinSet::new();
+    let (mut tasks, time) =
+        (JoinSet::new(), clock::TimeSender::new(Arc::clone(mesh), connection.clone()));
     for (lane, stream) in up.lanes.clone().into_iter().zip(streams) {
-        tasks.spawn(async move { Outcome::Ended(write_lane(lane, stream).await.into()) });
+        let time = Arc::clone(&time);
+        tasks.spawn(async move {
+            Outcome::Ended(write_lane(lane, stream, || time.ride_along()).await.into())
+        });
     }
     tasks.spawn(read(up.inbound(), Class::Vote, votes_in));
-    let clocks = clock::compare(Arc::clone(mesh), Arc::clone(member), connection.clone());
+    let clocks = clock::compare(time, Arc::clone(member));
     tasks.spawn(async move {
         clocks.await;
         Outcome::Ended(End::Closed)
