@@ -34,7 +34,7 @@ impl<const WIDTH: usize> Multiples<WIDTH> {
     /// The product of the point and a scalar, taken as an integer below the group's order.
     pub(crate) fn times(&self, scalar: &Scalar) -> EdwardsPoint {
         // The terms are copied before any is added, so that their cache misses overlap.
-        let mut terms = Vec::with_capacity(Self::PLACES);
+        let (mut terms, mut negatives) = (Vec::with_capacity(Self::PLACES), 0u128);
         let mut carry = 0;
         for (place, multiples) in self.0.chunks_exact(Self::DIGIT_MAX).enumerate() {
             let digit = Self::digit(scalar, place) + carry;
@@ -42,12 +42,15 @@ impl<const WIDTH: usize> Multiples<WIDTH> {
             let magnitude = if is_negative { (1 << WIDTH) - digit } else { digit };
             carry = usize::from(is_negative);
             if magnitude > 0 {
-                terms.push((is_negative, multiples[magnitude - 1]));
+                negatives |= u128::from(is_negative) << terms.len();
+                terms.extend_from_slice(&multiples[magnitude - 1..magnitude]);
             }
         }
-        terms.iter().fold(EdwardsPoint::default(), |sum, (is_negative, term)| {
-            if *is_negative { sum - term } else { sum + term }
-        })
+        let mut sum = EdwardsPoint::default();
+        for (index, term) in terms.iter().enumerate() {
+            if negatives >> index & 1 == 1 { sum -= term } else { sum += term }
+        }
+        sum
     }
 
     fn digit(scalar: &Scalar, place: usize) -> usize {
