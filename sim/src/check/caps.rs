@@ -29,6 +29,8 @@ const SIGNATURE_BYTES: usize = 64;
 pub(super) struct Caps {
     /// The longest distance of each replica's ledger behind its decisions since its journal last had the usual length.
     behind: BTreeMap<u16, usize>,
+    /// The height of each replica's last checkpoint. The journal has to keep what is above it, executed or not.
+    durable: BTreeMap<u16, u64>,
 }
 
 impl Check for Caps {
@@ -38,13 +40,17 @@ impl Check for Caps {
 
     fn see(&mut self, fact: &Fact<'_>, roles: &Roles) -> Result<(), String> {
         match fact {
+            Fact::Checkpointed { replica, done, .. } => {
+                self.durable.insert(*replica, done.height.0);
+            }
             Fact::Stepped { replica, status, waiting, journal, height, .. }
                 if roles.is_correct(*replica) =>
             {
                 // The journal may also hold a window below a stable checkpoint, if a crash undid its truncation, and
                 // the batches that the replica's ledger lacked, up to the first truncation after the ledger has them.
                 let window = roles.genesis.limits.window as usize;
-                let lags = status.decided.0.saturating_sub(height.0) as usize;
+                let durable = self.durable.get(replica).map_or(height.0, |it| height.0.min(*it));
+                let lags = status.decided.0.saturating_sub(durable) as usize;
                 let short = NAMED_MAX + PARTS_MAX * (4 * window + 128);
                 let behind = self.behind.entry(*replica).or_default();
                 *behind = if *journal > short { lags.max(*behind) } else { lags };
