@@ -11,6 +11,8 @@ use std::path::{Path, PathBuf};
 /// The faults of a replica's machine; none by default.
 #[derive(Clone, Debug, Default)]
 pub struct Machine {
+    /// Whether it notes what is synced, for [`Self::cut_power`].
+    pub notes_syncs: bool,
     /// By how much its clock is ahead, seconds.
     pub ahead_s: u32,
     /// The size that its kernel reports for each socket buffer, in place of the true one. Bytes.
@@ -71,21 +73,21 @@ impl Machine {
     /// # Panics
     /// If it cannot be started.
     pub fn run(&self, directory: &Path, arguments: &[String], target: &Path) -> Outcome {
-        let list = directory.join("synced-lengths");
-        fs::write(&list, "").expect("a file of our own");
-        let exports = self.exports(directory);
-        let script =
-            format!("{exports} MACHINE_SYNCED_LENGTHS='{}'; exec \"$0\" \"$@\"", list.display());
+        fs::write(directory.join(SYNCED_LENGTHS), "").expect("a file of our own");
+        let exports = Self { notes_syncs: true, ..self.clone() }.exports(directory);
+        let script = format!("{exports}; exec \"$0\" \"$@\"");
         let shell = ["-c".to_owned(), script, binaries::conclave_node().display().to_string()];
         let outcome = command::run(Path::new("sh"), shell.iter().chain(arguments));
         if matches!(self.sync_fault, Some(SyncFault::PowerFails(_))) {
-            let list = fs::read_to_string(list).expect("a file of our own");
-            let lines = list.lines().filter_map(|line| line.split_once(' '));
-            let lengths =
-                lines.filter_map(|(inode, length)| inode.parse().ok().zip(length.parse().ok()));
-            lose_unsynced(target, &lengths.collect());
+            lose_unsynced(target, &synced_lengths(directory));
         }
         outcome
+    }
+
+    /// Kills a replica, and takes from its ledger all that was not synced.
+    pub fn cut_power(node: &mut Node) {
+        node.kill();
+        lose_unsynced(&node.data().join("ledger"), &synced_lengths(&node.home));
     }
 
     /// The shell command that brings about the faults, by a library that is built in this directory.
@@ -101,6 +103,10 @@ impl Machine {
         let Self { ahead_s, sync_ms, .. } = self;
         let mut commands =
             format!("export LD_PRELOAD='{to}' MACHINE_AHEAD_S={ahead_s} MACHINE_SYNC_MS={sync_ms}");
+        if self.notes_syncs {
+            commands +=
+                &format!(" MACHINE_SYNCED_LENGTHS='{}'", directory.join(SYNCED_LENGTHS).display());
+        }
         if let Some(bytes) = self.socket_buffer {
             commands += &format!(" MACHINE_SOCKET_BUFFER={bytes}");
         }
@@ -118,6 +124,15 @@ impl Machine {
         }
         commands
     }
+}
+
+/// The file that gets a line for each sync.
+const SYNCED_LENGTHS: &str = "synced-lengths";
+
+fn synced_lengths(directory: &Path) -> BTreeMap<u64, u64> {
+    let list = fs::read_to_string(directory.join(SYNCED_LENGTHS)).expect("a file of our own");
+    let lines = list.lines().filter_map(|line| line.split_once(' '));
+    lines.filter_map(|(inode, length)| inode.parse().ok().zip(length.parse().ok())).collect()
 }
 
 /// Cuts each file below a directory to the length that was synced, by inode. Follows no links.

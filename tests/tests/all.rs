@@ -36,6 +36,7 @@ mod moved_replicas;
 mod normal_load;
 mod options;
 mod permissions;
+mod power_loss;
 mod processes;
 mod proofs;
 mod pruning;

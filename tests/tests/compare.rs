@@ -48,7 +48,18 @@ fn another_build_is_one_more_side() {
     let options =
         |baseline: &Path| format!("{SHORT} --only one-client --baseline {}", baseline.display());
     compare(&[], out.path(), &options(out.path())).exits(6).says(&["cannot run"]);
-    let table = compare(&["PATH=/nonexistent"], out.path(), &options(&programs)).succeeds().stdout;
+    // The other build is this one, behind scripts that note how they are called.
+    let wrap = r#"cd "$0"; for it in conclave conclave-node; do
+        printf '#!/bin/sh\n: >"$0.$1"; exec "%s" "$@"' "$1/$it" >$it; chmod +x $it; done"#;
+    command::run(
+        Path::new("sh"),
+        ["-ec", wrap, out.path().to_str().unwrap(), programs.to_str().unwrap()],
+    )
+    .succeeds();
+    let table = compare(&["PATH=/nonexistent"], out.path(), &options(out.path())).succeeds().stdout;
+    assert!(
+        ["conclave.bench", "conclave-node.start"].iter().all(|it| out.path().join(it).exists())
+    );
     assert!(rows(out.path())[1]["ratio"]["median"].as_f64() > Some(0.0), "{table}");
     assert!(table.contains("| PBFT on 4 replicas, 1 client, baseline |"), "{table}");
 }

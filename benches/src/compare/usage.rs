@@ -26,6 +26,8 @@ pub(super) struct Readings(Vec<(Instant, Vec<Node>)>);
 
 #[derive(Default)]
 struct Node {
+    /// Includes the threads that have ended.
+    cpu_ns: u64,
     threads_ns: BTreeMap<OsString, u64>,
     written_bytes: u64,
 }
@@ -54,11 +56,11 @@ impl Readings {
             let operations = (*end - *start).as_secs_f64() * ops_per_second;
             let nodes: Vec<_> =
                 after.iter().zip(before).map(|(now, then)| now.since(then)).collect();
-            let threads = || nodes.iter().map(|node| node.threads_ns.values().copied());
+            let threads = nodes.iter().flat_map(|node| node.threads_ns.values().copied());
             let written: u64 = nodes.iter().map(|node| node.written_bytes).sum();
             Some(Usage {
-                node_us: threads().map(Iterator::sum::<u64>).max()? as f64 / 1e3 / operations,
-                thread_us: threads().flatten().max()? as f64 / 1e3 / operations,
+                node_us: nodes.iter().map(|node| node.cpu_ns).max()? as f64 / 1e3 / operations,
+                thread_us: threads.max()? as f64 / 1e3 / operations,
                 written_bytes: written as f64 / nodes.len() as f64 / operations,
             })
         });
@@ -75,7 +77,15 @@ impl Node {
         });
         let io = fs::read_to_string(format!("/proc/{process}/io")).ok()?;
         let written = io.lines().find_map(|line| line.strip_prefix("write_bytes: "))?;
-        Some(Self { threads_ns: threads_ns.collect(), written_bytes: written.parse().ok()? })
+        let status = fs::read_to_string(format!("/proc/{process}/stat")).ok()?;
+        // The fields `utime` and `stime`, in hundredths of a second.
+        let times = status.rsplit_once(") ")?.1.split(' ').skip(11).take(2);
+        let cpu_ns = times.map(|it| it.parse::<u64>().ok()).sum::<Option<u64>>()? * 10_000_000;
+        Some(Self {
+            cpu_ns,
+            threads_ns: threads_ns.collect(),
+            written_bytes: written.parse().ok()?,
+        })
     }
 
     fn since(&self, before: &Self) -> Self {
@@ -83,7 +93,11 @@ impl Node {
             (id.clone(), ns.saturating_sub(before.threads_ns.get(id).copied().unwrap_or(0)))
         });
         let written_bytes = self.written_bytes.saturating_sub(before.written_bytes);
-        Self { threads_ns: threads_ns.collect(), written_bytes }
+        Self {
+            cpu_ns: self.cpu_ns.saturating_sub(before.cpu_ns),
+            threads_ns: threads_ns.collect(),
+            written_bytes,
+        }
     }
 }
 
@@ -94,6 +108,7 @@ mod tests {
     #[test]
     fn the_busiest_span_gives_the_busiest_node_and_thread() {
         let node = |ms: [u64; 2], written_bytes| Node {
+            cpu_ns: (ms[0] + ms[1]) * 1_000_000,
             threads_ns: [("1".into(), ms[0] * 1_000_000), ("2".into(), ms[1] * 1_000_000)].into(),
             written_bytes,
         };

@@ -16,6 +16,7 @@ use crate::transport::{
 };
 use conclave_config::home::consent_file::ConsentFile;
 use conclave_consensus::agreement::engine::{Engine, Input};
+use conclave_consensus::common::types::Sequence;
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::host::ReplicaEvent;
 use parking_lot::RwLock;
@@ -50,7 +51,7 @@ impl<T: Clone> HandleCell<T> {
 pub(super) fn start_mesh<E: Engine + 'static>(
     node: &Node,
     transport: &TransportThread,
-    (port, peers): (Port, &PeerSources),
+    (port, peers, limits): (Port, &PeerSources, PeerLimits),
     verify: &Verify<E>,
     replica: &Arc<Inbox<ReplicaEvent<E::Message>>>,
     transfer: &Transfer,
@@ -67,7 +68,7 @@ pub(super) fn start_mesh<E: Engine + 'static>(
         abuse_budget: verify.peer_abuse_budget(),
         resolver: conclave_config::dial::system_resolver(),
         clock: wall,
-        limits: peer_limits(&node.home),
+        limits,
     };
     let (verify, replica, transfer) = (verify.clone(), replica.clone(), transfer.handle());
     let sink = move |event: PeerEvent| match event {
@@ -143,10 +144,32 @@ pub(super) fn sent(mesh: &PeerMeshHandle, clients: &ClientEndpointHandle) -> Sen
     sent
 }
 
-/// Release 0.4 fills any window, also on a slow link in front of its votes. So windows are wide only in a replica that has
-/// consented to leave that release behind. The home's thread reports a consent that cannot be read.
-fn peer_limits(home: &Path) -> PeerLimits {
-    let (limits, consent) = (PeerLimits::default(), ConsentFile::of_home(home).ok().flatten());
-    let is_wide = consent.is_some_and(|consent| consent.version >= ClusterVersion::THIRD);
+/// Release 0.4 fills any window, also on a slow link in front of its votes. So windows are wide only in a cluster that has
+/// left that release behind. With an empty ledger, only the consent tells.
+pub(super) fn peer_limits(home: &Path, height: Sequence, version: ClusterVersion) -> PeerLimits {
+    // The home's thread reports a consent that cannot be read.
+    let consent = ConsentFile::of_home(home).ok().flatten().filter(|_| height == Sequence(0));
+    let (limits, is_wide) =
+        (PeerLimits::default(), consent.map_or(version, |it| it.version) >= ClusterVersion::THIRD);
     if is_wide { PeerLimits { transport: limits.transport.wide(), ..limits } } else { limits }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use conclave_consensus::common::version::LeftBehind;
+
+    #[test]
+    fn a_consent_widens_the_windows_only_of_a_new_replica() {
+        let home = tempfile::tempdir().unwrap();
+        let is_wide = |height, version| {
+            peer_limits(home.path(), Sequence(height), version) != PeerLimits::default()
+        };
+        assert!(!is_wide(0, ClusterVersion::FIRST));
+        ConsentFile { version: ClusterVersion::THIRD, leaves_behind: LeftBehind::Anybody }
+            .give(home.path())
+            .unwrap();
+        assert!(is_wide(0, ClusterVersion::FIRST) && is_wide(9, ClusterVersion::THIRD));
+        assert!(!is_wide(9, ClusterVersion::GOVERNED));
+    }
 }

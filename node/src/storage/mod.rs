@@ -99,7 +99,7 @@ const FACT_REPLICA: &[u8] = b"replica";
 pub enum Kind {
     /// Votes and certificates; synced.
     Journal,
-    /// Blocks and state; what a power failure takes from them is executed again from the journal.
+    /// Blocks and state; what a power failure takes from them comes again from the journal or from peers.
     Ledger,
 }
 
@@ -608,7 +608,7 @@ impl Storage for RocksStorage {
 
 impl Drop for RocksStorage {
     fn drop(&mut self) {
-        // A failure loses nothing, because the journal has these batches. One that was reported before is not reported
+        // A failure loses nothing, because the journal or peers have these batches. One that was reported before is not reported
         // again.
         if self.broken.get().is_none()
             && let Err(error) = self.drain_buffer()

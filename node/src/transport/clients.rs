@@ -24,6 +24,7 @@ use conclave_consensus::common::types::ReplicaId;
 use conclave_crypto::framing::{CloseCode, Hello, Role};
 use conclave_crypto::versions::{Feature, Version, WireProtocol};
 use conclave_crypto::{Digest, PublicKey, SecretKey, tls};
+use tokio::sync::Semaphore;
 
 use super::admission::Gate;
 use super::counters::{Refusals, Traffic};
@@ -130,7 +131,7 @@ struct Shared {
     /// Credit of all clients together: for long frames under way, and for what was delivered.
     partial: Pool,
     delivered: Pool,
-    wide_places: tokio::sync::Semaphore,
+    wide_places: Semaphore,
     traffic: Arc<Traffic>,
     refusals: Arc<Refusals>,
     warnings: Throttle,
@@ -182,7 +183,7 @@ impl ClientEndpoint {
             gate: Gate::new(limits.handshakes),
             abuse_budget: config.abuse_budget,
             partial: Pool::new(limits.inbound_bytes_total_max, limits.frame_max),
-            wide_places: tokio::sync::Semaphore::new(widening::WIDE_MAX),
+            wide_places: Semaphore::new(widening::WIDE_MAX),
             delivered: Pool::new(limits.inbound_bytes_total_max, limits.frame_max),
             traffic: Arc::default(),
             refusals,
@@ -385,12 +386,14 @@ impl Shared {
         let number = self.next_slot.fetch_add(1, Ordering::Relaxed);
         let key = keys.entry(client).or_insert_with(|| Key {
             connections: BTreeMap::new(),
+            wide_places: Arc::new(Semaphore::new(widening::WIDE_PER_KEY_MAX)),
             pool: Pool::new(self.limits.inbound_bytes_max, self.limits.frame_max),
             replies: Budget::new(self.limits.queue_bytes_max.saturating_mul(FULL_LANES_PER_KEY)),
         });
         key.connections.insert(number, connection.clone());
         let (pool, replies) = (key.pool.clone(), key.replies.clone());
-        Ok(ConnectionSlot { shared: Arc::clone(self), client, number, pool, replies })
+        let wide_places = Arc::clone(&key.wide_places);
+        Ok(ConnectionSlot { shared: Arc::clone(self), client, number, pool, replies, wide_places })
     }
 
     fn next_id(&self) -> ConnectionId {
@@ -409,6 +412,7 @@ struct Key {
     pool: Pool,
     /// The room for replies that they share.
     replies: Budget,
+    wide_places: Arc<Semaphore>,
 }
 
 /// One of a key's connections, counted until this is dropped or another client needs it.
@@ -418,6 +422,7 @@ struct ConnectionSlot {
     number: u64,
     pool: Pool,
     replies: Budget,
+    wide_places: Arc<Semaphore>,
 }
 
 impl ConnectionSlot {

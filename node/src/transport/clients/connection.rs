@@ -145,7 +145,7 @@ async fn run(shared: &Arc<Shared>, connection: Connection, admitted: Admitted) {
         _ = connection.closed() => End::Closed,
         end = write_lane(Arc::clone(&lane), replies, || {}) => end.into(),
         end = report_free_capacity(shared, &lane) => end,
-        end = widen(&connection, &shared.limits.transport, &shared.wide_places) => end,
+        end = widen(&connection, &shared.limits.transport, [&slot.wide_places, &shared.wide_places]) => end,
         end = read(shared, id, client, slot.pools(), requests) => end,
     };
     match end {

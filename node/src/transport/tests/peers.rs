@@ -611,6 +611,27 @@ fn a_consumer_that_keeps_its_credit_stops_the_sender_and_memory_stays_capped() {
 }
 
 #[test]
+fn a_member_may_fill_its_wide_window_while_nothing_is_read() {
+    let nodes = [0, 1].map(|id| {
+        Node::with(id, |config| {
+            config.limits.transport = config.limits.transport.wide();
+            (config.limits.body.frame_max, config.limits.body.inbound_bytes_max) =
+                (64 << 10, 64 << 10);
+        })
+    });
+    connect(&nodes);
+    assert!((0..48).all(|_| nodes[0].mesh.send(
+        ReplicaId(1),
+        Class::Body,
+        vec![3; 64 << 10].into()
+    )));
+    eventually("3 MiB have left", || {
+        nodes[0].mesh.peer_counters()[&ReplicaId(1)].frames_sent == 48
+    });
+    stop(nodes);
+}
+
+#[test]
 fn a_removed_member_is_disconnected_and_a_new_one_connected() {
     let nodes = [Node::start(0), Node::start(1), Node::start(2)];
     connect(&nodes);
