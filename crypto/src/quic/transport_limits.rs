@@ -47,7 +47,7 @@ pub const REPLICA_SOCKET_BUFFER: usize = 8 << 20;
 const WIDE_WINDOW: u32 = 4 << 20;
 
 /// The window of a connection with wide streams until it is widened, bytes.
-const NARROW_WINDOW: u32 = 256 << 10;
+pub const NARROW_WINDOW: u32 = 256 << 10;
 
 /// Limits of one connection. Every field is a cap or an interval; none has an "unlimited".
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

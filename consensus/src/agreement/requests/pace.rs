@@ -3,10 +3,10 @@
 //! If a batch takes as long on the network as replicas wait before they suspect the primary, the primary loses its
 //! place, and the next one fares no better. So a primary limits the bytes that are under way to what the network and
 //! the disks handle in a part of the timeout. It finds this allowance as TCP finds its congestion window (RFC 5681). A
-//! batch that took longer than half of the timeout halves it. While batches make use of the allowance, each one
-//! doubles it if twice as many bytes would still take less than that, and otherwise raises it a little. The time of the
-//! quickest batch is put down to distance, which does not double. Without the small step a primary whose batches once took
-//! too long would stay at the minimum wherever distance or a busy machine alone takes long.
+//! batch that took longer than half of the timeout halves it. While batches make use of the allowance, each one that
+//! took less than a quarter of the timeout doubles it, and each slower one raises it a little. Without this small step
+//! a primary whose batches once took too long would stay at the minimum wherever distance or a busy machine alone takes
+//! a quarter of the timeout.
 
 /// The smallest allowance, bytes.
 const LEAST: usize = 16 << 10;
@@ -18,7 +18,6 @@ pub struct Pace {
     most: usize,
     /// When the allowance was last halved. A batch that was proposed before does not halve it again.
     halved_ms: u64,
-    quickest_ms: u64,
 }
 
 impl Pace {
@@ -28,12 +27,7 @@ impl Pace {
     pub fn new(batch_bytes_max: u32, in_flight_max: u64) -> Self {
         let batch = batch_bytes_max as usize;
         let most = batch.saturating_mul(usize::try_from(in_flight_max).unwrap_or(usize::MAX));
-        Self {
-            allowed: (batch / 4).max(LEAST),
-            most: most.max(LEAST),
-            halved_ms: 0,
-            quickest_ms: u64::MAX,
-        }
+        Self { allowed: (batch / 4).max(LEAST), most: most.max(LEAST), halved_ms: 0 }
     }
 
     /// How many bytes the next batch may hold while `on_their_way` bytes are under way. With none under way it may hold
@@ -47,15 +41,12 @@ impl Pace {
     /// under way, this batch included.
     pub fn decided(&mut self, proposed_ms: u64, now_ms: u64, on_their_way: usize, timeout_ms: u64) {
         let took = now_ms.saturating_sub(proposed_ms);
-        self.quickest_ms = self.quickest_ms.min(took);
         if took > timeout_ms / 2 {
             if proposed_ms >= self.halved_ms {
                 self.give_way(now_ms);
             }
         } else if on_their_way >= self.allowed / 2 {
-            // The quickest batch may have been a large one on a slow link.
-            let distance = self.quickest_ms.min(timeout_ms / 4);
-            let more = if 2 * took - distance < timeout_ms / 2 { self.allowed } else { LEAST };
+            let more = if took < timeout_ms / 4 { self.allowed } else { LEAST };
             self.allowed = (self.allowed + more).min(self.most);
         }
     }
@@ -86,16 +77,6 @@ mod tests {
     }
 
     #[test]
-    fn distance_does_not_count_as_a_slow_link() {
-        for (quickest_ms, expected) in [(10, MIB + LEAST), (230, 2 * MIB)] {
-            let mut pace = Pace::new(4 << 20, 8);
-            pace.decided(0, quickest_ms, 100, 1_000);
-            pace.decided(0, 300, MIB, 1_000);
-            assert_eq!(pace.room(0), expected);
-        }
-    }
-
-    #[test]
     fn slow_batches_of_one_flight_halve_the_allowance_once() {
         let mut pace = Pace::new(4 << 20, 8);
         for _ in 0..5 {
@@ -120,7 +101,7 @@ mod tests {
             pace.give_way(round * 1_000);
         }
         for _ in 0..64 {
-            pace.decided(100_000, 100_400, pace.room(0), 1_000);
+            pace.decided(100_000, 100_300, pace.room(0), 1_000);
         }
         assert_eq!(pace.room(0), LEAST * 65);
     }
