@@ -136,6 +136,7 @@ async fn measure(arguments: &Arguments, runner: &Runner) -> Result<Figures, Fail
     )?;
     note_build();
     let mut figures = Figures::new(plan.clone(), runner.machine(), bench.etcd_version());
+    write(&out.join(FIGURES), &figures.json())?;
     let cases: Vec<_> = plan.cases().into_iter().filter(|case| bench.can_run(case)).collect();
     for (round, case) in alternate(&cases, *rounds) {
         eprint!("round {round} of {rounds}: {case}: ");

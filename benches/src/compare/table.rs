@@ -89,7 +89,7 @@ pub(super) fn markdown(figures: &Figures) -> String {
         ),
         (
             "| as the ledger grows | keys at the end | first ten seconds | last ten seconds | ratio |",
-            figures.growth.iter().map(growth).collect(),
+            figures.growth.iter().filter_map(growth).collect(),
         ),
     ];
     let tables = tables.iter().filter(|(_, rows)| !rows.is_empty()).map(|(header, rows)| {
@@ -118,12 +118,15 @@ fn usage(figures: &Figures) -> String {
     figures.plan.cases().into_iter().filter(is_shown).filter_map(row).collect()
 }
 
-fn growth(Growth { case, samples }: &Growth) -> String {
+/// `None` if the first ten seconds overlap the last.
+fn growth(Growth { case, samples }: &Growth) -> Option<String> {
+    let seconds: f64 = samples.iter().map(|sample| sample.duration_s).sum();
     let keys = thousands(samples.iter().map(|sample| sample.operations).sum());
     let (first, last) =
         (rate_of_ten_seconds(samples.iter()), rate_of_ten_seconds(samples.iter().rev()));
     let [first, last, ratio] = [first, last, last / first].map(number);
-    format!("| {case} | {keys} | {first} puts/s | {last} puts/s | {ratio} |\n")
+    (seconds >= 20.0)
+        .then(|| format!("| {case} | {keys} | {first} puts/s | {last} puts/s | {ratio} |\n"))
 }
 
 fn rate_of_ten_seconds<'a>(mut samples: impl Iterator<Item = &'a Sample>) -> f64 {
