@@ -88,7 +88,9 @@ pub(super) fn warnings(genesis: &Genesis, overview: &Overview, motion: &Motion) 
 /// Warns of a new organization's voter whose join file may have been sent before it was completed.
 fn incomplete_join(overview: &Overview, motion: &Motion) -> Option<String> {
     let Motion::AddReplica { join, seating, .. } = motion else { return None };
-    let is_new = !overview.governance.organizations.contains_key(&join.value.organization);
+    let is_new = !overview.governance.organizations.contains_key(&join.value.organization)
+        && join.value.seat.is_some()
+        && overview.configuration.members.iter().all(|it| it.key != join.value.key);
     (is_new && *seating != Seating::Observer && overview.configuration.has(ClusterVersion::THIRD)).then(|| {
         "this join file has no owner, prefix and client, so its organization cannot write before a second vote; \
          `conclave join-file` adds them".to_owned()
