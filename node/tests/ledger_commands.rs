@@ -323,11 +323,13 @@ fn a_flipped_byte_anywhere_is_found_or_changes_nothing() {
 fn a_flipped_byte_in_a_body_names_its_block() {
     let cluster = Cluster::new();
     cluster.stopped(0, 23, "k");
-    // A value's own key stands before it in a blob file. Other blob files hold values of the store.
+    // A value's own key stands before it in a blob file, after 32 bytes that begin with the key's length. Other blob files
+    // hold values of the store, in which heights occur too.
     let key = 17u64.to_be_bytes();
+    let is_record = |it: &[u8]| it.starts_with(&8u64.to_le_bytes()) && it.ends_with(&key);
     let place_in = |blob: PathBuf| {
-        let at = std::fs::read(&blob).unwrap().windows(8).position(|window| window == key)?;
-        Some((blob, at))
+        let at = std::fs::read(&blob).unwrap().windows(40).position(is_record)?;
+        Some((blob, at + 32))
     };
     let (blob, at) =
         files(&cluster.ledger_path(0), &[".blob"]).into_iter().find_map(place_in).unwrap();

@@ -373,7 +373,7 @@ fn a_journal_in_use_is_not_a_lost_one() {
     assert!(!refused.lost(), "{refused}");
 }
 
-/// 150 MiB in 600 writes: the log turns its halves several times.
+/// 150 MiB in 600 writes: the log reuses its segments.
 fn fill(journal: &mut Journal) {
     let body = vec![7u8; 256 << 10];
     for sequence in 1..=600 {

@@ -407,7 +407,7 @@ fn invalid(reason: String) -> Error {
     Error::new(ErrorKind::InvalidData, reason)
 }
 
-/// Checks the header and answers the layout and the size of a segment.
+/// Checks the header and returns the layout and the size of a segment.
 fn check_header(bytes: &[u8], id: [u8; 8]) -> Result<(Layout, u64)> {
     let Some((header, checksum)) =
         bytes.get(..40).and_then(|header| header.split_last_chunk::<4>())

@@ -4,8 +4,8 @@
 //! ([`SharedResources`]). They are two instances because a sync of one must not carry the other's bytes to the disk: a
 //! vote waits for the journal alone. The ledger's batches, the small ones many at once (`write_buffer`), go into
 //! RocksDB's own log and reach the disk when that is synced, except under bulk load (`logging`).
-//! The journal has a log of its own ([`crate::journal`]) and
-//! uses none of RocksDB's, so that a durable write through this module is a flush.
+//! The journal has a log of its own ([`crate::journal`]) and uses none of RocksDB's, so that a durable write through
+//! this module is a flush.
 //!
 //! | column family     | journal             | ledger                                      |
 //! |-------------------|---------------------|---------------------------------------------|
