@@ -398,10 +398,12 @@ impl<T> DirectReader<T> {
         Some(if self.reads.len() == 1 { replied_ms } else { replied_ms.min(latest_ms) })
     }
 
-    /// Whether enough voters are connected to prove a result, but too few of them serve reads.
+    /// Whether enough voters are connected to prove a result, but so few of them serve reads that f liars can
+    /// keep those from agreeing.
     fn too_few_serve_reads(&self) -> bool {
         let needed = self.needed();
-        self.connections.len() >= needed && self.voters.ready().count() < needed
+        self.connections.len() >= needed
+            && self.voters.ready().count() < self.connections.len().min(2 * needed - 1)
     }
 
     fn set_due(&mut self, token: u64, due_ms: u64) {

@@ -213,3 +213,14 @@ fn a_stale_read_is_ordered_if_too_few_replicas_serve_reads() {
     client.wait(false);
     assert_eq!(client.ended, [DirectEvent::Order(())]);
 }
+
+#[test]
+fn a_stale_read_is_ordered_if_one_of_the_two_replicas_that_serve_reads_lies() {
+    let mut client = Client::new(Faults::Byzantine, &[0, 1]);
+    client.reader.set_connection(ReplicaId(2), Some(WireProtocol::Client.first()));
+    assert_eq!(client.read(Consistency::Stale), [0, 1]);
+    client.reply(0, FIRST, Found::State(state(7)));
+    client.reply(1, FIRST, Found::State(state(8)));
+    client.wait(false);
+    assert_eq!(client.ended, [DirectEvent::Order(())]);
+}
