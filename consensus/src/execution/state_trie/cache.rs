@@ -1,52 +1,110 @@
-//! The inner nodes near the top of the trie, kept in memory. A large update passes nearly all of them.
+//! The nodes that updates of the trie wrote, kept in memory, so that the next update need not read them.
+//!
+//! Paths are hashes, so all nodes of one depth are equally likely to be needed. A full cache therefore keeps what it has,
+//! and evicting the least recently used node would gain nothing.
 
-use super::{Child, Inner, Position};
+use super::Position;
+use super::node::{has_child, nibble_of};
+use crate::execution::storage::{Write, WriteBatch};
 use conclave_crypto::digest::Digest;
-use std::collections::BTreeMap;
+use conclave_crypto::simulation;
 
-/// Nodes down to this depth are kept: at most 69,904 of them, some 60 MiB. In a state of up to ten million rows those are
-/// nearly all inner nodes.
-const DEPTH_KEPT: usize = 4;
+/// Nodes down to this depth are kept. In a state of up to ten million rows those are nearly all.
+const DEPTH_KEPT: usize = 5;
 
-/// Inner nodes that earlier updates wrote.
+/// Enough for about two million rows with short keys. The simulator has few rows, and still has to fill the cache.
+const BYTES_MAX: usize = if simulation::ENABLED { 4 << 10 } else { 256 << 20 };
+
+/// The memory that the allocator needs beside each node, bytes.
+const OVERHEAD_BYTES: usize = 16;
+
+/// Stored nodes of one trie.
 ///
-/// A node is returned only if it has the hash that its parent names. So the cache needs no notice of a failed write, a
-/// state transfer or any other change of the stored trie.
-#[derive(Default)]
-pub(crate) struct InnerCache(BTreeMap<(usize, u16), (Child, Box<Inner>)>);
+/// The top node determines all others, and each update compares it with the stored one. So the cache needs no notice of a
+/// failed write, a state transfer or any other change of the stored trie.
+pub(crate) struct NodeCache {
+    /// The top node has slot 0; see [`child_slot`] for the others. The slots themselves take up to 18 MB.
+    slots: Vec<Option<Box<[u8]>>>,
+    bytes: usize,
+    bytes_max: usize,
+}
 
-impl InnerCache {
-    /// The first node on the way from the top node to a path that has to be read from the storage, if there is one.
-    pub(super) fn first_missing(&self, top: &Inner, path: &Digest) -> Option<Position> {
-        let (mut inner, mut position) = (top, Position::default());
-        // Ends below the deepest level that is kept.
-        loop {
-            let nibble = position.next_nibble(path);
-            let expected = inner.children[usize::from(nibble)]?;
-            position = position.child(nibble);
-            match key(&position).and_then(|key| self.0.get(&key)) {
-                Some((summary, child)) if *summary == expected => inner = child,
-                Some(_) | None => return Some(position),
+impl Default for NodeCache {
+    fn default() -> Self {
+        Self::new(BYTES_MAX)
+    }
+}
+
+impl NodeCache {
+    pub(super) fn new(bytes_max: usize) -> Self {
+        Self { slots: Vec::new(), bytes: 0, bytes_max }
+    }
+
+    /// Forgets all nodes unless they belong to the trie with this top node.
+    pub(super) fn check(&mut self, top: Option<&[u8]>) {
+        if top.is_none() || self.at(0) != top {
+            *self = Self::new(self.bytes_max);
+        }
+    }
+
+    pub(super) fn get(&self, position: &Position) -> Option<&[u8]> {
+        self.at(slot(position.nibbles())?)
+    }
+
+    /// The first node on the way to a path that has to be read from the storage, if there is one.
+    pub(super) fn first_missing(&self, path: &Digest) -> Option<Position> {
+        let (mut slot, mut depth) = (0, 0);
+        while let Some(node) = self.at(slot) {
+            let nibble = nibble_of(path, depth);
+            if !has_child(node, nibble) {
+                return None;
+            }
+            (slot, depth) = (child_slot(slot, nibble), depth + 1);
+        }
+        (depth > 0).then(|| Position::prefix(path, depth))
+    }
+
+    /// Applies the writes of an update.
+    pub(super) fn apply(&mut self, update: &WriteBatch) {
+        for write in &update.writes {
+            match write {
+                Write::Put(_, key, node) => self.replace(Position::nibbles_in(key), Some(node)),
+                Write::Delete(_, key) => self.replace(Position::nibbles_in(key), None),
+                Write::DeleteRange(..) => unreachable!("an update deletes nodes one by one"),
             }
         }
     }
 
-    /// Removes the node at a position, and returns it if it is the expected one.
-    pub(super) fn take(&mut self, position: &Position, expected: Child) -> Option<Box<Inner>> {
-        let (summary, inner) = self.0.remove(&key(position)?)?;
-        (summary == expected).then_some(inner)
+    /// Forgets the node at a prefix, and keeps the new one if there is room.
+    fn replace(&mut self, nibbles: &[u8], node: Option<&[u8]>) {
+        let Some(slot) = slot(nibbles) else { return };
+        if let Some(old) = self.slots.get_mut(slot).and_then(Option::take) {
+            self.bytes -= old.len() + OVERHEAD_BYTES;
+        }
+        let Some(node) = node else { return };
+        let bytes = self.bytes + node.len() + OVERHEAD_BYTES;
+        // A node is needed 16 times as often as its child, so each level leaves some room for those above it.
+        if bytes <= self.bytes_max - self.bytes_max / 64 * nibbles.len() {
+            self.slots.resize(self.slots.len().max(slot + 1), None);
+            (self.slots[slot], self.bytes) = (Some(node.into()), bytes);
+        }
     }
 
-    /// Keeps a node with its summary, unless it lies too deep.
-    pub(super) fn keep(&mut self, position: &Position, summary: Child, inner: Box<Inner>) {
-        if let Some(key) = key(position) {
-            self.0.insert(key, (summary, inner));
-        }
+    fn at(&self, slot: usize) -> Option<&[u8]> {
+        self.slots.get(slot)?.as_deref()
+    }
+
+    #[cfg(test)]
+    pub(super) fn node_bytes(&self) -> usize {
+        self.slots.iter().flatten().map(|node| node.len()).sum()
     }
 }
 
-/// The depth of a position and its nibbles as one number, if nodes at that depth are kept.
-fn key(position: &Position) -> Option<(usize, u16)> {
-    let packed = || position.nibbles().iter().fold(0, |all, nibble| all << 4 | u16::from(*nibble));
-    (1..=DEPTH_KEPT).contains(&position.depth()).then(|| (position.depth(), packed()))
+/// The slot of the node at this prefix, if nodes at that depth are kept.
+fn slot(nibbles: &[u8]) -> Option<usize> {
+    (nibbles.len() <= DEPTH_KEPT).then(|| nibbles.iter().copied().fold(0, child_slot))
+}
+
+fn child_slot(parent: usize, nibble: u8) -> usize {
+    16 * parent + 1 + usize::from(nibble)
 }

@@ -3,27 +3,33 @@
 
 use super::*;
 use crate::execution::memory_storage::MemoryStorage;
+use crate::execution::storage::counting::CountingStorage;
 use crate::execution::storage::{Durability, Storage, TableReader, WriteBatch};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering::Relaxed;
 
 fn key(number: u16) -> Vec<u8> {
     number.to_be_bytes().to_vec()
 }
 
+fn dirty(table: Table, number: u16, value: Option<&[u8]>) -> (Digest, DirtyLeaf) {
+    (path(table, &key(number)), DirtyLeaf::new(table, &key(number), value))
+}
+
 /// Writes rows, applies them to the trie, and returns the root.
 fn apply(storage: &MemoryStorage, changes: &[(Table, u16, Option<Vec<u8>>)]) -> Digest {
     let mut rows = WriteBatch::default();
-    let mut dirty = Vec::new();
+    let mut leaves = Vec::new();
     for (table, number, value) in changes {
         let key = key(*number);
-        dirty.push((path(*table, &key), DirtyLeaf::new(*table, &key, value.as_deref())));
+        leaves.push(dirty(*table, *number, value.as_deref()));
         match value {
             Some(value) => rows.put(*table, key, value.clone()),
             None => rows.delete(*table, key),
         }
     }
-    let (root, batch) = update(&*storage.snapshot().unwrap(), dirty).unwrap();
+    let (root, batch) = update(&*storage.snapshot().unwrap(), leaves).unwrap();
     storage.write(rows, Durability::Buffered).unwrap();
     storage.write(batch, Durability::Buffered).unwrap();
     root
@@ -70,6 +76,27 @@ proptest! {
             .collect();
         apply(&anew, &content);
         prop_assert_eq!(nodes(&storage), nodes(&anew));
+    }
+
+    #[test]
+    fn a_cache_of_any_size_changes_no_update(
+        batches in prop::collection::vec(
+            (prop::collection::vec(change(), 0..60), prop::bool::weighted(0.8)),
+            0..12,
+        ),
+        bytes_max in 0usize..12_000,
+    ) {
+        let (storage, mut cache) = (MemoryStorage::new(), NodeCache::new(bytes_max));
+        for (batch, is_written) in batches {
+            let changes = || batch.iter().map(|(table, number, value)| dirty(*table, *number, value.as_deref()));
+            let snapshot = storage.snapshot().unwrap();
+            let found = update_cached(&*snapshot, &mut cache, changes()).unwrap();
+            prop_assert_eq!(&found, &update(&*snapshot, changes()).unwrap());
+            prop_assert!(cache.node_bytes() <= bytes_max);
+            if is_written {
+                storage.write(found.1, Durability::Buffered).unwrap();
+            }
+        }
     }
 
     #[test]
@@ -235,7 +262,7 @@ fn a_missing_or_garbled_node_is_a_storage_error() {
 #[test]
 fn a_cached_node_is_not_used_once_the_stored_trie_has_changed_without_the_cache() {
     let (cached, plain) = (MemoryStorage::new(), MemoryStorage::new());
-    let mut cache = InnerCache::default();
+    let mut cache = NodeCache::default();
     for round in 0..6u8 {
         let changes = || {
             (0..1_000).step_by(usize::from(round) + 1).map(move |number| {
@@ -251,5 +278,24 @@ fn a_cached_node_is_not_used_once_the_stored_trie_has_changed_without_the_cache(
             assert_eq!(found, (expected, batch.clone()), "round {round}");
         }
         cached.write(batch, Durability::Buffered).unwrap();
+    }
+}
+
+#[test]
+fn a_trie_that_fits_into_the_cache_is_not_read_while_it_grows_and_collapses() {
+    let (storage, mut cache) = (CountingStorage::default(), NodeCache::new(1 << 20));
+    let present = Some(b"value".as_slice());
+    for (numbers, value) in
+        [(0..300, present), (0..5_000, present), (9..5_000, None), (5..900, present)]
+    {
+        let changes = || numbers.clone().map(|number| dirty(Table::Store, number, value));
+        let found = update_cached(&storage, &mut cache, changes()).unwrap();
+        assert_eq!(found, update(&storage.rows, changes()).unwrap());
+        assert_eq!(storage.copied.swap(0, Relaxed), 1, "only the top node is read");
+        storage.write(found.1, Durability::Buffered).unwrap();
+        assert_eq!(
+            cache.node_bytes(),
+            nodes(&storage.rows).iter().map(|it| it.1.len()).sum::<usize>()
+        );
     }
 }
