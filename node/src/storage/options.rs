@@ -162,6 +162,14 @@ fn chained_logs() -> Options {
     options.expect("RocksDB knows this setting")
 }
 
+/// Settings with which a file of the last level is not rewritten as soon as a snapshot ends, only to drop the old rows that
+/// the snapshot held. Under load the next compaction of the trie drops them anyway.
+fn late_cleanup() -> Options {
+    let options =
+        Options::default().get_options_from_string("bottommost_file_compaction_delay=600");
+    options.expect("RocksDB knows this setting")
+}
+
 /// Whether files there can be written past the page cache; a file system in memory, say, has nothing else.
 #[cfg(target_os = "linux")]
 fn passes_the_page_cache(directory: &Path) -> bool {
@@ -210,7 +218,7 @@ pub(super) fn column_families(
 
 /// Settings of one table, or of the instance's own facts.
 pub(super) fn column_family(table: Option<Table>, resources: &SharedResources) -> Options {
-    let mut options = Options::default();
+    let mut options = if table == Some(Table::Trie) { late_cleanup() } else { Options::default() };
     let mut blocks = BlockBasedOptions::default();
     blocks.set_format_version(TABLE_FORMAT_VERSION);
     blocks.set_block_cache(&resources.cache);
