@@ -33,6 +33,7 @@ struct State {
     writes: u64,
     syncs: u64,
     fail_at: Option<u64>,
+    syncs_by_flushing: bool,
 }
 
 /// An in-memory storage that can simulate a power failure. Share it in an `Arc`.
@@ -51,6 +52,12 @@ impl MemoryStorage {
     pub fn copy(&self) -> Self {
         let tables = self.read().tables.clone();
         Self(RwLock::new(State { tables, ..State::default() }))
+    }
+
+    /// Makes it pose as a ledger under bulk load.
+    #[cfg(test)]
+    pub(crate) fn sync_by_flushing(&self) {
+        self.write_lock().syncs_by_flushing = true;
     }
 
     /// How many batches a power failure could lose now.
@@ -212,6 +219,10 @@ impl TableReader for MemoryStorage {
 }
 
 impl Storage for MemoryStorage {
+    fn syncs_by_flushing(&self) -> bool {
+        self.read().syncs_by_flushing
+    }
+
     fn snapshot(&self) -> Result<Arc<dyn Snapshot>, StorageError> {
         Ok(Arc::new(MemorySnapshot(self.read().tables.clone())))
     }

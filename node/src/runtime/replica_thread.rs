@@ -95,13 +95,11 @@ impl<E: Engine + 'static> ReplicaThread<E> {
         }
         // A tick costs more with each peer, and a late timer matters less where blocks take long. Raft needs every tick
         // for its heartbeats and leases.
-        if now < self.busy_at + IDLE_AFTER || !self.members.is_large_and_byzantine() {
+        if !self.members.is_large_and_byzantine() {
             return TICK;
         }
-        let timeout = Duration::from_millis(
-            self.members.roster().configuration.limits.view_change_timeout_ms,
-        );
-        (timeout / 10).clamp(TICK, IDLE_TICK)
+        let timeout_ms = self.members.roster().configuration.limits.view_change_timeout_ms;
+        tick_after(now.saturating_duration_since(self.busy_at), Duration::from_millis(timeout_ms))
     }
 
     /// Makes the last write of a clean stop, and returns the journal's thread.
@@ -298,4 +296,22 @@ impl<E: Engine + 'static> ReplicaThread<E> {
 /// The source whose share of the background thread's queue a task takes.
 fn source(task: &BackgroundTask) -> Source {
     task.peer().map_or(Source::Internal, |peer| Source::Peer(peer.0))
+}
+
+/// The interval between ticks in a large cluster with this view-change timeout that has been idle for so long.
+fn tick_after(idle: Duration, timeout: Duration) -> Duration {
+    if idle < IDLE_AFTER { TICK } else { (timeout / 10).clamp(TICK, IDLE_TICK) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_idle_replica_ticks_less_often_but_ten_times_in_a_timeout() {
+        let cases = [[0, 5_000, 10], [3_000, 5_000, 100], [3_000, 300, 30], [3_000, 50, 10]];
+        for [idle, timeout, tick] in cases.map(|case| case.map(Duration::from_millis)) {
+            assert_eq!(tick_after(idle, timeout), tick);
+        }
+    }
 }

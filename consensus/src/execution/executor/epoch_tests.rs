@@ -95,6 +95,22 @@ fn a_stable_certificate_ends_the_epoch_whether_it_comes_before_or_after_the_bloc
 }
 
 #[test]
+fn under_bulk_load_a_stable_certificate_is_flushed_only_if_it_ends_an_epoch() {
+    let storage = Arc::new(MemoryStorage::new());
+    storage.sync_by_flushing();
+    let mut executor = open(&storage);
+    run_with_checkpoint(&mut executor, &storage, change(1, 0, 1000, rejoin(1, 0, 1)));
+    let certificate = certify(&executor.tip().unwrap().checkpoint.unwrap());
+    // The second time, the epoch has ended already.
+    for unsynced in [0, 1] {
+        executor.store_stable(&certificate, true).unwrap();
+        assert_eq!(storage.unsynced(), unsynced);
+    }
+    storage.crash(0);
+    assert_eq!(open(&storage).tip().unwrap().epoch_ends.iter().count(), 1);
+}
+
+#[test]
 fn only_the_newest_checkpoint_certificate_and_those_that_end_epochs_are_kept() {
     let storage = Arc::new(MemoryStorage::new());
     let mut executor = open(&storage);

@@ -69,7 +69,8 @@ fn a_dispute_survives_a_power_failure_and_ends_only_with_a_stable_checkpoint_at_
     let mut executor = open(&storage);
     executor.stable(&lower).unwrap();
     assert_eq!(executor.dispute().as_ref(), Some(&dispute));
-    executor.stable(&certify(&dispute.checkpoint)).unwrap();
+    storage.sync_by_flushing();
+    executor.store_stable(&certify(&dispute.checkpoint), true).unwrap();
     assert!(!executor.reader().is_disputed());
     storage.crash(0);
     assert_eq!(open(&storage).dispute(), None);

@@ -2,6 +2,7 @@
 
 use conclave_consensus::common::types::ReplicaId;
 use conclave_crypto::framing::{ALPN_CLIENT, Role};
+use conclave_crypto::transport_limits::NARROW_WINDOW;
 use conclave_crypto::versions::Feature;
 
 use super::*;
@@ -475,5 +476,49 @@ fn a_key_that_loses_its_registration_loses_its_connections() {
     assert_eq!(out.closed(&removed.connection).0, CloseCode::NotAllowed);
     stays.write(&mut kept.requests, &framed(b"request"));
     assert_eq!(node.frames().2.frames, [&b"request"[..]]);
+    node.thread.stop();
+}
+
+/// Passes packets between one client and the server, and delays the server's.
+async fn relay(socket: tokio::net::UdpSocket, server: SocketAddr, delay: Duration) {
+    let (socket, mut client, mut buffer) = (Arc::new(socket), server, vec![0; 1 << 16]);
+    while let Ok((length, from)) = socket.recv_from(&mut buffer).await {
+        if from == server {
+            let (socket, packet) = (Arc::clone(&socket), buffer[..length].to_vec());
+            tokio::spawn(async move {
+                tokio::time::sleep(delay).await;
+                socket.send_to(&packet, client).await
+            });
+        } else {
+            client = from;
+            socket.send_to(&buffer[..length], server).await.unwrap();
+        }
+    }
+}
+
+#[test]
+fn a_distant_client_that_fills_the_narrow_window_gets_the_wide_one() {
+    let (node, client) = (Node::start(|_| {}), client(1));
+    let (_, socket) = Port::bind(LOOPBACK).unwrap().into_parts();
+    socket.set_nonblocking(true).unwrap();
+    let socket = client.wait(async { tokio::net::UdpSocket::from_std(socket) }).unwrap();
+    let address = socket.local_addr().unwrap();
+    client.runtime.spawn(relay(socket, node.address(), Duration::from_millis(400)));
+    let connection = client.connect(address, key(50).public()).unwrap();
+    let (mut requests, _replies) = client.wait(connection.open_bi()).unwrap();
+    client.write(&mut requests, &framed(&hello().encode()));
+
+    let load = framed(&[0; 1 << 14]).repeat(1 << 10);
+    let mut rest = load.as_slice();
+    // A write takes as many bytes as the window has room for.
+    let mut exceeds_narrow = || {
+        assert!(!rest.is_empty(), "the window stays narrow");
+        node.events.try_iter().for_each(drop);
+        let taken = client.wait(requests.write(rest)).unwrap();
+        rest = &rest[taken..];
+        taken > NARROW_WINDOW as usize
+    };
+    assert!(!exceeds_narrow());
+    while !exceeds_narrow() {}
     node.thread.stop();
 }
