@@ -272,6 +272,8 @@ impl<T> DirectReader<T> {
                 self.end(token, DirectEvent::Order);
             } else if let Some(later_ms) = self.transferred_by_ms(read).filter(|at| *at > now_ms) {
                 self.set_due(token, later_ms);
+            } else if self.liars_can_block_reads() {
+                self.end(token, DirectEvent::Order);
             } else {
                 self.gathered.insert(token);
             }
@@ -398,12 +400,16 @@ impl<T> DirectReader<T> {
         Some(if self.reads.len() == 1 { replied_ms } else { replied_ms.min(latest_ms) })
     }
 
-    /// Whether enough voters are connected to prove a result, but so few of them serve reads that f liars can
-    /// keep those from agreeing.
+    /// Whether enough voters are connected to prove a result, but too few of them serve reads.
     fn too_few_serve_reads(&self) -> bool {
         let needed = self.needed();
-        self.connections.len() >= needed
-            && self.voters.ready().count() < self.connections.len().min(2 * needed - 1)
+        self.connections.len() >= needed && self.voters.ready().count() < needed
+    }
+
+    /// Whether enough voters are connected to order a read, and f liars can keep those that serve reads from agreeing.
+    fn liars_can_block_reads(&self) -> bool {
+        self.connections.len() >= self.voters.members().sizes().quorum()
+            && self.voters.ready().count() < 2 * self.needed() - 1
     }
 
     fn set_due(&mut self, token: u64, due_ms: u64) {

@@ -1,6 +1,7 @@
 //! A reader against scripted replicas.
 
 use super::*;
+use crate::common::membership::Member;
 use crate::common::quorum::Faults;
 use crate::common::types::{Sequence, Timestamp};
 use crate::execution::executor::fixture;
@@ -223,4 +224,20 @@ fn a_stale_read_is_ordered_if_one_of_the_two_replicas_that_serve_reads_lies() {
     client.reply(1, FIRST, Found::State(state(8)));
     client.wait(false);
     assert_eq!(client.ended, [DirectEvent::Order(())]);
+}
+
+#[test]
+fn a_stale_read_is_sent_again_if_too_few_voters_are_connected_to_order_it() {
+    let member = |id: u8| Member {
+        id: ReplicaId(id.into()),
+        key: conclave_crypto::SecretKey::from_seed([id; 32]).public(),
+        ..fixture::genesis().membership.members[0].clone()
+    };
+    let seven = MemberKeys::new((0..7).map(member).collect(), Faults::Byzantine).unwrap();
+    let mut client = Client::new(Faults::Byzantine, &[]);
+    client.reader.set_members(&Arc::new(seven));
+    (0..3).for_each(|id| client.reader.set_connection(ReplicaId(id), Some(NEWEST)));
+    client.reader.set_connection(ReplicaId(3), Some(WireProtocol::Client.first()));
+    assert_eq!(client.read(Consistency::Stale), [0, 1, 2]);
+    assert_eq!(client.wait(false), [0, 1, 2]);
 }
