@@ -162,8 +162,8 @@ fn chained_logs() -> Options {
     options.expect("RocksDB knows this setting")
 }
 
-/// Settings with which a file of the last level is not rewritten as soon as a snapshot ends, only to drop the old rows that
-/// the snapshot held. Under load the next compaction of the trie drops them anyway.
+/// Settings with which a file of the last level has to be ten minutes old before it is rewritten only to drop the old rows
+/// that a view held. Under load the next compaction of the trie drops them sooner.
 fn late_cleanup() -> Options {
     let options =
         Options::default().get_options_from_string("bottommost_file_compaction_delay=600");

@@ -256,6 +256,11 @@ pub(super) fn page_summary<'a>(
     Child { count, hash: hasher.finish() }
 }
 
+/// Whether a stored node is an inner node.
+pub(super) fn is_inner(node: &[u8]) -> bool {
+    node.first() == Some(&INNER)
+}
+
 /// Whether a stored node has a child at this nibble.
 pub(super) fn has_child(node: &[u8], nibble: u8) -> bool {
     matches!(*node, [INNER, low, high, ..] if u16::from_le_bytes([low, high]) & 1 << nibble != 0)

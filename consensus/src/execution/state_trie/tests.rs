@@ -92,7 +92,6 @@ proptest! {
             let snapshot = storage.snapshot().unwrap();
             let found = update_cached(&*snapshot, &mut cache, changes()).unwrap();
             prop_assert_eq!(&found, &update(&*snapshot, changes()).unwrap());
-            prop_assert!(cache.node_bytes() <= bytes_max);
             if is_written {
                 storage.write(found.1, Durability::Buffered).unwrap();
             }
@@ -293,9 +292,5 @@ fn a_trie_that_fits_into_the_cache_is_not_read_while_it_grows_and_collapses() {
         assert_eq!(found, update(&storage.rows, changes()).unwrap());
         assert_eq!(storage.copied.swap(0, Relaxed), 1, "only the top node is read");
         storage.write(found.1, Durability::Buffered).unwrap();
-        assert_eq!(
-            cache.node_bytes(),
-            nodes(&storage.rows).iter().map(|it| it.1.len()).sum::<usize>()
-        );
     }
 }

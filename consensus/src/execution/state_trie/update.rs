@@ -78,7 +78,7 @@ struct Update<'a> {
 }
 
 impl Update<'_> {
-    /// Reads the nodes just below the cached ones in one go. In a large state these are the pages, one for each change.
+    /// Reads the nodes just below the cached ones in one go.
     fn fetch(&mut self, changes: &[Change]) -> Result<(), StorageError> {
         let mut positions: Vec<Position> =
             changes.iter().filter_map(|change| self.cache.first_missing(&change.path)).collect();
