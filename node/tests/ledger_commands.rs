@@ -598,6 +598,19 @@ fn an_export_is_one_block_a_line_in_a_chain() {
 }
 
 #[test]
+fn an_export_that_meets_a_gap_says_where_the_blocks_resume() {
+    let cluster = Cluster::new();
+    cluster.stopped(0, 8, "k");
+    let mut batch = WriteBatch::default();
+    batch.delete_range(Table::Blocks, 4_u64.to_be_bytes(), 7_u64.to_be_bytes());
+    cluster.open(0).write(batch, Durability::Synced).unwrap();
+    let error = run(cluster.path(), "ledger export --home @/net/node0").unwrap_err().to_string();
+    assert!(error.contains("block 4 is missing") && error.contains("`--from 7`"), "{error}");
+    let (_, out) = run(cluster.path(), "ledger export --home @/net/node0 --from 7").unwrap();
+    assert_eq!(out.lines().count(), 2);
+}
+
+#[test]
 fn a_diff_names_the_first_block_or_key() {
     const DIFF: &str = "ledger diff --home @/net/node0 --other @/net/node1 -w json";
     let cluster = Cluster::new();

@@ -223,7 +223,9 @@ fn log(note: TransferNote) {
         TransferNote::Filling(height) => {
             tracing::info!(height = height.0, "filling in the blocks from here down");
         }
-        TransferNote::Whole => tracing::info!("the ledger is complete from the first block on"),
+        TransferNote::Whole => tracing::info!(
+            "the ledger is complete from the first block on, except for those that this replica pruned"
+        ),
         TransferNote::Unfilled(height) => {
             tracing::warn!(
                 height = height.0,

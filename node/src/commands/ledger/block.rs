@@ -83,7 +83,7 @@ pub(super) fn export(
     if from > tip.next() {
         return refused(format!("the ledger has no block {from}; it ends at {tip}"));
     }
-    let mut next = from.max(first(&storage)?);
+    let mut next = from.max(lowest_above(&storage, Sequence(0))?.unwrap_or(Sequence(1)));
     if next > from.max(Sequence(1)) {
         let is_pruned = from < floor(&*storage).map_err(unreadable)?;
         let why = if is_pruned { "; the older ones were pruned" } else { "" };
@@ -95,7 +95,11 @@ pub(super) fn export(
     let stable = stable_certificate(&*storage, tip).map_err(unreadable)?;
     while next <= to.unwrap_or(tip).min(tip) {
         let Some(block) = Block::read(&storage, next, stable.as_ref(), home.protocol)? else {
-            let message = format!("block {next} is missing; the lines before it are complete");
+            let hint = lowest_above(&storage, next)?
+                .map(|it| format!(", and `--from {it}` exports the blocks after the gap"));
+            let hint = hint.unwrap_or_default();
+            let message =
+                format!("block {next} is missing; the lines before it are complete{hint}");
             return Err(CommandError::new(ExitCode::Error, message));
         };
         writeln!(out, "{}", block.json())?;
@@ -109,11 +113,12 @@ pub(super) fn note(text: &str) {
     let _ = writeln!(std::io::stderr(), "note: {text}");
 }
 
-/// The lowest block: after a state transfer older ones may be missing.
-fn first(storage: &Ledger) -> Result<Sequence, CommandError> {
-    let rows = storage.scan(Table::Blocks, b"", None, 1).map_err(unreadable)?;
+/// The lowest block above a height: after a state transfer older ones may be missing.
+fn lowest_above(storage: &Ledger, height: Sequence) -> Result<Option<Sequence>, CommandError> {
+    let rows =
+        storage.scan(Table::Blocks, &height.next().0.to_be_bytes(), None, 1).map_err(unreadable)?;
     let height = rows.first().and_then(|(key, _)| key.first_chunk().copied());
-    Ok(Sequence(height.map_or(1, u64::from_be_bytes)))
+    Ok(height.map(u64::from_be_bytes).map(Sequence))
 }
 
 /// A block, and the CHECKPOINTs at it that the ledger keeps. A certified block that a state transfer brought has
