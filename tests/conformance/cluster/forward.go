@@ -37,7 +37,8 @@ func relay(running context.Context, client net.Conn, address string) {
 	defer server.Close()
 	open, end := context.WithCancel(running)
 	pump := func(to, from net.Conn) {
-		_, _ = io.Copy(to, from)
+		// Between bare sockets Go uses pipes that a finalizer closes, and etcd's tests take that for a leaked goroutine.
+		_, _ = io.Copy(struct{ io.Writer }{to}, struct{ io.Reader }{from})
 		end()
 	}
 	go pump(server, client)
