@@ -36,12 +36,23 @@ impl Budget {
         mut body: Body,
         bytes_max: usize,
     ) -> Result<(Bytes, SemaphorePermit<'_>), Status> {
+        let read = self.collect(&mut body, bytes_max).await;
+        if read.is_err() {
+            discard(body).await;
+        }
+        read
+    }
+
+    async fn collect(
+        &self,
+        body: &mut Body,
+        bytes_max: usize,
+    ) -> Result<(Bytes, SemaphorePermit<'_>), Status> {
         let mut permit = self.charge(REQUEST_BYTES)?;
         let mut bytes = BytesMut::new();
         while let Some(frame) = body.frame().await {
             let Ok(data) = frame?.into_data() else { continue };
             if bytes.len() + data.len() > bytes_max {
-                discard(body).await;
                 return Err(TOO_LARGE.into());
             }
             permit.merge(self.charge(data.len())?);
@@ -77,6 +88,8 @@ pub(crate) fn text_response(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use http_body_util::StreamBody;
+    use hyper::body::Frame;
 
     fn body(bytes: usize) -> Body {
         Body::new(Full::new(Bytes::from(vec![0; bytes])))
@@ -93,5 +106,17 @@ mod tests {
         assert_eq!(refused.message(), "etcdserver: too many requests");
         drop(permit);
         assert!(budget.read(body(10), 10).await.is_ok());
+    }
+
+    #[tokio::test]
+    async fn a_refused_body_is_read_to_its_end() {
+        for (budget, bytes_max) in [(0, 100), (REQUEST_BYTES + 2, 100), (BYTES_MAX, 2)] {
+            let (read, count) = std::sync::mpsc::channel();
+            let frames = (0..9)
+                .map(move |index| read.send(index).map(|()| Frame::data(Bytes::from_static(b"x"))));
+            let body = Body::new(StreamBody::new(futures_util::stream::iter(frames)));
+            assert!(Budget(Semaphore::new(budget)).read(body, bytes_max).await.is_err());
+            assert_eq!(count.try_iter().count(), 9);
+        }
     }
 }

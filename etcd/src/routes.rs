@@ -86,23 +86,32 @@ async fn serve_etcd(
     exchange: &mut Exchange,
 ) -> Result<Response<Body>, Status> {
     let path = head.uri.path();
-    let method = match (request.codec, JSON_PREFIXES.iter().find_map(|it| path.strip_prefix(it))) {
-        (Codec::Grpc, _) => Method::of_grpc(path),
-        (Codec::Json, Some(route)) if head.method == http::Method::POST => Method::of_json(route),
-        (Codec::Json, Some(_)) => return Ok(only_post()),
+    let route = JSON_PREFIXES.iter().find_map(|it| path.strip_prefix(it));
+    let is_post = head.method == http::Method::POST;
+    let method = match request.codec {
+        Codec::Grpc => Method::of_grpc(path),
+        Codec::Json => route.filter(|_| is_post).and_then(Method::of_json),
+    };
+    if let Some(method) = method {
+        exchange.method = method.name();
+        return request.serve(method, head, exchange).await;
+    }
+    if request.codec == Codec::Json {
+        crate::body::discard(request.body).await;
+    }
+    match (request.codec, route) {
+        (Codec::Json, Some(_)) if !is_post => Ok(only_post()),
         (Codec::Json, None) => {
             let missing = || own(Code::NotFound, format_args!("{path} is not a route"));
             let (name, response) =
                 probes::respond(request.gateway, &head.uri).await.ok_or_else(missing)?;
             exchange.method = name;
-            return Ok(response);
+            Ok(response)
         }
-    };
-    let method = method.ok_or_else(|| {
-        own(Code::Unimplemented, format_args!("the gateway does not serve {path}"))
-    })?;
-    exchange.method = method.name();
-    request.serve(method, head, exchange).await
+        (Codec::Grpc, _) | (Codec::Json, Some(_)) => {
+            Err(own(Code::Unimplemented, format_args!("the gateway does not serve {path}")))
+        }
+    }
 }
 
 async fn serve_own(
