@@ -10,6 +10,8 @@
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
+#include <sys/prctl.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
@@ -73,10 +75,18 @@ static void note_synced(const struct stat *file) {
     close(list);
 }
 
+// How far RocksDB's compactions get before a command ends is chance. If their syncs counted, a number would name
+// another sync in each run.
+static int is_counted(void) {
+    char thread[16] = "";
+    prctl(PR_GET_NAME, thread);
+    return strcmp(thread, "rocksdb:low") != 0;
+}
+
 static int sync_by(long call, int file) {
     ask_disk_of(file);
-    long sync = __atomic_add_fetch(&syncs, 1, __ATOMIC_SEQ_CST);
-    if (sync == killed_at_sync) raise(SIGKILL);
+    long sync = __atomic_add_fetch(&syncs, is_counted(), __ATOMIC_SEQ_CST);
+    if (killed_at_sync && sync == killed_at_sync) raise(SIGKILL);
     if (is_full(sync)) {
         errno = ENOSPC;
         return -1;

@@ -30,7 +30,7 @@ pub struct Machine {
     pub sync_fault: Option<SyncFault>,
 }
 
-/// A fault at the sync of this number, counted from 1.
+/// A fault at the sync of this number, counted from 1 and without those of RocksDB's compactions.
 #[derive(Clone, Copy, Debug)]
 pub enum SyncFault {
     /// The process is killed in place of that sync.
