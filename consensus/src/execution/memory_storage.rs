@@ -54,9 +54,9 @@ impl MemoryStorage {
         Self(RwLock::new(State { tables, ..State::default() }))
     }
 
-    /// Makes it pose as a ledger under bulk load.
+    /// Makes it say that a sync is a flush.
     #[cfg(test)]
-    pub(crate) fn sync_by_flushing(&self) {
+    pub(crate) fn pose_as_under_bulk_load(&self) {
         self.write_lock().syncs_by_flushing = true;
     }
 

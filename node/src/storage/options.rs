@@ -157,17 +157,18 @@ fn open_files(kind: Kind, limit: u64) -> i32 {
 /// Several logs may be unsynced when the power fails, and the newest may have reached the disk while the end of an
 /// older one did not. Where the older one then ends between two records, only this shows that something is missing.
 fn chained_logs() -> Options {
-    // The crate has no function for it.
-    let options = Options::default().get_options_from_string("track_and_verify_wals=true");
-    options.expect("RocksDB knows this setting")
+    setting("track_and_verify_wals=true")
 }
 
 /// Settings with which a file of the last level has to be ten minutes old before it is rewritten only to drop the old rows
 /// that a view held. Under load the next compaction of the trie drops them sooner.
 fn late_cleanup() -> Options {
-    let options =
-        Options::default().get_options_from_string("bottommost_file_compaction_delay=600");
-    options.expect("RocksDB knows this setting")
+    setting("bottommost_file_compaction_delay=600")
+}
+
+/// RocksDB's defaults with a setting for which the crate has no function.
+fn setting(text: &str) -> Options {
+    Options::default().get_options_from_string(text).expect("RocksDB knows this setting")
 }
 
 /// Whether files there can be written past the page cache; a file system in memory, say, has nothing else.

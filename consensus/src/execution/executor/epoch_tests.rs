@@ -97,7 +97,7 @@ fn a_stable_certificate_ends_the_epoch_whether_it_comes_before_or_after_the_bloc
 #[test]
 fn under_bulk_load_a_stable_certificate_is_flushed_only_if_it_ends_an_epoch() {
     let storage = Arc::new(MemoryStorage::new());
-    storage.sync_by_flushing();
+    storage.pose_as_under_bulk_load();
     let mut executor = open(&storage);
     run_with_checkpoint(&mut executor, &storage, change(1, 0, 1000, rejoin(1, 0, 1)));
     let certificate = certify(&executor.tip().unwrap().checkpoint.unwrap());

@@ -69,7 +69,7 @@ fn a_dispute_survives_a_power_failure_and_ends_only_with_a_stable_checkpoint_at_
     let mut executor = open(&storage);
     executor.stable(&lower).unwrap();
     assert_eq!(executor.dispute().as_ref(), Some(&dispute));
-    storage.sync_by_flushing();
+    storage.pose_as_under_bulk_load();
     executor.store_stable(&certify(&dispute.checkpoint), true).unwrap();
     assert!(!executor.reader().is_disputed());
     storage.crash(0);
