@@ -64,7 +64,9 @@ impl ListedRow {
     /// The position of the row's page in the trie, and the row's index in that page.
     pub(crate) fn place(&self) -> (Position, u8) {
         let path = state_trie::path(self.table, &self.key);
-        (Position::prefix(&path, self.depth.into()), self.index)
+        let position = (0..self.depth)
+            .fold(Position::default(), |above, _| above.child(above.next_nibble(&path)));
+        (position, self.index)
     }
 }
 

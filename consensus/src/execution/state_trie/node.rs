@@ -31,11 +31,6 @@ pub struct NodeError(pub &'static str);
 pub struct Position(Vec<u8>);
 
 impl Position {
-    /// The first `depth` nibbles of a path.
-    pub(crate) fn prefix(path: &Digest, depth: usize) -> Self {
-        Self((0..depth).map(|index| nibble_of(path, index)).collect())
-    }
-
     /// How many nibbles it has.
     #[must_use]
     pub fn depth(&self) -> usize {
@@ -77,11 +72,6 @@ impl Position {
         key.push(b'n');
         key.extend_from_slice(&self.0);
         key
-    }
-
-    /// The nibbles of the position with this [key](Self::key).
-    pub(super) fn nibbles_in(key: &[u8]) -> &[u8] {
-        &key[1..]
     }
 }
 
@@ -254,16 +244,6 @@ pub(super) fn page_summary<'a>(
         hasher.update(path.as_bytes()).update(digest.as_bytes());
     }
     Child { count, hash: hasher.finish() }
-}
-
-/// Whether a stored node is an inner node.
-pub(super) fn is_inner(node: &[u8]) -> bool {
-    node.first() == Some(&INNER)
-}
-
-/// Whether a stored node has a child at this nibble.
-pub(super) fn has_child(node: &[u8], nibble: u8) -> bool {
-    matches!(*node, [INNER, low, high, ..] if u16::from_le_bytes([low, high]) & 1 << nibble != 0)
 }
 
 fn encode_inner(inner: &Inner) -> Vec<u8> {

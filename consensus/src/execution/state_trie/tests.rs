@@ -3,11 +3,9 @@
 
 use super::*;
 use crate::execution::memory_storage::MemoryStorage;
-use crate::execution::storage::counting::CountingStorage;
 use crate::execution::storage::{Durability, Storage, TableReader, WriteBatch};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering::Relaxed;
 
 fn key(number: u16) -> Vec<u8> {
     number.to_be_bytes().to_vec()
@@ -79,14 +77,13 @@ proptest! {
     }
 
     #[test]
-    fn a_cache_of_any_size_changes_no_update(
+    fn the_cache_changes_no_update_even_after_a_failed_write(
         batches in prop::collection::vec(
             (prop::collection::vec(change(), 0..60), prop::bool::weighted(0.8)),
             0..12,
         ),
-        bytes_max in 0usize..12_000,
     ) {
-        let (storage, mut cache) = (MemoryStorage::new(), NodeCache::new(bytes_max));
+        let (storage, mut cache) = (MemoryStorage::new(), InnerCache::default());
         for (batch, is_written) in batches {
             let changes = || batch.iter().map(|(table, number, value)| dirty(*table, *number, value.as_deref()));
             let snapshot = storage.snapshot().unwrap();
@@ -261,7 +258,7 @@ fn a_missing_or_garbled_node_is_a_storage_error() {
 #[test]
 fn a_cached_node_is_not_used_once_the_stored_trie_has_changed_without_the_cache() {
     let (cached, plain) = (MemoryStorage::new(), MemoryStorage::new());
-    let mut cache = NodeCache::default();
+    let mut cache = InnerCache::default();
     for round in 0..6u8 {
         let changes = || {
             (0..1_000).step_by(usize::from(round) + 1).map(move |number| {
@@ -277,20 +274,5 @@ fn a_cached_node_is_not_used_once_the_stored_trie_has_changed_without_the_cache(
             assert_eq!(found, (expected, batch.clone()), "round {round}");
         }
         cached.write(batch, Durability::Buffered).unwrap();
-    }
-}
-
-#[test]
-fn a_trie_that_fits_into_the_cache_is_not_read_while_it_grows_and_collapses() {
-    let (storage, mut cache) = (CountingStorage::default(), NodeCache::new(1 << 20));
-    let present = Some(b"value".as_slice());
-    for (numbers, value) in
-        [(0..300, present), (0..5_000, present), (9..5_000, None), (5..900, present)]
-    {
-        let changes = || numbers.clone().map(|number| dirty(Table::Store, number, value));
-        let found = update_cached(&storage, &mut cache, changes()).unwrap();
-        assert_eq!(found, update(&storage.rows, changes()).unwrap());
-        assert_eq!(storage.copied.swap(0, Relaxed), 1, "only the top node is read");
-        storage.write(found.1, Durability::Buffered).unwrap();
     }
 }

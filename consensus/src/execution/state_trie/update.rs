@@ -1,8 +1,8 @@
 //! Applying changes: one pass down the changed paths and up again.
 
 use super::node::nibble_of;
-use super::{Child, DirtyLeaf, Inner, Leaf, Node, NodeCache, PAGE_LEAVES_MAX, Position};
-use super::{decode, leaf_digest, load_child, root_digest};
+use super::{Child, DirtyLeaf, Inner, InnerCache, Leaf, Node, PAGE_LEAVES_MAX, Position};
+use super::{leaf_digest, load, load_child, root_digest};
 use crate::execution::storage::{Snapshot, StorageError, Table, WriteBatch};
 use conclave_crypto::digest::Digest;
 use std::collections::VecDeque;
@@ -18,13 +18,13 @@ pub fn update(
     reader: &dyn Snapshot,
     changes: impl IntoIterator<Item = (Digest, DirtyLeaf)>,
 ) -> Result<(Digest, WriteBatch), StorageError> {
-    update_cached(reader, &mut NodeCache::new(0), changes)
+    update_cached(reader, &mut InnerCache::default(), changes)
 }
 
-/// As [`update`], but takes nodes from the cache where it can, and leaves those that it writes there.
+/// As [`update`], but takes inner nodes from the cache where it can, and leaves those that it passed there.
 pub(crate) fn update_cached(
     reader: &dyn Snapshot,
-    cache: &mut NodeCache,
+    cache: &mut InnerCache,
     changes: impl IntoIterator<Item = (Digest, DirtyLeaf)>,
 ) -> Result<(Digest, WriteBatch), StorageError> {
     let mut changes: Vec<Change> = changes.into_iter().map(Change::from).collect();
@@ -37,20 +37,18 @@ pub(crate) fn update_cached(
         }
         equal
     });
-    let top = Position::default();
-    let stored = reader.get(Table::Trie, &top.key())?;
-    cache.check(stored.as_deref());
     let mut update =
         Update { reader, cache, fetched: VecDeque::new(), batch: WriteBatch::default() };
-    let old = stored.map(|bytes| decode(&top, &bytes)).transpose()?;
+    let top = Position::default();
+    let old = load(reader, &top)?;
     let before = old.as_ref().map(Node::summary);
-    update.fetch(&changes)?;
+    if let Some(Node::Inner(inner)) = &old {
+        update.fetch(inner, &changes)?;
+    }
     let new = update.apply(&top, old, &mut changes)?;
     let after = new.as_ref().map(Node::summary);
     update.write(&top, before, after.zip(new));
-    let batch = update.batch;
-    cache.apply(&batch);
-    Ok((root_digest(after), batch))
+    Ok((root_digest(after), update.batch))
 }
 
 struct Change {
@@ -71,17 +69,19 @@ impl From<(Digest, DirtyLeaf)> for Change {
 
 struct Update<'a> {
     reader: &'a dyn Snapshot,
-    cache: &'a NodeCache,
+    cache: &'a mut InnerCache,
     /// Stored nodes that were read ahead, in the order in which the update reaches them.
     fetched: VecDeque<(Position, Vec<u8>)>,
     batch: WriteBatch,
 }
 
 impl Update<'_> {
-    /// Reads the nodes just below the cached ones in one go.
-    fn fetch(&mut self, changes: &[Change]) -> Result<(), StorageError> {
-        let mut positions: Vec<Position> =
-            changes.iter().filter_map(|change| self.cache.first_missing(&change.path)).collect();
+    /// Reads the nodes just below the cached ones in one go. In a large state these are the pages, one for each change.
+    fn fetch(&mut self, top: &Inner, changes: &[Change]) -> Result<(), StorageError> {
+        let mut positions: Vec<Position> = changes
+            .iter()
+            .filter_map(|change| self.cache.first_missing(top, &change.path))
+            .collect();
         positions.dedup();
         let keys: Vec<Vec<u8>> = positions.iter().map(Position::key).collect();
         let found = positions.into_iter().zip(self.reader.get_sorted(Table::Trie, &keys)?);
@@ -118,7 +118,7 @@ impl Update<'_> {
             let nibble = nibble_of(&group[0].path, depth);
             let place = position.child(nibble);
             let before = inner.children[usize::from(nibble)];
-            let old = before.map(|_| self.load(&place)).transpose()?;
+            let old = before.map(|summary| self.load(&place, summary)).transpose()?;
             let new = self.apply(&place, old, group)?;
             inner.children[usize::from(nibble)] = new.as_ref().map(Node::summary);
             touched.push((nibble, before, new));
@@ -153,7 +153,7 @@ impl Update<'_> {
                 }
                 None if inner.children[usize::from(nibble)].is_some() => {
                     self.batch.delete(Table::Trie, place.key());
-                    Some(self.load(&place)?)
+                    Some(load_child(self.reader, &place)?)
                 }
                 None => None,
             };
@@ -191,14 +191,14 @@ impl Update<'_> {
         Some(Node::Inner(Box::new(inner)))
     }
 
-    /// The node at a position where its parent names a child.
-    fn load(&mut self, position: &Position) -> Result<Node, StorageError> {
-        if let Some(bytes) = self.cache.get(position) {
-            return decode(position, bytes);
+    /// The node that its parent knows by this summary.
+    fn load(&mut self, position: &Position, summary: Child) -> Result<Node, StorageError> {
+        if let Some(inner) = self.cache.take(position, summary) {
+            return Ok(Node::Inner(inner));
         }
         let is_fetched = self.fetched.front().is_some_and(|(next, _)| next == position);
         if is_fetched && let Some((_, bytes)) = self.fetched.pop_front() {
-            return decode(position, &bytes);
+            return super::decode(position, &bytes);
         }
         load_child(self.reader, position)
     }
@@ -213,6 +213,9 @@ impl Update<'_> {
         };
         if before != Some(after) {
             self.batch.put(Table::Trie, position.key(), node.encode());
+        }
+        if let Node::Inner(inner) = node {
+            self.cache.keep(position, after, inner);
         }
     }
 }
