@@ -7,6 +7,7 @@ use conclave_consensus::common::message::RequestBody;
 use conclave_consensus::common::types::{RequestNumber, SessionId};
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::kv::Transaction;
+use conclave_crypto::digest::Digest;
 use conclave_tests::quic::block_on;
 use conclave_tests::raw_client::RawClient;
 use conclave_tests::{Cluster, wait};
@@ -29,6 +30,21 @@ async fn height(client: &mut RawClient) -> u64 {
     }
 }
 
+/// Returns the requests that the replica's next frame answers.
+async fn answered(client: &mut RawClient) -> Vec<Digest> {
+    let NodeFrame::Replies(replies) = client.answer().await else { panic!("no answers") };
+    replies.results.iter().map(|entry| entry.request).collect()
+}
+
+fn put(number: u64) -> RequestBody {
+    RequestBody::Submit {
+        session: SessionId(1),
+        number: RequestNumber(number),
+        acknowledged: RequestNumber(0),
+        operations: wire::encode(&Transaction::put(b"k", b"v")),
+    }
+}
+
 #[test]
 fn a_backup_answers_a_request_only_if_it_is_sent_again() {
     let cluster = Cluster::start();
@@ -39,12 +55,6 @@ fn a_backup_answers_a_request_only_if_it_is_sent_again() {
         client.ask([ClientFrame::Submit { request: open, resent: false }]).await;
         let NodeFrame::Replies(_) = client.answer().await else {
             panic!("every client hears that its session is open")
-        };
-        let put = |number| RequestBody::Submit {
-            session: SessionId(1),
-            number: RequestNumber(number),
-            acknowledged: RequestNumber(0),
-            operations: wire::encode(&Transaction::put(b"k", b"v")),
         };
         let requests = [1, 2].map(|number| client.sign(put(number)));
         for request in &requests {
@@ -59,12 +69,28 @@ fn a_backup_answers_a_request_only_if_it_is_sent_again() {
         let [_, last] = requests;
         let digest = last.digest();
         client.ask([ClientFrame::Submit { request: last, resent: true }]).await;
-        let NodeFrame::Replies(replies) = client.answer().await else {
-            panic!("a request that is sent again is answered")
-        };
-        let answered: Vec<_> = replies.results.iter().map(|entry| entry.request).collect();
+        let answered = answered(&mut client).await;
         assert_eq!(answered, [digest], "only the request that was sent again is answered");
         client.leave().await;
+    });
+}
+
+/// The primary may get a session's first request, and have it executed, before the backups get the client's Attach.
+#[test]
+fn a_backup_answers_a_new_session_whose_attach_is_late() {
+    let cluster = Cluster::start();
+    block_on(async {
+        let mut backup = RawClient::connect(&cluster, 1, BACKUP).await;
+        let open = backup.sign(RequestBody::OpenSession { opened: 0, close: None, nonce: [7; 16] });
+        backup.ask([ClientFrame::Submit { request: open.clone(), resent: true }]).await;
+        assert_eq!(answered(&mut backup).await, [open.digest()]);
+
+        let mut primary = RawClient::connect(&cluster, 1, 0).await;
+        let first = primary.sign(put(1));
+        primary.ask([ClientFrame::Submit { request: first.clone(), resent: false }]).await;
+        assert_eq!(answered(&mut backup).await, [first.digest()]);
+        primary.leave().await;
+        backup.leave().await;
     });
 }
 

@@ -234,7 +234,7 @@ impl<C: Copy + Ord> IngressHost<C> {
             return (IngressOutput::Refuse(busy(digest, reason)), Some(Offence::Refused));
         }
         if resent {
-            self.routes.attach(connection, request.key().session);
+            self.routes.resent(connection, &request.key());
         }
         if self.is_disputed.load(Ordering::Relaxed) && !mistake!("disputed-replica-takes-requests")
         {

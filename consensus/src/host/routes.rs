@@ -21,6 +21,8 @@ struct Table<C> {
 struct Connection {
     client: ClientId,
     sessions: Vec<SessionId>,
+    /// The one of these that the client is still opening. Another of its processes may get that session instead.
+    opening: Option<SessionId>,
     /// Whether its client wants answers signed.
     signatures: bool,
 }
@@ -54,8 +56,8 @@ impl<C: Copy + Ord> Routes<C> {
     /// Adds a connection of this client.
     pub(super) fn up(&self, connection: C, client: ClientId) {
         let mut table = self.lock();
-        let sessions = Vec::new();
-        table.connections.insert(connection, Connection { client, sessions, signatures: true });
+        let known = Connection { client, sessions: Vec::new(), opening: None, signatures: true };
+        table.connections.insert(connection, known);
         table.clients.entry(client).or_default().insert(connection);
     }
 
@@ -72,26 +74,22 @@ impl<C: Copy + Ord> Routes<C> {
 
     /// Sends the answers of this session of the connection's client to the connection from now on.
     pub(super) fn attach(&self, connection: C, session: SessionId) {
-        let table = &mut *self.lock();
-        let Some(known) = table.connections.get_mut(&connection) else { return };
-        let Connection { client, sessions, .. } = known;
-        if session == SessionId(0) || sessions.contains(&session) {
-            return;
-        }
-        if sessions.len() >= SESSIONS_PER_CONNECTION_MAX {
-            let oldest = sessions.remove(0);
-            remove(&mut table.sessions, &(*client, oldest), connection);
-        }
-        sessions.push(session);
-        table.sessions.entry((*client, session)).or_default().insert(connection);
+        self.lock().attach(connection, session, false);
+    }
+
+    /// Attaches the connection to the session of a request that it sent again.
+    ///
+    /// That includes the session that an OpenSession would open, because the session's first request goes to the primary
+    /// alone, and may be executed here before the client's Attach arrives.
+    pub(super) fn resent(&self, connection: C, request: &RequestKey) {
+        let is_opening = request.session == SessionId(0);
+        let session = if is_opening { SessionId(request.number.0) } else { request.session };
+        self.lock().attach(connection, session, is_opening);
     }
 
     /// Sends the answers of this session to the connection no more.
     pub(super) fn detach(&self, connection: C, session: SessionId) {
-        let table = &mut *self.lock();
-        let Some(known) = table.connections.get_mut(&connection) else { return };
-        known.sessions.retain(|other| *other != session);
-        remove(&mut table.sessions, &(known.client, session), connection);
+        self.lock().detach(connection, session);
     }
 
     /// Leaves signatures out of the answers to this connection: its client knows which replica answers, and needs no
@@ -124,6 +122,36 @@ impl<C: Copy + Ord> Routes<C> {
                 table.connections.get(connection).is_none_or(|known| known.signatures);
         }
         wanted
+    }
+}
+
+impl<C: Copy + Ord> Table<C> {
+    fn attach(&mut self, connection: C, session: SessionId, is_opening: bool) {
+        if session == SessionId(0) {
+            return;
+        }
+        if let Some(opening) = self.connections.get(&connection).and_then(|known| known.opening) {
+            self.detach(connection, opening);
+        }
+        let Some(known) = self.connections.get_mut(&connection) else { return };
+        let Connection { client, sessions, opening, .. } = known;
+        if sessions.contains(&session) {
+            return;
+        }
+        if sessions.len() >= SESSIONS_PER_CONNECTION_MAX {
+            let oldest = sessions.remove(0);
+            remove(&mut self.sessions, &(*client, oldest), connection);
+        }
+        sessions.push(session);
+        *opening = is_opening.then_some(session);
+        self.sessions.entry((*client, session)).or_default().insert(connection);
+    }
+
+    fn detach(&mut self, connection: C, session: SessionId) {
+        let Some(known) = self.connections.get_mut(&connection) else { return };
+        known.sessions.retain(|other| *other != session);
+        known.opening.take_if(|opening| *opening == session);
+        remove(&mut self.sessions, &(known.client, session), connection);
     }
 }
 
@@ -177,6 +205,27 @@ mod tests {
         );
         routes.down(1);
         assert!(!routes.wanted(keys.iter()).contains_key(&1));
+    }
+
+    #[test]
+    fn a_session_that_is_being_opened_is_answered_until_the_client_gets_another() {
+        let routes = Routes::default();
+        routes.up(1, PublicKey::from_bytes([1; 32]));
+        let open = |id| routes.resent(1, &RequestKey { number: RequestNumber(id), ..key(1, 0) });
+        let answered = || -> Vec<u64> {
+            (1..9).filter(|id| !routes.wanted([key(1, *id)].iter()).is_empty()).collect()
+        };
+        open(1);
+        routes.attach(1, SessionId(0));
+        assert_eq!(answered(), [1]);
+        open(2);
+        assert_eq!(answered(), [2]);
+        routes.attach(1, SessionId(2));
+        open(2);
+        open(3);
+        assert_eq!(answered(), [2, 3]);
+        routes.attach(1, SessionId(4));
+        assert_eq!(answered(), [2, 4]);
     }
 
     #[test]
