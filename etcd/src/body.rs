@@ -20,16 +20,26 @@ const REQUEST_BYTES: usize = 16 << 10;
 /// The longest time for which the rest of a refused body is read.
 const DISCARD_TIME: Duration = Duration::from_secs(1);
 
-/// The bytes that further requests may take.
-pub(crate) struct Budget(Semaphore);
+/// The most refused bodies that are read at once.
+const DISCARDS_MAX: usize = 1024;
+
+/// The room for further requests.
+pub(crate) struct Budget {
+    bytes: Semaphore,
+    discards: Semaphore,
+}
 
 impl Default for Budget {
     fn default() -> Self {
-        Self(Semaphore::new(BYTES_MAX))
+        Self::new(BYTES_MAX)
     }
 }
 
 impl Budget {
+    fn new(bytes: usize) -> Self {
+        Self { bytes: Semaphore::new(bytes), discards: Semaphore::new(DISCARDS_MAX) }
+    }
+
     /// Reads a body of at most `bytes_max` bytes. They are charged until the permit is dropped.
     pub(crate) async fn read(
         &self,
@@ -38,9 +48,17 @@ impl Budget {
     ) -> Result<(Bytes, SemaphorePermit<'_>), Status> {
         let read = self.collect(&mut body, bytes_max).await;
         if read.is_err() {
-            discard(body).await;
+            self.discard(body).await;
         }
         read
+    }
+
+    /// Reads on for a moment. Most clients send the whole body before they read, and would get a reset in place of the
+    /// error.
+    pub(crate) async fn discard(&self, mut body: Body) {
+        let Ok(_permit) = self.discards.try_acquire() else { return };
+        let rest = async move { while let Some(Ok(_)) = body.frame().await {} };
+        let _ = Box::pin(tokio::time::timeout(DISCARD_TIME, rest)).await;
     }
 
     async fn collect(
@@ -62,15 +80,9 @@ impl Budget {
     }
 
     fn charge(&self, bytes: usize) -> Result<SemaphorePermit<'_>, Status> {
-        let permit = self.0.try_acquire_many(u32::try_from(bytes).unwrap_or(u32::MAX));
+        let permit = self.bytes.try_acquire_many(u32::try_from(bytes).unwrap_or(u32::MAX));
         permit.map_err(|_| TOO_MANY_REQUESTS.into())
     }
-}
-
-/// Reads on for a moment. Most clients send the whole body before they read, and would get a reset in place of the error.
-pub(crate) async fn discard(mut body: Body) {
-    let rest = async move { while let Some(Ok(_)) = body.frame().await {} };
-    let _ = Box::pin(tokio::time::timeout(DISCARD_TIME, rest)).await;
 }
 
 /// A response whose body is complete.
@@ -88,6 +100,7 @@ pub(crate) fn text_response(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use futures_util::FutureExt as _;
     use http_body_util::StreamBody;
     use hyper::body::Frame;
 
@@ -97,7 +110,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_body_is_refused_above_its_limit_and_while_others_hold_the_budget() {
-        let budget = Budget(Semaphore::new(2 * REQUEST_BYTES + 15));
+        let budget = Budget::new(2 * REQUEST_BYTES + 15);
         let refused = budget.read(body(11), 10).await.unwrap_err();
         assert_eq!(refused.message(), "etcdserver: request is too large");
         let (bytes, permit) = budget.read(body(10), 10).await.unwrap();
@@ -109,13 +122,26 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn refused_bodies_that_never_end_are_bounded_in_number_and_time() {
+        let budget = Budget::new(0);
+        let endless = futures_util::stream::pending::<Result<Frame<Bytes>, Status>>;
+        let refuse = |_| Box::pin(budget.read(Body::new(StreamBody::new(endless())), 100));
+        let mut waiting: Vec<_> = (0..DISCARDS_MAX + 5).map(refuse).collect();
+        waiting.retain_mut(|read| read.now_or_never().is_none());
+        assert_eq!(waiting.len(), DISCARDS_MAX);
+        for read in waiting {
+            assert!(tokio::time::timeout(60 * DISCARD_TIME, read).await.unwrap().is_err());
+        }
+    }
+
+    #[tokio::test]
     async fn a_refused_body_is_read_to_its_end() {
         for (budget, bytes_max) in [(0, 100), (REQUEST_BYTES + 2, 100), (BYTES_MAX, 2)] {
             let (read, count) = std::sync::mpsc::channel();
             let frames = (0..9)
                 .map(move |index| read.send(index).map(|()| Frame::data(Bytes::from_static(b"x"))));
             let body = Body::new(StreamBody::new(futures_util::stream::iter(frames)));
-            assert!(Budget(Semaphore::new(budget)).read(body, bytes_max).await.is_err());
+            assert!(Budget::new(budget).read(body, bytes_max).await.is_err());
             assert_eq!(count.try_iter().count(), 9);
         }
     }

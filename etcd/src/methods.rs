@@ -130,7 +130,10 @@ impl Unread<'_> {
             Method::Defragment | Method::AuthStatus | Method::UserList | Method::RoleList => {
                 self.unary(async |it| Ok(g.nothing(it))).await
             }
-            Method::Authenticate => Err(crate::status::AUTH_NOT_ENABLED.into()),
+            Method::Authenticate => {
+                g.budget.discard(self.body).await;
+                Err(crate::status::AUTH_NOT_ENABLED.into())
+            }
             // These two are boxed, so that a put does not pay for the size of their futures.
             Method::Lock => self.unary(|it| Box::pin(g.lock(it, exchange))).await,
             Method::Campaign => self.unary(|it| Box::pin(g.campaign(it, exchange))).await,

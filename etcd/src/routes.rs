@@ -32,7 +32,7 @@ pub(crate) async fn respond(
     let (began, (head, mut body)) = (Instant::now(), request.into_parts());
     let refusal = admission::refusal(&head, &caller, &gateway.options.allowed_names);
     if refusal.is_some() {
-        crate::body::discard(std::mem::take(&mut body)).await;
+        gateway.budget.discard(std::mem::take(&mut body)).await;
     }
     let mut exchange = gateway.exchange(caller, "other");
     let routes = gateway.options.own_routes.as_deref();
@@ -97,7 +97,7 @@ async fn serve_etcd(
         return request.serve(method, head, exchange).await;
     }
     if request.codec == Codec::Json {
-        crate::body::discard(request.body).await;
+        request.gateway.budget.discard(request.body).await;
     }
     match (request.codec, route) {
         (Codec::Json, Some(_)) if !is_post => Ok(only_post()),
@@ -125,7 +125,7 @@ async fn serve_own(
     let route = match routes.route(head) {
         Ok(route) => route,
         Err(response) => {
-            crate::body::discard(body).await;
+            gateway.budget.discard(body).await;
             return response;
         }
     };
