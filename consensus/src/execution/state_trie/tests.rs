@@ -3,9 +3,11 @@
 
 use super::*;
 use crate::execution::memory_storage::MemoryStorage;
+use crate::execution::storage::counting::CountingStorage;
 use crate::execution::storage::{Durability, Storage, TableReader, WriteBatch};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering::Relaxed;
 
 fn key(number: u16) -> Vec<u8> {
     number.to_be_bytes().to_vec()
@@ -275,4 +277,19 @@ fn a_cached_node_is_not_used_once_the_stored_trie_has_changed_without_the_cache(
         }
         cached.write(batch, Durability::Buffered).unwrap();
     }
+}
+
+#[test]
+fn an_update_reads_only_the_top_node_and_the_page_of_a_row_if_the_others_are_cached() {
+    let (storage, mut cache) = (CountingStorage::default(), InnerCache::default());
+    let rows = (0..5_000).map(|number| dirty(Table::Store, number, Some(b"old")));
+    let (_, batch) = update_cached(&storage, &mut cache, rows).unwrap();
+    storage.write(batch, Durability::Buffered).unwrap();
+    let reads = |cache: &mut InnerCache| {
+        storage.copied.store(0, Relaxed);
+        update_cached(&storage, cache, [dirty(Table::Store, 7, Some(b"new"))]).unwrap();
+        storage.copied.load(Relaxed)
+    };
+    assert_eq!(reads(&mut cache), 2);
+    assert!(reads(&mut InnerCache::default()) > 2);
 }
