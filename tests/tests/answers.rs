@@ -46,7 +46,7 @@ fn put(number: u64) -> RequestBody {
 }
 
 #[test]
-fn a_backup_answers_a_request_only_if_it_is_sent_again() {
+fn a_backup_answers_a_request_of_a_detached_session_only_if_it_is_sent_again() {
     let cluster = Cluster::start();
     block_on(async {
         let mut client = RawClient::connect(&cluster, 1, BACKUP).await;
@@ -56,6 +56,7 @@ fn a_backup_answers_a_request_only_if_it_is_sent_again() {
         let NodeFrame::Replies(_) = client.answer().await else {
             panic!("every client hears that its session is open")
         };
+        client.ask([ClientFrame::Detach { session: SessionId(1) }]).await;
         let requests = [1, 2].map(|number| client.sign(put(number)));
         for request in &requests {
             let before = height(&mut client).await;
@@ -82,7 +83,7 @@ fn a_backup_answers_a_new_session_whose_attach_is_late() {
     block_on(async {
         let mut backup = RawClient::connect(&cluster, 1, BACKUP).await;
         let open = backup.sign(RequestBody::OpenSession { opened: 0, close: None, nonce: [7; 16] });
-        backup.ask([ClientFrame::Submit { request: open.clone(), resent: true }]).await;
+        backup.ask([ClientFrame::Submit { request: open.clone(), resent: false }]).await;
         assert_eq!(answered(&mut backup).await, [open.digest()]);
 
         let mut primary = RawClient::connect(&cluster, 1, 0).await;

@@ -74,7 +74,9 @@ fn a_client_that_replays_requests_to_backups_is_throttled_and_deposes_no_primary
         let last = sent.last().expect("some").clone();
         loop {
             primary.ask([ClientFrame::Submit { request: last.clone(), resent: true }]).await;
-            if let NodeFrame::Replies(_) = primary.answer().await {
+            if let NodeFrame::Replies(replies) = primary.answer().await
+                && replies.results.iter().any(|entry| entry.request == last.digest())
+            {
                 break;
             }
         }

@@ -233,9 +233,7 @@ impl<C: Copy + Ord> IngressHost<C> {
             let reason = "the request is larger than the cluster allows (request_bytes_max)";
             return (IngressOutput::Refuse(busy(digest, reason)), Some(Offence::Refused));
         }
-        if resent {
-            self.routes.resent(connection, &request.key());
-        }
+        self.routes.submitted(connection, &request.key(), resent);
         if self.is_disputed.load(Ordering::Relaxed) && !mistake!("disputed-replica-takes-requests")
         {
             let reason = "this replica's ledger is disputed; run `conclave doctor`";

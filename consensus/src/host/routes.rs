@@ -1,8 +1,7 @@
 //! Knows to which connections of clients the answers of each session go.
 //!
-//! A connection gets the answers of a session once it has sent an Attach for it or one of its requests again, until it
-//! sends a Detach. Answers to OpenSession go to every connection of that client, because the session is not known
-//! before.
+//! A connection gets the answers of a session once it has sent an OpenSession or an Attach for it, or one of its requests
+//! again, until it sends a Detach. Answers to OpenSession go to every connection of that client.
 
 use crate::common::message::RequestKey;
 use crate::common::types::{ClientId, SessionId};
@@ -77,14 +76,14 @@ impl<C: Copy + Ord> Routes<C> {
         self.lock().attach(connection, session, false);
     }
 
-    /// Attaches the connection to the session of a request that it sent again.
-    ///
-    /// That includes the session that an OpenSession would open, because the session's first request goes to the primary
-    /// alone, and may be executed here before the client's Attach arrives.
-    pub(super) fn resent(&self, connection: C, request: &RequestKey) {
-        let is_opening = request.session == SessionId(0);
-        let session = if is_opening { SessionId(request.number.0) } else { request.session };
-        self.lock().attach(connection, session, is_opening);
+    /// Attaches the connection to the session that its request would open, or in which it sent a request again.
+    pub(super) fn submitted(&self, connection: C, request: &RequestKey, resent: bool) {
+        if request.session == SessionId(0) {
+            // The session's first request goes to the primary alone, and may be executed here before an Attach arrives.
+            self.lock().attach(connection, SessionId(request.number.0), true);
+        } else if resent {
+            self.attach(connection, request.session);
+        }
     }
 
     /// Sends the answers of this session to the connection no more.
@@ -211,7 +210,9 @@ mod tests {
     fn a_session_that_is_being_opened_is_answered_until_the_client_gets_another() {
         let routes = Routes::default();
         routes.up(1, PublicKey::from_bytes([1; 32]));
-        let open = |id| routes.resent(1, &RequestKey { number: RequestNumber(id), ..key(1, 0) });
+        let open = |id| {
+            routes.submitted(1, &RequestKey { number: RequestNumber(id), ..key(1, 0) }, id == 1)
+        };
         let answered = || -> Vec<u64> {
             (1..9).filter(|id| !routes.wanted([key(1, *id)].iter()).is_empty()).collect()
         };

@@ -27,8 +27,8 @@ pub use crate::common::outcome::{Outcome, Refusal};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ClientFrame {
     /// Asks the replica to order this request. A resent request also attaches the connection to its session, as
-    /// [`ClientFrame::Attach`] does. For OpenSession that is the session that it would open, until the connection
-    /// attaches to another one.
+    /// [`ClientFrame::Attach`] does. An OpenSession attaches it to the session that it would open, until it attaches
+    /// to another one.
     Submit {
         /// The request.
         request: SignedRequest,
