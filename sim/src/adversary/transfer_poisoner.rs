@@ -158,7 +158,7 @@ impl TransferPoisoner {
             _ => message.clone(),
         };
         let parts = match &mut reply {
-            TransferMessage::Subtrees { subtrees, .. } => {
+            TransferMessage::Subtrees { subtrees, .. } if !subtrees.is_empty() => {
                 let at = context.random.index(subtrees.len());
                 &mut subtrees[at]
             }
@@ -166,6 +166,7 @@ impl TransferPoisoner {
             _ => return Verdict::Pass,
         };
         match self.poison {
+            Poison::Byte if parts.is_empty() => parts.push(vec![0].into()),
             Poison::Byte => {
                 let at = context.random.index(parts.len());
                 match parts[at].last_mut() {
@@ -191,6 +192,7 @@ impl TransferPoisoner {
         let TransferMessage::Blocks { id, blocks } = message else { return Verdict::Pass };
         let (id, mut blocks) = (*id, blocks.clone());
         match self.poison {
+            Poison::Byte if blocks.is_empty() => {}
             Poison::Byte => {
                 // The byte may be in the header, the batch, the results or the certificate.
                 let at = context.random.index(blocks.len());
