@@ -222,6 +222,29 @@ fn an_observer_holds_the_whole_ledger_and_has_no_vote() {
 }
 
 #[test]
+fn an_observer_that_missed_its_rotation_returns_with_a_members_file() {
+    for setup in [Setup::default(), Setup::raft()] {
+        let mut cluster = Cluster::start_with(&setup);
+        let observer = cluster.admit(&["--observer"]);
+        cluster.wait_ready();
+        cluster.wait_settled(1);
+        cluster.nodes[observer].stop();
+        cluster.rotate(observer, &[]);
+        let home = cluster.nodes[observer].home.clone();
+        let saved = home.join("saved.json");
+        cluster.owner(0, &["members", "--save", saved.to_str().unwrap()]).succeeds();
+        // Peers that have just started refuse the old key at once.
+        cluster.stop_all();
+        std::fs::rename(saved, home.join("members.json")).unwrap();
+        cluster.start_all();
+        let load = Workload::start(cluster.client_home(0), "load", 1);
+        load.wait_for_more(10);
+        audit::every_replica_has(&mut cluster, &load.finish());
+        assert!(!home.join("next-key").exists());
+    }
+}
+
+#[test]
 fn a_revoked_client_is_disconnected_and_refused() {
     let cluster = Cluster::start();
     let key = SecretKey::read_pem(cluster.client_home(1).join("key"));

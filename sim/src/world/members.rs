@@ -291,7 +291,7 @@ impl<E: Simulated> World<E> {
         }
     }
 
-    /// Whether a member is in an earlier epoch, and has no connection to some correct voter.
+    /// Whether a member is in an earlier epoch or has missed its rotation, and has no connection to some correct voter.
     fn is_locked_out(&self, id: u16) -> bool {
         let chronicle = &self.fabric.chronicle;
         // The ledger may have executed the end of an epoch for which the engine has no certificate, or the other way round.
@@ -299,10 +299,11 @@ impl<E: Simulated> World<E> {
         let newest = self.nodes.iter().filter_map(epoch_of).max();
         let epoch = epoch_of(&self.nodes[usize::from(id)]);
         let mut voters = chronicle.voters().iter().map(|voter| voter.id.0);
-        chronicle.replica(id).is_some()
+        // The key of a replica without a vote changes within an epoch.
+        let key = self.nodes[usize::from(id)].home.key.public();
+        chronicle.replica(id).is_some_and(|member| epoch < newest || member.key != key)
             && newest == Some(chronicle.roster.epoch)
             && epoch.is_some()
-            && epoch < newest
             && voters.any(|voter| {
                 let is_correct = self.nodes[usize::from(voter)].traitor.is_none();
                 voter != id && is_correct && !self.fabric.links.are_connected(id, voter)
