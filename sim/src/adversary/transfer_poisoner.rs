@@ -191,8 +191,11 @@ impl TransferPoisoner {
         self.served += 1;
         let TransferMessage::Blocks { id, blocks } = message else { return Verdict::Pass };
         let (id, mut blocks) = (*id, blocks.clone());
+        // Another adversary of this traitor may have left nothing to spoil.
+        if blocks.is_empty() || blocks.iter().any(|block| block.is_empty()) {
+            return Verdict::Pass;
+        }
         match self.poison {
-            Poison::Byte if blocks.is_empty() => {}
             Poison::Byte => {
                 // The byte may be in the header, the batch, the results or the certificate.
                 let at = context.random.index(blocks.len());
