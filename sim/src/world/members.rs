@@ -299,15 +299,25 @@ impl<E: Simulated> World<E> {
         let newest = self.nodes.iter().filter_map(epoch_of).max();
         let epoch = epoch_of(&self.nodes[usize::from(id)]);
         let mut voters = chronicle.voters().iter().map(|voter| voter.id.0);
-        // The key of a replica without a vote changes within an epoch.
-        let key = self.nodes[usize::from(id)].home.key.public();
-        chronicle.replica(id).is_some_and(|member| epoch < newest || member.key != key)
+        chronicle.replica(id).is_some()
+            && (epoch < newest || self.has_missed_rotation(id))
             && newest == Some(chronicle.roster.epoch)
             && epoch.is_some()
             && voters.any(|voter| {
                 let is_correct = self.nodes[usize::from(voter)].traitor.is_none();
                 voter != id && is_correct && !self.fabric.links.are_connected(id, voter)
             })
+    }
+
+    /// Whether a replica without a vote has yet to execute the change of its key, which happens within an epoch. One that has
+    /// executed it must switch by itself.
+    fn has_missed_rotation(&self, id: u16) -> bool {
+        let (chronicle, node) = (&self.fabric.chronicle, &self.nodes[usize::from(id)]);
+        let Some(member) = chronicle.replica(id) else { return false };
+        let executed = node.roster().and_then(|roster| Some(roster.learner(member.id)?.member.key));
+        !chronicle.is_voter(id)
+            && node.home.key.public() != member.key
+            && executed != Some(member.key)
     }
 
     /// Connects the replicas that know each other's keys, and disconnects all others.
