@@ -7,6 +7,9 @@
 //! not answer in time, requests go to all replicas until one is completed and f+1 replicas name a primary again. Each
 //! further time that the same replica fails doubles how long the client avoids it.
 //!
+//! Each status question takes from the abuse budget that all processes of a home share. So while no request completes,
+//! the client asks less and less often, and not at all about a primary that did not answer.
+//!
 //! Where the replicas propose in turn there is no primary, and any of them may have to propose a request. Once f+1
 //! replicas say that they take turns, the client sends each request to all replicas and asks no more.
 
@@ -36,6 +39,9 @@ const ALL_EVERY: u64 = 16;
 /// The most times that a client doubles the time for which it avoids a primary that did not answer.
 const DOUBTS_MAX: u32 = 6;
 
+/// The most times that the wait between two status questions doubles.
+const DOUBLINGS_MAX: u32 = 5;
+
 /// Set in the tokens of the session's own status questions, and clear in those of the caller.
 pub(super) const OWN_TOKEN: u64 = 1 << 63;
 
@@ -58,6 +64,8 @@ pub(super) struct PrimaryGuess {
     /// Claims count if they answer this question or a later one.
     counts_from: u64,
     ask_at_ms: u64,
+    /// The status questions since a request last completed.
+    questions: u32,
     doubt: bool,
     progressed: bool,
     doubts: u32,
@@ -77,6 +85,7 @@ impl PrimaryGuess {
             token: OWN_TOKEN,
             counts_from: OWN_TOKEN,
             ask_at_ms: 0,
+            questions: 0,
             doubt: false,
             progressed: false,
             doubts: 0,
@@ -136,11 +145,13 @@ impl PrimaryGuess {
 
     /// The token of a status question to send now, if one is due.
     pub(super) fn ask(&mut self, now_ms: u64) -> Option<u64> {
-        let needed = !self.rotates && (self.believed.is_none() || self.doubt);
+        let needed = !self.rotates && (self.believed.is_none() || (self.doubt && self.progressed));
         if !needed || now_ms < self.ask_at_ms {
             return None;
         }
-        self.ask_at_ms = now_ms.saturating_add(self.timeout_ms / 2);
+        let wait_ms = (self.timeout_ms / 2).saturating_mul(1 << self.questions.min(DOUBLINGS_MAX));
+        self.ask_at_ms = now_ms.saturating_add(wait_ms);
+        self.questions = self.questions.saturating_add(1);
         self.token = (self.token + 1) | OWN_TOKEN;
         // Once a request was completed, late answers count as well: on a slow link all of them may be later than the next
         // question.
@@ -165,11 +176,14 @@ impl PrimaryGuess {
         self.progressed = false;
         self.all_until_ms = now_ms.saturating_add(self.timeout_ms << self.doubts);
         self.doubts = (self.doubts + 1).min(DOUBTS_MAX);
-        self.ask_at_ms = now_ms;
     }
 
     /// Notes that a request was completed: some primary works, and replicas that are asked now may name a new one.
     pub(super) fn progressed(&mut self, now_ms: u64) {
+        let has_backed_off = std::mem::take(&mut self.questions) > 1;
+        if has_backed_off {
+            self.ask_at_ms = now_ms;
+        }
         if self.doubt && !self.progressed {
             self.progressed = true;
             self.ask_at_ms = now_ms;

@@ -1,6 +1,7 @@
 //! Tests which of many claims about the primary wins, in any order.
 
 use super::super::primary_guess::PrimaryGuess;
+use super::super::{ClientFrame, ClientSession, Event, SessionState};
 use super::{Cluster, TIMEOUT_MS, node_status, status};
 use crate::common::quorum::Faults;
 use crate::common::types::{Epoch, ReplicaId};
@@ -45,14 +46,39 @@ fn late_answers_end_the_doubt_in_a_primary_that_works_again() {
     answer(&mut guess, token);
     assert_eq!(guess.destination(0), Destination::One(primary));
     guess.on_timeout(primary, 1_000);
-    let asked = guess.ask(1_000).unwrap();
     guess.progressed(1_100);
-    answer(&mut guess, asked);
+    answer(&mut guess, token);
     assert_eq!(guess.destination(9_000), Destination::All, "this was asked before the progress");
     let late = guess.ask(1_100).unwrap();
     assert!(guess.ask(1_100 + TIMEOUT_MS).is_some());
     answer(&mut guess, late);
     assert_eq!(guess.destination(9_000), Destination::One(primary));
+}
+
+/// All processes of a home share one abuse budget, and each question takes from it.
+#[test]
+fn a_session_asks_for_the_primary_rarely_while_no_request_completes() {
+    let times_of_questions = |mut session: ClientSession| -> Vec<u64> {
+        let asks = |it: &Event| matches!(it, Event::Send { frame: ClientFrame::Status { .. }, .. });
+        (0..60_000).step_by(100).filter(|now| session.on_tick(*now).iter().any(asks)).collect()
+    };
+    let mut cluster = Cluster::new();
+    let mut open = cluster.open();
+    let _ = open.submit(b"put".to_vec(), 0).unwrap();
+    assert_eq!(times_of_questions(open), [0; 0]);
+
+    let (opening, _) =
+        ClientSession::new(cluster.config(), SessionState::default(), [1; 16], 0).unwrap();
+    assert_eq!(times_of_questions(opening), [500, 1_500, 3_500, 7_500, 15_500, 31_500, 47_500]);
+}
+
+#[test]
+fn a_completed_request_ends_the_backoff_of_status_questions() {
+    let mut guess = PrimaryGuess::new(TIMEOUT_MS);
+    assert_eq!((0..20_000).filter_map(|now| guess.ask(now)).count(), 6);
+    guess.progressed(20_000);
+    let times: Vec<u64> = (20_000..21_000).filter(|now| guess.ask(*now).is_some()).collect();
+    assert_eq!(times, [20_000, 20_500]);
 }
 
 /// The views that a cluster went through: epochs begin with view 0, and some views are skipped.
