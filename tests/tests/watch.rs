@@ -5,7 +5,7 @@ use conclave_config::ExitCode;
 use conclave_config::home::client_config::ClientHome;
 use conclave_consensus::execution::kv::call::{Call, Put, Revision, Txn};
 use conclave_tests::traitor::Attack;
-use conclave_tests::{Cluster, Running, Setup, binaries, wait};
+use conclave_tests::{Cluster, Node, Running, Setup, binaries, wait};
 use serde_json::{Value, json};
 use std::process::Command;
 use std::time::Duration;
@@ -42,6 +42,32 @@ fn a_watch_is_complete_beside_a_liar_and_across_a_new_primary_a_restart_and_a_ne
 
     let mut late = user.watch(WatchOptions::prefix("k/").starting_at(watcher.revision().next()));
     user.sees(&mut late, 0);
+}
+
+/// A watch takes one barrier after another for as long as an outage lasts.
+#[test]
+fn barriers_that_time_out_do_not_pile_up_in_the_session() {
+    let mut cluster = Cluster::start();
+    let user = User::new(&cluster);
+    // The replicas order requests of their own until they have named their owners.
+    cluster.wait_owned();
+    user.call(Put::new("k", "before").into());
+    let requests = |cluster: &Cluster| {
+        cluster.wait_settled(cluster.height());
+        cluster.nodes[0].metric("conclave_requests_total").expect("a metric") as u64
+    };
+    let before = requests(&cluster);
+
+    cluster.nodes[2..].iter_mut().for_each(Node::kill);
+    let impatient = user.client.clone().with_timeout(Duration::from_millis(200));
+    for _ in 0..20 {
+        user.runtime.block_on(impatient.barrier()).expect_err("there is no quorum");
+    }
+    cluster.nodes[2..].iter_mut().for_each(Node::start);
+    user.call(Call::Barrier);
+    // Two barriers, each of which a view change may order again.
+    let ordered = requests(&cluster) - before;
+    assert!(ordered < 10, "{ordered} requests were ordered");
 }
 
 #[test]

@@ -36,6 +36,7 @@ use conclave_consensus::common::quorum::Faults;
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::common::wire::{self, FRAME_BYTES_MAX};
+use conclave_consensus::execution::kv::call::Call;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::framing::CloseCode;
 use conclave_crypto::keys::SecretKey;
@@ -137,6 +138,12 @@ pub(crate) struct Transact {
     pub(crate) reply: oneshot::Sender<Result<Proven, ClientError>>,
 }
 
+impl Transact {
+    fn is_barrier(&self) -> bool {
+        !self.writes && self.operations == Call::Barrier.encode()
+    }
+}
+
 /// A completed request, and the changes of members before its epoch.
 #[derive(Debug)]
 pub(crate) struct Proven {
@@ -147,6 +154,7 @@ pub(crate) struct Proven {
 /// A caller whose request the session has sent.
 struct Caller {
     writes: bool,
+    is_barrier: bool,
     called: Instant,
     deadline: Instant,
     reply: oneshot::Sender<Result<Proven, ClientError>>,
@@ -204,6 +212,9 @@ pub(crate) struct Driver {
     waiting: VecDeque<Transact>,
     waiting_bytes: usize,
     callers: BTreeMap<Ticket, Caller>,
+    /// Whether a barrier has timed out in the session since its last answer. Further ones wait then: a watch takes one
+    /// after another during an outage, and resending them all would exhaust the abuse budget.
+    barrier_overdue: bool,
     deadlines: BTreeSet<(Instant, Ticket)>,
     pending_status: BTreeMap<u64, PendingStatus>,
     direct_reader: DirectReader<ReadCaller>,
@@ -286,6 +297,7 @@ impl Driver {
             waiting: VecDeque::new(),
             waiting_bytes: 0,
             callers: BTreeMap::new(),
+            barrier_overdue: false,
             deadlines: BTreeSet::new(),
             pending_status: BTreeMap::new(),
             direct_reader,
@@ -476,7 +488,10 @@ impl Driver {
         }
         for _ in 0..WAITING_MAX {
             let Some(session) = &mut self.session else { return };
-            let Some(transact) = self.waiting.pop_front() else { return };
+            let next =
+                self.waiting.iter().position(|it| !(self.barrier_overdue && it.is_barrier()));
+            let Some(transact) = next.and_then(|place| self.waiting.remove(place)) else { return };
+            let is_barrier = transact.is_barrier();
             self.waiting_bytes -= transact.operations.len();
             let Transact { operations, writes, called, deadline, reply } = transact;
             if reply.is_closed() {
@@ -493,7 +508,8 @@ impl Driver {
             }
             match session.gather(operations) {
                 Ok(ticket) => {
-                    self.callers.insert(ticket, Caller { writes, called, deadline, reply });
+                    let caller = Caller { writes, is_barrier, called, deadline, reply };
+                    self.callers.insert(ticket, caller);
                     self.deadlines.insert((deadline, ticket));
                 }
                 Err(RejectedSubmit { reason, operations }) => {
@@ -604,6 +620,7 @@ impl Driver {
             events.extend(session.on_connected(id));
         }
         self.session = Some(session);
+        self.barrier_overdue = false;
         Ok(events)
     }
 
@@ -764,6 +781,7 @@ impl Driver {
     }
 
     fn on_completed(&mut self, completion: Completion) {
+        self.barrier_overdue = false;
         let Some(caller) = self.callers.remove(&completion.ticket) else { return };
         self.deadlines.remove(&(caller.deadline, completion.ticket));
         self.continuity.on_block(self.ms_at(caller.called), &completion.proof.block.header);
@@ -795,7 +813,7 @@ impl Driver {
             && let Some(operations) = completion.proof.request.operations()
         {
             // The request had no effect, so the next session can submit it again.
-            let Caller { writes, called, deadline, reply } = caller;
+            let Caller { writes, called, deadline, reply, .. } = caller;
             let operations = operations.to_vec();
             self.waiting_bytes += operations.len();
             self.waiting.push_back(Transact { operations, writes, called, deadline, reply });
@@ -846,6 +864,7 @@ impl Driver {
             self.deadlines.pop_first();
             // The session keeps sending the request again; only the caller stops waiting.
             if let Some(caller) = self.callers.remove(&ticket) {
+                self.barrier_overdue |= caller.is_barrier;
                 let error = self.unreachable(caller.called, caller.writes);
                 let _ = caller.reply.send(Err(error));
             }
