@@ -8,7 +8,7 @@
 //! further time that the same replica fails doubles how long the client avoids it.
 //!
 //! Each status question takes from the abuse budget that all processes of a home share. So while no request completes,
-//! the client asks less and less often, and not at all about a primary that did not answer.
+//! the client asks less and less often, and only on new connections once the primary has failed to answer.
 //!
 //! Where the replicas propose in turn there is no primary, and any of them may have to propose a request. Once f+1
 //! replicas say that they take turns, the client sends each request to all replicas and asks no more.
