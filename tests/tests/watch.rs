@@ -4,8 +4,9 @@ use conclave_client::{Client, WatchError, WatchOptions, Watcher};
 use conclave_config::ExitCode;
 use conclave_config::home::client_config::ClientHome;
 use conclave_consensus::execution::kv::call::{Call, Put, Revision, Txn};
+use conclave_tests::node::Node;
 use conclave_tests::traitor::Attack;
-use conclave_tests::{Cluster, Node, Running, Setup, binaries, wait};
+use conclave_tests::{Cluster, Running, Setup, binaries, wait};
 use serde_json::{Value, json};
 use std::process::Command;
 use std::time::Duration;
@@ -44,14 +45,17 @@ fn a_watch_is_complete_beside_a_liar_and_across_a_new_primary_a_restart_and_a_ne
     user.sees(&mut late, 0);
 }
 
-/// A watch takes one barrier after another for as long as an outage lasts.
+/// For as long as an outage lasts, a watch takes one barrier after another, and a holder tries to renew its lease.
 #[test]
-fn barriers_that_time_out_do_not_pile_up_in_the_session() {
+fn barriers_and_renewals_do_not_pile_up_during_an_outage() {
     let mut cluster = Cluster::start();
     let user = User::new(&cluster);
     // The replicas order requests of their own until they have named their owners.
     cluster.wait_owned();
-    user.call(Put::new("k", "before").into());
+    let (runtime, ttl) = (&user.runtime, Duration::from_secs(3_600));
+    let mut lease = runtime.block_on(user.client.grant_lease(ttl, None)).expect("a lease");
+    // Its renewal is due.
+    lease.valid_until -= ttl / 2;
     let requests = |cluster: &Cluster| {
         cluster.wait_settled(cluster.height());
         cluster.nodes[0].metric("conclave_requests_total").expect("a metric") as u64
@@ -60,14 +64,23 @@ fn barriers_that_time_out_do_not_pile_up_in_the_session() {
 
     cluster.nodes[2..].iter_mut().for_each(Node::kill);
     let impatient = user.client.clone().with_timeout(Duration::from_millis(200));
-    for _ in 0..20 {
-        user.runtime.block_on(impatient.barrier()).expect_err("there is no quorum");
-    }
+    let mut kept = runtime.block_on(async {
+        let kept = impatient.keep_alive(lease);
+        let once = tokio::time::timeout(TIMEOUT, impatient.renew_lease(lease.id)).await;
+        once.expect("it keeps its own timeout").expect_err("there is no quorum");
+        for _ in 0..20 {
+            impatient.barrier().await.expect_err("there is no quorum");
+        }
+        let put = impatient.put(b"k", b"v").await.expect_err("there is no quorum");
+        assert!(put.is_unknown(), "a write is not held back: {put}");
+        kept
+    });
     cluster.nodes[2..].iter_mut().for_each(Node::start);
     user.call(Call::Barrier);
-    // Two barriers, each of which a view change may order again.
+    runtime.block_on(kept.renewed()).expect("the lease outlasts the outage");
+    // Two barriers, two renewals and the put, each of which a view change may order again.
     let ordered = requests(&cluster) - before;
-    assert!(ordered < 10, "{ordered} requests were ordered");
+    assert!((3..=10).contains(&ordered), "{ordered} requests were ordered");
 }
 
 #[test]

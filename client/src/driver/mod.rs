@@ -44,7 +44,7 @@ use conclave_crypto::versions::Feature;
 use rand::Rng as _;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::PathBuf;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot, watch};
 use tracing::{debug, warn};
@@ -140,7 +140,8 @@ pub(crate) struct Transact {
 
 impl Transact {
     fn is_barrier(&self) -> bool {
-        !self.writes && self.operations == Call::Barrier.encode()
+        static BARRIER: LazyLock<Vec<u8>> = LazyLock::new(|| Call::Barrier.encode());
+        self.operations == *BARRIER
     }
 }
 

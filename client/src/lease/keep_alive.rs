@@ -45,7 +45,8 @@ impl Client {
     /// Starts to keep a lease alive. Must be called within a tokio runtime.
     #[must_use = "the renewals stop when this is dropped"]
     pub fn keep_alive(&self, lease: Lease) -> KeepAlive {
-        let client = self.clone();
+        // The session resends a renewal until it is answered. Another one after each timeout would only add to that.
+        let client = self.clone().with_timeout(self.timeout().max(lease.ttl / 3));
         KeepAlive::start(lease, move |id| {
             let client = client.clone();
             async move { client.renew_lease(id).await }

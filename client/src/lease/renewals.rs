@@ -25,10 +25,14 @@ use crate::renewal::WaitingRenewal;
 /// The time for which renewals gather after a call has left.
 const GATHERING: Duration = Duration::from_millis(100);
 
+/// The most by which the deadlines of the renewals in one call differ. All of them wait until the latest.
+const DEADLINE_SPREAD_MAX: Duration = Duration::from_secs(1);
+
 impl Client {
     /// Restarts the timers of a lease once; `None` if it does not exist.
     ///
-    /// Concurrent renewals share a call, which goes ahead of this client's other requests that wait to be sent.
+    /// Concurrent renewals with the same timeout share a call, which goes ahead of this client's other requests that
+    /// wait to be sent.
     ///
     /// # Errors
     /// As [`Self::call`]. The cluster refuses a reader, and a client whose prefix does not cover that of the lease.
@@ -52,8 +56,12 @@ impl Client {
         while let Some(mut waiting) = collector.take() {
             let spare = self.transaction_bytes_max().saturating_sub(renewal(&[]).encode().len());
             let leases_max = (spare / size_of::<LeaseId>()).clamp(1, RENEWALS_MAX);
-            while !waiting.is_empty() {
-                let gathered = waiting.split_off(waiting.len().saturating_sub(leases_max));
+            waiting.sort_by_key(|it| it.deadline);
+            while let Some(latest) = waiting.last().map(|it| it.deadline) {
+                let sooner =
+                    waiting.partition_point(|it| latest - it.deadline > DEADLINE_SPREAD_MAX);
+                let gathered =
+                    waiting.split_off(waiting.len().saturating_sub(leases_max).max(sooner));
                 tokio::spawn(self.clone().renew_gathered(gathered));
             }
             tokio::time::sleep(GATHERING).await;
