@@ -68,7 +68,7 @@ mod sequence_exhauster;
 mod serial_rejoiner;
 mod signature_flooder;
 mod silent_primary;
-mod slow_primary;
+pub(super) mod slow_primary;
 pub(super) mod splicer;
 mod traitor;
 mod transfer_poisoner;

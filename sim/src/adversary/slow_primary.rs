@@ -11,6 +11,9 @@ use conclave_consensus::agreement::pbft::message::Message;
 use conclave_consensus::common::types::{ReplicaId, Sequence, View};
 use std::collections::BTreeMap;
 
+/// The attack's name.
+pub(crate) const NAME: &str = "slow-primary";
+
 /// Proposals whose release is remembered: more than are in flight.
 const RELEASES_MAX: usize = 64;
 
@@ -19,7 +22,7 @@ const GROWTH_MAX: u64 = 8;
 
 pub(super) fn attack() -> Attack {
     Attack {
-        name: "slow-primary",
+        name: NAME,
         tries: "sends each proposal just before its backups would replace it",
         make: Make::Replica(|random| {
             let part = *random.pick(&[300, 700, 950]);

@@ -115,6 +115,8 @@ pub struct World<E: Simulated = Pbft> {
     f: usize,
     /// The bounds of liveness are this many times as long.
     patience: u64,
+    /// Whether a traitor delays its proposals when it is the primary.
+    has_slow_primary: bool,
     /// Whether a view may change at present.
     stability: Stability,
     /// A request that waits this long shows an overload. Microseconds.
@@ -138,6 +140,8 @@ impl<E: Simulated> World<E> {
     #[must_use]
     pub fn new(plan: Plan) -> Self {
         let f = plan.f();
+        let has_slow_primary = !E::PROTOCOL.rotates()
+            && plan.traitors.iter().any(|(_, it)| it.contains(&adversary::slow_primary::NAME));
         let overload_after = keeping::overload_after(&plan);
         let stability = Stability::of(&plan);
         let (is_quiet, has_only_a_story) = (plan.is_quiet(), plan.has_only_a_story());
@@ -214,6 +218,7 @@ impl<E: Simulated> World<E> {
             ahead_ms: 0,
             f,
             patience: if plan.retentions.is_empty() { 1 } else { PRUNING_PATIENCE },
+            has_slow_primary,
             stability,
             overload_after,
             judged: 0,
@@ -589,11 +594,22 @@ impl<E: Simulated> World<E> {
         self.fabric.schedule(WATCH, Event::Watch);
     }
 
+    /// How long an answer may take after the healing.
+    fn bound_ms(&self) -> u64 {
+        let timeout_ms = self.timeout() / 1000;
+        let usual_ms = liveness::bound_ms(self.f, timeout_ms) * self.patience;
+        if !self.has_slow_primary {
+            return usual_ms;
+        }
+        let batch_requests = self.fabric.genesis.limits.batch_requests_max.into();
+        usual_ms.max(liveness::slow_primary_bound_ms(self.f, timeout_ms, batch_requests))
+    }
+
     /// Checks whether clients have their answers in time, and whether replicas have caught up.
     fn watch(&mut self) {
         let Some(healed) = self.healed_at else { return };
         let now = self.fabric.now;
-        let bound_ms = liveness::bound_ms(self.f, self.timeout() / 1000) * self.patience;
+        let bound_ms = self.bound_ms();
         self.watch_changes(healed, (bound_ms + CATCH_UP_MS + self.ahead_ms) * 1000);
         // Every other change has to compete with requests until it is ordered. The rest have to wake an idle cluster.
         if self.fabric.chronicle.governance.pending.first().is_some_and(|it| it.number % 2 == 1)
