@@ -16,6 +16,7 @@ use self::browsing::Visitor;
 use self::members::Changing;
 use super::adversary::{self, HostileClient, Make, Traitor};
 use super::check::keeping::{self, Stability};
+use super::check::slow_primaries::SlowPrimaries;
 use super::check::store::{GOES_ON, Reference};
 use super::check::{Checks, Fact, Roles, Violation, linearizable, liveness};
 use super::client::Client;
@@ -115,8 +116,7 @@ pub struct World<E: Simulated = Pbft> {
     f: usize,
     /// The bounds of liveness are this many times as long.
     patience: u64,
-    /// Whether a traitor delays its proposals when it is the primary.
-    has_slow_primary: bool,
+    slow_primaries: SlowPrimaries,
     /// Whether a view may change at present.
     stability: Stability,
     /// A request that waits this long shows an overload. Microseconds.
@@ -140,8 +140,7 @@ impl<E: Simulated> World<E> {
     #[must_use]
     pub fn new(plan: Plan) -> Self {
         let f = plan.f();
-        let has_slow_primary = !E::PROTOCOL.rotates()
-            && plan.traitors.iter().any(|(_, it)| it.contains(&adversary::slow_primary::NAME));
+        let slow_primaries = slow_primaries::<E>(&plan);
         let overload_after = keeping::overload_after(&plan);
         let stability = Stability::of(&plan);
         let (is_quiet, has_only_a_story) = (plan.is_quiet(), plan.has_only_a_story());
@@ -218,7 +217,7 @@ impl<E: Simulated> World<E> {
             ahead_ms: 0,
             f,
             patience: if plan.retentions.is_empty() { 1 } else { PRUNING_PATIENCE },
-            has_slow_primary,
+            slow_primaries,
             stability,
             overload_after,
             judged: 0,
@@ -594,22 +593,11 @@ impl<E: Simulated> World<E> {
         self.fabric.schedule(WATCH, Event::Watch);
     }
 
-    /// How long an answer may take after the healing.
-    fn bound_ms(&self) -> u64 {
-        let timeout_ms = self.timeout() / 1000;
-        let usual_ms = liveness::bound_ms(self.f, timeout_ms) * self.patience;
-        if !self.has_slow_primary {
-            return usual_ms;
-        }
-        let batch_requests = self.fabric.genesis.limits.batch_requests_max.into();
-        usual_ms.max(liveness::slow_primary_bound_ms(self.f, timeout_ms, batch_requests))
-    }
-
     /// Checks whether clients have their answers in time, and whether replicas have caught up.
     fn watch(&mut self) {
         let Some(healed) = self.healed_at else { return };
         let now = self.fabric.now;
-        let bound_ms = self.bound_ms();
+        let bound_ms = liveness::bound_ms(self.f, self.timeout() / 1000) * self.patience;
         self.watch_changes(healed, (bound_ms + CATCH_UP_MS + self.ahead_ms) * 1000);
         // Every other change has to compete with requests until it is ordered. The rest have to wake an idle cluster.
         if self.fabric.chronicle.governance.pending.first().is_some_and(|it| it.number % 2 == 1)
@@ -617,12 +605,17 @@ impl<E: Simulated> World<E> {
         {
             self.ask_for(AFTER_HEALING);
         }
+        if let Some(leader) = self.leader() {
+            self.slow_primaries.led(leader, now - WATCH, now);
+        }
         for client in &self.clients {
             // To open a session may take several requests, one after the other.
             let waits =
                 [(client.waits_since(), bound_ms), (client.opens_since(), bound_ms + CATCH_UP_MS)];
             for (since, bound_ms) in waits {
-                if since.is_some_and(|since| liveness::overdue(since, healed, now, bound_ms)) {
+                let Some(since) = since else { continue };
+                let bound_ms = bound_ms + self.slow_primaries.excused_ms(since);
+                if liveness::overdue(since, healed, now, bound_ms) {
                     let what = format!("c{} waits longer than {bound_ms} ms", client.index);
                     return self.report_waiters("liveness", &what);
                 }
@@ -733,6 +726,15 @@ impl<E: Simulated> World<E> {
             state: lines.join("\n"),
         }
     }
+}
+
+/// A proposer that is slow loses its turn at the next height, so none counts where the replicas take turns.
+fn slow_primaries<E: Simulated>(plan: &Plan) -> SlowPrimaries {
+    let slow = plan.traitors.iter().filter(|(_, attacks)| {
+        !E::PROTOCOL.rotates() && attacks.contains(&adversary::slow_primary::NAME)
+    });
+    let timeout = plan.limits.view_change_timeout_ms * 1000;
+    SlowPrimaries::new(slow.map(|(id, _)| *id), timeout, plan.limits.batch_requests_max.into())
 }
 
 fn genesis<E: Simulated>(n: u16, clients: u16, limits: Limits) -> Genesis {
