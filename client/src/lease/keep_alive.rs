@@ -1,6 +1,7 @@
 //! Renews a lease in the background, and tells its holder when it is lost.
 
 use conclave_consensus::execution::kv::call::LeaseId;
+use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
@@ -45,8 +46,7 @@ impl Client {
     /// Starts to keep a lease alive. Must be called within a tokio runtime.
     #[must_use = "the renewals stop when this is dropped"]
     pub fn keep_alive(&self, lease: Lease) -> KeepAlive {
-        // The session resends a renewal until it is answered. Another one after each timeout would only add to that.
-        let client = self.clone().with_timeout(self.timeout().max(lease.ttl / 3));
+        let client = self.clone().with_timeout(self.timeout().max(renewal_timeout(lease.ttl)));
         KeepAlive::start(lease, move |id| {
             let client = client.clone();
             async move { client.renew_lease(id).await }
@@ -147,6 +147,14 @@ where
     held.send_modify(|held| held.lost = held.lost.take().or(Some(LeaseLost::Expired)));
 }
 
+/// The least time that a holder waits for one renewal: a third of the time to live, rounded up to a power of two.
+///
+/// The session resends a renewal until it is answered, so each further attempt only adds to the load during an outage.
+/// The rounding leaves few different timeouts, and renewals with the same one share a call.
+fn renewal_timeout(ttl: Duration) -> Duration {
+    Duration::from_secs(ttl.as_secs().div_ceil(3).next_power_of_two())
+}
+
 fn is_temporary(failure: &CallFailure) -> bool {
     matches!(
         failure,
@@ -164,9 +172,10 @@ mod tests {
     use super::*;
     use crate::lease::clock::tests::PRETENDED;
     use conclave_consensus::execution::kv::call::Revision;
+    use std::collections::BTreeSet;
     use std::future::{pending, ready};
     use std::sync::Mutex;
-    use std::time::{Duration, Instant};
+    use std::time::Instant;
 
     /// A lease of an hour whose renewal is due, and which is valid for this long.
     fn due(valid_for: Duration, revision: u64) -> Lease {
@@ -175,6 +184,14 @@ mod tests {
     }
 
     const LONG: Duration = Duration::from_secs(600);
+
+    #[test]
+    fn leases_of_many_lengths_have_few_timeouts_and_two_attempts_at_most() {
+        let ttls = (2..=3_600).map(Duration::from_secs);
+        assert!(ttls.clone().all(|ttl| (ttl / 3..=ttl * 2 / 3).contains(&renewal_timeout(ttl))));
+        let timeouts: BTreeSet<_> = ttls.map(renewal_timeout).collect();
+        assert_eq!(timeouts.len(), 12);
+    }
 
     #[tokio::test]
     async fn a_holder_renews_through_temporary_failures_until_its_lease_has_ended() {

@@ -53,15 +53,10 @@ impl Client {
 
     /// Sends the waiting renewals until none has come for a while. No call waits for the reply to an earlier one.
     async fn send_renewals(self, mut collector: Collector<WaitingRenewal>) {
-        while let Some(mut waiting) = collector.take() {
+        while let Some(waiting) = collector.take() {
             let spare = self.transaction_bytes_max().saturating_sub(renewal(&[]).encode().len());
             let leases_max = (spare / size_of::<LeaseId>()).clamp(1, RENEWALS_MAX);
-            waiting.sort_by_key(|it| it.deadline);
-            while let Some(latest) = waiting.last().map(|it| it.deadline) {
-                let sooner =
-                    waiting.partition_point(|it| latest - it.deadline > DEADLINE_SPREAD_MAX);
-                let gathered =
-                    waiting.split_off(waiting.len().saturating_sub(leases_max).max(sooner));
+            for gathered in divide(waiting, leases_max) {
                 tokio::spawn(self.clone().renew_gathered(gathered));
             }
             tokio::time::sleep(GATHERING).await;
@@ -103,6 +98,17 @@ impl Client {
     }
 }
 
+/// Divides renewals into calls, so that no caller waits much longer than its own timeout.
+fn divide(mut waiting: Vec<WaitingRenewal>, leases_max: usize) -> Vec<Vec<WaitingRenewal>> {
+    waiting.sort_by_key(|it| it.deadline);
+    let mut calls = Vec::new();
+    while let Some(latest) = waiting.last().map(|it| it.deadline) {
+        let sooner = waiting.partition_point(|it| latest - it.deadline > DEADLINE_SPREAD_MAX);
+        calls.push(waiting.split_off(waiting.len().saturating_sub(leases_max).max(sooner)));
+    }
+    calls
+}
+
 fn renewal(gathered: &[WaitingRenewal]) -> Call {
     Call::Lease(LeaseCall::Renew(gathered.iter().map(|waiting| waiting.lease).collect()))
 }
@@ -137,5 +143,23 @@ fn copy_error(error: &ClientError) -> ClientError {
         ClientError::HomeBusy(processes) => ClientError::HomeBusy(processes),
         ClientError::Socket(ref source) => ClientError::Socket(copy_io(source)),
         ClientError::Stopped => ClientError::Stopped,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn renewals_share_a_call_if_they_fit_and_their_deadlines_are_close() {
+        let now = Instant::now();
+        // Each lease is named after its timeout in milliseconds.
+        let waiting = [10_020, 200, 64_000, 10_000, 65_000, 10_030, 10_010].map(|ms| {
+            let deadline = now + Duration::from_millis(ms);
+            WaitingRenewal { lease: LeaseId(ms), deadline, reply: oneshot::channel().0 }
+        });
+        let leases = |call: &Vec<WaitingRenewal>| call.iter().map(|it| it.lease.0).collect();
+        let calls: Vec<Vec<_>> = divide(waiting.into(), 3).iter().map(leases).collect();
+        assert_eq!(calls, [&[64_000, 65_000][..], &[10_010, 10_020, 10_030], &[10_000], &[200]]);
     }
 }
