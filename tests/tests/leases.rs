@@ -1,6 +1,7 @@
 //! Leases on real replicas, by the command and by the library.
 #![allow(clippy::unwrap_used, reason = "a test whose own cluster refuses it fails")]
 
+use conclave_client::home::Turn;
 use conclave_client::{Client, LeaseLost};
 use conclave_config::home::client_config::ClientHome;
 use conclave_consensus::execution::kv::call::LeaseId;
@@ -15,6 +16,26 @@ fn with_pbft_a_lease_ends_by_revocation_or_by_votes_in_a_new_view() {
 #[test]
 fn with_raft_a_lease_ends_by_revocation_or_by_the_vote_of_a_new_leader() {
     leases_end(Setup::raft());
+}
+
+/// A paused process of the home keeps the turn to open a session, and the renewal is the first request in the queue.
+#[test]
+fn a_renewal_with_a_long_timeout_does_not_hold_up_other_requests() {
+    let cluster = Cluster::start_with(&Setup::raft());
+    let home = ClientHome::load(cluster.client_home(0)).unwrap();
+    let _paused = Turn::take(&home.config.session).unwrap();
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let client = Client::connect(home).unwrap().with_timeout(Duration::from_secs(4));
+        let patient = client.clone().with_timeout(Duration::from_secs(3_600));
+        tokio::spawn(async move { patient.renew_lease(LeaseId(7)).await });
+        // On a busy machine a put can time out before the session is open.
+        for _ in 0..5 {
+            if client.put(b"k", b"v").await.is_ok() {
+                return;
+            }
+        }
+        panic!("the puts wait for the renewal");
+    });
 }
 
 fn leases_end(setup: Setup) {

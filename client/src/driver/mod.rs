@@ -553,7 +553,7 @@ impl Driver {
     }
 
     /// Whether this process may open a session now. It waits for its turn, unless another process has kept the turn
-    /// for half of the caller's timeout.
+    /// for half of any caller's timeout.
     fn takes_turn(&mut self) -> bool {
         // Without a connection this process could not use the turn, and would only hold up the others.
         let connected = self.replicas.values().any(|replica| replica.connected);
@@ -571,11 +571,12 @@ impl Driver {
             self.turn = Turn::take(base).map(|turn| (turn, Instant::now()));
         }
         self.contended = self.turn.is_none() && connected;
-        let hurries = |transact: &Transact| {
+        let spent_patience = |transact: &Transact| {
             let patience = transact.deadline.saturating_duration_since(transact.called) / 2;
-            transact.called.elapsed() >= patience && Turn::is_stalled(base, patience)
+            (transact.called.elapsed() >= patience).then_some(patience)
         };
-        self.turn.is_some() || self.waiting.front().is_some_and(hurries)
+        let least = self.waiting.iter().filter_map(spent_patience).min();
+        self.turn.is_some() || least.is_some_and(|patience| Turn::is_stalled(base, patience))
     }
 
     /// The processes that may use the home at once.
