@@ -32,7 +32,6 @@ mod rejoins;
 mod revisions;
 mod seats;
 mod signatures;
-pub(crate) mod slow_primaries;
 mod stale_reads;
 mod state;
 pub mod store;

@@ -9,14 +9,15 @@ pub(crate) mod browsing;
 mod members;
 mod proving;
 mod quiet;
+mod slow_primaries;
 mod strikes;
 mod waiters;
 
 use self::browsing::Visitor;
 use self::members::Changing;
+use self::slow_primaries::SlowPrimaries;
 use super::adversary::{self, HostileClient, Make, Traitor};
 use super::check::keeping::{self, Stability};
-use super::check::slow_primaries::SlowPrimaries;
 use super::check::store::{GOES_ON, Reference};
 use super::check::{Checks, Fact, Roles, Violation, linearizable, liveness};
 use super::client::Client;
@@ -605,8 +606,8 @@ impl<E: Simulated> World<E> {
         {
             self.ask_for(AFTER_HEALING);
         }
-        if let Some(leader) = self.leader() {
-            self.slow_primaries.led(leader, now - WATCH, now);
+        if let Some(leader) = self.followed_leader() {
+            self.slow_primaries.led(leader, now - WATCH, now, &self.fabric.chronicle);
         }
         for client in &self.clients {
             // To open a session may take several requests, one after the other.
@@ -647,6 +648,7 @@ impl<E: Simulated> World<E> {
         for client in &mut self.clients {
             let Some((what, since)) = client.awaited(&self.fabric) else { continue };
             is_finished = false;
+            let bound_ms = bound_ms + self.slow_primaries.excused_ms(since);
             if liveness::overdue(since, healed, now, bound_ms) {
                 let what = format!("c{} waits longer than {bound_ms} ms for {what}", client.index);
                 self.fabric.checks.report(GOES_ON, what, now);
@@ -733,8 +735,7 @@ fn slow_primaries<E: Simulated>(plan: &Plan) -> SlowPrimaries {
     let slow = plan.traitors.iter().filter(|(_, attacks)| {
         !E::PROTOCOL.rotates() && attacks.contains(&adversary::slow_primary::NAME)
     });
-    let timeout = plan.limits.view_change_timeout_ms * 1000;
-    SlowPrimaries::new(slow.map(|(id, _)| *id), timeout, plan.limits.batch_requests_max.into())
+    SlowPrimaries::new(slow.map(|(id, _)| *id))
 }
 
 fn genesis<E: Simulated>(n: u16, clients: u16, limits: Limits) -> Genesis {

@@ -52,6 +52,12 @@ impl<E: Simulated> World<E> {
         })
     }
 
+    /// The leader of the newest view that a correct member has entered.
+    pub(super) fn followed_leader(&self) -> Option<u16> {
+        let entered = self.correct_members().filter_map(Node::status).filter(|it| it.normal);
+        entered.max_by_key(|it| (it.epoch, it.view))?.primary.map(|leader| leader.0)
+    }
+
     fn correct_members(&self) -> impl Iterator<Item = &Node<E>> {
         self.nodes.iter().filter(|node| {
             let is_member = self.fabric.chronicle.replica(node.id).is_some();
