@@ -47,7 +47,7 @@ fn a_watch_is_complete_beside_a_liar_and_across_a_new_primary_a_restart_and_a_ne
 
 /// For as long as an outage lasts, a watch takes one barrier after another, and a holder tries to renew its lease.
 #[test]
-fn barriers_and_renewals_do_not_pile_up_during_an_outage() {
+fn barriers_renewals_and_retries_do_not_pile_up_during_an_outage() {
     let mut cluster = Cluster::start();
     let user = User::new(&cluster);
     // The replicas order requests of their own until they have named their owners.
@@ -72,15 +72,20 @@ fn barriers_and_renewals_do_not_pile_up_during_an_outage() {
             impatient.barrier().await.expect_err("there is no quorum");
         }
         let put = impatient.put(b"k", b"v").await.expect_err("there is no quorum");
-        assert!(put.is_unknown(), "a write is not held back: {put}");
+        assert!(put.is_unknown(), "the first write is not held back: {put}");
+        for attempt in 0..15 {
+            let put = impatient.put(b"k", b"v").await.expect_err("there is no quorum");
+            assert!(attempt < 3 || !put.is_unknown(), "retry {attempt} was sent: {put}");
+        }
         kept
     });
     cluster.nodes[2..].iter_mut().for_each(Node::start);
     user.call(Call::Barrier);
-    runtime.block_on(kept.renewed()).expect("the lease outlasts the outage");
-    // Two barriers, two renewals and the put, each of which a view change may order again.
+    let renewed = runtime.block_on(async { tokio::time::timeout(TIMEOUT, kept.renewed()).await });
+    renewed.expect("a renewal").expect("the lease outlasts the outage");
+    // Two renewals, three puts and the last barrier, each of which a view change may order again.
     let ordered = requests(&cluster) - before;
-    assert!((3..=10).contains(&ordered), "{ordered} requests were ordered");
+    assert!((3..=12).contains(&ordered), "{ordered} requests were ordered");
 }
 
 #[test]

@@ -9,6 +9,7 @@ mod browsing;
 mod bundling;
 mod continuity;
 mod epochs;
+mod overdue;
 mod pages;
 mod quorum_reads;
 mod reads;
@@ -36,7 +37,6 @@ use conclave_consensus::common::quorum::Faults;
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::common::wire::{self, FRAME_BYTES_MAX};
-use conclave_consensus::execution::kv::call::Call;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::framing::CloseCode;
 use conclave_crypto::keys::SecretKey;
@@ -44,7 +44,7 @@ use conclave_crypto::versions::Feature;
 use rand::Rng as _;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::PathBuf;
-use std::sync::{Arc, LazyLock, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot, watch};
 use tracing::{debug, warn};
@@ -62,6 +62,7 @@ use browsing::Queries;
 pub(crate) use browsing::{Browse, NotAsked};
 pub(crate) use bundling::Signing;
 pub(crate) use epochs::Known;
+use overdue::Overdue;
 pub(crate) use pages::PageRead;
 pub(crate) use reads::Read;
 use reads::{READS_MAX, ReadCaller, ReadReply};
@@ -138,13 +139,6 @@ pub(crate) struct Transact {
     pub(crate) reply: oneshot::Sender<Result<Proven, ClientError>>,
 }
 
-impl Transact {
-    fn is_barrier(&self) -> bool {
-        static BARRIER: LazyLock<Vec<u8>> = LazyLock::new(|| Call::Barrier.encode());
-        self.operations == *BARRIER
-    }
-}
-
 /// A completed request, and the changes of members before its epoch.
 #[derive(Debug)]
 pub(crate) struct Proven {
@@ -155,7 +149,7 @@ pub(crate) struct Proven {
 /// A caller whose request the session has sent.
 struct Caller {
     writes: bool,
-    is_barrier: bool,
+    request_bytes: usize,
     called: Instant,
     deadline: Instant,
     reply: oneshot::Sender<Result<Proven, ClientError>>,
@@ -213,9 +207,7 @@ pub(crate) struct Driver {
     waiting: VecDeque<Transact>,
     waiting_bytes: usize,
     callers: BTreeMap<Ticket, Caller>,
-    /// Whether a barrier has timed out in the session since its last answer. Further ones wait then: a watch takes one
-    /// after another during an outage, and resending them all would exhaust the abuse budget.
-    barrier_overdue: bool,
+    overdue: Overdue,
     deadlines: BTreeSet<(Instant, Ticket)>,
     pending_status: BTreeMap<u64, PendingStatus>,
     direct_reader: DirectReader<ReadCaller>,
@@ -298,7 +290,7 @@ impl Driver {
             waiting: VecDeque::new(),
             waiting_bytes: 0,
             callers: BTreeMap::new(),
-            barrier_overdue: false,
+            overdue: Overdue::default(),
             deadlines: BTreeSet::new(),
             pending_status: BTreeMap::new(),
             direct_reader,
@@ -489,10 +481,12 @@ impl Driver {
         }
         for _ in 0..WAITING_MAX {
             let Some(session) = &mut self.session else { return };
-            let next =
-                self.waiting.iter().position(|it| !(self.barrier_overdue && it.is_barrier()));
+            // A closed session has to be replaced, whatever is overdue in it.
+            let is_held = |it: &Transact| {
+                session.session().is_some() && self.overdue.holds_back(&it.operations)
+            };
+            let next = self.waiting.iter().position(|it| !is_held(it));
             let Some(transact) = next.and_then(|place| self.waiting.remove(place)) else { return };
-            let is_barrier = transact.is_barrier();
             self.waiting_bytes -= transact.operations.len();
             let Transact { operations, writes, called, deadline, reply } = transact;
             if reply.is_closed() {
@@ -509,7 +503,8 @@ impl Driver {
             }
             match session.gather(operations) {
                 Ok(ticket) => {
-                    let caller = Caller { writes, is_barrier, called, deadline, reply };
+                    let request_bytes = bytes + self.request_overhead;
+                    let caller = Caller { writes, request_bytes, called, deadline, reply };
                     self.callers.insert(ticket, caller);
                     self.deadlines.insert((deadline, ticket));
                 }
@@ -622,7 +617,7 @@ impl Driver {
             events.extend(session.on_connected(id));
         }
         self.session = Some(session);
-        self.barrier_overdue = false;
+        self.overdue = Overdue::default();
         Ok(events)
     }
 
@@ -783,7 +778,7 @@ impl Driver {
     }
 
     fn on_completed(&mut self, completion: Completion) {
-        self.barrier_overdue = false;
+        self.overdue = Overdue::default();
         let Some(caller) = self.callers.remove(&completion.ticket) else { return };
         self.deadlines.remove(&(caller.deadline, completion.ticket));
         self.continuity.on_block(self.ms_at(caller.called), &completion.proof.block.header);
@@ -866,7 +861,7 @@ impl Driver {
             self.deadlines.pop_first();
             // The session keeps sending the request again; only the caller stops waiting.
             if let Some(caller) = self.callers.remove(&ticket) {
-                self.barrier_overdue |= caller.is_barrier;
+                self.overdue.on_timeout(caller.request_bytes);
                 let error = self.unreachable(caller.called, caller.writes);
                 let _ = caller.reply.send(Err(error));
             }
