@@ -62,7 +62,7 @@ use browsing::Queries;
 pub(crate) use browsing::{Browse, NotAsked};
 pub(crate) use bundling::Signing;
 pub(crate) use epochs::Known;
-use overdue::Overdue;
+use overdue::{Hold, Unanswered};
 pub(crate) use pages::PageRead;
 pub(crate) use reads::Read;
 use reads::{READS_MAX, ReadCaller, ReadReply};
@@ -149,7 +149,6 @@ pub(crate) struct Proven {
 /// A caller whose request the session has sent.
 struct Caller {
     writes: bool,
-    request_bytes: usize,
     called: Instant,
     deadline: Instant,
     reply: oneshot::Sender<Result<Proven, ClientError>>,
@@ -207,7 +206,7 @@ pub(crate) struct Driver {
     waiting: VecDeque<Transact>,
     waiting_bytes: usize,
     callers: BTreeMap<Ticket, Caller>,
-    overdue: Overdue,
+    unanswered: Unanswered,
     deadlines: BTreeSet<(Instant, Ticket)>,
     pending_status: BTreeMap<u64, PendingStatus>,
     direct_reader: DirectReader<ReadCaller>,
@@ -290,7 +289,7 @@ impl Driver {
             waiting: VecDeque::new(),
             waiting_bytes: 0,
             callers: BTreeMap::new(),
-            overdue: Overdue::default(),
+            unanswered: Unanswered::default(),
             deadlines: BTreeSet::new(),
             pending_status: BTreeMap::new(),
             direct_reader,
@@ -479,13 +478,11 @@ impl Driver {
                 return;
             }
         }
+        let now = Instant::now();
+        let hold = self.hold(now);
         for _ in 0..WAITING_MAX {
             let Some(session) = &mut self.session else { return };
-            // A closed session has to be replaced, whatever is overdue in it.
-            let is_held = |it: &Transact| {
-                session.session().is_some() && self.overdue.holds_back(&it.operations)
-            };
-            let next = self.waiting.iter().position(|it| !is_held(it));
+            let next = self.waiting.iter().position(|it| !hold.covers(&it.operations));
             let Some(transact) = next.and_then(|place| self.waiting.remove(place)) else { return };
             self.waiting_bytes -= transact.operations.len();
             let Transact { operations, writes, called, deadline, reply } = transact;
@@ -503,9 +500,8 @@ impl Driver {
             }
             match session.gather(operations) {
                 Ok(ticket) => {
-                    let request_bytes = bytes + self.request_overhead;
-                    let caller = Caller { writes, request_bytes, called, deadline, reply };
-                    self.callers.insert(ticket, caller);
+                    self.unanswered.add(bytes + self.request_overhead, now, deadline);
+                    self.callers.insert(ticket, Caller { writes, called, deadline, reply });
                     self.deadlines.insert((deadline, ticket));
                 }
                 Err(RejectedSubmit { reason, operations }) => {
@@ -528,6 +524,14 @@ impl Driver {
                 }
             }
         }
+    }
+
+    fn hold(&self, now: Instant) -> Hold {
+        // A closed session has to be replaced, whatever is overdue in it.
+        if self.session.as_ref().and_then(ClientSession::session).is_none() {
+            return Hold::Nothing;
+        }
+        self.unanswered.hold(now, self.known.borrow().limits.request_bytes_max as usize)
     }
 
     fn open_session(&mut self) {
@@ -617,7 +621,7 @@ impl Driver {
             events.extend(session.on_connected(id));
         }
         self.session = Some(session);
-        self.overdue = Overdue::default();
+        self.unanswered.clear();
         Ok(events)
     }
 
@@ -764,6 +768,8 @@ impl Driver {
 
     /// Fails the requests that were not signed. The next request asks the key again.
     fn on_signing_failure(&mut self, SigningFailure { error, tickets }: SigningFailure) {
+        // They were never sent, so nothing may wait for their answers.
+        self.unanswered.clear();
         if tickets.is_empty() {
             (self.session, self.turn, self.waiting_bytes) = (None, None, 0);
             for transact in self.waiting.drain(..) {
@@ -778,7 +784,7 @@ impl Driver {
     }
 
     fn on_completed(&mut self, completion: Completion) {
-        self.overdue = Overdue::default();
+        self.unanswered.clear();
         let Some(caller) = self.callers.remove(&completion.ticket) else { return };
         self.deadlines.remove(&(caller.deadline, completion.ticket));
         self.continuity.on_block(self.ms_at(caller.called), &completion.proof.block.header);
@@ -810,7 +816,7 @@ impl Driver {
             && let Some(operations) = completion.proof.request.operations()
         {
             // The request had no effect, so the next session can submit it again.
-            let Caller { writes, called, deadline, reply, .. } = caller;
+            let Caller { writes, called, deadline, reply } = caller;
             let operations = operations.to_vec();
             self.waiting_bytes += operations.len();
             self.waiting.push_back(Transact { operations, writes, called, deadline, reply });
@@ -861,7 +867,6 @@ impl Driver {
             self.deadlines.pop_first();
             // The session keeps sending the request again; only the caller stops waiting.
             if let Some(caller) = self.callers.remove(&ticket) {
-                self.overdue.on_timeout(caller.request_bytes);
                 let error = self.unreachable(caller.called, caller.writes);
                 let _ = caller.reply.send(Err(error));
             }

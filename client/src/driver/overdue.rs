@@ -1,56 +1,90 @@
-//! Holds new requests back while earlier ones have timed out.
+//! Holds new requests back while earlier ones are overdue.
 //!
 //! A session resends each request until it is answered, also after its caller has given up. During an outage every
 //! retry would add one more, until the resends exhaust the abuse budget that all processes of the home share.
 
+use conclave_consensus::common::bundle::BUNDLE_PATH_BYTES_MAX;
 use conclave_consensus::execution::kv::call::Call;
 use std::sync::LazyLock;
+use std::time::{Duration, Instant};
 
-/// The overdue requests after which all others wait. A key has up to 256 sessions, and the budget to resend about a
-/// thousand requests.
+/// The time after which a request is overdue, even if its caller waits longer.
+const OVERDUE_AFTER: Duration = Duration::from_secs(4);
+
+/// The overdue requests after which all others wait. It lets all 256 sessions of a key retry one request after another
+/// within the key's budget, which is about a thousand requests.
 const OVERDUE_MAX: usize = 4;
 
-/// The size of a request that replicas accept whatever their limits are. A larger one may never be answered, because
-/// the limit has fallen, so nothing may wait for it.
-const ALWAYS_ACCEPTED_BYTES: usize = 2_048;
-
-/// The number of a session's requests that have timed out since its last answer.
+/// The requests that a session has taken since its last answer; at most a window of them.
 #[derive(Default)]
-pub(super) struct Overdue(usize);
+pub(super) struct Unanswered(Vec<Sent>);
 
-impl Overdue {
-    pub(super) fn on_timeout(&mut self, request_bytes: usize) {
-        self.0 += usize::from(request_bytes <= ALWAYS_ACCEPTED_BYTES);
+struct Sent {
+    overdue_at: Instant,
+    bytes: usize,
+}
+
+/// The new requests that wait for the session's next answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Hold {
+    Nothing,
+    /// These wait first, because a watch takes one after another, and would leave no room for a renewal.
+    Barriers,
+    Everything,
+}
+
+impl Unanswered {
+    pub(super) fn add(&mut self, request_bytes: usize, now: Instant, deadline: Instant) {
+        let overdue_at = deadline.min(now + OVERDUE_AFTER);
+        self.0.push(Sent { overdue_at, bytes: request_bytes + BUNDLE_PATH_BYTES_MAX });
     }
 
-    /// Whether a request has to wait for the session's next answer. Barriers wait first, because a watch takes one after
-    /// another, and would leave no room for a renewal.
-    pub(super) fn holds_back(&self, operations: &[u8]) -> bool {
+    pub(super) fn clear(&mut self) {
+        self.0.clear();
+    }
+
+    /// A request above the limit does not count: the limit has fallen since it was sent, so it may never be answered.
+    pub(super) fn hold(&self, now: Instant, request_bytes_max: usize) -> Hold {
+        let counts = |sent: &&Sent| sent.overdue_at <= now && sent.bytes <= request_bytes_max;
+        match self.0.iter().filter(counts).count() {
+            0 => Hold::Nothing,
+            1..OVERDUE_MAX => Hold::Barriers,
+            _ => Hold::Everything,
+        }
+    }
+}
+
+impl Hold {
+    pub(super) fn covers(self, operations: &[u8]) -> bool {
         static BARRIER: LazyLock<Vec<u8>> = LazyLock::new(|| Call::Barrier.encode());
-        self.0 >= OVERDUE_MAX || (self.0 > 0 && operations == *BARRIER)
+        match self {
+            Self::Nothing => false,
+            Self::Barriers => operations == *BARRIER,
+            Self::Everything => true,
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_consensus::execution::kv::call::Put;
 
-    /// Whether a barrier and a put wait after so many requests of this size have timed out.
-    fn held_after(timeouts: usize, request_bytes: usize) -> [bool; 2] {
-        let mut overdue = Overdue::default();
-        (0..timeouts).for_each(|_| overdue.on_timeout(request_bytes));
-        [Call::Barrier, Put::new("k", "v").into()].map(|call| overdue.holds_back(&call.encode()))
+    /// The hold at this second, after requests of 2,000 bytes with these timeouts.
+    fn hold(timeouts_s: &[u64], second: u64, request_bytes_max: usize) -> Hold {
+        let (start, mut unanswered) = (Instant::now(), Unanswered::default());
+        let at = |second| start + Duration::from_secs(second);
+        timeouts_s.iter().for_each(|timeout| unanswered.add(2_000, start, at(*timeout)));
+        unanswered.hold(at(second), request_bytes_max)
     }
 
     #[test]
-    fn barriers_wait_after_one_timeout_and_all_requests_after_four() {
-        let held = [0, 1, 3, 4].map(|timeouts| held_after(timeouts, 2_048));
-        assert_eq!(held, [[false, false], [true, false], [true, false], [true, true]]);
+    fn barriers_wait_for_one_overdue_request_and_all_requests_for_four() {
+        let holds = [0, 1, 3, 4].map(|second| hold(&[1, 2, 3, 3_600], second, 4_096));
+        assert_eq!(holds, [Hold::Nothing, Hold::Barriers, Hold::Barriers, Hold::Everything]);
     }
 
     #[test]
-    fn nothing_waits_for_requests_that_may_exceed_a_lowered_limit() {
-        assert_eq!(held_after(100, 2_049), [false, false]);
+    fn nothing_waits_for_requests_that_exceed_a_lowered_limit_with_their_bundle_path() {
+        assert_eq!(hold(&[1; 8], 60, 2_048), Hold::Nothing);
     }
 }
