@@ -75,7 +75,7 @@ fn barriers_renewals_and_retries_do_not_pile_up_during_an_outage() {
         assert!(put.is_unknown(), "the first write is not held back: {put}");
         for attempt in 0..15 {
             let put = impatient.put(b"k", b"v").await.expect_err("there is no quorum");
-            assert!(attempt < 3 || !put.is_unknown(), "retry {attempt} was sent: {put}");
+            assert!(attempt == 0 || !put.is_unknown(), "retry {attempt} was sent: {put}");
         }
         kept
     });
@@ -83,9 +83,9 @@ fn barriers_renewals_and_retries_do_not_pile_up_during_an_outage() {
     user.call(Call::Barrier);
     let renewed = runtime.block_on(async { tokio::time::timeout(TIMEOUT, kept.renewed()).await });
     renewed.expect("a renewal").expect("the lease outlasts the outage");
-    // Two renewals, three puts and the last barrier, each of which a view change may order again.
+    // Two renewals, two puts and the last barrier, each of which a view change may order again.
     let ordered = requests(&cluster) - before;
-    assert!((3..=12).contains(&ordered), "{ordered} requests were ordered");
+    assert!((3..=10).contains(&ordered), "{ordered} requests were ordered");
 }
 
 #[test]

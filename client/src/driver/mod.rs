@@ -62,7 +62,7 @@ use browsing::Queries;
 pub(crate) use browsing::{Browse, NotAsked};
 pub(crate) use bundling::Signing;
 pub(crate) use epochs::Known;
-use overdue::{Hold, Unanswered};
+use overdue::{Kind, Unanswered};
 pub(crate) use pages::PageRead;
 pub(crate) use reads::Read;
 use reads::{READS_MAX, ReadCaller, ReadReply};
@@ -479,7 +479,7 @@ impl Driver {
             }
         }
         let now = Instant::now();
-        let hold = self.hold(now);
+        let hold = self.unanswered.hold(now, self.known.borrow().limits.request_bytes_max as usize);
         for _ in 0..WAITING_MAX {
             let Some(session) = &mut self.session else { return };
             let next = self.waiting.iter().position(|it| !hold.covers(&it.operations));
@@ -498,9 +498,10 @@ impl Driver {
                 let _ = reply.send(Err(ClientError::Invalid(text)));
                 continue;
             }
+            let kind = Kind::of(&operations);
             match session.gather(operations) {
                 Ok(ticket) => {
-                    self.unanswered.add(bytes + self.request_overhead, now, deadline);
+                    self.unanswered.add(kind, bytes + self.request_overhead, now, deadline);
                     self.callers.insert(ticket, Caller { writes, called, deadline, reply });
                     self.deadlines.insert((deadline, ticket));
                 }
@@ -524,14 +525,6 @@ impl Driver {
                 }
             }
         }
-    }
-
-    fn hold(&self, now: Instant) -> Hold {
-        // A closed session has to be replaced, whatever is overdue in it.
-        if self.session.as_ref().and_then(ClientSession::session).is_none() {
-            return Hold::Nothing;
-        }
-        self.unanswered.hold(now, self.known.borrow().limits.request_bytes_max as usize)
     }
 
     fn open_session(&mut self) {

@@ -102,6 +102,13 @@ fn a_client_sends_nothing_while_its_agent_fails_and_continues_afterwards() {
     user.run("ssh-add client.key").succeeds();
     assert_eq!(put().unwrap(), 2);
 
+    // Four requests that were never signed must not count as overdue, or the next would wait for their answers.
+    user.run("ssh-add -D").succeeds();
+    let impatient = client.clone().with_timeout(std::time::Duration::from_millis(1));
+    for _ in 0..4 {
+        runtime.block_on(impatient.put(b"k", b"v")).unwrap_err();
+    }
+    user.run("ssh-add client.key").succeeds();
     agent.signal(Signal::STOP);
     fails("did not reply");
     agent.signal(Signal::CONT);
