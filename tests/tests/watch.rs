@@ -68,7 +68,7 @@ fn barriers_renewals_and_retries_do_not_pile_up_during_an_outage() {
         let kept = impatient.keep_alive(lease);
         let once = tokio::time::timeout(TIMEOUT, impatient.renew_lease(lease.id)).await;
         once.expect("it keeps its own timeout").expect_err("there is no quorum");
-        for _ in 0..20 {
+        for _ in 0..40 {
             impatient.barrier().await.expect_err("there is no quorum");
         }
         let put = impatient.put(b"k", b"v").await.expect_err("there is no quorum");

@@ -38,7 +38,7 @@ pub(super) enum Hold {
     Nothing,
     /// These wait first, because a watch takes one after another, and would leave no room for other requests.
     Barriers,
-    /// A renewal waits only if an earlier one is overdue, so that other requests cannot cost a lease.
+    /// No renewal is overdue yet. One that waited would need a second round after the outage, which can cost its lease.
     AllButRenewals,
     Everything,
 }
