@@ -3,15 +3,14 @@
 use conclave_application::{Forms, Input};
 use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::common::version::ClusterVersion;
-use conclave_consensus::execution::applications::{Advice, Inquiry, Kind};
+use conclave_consensus::execution::applications::{Advice, Failure, Inquiry, Kind};
 use conclave_consensus::execution::governance::{DeployRun, Operation, Reply};
 use std::time::Instant;
 
+use crate::applications::reason_with;
 use crate::client::Client;
 use crate::error::ClientError;
 use crate::governing::GovernError;
-#[cfg(feature = "cli")]
-use {crate::applications::reason_with, conclave_consensus::execution::applications::Failure};
 
 impl Client {
     /// Reads each deployment of an application, the oldest first. A cluster records none before its version 3.
@@ -46,8 +45,8 @@ impl Client {
     }
 
     /// Says why an application refused this input, with the field if the input is malformed.
-    #[cfg(feature = "cli")]
-    pub(crate) async fn refusal_in_words(
+    #[doc(hidden)]
+    pub async fn refusal_in_words(
         &self,
         failure: &Failure,
         kind: Kind,
@@ -63,7 +62,8 @@ impl Client {
     }
 
     /// The advice of a quorum, or else of f+1 replicas, since their programs may differ.
-    pub(crate) async fn advice(&self, inquiry: &Inquiry) -> Advice {
+    #[doc(hidden)]
+    pub async fn advice(&self, inquiry: &Inquiry) -> Advice {
         for consistency in [Consistency::Linearizable, Consistency::Stale] {
             if let Ok(Some(state)) =
                 self.read_unordered(inquiry.encode(), consistency, Instant::now()).await

@@ -267,14 +267,15 @@ impl ApplicationError {
 }
 
 /// A failure in words. Unlike a receipt, this shows the application's own text in any script.
-pub(crate) fn reason(failure: &Failure) -> String {
+#[doc(hidden)]
+pub fn reason(failure: &Failure) -> String {
     let Failure::Refused(text) = failure else { return failure.to_string() };
     format!("the application refused: {}", printable(text))
 }
 
 /// The same with further words of the application, which the ledger does not have.
-#[cfg(feature = "cli")]
-pub(crate) fn reason_with(failure: &Failure, words: Option<&str>) -> String {
+#[doc(hidden)]
+pub fn reason_with(failure: &Failure, words: Option<&str>) -> String {
     let words = words.filter(|it| !it.is_empty()).map(|it| {
         format!(": {}", printable(&it.chars().take(500).collect::<String>().replace('\n', " ")))
     });

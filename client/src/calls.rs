@@ -123,7 +123,8 @@ impl Client {
     }
 
     /// Whether the replicas have announced version 2. Waits for them for half of the timeout at most.
-    pub(crate) async fn has_switched(&self) -> bool {
+    #[doc(hidden)]
+    pub async fn has_switched(&self) -> bool {
         if self.cluster_version() < ClusterVersion::GOVERNED {
             let mut known = self.known();
             let announced = async { drop(known.wait_for(|known| known.has_version).await) };

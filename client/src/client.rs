@@ -99,18 +99,15 @@ impl Committed {
     }
 
     /// The replicas whose attestations are in the receipt.
-    pub(crate) fn attesters(&self) -> Vec<u16> {
+    #[doc(hidden)]
+    pub fn attesters(&self) -> Vec<u16> {
         let attestations = self.proof.iter().flat_map(|proof| &proof.0.block.attestations);
         attestations.map(|(replica, _)| replica.0).collect()
     }
 
     /// A result without a proof, for tests of code that processes results.
-    #[cfg(all(test, feature = "cli"))]
-    pub(crate) fn unproven(
-        succeeded: bool,
-        results: Vec<OperationResult>,
-        height: Sequence,
-    ) -> Self {
+    #[doc(hidden)]
+    pub fn unproven(succeeded: bool, results: Vec<OperationResult>, height: Sequence) -> Self {
         Self { succeeded, results, height, timestamp: Timestamp(0), proof: None }
     }
 
@@ -248,7 +245,8 @@ impl Client {
 
     /// The same client, for a process that may wait long for a lock. Such processes take turns to open their sessions
     /// among themselves, so that a crowd of them does not hold up the commands of the lock's holder.
-    pub(crate) fn for_waiter(self) -> Self {
+    #[doc(hidden)]
+    pub fn for_waiter(self) -> Self {
         let _ = self.commands.try_send(Command::TakeWaitersTurns);
         self
     }
@@ -307,7 +305,8 @@ impl Client {
     }
 
     /// The most bytes of an encoded transaction.
-    pub(crate) fn transaction_bytes_max(&self) -> usize {
+    #[doc(hidden)]
+    pub fn transaction_bytes_max(&self) -> usize {
         let limit = self.about.known.borrow().limits.request_bytes_max as usize;
         limit.saturating_sub(self.request_overhead())
     }
@@ -316,13 +315,13 @@ impl Client {
         self.about.request_overhead
     }
 
-    #[cfg(feature = "cli")]
-    pub(crate) fn signing(&self) -> crate::driver::Signing {
+    #[doc(hidden)]
+    pub fn signing(&self) -> crate::driver::Signing {
         self.about.known.borrow().signing
     }
 
-    #[cfg(feature = "cli")]
-    pub(crate) fn key(&self) -> ClientId {
+    #[doc(hidden)]
+    pub fn key(&self) -> ClientId {
         self.about.key
     }
 
@@ -330,11 +329,13 @@ impl Client {
         &self.about.renewals
     }
 
-    pub(crate) fn has_receipts(&self) -> bool {
+    #[doc(hidden)]
+    pub fn has_receipts(&self) -> bool {
         self.about.receipts
     }
 
-    pub(crate) fn observes(&self) -> bool {
+    #[doc(hidden)]
+    pub fn observes(&self) -> bool {
         self.about.observes
     }
 
@@ -379,8 +380,8 @@ impl Client {
     }
 
     /// Waits until the ledger goes back under this client. Never returns if the client is closed first.
-    #[cfg(feature = "cli")]
-    pub(crate) async fn halted(&self) -> LedgerWentBack {
+    #[doc(hidden)]
+    pub async fn halted(&self) -> LedgerWentBack {
         let mut known = self.known();
         let why =
             known.wait_for(|it| it.halted.is_some()).await.ok().and_then(|it| it.halted.clone());
@@ -391,14 +392,28 @@ impl Client {
     }
 
     /// Waits until [`Self::ledger_went_back`] has a warning, for a command that may never reach its end.
-    #[cfg(feature = "cli")]
-    pub(crate) async fn until_went_back(&self) -> &LedgerWentBack {
+    #[doc(hidden)]
+    pub async fn until_went_back(&self) -> &LedgerWentBack {
         loop {
             match self.ledger_went_back() {
                 Some(warning) => return warning,
                 None => tokio::time::sleep(Duration::from_secs(1)).await,
             }
         }
+    }
+
+    /// Makes this client refuse all calls, because another client of the process has noticed that the ledger went back.
+    #[doc(hidden)]
+    pub async fn halt(&self, why: LedgerWentBack) {
+        // A client that is closed refuses all calls anyway.
+        let _ = self.tell(Command::Halt(why)).await;
+    }
+
+    /// Has the ledger's height proven to a client that reads no keys, so that it notices if the ledger goes back.
+    #[doc(hidden)]
+    pub async fn read_height(&self) {
+        // A client that is closed has nothing to notice.
+        let _ = self.tell(Command::ReadHeight).await;
     }
 
     /// The prefix of all keys that this client may write; empty if it may write any key. For a client that is not
@@ -657,7 +672,8 @@ impl Client {
     }
 
     /// How long a call waits for its reply.
-    pub(crate) fn timeout(&self) -> Duration {
+    #[doc(hidden)]
+    pub fn timeout(&self) -> Duration {
         self.timeout
     }
 
@@ -683,13 +699,14 @@ impl Client {
 }
 
 /// The most bytes of an encoded transaction of this client. The limit in the genesis applies to the whole request.
-#[cfg(feature = "cli")]
-pub(crate) fn transaction_bytes_max(home: &ClientHome) -> usize {
+#[doc(hidden)]
+pub fn transaction_bytes_max(home: &ClientHome) -> usize {
     let limit = home.genesis.limits.request_bytes_max as usize;
     limit.saturating_sub(request_overhead(&home.key))
 }
 
-pub(crate) fn writes(operations: &[Operation]) -> bool {
+#[doc(hidden)]
+pub fn writes(operations: &[Operation]) -> bool {
     operations.iter().any(|operation| match operation {
         Operation::Put { .. } | Operation::Delete { .. } => true,
         Operation::Get { .. } | Operation::Range { .. } => false,

@@ -65,7 +65,7 @@ const BACKOFF_REJECTED: Duration = Duration::from_secs(5);
 const CHANGE_TIME: Duration = Duration::from_secs(5);
 
 /// The reason for a rejection of this client's key. A replica does not tell a revoked key from an unknown one.
-pub(crate) const UNKNOWN_KEY: &str =
+pub const UNKNOWN_KEY: &str =
     "does not know this client's key: it was revoked, or has not been added to the cluster";
 
 /// The beginning of the reason for a rejection of the replica's key, after its address.

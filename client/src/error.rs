@@ -8,7 +8,8 @@ use std::io;
 use std::path::PathBuf;
 
 /// The end of the reason of a [`ClientError::Rejected`] for a write that had been sent.
-pub(crate) const IN_FLIGHT: &str = "; the request was in flight, and may have taken effect";
+#[doc(hidden)]
+pub const IN_FLIGHT: &str = "; the request was in flight, and may have taken effect";
 
 /// The reason why a call has no result.
 #[derive(Debug, thiserror::Error)]
@@ -90,7 +91,8 @@ impl From<SigningError> for ClientError {
 
 impl ClientError {
     /// The answer cannot be decoded, or does not fit the question.
-    pub(crate) fn unreadable(reason: impl std::fmt::Display) -> Self {
+    #[doc(hidden)]
+    pub fn unreadable(reason: impl std::fmt::Display) -> Self {
         Self::Answer(format!(
             "the cluster's reply cannot be read: {reason}; run the same release on both sides"
         ))

@@ -135,7 +135,8 @@ impl Client {
     }
 
     /// The entry of a client; `None` if the cluster has no such client, or has not switched.
-    pub(crate) async fn entry_of(&self, key: ClientId) -> Result<Option<ClientEntry>, ClientError> {
+    #[doc(hidden)]
+    pub async fn entry_of(&self, key: ClientId) -> Result<Option<ClientEntry>, ClientError> {
         match self.inquire(&Operation::ListClients { after: key_before(key) }).await {
             Ok(Governed { reply: Reply::Clients { clients, .. }, .. }) => {
                 Ok(clients.into_iter().map(|row| row.entry).find(|entry| entry.key == key))

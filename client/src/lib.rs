@@ -46,6 +46,8 @@ mod connection;
 mod crowded_out;
 mod driver;
 pub mod error;
+#[doc(hidden)]
+pub mod for_cli;
 mod gathering;
 mod governing;
 pub mod home;

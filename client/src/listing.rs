@@ -66,8 +66,8 @@ impl Pages<'_> {
     }
 
     /// As [`Self::next`], but if compaction has overtaken the pages, the rest of them show the current revision.
-    #[cfg(feature = "cli")]
-    pub(crate) async fn next_despite_compaction(&mut self) -> Result<Option<Paged>, CallFailure> {
+    #[doc(hidden)]
+    pub async fn next_despite_compaction(&mut self) -> Result<Option<Paged>, CallFailure> {
         for _ in 1..STARTS_MAX {
             let result = self.next().await;
             if !matches!(result, Err(CallFailure::Refused(CallError::Compacted { .. }))) {
@@ -118,7 +118,8 @@ impl Client {
     }
 
     /// As [`Self::query`], but fails with [`CallError::TooMuchWork`] as soon as `may_hold` refuses the entries so far.
-    pub(crate) async fn query_within(
+    #[doc(hidden)]
+    pub async fn query_within(
         &self,
         call: &Call,
         may_hold: MayHold<'_>,

@@ -12,7 +12,8 @@ use crate::governing::GovernError;
 impl Client {
     /// The present names of those of these clients that have one. Call it after another request, from which this client
     /// has learned the cluster's version: there are no names before version 3.
-    pub(crate) async fn names(
+    #[doc(hidden)]
+    pub async fn names(
         &self,
         clients: BTreeSet<ClientId>,
     ) -> Result<BTreeMap<ClientId, String>, GovernError> {

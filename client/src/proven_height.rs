@@ -5,6 +5,7 @@
 //! notice. The height is kept in a file beside the session file. That file is only a hint: if it is missing or cannot
 //! be written, a shorter ledger goes unnoticed.
 
+use conclave_config::home::client_config::ClientHome;
 use conclave_consensus::clients::client::continuity::Loss;
 use conclave_consensus::common::types::Sequence;
 use conclave_crypto::digest::Digest;
@@ -49,7 +50,8 @@ pub struct LedgerWentBack {
 
 impl LedgerWentBack {
     /// The error of each call of a client under which the ledger went back. No retry can succeed.
-    pub(crate) fn error(&self) -> ClientError {
+    #[doc(hidden)]
+    pub fn error(&self) -> ClientError {
         ClientError::Invalid(format!(
             "the ledger went back while this client ran, and at block {} lacks writes that the client has seen; ask the \
              operators whether they restored backups, then restart this program and all that rely on it",
@@ -77,6 +79,12 @@ impl fmt::Display for LedgerWentBack {
             self.file.display()
         )
     }
+}
+
+/// The highest block that was proven to any process of this home, or 0.
+#[must_use]
+pub fn proven_height(home: &ClientHome) -> Sequence {
+    Sequence(ProvenHeight::load(&home.config.session, home.cluster).saved)
 }
 
 /// The greatest proven height of a home, read from the file at the start and written to it now and then.
@@ -157,12 +165,6 @@ impl ProvenHeight {
                 file: self.path.clone(),
             });
         }
-    }
-
-    /// The highest block that was proven to this home, or 0.
-    #[cfg(feature = "cli")]
-    pub(crate) fn recorded(&self) -> Sequence {
-        Sequence(self.saved)
     }
 
     /// As [`Self::save`], but at most once a second: under load the height grows all the time.

@@ -263,7 +263,8 @@ fn get(words: Vec<Vec<u8>>, options: Vec<Vec<u8>>) -> Result<Operation, String> 
 }
 
 /// The bound that a typed END stands for. As in etcd, a single zero byte means that the range has no end.
-pub(crate) fn range_end(end: Vec<u8>) -> Option<Vec<u8>> {
+#[doc(hidden)]
+pub fn range_end(end: Vec<u8>) -> Option<Vec<u8>> {
     (end != [0]).then_some(end)
 }
 

@@ -24,3 +24,12 @@ pub struct DetailedStatus {
     /// release, or does not know this client. The error in `replica.status` says which.
     pub mismatched: bool,
 }
+
+impl DetailedStatus {
+    /// The row of a replica that fits this client, for tests of code that processes such rows.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_details(replica: ReplicaStatus) -> Self {
+        Self { replica, details: None, mismatched: false }
+    }
+}

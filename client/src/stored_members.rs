@@ -8,13 +8,11 @@ use conclave_config::home::client_config::ClientConfig;
 use conclave_config::home::members_file::MembersFile;
 use conclave_consensus::common::epoch_chain::{ChainError, EpochChain};
 use conclave_consensus::common::membership::Genesis;
+use conclave_consensus::common::roster::{Learner, Stage};
 use std::path::{Path, PathBuf};
 
-#[cfg(feature = "cli")]
-use conclave_consensus::common::roster::{Learner, Stage};
-
 /// The members file, as it was read or last written.
-pub(crate) struct StoredMembers {
+pub struct StoredMembers {
     /// The directory of the session file, which is the one that the client may write.
     directory: PathBuf,
     genesis: Genesis,
@@ -24,7 +22,7 @@ pub(crate) struct StoredMembers {
 impl StoredMembers {
     /// Reads and verifies the file beside the key and the one beside the session file, and takes the newer one. Usually
     /// both are the same file.
-    pub(crate) fn load(config: &ClientConfig, genesis: &Genesis) -> Result<Self, ConfigError> {
+    pub fn load(config: &ClientConfig, genesis: &Genesis) -> Result<Self, ConfigError> {
         let directory_of = |file: &Path| file.parent().map(Path::to_owned).unwrap_or_default();
         let (directory, of_key) = (directory_of(&config.session), directory_of(&config.key));
         let mut file = MembersFile::of_home(&directory, genesis)?;
@@ -43,7 +41,7 @@ impl StoredMembers {
     }
 
     /// Writes these members, unless another process has written later ones.
-    pub(crate) fn store(&mut self, chain: &EpochChain) {
+    pub fn store(&mut self, chain: &EpochChain) {
         let mut learners = std::mem::take(&mut self.file.learners);
         learners.retain(|learner| chain.members().key(learner.member.id).is_none());
         self.file = MembersFile::of_chain(chain, learners);
@@ -53,14 +51,12 @@ impl StoredMembers {
     }
 
     /// The learners and observers that the file names.
-    #[cfg(feature = "cli")]
-    pub(crate) fn learners(&self) -> &[Learner] {
+    pub fn learners(&self) -> &[Learner] {
         &self.file.learners
     }
 
     /// Replaces the observers for the next [`Self::store`].
-    #[cfg(feature = "cli")]
-    pub(crate) fn set_observers(&mut self, observers: impl Iterator<Item = Learner>) {
+    pub fn set_observers(&mut self, observers: impl Iterator<Item = Learner>) {
         self.file.learners.retain(|learner| learner.stage != Stage::Observing);
         self.file.learners.extend(observers);
         self.file.learners.sort_by_key(|learner| learner.member.id);

@@ -130,7 +130,8 @@ fn escape<'a>(text: &'a str, bytes: &mut Vec<u8>) -> Result<&'a str, String> {
 }
 
 /// `--word` or `--word=…`, but neither `-5` nor `-----BEGIN CERTIFICATE-----`.
-pub(crate) fn looks_like_option(typed: &[u8]) -> bool {
+#[doc(hidden)]
+pub fn looks_like_option(typed: &[u8]) -> bool {
     let Some(name) = typed.strip_prefix(b"--") else { return false };
     let name = name.split(|byte| *byte == b'=').next().unwrap_or_default();
     name.first().is_some_and(u8::is_ascii_lowercase)

@@ -18,7 +18,7 @@ impl Client {
 }
 
 /// The height of the switch to version 3 that at least `needed` of these replicas report.
-pub(crate) fn version_3_height(rows: &[DetailedStatus], needed: usize) -> Option<Sequence> {
+pub fn version_3_height(rows: &[DetailedStatus], needed: usize) -> Option<Sequence> {
     let reported = || rows.iter().filter_map(|row| row.details.as_ref()?.version_3_height);
     reported().find(|height| reported().filter(|other| other == height).count() >= needed)
 }

@@ -92,8 +92,8 @@ impl Client {
 
     /// As [`Self::watch`], for a client that must add no block. Where replicas may lie, a barrier is ordered if a quorum
     /// is slow, so this watch takes stale ones, and may begin in the past.
-    #[cfg(feature = "cli")]
-    pub(crate) async fn watch_without_blocks(
+    #[doc(hidden)]
+    pub async fn watch_without_blocks(
         &self,
         options: WatchOptions,
     ) -> Result<Watcher, CallFailure> {

@@ -148,7 +148,8 @@ impl Browser {
     }
 
     /// As [`Self::history`], but each of the two lists ends early once its values have more than `bytes_max` bytes.
-    pub(crate) async fn history_within(
+    #[doc(hidden)]
+    pub async fn history_within(
         &mut self,
         key: &[u8],
         options: HistoryOptions,

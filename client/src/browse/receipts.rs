@@ -15,7 +15,7 @@ use crate::client::Client;
 use crate::error::ClientError;
 
 /// Why a receipt has an earlier version by default.
-pub(crate) const BEFORE_VERSION_3: &str = "the cluster has not switched to version 3";
+pub const BEFORE_VERSION_3: &str = "the cluster has not switched to version 3";
 
 /// The newest version that a receipt may have. Releases before 0.5 refuse version 3.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -42,7 +42,8 @@ pub struct FetchedReceipt {
 
 impl ReceiptVersion {
     /// Whether a receipt that has attestations gets a checkpoint too.
-    pub(crate) fn certifies(self, client: &Client) -> bool {
+    #[doc(hidden)]
+    pub fn certifies(self, client: &Client) -> bool {
         match self {
             Self::OfCluster => client.cluster_version() >= ClusterVersion::THIRD,
             Self::Second => false,
@@ -106,8 +107,8 @@ impl Browser {
     }
 
     /// A state of the present members with the row of this client itself. It can be fetched while a request is in flight.
-    #[cfg(feature = "cli")]
-    pub(crate) async fn own_row(client: &Client) -> Result<ProvenState, BrowseError> {
+    #[doc(hidden)]
+    pub async fn own_row(client: &Client) -> Result<ProvenState, BrowseError> {
         let mut browser = Self::new(client).await?;
         let names = [RowName::Client(client.key())];
         let has_row = |state: &ProvenState| state.existing_row(&names[0]).is_some();

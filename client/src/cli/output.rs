@@ -4,9 +4,9 @@ use conclave_config::program::terminal::for_terminal;
 use conclave_config::{ConfigError, ExitCode};
 use std::io::{self, IsTerminal as _, Write as _};
 
+use crate::GovernError;
 use crate::calls::CallFailure;
 use crate::error::ClientError;
-use crate::governing::GovernError;
 use crate::lock::LockError;
 pub use crate::text::{printable, printable_start};
 

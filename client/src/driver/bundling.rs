@@ -7,9 +7,9 @@ use super::Driver;
 
 /// The transactions that a client has signed so far, and the signatures that it made for them.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Signing {
-    pub(crate) requests: u64,
-    pub(crate) signatures: u64,
+pub struct Signing {
+    pub requests: u64,
+    pub signatures: u64,
 }
 
 impl Driver {

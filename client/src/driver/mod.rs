@@ -60,7 +60,7 @@ use crate::status::DetailedStatus;
 use crate::stored_members::StoredMembers;
 use browsing::Queries;
 pub(crate) use browsing::{Browse, NotAsked};
-pub(crate) use bundling::Signing;
+pub use bundling::Signing;
 pub(crate) use epochs::Known;
 use overdue::{Kind, Unanswered};
 pub(crate) use pages::PageRead;
@@ -113,11 +113,9 @@ pub(crate) enum Command {
     HandOnSession,
     /// See [`crate::Client::for_waiter`].
     TakeWaitersTurns,
-    /// Another client of this process has noticed that the ledger went back.
-    #[cfg(feature = "cli")]
+    /// See [`crate::Client::halt`].
     Halt(LedgerWentBack),
-    /// Has the ledger's height proven to a client that reads no keys, so that it notices if the ledger goes back.
-    #[cfg(feature = "cli")]
+    /// See [`crate::Client::read_height`].
     ReadHeight,
     Status {
         deadline: Instant,
@@ -450,9 +448,7 @@ impl Driver {
             Command::Browse(browse) => self.browse(browse),
             Command::HandOnSession => self.hands_on = true,
             Command::TakeWaitersTurns => self.is_waiter = true,
-            #[cfg(feature = "cli")]
             Command::Halt(why) => self.halt(why),
-            #[cfg(feature = "cli")]
             Command::ReadHeight => self.read_height(),
             Command::Status { deadline, reply } => {
                 let token = self.next_token;

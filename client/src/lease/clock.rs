@@ -21,12 +21,12 @@ static SUSPENSIONS: LazyLock<Mutex<Suspensions>> =
     LazyLock::new(|| Mutex::new(Suspensions::new(since_boot(), Instant::now())));
 
 /// The time since the machine's boot, with all suspensions. It is the same in all processes.
-pub(crate) fn since_boot() -> Duration {
+pub fn since_boot() -> Duration {
     Duration::try_from(clock_gettime(ClockId::Boottime)).unwrap_or_default()
 }
 
 /// Sleeps until no time is `remaining`, even if the machine is suspended meanwhile.
-pub(crate) async fn sleep_while(remaining: impl Fn() -> Duration) {
+pub async fn sleep_while(remaining: impl Fn() -> Duration) {
     while !remaining().is_zero() {
         tokio::time::sleep(remaining().min(SLEEP_MAX)).await;
     }

@@ -85,8 +85,8 @@ impl KeepAlive {
     }
 
     /// Waits for a later renewal than this one; for ever if the lease is lost. Cancel safe.
-    #[cfg(feature = "cli")]
-    pub(crate) async fn renewal_after(&self, known: Lease) -> Lease {
+    #[doc(hidden)]
+    pub async fn renewal_after(&self, known: Lease) -> Lease {
         if self.held.clone().wait_for(|held| held.lease != known).await.is_err() {
             std::future::pending::<()>().await;
         }

@@ -29,7 +29,7 @@ const CLEANUP_TIME: Duration = Duration::from_secs(2);
 
 /// A lease that is kept alive, and its claim on a lock. Dropping it revokes the lease in the background.
 #[derive(Debug)]
-pub(crate) struct Contender {
+pub struct Contender {
     client: Client,
     claim: Claim,
     pub(super) keep_alive: KeepAlive,
@@ -40,7 +40,7 @@ pub(crate) struct Contender {
 
 /// The proof that a contender has become the holder.
 #[derive(Debug)]
-pub(crate) struct Acquired {
+pub struct Acquired {
     pub(super) token: Revision,
     pub(super) receipt: Option<Vec<u8>>,
     /// The revision at which its key was seen to be the oldest.
@@ -49,11 +49,7 @@ pub(crate) struct Acquired {
 
 impl Contender {
     /// Grants the lease. The contender is not in line yet.
-    pub(crate) async fn new(
-        client: &Client,
-        name: &[u8],
-        ttl: Duration,
-    ) -> Result<Self, LockError> {
+    pub async fn new(client: &Client, name: &[u8], ttl: Duration) -> Result<Self, LockError> {
         let client = client.clone().with_consistency(Consistency::Linearizable);
         let mut lease = client.grant_lease(ttl, None).await?;
         // The time counts from before the wait for a session, which is long if many processes start at once.
@@ -65,7 +61,7 @@ impl Contender {
     }
 
     /// Gets in line with this value, and waits until it is first.
-    pub(crate) async fn acquire(&self, value: &[u8]) -> Result<Acquired, LockError> {
+    pub async fn acquire(&self, value: &[u8]) -> Result<Acquired, LockError> {
         self.while_leased(async {
             let mut called = self.enqueue(value).await?;
             let creation = receipt(&called);
@@ -89,7 +85,7 @@ impl Contender {
     }
 
     /// Gets in line with this value; `None` unless it is first.
-    pub(crate) async fn try_acquire(&self, value: &[u8]) -> Result<Option<Acquired>, LockError> {
+    pub async fn try_acquire(&self, value: &[u8]) -> Result<Option<Acquired>, LockError> {
         self.while_leased(async {
             let called = self.enqueue(value).await?;
             match standing(&called)? {
@@ -104,7 +100,7 @@ impl Contender {
     }
 
     /// Revokes the lease and removes the key.
-    pub(crate) async fn leave(mut self) -> Result<(), CallFailure> {
+    pub async fn leave(mut self) -> Result<(), CallFailure> {
         self.has_left = true;
         let withdrawn = withdraw(&self.client, &self.claim);
         if self.is_lost() {

@@ -15,7 +15,8 @@ use std::time::Duration;
 use crate::calls::CallFailure;
 use crate::client::Client;
 use crate::lease::LeaseLost;
-pub(crate) use contender::{Acquired, Contender};
+#[doc(hidden)]
+pub use contender::{Acquired, Contender};
 pub use election::{Leaders, Leadership};
 
 /// A lock that this process holds, until it [unlocks](Self::unlock) it or [loses](Self::lost) it. Dropping it unlocks
@@ -80,12 +81,13 @@ impl Lock {
         Ok(Self::new(contender, acquired))
     }
 
-    pub(crate) fn new(contender: Contender, acquired: Acquired) -> Self {
+    #[doc(hidden)]
+    pub fn new(contender: Contender, acquired: Acquired) -> Self {
         Self { contender, acquired }
     }
 
-    #[cfg(feature = "cli")]
-    pub(crate) fn keep_alive(&self) -> &crate::lease::KeepAlive {
+    #[doc(hidden)]
+    pub fn keep_alive(&self) -> &crate::lease::KeepAlive {
         &self.contender.keep_alive
     }
 

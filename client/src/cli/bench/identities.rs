@@ -16,9 +16,9 @@ use futures_util::future::join_all;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
+use crate::GovernError;
 use crate::cli::output::{Failure, warn};
 use crate::client::Client;
-use crate::governing::GovernError;
 
 /// The most identities: half of the connections that a replica accepts.
 pub(super) const IDENTITIES_MAX: i64 = 256;
@@ -73,18 +73,17 @@ impl Identities {
             role: Role::Writer,
             prefix: prefix.clone(),
         });
-        self.govern(additions, &Denial::KeyTaken).await.map_err(|error| match error {
-            GovernError::Denied(Denial::Quota(quota)) => Failure::new(
-                ExitCode::Refused,
-                format!(
-                    "--identities {count}: {organization} may have only {quota} clients in all"
-                ),
-            ),
-            other
-            @ (GovernError::Denied(_) | GovernError::NotSwitched | GovernError::Client(_)) => {
-                other.into()
+        match self.govern(additions, &Denial::KeyTaken).await {
+            Err(GovernError::Denied(Denial::Quota(quota))) => {
+                return Err(Failure::new(
+                    ExitCode::Refused,
+                    format!(
+                        "--identities {count}: {organization} may have only {quota} clients in all"
+                    ),
+                ));
             }
-        })?;
+            added => added?,
+        }
         let reachable = reached_by(&self.admin).await?;
         for index in 0..count {
             let client = self.connect(index, reachable).await?;

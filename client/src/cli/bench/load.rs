@@ -16,8 +16,8 @@ use super::workload::Workload;
 use crate::applications::ApplicationError;
 use crate::cli::output::Failure;
 use crate::client::Client;
-use crate::driver::Signing;
 use crate::error::ClientError;
+use crate::for_cli::Signing;
 use conclave_config::ExitCode;
 
 /// Scheduled starts that may wait for a worker.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::load::Load;
 use crate::client::Client;
-use crate::driver::Signing;
+use crate::for_cli::Signing;
 
 /// The longest wait for the replicas' status. They answer within milliseconds, and under load
 /// within the time of a batch.

@@ -8,7 +8,7 @@ use conclave_consensus::execution::governance::Seating;
 use super::{Common, closing};
 use crate::cli::output::Failure;
 use crate::client::Client;
-use crate::stored_members::StoredMembers;
+use crate::for_cli::StoredMembers;
 
 /// Connects to an observer. Its key and address come from the home's members file. If that lacks them, the voters are
 /// asked and the file is updated, so that later reads need no voter.

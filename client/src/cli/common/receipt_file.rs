@@ -12,10 +12,10 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use super::{closing, print_aside, require_proofs, run_blocking};
-use crate::browse::receipts::BEFORE_VERSION_3;
 use crate::browse::{Browser, ReceiptVersion};
 use crate::cli::output::{Failure, warn};
 use crate::client::{Client, Committed};
+use crate::for_cli::BEFORE_VERSION_3;
 
 /// The longest wait for the client's row once its request is answered. The row is there first, unless the client or the
 /// voters are newer than the last checkpoint.

@@ -11,7 +11,6 @@ use std::task::{Context, Poll};
 use crate::calls::{CallFailure, Called};
 use crate::cli::output::warn;
 use crate::client::Client;
-use crate::driver::Command;
 use crate::error::ClientError;
 use crate::lease::{self, Lease};
 use crate::watch::{WatchControl, WatchStream};
@@ -44,8 +43,7 @@ impl Backend {
                 why = self.calls.halted() => (why, &self.control),
                 why = self.control.halted() => (why, &self.calls),
             };
-            // A client that is closed refuses all calls anyway.
-            let _ = other.tell(Command::Halt(why.clone())).await;
+            other.halt(why.clone()).await;
             warn(&format!("the gateway refuses all requests: {}", why.error()));
         };
         tokio::join!(warning, halt);

@@ -35,7 +35,7 @@ async fn anchor(client: &Client) -> Result<(Sequence, usize), Failure> {
     let (mut browser, mut added) = (Browser::open(client).await?, 0);
     // Each round but the last lowers the lowest anchor.
     loop {
-        let Unanchored { mut lowest, headers, missing } = browser.unanchored(least).await?;
+        let Unanchored { mut lowest, headers, missing, .. } = browser.unanchored(least).await?;
         if let Some(first) = headers.first() {
             (lowest, added) = (first.height, added + headers.len() - 1);
             least = ask::send(client, &Operation::Anchor(headers)).await?.height;

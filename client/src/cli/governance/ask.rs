@@ -9,8 +9,8 @@ use conclave_consensus::execution::governance::{
 use crate::cli::output::Failure;
 use crate::client::Client;
 use crate::error::ClientError;
-use crate::governing::{GovernError, Governed};
 use crate::text::shown;
+use crate::{GovernError, Governed};
 
 /// The fewest digits that name a proposal or a key.
 const PREFIX_DIGITS_MIN: usize = 4;

@@ -163,7 +163,11 @@ mod tests {
     fn rows(reports: &[&str]) -> (Vec<DetailedStatus>, Quorums) {
         let of = |(id, report): (_, &&str)| match *report {
             DOWN => row(id, None),
-            report => DetailedStatus { details: details(report), ..row(id, Some(9)) },
+            report => {
+                let mut row = row(id, Some(9));
+                row.details = details(report);
+                row
+            }
         };
         ((0..).zip(reports).map(of).collect(), Faults::Byzantine.of(reports.len()))
     }

@@ -10,10 +10,10 @@ use std::path::{Path, PathBuf};
 
 use super::ask;
 use super::state_file::{StateDigests, StateFile};
+use crate::GovernError;
 use crate::cli::common::{Common, closing, run_blocking};
 use crate::cli::output::{Failure, Format, print, print_json, warn};
 use crate::client::Client;
-use crate::governing::GovernError;
 use crate::text::shown;
 
 /// The most keys that the warning about left-out rows names.

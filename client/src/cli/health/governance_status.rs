@@ -16,7 +16,7 @@ use super::findings::{Finding, Severity, entries, names};
 use crate::cli::common::Common;
 use crate::cli::output::{Failure, printable};
 use crate::client::{Client, DetailedStatus};
-use crate::version::version_3_height;
+use crate::for_cli::version_3_height;
 
 /// The hexadecimal digits that are shown of a proposal's id.
 const ID_DIGITS: usize = 12;

@@ -3,8 +3,8 @@
 use super::findings::{Finding, Severity, names};
 use crate::cli::common::Common;
 use crate::client::DetailedStatus;
-use crate::connection::UNKNOWN_KEY;
-use crate::proven_height::ProvenHeight;
+use crate::for_cli::UNKNOWN_KEY;
+use crate::for_cli::proven_height;
 
 /// The finding for a key that most of the running replicas do not know.
 pub(super) fn explain(rows: &[DetailedStatus], common: &Common) -> Option<Finding> {
@@ -17,8 +17,7 @@ pub(super) fn explain(rows: &[DetailedStatus], common: &Common) -> Option<Findin
         return None;
     }
     let home = common.home_of_client_or_node().ok()?;
-    let was_accepted = home.entry.is_some()
-        || ProvenHeight::load(&home.config.session, home.cluster).recorded().0 > 0;
+    let was_accepted = home.entry.is_some() || proven_height(&home).0 > 0;
     let silent = names(rows.iter().filter(|row| row.replica.status.is_err() && !refuses(row)));
     let (cause, advice) = if common.node_home().is_some() {
         (

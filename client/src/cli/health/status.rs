@@ -274,11 +274,7 @@ pub(crate) mod tests {
             })
         });
         let status = status.ok_or_else(|| "no answer".into());
-        DetailedStatus {
-            replica: ReplicaStatus { member, status },
-            details: None,
-            mismatched: false,
-        }
+        DetailedStatus::without_details(ReplicaStatus { member, status })
     }
 
     #[test]

@@ -3,12 +3,12 @@
 use super::findings::{Finding, Severity};
 use crate::cli::common::Common;
 use crate::client::DetailedStatus;
-use crate::proven_height::ProvenHeight;
+use crate::for_cli::proven_height;
 
 /// The finding for a ledger that went back. The cluster has to be able to answer a read.
 pub(super) async fn check(rows: &[DetailedStatus], common: &Common) -> Option<Finding> {
     let home = common.home_of_client_or_node().ok()?;
-    let proven = ProvenHeight::load(&home.config.session, home.cluster).recorded();
+    let proven = proven_height(&home);
     if rows.iter().any(|row| row.replica.status.as_ref().is_ok_and(|it| it.height >= proven)) {
         return None;
     }

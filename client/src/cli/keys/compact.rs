@@ -6,7 +6,7 @@ use conclave_consensus::common::outcome::Refusal;
 use conclave_consensus::execution::kv::call::{CallError, Revision};
 use serde_json::json;
 
-use crate::call_failure::CallFailure;
+use crate::calls::CallFailure;
 use crate::cli::common::Common;
 use crate::cli::common::receipt_file::ReceiptTo;
 use crate::cli::output::{Failure, Format, Table, print, print_json};

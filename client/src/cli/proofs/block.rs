@@ -52,7 +52,7 @@ pub(crate) fn contents(request: &BlockRequest) -> Contents {
 }
 
 pub(crate) fn as_json(block: &Block, browser: &Browser) -> Value {
-    let signer = |Signer { member, signature }: &Signer| {
+    let signer = |Signer { member, signature, .. }: &Signer| {
         let (replica, organization) = (member.id.0, &member.organization);
         json!({"replica": replica, "organization": organization, "signature": signature.to_string()})
     };

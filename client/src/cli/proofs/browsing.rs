@@ -69,7 +69,7 @@ pub(crate) fn insert_author(object: &mut Map<String, Value>, author: &Author) {
 
 /// The replicas that were caught, as JSON.
 pub(crate) fn suspects_json(browser: &Browser) -> Value {
-    let suspect = |Suspect { member, fault }: &Suspect| {
+    let suspect = |Suspect { member, fault, .. }: &Suspect| {
         let (replica, organization) = (member.id.0, &member.organization);
         json!({"replica": replica, "organization": organization, "fault": fault})
     };

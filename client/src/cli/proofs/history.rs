@@ -45,11 +45,9 @@ impl HistoryCommand {
         let key = self.typed.key(&self.key)?;
         let client = common.connect()?;
         let limit = if self.limit == 0 { u32::MAX } else { self.limit };
-        let options = HistoryOptions {
-            versions_max: limit.into(),
-            earlier_max: if self.deleted { limit as usize } else { 1 },
-            ..HistoryOptions::default()
-        };
+        let mut options = HistoryOptions::default();
+        options.versions_max = limit.into();
+        options.earlier_max = if self.deleted { limit as usize } else { 1 };
         let fetch = async {
             let mut browser = Browser::open(&client).await?;
             let history = browser.history(&key, options).await?;

@@ -103,11 +103,9 @@ impl GetReceipt {
     }
 
     async fn in_history(&self, browser: &mut Browser, key: &[u8]) -> Result<Change, BrowseError> {
-        let options = HistoryOptions {
-            versions_max: if self.version.is_some() { u64::MAX } else { 1 },
-            oldest_version: self.version.unwrap_or(1),
-            ..HistoryOptions::default()
-        };
+        let mut options = HistoryOptions::default();
+        options.versions_max = if self.version.is_some() { u64::MAX } else { 1 };
+        options.oldest_version = self.version.unwrap_or(1);
         let mut history = browser.history(key, options).await?;
         if history.version == 0 {
             return Err(no_key(key, last_delete(&history).map(|it| it.position.height)));

@@ -12,7 +12,6 @@ use super::liars::Liars;
 use super::picture::picture;
 use crate::cli::health::findings::Cluster;
 use crate::client::Client;
-use crate::driver::Command;
 
 /// The pause between two pictures.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -45,7 +44,7 @@ impl Feed {
                     picture(&client.genesis().name, &cluster, &self.liars.hear(&rows), height);
                 if std::mem::replace(&mut height, cluster.height()) != height {
                     // A status proves nothing. If the client is closed, the next one fails too.
-                    let _ = client.tell(Command::ReadHeight).await;
+                    client.read_height().await;
                 }
                 self.pictures.send_replace(picture.to_string().into());
             }

@@ -81,7 +81,7 @@ struct Version {
 async fn keys(State(site): State<Site>, Json(folder): Json<Folder>) -> Reply {
     let (prefix, from) = (from_id(&folder.prefix), from_id(&folder.from));
     let listed = Browser::open(&site.client).await?.children(&prefix, &from, PAGE).await?;
-    let child = |Child { name, is_folder, version }: &Child| json!({"id": id(name), "text": text(name), "folder": is_folder, "version": version});
+    let child = |Child { name, is_folder, version, .. }: &Child| json!({"id": id(name), "text": text(name), "folder": is_folder, "version": version});
     Ok(Json(json!({
         "children": Value::from_iter(listed.children.iter().map(child)),
         "next": listed.next.as_deref().map(id),
@@ -146,7 +146,7 @@ async fn block(State(site): State<Site>, Json(asked): Json<BlockPage>) -> Reply 
     let height = Sequence(asked.height.parse().map_err(not_a_height)?);
     let mut browser = Browser::open(&site.client).await?;
     let block = browser.block(height, asked.from, PAGE.into()).await?;
-    let signer = |Signer { member, signature }: &Signer| json!({"organization": member.organization, "signature": signature.to_string()});
+    let signer = |Signer { member, signature, .. }: &Signer| json!({"organization": member.organization, "signature": signature.to_string()});
     let key = from_id(&asked.key);
     let transactions = block.requests.iter().map(|request| transaction_json(request, &key));
     Ok(Json(json!({
@@ -167,8 +167,9 @@ async fn block(State(site): State<Site>, Json(asked): Json<BlockPage>) -> Reply 
 impl Key {
     fn options(&self) -> HistoryOptions {
         let limit = self.limit.clamp(1, VERSIONS_MAX);
-        let (versions_max, earlier_max) = (limit.into(), limit as usize);
-        HistoryOptions { versions_max, earlier_max, ..HistoryOptions::default() }
+        let mut options = HistoryOptions::default();
+        (options.versions_max, options.earlier_max) = (limit.into(), limit as usize);
+        options
     }
 }
 

@@ -26,7 +26,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::processes::{self, Tree};
 use crate::cli::output::warn;
-use crate::lease::clock;
+use crate::for_cli::{since_boot, sleep_while};
 
 /// The name under which this program is a watchdog.
 pub(super) const NAME: &str = "job-watchdog";
@@ -146,7 +146,7 @@ async fn guard(arguments: &[OsString]) -> io::Result<()> {
     let mut report = |number: i32| reports.write_all(&number.to_le_bytes());
     let mut exits = signal(SignalKind::child())?;
     let mut deadline = Duration::from_millis(deadlines.read_u64_le().await?);
-    let started = if clock::since_boot() < deadline {
+    let started = if since_boot() < deadline {
         start(Command::new(program).args(arguments), mode == TERMINAL)
     } else {
         Err(Errno::TIMEDOUT.into())
@@ -162,7 +162,7 @@ async fn guard(arguments: &[OsString]) -> io::Result<()> {
                 biased;
                 // A pipe never splits so short a message, so no part of one is lost if another branch wins.
                 next_ms = deadlines.read_u64_le() => deadline = Duration::from_millis(next_ms?),
-                () = clock::sleep_while(|| deadline.saturating_sub(clock::since_boot())) => {
+                () = sleep_while(|| deadline.saturating_sub(since_boot())) => {
                     Tree::OWN.kill();
                     tokio::task::yield_now().await;
                 }

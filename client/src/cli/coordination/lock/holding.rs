@@ -19,7 +19,8 @@ use crate::cli::coordination::lease::parse_ttl;
 use crate::cli::output::{Failure, print, warn};
 use crate::client::Client;
 use crate::error::ClientError;
-use crate::lease::{Lease, clock};
+use crate::for_cli::since_boot;
+use crate::lease::Lease;
 use crate::lock::{Contender, Lock, LockError};
 use crate::text::shown;
 
@@ -230,7 +231,7 @@ impl Run<'_> {
 
 /// The end of a lease, as a time since the machine's boot.
 fn deadline(lease: Lease) -> Duration {
-    clock::since_boot() + lease.remaining()
+    since_boot() + lease.remaining()
 }
 
 /// A receipt grows with each change of members, and could outgrow what a variable of the environment holds.

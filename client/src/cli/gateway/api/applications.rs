@@ -12,9 +12,9 @@ use serde_json::value::RawValue;
 use super::Api;
 use super::parameters::Parameters;
 use super::problem::{Cause, Problem};
+use crate::GovernError;
 use crate::applications::{ApplicationError, Replied, reason};
 use crate::cli::deployments::deployment_json;
-use crate::governing::GovernError;
 use crate::text::shown;
 
 /// A call or a query, without its input.
@@ -143,13 +143,11 @@ impl Api {
                     refused.position(),
                 )
             }
-            Err(error @ ApplicationError::NotSwitched) => {
-                return Err(Cause::Unsupported.because(error));
-            }
             Err(ApplicationError::Client(error)) if *kind == Kind::Call => {
                 return Err(Problem::of_write(error));
             }
             Err(ApplicationError::Client(error)) => return Err(error.into()),
+            Err(error) => return Err(Cause::Unsupported.because(error)),
         };
         // The call is final, so a missing receipt must not look like its failure.
         if let Some(position) = position.filter(|_| *wants_receipt) {

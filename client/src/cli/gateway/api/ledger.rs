@@ -26,9 +26,9 @@ impl Api {
         deleted: bool,
     ) -> Result<String, Problem> {
         let _turn = self.large.acquire().await;
-        let earlier_max = if deleted { limit as usize } else { 1 };
-        let options =
-            HistoryOptions { versions_max: limit.into(), earlier_max, ..HistoryOptions::default() };
+        let mut options = HistoryOptions::default();
+        options.versions_max = limit.into();
+        options.earlier_max = if deleted { limit as usize } else { 1 };
         let mut browser = Browser::open(&self.client).await?;
         let history = browser.history_within(&key, options, HISTORY_BYTES_MAX).await?;
         Ok(history_json(&key, &history, &browser).to_string())

@@ -96,13 +96,14 @@ impl From<ClientError> for Problem {
 
 impl From<BrowseError> for Problem {
     fn from(error: BrowseError) -> Self {
+        #[expect(clippy::wildcard_enum_match_arm, reason = "all else may pass")]
         match error {
             BrowseError::Client(error) => error.into(),
             BrowseError::NoBlock { .. } | BrowseError::NotFound(_) => {
                 Cause::NotFound.because(error)
             }
             BrowseError::OlderRelease => Cause::Unsupported.because(error),
-            BrowseError::Unavailable(_) => Cause::Unavailable.because(error),
+            _ => Cause::Unavailable.because(error),
         }
     }
 }

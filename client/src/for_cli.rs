@@ -1,0 +1,12 @@
+//! The items of private modules that the command line uses.
+//!
+//! They are public only because the command line is another crate. Like all items that are marked `#[doc(hidden)]`, they
+//! are not part of the library's interface, and any release may change them.
+
+pub use crate::browse::receipts::BEFORE_VERSION_3;
+pub use crate::connection::UNKNOWN_KEY;
+pub use crate::driver::Signing;
+pub use crate::lease::clock::{since_boot, sleep_while};
+pub use crate::proven_height::proven_height;
+pub use crate::stored_members::StoredMembers;
+pub use crate::version::version_3_height;
