@@ -44,7 +44,7 @@ const DEPENDENCIES_FORBIDDEN: [(&str, &[&str]); 7] = [
             "conclave-consensus",
             "conclave-config",
             "conclave-node",
-            "conclave-client",
+            "conclave-client-lib",
             "tokio",
             "rocksdb",
         ],
@@ -54,7 +54,7 @@ const DEPENDENCIES_FORBIDDEN: [(&str, &[&str]); 7] = [
         &[
             "conclave-config",
             "conclave-node",
-            "conclave-client",
+            "conclave-client-lib",
             "tokio",
             "quinn",
             "quinn-proto",
@@ -64,8 +64,8 @@ const DEPENDENCIES_FORBIDDEN: [(&str, &[&str]); 7] = [
             "tracing-subscriber",
         ],
     ),
-    ("config", &["conclave-node", "conclave-client", "tokio", "quinn", "rocksdb"]),
-    ("etcd", &["conclave-node", "conclave-client", "rocksdb"]),
+    ("config", &["conclave-node", "conclave-client-lib", "tokio", "quinn", "rocksdb"]),
+    ("etcd", &["conclave-node", "conclave-client-lib", "rocksdb"]),
     (
         "client",
         &[
@@ -78,14 +78,14 @@ const DEPENDENCIES_FORBIDDEN: [(&str, &[&str]); 7] = [
             "tracing-subscriber",
         ],
     ),
-    ("sim", &["conclave-node", "conclave-client", "tokio", "rocksdb"]),
+    ("sim", &["conclave-node", "conclave-client-lib", "tokio", "rocksdb"]),
 ];
 
 /// Modules whose files import each other one way, and how code of the same crate names them beside `super`.
 const LAYERED: [(&str, &str); 15] = [
-    ("client/src", "crate::"),
+    ("client-lib/src", "crate::"),
+    ("client-lib/src/driver", "crate::driver::"),
     ("client/src/cli/import", "crate::cli::import::"),
-    ("client/src/driver", "crate::driver::"),
     ("config/src", "crate::"),
     ("consensus/src/agreement/byzantine", "crate::agreement::byzantine::"),
     ("consensus/src/agreement/pbft", "crate::agreement::pbft::"),
@@ -175,6 +175,7 @@ fn sources() -> Vec<Source> {
         "config",
         "etcd",
         "node",
+        "client-lib",
         "client",
         "sim",
         "tests",
@@ -427,6 +428,7 @@ fn every_package_takes_part_in_the_workspaces_lints() {
         "config",
         "etcd",
         "node",
+        "client-lib",
         "client",
         "tests",
         "benches",

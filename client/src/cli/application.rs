@@ -1,6 +1,9 @@
 //! `conclave call` and `query`.
 
 use clap::Args;
+use conclave_client_lib::applications::{ApplicationError, Replied};
+use conclave_client_lib::client::Client;
+use conclave_client_lib::text::{printable, shown};
 use conclave_config::ExitCode;
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::applications::{Failure as Reason, Kind};
@@ -9,9 +12,6 @@ use super::common::json_input::read_json;
 use super::common::receipt_file::ReceiptTo;
 use super::common::{Common, close};
 use super::output::{Failure, Format, Table, print};
-use crate::applications::{ApplicationError, Replied};
-use crate::client::Client;
-use crate::text::{printable, shown};
 
 /// Arguments of `call` and `query`.
 #[derive(Debug, Args)]

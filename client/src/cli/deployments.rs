@@ -2,6 +2,8 @@
 
 use clap::Args;
 use conclave_application::Forms;
+use conclave_client_lib::client::Client;
+use conclave_client_lib::text::{printable, shown};
 use conclave_config::ExitCode;
 use conclave_consensus::execution::governance::{DeployRun, Deployment};
 use serde_json::{Value, json};
@@ -9,8 +11,6 @@ use serde_json::{Value, json};
 use super::common::{Common, closing};
 use super::governance::ask;
 use super::output::{Failure, Format, Table, print, print_json};
-use crate::client::Client;
-use crate::text::{printable, shown};
 
 /// Arguments of `applications`.
 #[derive(Debug, Args)]

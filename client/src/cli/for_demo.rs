@@ -27,12 +27,12 @@ pub use super::view::demonstration::{
     Slide, Step,
 };
 
+use conclave_client_lib::client::Client;
 use std::path::PathBuf;
 
 use super::import::Import;
 use super::import::pipeline::Imported;
 use super::output::Failure;
-use crate::client::Client;
 
 /// Imports a CSV file as `conclave import` does with `--key` and `--prefix`.
 pub async fn import_csv(

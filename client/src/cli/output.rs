@@ -1,14 +1,14 @@
 //! The output of commands: plain lines, tables or JSON.
 
+use conclave_client_lib::GovernError;
+use conclave_client_lib::calls::CallFailure;
+use conclave_client_lib::error::ClientError;
+use conclave_client_lib::lock::LockError;
 use conclave_config::program::terminal::for_terminal;
 use conclave_config::{ConfigError, ExitCode};
 use std::io::{self, IsTerminal as _, Write as _};
 
-use crate::GovernError;
-use crate::calls::CallFailure;
-use crate::error::ClientError;
-use crate::lock::LockError;
-pub use crate::text::{printable, printable_start};
+pub use conclave_client_lib::text::{printable, printable_start};
 
 /// The shape of a command's output.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]

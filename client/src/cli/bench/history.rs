@@ -4,14 +4,13 @@
 //! of the run, on this process's monotonic clock. An operation whose outcome is unknown has no
 //! return: it may take effect at any later time.
 
+use conclave_client_lib::client::{Client, Swapped};
+use conclave_client_lib::error::ClientError;
 use serde::Serialize;
 use std::fs::File;
 use std::io::{self, BufWriter, Write as _};
 use std::path::Path;
 use std::time::Instant;
-
-use crate::client::{Client, Swapped};
-use crate::error::ClientError;
 
 /// One operation as a checker reads it.
 #[derive(Clone, Debug, Default, Serialize)]

@@ -3,6 +3,8 @@
 //! Their keys follow from the admin's. A run that is interrupted leaves them registered, and the next one uses and revokes
 //! the same keys, so that they never fill the organization's quota.
 
+use conclave_client_lib::GovernError;
+use conclave_client_lib::client::Client;
 use conclave_config::ExitCode;
 use conclave_config::home::client_config::ClientHome;
 use conclave_consensus::common::join::Join;
@@ -16,9 +18,7 @@ use futures_util::future::join_all;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
-use crate::GovernError;
 use crate::cli::output::{Failure, warn};
-use crate::client::Client;
 
 /// The most identities: half of the connections that a replica accepts.
 pub(super) const IDENTITIES_MAX: i64 = 256;

@@ -1,6 +1,8 @@
 //! The figures of each ten seconds of a measurement. They show a cluster that slows down as its ledger grows, which the
 //! averages of a long run hide.
 
+use conclave_client_lib::client::Client;
+use conclave_client_lib::text::thousands;
 use serde::Serialize;
 use std::io::Write as _;
 use std::time::{Duration, Instant};
@@ -10,8 +12,6 @@ use super::load::Load;
 use super::progress::Progress;
 use super::recorder::Window;
 use super::usage::Usage;
-use crate::client::Client;
-use crate::text::thousands;
 
 /// The length of every interval but the last, which ends with the load.
 const LENGTH: Duration = Duration::from_secs(10);

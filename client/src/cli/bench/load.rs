@@ -1,5 +1,9 @@
 //! Runs a load: closed loops, or an open one.
 
+use conclave_client_lib::applications::ApplicationError;
+use conclave_client_lib::client::Client;
+use conclave_client_lib::error::ClientError;
+use conclave_client_lib::for_cli::Signing;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -13,11 +17,7 @@ use super::progress::Progress;
 use super::recorder::{Ended, Recorder, Window};
 use super::schedule::{Schedule, pace_while};
 use super::workload::Workload;
-use crate::applications::ApplicationError;
 use crate::cli::output::Failure;
-use crate::client::Client;
-use crate::error::ClientError;
-use crate::for_cli::Signing;
 use conclave_config::ExitCode;
 
 /// Scheduled starts that may wait for a worker.

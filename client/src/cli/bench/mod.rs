@@ -16,6 +16,8 @@ mod usage;
 pub(super) mod workload;
 
 use clap::Args;
+use conclave_client_lib::client::Client;
+use conclave_client_lib::text::parse_duration;
 use conclave_config::ExitCode;
 use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::common::message::REQUEST_WINDOW;
@@ -26,8 +28,6 @@ use super::common::json_input::check_json;
 use super::common::{Common, close, run_blocking};
 use super::keys::get::Level;
 use super::output::{Failure, Format};
-use crate::client::Client;
-use crate::text::parse_duration;
 use compare::plan::{Protocols, parse_faults};
 use identities::{IDENTITIES_MAX, spread};
 use load::{Load, prepare};

@@ -1,6 +1,8 @@
 //! The report of a measurement, with the conditions under which it was made.
 
 use clap::ValueEnum as _;
+use conclave_client_lib::client::Client;
+use conclave_client_lib::text::thousands;
 use conclave_config::ExitCode;
 use conclave_consensus::common::quorum::Faults;
 use serde_json::{Value, json};
@@ -13,8 +15,6 @@ use super::recorder::Recorder;
 use super::usage::{Counters, Usage};
 use super::workload::Keys;
 use crate::cli::output::{Failure, Table, print, print_json, warn};
-use crate::client::Client;
-use crate::text::thousands;
 
 /// A finished measurement.
 pub(super) struct Report {

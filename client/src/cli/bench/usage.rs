@@ -1,13 +1,13 @@
 //! The resources that the replicas and this client have used, from the replicas' status and from `/proc`.
 
+use conclave_client_lib::client::Client;
+use conclave_client_lib::for_cli::Signing;
 use conclave_consensus::agreement::engine::EngineStatus;
 use conclave_consensus::common::types::ReplicaId;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::load::Load;
-use crate::client::Client;
-use crate::for_cli::Signing;
 
 /// The longest wait for the replicas' status. They answer within milliseconds, and under load
 /// within the time of a batch.

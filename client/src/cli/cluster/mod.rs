@@ -7,6 +7,7 @@ pub(in crate::cli) mod writers;
 
 pub mod proxy;
 
+use conclave_client_lib::client::Client;
 use conclave_config::home::client_config::ClientHome;
 use conclave_config::{ExitCode, Protocol};
 use conclave_consensus::clients::frames::client_wire::NodeStatus;
@@ -15,7 +16,6 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use crate::cli::output::{Failure, printable_start};
-use crate::client::Client;
 use network::Network;
 use node::{Node, run_node};
 

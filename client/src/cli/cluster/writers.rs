@@ -1,13 +1,12 @@
 //! A load that notes when each write was answered, so that a pause can be read off afterwards.
 
+use conclave_client_lib::client::Client;
+use conclave_client_lib::error::ClientError;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
-
-use crate::client::Client;
-use crate::error::ClientError;
 
 /// The number of concurrent writers.
 const WRITERS: u32 = 32;

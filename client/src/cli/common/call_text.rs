@@ -1,12 +1,11 @@
 //! The operations of a call with their results, as `txn`, `block` and `receipt verify` print them.
 
+use conclave_client_lib::applications::reason;
 use conclave_consensus::clients::call_json::{self, bytes, merged};
 use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::execution::applications::{Answer, Write};
 use conclave_consensus::execution::kv::call::{KeyRange, Op, OpResult};
 use serde_json::{Value, json};
-
-use crate::applications::reason;
 
 /// Each put, delete and range that ran, in words and with its result. A put's result has its value too.
 pub(crate) fn results(op: &Op, result: &OpResult) -> Vec<(String, Value)> {

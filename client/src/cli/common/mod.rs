@@ -7,6 +7,8 @@ pub(crate) mod receipt_file;
 pub(crate) mod typed;
 
 use clap::Args;
+use conclave_client_lib::client::Client;
+use conclave_client_lib::text::{insert_bytes, parse_duration};
 use conclave_config::ExitCode;
 use conclave_config::client_key::{self, KeyAccess};
 use conclave_config::home::client_config::{self, ClientHome};
@@ -23,8 +25,6 @@ use std::time::Duration;
 
 use super::common::receipt_file::ReceiptTo;
 use super::output::{Failure, Format, print_page, warn};
-use crate::client::Client;
-use crate::text::{insert_bytes, parse_duration};
 
 /// The most bytes that a command reads from a file or from standard input: more than any cluster accepts in one
 /// request.

@@ -1,5 +1,7 @@
 //! Finds the observer that `--observer` names.
 
+use conclave_client_lib::client::Client;
+use conclave_client_lib::for_cli::StoredMembers;
 use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::common::roster::{Learner, Stage};
 use conclave_consensus::common::types::ReplicaId;
@@ -7,8 +9,6 @@ use conclave_consensus::execution::governance::Seating;
 
 use super::{Common, closing};
 use crate::cli::output::Failure;
-use crate::client::Client;
-use crate::for_cli::StoredMembers;
 
 /// Connects to an observer. Its key and address come from the home's members file. If that lacks them, the voters are
 /// asked and the file is updated, so that later reads need no voter.

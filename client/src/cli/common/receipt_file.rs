@@ -1,6 +1,9 @@
 //! `--receipt FILE`: where the proof of a transaction goes.
 
 use clap::Args;
+use conclave_client_lib::browse::{Browser, ReceiptVersion};
+use conclave_client_lib::client::{Client, Committed};
+use conclave_client_lib::for_cli::BEFORE_VERSION_3;
 use conclave_config::ExitCode;
 use conclave_consensus::clients::receipt::{AnyReceipt, CertifiedReceipt, Receipt};
 use conclave_consensus::common::membership::Genesis;
@@ -12,10 +15,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use super::{closing, print_aside, require_proofs, run_blocking};
-use crate::browse::{Browser, ReceiptVersion};
 use crate::cli::output::{Failure, warn};
-use crate::client::{Client, Committed};
-use crate::for_cli::BEFORE_VERSION_3;
 
 /// The longest wait for the client's row once its request is answered. The row is there first, unless the client or the
 /// voters are newer than the last checkpoint.

@@ -1,13 +1,13 @@
 //! Keys and values as they are typed: plain text, unless a flag says that they are encoded.
 
 use clap::Args;
+use conclave_client_lib::text::{from_base64, looks_like_option, unescape};
 use conclave_config::ExitCode;
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt as _;
 
 use super::Common;
 use crate::cli::output::Failure;
-use crate::text::{from_base64, looks_like_option, unescape};
 
 /// How keys and values are typed.
 #[derive(Debug, Args)]

@@ -1,17 +1,17 @@
 //! `conclave lease`, with the commands and the lines of `etcdctl lease`.
 
 use clap::{Args, Subcommand};
+use conclave_client_lib::calls::CallFailure;
+use conclave_client_lib::client::Client;
+use conclave_client_lib::lease::{Lease, TimeToLive};
+use conclave_client_lib::text::{insert_bytes, one_line, parse_duration, shown};
 use conclave_config::ExitCode;
 use conclave_consensus::execution::kv::call::{CallError, LeaseId};
 use serde_json::{Map, Value, json};
 use std::time::Duration;
 
-use crate::calls::CallFailure;
 use crate::cli::common::{Common, closing, print_aside};
 use crate::cli::output::{Failure, Format, Table, json_line, print};
-use crate::client::Client;
-use crate::lease::{Lease, TimeToLive};
-use crate::text::{insert_bytes, one_line, parse_duration, shown};
 
 /// Arguments of `lease`.
 #[derive(Debug, Args)]

@@ -1,6 +1,9 @@
 //! `conclave watch`: prints the changes of keys as they happen, and runs a command for each, as `etcdctl watch` does.
 
 use clap::Args;
+use conclave_client_lib::client::Client;
+use conclave_client_lib::text::{insert_bytes, one_line};
+use conclave_client_lib::watch::{Changes, WatchError, Watcher};
 use conclave_config::ExitCode;
 use conclave_consensus::clients::client::watch::WatchOptions;
 use conclave_consensus::execution::kv::call::{Entry, Event, EventKind, KeyRange, Revision};
@@ -14,9 +17,6 @@ use super::job::{Interrupts, Job, Options};
 use crate::cli::common::typed::Typed;
 use crate::cli::common::{Common, closing, print_aside, runtime};
 use crate::cli::output::{Failure, Format, json_line};
-use crate::client::Client;
-use crate::text::{insert_bytes, one_line};
-use crate::watch::{Changes, WatchError, Watcher};
 
 /// The longest value of an environment variable, bytes. Linux starts no program with one of 128 KiB.
 const VARIABLE_BYTES_MAX: usize = 100_000;

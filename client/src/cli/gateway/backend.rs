@@ -1,5 +1,10 @@
 //! The cluster as the gateway needs it, implemented with [`Client`].
 
+use conclave_client_lib::calls::{CallFailure, Called};
+use conclave_client_lib::client::Client;
+use conclave_client_lib::error::ClientError;
+use conclave_client_lib::lease::{self, Lease};
+use conclave_client_lib::watch::{WatchControl, WatchStream};
 use conclave_consensus::clients::client::watch::{Update, WatchId, WatchOptions};
 use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::execution::kv::call::{Call, CallError, LeaseId, Reply, Revision};
@@ -8,12 +13,7 @@ use conclave_etcd::{Cluster, ClusterError, MayHold, Pending, RenewedLease, TimeT
 use std::convert::Infallible;
 use std::task::{Context, Poll};
 
-use crate::calls::{CallFailure, Called};
 use crate::cli::output::warn;
-use crate::client::Client;
-use crate::error::ClientError;
-use crate::lease::{self, Lease};
-use crate::watch::{WatchControl, WatchStream};
 
 /// Two clients of one home, each with its own session and connections.
 #[derive(Clone)]
@@ -165,7 +165,7 @@ fn lacks_reply(error: &ClientError) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::error::IN_FLIGHT;
+    use conclave_client_lib::error::IN_FLIGHT;
 
     #[test]
     fn a_write_that_may_have_run_is_never_reported_as_refused() {

@@ -1,5 +1,6 @@
 //! Checks the addresses of a replica that joins or moves. Execution cannot, since names resolve differently on each machine.
 
+use conclave_client_lib::text::shown;
 use conclave_config::dial::{Host, system_resolver};
 use conclave_consensus::common::membership::Member;
 use conclave_consensus::common::types::ReplicaId;
@@ -10,7 +11,6 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 
 use crate::cli::output::Failure;
-use crate::text::shown;
 
 /// The longest wait for a name server.
 const LOOK_UP: Duration = Duration::from_secs(2);

@@ -1,5 +1,7 @@
 //! `conclave anchor`: adds anchors for the blocks from before the switch to cluster version 3.
 
+use conclave_client_lib::browse::{BrowseError, Browser, Unanchored};
+use conclave_client_lib::client::Client;
 use conclave_config::ExitCode;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::common::version::ClusterVersion;
@@ -8,10 +10,8 @@ use serde_json::json;
 use std::io::{IsTerminal as _, Write as _};
 
 use super::ask;
-use crate::browse::{BrowseError, Browser, Unanchored};
 use crate::cli::common::{Common, closing, require_proofs};
 use crate::cli::output::{Failure, Format, print, print_json, warn};
-use crate::client::Client;
 
 pub(crate) async fn run(common: &Common) -> Result<ExitCode, Failure> {
     let client = common.connect()?;

@@ -1,5 +1,9 @@
 //! Requests of governance, with a sentence and an exit code for each way in which the cluster refuses them.
 
+use conclave_client_lib::client::Client;
+use conclave_client_lib::error::ClientError;
+use conclave_client_lib::text::shown;
+use conclave_client_lib::{GovernError, Governed};
 use conclave_config::ExitCode;
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::governance::{
@@ -7,10 +11,6 @@ use conclave_consensus::execution::governance::{
 };
 
 use crate::cli::output::Failure;
-use crate::client::Client;
-use crate::error::ClientError;
-use crate::text::shown;
-use crate::{GovernError, Governed};
 
 /// The fewest digits that name a proposal or a key.
 const PREFIX_DIGITS_MIN: usize = 4;

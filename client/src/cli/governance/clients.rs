@@ -2,6 +2,8 @@
 
 use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use clap::{Args, Subcommand};
+use conclave_client_lib::client::Client;
+use conclave_client_lib::text::{insert_bytes, shown};
 use conclave_config::ExitCode;
 use conclave_config::genesis::join_file;
 use conclave_config::genesis::role_name;
@@ -17,8 +19,6 @@ use super::{ask, prefixes, repeated};
 use crate::cli::common::receipt_file::ReceiptTo;
 use crate::cli::common::{Common, closing};
 use crate::cli::output::{Failure, Format, Table, print_json, warn};
-use crate::client::Client;
-use crate::text::{insert_bytes, shown};
 
 const ROLES: [Role; 3] = [Role::Admin, Role::Writer, Role::Reader];
 /// The digits of the key that added a client, in a table.

@@ -1,5 +1,7 @@
 //! The steps that every deciding command shares: open the receipt's file, send, write the receipt, print the result.
 
+use conclave_client_lib::applications::reason;
+use conclave_client_lib::client::Client;
 use conclave_config::ExitCode;
 use conclave_consensus::execution::applications::Answer;
 use conclave_consensus::execution::governance::{Operation, Overview, Reply};
@@ -7,11 +9,9 @@ use serde_json::{Value, json};
 
 use super::vote::Vote;
 use super::{ask, report};
-use crate::applications::reason;
 use crate::cli::common::receipt_file::ReceiptTo;
 use crate::cli::common::{Common, closing};
 use crate::cli::output::{Failure, Format, note, print, print_json, printable, warn};
-use crate::client::Client;
 
 /// An operation to send, with what it does in words.
 pub(super) struct Decision {

@@ -1,6 +1,8 @@
 //! The precautions before a vote that puts an application's code into force.
 
 use clap::Args;
+use conclave_client_lib::client::{Client, DetailedStatus};
+use conclave_client_lib::text::{printable, shown};
 use conclave_config::ExitCode;
 use conclave_config::home::client_config::ClientHome;
 use conclave_consensus::common::types::ReplicaId;
@@ -14,8 +16,6 @@ use super::ask;
 use super::checks::SILENCE;
 use crate::cli::common::{Common, closing};
 use crate::cli::output::{Failure, Table, note, printable_start};
-use crate::client::{Client, DetailedStatus};
-use crate::text::{printable, shown};
 
 /// The most rows of a reserved prefix that an owner is shown.
 const ROWS_SHOWN_MAX: u32 = 100;

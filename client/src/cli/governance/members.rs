@@ -1,6 +1,7 @@
 //! `conclave members`: the replicas of the genesis or of the running cluster, and the members file.
 
 use clap::Args;
+use conclave_client_lib::client::Client;
 use conclave_config::home::client_config::ClientConfig;
 use conclave_config::home::members_file::MembersFile;
 use conclave_config::home::node_config::{self, NodeConfig};
@@ -14,7 +15,6 @@ use std::path::{Path, PathBuf};
 use super::ask;
 use crate::cli::common::{Common, closing};
 use crate::cli::output::{Failure, Format, Table, note, print, print_json};
-use crate::client::Client;
 
 /// How often the members are read before the command gives up on a cluster whose members keep changing.
 const READS_MAX: usize = 5;

@@ -1,12 +1,12 @@
 //! An owner's checks of a module. `--force` skips none of them.
 
+use conclave_client_lib::text::printable;
 use conclave_consensus::execution::governance::Motion;
 use conclave_module::{Module, digest};
 use std::path::PathBuf;
 
 use crate::cli::common::read_file;
 use crate::cli::output::Failure;
-use crate::text::printable;
 
 /// Checks and translates a module, as every replica will at the last vote.
 pub(in crate::cli) fn load(name: &str, version: u32, bytes: &[u8]) -> Result<Module, Failure> {

@@ -1,10 +1,10 @@
 //! Says whose keys a motion opens to others, or closes.
 
+use conclave_client_lib::text::shown;
 use conclave_consensus::execution::governance::{Motion, Overview};
 use std::collections::BTreeSet;
 
 use crate::cli::output::Failure;
-use crate::text::shown;
 
 /// The consequences of a motion for organizations and their keys.
 pub(super) fn warnings(overview: &Overview, motion: &Motion) -> Vec<String> {

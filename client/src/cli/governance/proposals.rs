@@ -1,6 +1,7 @@
 //! `conclave proposals`, `approve` and `withdraw`.
 
 use clap::Args;
+use conclave_client_lib::client::Client;
 use conclave_config::ExitCode;
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::execution::governance::{Operation, Overview};
@@ -15,7 +16,6 @@ use super::{ask, module_file, recover, report, vote};
 use crate::cli::common::receipt_file::ReceiptTo;
 use crate::cli::common::{Common, closing};
 use crate::cli::output::{Failure, Format, print, print_json};
-use crate::client::Client;
 
 /// The first pause between two reads of `--wait`. It doubles, because with PBFT each read adds a block.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);

@@ -2,6 +2,8 @@
 //!
 //! A replica may lie here. That only blocks changes of other voters, as its silence would, and `--force` overrides it.
 
+use conclave_client_lib::client::{Client, DetailedStatus};
+use conclave_client_lib::text::printable_start;
 use conclave_config::ExitCode;
 use conclave_consensus::agreement::engine::ReplicaRole;
 use conclave_consensus::common::quorum::Quorums;
@@ -13,8 +15,6 @@ use tokio::time::{Instant, sleep};
 
 use super::checks::SILENCE;
 use crate::cli::output::Failure;
-use crate::client::{Client, DetailedStatus};
-use crate::text::printable_start;
 
 /// The pause between two looks.
 const PAUSE: Duration = Duration::from_millis(200);

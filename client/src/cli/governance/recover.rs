@@ -1,6 +1,9 @@
 //! `conclave recover`: writes the keys of an earlier cluster, for which the owners have voted.
 
 use clap::Args;
+use conclave_client_lib::GovernError;
+use conclave_client_lib::client::Client;
+use conclave_client_lib::text::shown;
 use conclave_config::ExitCode;
 use conclave_consensus::execution::governance::{
     Denial, Motion, Operation, Overview, RecoveryPart, Reply,
@@ -10,11 +13,8 @@ use std::path::{Path, PathBuf};
 
 use super::ask;
 use super::state_file::{StateDigests, StateFile};
-use crate::GovernError;
 use crate::cli::common::{Common, closing, run_blocking};
 use crate::cli::output::{Failure, Format, print, print_json, warn};
-use crate::client::Client;
-use crate::text::shown;
 
 /// The most keys that the warning about left-out rows names.
 const NAMED_MAX: usize = 10;

@@ -4,6 +4,8 @@
 
 use conclave_application::host::{Environment, Invocation, Rows, Visitor};
 use conclave_application::{Input, Refused, fuel};
+use conclave_client_lib::applications::reason_with;
+use conclave_client_lib::client::Client;
 use conclave_config::ExitCode;
 use conclave_consensus::execution::applications::{Advice, Failure as Reason, Inquiry};
 use conclave_consensus::execution::governance::{Deploy, Operation, Overview, Reply};
@@ -15,10 +17,8 @@ use std::time::UNIX_EPOCH;
 use tokio::runtime::Handle;
 
 use super::ask;
-use crate::applications::reason_with;
 use crate::cli::common::run_blocking;
 use crate::cli::output::Failure;
-use crate::client::Client;
 
 /// An application's rows, fetched as its `deploy` reads them.
 struct RemoteRows {

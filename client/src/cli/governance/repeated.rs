@@ -1,10 +1,10 @@
 //! Recognizes a step that was done before. The cluster would deny it with a reason that suggests starting over.
 
+use conclave_client_lib::text::shown;
 use conclave_config::ExitCode;
 use conclave_consensus::execution::governance::{Closing, Motion, Overview};
 
 use crate::cli::output::Failure;
-use crate::text::shown;
 
 /// The refusal of a repeated step. It has the exit code of the cluster's denial.
 pub(super) fn already_done(what: &str) -> Failure {

@@ -1,6 +1,8 @@
 //! `conclave replica`: the changes that a replica's owner makes without a vote.
 
 use clap::{ArgGroup, Args, ValueEnum};
+use conclave_client_lib::client::{Client, DetailedStatus};
+use conclave_client_lib::text::shown;
 use conclave_config::genesis::join_file;
 use conclave_config::{Address, ExitCode};
 use conclave_consensus::common::membership::Member;
@@ -16,8 +18,6 @@ use crate::cli::common::Common;
 use crate::cli::common::receipt_file::ReceiptTo;
 use crate::cli::health::findings::entries::serves;
 use crate::cli::output::{Failure, warn};
-use crate::client::{Client, DetailedStatus};
-use crate::text::shown;
 
 /// Arguments of `replica`.
 #[derive(Debug, Args)]

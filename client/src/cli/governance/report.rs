@@ -1,5 +1,6 @@
 //! Proposals and unfinished changes in words. The fields of these structs are those of the commands' JSON.
 
+use conclave_client_lib::text::printable;
 use conclave_config::date;
 use conclave_consensus::common::membership::{Genesis, Member};
 use conclave_consensus::common::quorum::Quorums;
@@ -12,7 +13,6 @@ use serde::Serialize;
 use std::fmt;
 
 use super::checks;
-use crate::text::printable;
 
 /// The digits of an id that commands print. Nobody can make another proposal that shares so many.
 const SHORT_DIGITS: usize = 16;

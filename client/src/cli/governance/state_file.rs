@@ -1,6 +1,7 @@
 //! Reads the keys that `conclave-node recover` or `snapshot export` wrote, and cuts them into the parts of a recovery.
 //! The cuts depend on the rows alone, so every owner computes the same digest.
 
+use conclave_client_lib::text::from_base64;
 use conclave_consensus::execution::governance::{Motion, RecoveryPart};
 use conclave_crypto::Digest;
 use serde::Deserialize;
@@ -9,7 +10,6 @@ use std::io::{BufRead as _, BufReader, Read as _};
 use std::path::{Path, PathBuf};
 
 use crate::cli::output::Failure;
-use crate::text::from_base64;
 
 /// A part of several rows has at most so many bytes of keys and values.
 const PART_BYTES_MAX: usize = 512 << 10;

@@ -1,5 +1,6 @@
 //! Proposing and approving. Each takes two steps, so that the owner can read the warnings before the vote is sent.
 
+use conclave_client_lib::client::Client;
 use conclave_config::ExitCode;
 use conclave_consensus::agreement::evidence::Proven;
 use conclave_consensus::common::join::Join;
@@ -15,7 +16,6 @@ use super::{
 };
 use crate::cli::common::require_proofs;
 use crate::cli::output::Failure;
-use crate::client::Client;
 
 /// A vote that has passed the precautions, and is ready for [`ask::send`].
 pub(in crate::cli) struct Vote {

@@ -3,10 +3,9 @@
 //! That a quorum runs is not enough: a replica whose link to the others is cut still replies to clients, and may still
 //! call itself a backup.
 
+use conclave_client_lib::client::DetailedStatus;
 use conclave_consensus::clients::frames::client_wire::NodeStatus;
 use conclave_consensus::common::quorum::{Faults, Quorums};
-
-use crate::client::DetailedStatus;
 
 /// The connections between the replicas, as they report them.
 pub(crate) struct Connectivity<'a> {

@@ -1,6 +1,8 @@
 //! The part of `status` and `doctor` about the cluster as a whole: its version, the operators' consents, learners, open
 //! proposals, pending changes and owner notices.
 
+use conclave_client_lib::client::{Client, DetailedStatus};
+use conclave_client_lib::for_cli::version_3_height;
 use conclave_config::date;
 use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::common::quorum::Quorums;
@@ -15,8 +17,6 @@ use super::STATUS_TIMEOUT;
 use super::findings::{Finding, Severity, entries, names};
 use crate::cli::common::Common;
 use crate::cli::output::{Failure, printable};
-use crate::client::{Client, DetailedStatus};
-use crate::for_cli::version_3_height;
 
 /// The hexadecimal digits that are shown of a proposal's id.
 const ID_DIGITS: usize = 12;

@@ -1,10 +1,11 @@
 //! Explains why the replicas refuse this home's key. The handshake gives no reason, but the home does.
 
+use conclave_client_lib::client::DetailedStatus;
+use conclave_client_lib::for_cli::UNKNOWN_KEY;
+use conclave_client_lib::for_cli::proven_height;
+
 use super::findings::{Finding, Severity, names};
 use crate::cli::common::Common;
-use crate::client::DetailedStatus;
-use crate::for_cli::UNKNOWN_KEY;
-use crate::for_cli::proven_height;
 
 /// The finding for a key that most of the running replicas do not know.
 pub(super) fn explain(rows: &[DetailedStatus], common: &Common) -> Option<Finding> {

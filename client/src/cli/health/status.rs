@@ -1,6 +1,8 @@
 //! `conclave status`.
 
 use clap::Args;
+use conclave_client_lib::client::DetailedStatus;
+use conclave_client_lib::text::shown;
 use conclave_config::{ExitCode, Protocol};
 use conclave_consensus::clients::frames::client_wire::{LastSuspicion, NodeStatus};
 use conclave_consensus::common::quorum::Quorums;
@@ -14,8 +16,6 @@ use super::refusal;
 use super::verdict::{REASON_CHARACTERS_MAX, reached_by_enough, verdict};
 use crate::cli::common::Common;
 use crate::cli::output::{Failure, Format, Table, print, print_json, printable_start};
-use crate::client::DetailedStatus;
-use crate::text::shown;
 
 /// Characters shown of a role, a release or the reason of a suspicion, each of which is a few words.
 const WORD_CHARACTERS_MAX: usize = 100;
@@ -223,7 +223,7 @@ pub(crate) fn json_rows(rows: &[DetailedStatus], sizes: Quorums) -> Vec<Value> {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::client::ReplicaStatus;
+    use conclave_client_lib::client::ReplicaStatus;
     use conclave_consensus::agreement::engine::EngineStatus;
     use conclave_consensus::agreement::evidence::{Accusation, Subject};
     use conclave_consensus::clients::frames::client_wire::StatusDetails;

@@ -1,5 +1,6 @@
 //! Judges from the replicas' status whether a quorum works together, and how far it has come.
 
+use conclave_client_lib::client::DetailedStatus;
 use conclave_config::ExitCode;
 use conclave_consensus::agreement::engine::ReplicaRole;
 use conclave_consensus::clients::frames::client_wire::NodeStatus;
@@ -7,7 +8,6 @@ use conclave_consensus::common::quorum::{Faults, Quorums};
 
 use super::connectivity::Connectivity;
 use crate::cli::output::{Failure, printable_start};
-use crate::client::DetailedStatus;
 
 /// Roles of replicas that lost their journals and cast no votes until a quorum of the others lets them.
 const FORGOT: [ReplicaRole; 2] = [ReplicaRole::Rejoining, ReplicaRole::RolledBack];

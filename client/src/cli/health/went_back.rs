@@ -1,9 +1,10 @@
 //! Finds out whether the ledger is shorter than when this home last used it.
 
+use conclave_client_lib::client::DetailedStatus;
+use conclave_client_lib::for_cli::proven_height;
+
 use super::findings::{Finding, Severity};
 use crate::cli::common::Common;
-use crate::client::DetailedStatus;
-use crate::for_cli::proven_height;
 
 /// The finding for a ledger that went back. The cluster has to be able to answer a read.
 pub(super) async fn check(rows: &[DetailedStatus], common: &Common) -> Option<Finding> {

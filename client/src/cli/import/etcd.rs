@@ -3,12 +3,12 @@
 //! Outside their list `kvs` they have the same fields as the entries of `conclave get -w json`, which are text. Only the
 //! order of the fields tells the two apart.
 
+use conclave_client_lib::text::from_base64;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 
 use super::record::{ParsedRecord, Record};
-use crate::text::from_base64;
 
 /// The note for a key that had a lease where it came from.
 pub(super) const LOSES_LEASE: &str =

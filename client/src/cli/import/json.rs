@@ -4,6 +4,7 @@
 //! A value is stored exactly as it stands in the file, because what goes into a ledger is evidence: a number keeps its
 //! digits, and an object the order of its fields. Values are therefore never converted to a parser's numbers and maps.
 
+use conclave_client_lib::text::{from_base64, shown};
 use serde::Deserialize;
 use serde::de::{Deserializer, IgnoredAny};
 use serde_json::value::RawValue;
@@ -16,7 +17,6 @@ use super::record::{
 };
 use super::sample::Sample;
 use super::syntax::find_name;
-use crate::text::{from_base64, shown};
 
 /// The lines that are examined if the first one only opens an object.
 const LINES_LOOKED_AT: usize = 4;

@@ -1,14 +1,13 @@
 //! Shows the progress of an import: as a bar on a terminal, and elsewhere as a line every few
 //! seconds.
 
+use conclave_client_lib::text::thousands;
 use indicatif::{ProgressBar, ProgressStyle};
 use std::cell::Cell;
 use std::io::{self, IsTerminal as _, Read, Write as _};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
-
-use crate::text::thousands;
 
 /// The interval between two lines if stderr is no terminal.
 const LINE_EVERY: Duration = Duration::from_secs(5);

@@ -18,6 +18,9 @@ mod syntax;
 pub(super) use decode::decode;
 
 use clap::Args;
+use conclave_client_lib::client::{Client, Committed, transaction_bytes_max};
+use conclave_client_lib::error::ClientError;
+use conclave_client_lib::text::{shown, thousands};
 use conclave_config::ExitCode;
 use conclave_consensus::common::membership::Limits;
 use conclave_consensus::execution::kv::Transaction;
@@ -32,9 +35,6 @@ use tokio::sync::mpsc;
 
 use super::common::{Common, close, run_blocking};
 use super::output::{Failure, Format, print, print_json, printable};
-use crate::client::{Client, Committed, transaction_bytes_max};
-use crate::error::ClientError;
-use crate::text::{shown, thousands};
 use input::{Input, PROGRESS, Reading};
 use meter::Meter;
 use pipeline::{Imported, Pipeline, Progress, Shape, Stopped, overhead_of_one};

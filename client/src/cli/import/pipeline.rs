@@ -10,6 +10,8 @@
 //! one again when its own answer came, that transaction would arrive behind a later one and make it fail in turn, until
 //! the end of the file.
 
+use conclave_client_lib::client::Committed;
+use conclave_client_lib::error::ClientError;
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::kv::{
     Compare, Operation, OperationResult, Relation, Target, Transaction,
@@ -21,8 +23,6 @@ use std::future::Future;
 use tokio::task::JoinHandle;
 
 use super::record::{ParsedRecord, Record, RecordError};
-use crate::client::Committed;
-use crate::error::ClientError;
 
 /// The value of the progress key. It is JSON, so that `get` shows it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

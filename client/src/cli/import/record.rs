@@ -1,8 +1,7 @@
 //! One record, or the reason why it cannot be read: the readers of all layouts produce these.
 
+use conclave_client_lib::text::printable;
 use std::io;
-
-use crate::text::printable;
 
 /// The longest record read, bytes; longer than any that a cluster accepts.
 pub const RECORD_BYTES_MAX: usize = 16 << 20;

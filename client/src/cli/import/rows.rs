@@ -4,6 +4,7 @@
 //! and sums. Whatever certainly holds no data is left out. A row that would become a record and probably is none gets a
 //! note. A row that cannot be right ends the records with an error that names the cause.
 
+use conclave_client_lib::text::shown;
 use serde::ser::{SerializeMap as _, Serializer as _};
 
 use super::dialect::{Dialect, dialect};
@@ -12,7 +13,6 @@ use super::quoting::{RowLines, StrictQuotes};
 use super::record::{FirstReleaseForm, ParsedRecord, Record, RecordError};
 use super::sample::Sample;
 use super::syntax::{Header, Quotes, Syntax, find_name};
-use crate::text::shown;
 
 /// Texts in the key column of a row of sums, in the languages that users' spreadsheets have had so far.
 const SUMS: [&str; 10] = [

@@ -1,6 +1,8 @@
 //! `conclave cas`.
 
 use clap::Args;
+use conclave_client_lib::client::Swapped;
+use conclave_client_lib::text::insert_bytes;
 use conclave_config::ExitCode;
 use serde_json::{Map, Value};
 use std::ffi::OsString;
@@ -12,8 +14,6 @@ use crate::cli::common::{
     Common, ENTRY_HEADER, entry_json, entry_row, print_aside, read_file, read_stdin,
 };
 use crate::cli::output::{Failure, Format, Table, json_line};
-use crate::client::Swapped;
-use crate::text::insert_bytes;
 
 /// Arguments of `cas`.
 #[derive(Debug, Args)]

@@ -1,16 +1,16 @@
 //! `conclave compact`.
 
 use clap::Args;
+use conclave_client_lib::calls::CallFailure;
+use conclave_client_lib::error::ClientError;
 use conclave_config::ExitCode;
 use conclave_consensus::common::outcome::Refusal;
 use conclave_consensus::execution::kv::call::{CallError, Revision};
 use serde_json::json;
 
-use crate::calls::CallFailure;
 use crate::cli::common::Common;
 use crate::cli::common::receipt_file::ReceiptTo;
 use crate::cli::output::{Failure, Format, Table, print, print_json};
-use crate::error::ClientError;
 
 /// Arguments of `compact`.
 #[derive(Debug, Args)]

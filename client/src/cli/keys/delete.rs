@@ -1,6 +1,9 @@
 //! `conclave delete`.
 
 use clap::Args;
+use conclave_client_lib::client::Client;
+use conclave_client_lib::error::ClientError;
+use conclave_client_lib::text::insert_bytes;
 use conclave_config::ExitCode;
 use conclave_consensus::execution::kv::{Operation, OperationResult, Transaction, prefix_end};
 use serde_json::{Map, Value};
@@ -11,9 +14,6 @@ use crate::cli::common::Common;
 use crate::cli::common::receipt_file::ReceiptTo;
 use crate::cli::common::typed::Typed;
 use crate::cli::output::{Failure, Format, Table, print, print_json};
-use crate::client::Client;
-use crate::error::ClientError;
-use crate::text::insert_bytes;
 
 /// Keys that one transaction deletes.
 const KEYS_MAX: usize = 1000;

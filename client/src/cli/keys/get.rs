@@ -1,6 +1,10 @@
 //! `conclave get`: a key, or a range of keys, with most options of `etcdctl get`.
 
 use clap::{Args, ValueEnum};
+use conclave_client_lib::calls::CallFailure;
+use conclave_client_lib::client::Client;
+use conclave_client_lib::script::range_end;
+use conclave_client_lib::text::one_line;
 use conclave_config::ExitCode;
 use conclave_consensus::clients::frames::page_wire::PageQuery;
 use conclave_consensus::clients::frames::read_wire::Consistency;
@@ -16,7 +20,6 @@ use std::time::Instant;
 
 use super::key_source::{Key, KeySource, Origin, Part, has_revisions};
 use super::pages::Pages;
-use crate::calls::CallFailure;
 use crate::cli::common::observer::connect_to_observer;
 use crate::cli::common::receipt_file::{ReceiptFile, ReceiptTo};
 use crate::cli::common::typed::Typed;
@@ -24,9 +27,6 @@ use crate::cli::common::{
     Common, ENTRY_HEADER, closing, entry_row, found_json, print_aside, require_proofs,
 };
 use crate::cli::output::{Failure, Format, Table, json_line, warn};
-use crate::client::Client;
-use crate::script::range_end;
-use crate::text::one_line;
 
 /// Arguments of `get`.
 #[derive(Debug, Args)]
@@ -194,7 +194,8 @@ impl Get {
         };
         if self.require && count == 0 {
             let key = String::from_utf8_lossy(&key).into_owned();
-            let message = format!("there is no key {}", crate::text::shown(&key, 100));
+            let message =
+                format!("there is no key {}", conclave_client_lib::text::shown(&key, 100));
             return Err(Failure::new(ExitCode::Error, message));
         }
         Ok(ExitCode::Ok)

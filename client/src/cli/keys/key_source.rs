@@ -1,6 +1,11 @@
 //! The two ways in which `get` reads keys: at one revision, or, before the switch to cluster version 2 and for a
 //! receipt, by one transaction for each page.
 
+use conclave_client_lib::browse::{BrowseError, Browser};
+use conclave_client_lib::calls::CallFailure;
+use conclave_client_lib::client::{Client, Committed};
+use conclave_client_lib::error::ClientError;
+use conclave_client_lib::listing;
 use conclave_consensus::clients::client::page_reader::Paged;
 use conclave_consensus::clients::frames::page_wire::{PageEntry, PageQuery};
 use conclave_consensus::clients::receipt::AnyReceipt;
@@ -9,12 +14,7 @@ use conclave_consensus::execution::kv::call::{LeaseId, Revision};
 use serde_json::{Map, Value, json};
 
 use super::pages::{Page, Pages};
-use crate::browse::{BrowseError, Browser};
-use crate::calls::CallFailure;
 use crate::cli::common::entry_json;
-use crate::client::{Client, Committed};
-use crate::error::ClientError;
-use crate::listing;
 
 /// The keys that are still to be read.
 pub(crate) enum KeySource<'a> {

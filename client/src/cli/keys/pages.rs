@@ -1,9 +1,8 @@
 //! Reads a range in pages, because one answer carries at most 1 MiB.
 
+use conclave_client_lib::client::{Client, Committed};
+use conclave_client_lib::error::ClientError;
 use conclave_consensus::execution::kv::{KeyValue, prefix_end};
-
-use crate::client::{Client, Committed};
-use crate::error::ClientError;
 
 /// The keys of a range that are still to be read.
 pub(crate) struct Pages<'a> {

@@ -1,6 +1,9 @@
 //! `conclave put`.
 
 use clap::Args;
+use conclave_client_lib::client::Client;
+use conclave_client_lib::error::ClientError;
+use conclave_client_lib::text::insert_bytes;
 use conclave_config::ExitCode;
 use conclave_consensus::execution::kv::call::{self, LeaseId, OpResult, PutLease, Response};
 use serde_json::{Map, Value};
@@ -13,9 +16,6 @@ use crate::cli::common::typed::Typed;
 use crate::cli::common::{Common, read_stdin};
 use crate::cli::coordination::lease::parse_id;
 use crate::cli::output::{Failure, Format, Table, print, print_json};
-use crate::client::Client;
-use crate::error::ClientError;
-use crate::text::insert_bytes;
 
 /// Arguments of `put`.
 #[derive(Debug, Args)]

@@ -1,6 +1,9 @@
 //! `conclave txn`.
 
 use clap::Args;
+use conclave_client_lib::client::writes;
+use conclave_client_lib::script;
+use conclave_client_lib::text::{insert_bytes, one_line, printable};
 use conclave_config::ExitCode;
 use conclave_consensus::execution::kv::call::{self, Call, Op, OpResult, Response};
 use conclave_consensus::execution::kv::{Operation, OperationResult};
@@ -10,9 +13,6 @@ use crate::cli::common::call_text;
 use crate::cli::common::receipt_file::ReceiptTo;
 use crate::cli::common::{Common, entry_json, found_json, print_aside, read_stdin};
 use crate::cli::output::{Failure, Format, Table, json_line, warn};
-use crate::client::writes;
-use crate::script;
-use crate::text::{insert_bytes, one_line, printable};
 
 /// Arguments of `txn`.
 #[derive(Debug, Args)]

@@ -2,11 +2,11 @@
 //! the project's directory alone.
 
 use conclave_application::host::is_valid_name;
+use conclave_client_lib::text::shown;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::cli::output::{Failure, note};
-use crate::text::shown;
 
 /// Pairs each path with the content of that file of `conclave_application`.
 macro_rules! library {

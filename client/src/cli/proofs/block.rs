@@ -1,6 +1,7 @@
 //! `conclave block`: a block with its signers and transactions, from a running cluster.
 
 use clap::Args;
+use conclave_client_lib::browse::{Block, BlockRequest, BrowseError, Browser, Signer};
 use conclave_config::{ExitCode, date};
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::common::wire;
@@ -8,7 +9,6 @@ use serde_json::{Map, Value, json};
 
 use super::browsing::{author_text, insert_author, suspects_json, warn_of_suspects};
 use super::contents::Contents;
-use crate::browse::{Block, BlockRequest, BrowseError, Browser, Signer};
 use crate::cli::common::{Common, closing, print_aside};
 use crate::cli::output::{Failure, Format, Table, json_line};
 

@@ -1,13 +1,13 @@
 //! Code shared by the commands and the page that browse the ledger.
 
+use conclave_client_lib::browse::{Author, BrowseError, Browser, Gap, Suspect};
+use conclave_client_lib::text::shown;
 use conclave_consensus::common::types::Sequence;
 use serde_json::{Map, Value, json};
 use std::path::Path;
 
-use crate::browse::{Author, BrowseError, Browser, Gap, Suspect};
 use crate::cli::common::{print_aside, run_blocking};
 use crate::cli::output::{Failure, warn};
-use crate::text::shown;
 
 /// The characters of a key that a message shows.
 const KEY_SHOWN_MAX: usize = 100;

@@ -1,5 +1,6 @@
 //! A request and its result, as receipts and blocks show them.
 
+use conclave_client_lib::text::insert_bytes;
 use conclave_consensus::clients::call_json;
 use conclave_consensus::clients::receipt::{application_words, call_words};
 use conclave_consensus::common::message::RequestBody;
@@ -15,7 +16,6 @@ use serde_json::Value;
 
 use crate::cli::common::call_text;
 use crate::cli::keys::txn::{describe, result_json};
-use crate::text::insert_bytes;
 
 /// The transaction as a receipt describes it.
 #[derive(Default)]

@@ -4,6 +4,9 @@
 //! genesis.
 
 use clap::{Args, Subcommand};
+use conclave_client_lib::browse::{BrowseError, Browser};
+use conclave_client_lib::client::Client;
+use conclave_client_lib::text::shown;
 use conclave_config::home::node_config::{FILE_NAME, NodeConfig};
 use conclave_config::{ExitCode, Protocol, genesis};
 use conclave_consensus::agreement::evidence::{
@@ -18,12 +21,9 @@ use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use super::browsing::{warn_of_suspects, write_out};
-use crate::browse::{BrowseError, Browser};
 use crate::cli::common::{Common, closing, require_proofs};
 use crate::cli::health::STATUS_TIMEOUT;
 use crate::cli::output::{Failure, Format, Table, print_json, printable};
-use crate::client::Client;
-use crate::text::shown;
 
 /// Arguments of `evidence`.
 #[derive(Debug, Args)]

@@ -1,5 +1,6 @@
 //! Prints the facts that a receipt proves.
 
+use conclave_client_lib::text::to_base64;
 use conclave_config::date;
 use conclave_consensus::clients::receipt::{Facts, RequestFacts, ValueFacts};
 use conclave_consensus::common::membership::Member;
@@ -10,7 +11,6 @@ use serde_json::{Value, json};
 use super::contents::Contents;
 use crate::cli::common::found_json;
 use crate::cli::output::Table;
-use crate::text::to_base64;
 
 /// The block of a request, or the one after which a key had its value.
 pub(crate) struct Place<'a> {

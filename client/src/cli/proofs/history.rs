@@ -1,6 +1,8 @@
 //! `conclave history`: every version of a key, from a running cluster.
 
 use clap::Args;
+use conclave_client_lib::browse::{BrowseError, Browser, Change, History, HistoryOptions};
+use conclave_client_lib::text::insert_bytes;
 use conclave_config::{ExitCode, date};
 use conclave_consensus::execution::kv::KeyChange;
 use serde_json::{Map, Value, json};
@@ -9,11 +11,9 @@ use std::ffi::OsString;
 use super::browsing::{
     author_text, gap_text, insert_author, no_key, suspects_json, warn_of_suspects,
 };
-use crate::browse::{BrowseError, Browser, Change, History, HistoryOptions};
 use crate::cli::common::typed::Typed;
 use crate::cli::common::{Common, closing, print_aside};
 use crate::cli::output::{Failure, Format, Table, json_line, printable_start};
-use crate::text::insert_bytes;
 
 /// The characters of a value that a table shows.
 const VALUE_SHOWN_MAX: usize = 60;

@@ -1,6 +1,7 @@
 //! `conclave receipt`, and its action `verify`, which checks a receipt offline, with the genesis file alone.
 
 use clap::{Args, Subcommand};
+use conclave_client_lib::text::parse_duration;
 use conclave_config::{ExitCode, date, genesis};
 use conclave_consensus::clients::receipt::{
     AnyReceipt, Facts, RECEIPT_BYTES_MAX, Receipt, ReceiptError, VerifiedReceipt,
@@ -18,7 +19,6 @@ use super::receipt_get::GetReceipt;
 use crate::cli::common::{Common, require_proofs};
 use crate::cli::import::decode;
 use crate::cli::output::{Failure, Format, print_json, warn};
-use crate::text::parse_duration;
 
 /// Arguments of `receipt`.
 #[derive(Debug, Args)]

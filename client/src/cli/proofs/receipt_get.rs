@@ -1,6 +1,8 @@
 //! `conclave receipt get`: the receipt of any version of a key, from a running cluster.
 
 use clap::Args;
+use conclave_client_lib::browse::{BrowseError, Browser, Change, HistoryOptions};
+use conclave_client_lib::text::insert_bytes;
 use conclave_config::ExitCode;
 use conclave_consensus::clients::receipt::Facts;
 use conclave_consensus::common::types::Sequence;
@@ -12,12 +14,10 @@ use super::browsing::{
     author_text, gap_text, no_key, quoted, suspects_json, warn_of_suspects, write_out,
 };
 use super::history::{change_json, last_delete};
-use crate::browse::{BrowseError, Browser, Change, HistoryOptions};
 use crate::cli::common::receipt_file::VersionOption;
 use crate::cli::common::typed::Typed;
 use crate::cli::common::{Common, closing, require_proofs};
 use crate::cli::output::{Failure, Format, print, print_json, printable, warn};
-use crate::text::insert_bytes;
 
 /// Arguments of `receipt get`.
 #[derive(Debug, Args)]

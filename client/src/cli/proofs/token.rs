@@ -1,6 +1,7 @@
 //! `conclave token verify`, which checks the fencing token of a lock offline, with the genesis file alone.
 
 use clap::{Args, Subcommand};
+use conclave_client_lib::text::insert_bytes;
 use conclave_config::{ExitCode, genesis};
 use conclave_consensus::clients::lock::{
     Fence, FenceError, FencingToken, TokenError, VerifiedToken,
@@ -15,7 +16,6 @@ use std::path::PathBuf;
 use super::receipt::{not_proven, read_text};
 use crate::cli::common::{Common, require_proofs};
 use crate::cli::output::{Failure, Format, Table, print, print_json, warn};
-use crate::text::insert_bytes;
 
 /// Arguments of `token`.
 #[derive(Debug, Args)]

@@ -3,6 +3,8 @@
 use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
+use conclave_client_lib::applications::{ApplicationError, Replied};
+use conclave_client_lib::text::printable;
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::applications::Kind;
 use conclave_consensus::execution::governance::{Closing, DeployRun, Deployments, Overview};
@@ -11,10 +13,8 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 use super::site::{Reply, Site};
-use crate::applications::{ApplicationError, Replied};
 use crate::cli::common::json_input::check_json;
 use crate::cli::deployments::deployment_json;
-use crate::text::printable;
 
 pub(super) fn routes() -> Router<Site> {
     Router::new()

@@ -3,11 +3,11 @@
 use axum::extract::{Path, State};
 use axum::routing::get;
 use axum::{Json, Router};
+use conclave_client_lib::browse::{BrowseError, Browser, Signer};
 use conclave_consensus::common::types::Sequence;
 use serde_json::json;
 
 use super::site::{Reply, Site};
-use crate::browse::{BrowseError, Browser, Signer};
 
 /// The most blocks in one reply.
 const BLOCKS_MAX: u64 = 5;

@@ -1,6 +1,7 @@
 //! Asks the replicas for their status while a browser shows the page, and sends it a picture of each round of replies.
 
 use axum::response::sse::Event;
+use conclave_client_lib::client::Client;
 use futures_util::stream::{self, Stream};
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -11,7 +12,6 @@ use super::demonstration::Board;
 use super::liars::Liars;
 use super::picture::picture;
 use crate::cli::health::findings::Cluster;
-use crate::client::Client;
 
 /// The pause between two pictures.
 const PAUSE: Duration = Duration::from_millis(500);

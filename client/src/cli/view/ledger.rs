@@ -6,6 +6,10 @@
 use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
+use conclave_client_lib::browse::{
+    Author, BlockRequest, Browser, Change, Child, HistoryOptions, Signer,
+};
+use conclave_client_lib::text::printable;
 use conclave_consensus::clients::receipt::application_words;
 use conclave_consensus::common::message::SignedRequest;
 use conclave_consensus::common::types::Sequence;
@@ -17,12 +21,10 @@ use serde_json::{Value, json};
 
 use super::difference::{boundary, difference};
 use super::site::{Problem, Reply, Site};
-use crate::browse::{Author, BlockRequest, Browser, Change, Child, HistoryOptions, Signer};
 use crate::cli::common::call_text::application_results;
 use crate::cli::proofs::block::contents;
 use crate::cli::proofs::browsing::{gap_text, no_key};
 use crate::cli::proofs::history::history_json;
-use crate::text::printable;
 
 /// The children of a folder, and the transactions of a block, in one reply.
 const PAGE: u8 = 25;

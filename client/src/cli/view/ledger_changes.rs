@@ -4,6 +4,8 @@ use axum::Router;
 use axum::extract::State;
 use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::routing::get;
+use conclave_client_lib::client::Client;
+use conclave_client_lib::watch::{Changes, Watcher};
 use conclave_consensus::clients::client::watch::WatchOptions;
 use conclave_consensus::execution::kv::call::KeyRange;
 use futures_util::stream::{self, Stream};
@@ -16,8 +18,6 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::ledger::{id, text};
 use super::site::Site;
-use crate::client::Client;
-use crate::watch::{Changes, Watcher};
 
 /// The time for which changes gather before they are sent.
 const GATHERING: Duration = Duration::from_millis(250);

@@ -4,6 +4,7 @@ use axum::body::{Body, to_bytes};
 use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
+use conclave_client_lib::browse::{Browser, ReceiptVersion};
 use conclave_consensus::clients::receipt::{
     AnyReceipt, Facts, RECEIPT_BYTES_MAX, Receipt, RequestFacts,
 };
@@ -14,7 +15,6 @@ use serde_json::{Value, json};
 
 use super::ledger::{call_json, text};
 use super::site::{Problem, Reply, Site};
-use crate::browse::{Browser, ReceiptVersion};
 use crate::cli::common::require_proofs;
 use crate::cli::import::decode;
 use crate::cli::proofs::contents::Contents;

@@ -1,6 +1,9 @@
 //! Turns the replicas' accusations into proofs. An accusation is only a replica's word, so the page calls nobody a liar
 //! before this client has fetched and verified an evidence file.
 
+use conclave_client_lib::browse::Browser;
+use conclave_client_lib::client::{Client, DetailedStatus};
+use conclave_client_lib::text::to_base64;
 use conclave_config::Protocol;
 use conclave_consensus::agreement::evidence::{Accusation, EvidenceFile, Proven, SignedBody};
 use conclave_consensus::common::membership::Genesis;
@@ -15,10 +18,6 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::sync::Notify;
-
-use crate::browse::Browser;
-use crate::client::{Client, DetailedStatus};
-use crate::text::to_base64;
 
 /// The pause after an accusation that no file proves. A liar can make up any number of them.
 const PAUSE: Duration = Duration::from_secs(2);

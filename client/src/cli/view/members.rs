@@ -3,6 +3,7 @@
 use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
+use conclave_client_lib::client::Client;
 use conclave_consensus::common::membership::Member;
 use conclave_consensus::common::types::ClientId;
 use conclave_consensus::execution::governance::{
@@ -15,7 +16,6 @@ use serde_json::{Value, json};
 use super::site::{Reply, Site};
 use crate::cli::governance::{ask, report, vote};
 use crate::cli::output::Failure;
-use crate::client::Client;
 
 /// The most closed proposals that the page lists.
 const CLOSED_MAX: usize = 8;

@@ -39,6 +39,7 @@ mod site;
 mod timeline;
 
 use clap::Args;
+use conclave_client_lib::client::Client;
 use conclave_config::ExitCode;
 use conclave_config::home::client_config::ClientHome;
 use std::net::SocketAddr;
@@ -46,7 +47,6 @@ use std::path::PathBuf;
 
 use super::common::Common;
 use super::output::{Failure, print};
-use crate::client::Client;
 use members::Owner;
 pub use server::Page;
 

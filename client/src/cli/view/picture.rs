@@ -1,5 +1,6 @@
 //! Combines the replicas' status into one picture: a JSON document with the verdict, the ring and the charts' figures.
 
+use conclave_client_lib::client::DetailedStatus;
 use conclave_consensus::clients::frames::client_wire::NodeStatus;
 use conclave_consensus::common::roster::Stage;
 use conclave_consensus::common::types::ReplicaId;
@@ -10,7 +11,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::cli::health::connectivity::Connectivity;
 use crate::cli::health::findings::{Cluster, Finding, examine};
 use crate::cli::output::printable_start;
-use crate::client::DetailedStatus;
 use conclave_consensus::common::quorum::Faults;
 
 /// Characters shown of a replica's role.

@@ -4,6 +4,7 @@
 use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
+use conclave_client_lib::client::DetailedStatus;
 use conclave_consensus::clients::frames::client_wire::{SlotHistory, StatusDetails};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -14,7 +15,6 @@ use super::picture::{leading, median};
 use super::site::{Reply, Site};
 use super::timeline::{Arrow, Lane, Timeline, bounded};
 use crate::cli::health::findings::Cluster;
-use crate::client::DetailedStatus;
 
 /// The longest wait for the replicas' status. It is short because a replica that is down makes every question last
 /// that long, and its lane is empty anyway.

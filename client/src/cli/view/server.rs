@@ -16,6 +16,7 @@ use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
+use conclave_client_lib::client::Client;
 use conclave_config::ExitCode;
 use conclave_consensus::common::types::ReplicaId;
 use futures_util::stream::Stream;
@@ -34,7 +35,6 @@ use super::{
     applications, assets, chain, ledger, ledger_changes, ledger_receipts, members, replay,
 };
 use crate::cli::output::Failure;
-use crate::client::Client;
 
 /// The page loads nothing but its own files, and talks to nobody but this server.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; \

@@ -3,11 +3,10 @@
 //! A replica keeps the first quorum of votes that reaches it, so two replicas may prove one block by different signers.
 //! Both are right, but a page that showed both would seem to contradict itself.
 
+use conclave_client_lib::browse::{Block, Signer};
 use conclave_crypto::Digest;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
-
-use crate::browse::{Block, Signer};
 
 /// The most blocks that are remembered.
 const BLOCKS_MAX: usize = 4096;

@@ -2,6 +2,7 @@
 
 use axum::Json;
 use axum::response::{IntoResponse, Response};
+use conclave_client_lib::client::Client;
 use serde_json::{Value, json};
 use std::fmt::Display;
 use std::sync::Arc;
@@ -10,7 +11,6 @@ use super::demonstration::Demonstration;
 use super::feed::Feed;
 use super::members::Owner;
 use super::signers::ShownSigners;
-use crate::client::Client;
 
 /// The state of every route.
 #[derive(Clone)]

@@ -4,6 +4,7 @@
 //! adds three to a write, then three messages follow each other. The time for signatures and syncs cancels out, since
 //! it is the same at both delays.
 
+use conclave_client_lib::client::Client;
 use conclave_config::ExitCode;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -14,7 +15,6 @@ use crate::cli::bench::runner::statistics::median_of;
 use crate::cli::bench::runner::testnet::Testnet;
 use crate::cli::cluster::proxy::{Link, Proxies, behind};
 use crate::cli::output::Failure;
-use crate::client::Client;
 
 /// The two delays of the links. Even the shorter one outlasts the work of a step, which could otherwise hide in it.
 const DELAYS: [Duration; 2] = [Duration::from_millis(50), Duration::from_millis(110)];

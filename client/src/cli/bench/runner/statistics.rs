@@ -1,8 +1,7 @@
 //! Medians and ranges over the rounds, and how a figure is written.
 
+use conclave_client_lib::text::thousands;
 use serde::Serialize;
-
-use crate::text::thousands;
 
 /// A figure over all rounds.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]

@@ -1,5 +1,6 @@
 //! A new cluster of Conclave for one run, and its measurement under the load of `conclave bench`.
 
+use conclave_client_lib::client::Client;
 use conclave_config::home::client_config::ClientHome;
 use conclave_config::home::consent_file::ConsentFile;
 use conclave_config::home::node_config::NodeConfig;
@@ -18,7 +19,6 @@ use crate::cli::bench::recorder::Recorder;
 use crate::cli::bench::usage::mean_bundle;
 use crate::cli::cluster::{Cluster, Shape};
 use crate::cli::output::Failure;
-use crate::client::Client;
 
 /// A cluster in which each replica has an organization of its own. Dropping it kills the replicas and removes their
 /// files.

@@ -9,6 +9,7 @@
 //! | deadlines | milliseconds since the machine's boot. The pipe ends when `conclave` does, however it ends    |
 //! | reports   | 0 once the command runs, or the number of the error that prevented it; then its wait status   |
 
+use conclave_client_lib::for_cli::{since_boot, sleep_while};
 use rustix::io::Errno;
 use rustix::process::{Pid, WaitOptions, getpid, set_child_subreaper, setpgid, wait};
 use std::ffi::OsString;
@@ -26,7 +27,6 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::processes::{self, Tree};
 use crate::cli::output::warn;
-use crate::for_cli::{since_boot, sleep_while};
 
 /// The name under which this program is a watchdog.
 pub(super) const NAME: &str = "job-watchdog";

@@ -1,6 +1,13 @@
 //! The life of a lock on the command line: the wait, the command that runs under it, and the release.
 
 use clap::Args;
+use conclave_client_lib::calls::CallFailure;
+use conclave_client_lib::client::Client;
+use conclave_client_lib::error::ClientError;
+use conclave_client_lib::for_cli::since_boot;
+use conclave_client_lib::lease::Lease;
+use conclave_client_lib::lock::{Contender, Lock, LockError};
+use conclave_client_lib::text::shown;
 use conclave_config::ExitCode;
 use std::ffi::{OsStr, OsString};
 use std::io::{IsTerminal as _, Write as _};
@@ -12,17 +19,10 @@ use std::time::Duration;
 use tempfile::NamedTempFile;
 
 use super::describe;
-use crate::calls::CallFailure;
 use crate::cli::common::{Common, closing, runtime};
 use crate::cli::coordination::job::{Interrupts, Job, Options};
 use crate::cli::coordination::lease::parse_ttl;
 use crate::cli::output::{Failure, print, warn};
-use crate::client::Client;
-use crate::error::ClientError;
-use crate::for_cli::since_boot;
-use crate::lease::Lease;
-use crate::lock::{Contender, Lock, LockError};
-use crate::text::shown;
 
 pub(super) const HELP: &str = "\
 Without CMD it prints its key and holds on until it is interrupted. CMD gets CONCLAVE_LOCK_KEY,

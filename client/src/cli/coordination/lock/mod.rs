@@ -3,6 +3,7 @@
 mod holding;
 
 use clap::Args;
+use conclave_client_lib::text::insert_bytes;
 use conclave_config::ExitCode;
 use conclave_consensus::execution::kv::call::{Entry, Revision};
 use serde_json::{Map, Value, json};
@@ -11,7 +12,6 @@ use std::os::unix::ffi::OsStrExt as _;
 
 use crate::cli::common::{Common, closing, print_aside};
 use crate::cli::output::{Failure, Format, Table, json_line, note};
-use crate::text::insert_bytes;
 use holding::Holding;
 
 /// Arguments of `lock`.

@@ -4,6 +4,9 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 use bytes::Bytes;
 use conclave_application::host::is_valid_name;
+use conclave_client_lib::GovernError;
+use conclave_client_lib::applications::{ApplicationError, Replied, reason};
+use conclave_client_lib::text::shown;
 use conclave_consensus::execution::applications::{Failure, Kind};
 use conclave_etcd::{OwnResponse, Route, WriteOutcome, position_text};
 use serde::Serialize;
@@ -12,10 +15,7 @@ use serde_json::value::RawValue;
 use super::Api;
 use super::parameters::Parameters;
 use super::problem::{Cause, Problem};
-use crate::GovernError;
-use crate::applications::{ApplicationError, Replied, reason};
 use crate::cli::deployments::deployment_json;
-use crate::text::shown;
 
 /// A call or a query, without its input.
 struct Invocation {

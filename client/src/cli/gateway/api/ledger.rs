@@ -1,6 +1,7 @@
 //! The routes of histories, blocks, receipts and proofs. Their JSON is that of the commands.
 
 use bytes::Bytes;
+use conclave_client_lib::browse::{Browser, HistoryOptions, ReceiptVersion};
 use conclave_consensus::clients::receipt::AnyReceipt;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::sessions::RequestPosition;
@@ -9,7 +10,6 @@ use std::sync::Arc;
 
 use super::Api;
 use super::problem::{Cause, Problem};
-use crate::browse::{Browser, HistoryOptions, ReceiptVersion};
 use crate::cli::common::require_proofs;
 use crate::cli::import::decode;
 use crate::cli::proofs::history::history_json;

@@ -8,6 +8,7 @@ mod problem;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use bytes::Bytes;
+use conclave_client_lib::client::Client;
 use conclave_consensus::clients::receipt::RECEIPT_BYTES_MAX;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::applications::Kind;
@@ -16,7 +17,6 @@ use conclave_etcd::{OwnResponse, OwnRoutes, Route};
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
-use crate::client::Client;
 use parameters::{Parameters, number};
 use problem::{Cause, Problem};
 

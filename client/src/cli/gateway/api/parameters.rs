@@ -1,12 +1,12 @@
 //! The parameters in a request's path and query.
 
+use conclave_client_lib::text::shown;
 use percent_encoding::percent_decode_str;
 use std::fmt::Display;
 use std::ops::RangeInclusive;
 use std::str::FromStr;
 
 use super::problem::{Cause, Problem};
-use crate::text::shown;
 
 /// The parameters of a query that no route has taken yet.
 pub(super) struct Parameters<'a>(Vec<(&'a str, &'a str)>);

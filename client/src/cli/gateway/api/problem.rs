@@ -1,11 +1,10 @@
 //! The errors of Conclave's own routes.
 
 use axum::http::StatusCode;
+use conclave_client_lib::browse::BrowseError;
+use conclave_client_lib::error::ClientError;
 use conclave_consensus::common::outcome::Refusal;
 use conclave_etcd::{OwnResponse, WriteOutcome};
-
-use crate::browse::BrowseError;
-use crate::error::ClientError;
 
 /// The kinds of errors. `openapi.json` explains each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,5 +1,6 @@
 //! Compares what the ledger says of each replica with what its node and its peers report.
 
+use conclave_client_lib::client::DetailedStatus;
 use conclave_config::Address;
 use conclave_consensus::clients::frames::client_wire::HomeStatus;
 use conclave_consensus::execution::governance::{Overview, Seating};
@@ -7,7 +8,6 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use super::{Finding, Severity, name, names, words};
-use crate::client::DetailedStatus;
 
 /// All differences. `rows` are those of voters, learners and observers.
 pub(crate) fn differences(rows: &[&DetailedStatus], overview: Option<&Overview>) -> Vec<Finding> {

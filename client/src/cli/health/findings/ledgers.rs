@@ -1,5 +1,6 @@
 //! Compares the replicas' ledgers by the checkpoints that they report.
 
+use conclave_client_lib::client::DetailedStatus;
 use conclave_consensus::common::message::Checkpoint;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::applications::{Build, Version};
@@ -7,7 +8,6 @@ use conclave_crypto::Digest;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Cluster, Finding, Severity, names, words};
-use crate::client::DetailedStatus;
 
 /// The hexadecimal digits that are shown of a hash.
 const DIGITS: usize = 12;

@@ -1,9 +1,9 @@
 //! Findings about the machines that replicas run on: clocks, disks and kernels.
 
+use conclave_client_lib::client::DetailedStatus;
 use conclave_crypto::transport_limits::REPLICA_SOCKET_BUFFER;
 
 use super::{Cluster, Finding, Severity, name, names};
-use crate::client::DetailedStatus;
 
 /// The least difference between clocks that is reported. Synchronized clocks differ by less, and
 /// the alert in `ops/alerts.yml` begins at the same value. Milliseconds.

@@ -8,6 +8,7 @@ mod ledgers;
 mod machines;
 mod writes;
 
+use conclave_client_lib::client::DetailedStatus;
 use conclave_config::Protocol;
 use conclave_consensus::clients::frames::client_wire::NodeStatus;
 use conclave_consensus::common::membership::Genesis;
@@ -20,7 +21,6 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use crate::cli::health::connectivity::Connectivity;
 use crate::cli::health::verdict::{is_disputed, reached_by_enough};
 use crate::cli::output::printable_start;
-use crate::client::DetailedStatus;
 
 /// The number of blocks that a replica may be behind without a finding: a short burst of load can cause that much.
 const BEHIND: u64 = 512;

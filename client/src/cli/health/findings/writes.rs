@@ -1,10 +1,10 @@
 //! Finds out whether the cluster takes writes, and if not, what keeps it from that.
 
+use conclave_client_lib::client::DetailedStatus;
 use conclave_consensus::clients::frames::client_wire::NodeStatus;
 
 use super::{Cluster, Finding, Severity, client_addresses, names, names_and_reasons, words};
 use crate::cli::health::verdict::verdict;
-use crate::client::DetailedStatus;
 
 /// Something that keeps the cluster from taking writes, or may do so.
 pub(super) struct Obstacle {

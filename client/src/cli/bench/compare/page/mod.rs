@@ -6,12 +6,12 @@
 
 mod plots;
 
+use conclave_client_lib::text::thousands;
 use std::fmt::Write as _;
 
 use super::result::Comparison;
 use super::summary::{cells, header, rows};
 use crate::cli::bench::runner::chart::{self, escape};
-use crate::text::thousands;
 
 const STYLE: &str = include_str!("style.css");
 

@@ -74,8 +74,8 @@ impl Client {
     /// Begins a watch. All watches of a client share its connections, and a thousand cost the replicas as much as one.
     ///
     /// ```no_run
-    /// # async fn example(client: conclave_client::Client) -> Result<(), Box<dyn std::error::Error>> {
-    /// let mut watcher = client.watch(conclave_client::WatchOptions::prefix("ship/")).await?;
+    /// # async fn example(client: conclave_client_lib::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let mut watcher = client.watch(conclave_client_lib::WatchOptions::prefix("ship/")).await?;
     /// loop {
     ///     for event in watcher.next().await?.events {
     ///         println!("{:?} {}", event.kind, event.entry.key.escape_ascii());

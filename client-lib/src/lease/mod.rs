@@ -1,7 +1,7 @@
 //! Leases: keys that are removed when their holder stops renewing them.
 //!
 //! ```no_run
-//! # async fn example(client: conclave_client::Client) -> Result<(), conclave_client::CallFailure> {
+//! # async fn example(client: conclave_client_lib::Client) -> Result<(), conclave_client_lib::CallFailure> {
 //! use conclave_consensus::execution::kv::call::{Put, PutLease};
 //!
 //! let lease = client.grant_lease(std::time::Duration::from_secs(10), None).await?;

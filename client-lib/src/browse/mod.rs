@@ -5,8 +5,8 @@
 //! wrong or incomplete, at last to the observers. The replicas that it caught doing that are its [`Suspect`]s.
 //!
 //! ```no_run
-//! # async fn example(client: conclave_client::Client) -> Result<(), conclave_client::browse::BrowseError> {
-//! use conclave_client::browse::{Browser, HistoryOptions};
+//! # async fn example(client: conclave_client_lib::Client) -> Result<(), conclave_client_lib::browse::BrowseError> {
+//! use conclave_client_lib::browse::{Browser, HistoryOptions};
 //!
 //! let mut browser = Browser::open(&client).await?;
 //! let history = browser.history(b"shipment/7", HistoryOptions::default()).await?;

@@ -2,7 +2,7 @@
 //!
 //! ```no_run
 //! # use conclave_application::Application;
-//! # use conclave_client::{ApplicationError, Client};
+//! # use conclave_client_lib::{ApplicationError, Client};
 //! # async fn pay<Bank: Application>(client: &Client, transfer: Bank::Call) -> Result<(), ApplicationError> {
 //! let receipt = match client.call_application::<Bank>(&transfer).await {
 //!     Ok(paid) => paid.receipt(),
