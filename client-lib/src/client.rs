@@ -363,7 +363,7 @@ impl Client {
     /// it, as after a restore from backups.
     ///
     /// If the ledger goes back while this client runs, its watches also end, and its reads and writes fail with
-    /// [`ClientError::Invalid`] from then on. Discard what was read, and connect again.
+    /// [`ErrorKind::LedgerWentBack`](crate::ErrorKind::LedgerWentBack) from then on. Discard what was read, and connect again.
     #[must_use]
     pub fn ledger_went_back(&self) -> Option<&LedgerWentBack> {
         self.about.went_back.get()

@@ -7,11 +7,45 @@ use conclave_crypto::SigningError;
 use std::io;
 use std::path::PathBuf;
 
-/// The end of the reason of a [`ClientError::Rejected`] for a write that had been sent.
-#[doc(hidden)]
-pub const IN_FLIGHT: &str = "; the request was in flight, and may have taken effect";
+/// The words by which [`ClientError::kind`] recognizes the failures that share a variant with others. [`ClientError`] is
+/// exhaustive, so it cannot gain a variant or a field for them. Only the constructors in this file write these words.
+mod words {
+    /// The end of the text for a write that had been sent.
+    pub(super) const IN_FLIGHT: &str = "; the request was in flight, and may have taken effect";
+    /// The beginning of the text for a ledger that went back.
+    pub(super) const WENT_BACK: &str = "the ledger went back while this client ran";
+}
 
-/// The reason why a call has no result.
+/// The kind of a [`ClientError`], which tells a program what to do next.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum ErrorKind {
+    /// Too few replicas replied in time. The request has changed nothing and never will, so it is safe to try again.
+    Unreachable,
+    /// The request may have taken effect, or may still. See [the guide](crate#handle-an-unknown-outcome) before you send
+    /// it again.
+    OutcomeUnknown,
+    /// The cluster refused this request, which has changed nothing.
+    Refused,
+    /// The replicas do not admit this client: its key is unknown or revoked, or they belong to another cluster.
+    Rejected,
+    /// The request or the genesis is invalid, and nothing has changed. Another attempt fails in the same way.
+    Invalid,
+    /// The ledger has lost blocks that this client has seen, as after a restore from backups. All further calls fail.
+    /// Discard what was read, and connect again.
+    LedgerWentBack,
+    /// A file of the client's home cannot be used, or its key did not sign.
+    Home,
+    /// Too many processes use the client's home at once. Nothing was sent, so it is safe to try again.
+    Busy,
+    /// This process cannot open a network socket.
+    Network,
+    /// The client was closed, and the request has changed nothing. If instead the client's runtime has ended, a write
+    /// that was in flight may still take effect.
+    Stopped,
+}
+
+/// The reason why a call has no result. Programs decide by its [kind](Self::kind); its text is for people, and may change.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
     /// Too few replicas gave the same answer in time.
@@ -105,6 +139,47 @@ impl ClientError {
         ))
     }
 
+    /// The ledger went back to the height `found` while this client ran.
+    pub(crate) fn went_back(found: Sequence) -> Self {
+        Self::Invalid(format!(
+            "{}, and at block {found} lacks writes that the client has seen; ask the operators whether they restored \
+             backups, then restart this program and all that rely on it",
+            words::WENT_BACK
+        ))
+    }
+
+    /// This failure for a write that had been sent, and whose outcome is therefore unknown.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn in_flight(self) -> Self {
+        if let Self::Rejected { reason, foreign } = self {
+            return Self::Rejected { reason: reason + words::IN_FLIGHT, foreign };
+        }
+        Self::Answer(format!("{self}{}", words::IN_FLIGHT))
+    }
+
+    /// The kind of this error.
+    #[must_use]
+    pub fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Unreachable { unknown: true, .. } | Self::SessionClosed | Self::Answer(_) => {
+                ErrorKind::OutcomeUnknown
+            }
+            Self::Unreachable { unknown: false, .. } => ErrorKind::Unreachable,
+            Self::Refused(_) => ErrorKind::Refused,
+            Self::Rejected { reason, .. } if reason.ends_with(words::IN_FLIGHT) => {
+                ErrorKind::OutcomeUnknown
+            }
+            Self::Rejected { .. } => ErrorKind::Rejected,
+            Self::Invalid(text) if text.starts_with(words::WENT_BACK) => ErrorKind::LedgerWentBack,
+            Self::Invalid(_) => ErrorKind::Invalid,
+            Self::Config(_) | Self::Home { .. } => ErrorKind::Home,
+            Self::HomeBusy(_) => ErrorKind::Busy,
+            Self::Socket(_) => ErrorKind::Network,
+            Self::Stopped => ErrorKind::Stopped,
+        }
+    }
+
     /// The exit code of a process that ends with this error.
     #[must_use]
     pub fn exit_code(&self) -> ExitCode {
@@ -120,13 +195,10 @@ impl ClientError {
         }
     }
 
-    /// Whether the request may have taken effect in spite of the error.
+    /// Whether the request may have taken effect in spite of the error: its kind is [`ErrorKind::OutcomeUnknown`].
     #[must_use]
     pub fn is_unknown(&self) -> bool {
-        matches!(
-            self,
-            Self::Unreachable { unknown: true, .. } | Self::SessionClosed | Self::Answer(_)
-        ) || matches!(self, Self::Rejected { reason, .. } if reason.ends_with(IN_FLIGHT))
+        self.kind() == ErrorKind::OutcomeUnknown
     }
 }
 
@@ -212,20 +284,37 @@ mod tests {
     }
 
     #[test]
-    fn errors_map_to_the_exit_codes_of_the_table() {
+    fn each_failure_has_its_kind_and_its_exit_code() {
+        use ErrorKind as Kind;
         let rejected = |foreign| ClientError::Rejected { reason: String::new(), foreign };
-        for (error, code) in [
-            (unreachable(true), ExitCode::Unreachable),
-            (ClientError::Refused(Refusal::NotRegistered), ExitCode::Refused),
-            (rejected(false), ExitCode::Refused),
-            (rejected(true), ExitCode::InvalidInput),
-            (ClientError::Invalid(String::new()), ExitCode::InvalidInput),
-            (ClientError::Config(ConfigError::Option(String::new())), ExitCode::InvalidInput),
-            (ClientError::SessionClosed, ExitCode::Error),
-            (ClientError::HomeBusy(32), ExitCode::Error),
-            (ClientError::Socket(io::Error::other("x")), ExitCode::Io),
+        let went_back = || ClientError::went_back(Sequence(7));
+        let io = || io::Error::other("x");
+        for (error, kind, code) in [
+            (unreachable(false), Kind::Unreachable, ExitCode::Unreachable),
+            (unreachable(true), Kind::OutcomeUnknown, ExitCode::Unreachable),
+            (ClientError::Refused(Refusal::NotRegistered), Kind::Refused, ExitCode::Refused),
+            (rejected(false), Kind::Rejected, ExitCode::Refused),
+            (rejected(true), Kind::Rejected, ExitCode::InvalidInput),
+            (rejected(false).in_flight(), Kind::OutcomeUnknown, ExitCode::Refused),
+            (rejected(true).in_flight(), Kind::OutcomeUnknown, ExitCode::InvalidInput),
+            (ClientError::Invalid(String::new()), Kind::Invalid, ExitCode::InvalidInput),
+            (went_back(), Kind::LedgerWentBack, ExitCode::InvalidInput),
+            (went_back().in_flight(), Kind::OutcomeUnknown, ExitCode::Error),
+            (ConfigError::Option(String::new()).into(), Kind::Home, ExitCode::InvalidInput),
+            (ClientError::Home { path: PathBuf::new(), source: io() }, Kind::Home, ExitCode::Io),
+            (ClientError::SessionClosed, Kind::OutcomeUnknown, ExitCode::Error),
+            (ClientError::answer_gone(Sequence(7)), Kind::OutcomeUnknown, ExitCode::Error),
+            (ClientError::HomeBusy(32), Kind::Busy, ExitCode::Error),
+            (ClientError::Socket(io()), Kind::Network, ExitCode::Io),
+            (ClientError::Stopped, Kind::Stopped, ExitCode::Error),
         ] {
-            assert_eq!(error.exit_code(), code, "{error}");
+            assert_eq!((error.kind(), error.exit_code()), (kind, code), "{error}");
         }
+    }
+
+    #[test]
+    fn a_text_that_only_quotes_the_words_of_a_kind_does_not_get_it() {
+        let quoting = format!("the key `{}` is too long", ClientError::went_back(Sequence(7)));
+        assert_eq!(ClientError::Invalid(quoting).kind(), ErrorKind::Invalid);
     }
 }

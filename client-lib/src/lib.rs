@@ -73,7 +73,7 @@ pub use conclave_consensus::clients::client::watch::{Update, WatchId, WatchOptio
 pub use conclave_consensus::clients::lock::{
     Fence, FenceError, FencingToken, TokenError, VerifiedToken,
 };
-pub use error::ClientError;
+pub use error::{ClientError, ErrorKind};
 pub use governing::{GovernError, Governed};
 pub use lease::{KeepAlive, Lease, LeaseLost, TimeToLive};
 pub use listing::Listed;

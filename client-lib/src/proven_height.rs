@@ -52,11 +52,7 @@ impl LedgerWentBack {
     /// The error of each call of a client under which the ledger went back. No retry can succeed.
     #[doc(hidden)]
     pub fn error(&self) -> ClientError {
-        ClientError::Invalid(format!(
-            "the ledger went back while this client ran, and at block {} lacks writes that the client has seen; ask the \
-             operators whether they restored backups, then restart this program and all that rely on it",
-            self.found
-        ))
+        ClientError::went_back(self.found)
     }
 }
 

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
 use super::{Driver, Read};
-use crate::error::{ClientError, IN_FLIGHT};
+use crate::error::ClientError;
 use crate::proven_height::LedgerWentBack;
 
 /// The timeout of a read that only asks how long the ledger is.
@@ -66,11 +66,6 @@ impl Driver {
         }
     }
 
-    /// The error for a request that had been sent when the loss was noticed.
-    pub(super) fn in_flight(error: ClientError, writes: bool) -> ClientError {
-        if writes { ClientError::Answer(format!("{error}{IN_FLIGHT}")) } else { error }
-    }
-
     fn fail_all(&mut self) {
         let Some(why) = self.halted.clone() else { return };
         // The session would go on sending its requests to the restored ledger.
@@ -81,7 +76,7 @@ impl Driver {
             let _ = transact.reply.send(Err(why.error()));
         }
         for caller in std::mem::take(&mut self.callers).into_values() {
-            let _ = caller.reply.send(Err(Self::in_flight(why.error(), caller.writes)));
+            caller.fail(why.error());
         }
         self.fail_reads(|| why.error());
         self.fail_pages(|| why.error());

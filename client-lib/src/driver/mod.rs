@@ -152,6 +152,14 @@ struct Caller {
     reply: oneshot::Sender<Result<Proven, ClientError>>,
 }
 
+impl Caller {
+    /// Gives up on the request, which the replicas may still execute.
+    fn fail(self, error: ClientError) {
+        // A caller that gave up has dropped its end.
+        let _ = self.reply.send(Err(if self.writes { error.in_flight() } else { error }));
+    }
+}
+
 pub(crate) struct Driver {
     start: Instant,
     cluster: Digest,
@@ -778,7 +786,7 @@ impl Driver {
         self.deadlines.remove(&(caller.deadline, completion.ticket));
         self.continuity.on_block(self.ms_at(caller.called), &completion.proof.block.header);
         if let Err(error) = self.check_continuity() {
-            let _ = caller.reply.send(Err(Self::in_flight(error, caller.writes)));
+            caller.fail(error);
             return;
         }
         let is_inherited = completion.proof.request.key().number.is_salted();

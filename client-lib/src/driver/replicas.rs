@@ -20,7 +20,7 @@ use tracing::warn;
 use super::Driver;
 use super::epochs::is_behind;
 use crate::connection::{Down, Link, Reporter, Stranger, Target};
-use crate::error::{ClientError, IN_FLIGHT, unreachable_advice};
+use crate::error::{ClientError, unreachable_advice};
 use crate::status::{DetailedStatus, ReplicaStatus};
 
 /// One replica.
@@ -191,8 +191,7 @@ impl Driver {
         self.fail_pages(error);
         self.deadlines.clear();
         for (_, caller) in std::mem::take(&mut self.callers) {
-            let reason = format!("{reason}{}", if caller.writes { IN_FLIGHT } else { "" });
-            let _ = caller.reply.send(Err(ClientError::Rejected { reason, foreign }));
+            caller.fail(error());
         }
     }
 

@@ -2,7 +2,7 @@
 
 use conclave_client_lib::calls::{CallFailure, Called};
 use conclave_client_lib::client::Client;
-use conclave_client_lib::error::ClientError;
+use conclave_client_lib::error::{ClientError, ErrorKind};
 use conclave_client_lib::lease::{self, Lease};
 use conclave_client_lib::watch::{WatchControl, WatchStream};
 use conclave_consensus::clients::client::watch::{Update, WatchId, WatchOptions};
@@ -155,26 +155,24 @@ fn reply(Called { revision, response, .. }: Called) -> Reply {
 
 /// Whether an error leaves open what the cluster says to the request.
 fn lacks_reply(error: &ClientError) -> bool {
-    error.is_unknown()
-        || matches!(
-            error,
-            ClientError::Unreachable { .. } | ClientError::HomeBusy(_) | ClientError::Stopped
-        )
+    matches!(
+        error.kind(),
+        ErrorKind::OutcomeUnknown | ErrorKind::Unreachable | ErrorKind::Busy | ErrorKind::Stopped
+    )
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_client_lib::error::IN_FLIGHT;
 
     #[test]
     fn a_write_that_may_have_run_is_never_reported_as_refused() {
-        let rejected =
-            |reason: &str| ClientError::Rejected { reason: reason.into(), foreign: false };
+        let rejected = || ClientError::Rejected { reason: "revoked".into(), foreign: false };
         let reported = |error| ClusterError::from(CallFailure::Client(error));
-        assert!(matches!(reported(rejected("revoked")), ClusterError::Rejected(_)));
+        assert!(matches!(reported(rejected()), ClusterError::Rejected(_)));
         let lost = ClientError::Answer(String::new());
-        for unknown in [rejected(IN_FLIGHT), ClientError::SessionClosed, ClientError::Stopped, lost]
+        for unknown in
+            [rejected().in_flight(), ClientError::SessionClosed, ClientError::Stopped, lost]
         {
             assert!(matches!(reported(unknown), ClusterError::NoReply(_)));
         }
