@@ -64,24 +64,33 @@ const BACKOFF_REJECTED: Duration = Duration::from_secs(5);
 /// The time that a replica gets to take up a key or an address, after this client has seen the proof of the change.
 const CHANGE_TIME: Duration = Duration::from_secs(5);
 
-/// The reason for a rejection of this client's key. A replica does not tell a revoked key from an unknown one.
-pub const UNKNOWN_KEY: &str =
-    "does not know this client's key: it was revoked, or has not been added to the cluster";
-
-/// The beginning of the reason for a rejection of the replica's key, after its address.
-const OTHER_KEY: &str = "does not have the key that this client knows for it";
-
 /// The reason why there is no connection to a replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Down {
     /// The connection ended or could not be made; the next attempt may succeed.
     Lost(String),
     /// The replica does not accept this client, or is not the expected one; trying again is unlikely to help.
-    Rejected {
-        reason: String,
-        /// Whether the cause is another cluster, key or version rather than a missing permission.
-        foreign: bool,
-    },
+    Rejected { reason: String, cause: Mismatch },
+}
+
+/// The way in which a replica and this client do not fit together.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Mismatch {
+    /// The replica refused this client's key in the handshake. It does not tell a revoked key from an unknown one.
+    UnknownKey,
+    /// The replica closed the connection because this client is not authorized.
+    NotAllowed,
+    /// The replica does not have the key that this client knows for it.
+    OtherKey,
+    /// The address belongs to another cluster, replica or port, or to an incompatible release.
+    OtherService,
+}
+
+impl Mismatch {
+    /// Whether the cause is another cluster, key or version rather than a missing permission.
+    pub(crate) fn is_foreign(self) -> bool {
+        matches!(self, Self::OtherKey | Self::OtherService)
+    }
 }
 
 impl Down {
@@ -229,7 +238,7 @@ async fn run(target: Target, sockets: Arc<Sockets>, queue: Arc<Queue>, inbound: 
             }
             Err(down) => {
                 // The ends go first, so that the driver does not take a new key for a reason to give up.
-                if matches!(&down, Down::Rejected { reason, .. } if reason.contains(OTHER_KEY)) {
+                if matches!(down, Down::Rejected { cause: Mismatch::OtherKey, .. }) {
                     let _ = stranger::fetch_ends(&target, &sockets, &mut host, &inbound).await;
                 }
                 down
@@ -316,7 +325,7 @@ async fn connect(
                  `client_address` are mixed up"
             )
         };
-        return Err(Down::Rejected { reason, foreign: true });
+        return Err(Down::Rejected { reason, cause: Mismatch::OtherService });
     }
     Err(down(&who, &error))
 }
@@ -372,7 +381,10 @@ async fn hello(target: &Target, connection: &Connection) -> Result<Streams, Opti
     expected.require(&payload[..length]).map_err(|fault| {
         let code = fault.close_code();
         connection.close(code.code(), fault.to_string().as_bytes());
-        Some(Down::Rejected { reason: format!("{}: {fault}", target.address), foreign: true })
+        Some(Down::Rejected {
+            reason: format!("{}: {fault}", target.address),
+            cause: Mismatch::OtherService,
+        })
     })?;
     Ok(Streams { connection: connection.clone(), send, receive })
 }
@@ -451,16 +463,21 @@ async fn write(send: &mut SendStream, queue: &Queue) -> Option<CloseCode> {
 
 /// Translates the error that ended a connection: [`Down::Rejected`] if another attempt is unlikely to help.
 fn down(who: &str, error: &ConnectionError) -> Down {
-    let rejected = |reason: String, foreign| Down::Rejected { reason, foreign };
+    let rejected = |reason: String, cause| Down::Rejected { reason, cause };
     match TlsRefusal::of(error) {
         // In TLS 1.3 the server refuses a client's key only after the client has considered the connection established.
         Some(TlsRefusal::OwnKey) => {
-            return rejected(format!("{who} {UNKNOWN_KEY}"), false);
+            let reason = format!(
+                "{who} does not know this client's key: it was revoked, or has not been added to the cluster"
+            );
+            return rejected(reason, Mismatch::UnknownKey);
         }
         Some(TlsRefusal::OtherKey) => {
             let advice = "another replica or another cluster is at this address; compare the genesis files, or load \
                           newer members with `conclave members --load FILE`";
-            return rejected(format!("{who} {OTHER_KEY}: {advice}"), true);
+            let reason =
+                format!("{who} does not have the key that this client knows for it: {advice}");
+            return rejected(reason, Mismatch::OtherKey);
         }
         Some(refusal @ (TlsRefusal::Protocol | TlsRefusal::Other(_))) => {
             return Down::Lost(format!("{who}: {refusal}"));
@@ -476,11 +493,11 @@ fn down(who: &str, error: &ConnectionError) -> Down {
                     format!(
                         "{who} has closed the connection because this client's key was revoked"
                     ),
-                    false,
+                    Mismatch::NotAllowed,
                 ),
-                Some(CloseCode::NotAllowed) => rejected(reason, false),
+                Some(CloseCode::NotAllowed) => rejected(reason, Mismatch::NotAllowed),
                 Some(CloseCode::Version | CloseCode::Cluster | CloseCode::Identity) => {
-                    rejected(reason, true)
+                    rejected(reason, Mismatch::OtherService)
                 }
                 _ => Down::Lost(reason),
             }
@@ -514,12 +531,21 @@ mod tests {
 
     #[test]
     fn a_close_code_tells_a_passing_fault_from_a_standing_refusal() {
-        let rejected = |reason: &str, foreign| Down::Rejected { reason: reason.into(), foreign };
+        let rejected = |reason: &str, cause| Down::Rejected { reason: reason.into(), cause };
         assert_eq!(closed(CloseCode::Shutdown, ""), Down::Lost("host:1: closed".into()));
         assert_eq!(closed(CloseCode::Quota, "many"), Down::Lost("host:1: many".into()));
-        assert_eq!(closed(CloseCode::NotAllowed, "no"), rejected("host:1: no", false));
-        assert_eq!(closed(CloseCode::Cluster, "other"), rejected("host:1: other", true));
-        assert_eq!(closed(CloseCode::Version, "old"), rejected("host:1: old", true));
+        assert_eq!(
+            closed(CloseCode::NotAllowed, "no"),
+            rejected("host:1: no", Mismatch::NotAllowed)
+        );
+        assert_eq!(
+            closed(CloseCode::Cluster, "other"),
+            rejected("host:1: other", Mismatch::OtherService)
+        );
+        assert_eq!(
+            closed(CloseCode::Version, "old"),
+            rejected("host:1: old", Mismatch::OtherService)
+        );
     }
 
     #[test]

@@ -4,7 +4,6 @@
 //! are not part of the library's interface, and any release may change them.
 
 pub use crate::browse::receipts::BEFORE_VERSION_3;
-pub use crate::connection::UNKNOWN_KEY;
 pub use crate::driver::Signing;
 pub use crate::lease::clock::{since_boot, sleep_while};
 pub use crate::proven_height::proven_height;

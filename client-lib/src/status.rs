@@ -23,6 +23,9 @@ pub struct DetailedStatus {
     /// Whether a process answers at the replica's address, but does not fit this client: it has another key, genesis or
     /// release, or does not know this client. The error in `replica.status` says which.
     pub mismatched: bool,
+    /// Whether the mismatch is that the replica does not know this client's key.
+    #[doc(hidden)]
+    pub unknown_key: bool,
 }
 
 impl DetailedStatus {
@@ -30,6 +33,6 @@ impl DetailedStatus {
     #[doc(hidden)]
     #[must_use]
     pub fn without_details(replica: ReplicaStatus) -> Self {
-        Self { replica, details: None, mismatched: false }
+        Self { replica, details: None, mismatched: false, unknown_key: false }
     }
 }

@@ -183,8 +183,11 @@ impl Browser {
             return BrowseError::OlderRelease;
         }
         let rejection = failures.find_map(|why| {
-            let NoReply::Down(Down::Rejected { reason, foreign }) = why else { return None };
-            Some(ClientError::Rejected { reason: reason.clone(), foreign: *foreign }.into())
+            let NoReply::Down(Down::Rejected { reason, cause }) = why else { return None };
+            Some(
+                ClientError::Rejected { reason: reason.clone(), foreign: cause.is_foreign() }
+                    .into(),
+            )
         });
         let none = if self.client.observes() {
             "cannot reach the observer"

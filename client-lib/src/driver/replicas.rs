@@ -19,7 +19,7 @@ use tracing::warn;
 
 use super::Driver;
 use super::epochs::is_behind;
-use crate::connection::{Down, Link, Reporter, Stranger, Target};
+use crate::connection::{Down, Link, Mismatch, Reporter, Stranger, Target};
 use crate::error::{ClientError, unreachable_advice};
 use crate::status::{DetailedStatus, ReplicaStatus};
 
@@ -136,7 +136,10 @@ impl Driver {
             });
             let details = replica.details.clone().filter(|_| status.is_ok());
             let rejected = matches!(replica.down, Some(Down::Rejected { .. }));
+            let unknown_key =
+                matches!(replica.down, Some(Down::Rejected { cause: Mismatch::UnknownKey, .. }));
             DetailedStatus {
+                unknown_key: unknown_key && status.is_err(),
                 mismatched: rejected && status.is_err(),
                 replica: ReplicaStatus { member: replica.member.clone(), status },
                 details,
@@ -165,7 +168,9 @@ impl Driver {
             .replicas
             .values()
             .filter_map(|replica| match &replica.down {
-                Some(Down::Rejected { reason, foreign }) => Some((reason.clone(), *foreign)),
+                Some(Down::Rejected { reason, cause }) => {
+                    Some((reason.clone(), cause.is_foreign()))
+                }
                 Some(Down::Lost(_)) | None => None,
             })
             .collect();

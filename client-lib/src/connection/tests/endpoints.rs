@@ -115,43 +115,55 @@ async fn connected(target: &Target) -> Result<(), Down> {
 async fn each_refusal_is_told_with_its_cause() {
     let right = Replica::RIGHT;
     let cases = [
-        (Replica { ..right }, STRANGER, REPLICA, "does not know this client's key", false),
+        (
+            Replica { ..right },
+            STRANGER,
+            REPLICA,
+            "does not know this client's key",
+            Mismatch::UnknownKey,
+        ),
         (
             Replica { ..right },
             CLIENT,
             STRANGER,
             "does not have the key that this client knows",
-            true,
+            Mismatch::OtherKey,
         ),
         (
             Replica { alpn: ALPN_PEER, ..right },
             CLIENT,
             REPLICA,
             "`client_address` are mixed up",
-            true,
+            Mismatch::OtherService,
         ),
         (
             Replica { alpn: b"conclave-client/999", ..right },
             CLIENT,
             REPLICA,
             "run compatible releases",
-            true,
+            Mismatch::OtherService,
         ),
-        (Replica { version: 999, ..right }, CLIENT, REPLICA, "protocol version 999", true),
+        (
+            Replica { version: 999, ..right },
+            CLIENT,
+            REPLICA,
+            "protocol version 999",
+            Mismatch::OtherService,
+        ),
         (
             Replica { cluster: cluster(9), ..right },
             CLIENT,
             REPLICA,
             "compare the genesis files",
-            true,
+            Mismatch::OtherService,
         ),
     ];
-    for (replica, client, expected, text, is_foreign) in cases {
+    for (replica, client, expected, text, mismatch) in cases {
         let address = replica.listen().to_string();
         let down = connected(&target(&address, client, expected)).await.unwrap_err();
-        let Down::Rejected { reason, foreign } = &down else { panic!("{text}: {down:?}") };
+        let Down::Rejected { reason, cause } = &down else { panic!("{text}: {down:?}") };
         assert!(reason.contains(text) && reason.contains(&address), "{text}: {reason}");
-        assert_eq!(*foreign, is_foreign, "{reason}");
+        assert_eq!(*cause, mismatch, "{reason}");
     }
 }
 

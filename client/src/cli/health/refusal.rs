@@ -1,7 +1,6 @@
 //! Explains why the replicas refuse this home's key. The handshake gives no reason, but the home does.
 
 use conclave_client_lib::client::DetailedStatus;
-use conclave_client_lib::for_cli::UNKNOWN_KEY;
 use conclave_client_lib::for_cli::proven_height;
 
 use super::findings::{Finding, Severity, names};
@@ -9,9 +8,7 @@ use crate::cli::common::Common;
 
 /// The finding for a key that most of the running replicas do not know.
 pub(super) fn explain(rows: &[DetailedStatus], common: &Common) -> Option<Finding> {
-    let refuses = |row: &&DetailedStatus| {
-        row.replica.status.as_ref().is_err_and(|why| why.contains(UNKNOWN_KEY))
-    };
+    let refuses = |row: &&DetailedStatus| row.unknown_key;
     if rows.iter().filter(refuses).count()
         <= rows.iter().filter(|row| row.replica.status.is_ok()).count()
     {
