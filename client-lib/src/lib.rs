@@ -1,36 +1,151 @@
-//! The client of a Conclave cluster: the library behind the `conclave` command.
+//! The client library of Conclave, a ledger and key-value store for organizations that do not trust each other.
 //!
-//! A [`Client`] connects to every replica and believes a result when f+1 of them attest it. It numbers and signs
-//! requests, sends them again until they are answered, and follows the primary. A caller sees one call and one answer:
-//! either the request took effect exactly once, or an error says what is known.
+//! A [`Client`] connects to every replica, and accepts a result when f+1 of them agree on it, so that at least one of them
+//! is correct. It signs and numbers requests, sends them again until they are answered, and follows changes of the primary
+//! and of the members. A request takes effect exactly once, or its error says what is known.
+//!
+//! # Connect
+//!
+//! The library runs on tokio. It is not in a registry, so name a checkout of Conclave by its `path`, or the repository by
+//! `git`:
+//!
+//! ```toml
+//! [dependencies]
+//! conclave-client-lib = { path = "../conclave/client-lib" }
+//! tokio = { version = "1", features = ["macros", "rt-multi-thread"] }
+//! ```
+//!
+//! A client's *home* is a directory with its key and the cluster's genesis. `conclave init` makes one, and
+//! `conclave-node testnet --out net` makes `net/client0` beside four replicas.
 //!
 //! ```no_run
-//! # async fn example() -> Result<(), conclave_client_lib::ClientError> {
-//! let home = conclave_config::home::client_config::ClientHome::load("testnet/client0")?;
-//! let client = conclave_client_lib::Client::connect(home)?;
-//! client.put(b"ship/42", b"at sea").await?;
-//! let (found, _) = client.get(b"ship/42").await?;
-//! assert_eq!(found.map(|entry| entry.value), Some(b"at sea".to_vec()));
-//! client.close().await;
+//! use conclave_client_lib::{Client, ClientError, ClientHome};
+//!
+//! #[tokio::main]
+//! async fn main() -> Result<(), ClientError> {
+//!     let client = Client::connect(ClientHome::load("net/client0")?)?;
+//!     let (entry, _) = client.get(b"ship/42").await?;
+//!     println!("{entry:?}");
+//!     client.close().await;
+//!     Ok(())
+//! }
+//! ```
+//!
+//! [`Client::connect`] returns at once. Each call waits for the cluster, by default for ten seconds
+//! ([`Client::with_timeout`]). Make one client for a process and clone it for each task: the clones share its connections
+//! and its session.
+//!
+//! # Write
+//!
+//! A write is final when its call returns, and later reads see it.
+//!
+//! ```no_run
+//! # use conclave_client_lib::{Client, ClientError};
+//! use conclave_client_lib::Swapped;
+//!
+//! # async fn example(client: Client) -> Result<(), ClientError> {
+//! let (version, committed) = client.put(b"ship/42", b"at sea").await?;
+//! println!("version {version}, in block {}", committed.height);
+//!
+//! match client.compare_and_swap(b"ship/42", Some(b"at sea"), b"in port").await?.0 {
+//!     Swapped::Yes => println!("docked"),
+//!     Swapped::No(found) => println!("somebody else was first: {found:?}"),
+//! }
 //! # Ok(())
 //! # }
 //! ```
 //!
-//! Reading order: [`client`] (what callers see), [`calls`] and [`listing`] (revisions, as in etcd), [`watch`], [`lease`]
-//! and [`lock`] (each with an example in `examples/coordination`), `driver` (the task that owns the session),
-//! `connection` (QUIC to one replica), [`home`] (sessions across processes), [`browse`] (blocks and histories),
-//! [`applications`] (calls of your own code), `cli` (the command).
+//! [`Client::transact`] runs several compares and operations atomically. [`Client::call`] and [`Client::list`] add etcd's
+//! revisions and leases. The types of their requests are in the crate `conclave-consensus`.
 //!
-//! # Depending on the library
+//! # Keep a receipt
 //!
-//! The default feature `cli` builds the command, with its argument parser, web server and allocator. A program that only
-//! uses the library turns the feature off, here and in `conclave-config`:
+//! A receipt proves a request and its result to a third party, who needs only the genesis file:
+//! `conclave receipt verify receipt.json --genesis genesis.toml`.
 //!
-//! ```toml
-//! [dependencies]
-//! conclave-client = { path = "conclave/client", default-features = false }
-//! conclave-config = { path = "conclave/config", default-features = false }
+//! ```no_run
+//! # async fn example(client: conclave_client_lib::Client) -> Result<(), Box<dyn std::error::Error>> {
+//! let (_, committed) = client.put(b"ship/42", b"unloaded").await?;
+//! if let Some(receipt) = committed.receipt() {
+//!     std::fs::write("receipt.json", receipt)?;
+//! }
+//! # Ok(())
+//! # }
 //! ```
+//!
+//! A Raft cluster gives no receipts. A program that needs none uses [`Client::connect_without_receipts`], which spares the
+//! replicas their signatures and reads without adding a block. A [`browse::Browser`] fetches the receipts of earlier
+//! requests, and receipts that also prove the client's organization.
+//!
+//! # Watch
+//!
+//! A watch delivers each change of its keys once and in order, also while replicas fail or lie.
+//!
+//! ```no_run
+//! use conclave_client_lib::WatchOptions;
+//!
+//! # async fn example(client: conclave_client_lib::Client) -> Result<(), Box<dyn std::error::Error>> {
+//! let mut watcher = client.watch(WatchOptions::prefix("ship/")).await?;
+//! loop {
+//!     let changes = watcher.next().await?;
+//!     for event in &changes.events {
+//!         println!("{}: {:?} {}", changes.revision, event.kind, event.entry.key.escape_ascii());
+//!     }
+//! }
+//! # }
+//! ```
+//!
+//! To go on after a restart, store the last revision and pass the next one to [`WatchOptions::starting_at`]. The modules
+//! [`lease`] and [`lock`] have keys that expire, locks and elections.
+//!
+//! # Call an application
+//!
+//! An application is code that the organizations have deployed by vote, and that every replica runs. Its calls and replies
+//! are JSON. With the application's Rust types, use [`Client::call_application`].
+//!
+//! ```no_run
+//! use conclave_client_lib::ApplicationError;
+//!
+//! # async fn example(client: conclave_client_lib::Client) -> Result<(), ApplicationError> {
+//! let transfer = r#"{"transfer": {"from": "acme", "to": "globex", "amount": 30}}"#;
+//! match client.call_json("bank", transfer).await {
+//!     Ok(paid) => println!("the balance is {}", paid.reply),
+//!     // A refusal is as final as a reply, and has a receipt too.
+//!     Err(ApplicationError::Refused(refused)) => println!("{}", refused.reply),
+//!     Err(error) => return Err(error),
+//! }
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! # Handle an unknown outcome
+//!
+//! If a write was sent and no reply came in time, it may have taken effect, or may do so later: the client goes on sending
+//! it. The same holds if you drop the future of a call. Calling again makes a *new* request, which could pay twice. So
+//! decide by [`ClientError::kind`], and repeat only a request that is harmless the second time.
+//!
+//! For an application, give the call an idempotency key. The cluster then runs it once, whichever process of your
+//! organization repeats it within 24 hours:
+//!
+//! ```no_run
+//! use conclave_client_lib::{ApplicationError, Client, ErrorKind, Replied};
+//!
+//! async fn pay(client: &Client, invoice: &str, transfer: &str) -> Result<Replied<String>, ApplicationError> {
+//!     for _ in 0..5 {
+//!         match client.call_json_once("bank", invoice, transfer).await {
+//!             Err(ApplicationError::Client(error))
+//!                 if matches!(error.kind(), ErrorKind::OutcomeUnknown | ErrorKind::Unreachable | ErrorKind::Busy) => {}
+//!             result => return result,
+//!         }
+//!     }
+//!     // An earlier attempt may still take effect, whatever error this one has.
+//!     client.call_json_once("bank", invoice, transfer).await
+//! }
+//! ```
+//!
+//! For a key, write with a compare that the first write makes false, as [`Client::compare_and_swap`] does with values that
+//! never recur. If the repetition fails its compare and finds your value, the first attempt has taken effect. A read alone
+//! does not settle the question, because the write may come after it.
 
 #![warn(missing_docs)]
 
@@ -69,6 +184,7 @@ pub mod watch;
 pub use applications::{ApplicationError, Replied};
 pub use calls::{CallFailure, Called};
 pub use client::{Client, Committed, DetailedStatus, ReplicaStatus, Swapped};
+pub use conclave_config::home::client_config::ClientHome;
 pub use conclave_consensus::clients::client::watch::{Update, WatchId, WatchOptions};
 pub use conclave_consensus::clients::lock::{
     Fence, FenceError, FencingToken, TokenError, VerifiedToken,
