@@ -149,9 +149,7 @@ impl ClientError {
     }
 
     /// This failure for a write that had been sent, and whose outcome is therefore unknown.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn in_flight(self) -> Self {
+    pub(crate) fn in_flight(self) -> Self {
         if let Self::Rejected { reason, foreign } = self {
             return Self::Rejected { reason: reason + words::IN_FLIGHT, foreign };
         }

@@ -159,6 +159,8 @@ mod connection;
 mod crowded_out;
 mod driver;
 pub mod error;
+#[cfg(feature = "etcd")]
+mod etcd;
 #[doc(hidden)]
 pub mod for_cli;
 mod gathering;

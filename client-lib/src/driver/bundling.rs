@@ -8,7 +8,9 @@ use super::Driver;
 /// The transactions that a client has signed so far, and the signatures that it made for them.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Signing {
+    /// The transactions.
     pub requests: u64,
+    /// The signatures.
     pub signatures: u64,
 }
 

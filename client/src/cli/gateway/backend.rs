@@ -1,15 +1,14 @@
 //! The cluster as the gateway needs it, implemented with [`Client`].
 
-use conclave_client_lib::calls::{CallFailure, Called};
+use conclave_client_lib::calls::Called;
 use conclave_client_lib::client::Client;
-use conclave_client_lib::error::{ClientError, ErrorKind};
 use conclave_client_lib::lease::{self, Lease};
 use conclave_client_lib::watch::{WatchControl, WatchStream};
 use conclave_consensus::clients::client::watch::{Update, WatchId, WatchOptions};
 use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::execution::kv::call::{Call, CallError, LeaseId, Reply, Revision};
+use conclave_consensus::execution::kv::call::{Call, LeaseId, Reply, Revision};
 use conclave_consensus::execution::sessions::RequestPosition;
-use conclave_etcd::{Cluster, ClusterError, MayHold, Pending, RenewedLease, TimeToLive, Watches};
+use conclave_etcd::{Cluster, MayHold, Pending, RenewedLease, TimeToLive, Watches};
 use std::convert::Infallible;
 use std::task::{Context, Poll};
 
@@ -134,47 +133,6 @@ impl Watches for Stream {
     }
 }
 
-impl From<CallFailure> for ClusterError {
-    fn from(failure: CallFailure) -> Self {
-        match failure {
-            CallFailure::Refused(error) => Self::Refused(error),
-            CallFailure::NotSwitched => Self::Refused(CallError::NotSwitched),
-            CallFailure::Client(ClientError::Refused(refusal)) => Self::Refused(refusal.into()),
-            CallFailure::Client(error) if lacks_reply(&error) => Self::NoReply(error.to_string()),
-            CallFailure::Client(error @ ClientError::Rejected { .. }) => {
-                Self::Rejected(error.to_string())
-            }
-            CallFailure::Client(error) => Self::Failed(error.to_string()),
-        }
-    }
-}
-
 fn reply(Called { revision, response, .. }: Called) -> Reply {
     Reply { revision, response }
-}
-
-/// Whether an error leaves open what the cluster says to the request.
-fn lacks_reply(error: &ClientError) -> bool {
-    matches!(
-        error.kind(),
-        ErrorKind::OutcomeUnknown | ErrorKind::Unreachable | ErrorKind::Busy | ErrorKind::Stopped
-    )
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_write_that_may_have_run_is_never_reported_as_refused() {
-        let rejected = || ClientError::Rejected { reason: "revoked".into(), foreign: false };
-        let reported = |error| ClusterError::from(CallFailure::Client(error));
-        assert!(matches!(reported(rejected()), ClusterError::Rejected(_)));
-        let lost = ClientError::Answer(String::new());
-        for unknown in
-            [rejected().in_flight(), ClientError::SessionClosed, ClientError::Stopped, lost]
-        {
-            assert!(matches!(reported(unknown), ClusterError::NoReply(_)));
-        }
-    }
 }
