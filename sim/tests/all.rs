@@ -3,6 +3,7 @@
 mod applications;
 mod crash_points;
 mod mutants;
+mod regressions;
 mod scenarios;
 mod simulation;
 mod twins;

@@ -5,9 +5,7 @@ use super::{ApplicationRun, PREFIX};
 use crate::engine::Simulated;
 use crate::fabric::Fabric;
 use crate::node::Node;
-use crate::node::disk::LedgerDisk;
 use conclave_application::Applications;
-use conclave_consensus::execution::executor::LedgerHandle;
 use conclave_consensus::execution::kv::{Row, prefix_end};
 use conclave_consensus::execution::storage::{Table, TableReader as _};
 
@@ -62,16 +60,6 @@ impl<E: Simulated> Node<E> {
         let lacks_one = self.process.iter().any(|it| it.ledger.executor().lacking().is_some());
         let outdated = fabric.application.as_mut().map(|run| &mut run.outdated);
         lacks_one && outdated.is_some_and(|it| it.take() == Some(self.id))
-    }
-
-    /// Shows the model the blocks that the last process wrote just before it died.
-    pub(crate) fn show_unseen_calls(&self, fabric: &mut Fabric, ledger: &LedgerHandle<LedgerDisk>) {
-        while let Some(run) = &fabric.application
-            && fabric.checks.roles().is_sound(self.id)
-            && let Ok(Some(block)) = ledger.block(run.model.height().next())
-        {
-            fabric.model_executes(self.id, (&block.header, &block.batch, &block.results));
-        }
     }
 
     /// Compares the rows under the prefix with the model's, at the end of a run.

@@ -72,7 +72,6 @@ use conclave_consensus::common::types::{ClientId, Epoch, Sequence, Term, Timesta
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::executor::Executed;
 use conclave_consensus::execution::governance::Governance;
-use conclave_consensus::execution::ledger::StoredBlock;
 use conclave_consensus::execution::staging::TransferTarget;
 use conclave_consensus::host::{NewFault, Offence};
 use conclave_crypto::PublicKey;
@@ -87,8 +86,6 @@ use std::sync::Arc;
 pub enum Fact<'a> {
     /// A process started.
     Started { replica: u16, boot: u64 },
-    /// A start found this last block. The process that wrote it may have died before it could report it.
-    FoundBlock { replica: u16, block: &'a StoredBlock },
     /// A process took a step.
     Stepped {
         replica: u16,
@@ -132,7 +129,7 @@ pub enum Fact<'a> {
     Filled { replica: u16, committed: &'a Committed },
     /// A replica may drop what its journal holds at or below this checkpoint.
     Stable { replica: u16, certificate: &'a CheckpointCertificate },
-    /// A replica executed a block.
+    /// A replica executed a block. If its process died before it could report a new block, the next start does.
     Executed { replica: u16, executed: &'a Executed },
     /// A replica's disk holds a checkpoint.
     Checkpointed { replica: u16, flipped: bool, done: &'a Checkpointed },

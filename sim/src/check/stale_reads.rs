@@ -31,9 +31,6 @@ impl Check for StaleReads {
             Fact::Executed { replica, executed } if roles.is_sound(replica) => {
                 self.follow(&executed.header, &executed.batch, &executed.results)
             }
-            Fact::FoundBlock { replica, block } if roles.is_sound(replica) => {
-                self.follow(&block.header, &block.batch, &block.results)
-            }
             Fact::StaleRead { client, key, found, height, timestamp } => {
                 let tip = self.times.keys().next_back().copied().unwrap_or_default();
                 if height > tip {

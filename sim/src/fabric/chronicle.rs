@@ -50,7 +50,12 @@ impl Chronicle {
         }
     }
 
-    /// Takes in the block that this executor has just executed. Returns whether it is new and may have changed the
+    /// The highest block that it has taken in.
+    pub(crate) fn height(&self) -> Sequence {
+        self.height
+    }
+
+    /// Takes in a block that this executor has executed. Returns whether it is new and may have changed the
     /// state of governance.
     pub(crate) fn follow<S: Storage, M: StateMachine>(
         &mut self,

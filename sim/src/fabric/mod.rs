@@ -449,6 +449,11 @@ impl Fabric {
     /// Reports a fact to the coverage marks and to the checks.
     pub fn saw(&mut self, fact: &Fact<'_>) {
         observed::see(fact, self.genesis.limits.checkpoint_interval);
+        self.check(fact);
+    }
+
+    /// Shows a fact to the checks, and counts no marks for it.
+    pub(crate) fn check(&mut self, fact: &Fact<'_>) {
         self.checks.see(fact, self.now);
         if let Some(reference) = &mut self.reference
             && let Err((property, what)) = reference.see(fact, self.checks.roles(), self.now)

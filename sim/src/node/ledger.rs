@@ -15,13 +15,16 @@ use conclave_consensus::common::message::{BlockReplies, Change, SignedRequest};
 use conclave_consensus::common::outcome::{Found, State};
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::common::wire;
-use conclave_consensus::execution::executor::{Executed, LedgerHandle};
+use conclave_consensus::execution::executor::{Executed, Executor};
+use conclave_consensus::execution::kv::KeyValueStore;
+use conclave_consensus::execution::ledger::{StoredBlock, results_tree};
 use conclave_consensus::execution::staging::TransferTarget;
 use conclave_consensus::execution::storage::StorageError;
 use conclave_consensus::host::{
     BackgroundTask, EvidenceKeeper, Examined, LedgerNews, LedgerOutput, LedgerTask, Offence,
     ReadOutput, ReadPermission, Recorded, ReplicaEvent,
 };
+use std::cell::OnceCell;
 use std::sync::Arc;
 
 impl<E: Simulated> Process<E> {
@@ -184,23 +187,25 @@ impl<E: Simulated> Node<E> {
         }
     }
 
-    /// Shows the model of the store a block that the last process wrote just before it died, if no other replica has
-    /// executed it yet. Clients can read it from now on.
+    /// Shows the checks, the models and the chronicle the blocks of this ledger that no sound replica has reported. A
+    /// process may die between writing a block and reporting it, and clients can read the block after the next start.
     pub(crate) fn show_unseen_blocks(
         &self,
         fabric: &mut Fabric,
-        ledger: &LedgerHandle<LedgerDisk>,
+        executor: &Executor<LedgerDisk, KeyValueStore>,
     ) {
-        while let Some(reference) = &mut fabric.reference
-            && fabric.checks.roles().is_sound(self.id)
-            && let Ok(Some(block)) = ledger.block(reference.height().next())
+        let (replica, ledger) = (self.id, executor.reader());
+        let mut may_have_governed = false;
+        while fabric.checks.roles().is_sound(replica)
+            && let Ok(Some(block)) = ledger.block(fabric.chronicle.height().next())
         {
-            let block = (&block.header, &*block.batch, &block.results[..]);
-            if let Err((property, what)) =
-                reference.execute(block, fabric.checks.roles(), fabric.now)
-            {
-                fabric.checks.report(property, what, fabric.now);
-            }
+            let executed = &as_executed(block);
+            fabric.model_executes(replica, (&executed.header, &executed.batch, &executed.results));
+            fabric.check(&Fact::Executed { replica, executed });
+            may_have_governed |= fabric.chronicle.follow(executor, executed, fabric.now);
+        }
+        if may_have_governed && let Some(state) = executor.registry().governance() {
+            fabric.saw(&Fact::Governed { state });
         }
     }
 
@@ -369,6 +374,21 @@ impl<E: Simulated> Node<E> {
             }
         }
         Ok(())
+    }
+}
+
+/// A stored block as its execution reported it, without the work that it left for other threads.
+fn as_executed(StoredBlock { header, results, batch, .. }: StoredBlock) -> Executed {
+    Executed {
+        hash: header.hash(),
+        keys: batch.requests.iter().map(|request| request.key()).collect(),
+        tree: results_tree(&results),
+        header,
+        batch,
+        results,
+        changes: None,
+        checkpoint: None,
+        attestation: OnceCell::new(),
     }
 }
 

@@ -489,11 +489,7 @@ impl<E: Simulated> Node<E> {
                 return false;
             }
         };
-        if let Ok(Some(block)) = &executor.reader().block(executor.height()) {
-            fabric.saw(&Fact::FoundBlock { replica: self.id, block });
-        }
-        self.show_unseen_blocks(fabric, &executor.reader());
-        self.show_unseen_calls(fabric, &executor.reader());
+        self.show_unseen_blocks(fabric, &executor);
         self.begin(fabric, engine, effects, executor);
         fabric.saw(&Fact::Started { replica: self.id, boot: self.boot });
         self.carry_out(fabric);

@@ -115,10 +115,7 @@ impl Reference {
     }
 
     /// Executes a block of a sound replica, if it is the next one.
-    ///
-    /// # Errors
-    /// If it breaks a property.
-    pub fn execute(
+    fn execute(
         &mut self,
         (header, batch, results): (&BlockHeader, &Batch, &[BlockResult]),
         roles: &Roles,
