@@ -19,3 +19,16 @@ fn the_checks_see_a_block_whose_process_died_before_it_could_report_it() {
     };
     assert_eq!(run::seed(194_705_143, &options).violation, None);
 }
+
+#[test]
+fn a_stale_read_may_come_from_replicas_whose_state_roots_alone_are_wrong() {
+    // In the story of split ledgers, the two wrong replicas execute a block and serve it before the others have it.
+    for seed in [116_869_262, 131_002_030] {
+        assert_eq!(run::seed(seed, &as_in_a_hunt()).violation, None, "seed {seed}");
+    }
+}
+
+/// The options of `conclave-sim hunt` and `run` without arguments.
+fn as_in_a_hunt() -> Options {
+    Options { length: Length::Mixed, ..Options::default() }
+}

@@ -248,6 +248,8 @@ pub struct Roles {
     pub damaged: BTreeSet<u16>,
     /// Replicas whose ledger was ever changed so.
     pub ever_damaged: BTreeSet<u16>,
+    /// The damaged replicas in which only the state root is wrong. Their rows and blocks are right.
+    pub miscomputing: BTreeSet<u16>,
     /// The blocks that they may have got wrong without ever noticing it.
     pub unchecked: UncheckedBlocks,
 }
@@ -266,6 +268,7 @@ impl Roles {
             forgetful: BTreeSet::new(),
             damaged: BTreeSet::new(),
             ever_damaged: BTreeSet::new(),
+            miscomputing: BTreeSet::new(),
             unchecked: UncheckedBlocks::default(),
         }
     }
@@ -285,6 +288,18 @@ impl Roles {
     #[must_use]
     pub fn is_sound(&self, replica: u16) -> bool {
         self.is_correct(replica) && !self.damaged.contains(&replica)
+    }
+
+    /// Whether this replica is correct and the blocks that it executes are right, even if its state root is not.
+    #[must_use]
+    pub fn has_right_results(&self, replica: u16) -> bool {
+        self.is_sound(replica) || (self.is_correct(replica) && self.miscomputing.contains(&replica))
+    }
+
+    /// Notes that this replica's ledger is no longer damaged.
+    pub fn repair(&mut self, replica: u16) {
+        self.damaged.remove(&replica);
+        self.miscomputing.remove(&replica);
     }
 }
 

@@ -28,7 +28,8 @@ impl Check for StaleReads {
 
     fn see(&mut self, fact: &Fact<'_>, roles: &Roles) -> Result<(), String> {
         match *fact {
-            Fact::Executed { replica, executed } if roles.is_sound(replica) => {
+            // Where ledgers split, f+1 replicas with wrong state roots may be the first to execute a block and serve it.
+            Fact::Executed { replica, executed } if roles.has_right_results(replica) => {
                 self.follow(&executed.header, &executed.batch, &executed.results)
             }
             Fact::StaleRead { client, key, found, height, timestamp } => {
@@ -85,8 +86,21 @@ impl StaleReads {
 
 #[cfg(test)]
 mod tests {
-    use super::super::testing::roles;
+    use super::super::testing::{block, executed, roles};
     use super::*;
+
+    #[test]
+    fn a_block_of_a_damaged_replica_counts_only_if_nothing_but_the_state_root_is_wrong() {
+        let (found, height, timestamp) = (&Found::Get(None), Sequence(1), Timestamp(0));
+        let read = Fact::StaleRead { client: 0, key: b"k", found, height, timestamp };
+        let (mut check, mut roles) = (StaleReads::default(), roles(4, &[]));
+        roles.damaged.extend([2, 3]);
+        roles.miscomputing.insert(3);
+        check.see(&executed(2, &block(1, &[])), &roles).unwrap();
+        assert!(check.see(&read, &roles).is_err());
+        check.see(&executed(3, &block(1, &[])), &roles).unwrap();
+        assert!(check.see(&read, &roles).is_ok());
+    }
 
     #[test]
     fn a_stale_result_may_look_older_than_it_is_but_not_newer() {

@@ -136,7 +136,7 @@ impl<E: Simulated> Node<E> {
         }
         self.miscomputes &= self.flipped;
         if !self.flipped {
-            fabric.checks.roles_mut().damaged.remove(&self.id);
+            fabric.checks.roles_mut().repair(self.id);
         }
         self.process.iter().for_each(|process| process.feeds.recent.clear());
         let (replica, height, now) = (self.id, target.height(), fabric.now);

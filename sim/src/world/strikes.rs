@@ -220,6 +220,9 @@ impl<E: Simulated> World<E> {
                 self.strike_down(id, 1_000, true);
                 self.nodes[usize::from(id)].miscompute();
                 let roles = self.fabric.checks.roles_mut();
+                if roles.is_sound(id) {
+                    roles.miscomputing.insert(id);
+                }
                 roles.damaged.insert(id);
                 roles.ever_damaged.insert(id);
             }
@@ -240,7 +243,7 @@ impl<E: Simulated> World<E> {
         // Its second CHECKPOINTs are evidence against it.
         roles.forgetful.insert(id);
         match rebuilt {
-            Ok(()) => drop(roles.damaged.remove(&id)),
+            Ok(()) => roles.repair(id),
             Err(RebuildError::AwaitsState) => {}
             Err(error) => self.report(DISPUTES, format!("r{id} is not rebuilt: {error}")),
         }
