@@ -28,6 +28,14 @@ fn a_stale_read_may_come_from_replicas_whose_state_roots_alone_are_wrong() {
     }
 }
 
+#[test]
+fn a_rejoin_that_is_executed_after_its_epoch_has_ended_does_not_count_as_refused() {
+    // r1 enters epoch 1 before it executes the Rejoin of r3 that began it, and then ignored the next Rejoin of r3.
+    let outcome = run::seed(116_867_117, &as_in_a_hunt());
+    assert_eq!(outcome.violation, None);
+    assert!(!outcome.marks.contains_key("execution refuses a Rejoin"));
+}
+
 /// The options of `conclave-sim hunt` and `run` without arguments.
 fn as_in_a_hunt() -> Options {
     Options { length: Length::Mixed, ..Options::default() }

@@ -345,7 +345,11 @@ impl<E: Hooks> Core<E> {
         if committed.batch.change.is_some() {
             self.await_change(committed.sequence);
         }
-        if let Some(Change::Rejoin(rejoin)) = &committed.batch.change {
+        // A ledger that lags may still get the Rejoin that began this epoch. That block ends no epoch any more, and
+        // would look like a refusal.
+        if let Some(Change::Rejoin(rejoin)) = &committed.batch.change
+            && committed.epoch == self.epoch()
+        {
             self.epochs.delivered = Some((committed.sequence, rejoin.value.replica));
         }
     }
