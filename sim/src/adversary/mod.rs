@@ -70,6 +70,7 @@ mod signature_flooder;
 mod silent_primary;
 pub(super) mod slow_primary;
 pub(super) mod splicer;
+mod split_rejoiner;
 mod traitor;
 mod transfer_poisoner;
 pub(super) mod turn_rejoiner;
@@ -215,10 +216,11 @@ pub fn early() -> Vec<Attack> {
     attacks
 }
 
-/// Attacks for scenarios and negative controls; no seed draws them.
+/// Attacks for scenarios, negative controls and single mistakes; no seed draws them.
 #[must_use]
 pub fn controls() -> Vec<Attack> {
-    [fork::controls(), dying::controls(), raft_liars::controls()].concat()
+    [fork::controls(), dying::controls(), raft_liars::controls(), vec![split_rejoiner::attack()]]
+        .concat()
 }
 
 /// The attack or control of this name.

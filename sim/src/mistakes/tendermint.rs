@@ -74,6 +74,12 @@ pub(super) const ALL: &[Mistake] = &[
         &[Shape { protocol: Protocol::Pbft, ..REJOINING }],
     ),
     mistake(
+        "rejoin-refused-in-every-view",
+        "backups of PBFT that know different Rejoins refuse each other's proposals for ever",
+        &["liveness"],
+        &[Shape { calm: true, replicas: Some(7), ..with("split-rejoiner") }],
+    ),
+    mistake(
         "epoch-end-forgotten-at-start",
         "a start forgets that the last block ended the epoch",
         &["rounds and heights begin in order"],

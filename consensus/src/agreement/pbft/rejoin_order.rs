@@ -3,6 +3,10 @@
 //! A Rejoin chooses the next primary, and each epoch restarts the timers. Where `rejoin_interval_ms` is short, two
 //! liars with neighbouring ids could thus lead for ever and order nothing else. So an epoch first serves what the one
 //! before has left waiting. Backups refuse a Rejoin that jumps this queue, and their timers then get to expire.
+//!
+//! Each replica judges by its own queue, and correct replicas may disagree for good: a liar can show its Rejoin to only
+//! some of them. So backups refuse only in the first f views of an epoch. By the next one a correct replica leads, or
+//! has had its turn.
 
 use super::Pbft;
 use crate::common::message::{Batch, Change};
@@ -21,10 +25,15 @@ impl Pbft {
     /// primary may not have got a younger one.
     pub(super) fn rejoins_out_of_turn(&self, batch: &Batch) -> bool {
         let member = batch.change.as_ref().and_then(|change| self.rejoins_again(change));
-        member.is_some_and(|member| {
+        member.filter(|_| self.is_early_view()).is_some_and(|member| {
             self.core.change_precedes_rejoin(member)
                 || self.left_waiting_ms().is_some_and(|it| it >= self.core.base_timeout_ms())
         }) && !mistake!("rejoins-keep-the-lead")
+    }
+
+    /// Whether this view's primary and all before it in this epoch may be liars.
+    fn is_early_view(&self) -> bool {
+        self.view.0 < self.sizes().f() as u64 || mistake!("rejoin-refused-in-every-view")
     }
 
     /// The member that rejoins by this change, unless it does so for the first time.
