@@ -5,6 +5,8 @@
 
 #[path = "tidy/circles.rs"]
 mod circles;
+#[path = "tidy/exhaustive.rs"]
+mod exhaustive;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -271,9 +273,11 @@ fn dependencies_run_one_way_and_the_core_does_no_io() {
 fn the_libraries_use_nothing_that_only_the_feature_cli_brings() {
     let sources = sources();
     let mut found = String::new();
-    for (package, gated) in
-        [("client", &["cli", "bin", "main.rs"][..]), ("config", &["program/command_line.rs"][..])]
-    {
+    for (package, gated) in [
+        ("client", &["cli", "bin", "main.rs"][..]),
+        ("client-lib", &["etcd.rs"][..]),
+        ("config", &["program/command_line.rs"][..]),
+    ] {
         let manifest = fs::read_to_string(root().join(package).join("Cargo.toml")).unwrap();
         let optional = manifest.lines().filter(|line| line.contains("optional = true"));
         let mut names: Vec<String> =

@@ -7,6 +7,7 @@ use super::Driver;
 
 /// The transactions that a client has signed so far, and the signatures that it made for them.
 #[derive(Debug, Clone, Copy, Default)]
+#[doc(hidden)]
 pub struct Signing {
     /// The transactions.
     pub requests: u64,

@@ -23,6 +23,7 @@ on the rules of custody, which allow a handover and refuse a theft. A forged amo
 receipt and in a stored block. The cluster survives a crash and the loss of a disk, and expels a
 replica that lies. At the end it shows what that costs, and what a lie does where only crashes are
 tolerated. Takes about a minute, uses a directory of its own, and leaves nothing running.")]
+#[doc(hidden)]
 pub struct Demo {
     /// How the replicas of the story agree: pbft or tendermint
     #[arg(long, value_name = "NAME", default_value_t, value_parser = protocol_that_tolerates_lies)]

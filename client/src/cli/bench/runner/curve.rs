@@ -8,6 +8,7 @@ pub const CURVE_CLIENTS: [u32; 5] = [1, 4, 16, 64, 256];
 
 /// The figures of one run.
 #[derive(Clone, Copy, Debug)]
+#[doc(hidden)]
 pub struct Point {
     /// The number of closed loops.
     pub clients: u32,

@@ -8,6 +8,7 @@ use crate::cli::bench::workload::{Keys, Workload};
 
 /// Closed loops of puts or reads, as the options of `conclave bench` describe them.
 #[derive(Clone, Copy, Debug)]
+#[doc(hidden)]
 pub struct Loops {
     /// The number of loops.
     pub clients: u32,

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 /// The machine that ran a comparison.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[doc(hidden)]
 pub struct Machine {
     /// The cores that this process may use.
     pub cores: usize,

@@ -5,6 +5,7 @@ use serde::Serialize;
 
 /// A figure over all rounds.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+#[doc(hidden)]
 pub struct Spread {
     /// The mean of the two values in the middle if their number is even.
     pub median: f64,

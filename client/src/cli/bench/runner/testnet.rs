@@ -32,6 +32,7 @@ pub struct Testnet {
 
 /// The result of a load on a testnet.
 #[derive(Debug)]
+#[doc(hidden)]
 pub struct Measurement {
     /// The counts and latencies.
     pub recorder: Recorder,
