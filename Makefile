@@ -49,7 +49,7 @@ PROGRAMS ?=
 IMAGE ?= localhost/conclave
 ENGINE ?=
 
-.PHONY: help build production test test-long test-containers conformance demo screenshots bench compare protocols fuzz sim models siege dist image tools
+.PHONY: help build production test test-long advisories test-containers conformance demo screenshots bench compare protocols fuzz sim models siege dist image tools
 
 ## help: this list
 help:
@@ -72,15 +72,16 @@ production:
 
 ## test: what CI runs: format, build, lints, tests, documentation, licences
 test:
-	.ci/tools test
-	$(ROCKSDB)
 	.ci/gate
 
-## test-long: the suites that take too long for CI: more sieges, all planted mistakes, rare rules, micro-benchmarks, the production build
+## test-long: the suites that take too long for CI: more sieges, seeds and planted mistakes, compatibility, the packages
 test-long:
-	.ci/tools build
-	$(ROCKSDB)
 	.ci/gate long
+
+## advisories: checks the dependencies for known vulnerabilities; needs the network
+advisories:
+	.ci/tools advisories
+	.ci/tools cargo deny --locked check advisories
 
 ## test-containers: the image, the Compose file under podman, and the chart against a kube-apiserver
 test-containers: $(if $(PROGRAMS),,build)
@@ -134,7 +135,7 @@ fuzz:
 
 ## sim: attacks a simulated cluster for ten minutes: liars, lost power, split networks
 sim:
-	$(CARGO) build --release --locked -p conclave-sim --features simulation
+	$(CARGO) build --release --locked --workspace --bin conclave-sim --features conclave-sim/simulation
 	exec "$(BIN)/conclave-sim" $(SIM)
 
 ## models: checks a model of Tendermint's rules exhaustively, with spin

@@ -21,7 +21,7 @@ _CONCLAVE = Path(os.environ.get("PROGRAMS", "")) / "conclave"
 _COMPARES = bool(os.environ.get("PROGRAMS")) and _CONCLAVE.is_file()
 if not _COMPARES:
     print(
-        "Skipping the comparison with `conclave`: PROGRAMS names no folder with it.",
+        "skipped: the comparison with `conclave`, because PROGRAMS names no folder with it",
         file=sys.stderr,
     )
 
