@@ -1,0 +1,33 @@
+# The suites that take too long for `ci`, in the same container.
+name: nightly
+
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  make:
+    runs-on: ubuntu-latest
+    timeout-minutes: 300
+    container:
+      image: rust:1.95-bookworm
+      options: --privileged --init --sysctl net.ipv6.conf.all.disable_ipv6=0
+    strategy:
+      fail-fast: false
+      matrix:
+        target: [test-long, sim, advisories]
+    env:
+      # Each night hunts through seeds of its own.
+      SIM: hunt --for 1h --from ${{ github.run_number }}000000
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          # `make test-long` compares the libraries with those of the last release.
+          fetch-depth: 0
+      # The checkout belongs to another user than the container's.
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: make ${{ matrix.target }}
