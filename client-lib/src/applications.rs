@@ -55,7 +55,7 @@ pub struct Replied<T> {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ApplicationError {
-    /// The application or the cluster refused, and nothing has changed.
+    /// The application or the cluster refused, and this request has changed nothing.
     #[error("{}", reason(&.0.reply))]
     Refused(Replied<Failure>),
     /// The cluster is at version 1, and has changed nothing.

@@ -20,12 +20,14 @@ mod words {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum ErrorKind {
-    /// Too few replicas replied in time. The request has changed nothing and never will, so it is safe to try again.
+    /// Too few replicas replied in time, and it is safe to try again. A write was not sent, and never will be. A read or the
+    /// renewal of a lease may still be executed.
     Unreachable,
     /// The request may have taken effect, or may still. See [the guide](crate#handle-an-unknown-outcome) before you send
     /// it again.
     OutcomeUnknown,
-    /// The cluster refused this request, which has changed nothing.
+    /// The cluster refused this request, which has changed nothing. Only if the client lost its authorization while the
+    /// request was in flight may an earlier copy of it have been executed.
     Refused,
     /// The replicas do not admit this client: its key is unknown or revoked, or they belong to another cluster.
     Rejected,

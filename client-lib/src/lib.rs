@@ -120,28 +120,54 @@
 //!
 //! # Handle an unknown outcome
 //!
-//! If a write was sent and no reply came in time, it may have taken effect, or may do so later: the client goes on sending
-//! it. The same holds if you drop the future of a call. Calling again makes a *new* request, which could pay twice. So
-//! decide by [`ClientError::kind`], and repeat only a request that is harmless the second time.
-//!
-//! For an application, give the call an idempotency key. The cluster then runs it once, whichever process of your
-//! organization repeats it within 24 hours:
+//! [`ClientError::kind`] tells a program what is known after a failure:
 //!
 //! ```no_run
-//! use conclave_client_lib::{ApplicationError, Client, ErrorKind, Replied};
+//! use conclave_client_lib::ErrorKind;
+//!
+//! # async fn example(client: conclave_client_lib::Client) {
+//! if let Err(error) = client.put(b"ship/42", b"sold").await {
+//!     match error.kind() {
+//!         ErrorKind::Unreachable | ErrorKind::Busy => println!("not written; try again"),
+//!         ErrorKind::OutcomeUnknown => println!("perhaps written"),
+//!         _ => println!("{error}"),
+//!     }
+//! }
+//! # }
+//! ```
+//!
+//! If a write was sent and no reply came in time, it may have taken effect, or may do so later: the client goes on sending
+//! it. The same holds if you drop the future of a call. Calling again makes a *new* request, which could pay twice. So
+//! repeat only a request that is harmless the second time.
+//!
+//! For an application, give the call an idempotency key, which needs cluster version 3. The cluster then runs the call
+//! once, whichever process of your organization repeats it within 24 hours:
+//!
+//! ```no_run
+//! use conclave_client_lib::{ApplicationError, Client, Replied};
 //!
 //! async fn pay(client: &Client, invoice: &str, transfer: &str) -> Result<Replied<String>, ApplicationError> {
+//!     let attempt = || client.call_json_once("bank", invoice, transfer);
+//!     let unknown = match attempt().await {
+//!         Err(error) if error.is_unknown() => error,
+//!         known => return known,
+//!     };
 //!     for _ in 0..5 {
-//!         match client.call_json_once("bank", invoice, transfer).await {
-//!             Err(ApplicationError::Client(error))
-//!                 if matches!(error.kind(), ErrorKind::OutcomeUnknown | ErrorKind::Unreachable | ErrorKind::Busy) => {}
-//!             result => return result,
+//!         match attempt().await {
+//!             Ok(paid) => return Ok(paid),
+//!             Err(ApplicationError::Refused(refused)) if refused.reply.is_of_application() => {
+//!                 return Err(ApplicationError::Refused(refused));
+//!             }
+//!             // Only the application's own result settles the first attempt.
+//!             Err(_) => {}
 //!         }
 //!     }
-//!     // An earlier attempt may still take effect, whatever error this one has.
-//!     client.call_json_once("bank", invoice, transfer).await
+//!     Err(unknown)
 //! }
 //! ```
+//!
+//! One refusal does not mean that nothing has changed: `Failure::Repeated` says that a call with this key has run, and that
+//! its result cannot be fetched now.
 //!
 //! For a key, write with a compare that the first write makes false, as [`Client::compare_and_swap`] does with values that
 //! never recur. If the repetition fails its compare and finds your value, the first attempt has taken effect. A read alone
