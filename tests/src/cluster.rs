@@ -26,7 +26,7 @@ use tempfile::TempDir;
 pub(crate) const BASE_PORT: u16 = 27100;
 /// Lines of each log that a failed test shows.
 const LOG_TAIL_LINES: usize = 60;
-/// Clusters of one test process that run at the same time; each fills two cores.
+/// Clusters of one test process that run at the same time. `cargo test` would otherwise start one for each core.
 const CLUSTERS_MAX: usize = 2;
 
 /// Free memory that a cluster with its files in memory needs, in bytes. The files take a tenth of it.
