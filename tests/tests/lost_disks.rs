@@ -15,6 +15,14 @@ fn rejoined(cluster: &Cluster, index: usize) {
     wait::until("the replica to be ready", || cluster.nodes[index].ready());
 }
 
+/// Waits until the replica has installed a state that it fetched. It may vote before that.
+fn installed_a_state(cluster: &Cluster, index: usize) {
+    wait::until("the replica to install a state, and not to be sent blocks", || {
+        let log = cluster.nodes[index].log_text();
+        if log.contains("the certified state is in place") { Ok(()) } else { Err(log) }
+    });
+}
+
 /// Stops another replica, so that a quorum needs this one's votes, and waits for writes.
 fn votes_are_needed_and_come(cluster: &mut Cluster, index: usize, load: &Workload) {
     let other = (index + 1) % cluster.nodes.len();
@@ -52,9 +60,9 @@ fn a_wiped_replica_fetches_the_rows_of_the_state_in_key_order() {
     cluster.nodes[index].wipe();
     cluster.nodes[index].start();
     rejoined(&cluster, index);
+    installed_a_state(&cluster, index);
     let log = cluster.nodes[index].log_text();
     assert!(log.contains("fetching the rows in key order"), "{log}");
-    assert!(log.contains("the certified state is in place"), "{log}");
     assert!(!log.contains("not certified"), "{log}");
     audit::every_replica_has(&mut cluster, &acknowledged);
 }
@@ -210,11 +218,7 @@ fn the_blocks_below_a_fetched_state_are_filled_in_and_verify_from_the_first_on()
     cluster.nodes[first].wipe();
     cluster.nodes[first].start();
     rejoined(&cluster, first);
-    let log = cluster.nodes[first].log_text();
-    assert!(
-        log.contains("the certified state is in place"),
-        "the replica was sent blocks instead of the state"
-    );
+    installed_a_state(&cluster, first);
     // A second replica is wiped at once, so that it may ask the first for blocks that the first still lacks.
     let second = (first + 1) % 4;
     cluster.nodes[second].kill();
