@@ -31,7 +31,8 @@ pub enum ErrorKind {
     Refused,
     /// The replicas do not admit this client: its key is unknown or revoked, or they belong to another cluster.
     Rejected,
-    /// The request or the genesis is invalid, and nothing has changed. Another attempt fails in the same way.
+    /// The client itself found the request or the genesis invalid, and nothing has changed. Another attempt fails in the same
+    /// way. Where only the replicas notice, as with most limits, the kind is [`Self::Refused`].
     Invalid,
     /// The ledger has lost blocks that this client has seen, as after a restore from backups. All further calls fail.
     /// Discard what was read, and connect again.

@@ -95,8 +95,9 @@
 //! # }
 //! ```
 //!
-//! To go on after a restart, store the last revision and pass the next one to [`WatchOptions::starting_at`]. The modules
-//! [`lease`] and [`lock`] have keys that expire, locks and elections.
+//! [`Client::watch`] fails with a [`CallFailure`], which holds either a [`ClientError`] or the store's refusal, and
+//! [`Watcher::next`] with a [`WatchError`]. To go on after a restart, store the last revision and pass the next one to
+//! [`WatchOptions::starting_at`]. The modules [`lease`] and [`lock`] have keys that expire, locks and elections.
 //!
 //! # Call an application
 //!
@@ -165,6 +166,9 @@
 //!     Err(unknown)
 //! }
 //! ```
+//!
+//! A [repeated](Replied::is_repeated) result comes without a receipt; [`browse::Browser::fetch_receipt`] fetches one by its
+//! [position](Replied::position). The cluster remembers the application's refusals too, so a corrected call needs a new key.
 //!
 //! One refusal does not mean that nothing has changed: `Failure::Repeated` says that a call with this key has run, and that
 //! its result cannot be fetched now.
