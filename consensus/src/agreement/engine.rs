@@ -11,6 +11,7 @@ pub use crate::agreement::evidence::Evidence;
 use super::checked_bundles::{BundleChecker, CheckedBundles};
 use crate::common::dispute::Dispute;
 use crate::common::generations::Generations;
+use crate::common::in_flight::Payload;
 use crate::common::membership::{Member, Membership};
 use crate::common::message::{Batch, CheckpointCertificate, EpochEnd, SignedRequest};
 use crate::common::roster::Roster;
@@ -785,6 +786,12 @@ pub trait Engine: Send + fmt::Display {
 
     /// Whether a message may be so large that it would hold up votes. It goes on the lower-priority stream then.
     fn bulky(message: &Self::Message) -> bool;
+
+    /// The batches and requests in a message. It is not sent over a connection on which one of them is
+    /// [in flight](crate::common::in_flight).
+    fn payloads(_message: &Self::Message) -> Vec<Payload> {
+        Vec::new()
+    }
 
     /// The feature that a connection needs to carry this message; `None` if every release knows it. The message is not
     /// sent to peers that lack the feature, so the protocol must work without it.

@@ -5,7 +5,8 @@
 //! membership changes from epoch to epoch: [`epoch_ends`] keeps how the newest epochs ended, and [`epoch_chain`] proves
 //! the members of an epoch from those of genesis. With them, [`proven_header`] judges every header. [`authorize`] says
 //! what a client may do, and [`outcome`] what it is told. A [`salt`] tells the processes of one session apart.
-//! [`allowance`] limits rates, [`generations`] bounds caches, and `response_time` adapts timeouts to slow links.
+//! [`allowance`] limits rates, and [`generations`] bounds caches. On slow links `response_time` adapts timeouts,
+//! [`in_flight`] keeps copies from following their originals, and a request's [`size`] decides how it is treated.
 //! A [`dispute`] says that a ledger may be wrong.
 //!
 //! Operators raise the cluster's [`version`] by consent. From version 2 on, [`tagged`] operations change the
@@ -21,6 +22,7 @@ pub mod dispute;
 pub mod epoch_chain;
 pub mod epoch_ends;
 pub mod generations;
+pub mod in_flight;
 pub mod join;
 pub mod kind;
 pub mod limits;
@@ -33,6 +35,7 @@ mod request;
 pub(crate) mod response_time;
 pub mod roster;
 pub mod salt;
+pub mod size;
 pub mod tagged;
 pub mod types;
 pub mod version;

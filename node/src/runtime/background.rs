@@ -7,8 +7,7 @@ use super::executor_thread::Task;
 use super::inbox::{Inbox, Portion, Source};
 use crate::storage::RocksStorage;
 use crate::transport::{Class, PeerMeshHandle};
-use bytes::Bytes;
-use conclave_consensus::agreement::engine::Engine;
+use conclave_consensus::agreement::engine::{Engine, To};
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::execution::storage::StorageError;
 use conclave_consensus::host::{BackgroundHost, BackgroundTask};
@@ -75,6 +74,6 @@ impl<E: Engine> Background<E> {
     }
 
     fn send(&self, to: ReplicaId, message: &E::Message) {
-        self.mesh.send_if(to, E::feature(message), Class::Body, Bytes::from(E::encode(message)));
+        self.mesh.send_message::<E>(To::One(to), Class::Body, message);
     }
 }

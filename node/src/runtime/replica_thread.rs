@@ -19,7 +19,6 @@ use super::{Ended, Failure};
 use crate::journal::JournalThread;
 use crate::metrics::{Metrics, gauge, set_total};
 use crate::transport::{Class, PeerMeshHandle};
-use bytes::Bytes;
 use conclave_consensus::agreement::engine::{
     Engine, EngineStatus, Input, ReplicaRole, Suspicion, To,
 };
@@ -256,14 +255,10 @@ impl<E: Engine + 'static> ReplicaThread<E> {
 
     fn send(&mut self, to: To, message: &E::Message) {
         let class = if E::bulky(message) { Class::Body } else { Class::Vote };
-        let (feature, frame) = (E::feature(message), Bytes::from(E::encode(message)));
         self.metrics.messages_sent.inc();
         self.note_step(None, message);
         // A frame that is dropped is counted by the mesh; the engine sends again what matters.
-        let receivers = match to {
-            To::One(replica) => usize::from(self.mesh.send_if(replica, feature, class, frame)),
-            To::Others => self.mesh.broadcast_if(feature, class, &frame),
-        };
+        let receivers = self.mesh.send_message::<E>(to, class, message);
         self.metrics.steps.sent(E::slot_step(message).map(|step| step.kind), receivers);
     }
 

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::{Bytes, BytesMut};
+use conclave_consensus::common::in_flight::{Transmission, Unacknowledged};
 use conclave_crypto::framing::{FRAME_HEADER, frame_header};
 use quinn::{SendStream, WriteError};
 use tokio::sync::Notify;
@@ -54,6 +55,25 @@ impl Budget {
     }
 }
 
+/// A frame, and the transmission that ends when the receiver has acknowledged it.
+#[derive(Debug)]
+pub(super) struct Frame {
+    pub(super) bytes: Bytes,
+    pub(super) transmission: Option<Transmission>,
+}
+
+impl Frame {
+    fn len(&self) -> usize {
+        self.bytes.len()
+    }
+}
+
+impl From<Bytes> for Frame {
+    fn from(bytes: Bytes) -> Self {
+        Self { bytes, transmission: None }
+    }
+}
+
 /// The result of handing a frame to a lane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Pushed {
@@ -84,7 +104,7 @@ pub(super) struct Lane {
 
 #[derive(Debug, Default)]
 struct Queue {
-    frames: VecDeque<Bytes>,
+    frames: VecDeque<Frame>,
     bytes: usize,
     /// The writer is at work or about to be: it looks again before it sleeps.
     scheduled: bool,
@@ -120,8 +140,9 @@ impl Lane {
     }
 
     /// Queues a frame from any thread, without waiting.
-    pub(super) fn push(self: &Arc<Self>, frame: Bytes) -> Pushed {
-        if frame.len() > self.caps.frame_max || frame.is_empty() {
+    pub(super) fn push(self: &Arc<Self>, frame: impl Into<Frame>) -> Pushed {
+        let frame = frame.into();
+        if frame.len() > self.caps.frame_max || frame.bytes.is_empty() {
             self.traffic.too_long.add(1);
             return Pushed::TooLong;
         }
@@ -172,7 +193,7 @@ impl Lane {
     }
 
     /// Moves the next frames to `taken`, [`COALESCED`] bytes at most but at least one frame; waits for one.
-    async fn take(&self, taken: &mut VecDeque<Bytes>) {
+    async fn take(&self, taken: &mut VecDeque<Frame>) {
         debug_assert!(taken.is_empty(), "the last write is done");
         loop {
             {
@@ -205,7 +226,7 @@ impl Drop for Lane {
 }
 
 impl Queue {
-    fn take(&mut self, taken: &mut VecDeque<Bytes>) {
+    fn take(&mut self, taken: &mut VecDeque<Frame>) {
         if self.bytes <= COALESCED {
             std::mem::swap(&mut self.frames, taken);
             self.bytes = 0;
@@ -247,27 +268,39 @@ pub(super) async fn write_lane(
 
 /// Turns frames into what goes on the stream: headers and small payloads in one buffer, long payloads by reference.
 /// Returns the bytes in all.
-fn coalesce(frames: &mut VecDeque<Bytes>, pieces: &mut Vec<Bytes>) -> usize {
-    let copied = |frame: &Bytes| {
+fn coalesce(frames: &mut VecDeque<Frame>, pieces: &mut Vec<Bytes>) -> usize {
+    let copied = |frame: &Frame| {
         if frame.len() <= COPIED_MAX { frame.len() } else { 0 }
     };
     let size: usize = frames.iter().map(|frame| FRAME_HEADER + copied(frame)).sum();
     let mut buffer = BytesMut::with_capacity(size);
+    // The transmissions of the frames in the buffer.
+    let mut buffered = Vec::new();
     let mut bytes = 0;
-    for frame in frames.drain(..) {
+    for Frame { bytes: frame, transmission } in frames.drain(..) {
         bytes += FRAME_HEADER + frame.len();
         buffer.extend_from_slice(&frame_header(frame.len()));
         if frame.len() <= COPIED_MAX {
             buffer.extend_from_slice(&frame);
+            buffered.extend(transmission);
         } else {
-            pieces.push(buffer.split().freeze());
-            pieces.push(frame);
+            pieces.push(piece(buffer.split().freeze(), std::mem::take(&mut buffered)));
+            pieces.push(piece(frame, Vec::from_iter(transmission)));
         }
     }
     if !buffer.is_empty() {
-        pieces.push(buffer.freeze());
+        pieces.push(piece(buffer.freeze(), buffered));
     }
     bytes
+}
+
+/// A piece of the stream that keeps these transmissions until QUIC frees it.
+fn piece(bytes: Bytes, transmissions: Vec<Transmission>) -> Bytes {
+    if transmissions.is_empty() {
+        bytes
+    } else {
+        Bytes::from_owner(Unacknowledged::new(bytes, transmissions))
+    }
 }
 
 #[cfg(test)]
@@ -319,7 +352,7 @@ mod tests {
         let mut queue = Queue::default();
         for length in [COALESCED + 1, COALESCED / 2, COALESCED / 2, 1] {
             queue.bytes += length;
-            queue.frames.push_back(frame(length));
+            queue.frames.push_back(frame(length).into());
         }
         let mut counts = Vec::new();
         while !queue.frames.is_empty() {
@@ -334,7 +367,8 @@ mod tests {
     #[test]
     fn small_frames_are_copied_together_and_long_ones_are_shared() {
         let long = frame(COPIED_MAX + 1);
-        let mut frames = VecDeque::from([frame(1), frame(2), long.clone(), frame(3)]);
+        let mut frames =
+            VecDeque::from([frame(1), frame(2), long.clone(), frame(3)].map(Frame::from));
         let mut pieces = Vec::new();
         let bytes = coalesce(&mut frames, &mut pieces);
         assert_eq!(bytes, 4 * FRAME_HEADER + 6 + long.len());

@@ -31,6 +31,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use conclave_config::dial::Resolver;
+use conclave_consensus::agreement::engine::{Engine, To};
+use conclave_consensus::common::in_flight::{InFlight, Payload};
 use conclave_consensus::common::types::{ReplicaId, Timestamp};
 use conclave_crypto::framing::{CloseCode, Hello, Role};
 use conclave_crypto::versions::{Feature, Version, WireProtocol};
@@ -41,7 +43,7 @@ use tokio::sync::watch;
 use super::admission::Gate;
 use super::counters::{Refusals, Traffic};
 use super::inbound::{Pool, Pools};
-use super::lane::{Lane, LaneCaps, Pushed};
+use super::lane::{Frame, Lane, LaneCaps, Pushed};
 use super::limits::{Audience, Throttle, endpoint_config, harden};
 use super::thread::{EndpointSlot, ThreadCore};
 use super::{
@@ -171,6 +173,7 @@ struct Live {
     connection: quinn::Connection,
     version: Version,
     lanes: [Arc<Lane>; 3],
+    in_flight: InFlight,
     /// False once this connection is replaced or gone: then its readers deliver nothing more.
     current: Arc<AtomicBool>,
 }
@@ -270,11 +273,45 @@ impl PeerMeshHandle {
         class: Class,
         frame: Bytes,
     ) -> bool {
-        let pushed = self.0.push(to, feature, class, frame);
-        if pushed == Some(Pushed::Listed) {
+        self.queue(To::One(to), feature, class, &frame, &[]) > 0
+    }
+
+    /// Queues an engine's message. Returns for how many peers it was queued: a peer is left out if its version lacks the
+    /// message's feature, or if it has not yet acknowledged an earlier copy of the message's batch or request.
+    pub(crate) fn send_message<E: Engine>(
+        &self,
+        to: To,
+        class: Class,
+        message: &E::Message,
+    ) -> usize {
+        let frame = Bytes::from(E::encode(message));
+        self.queue(to, E::feature(message), class, &frame, &E::payloads(message))
+    }
+
+    pub(super) fn queue(
+        &self,
+        to: To,
+        feature: Option<Feature>,
+        class: Class,
+        frame: &Bytes,
+        payloads: &[Payload],
+    ) -> usize {
+        let members = self.0.members.read();
+        let receivers = match to {
+            To::One(id) => members.range(id..=id),
+            To::Others => members.range(..),
+        };
+        let (mut queued, mut wake) = (0, false);
+        for (_, member) in receivers {
+            let pushed = member.push(feature, class, frame.clone(), payloads);
+            wake |= pushed == Some(Pushed::Listed);
+            queued += usize::from(matches!(pushed, Some(Pushed::Listed | Pushed::Queued)));
+        }
+        drop(members);
+        if wake {
             self.0.thread.lane_waker.wake();
         }
-        matches!(pushed, Some(Pushed::Listed | Pushed::Queued))
+        queued
     }
 
     /// Queues several frames and wakes the transport once. Returns how many were not dropped.
@@ -282,7 +319,7 @@ impl PeerMeshHandle {
         let mut queued = 0;
         let mut wake = false;
         for (to, class, frame) in frames {
-            let pushed = self.0.push(to, None, class, frame);
+            let pushed = self.0.push(to, class, frame);
             wake |= pushed == Some(Pushed::Listed);
             queued += usize::from(matches!(pushed, Some(Pushed::Listed | Pushed::Queued)));
         }
@@ -299,19 +336,7 @@ impl PeerMeshHandle {
 
     /// Like [`Self::broadcast`] for a frame that may need a feature: peers whose version lacks it are left out.
     pub fn broadcast_if(&self, feature: Option<Feature>, class: Class, frame: &Bytes) -> usize {
-        let members = self.0.members.read();
-        let mut queued = 0;
-        let mut wake = false;
-        for member in members.values() {
-            let pushed = member.push(feature, class, frame.clone());
-            wake |= pushed == Some(Pushed::Listed);
-            queued += usize::from(matches!(pushed, Some(Pushed::Listed | Pushed::Queued)));
-        }
-        drop(members);
-        if wake {
-            self.0.thread.lane_waker.wake();
-        }
-        queued
+        self.queue(To::Others, feature, class, frame, &[])
     }
 
     /// The version that the connection to a peer speaks; `None` if there is no connection.
@@ -400,15 +425,8 @@ impl PeerMeshHandle {
 }
 
 impl Mesh {
-    fn push(
-        &self,
-        to: ReplicaId,
-        feature: Option<Feature>,
-        class: Class,
-        frame: Bytes,
-    ) -> Option<Pushed> {
-        let members = self.members.read();
-        members.get(&to)?.push(feature, class, frame)
+    fn push(&self, to: ReplicaId, class: Class, frame: Bytes) -> Option<Pushed> {
+        self.members.read().get(&to)?.push(None, class, frame, &[])
     }
 
     fn hello(&self, from: ReplicaId, to: ReplicaId) -> Hello {
@@ -478,14 +496,24 @@ impl Member {
         added
     }
 
-    /// `None` when there is no connection, which counts as a drop, or when it lacks the feature. The version is checked
-    /// here, under the lock, because the peer may come back with an older release at any time.
-    fn push(&self, feature: Option<Feature>, class: Class, frame: Bytes) -> Option<Pushed> {
+    /// `None` when there is no connection, which counts as a drop, when it lacks the feature, or when one of the payloads is
+    /// in flight. The version is checked here, under the lock, because the peer may come back with an older release at any
+    /// time.
+    fn push(
+        &self,
+        feature: Option<Feature>,
+        class: Class,
+        bytes: Bytes,
+        payloads: &[Payload],
+    ) -> Option<Pushed> {
         let live = self.live.lock();
         let Some(live) = live.as_ref() else {
             self.traffic.absent.add(1);
             return None;
         };
+        let transmission =
+            if payloads.is_empty() { None } else { Some(live.in_flight.begin(payloads)?) };
+        let frame = Frame { bytes, transmission };
         live.version.carries(feature).then(|| live.lanes[class.index()].push(frame))
     }
 

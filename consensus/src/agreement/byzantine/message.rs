@@ -4,6 +4,7 @@
 
 use crate::agreement::engine::Committed;
 use crate::agreement::statements::certificate::{CommitCertificate, Short, Statement};
+use crate::common::in_flight::Payload;
 use crate::common::message::{
     Batch, Change, CheckpointCertificate, CheckpointVote, EpochEnd, Rejoin,
 };
@@ -19,9 +20,6 @@ use std::sync::Arc;
 
 // This name was released in this module.
 pub use crate::agreement::statements::certificate::Vote;
-
-/// Batches above this go on the stream of lower priority, bytes.
-pub(crate) const INLINE_BYTES_MAX: usize = 256 << 10;
 
 /// How far a replica has come. Unsigned: nothing but its sender's word.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -110,6 +108,17 @@ impl Shared {
     /// Whether the message may be so large that it would hold up votes.
     pub(crate) fn bulky(&self) -> bool {
         matches!(self, Self::Body { .. } | Self::Decided(_))
+    }
+
+    /// The batch in the message, if it has one.
+    pub(crate) fn payload(&self) -> Option<Payload> {
+        if let Self::Body { sequence, batch } = self {
+            Some(Payload::batch(*sequence, batch))
+        } else if let Self::Decided(decided) = self {
+            Some(Payload::batch(decided.certificate.statement.sequence, &decided.batch))
+        } else {
+            None
+        }
     }
 
     /// Whether only a voter may send this message. The others count for nothing, or prove themselves: a replica that was

@@ -3,11 +3,13 @@
 //! A frame is the canonical encoding of [`Message`]: a u32 that names the variant, then its
 //! fields. Votes are 124 bytes. Only `decode` makes messages out of a peer's bytes.
 
-use crate::agreement::byzantine::message::{INLINE_BYTES_MAX, Shared, needs_governance};
+use crate::agreement::byzantine::message::{Shared, needs_governance};
 use crate::agreement::statements::certificate::Short;
+use crate::common::in_flight::Payload;
 use crate::common::message::{
     Batch, CheckpointCertificate, CheckpointVote, EpochEnd, Rejoin, SignedRequest,
 };
+use crate::common::size::LARGE_BYTES;
 use crate::common::types::{Epoch, Sequence, View};
 use crate::common::version::Consent;
 use conclave_crypto::digest::Digest;
@@ -213,10 +215,9 @@ impl Message {
     #[must_use]
     pub(super) fn bulky(&self) -> bool {
         match self {
-            Message::PrePrepare(message) => message.batch.bytes().len() > INLINE_BYTES_MAX,
+            Message::PrePrepare(message) => message.batch.bytes().len() > LARGE_BYTES,
             Message::Forward(requests) => {
-                requests.iter().map(|request| request.wire_bytes()).sum::<usize>()
-                    > INLINE_BYTES_MAX
+                requests.iter().map(|request| request.wire_bytes()).sum::<usize>() > LARGE_BYTES
             }
             // OWN-VOTES holds two votes for each slot of the window, and a VIEW-CHANGE.
             Message::OwnVotes(_) => true,
@@ -228,6 +229,17 @@ impl Message {
             | Message::FetchViewChange { .. }
             | Message::Proposed(_) => false,
             shared_message!() => self.shared().is_some_and(|shared| shared.bulky()),
+        }
+    }
+
+    /// The batches and large requests in the message.
+    pub(super) fn payloads(&self) -> Vec<Payload> {
+        if let Self::PrePrepare(proposal) = self {
+            vec![Payload::batch(proposal.vote.statement.sequence, &proposal.batch)]
+        } else if let Self::Forward(requests) = self {
+            Payload::forwarded(requests)
+        } else {
+            self.shared().and_then(|shared| shared.payload()).into_iter().collect()
         }
     }
 }

@@ -67,6 +67,7 @@ use crate::agreement::engine::{
 };
 use crate::agreement::requests::Pace;
 use crate::agreement::statements::prepared;
+use crate::common::in_flight::Payload;
 use crate::common::membership::{Member, Membership};
 use crate::common::message::{Batch, EpochEnd};
 use crate::common::quorum::Quorums;
@@ -302,6 +303,10 @@ impl Engine for Pbft {
 
     fn bulky(message: &Message) -> bool {
         message.bulky()
+    }
+
+    fn payloads(message: &Message) -> Vec<Payload> {
+        message.payloads()
     }
 
     fn feature(message: &Message) -> Option<Feature> {

@@ -4,6 +4,7 @@
 //! encoding of a [`Message`] begins with the variant's position in the enum, so new variants go to the end. Those
 //! before [`Message::Forward`] carry a term: their sender's, unless said otherwise.
 
+use crate::common::in_flight::Payload;
 use crate::common::membership::Member;
 use crate::common::message::{Batch, Change, SignedRequest};
 use crate::common::types::{Sequence, Term};
@@ -181,6 +182,22 @@ impl Message {
     /// Whether the message carries batches or requests.
     pub(super) fn bulky(&self) -> bool {
         matches!(self, Self::Append(_) | Self::Forward(_) | Self::Decided { .. })
+    }
+
+    /// The batches and large requests in the message.
+    pub(super) fn payloads(&self) -> Vec<Payload> {
+        if let Self::Append(Append { previous, entries, .. }) = self {
+            let payload = |(place, entry): (u64, &Entry)| {
+                Payload::batch(previous.index.plus(place), &entry.batch)
+            };
+            (1..).zip(entries).map(payload).collect()
+        } else if let Self::Decided { index, entry } = self {
+            vec![Payload::batch(*index, &entry.batch)]
+        } else if let Self::Forward(requests) = self {
+            Payload::forwarded(requests)
+        } else {
+            Vec::new()
+        }
     }
 
     /// The feature that a connection needs to carry the message. Earlier releases cannot decode a change.

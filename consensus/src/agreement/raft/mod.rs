@@ -88,6 +88,7 @@ use crate::agreement::engine::{
 use crate::agreement::installation::Installation;
 use crate::agreement::marks::Marks;
 use crate::agreement::requests::RequestQueue;
+use crate::common::in_flight::Payload;
 use crate::common::membership::{Genesis, Member, Membership};
 use crate::common::roster::{Roster, Stage};
 use crate::common::types::{Epoch, ReplicaId, Sequence, Term, Timestamp};
@@ -396,6 +397,10 @@ impl Engine for Raft {
 
     fn bulky(message: &Message) -> bool {
         message.bulky()
+    }
+
+    fn payloads(message: &Message) -> Vec<Payload> {
+        message.payloads()
     }
 
     fn feature(message: &Message) -> Option<Feature> {

@@ -3,12 +3,14 @@
 //! A frame is the canonical encoding of [`Message`]: a u32 that names the variant, then its fields.
 //! `docs/internals/tendermint.md` has the table of bytes. In a [`Statement`] the view is the round and the sequence is the height.
 
-use crate::agreement::byzantine::message::{INLINE_BYTES_MAX, Shared, Vote, needs_governance};
+use crate::agreement::byzantine::message::{Shared, Vote, needs_governance};
 use crate::agreement::statements::certificate::{
     CertificateError, CommitCertificate, Statement, keys_of, verify_quorum,
 };
+use crate::common::in_flight::Payload;
 use crate::common::membership::Membership;
 use crate::common::message::{Batch, CheckpointVote, SignedRequest, kind};
+use crate::common::size::LARGE_BYTES;
 use crate::common::types::{ReplicaId, Sequence, View};
 use crate::common::wire;
 use conclave_crypto::digest::Digest;
@@ -169,10 +171,23 @@ impl Message {
     /// Whether the message may be so large that it would hold up votes.
     pub(super) fn bulky(&self) -> bool {
         if let Self::Forward { requests, .. } = self {
-            requests.iter().map(|request| request.wire_bytes()).sum::<usize>() > INLINE_BYTES_MAX
+            requests.iter().map(|request| request.wire_bytes()).sum::<usize>() > LARGE_BYTES
         } else {
-            self.batch_bytes() > INLINE_BYTES_MAX
+            self.batch_bytes() > LARGE_BYTES
                 || matches!(self, Self::Shared(shared) if shared.bulky())
+        }
+    }
+
+    /// The batches and large requests in the message.
+    pub(super) fn payloads(&self) -> Vec<Payload> {
+        if let Self::Proposal(proposal) = self {
+            vec![Payload::batch(proposal.vote.statement.sequence, &proposal.batch)]
+        } else if let Self::Forward { requests, .. } = self {
+            Payload::forwarded(requests)
+        } else if let Self::Shared(shared) = self {
+            shared.payload().into_iter().collect()
+        } else {
+            Vec::new()
         }
     }
 

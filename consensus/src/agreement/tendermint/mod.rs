@@ -50,6 +50,7 @@ use crate::agreement::engine::{
     SlotStep, StepKind, Suspicion,
 };
 use crate::agreement::requests::Pace;
+use crate::common::in_flight::Payload;
 use crate::common::membership::{Member, Membership};
 use crate::common::message::EpochEnd;
 use crate::common::types::{ReplicaId, Sequence, Timestamp, View};
@@ -222,6 +223,10 @@ impl Engine for Tendermint {
 
     fn bulky(message: &Message) -> bool {
         message.bulky()
+    }
+
+    fn payloads(message: &Message) -> Vec<Payload> {
+        message.payloads()
     }
 
     fn feature(message: &Message) -> Option<Feature> {

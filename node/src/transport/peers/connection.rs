@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
+use conclave_consensus::common::in_flight::InFlight;
 use conclave_crypto::framing::CloseCode;
 use conclave_crypto::versions::WireProtocol;
 use conclave_crypto::{PublicKey, tls};
@@ -226,6 +227,7 @@ impl<'a> LiveConnection<'a> {
             generation: up.generation,
             connection: up.connection.clone(),
             lanes: up.lanes.clone(),
+            in_flight: InFlight::default(),
             current: Arc::clone(&up.current),
         };
         let older = member.live.lock().replace(live);

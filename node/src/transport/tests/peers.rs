@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_config::dial::{Resolver, system_resolver};
-use conclave_consensus::common::types::{ReplicaId, Timestamp};
+use conclave_consensus::agreement::engine::To;
+use conclave_consensus::common::in_flight::Payload;
+use conclave_consensus::common::types::{ReplicaId, Sequence, Timestamp};
 use conclave_crypto::framing::{ALPN_PEER, Role};
 use conclave_crypto::versions::{Feature, WireProtocol};
 
@@ -153,6 +155,33 @@ fn a_frame_that_needs_a_feature_goes_only_to_peers_whose_version_has_it() {
     assert_eq!(node.mesh.broadcast_if(feature, Class::Vote, &frame), 1);
     assert_eq!(node.mesh.broadcast_if(None, Class::Vote, &frame), 2);
     stop([node, newer]);
+}
+
+/// This also tests that quinn frees a buffer when its last byte is acknowledged, and no earlier.
+#[test]
+fn a_copy_is_not_sent_until_the_peer_has_acknowledged_the_original() {
+    let nodes = [Node::start(0), Node::start(1)];
+    connect(&nodes);
+    for bytes in [100, 1 << 20] {
+        let (frame, payload) =
+            (Bytes::from(vec![7; bytes]), Payload::Batch(Sequence(bytes as u64), cluster()));
+        let send = || nodes[0].mesh.queue(To::Others, None, Class::Body, &frame, &[payload]);
+        let sent = || nodes[0].mesh.peer_counters()[&ReplicaId(1)].frames_sent;
+        // While the receiver's only thread is blocked, it acknowledges nothing.
+        let (blocked, is_blocked) = std::sync::mpsc::channel();
+        let (resume, resumed) = std::sync::mpsc::channel::<()>();
+        nodes[1].thread.core().runtime.spawn(async move { (blocked.send(()), resumed.recv()) });
+        is_blocked.recv().unwrap();
+        let before = sent();
+        assert_eq!(send(), 1);
+        eventually("QUIC has taken the frame", || bytes > 100 || sent() > before);
+        assert_eq!(send(), 0, "{bytes} bytes");
+        drop(resume);
+        assert_eq!(nodes[1].frames(0, Class::Body), std::slice::from_ref(&frame));
+        eventually("an acknowledged frame may be repeated", || send() == 1);
+        assert_eq!(nodes[1].frames(0, Class::Body), [frame]);
+    }
+    stop(nodes);
 }
 
 #[test]
