@@ -137,15 +137,23 @@ fn well_framed_noise_is_refused_and_counted_and_nothing_else_happens() {
 }
 
 #[test]
-fn a_frame_that_never_ends_does_not_hold_its_connection_for_ever() {
+fn frames_that_never_end_hold_up_nobody() {
     let mut cluster = Cluster::start();
     cluster.nodes[0].kill();
-    for to in [To::Peers, To::Clients] {
-        let target = Target::new(&cluster, to);
-        let begun = [claim(1000), vec![7; 10]].concat();
-        let code = block_on(target.thrown_out_for(&target.hello, &begun));
-        assert_eq!(code, Some(CloseCode::TooSlow), "half a frame at the endpoint for {to:?}");
-    }
+    block_on(async {
+        let mut open = Vec::new();
+        for to in [To::Peers, To::Clients] {
+            let target = Target::new(&cluster, to);
+            let stranger = target.connect().await;
+            let (mut send, receive) =
+                stranger.hello(to, &target.hello).await.expect("a good hello");
+            send.write_all(&[claim(1_000_000), vec![7; 10]].concat())
+                .await
+                .expect("the stream is open");
+            open.push((stranger, send, receive));
+        }
+        cluster.conclave(0, &["put", "beside", "them"]).succeeds();
+    });
     still_works(&mut cluster);
 }
 

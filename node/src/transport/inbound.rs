@@ -1,6 +1,10 @@
-//! Reading one stream: frames with a deadline, delivered on credit.
+//! Reads the frames of one stream, and delivers them on credit.
+//!
+//! A frame may take as long as its link needs. A slow one closes its connection only if it holds credit for which the frame of
+//! another client waits.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -9,7 +13,7 @@ use conclave_crypto::framing::{
 };
 use quinn::{ReadError, ReadExactError, RecvStream, SendStream, WriteError};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep_until};
 
 use super::Delivery;
 use super::counters::Traffic;
@@ -53,13 +57,24 @@ impl Credit {
 pub(super) struct Pool {
     permits: Arc<Semaphore>,
     capacity: usize,
+    /// The streams that wait for bytes.
+    waiting: Arc<AtomicUsize>,
+}
+
+/// Counts a stream among those that wait for a pool, until it is dropped.
+struct Waiting<'a>(&'a AtomicUsize);
+
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
 }
 
 impl Pool {
     /// A pool of `capacity` bytes, or as many as one largest frame needs.
     pub(super) fn new(capacity: usize, frame_max: usize) -> Self {
         let capacity = capacity.max(frame_max + FRAME_OVERHEAD).min(u32::MAX as usize);
-        Self { permits: Arc::new(Semaphore::new(capacity)), capacity }
+        Self { permits: Arc::new(Semaphore::new(capacity)), capacity, waiting: Arc::default() }
     }
 
     /// Takes `bytes`, all of the pool at most, and waits until they are free.
@@ -68,8 +83,14 @@ impl Pool {
         if let Ok(permit) = Arc::clone(&self.permits).try_acquire_many_owned(bytes) {
             return permit;
         }
+        self.waiting.fetch_add(1, Ordering::Relaxed);
+        let _waiting = Waiting(&self.waiting);
         let permits = Arc::clone(&self.permits).acquire_many_owned(bytes).await;
         permits.expect("a pool is never closed")
+    }
+
+    fn is_awaited(&self) -> bool {
+        self.waiting.load(Ordering::Relaxed) > 0
     }
 }
 
@@ -93,6 +114,8 @@ struct Prepaid {
     own: OwnedSemaphorePermit,
     _partial: Option<OwnedSemaphorePermit>,
     bytes: usize,
+    /// When the credit was granted. The wait for it is not the sender's fault.
+    since: Instant,
 }
 
 impl Pools {
@@ -109,7 +132,8 @@ impl Pools {
 
     async fn prepay(&self, bytes: usize) -> Prepaid {
         let own = self.own.acquire(bytes).await;
-        Prepaid { own, _partial: acquire_of(self.partial.as_ref(), bytes).await, bytes }
+        let partial = acquire_of(self.partial.as_ref(), bytes).await;
+        Prepaid { own, _partial: partial, bytes, since: Instant::now() }
     }
 
     /// Exchanges the credit of a long frame, once it is complete, for that of a delivery.
@@ -215,8 +239,6 @@ pub(super) struct FrameReader {
     traffic: Arc<Traffic>,
     frame_time: Duration,
     pieces: Vec<Bytes>,
-    /// Since when the incomplete frame is under way.
-    begun: Option<Instant>,
     /// Credit for the incomplete frame.
     prepaid: Option<Prepaid>,
     /// Complete frames that are not paid for yet.
@@ -238,7 +260,6 @@ impl FrameReader {
             traffic: Arc::clone(traffic),
             frame_time,
             pieces: vec![Bytes::new(); PIECES],
-            begun: None,
             prepaid: None,
             unpaid: Vec::new(),
         }
@@ -270,8 +291,6 @@ impl FrameReader {
                 (std::mem::replace(&mut self.unpaid, rest), credit)
             }
         };
-        // The time spent waiting for credit is not the sender's fault.
-        self.begun = self.assembler.is_partial().then(Instant::now);
         Delivery { frames, credit }
     }
 
@@ -294,24 +313,20 @@ impl FrameReader {
         let length = self.assembler.partial_length().unwrap_or(0);
         if self.prepaid.is_none() && length > PREPAID_MIN {
             self.prepaid = Some(self.pools.prepay(length + FRAME_OVERHEAD).await);
-            self.begun = Some(Instant::now());
         }
     }
 
     /// Reads the bytes that have come, or waits for some.
     async fn read(&mut self) -> Result<(), End> {
         let read = self.stream.read_chunks(&mut self.pieces);
-        let read = match self.begun {
+        let read = match self.prepaid.as_ref().zip(self.pools.partial.as_ref()) {
             None => read.await,
-            Some(begun) => {
-                let length = self.assembler.partial_length().unwrap_or(0);
-                let extra = Duration::from_secs((length / RATE_MIN) as u64);
-                let Ok(read) = timeout_at(begun + self.frame_time + extra, read).await else {
-                    let reason = format!("a frame was not complete after {:?}", begun.elapsed());
-                    return Err(End::Fault(CloseCode::TooSlow, reason));
-                };
-                read
-            }
+            Some((prepaid, pool)) => tokio::select! {
+                // A sender must not keep its credit by sending a byte now and then.
+                biased;
+                end = holds_up_others(prepaid, pool, self.frame_time) => return Err(end),
+                read = read => read,
+            },
         };
         let Some(count) = read? else {
             return Err(End::Finished);
@@ -324,12 +339,19 @@ impl FrameReader {
         self.traffic.bytes_received.add(bytes as u64);
         self.traffic.heard();
         self.traffic.frames_received.add(self.unpaid.len() as u64);
-        pushed.map_err(|fault| End::Fault(fault.into(), fault.to_string()))?;
-        if !self.assembler.is_partial() {
-            self.begun = None;
-        } else if self.begun.is_none() || !self.unpaid.is_empty() {
-            self.begun = Some(Instant::now());
-        }
-        Ok(())
+        pushed.map_err(|fault| End::Fault(fault.into(), fault.to_string()))
     }
+}
+
+/// Waits until an incomplete frame is overdue, and another stream waits for credit of the pool from which it took its own.
+async fn holds_up_others(prepaid: &Prepaid, pool: &Pool, frame_time: Duration) -> End {
+    let due = prepaid.since + frame_time + Duration::from_secs((prepaid.bytes / RATE_MIN) as u64);
+    while Instant::now() < due || !pool.is_awaited() {
+        sleep_until(due.max(Instant::now() + frame_time / 10)).await;
+    }
+    let took = prepaid.since.elapsed();
+    End::Fault(
+        CloseCode::TooSlow,
+        format!("a frame was not complete after {took:?}, and others wait"),
+    )
 }

@@ -63,7 +63,7 @@ pub struct PeerLimits {
     pub transport: TransportLimits,
     /// Time until a connection has been made and both hellos have been read.
     pub hello_time: Duration,
-    /// Time from the first byte of a frame to its last, and a second more for each 512 KiB of it.
+    /// Has no effect: a slow frame of a peer holds only credit of that peer, so it may take any time.
     pub frame_time: Duration,
     /// The first pause before dialling again; it doubles with each failure.
     pub backoff_min: Duration,
@@ -149,7 +149,8 @@ pub struct ClientLimits {
     pub transport: TransportLimits,
     /// Time until a connection has been made and the client's hello has been read.
     pub hello_time: Duration,
-    /// Time from the first byte of a frame to its last, and a second more for each 512 KiB of it.
+    /// Time for a long frame, and a second more for each 512 KiB of it. A slower one closes its connection if the frame of
+    /// another client waits for its credit.
     pub frame_time: Duration,
 }
 

@@ -30,7 +30,7 @@ fn cluster() -> Digest {
     Digest::from_bytes([5; 32])
 }
 
-fn eventually(what: &str, condition: impl Fn() -> bool) {
+fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
     let since = Instant::now();
     while !condition() {
         assert!(since.elapsed() < DEADLINE, "not within the deadline: {what}");

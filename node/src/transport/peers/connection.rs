@@ -146,10 +146,6 @@ async fn identify(mesh: Arc<Mesh>, mut stream: RecvStream) -> Outcome {
     }
 }
 
-/// Timeout factor for [`Class::Bulk`] frames, which wait behind all other traffic. An incomplete one holds credit of
-/// this peer and class alone.
-const BULK_TIMEOUT_FACTOR: u32 = 360;
-
 /// State that the readers of a connection share.
 struct Inbound {
     mesh: Arc<Mesh>,
@@ -161,14 +157,10 @@ struct Inbound {
 /// Delivers the frames of one stream to the sink.
 async fn read(inbound: Inbound, class: Class, stream: RecvStream) -> Outcome {
     let Inbound { mesh, member, key, current } = inbound;
-    let timeout_factor = match class {
-        Class::Vote | Class::Body => 1,
-        Class::Bulk => BULK_TIMEOUT_FACTOR,
-    };
     let mut reader = FrameReader::new(
         stream,
         mesh.limits.class(class).frame_max,
-        mesh.limits.frame_time * timeout_factor,
+        mesh.limits.frame_time,
         member.pools[class.index()].clone(),
         &member.traffic,
     );

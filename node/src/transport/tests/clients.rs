@@ -327,25 +327,29 @@ fn a_client_that_causes_trouble_is_not_read_for_a_while_and_others_are_served() 
 }
 
 #[test]
-fn a_client_that_dribbles_a_frame_is_cut_and_others_are_served() {
-    let node = Node::start(|limits| limits.frame_time = Duration::from_millis(200));
-    let (slow, other) = (client(1), client(2));
-    let mut dribbling = session(&slow, &node);
-    let mut served = session(&other, &node);
-    let frame = framed(&[7; 5000]);
-    let cut = frame.iter().any(|byte| {
-        slow.write(&mut dribbling.requests, &[*byte]);
-        let closed = dribbling.connection.close_reason().is_some();
-        if !closed {
-            std::thread::sleep(Duration::from_millis(1));
-        }
-        closed
+fn a_slow_frame_closes_its_connection_only_when_another_client_waits_for_its_credit() {
+    const LONG: usize = 256 << 10;
+    let node = Node::start(|limits| {
+        limits.frame_max = LONG;
+        limits.inbound_bytes_total_max = LONG;
+        limits.frame_time = Duration::from_millis(100);
     });
-    assert!(cut, "the connection was not closed within 5000 bytes");
+    let (slow, other) = (client(1), client(2));
+    let (mut dribbling, mut served) = (session(&slow, &node), session(&other, &node));
+    let frame = framed(&vec![7; LONG]);
+    slow.write(&mut dribbling.requests, &frame[..100]);
+    std::thread::sleep(Duration::from_millis(500));
+    slow.write(&mut dribbling.requests, &frame[100..]);
+    assert_eq!(node.frames().1, slow.key.public(), "nobody has waited");
+
+    slow.write(&mut dribbling.requests, &frame[..100]);
+    // The first frames of the other client may come before the slow one has taken its credit.
+    eventually("the slow client is cut off", || {
+        other.write(&mut served.requests, &frame);
+        assert_eq!(node.frames().1, other.key.public());
+        node.endpoint.counters().misbehaved == 1
+    });
     assert_eq!(slow.closed(&dribbling.connection).0, CloseCode::TooSlow);
-    other.write(&mut served.requests, &framed(b"request"));
-    assert_eq!(node.frames().2.frames, [&b"request"[..]]);
-    assert_eq!(node.endpoint.counters().misbehaved, 1);
     node.thread.stop();
 }
 

@@ -402,26 +402,19 @@ fn streams_that_break_the_rules_close_the_connection() {
 }
 
 #[test]
-fn a_frame_that_never_ends_is_cut() {
-    let (node, rogue) = victim(|config| config.limits.frame_time = Duration::from_millis(200));
-    let (connection, mut votes) = greet(&rogue, &node);
-    rogue.write(&mut votes, &[200, 0, 0, 0, 1]);
-    assert_eq!(rogue.closed(&connection).0, CloseCode::TooSlow);
-    stop([node]);
-}
-
-#[test]
-fn a_bulk_frame_may_take_longer_than_the_time_limit_for_frames() {
+fn a_frame_of_a_peer_may_take_any_time() {
     let (node, rogue) = victim(|config| config.limits.frame_time = Duration::from_millis(100));
     let (connection, _votes) = greet(&rogue, &node);
-    let mut bulk = rogue.open_uni(&connection, &[3, 2, 0, 0, 0, 7]);
+    let payload = vec![7; 100_000];
+    let stream = [&[2], &framed(&payload)[..]].concat();
+    let mut body = rogue.open_uni(&connection, &stream[..100]);
     std::thread::sleep(Duration::from_millis(500));
-    rogue.write(&mut bulk, &[8]);
+    rogue.write(&mut body, &stream[100..]);
     let frame = next(&node.events, |event| match event {
         PeerEvent::Frames { delivery, .. } => Some(delivery.frames[0].clone()),
         PeerEvent::Up(_) | PeerEvent::Down(_) => None,
     });
-    assert_eq!(frame[..], [7, 8]);
+    assert_eq!(frame, payload);
     stop([node]);
 }
 
