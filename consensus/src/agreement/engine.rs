@@ -9,6 +9,7 @@
 pub use crate::agreement::evidence::Evidence;
 
 use super::checked_bundles::{BundleChecker, CheckedBundles};
+use super::links::Links;
 use crate::common::dispute::Dispute;
 use crate::common::generations::Generations;
 use crate::common::in_flight::Payload;
@@ -770,6 +771,10 @@ pub trait Engine: Send + fmt::Display {
     #[must_use]
     fn handle(&mut self, input: Input<Self::Message>) -> Vec<Effect<Self::Message>>;
 
+    /// Looks at the connections to the peers. The caller does this before each [`Input::Tick`]; if it never does, the engine
+    /// takes all peers for connected and all frames for acknowledged.
+    fn observe_links(&mut self, _links: &dyn Links) {}
+
     /// Decodes a peer's message and verifies the signatures of replicas in it; no other function turns a peer's bytes
     /// into a message. Runs on a pool of threads.
     ///
@@ -845,6 +850,11 @@ pub trait Engine: Send + fmt::Display {
 
     /// The engine's state, for people and metrics.
     fn status(&self) -> EngineStatus;
+
+    /// The timeout that this replica has learned its leaders to need, if that is longer than `view_change_timeout_ms`.
+    fn learned_timeout_ms(&self) -> Option<u64> {
+        None
+    }
 
     /// The number of peers' messages that this engine keeps until it can use them.
     fn buffered(&self) -> usize {

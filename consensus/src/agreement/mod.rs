@@ -3,7 +3,7 @@
 //! [`engine`] defines the interface between an agreement protocol and everything else. [`replica`] runs an engine and
 //! holds back each effect until the records that it depends on are durable. The engines are [`pbft`] and
 //! [`tendermint`], which share [`byzantine`], and [`raft`]. All take the requests that they order from [`requests`], and
-//! slow down by `checkpoint_lag`, and ask for checkpoints by `marks`.
+//! slow down by `checkpoint_lag`, ask for checkpoints by `marks`, and learn of their connections through [`links`].
 //! [`installation`] decides when an engine that is far behind asks for a state. [`statements`] are what replicas sign,
 //! and [`evidence`] proves that a replica signed one that no correct replica signs. [`journaled`] reads what the
 //! journals of stopped replicas hold beyond a ledger.
@@ -15,6 +15,7 @@ pub mod engine;
 pub mod evidence;
 pub mod installation;
 pub mod journaled;
+pub mod links;
 pub(crate) mod marks;
 pub mod pbft;
 pub mod raft;

@@ -83,6 +83,11 @@ impl<E: Engine> Replica<E> {
         &self.engine
     }
 
+    /// The engine, for the calls that have no effects.
+    pub(crate) fn engine_mut(&mut self) -> &mut E {
+        &mut self.engine
+    }
+
     /// How many effects wait for the journal.
     #[must_use]
     pub fn waiting(&self) -> usize {

@@ -4,6 +4,7 @@ use super::leases::{LeaseNews, LeaseVoter};
 use super::notices::Notices;
 use super::{BackgroundTask, LedgerTask};
 use crate::agreement::engine::{Effect, Engine, Input, Reject, Suspicion, To};
+use crate::agreement::links::Links;
 use crate::agreement::replica::{JournalWrite, Replica, Step, WriteNumber};
 use crate::common::join::Join;
 use crate::common::message::{Batch, EpochEnd, SignedRequest};
@@ -204,6 +205,11 @@ impl<E: Engine> ReplicaHost<E> {
             }
             ReplicaEvent::StableStored(height) => self.truncate = self.truncate.max(Some(height)),
         }
+    }
+
+    /// Shows the engine its connections. The caller does this before each step in which a tick is due.
+    pub fn observe_links(&mut self, links: &dyn Links) {
+        self.replica.engine_mut().observe_links(links);
     }
 
     /// Runs the engine on the events that were taken in. `clocks` is `Some` if a tick is due. The clocks are read only

@@ -136,6 +136,7 @@ impl<E: Engine + 'static> ReplicaThread<E> {
         self.taken = taken;
         if tick {
             self.show();
+            self.host.observe_links(&self.mesh);
         }
         let clock = self.lease.clock;
         self.host.step(tick.then_some(|| (clock.now_ms(), self.clocks.for_blocks())));

@@ -32,6 +32,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use bytes::Bytes;
 use conclave_config::dial::Resolver;
 use conclave_consensus::agreement::engine::{Engine, To};
+use conclave_consensus::agreement::links::Links;
 use conclave_consensus::common::in_flight::{InFlight, Payload};
 use conclave_consensus::common::types::{ReplicaId, Timestamp};
 use conclave_crypto::framing::{CloseCode, Hello, Role};
@@ -421,6 +422,18 @@ impl PeerMeshHandle {
     pub fn shutdown(&self) {
         self.0.stop.send_replace(true);
         self.0.dialling.close();
+    }
+}
+
+impl Links for PeerMeshHandle {
+    fn is_connected(&self, peer: ReplicaId) -> bool {
+        self.0.members.read().get(&peer).is_some_and(|member| member.is_up())
+    }
+
+    fn is_in_flight(&self, peer: ReplicaId, payload: &Payload) -> bool {
+        let members = self.0.members.read();
+        let live = members.get(&peer).map(|member| member.live.lock());
+        live.is_some_and(|live| live.as_ref().is_some_and(|it| it.in_flight.contains(payload)))
     }
 }
 

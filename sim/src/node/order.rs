@@ -7,6 +7,7 @@
 use conclave_consensus::agreement::engine::{
     After, Committed, DecodeContext, Effect, Engine, EngineStatus, Input, Record, Reject,
 };
+use conclave_consensus::agreement::links::Links;
 use conclave_consensus::agreement::replica::JournalWrite;
 use conclave_consensus::common::membership::{Member, Membership};
 use conclave_consensus::common::types::ReplicaId;
@@ -106,6 +107,10 @@ impl<E: Engine> Engine for Counted<E> {
         let effects = self.engine.handle(input);
         self.order.lock().emitted(&effects);
         effects
+    }
+
+    fn observe_links(&mut self, links: &dyn Links) {
+        self.engine.observe_links(links);
     }
 
     fn decode(

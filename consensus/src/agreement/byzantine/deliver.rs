@@ -133,10 +133,12 @@ impl<E: Hooks> Core<E> {
 
     fn hand_over(engine: &mut E, committed: Committed) {
         let sequence = committed.sequence;
-        let (clock, timeout) = (engine.request_clock(), engine.core().base_timeout_ms());
+        let (clock, timeout) = (engine.request_clock(), engine.core().learned_timeout_ms());
         for request in &committed.batch.requests {
             let waited = engine.core_mut().queue.decided(request, sequence, clock, timeout);
             if let Some(waited_ms) = waited {
+                let core = engine.core_mut();
+                core.timeout.on_decided(waited_ms, core.base_timeout_ms());
                 engine.on_request_decided(waited_ms);
             }
         }

@@ -3,6 +3,8 @@
 //! A replica asks for a batch by its digest, first the peers that voted for it, with at most one such fetch per peer
 //! in flight. Decided batches come in runs from the ledger of one peer at a time, each with its commit certificate,
 //! usable in any view and at any height.
+//!
+//! The waits for a batch grow with the learned timeout.
 
 use super::catch_up::{DecidedFetch, Peer};
 use super::message::{Decided, Report, Shared};
@@ -33,6 +35,11 @@ const SLOW_PEER_MS: u64 = 10_000;
 const SUPPLY_MS: u64 = 20;
 
 impl<E: Hooks> Core<E> {
+    /// A wait that suits the base timeout, made to suit the learned one.
+    fn scaled_ms(&self, wait_ms: u64) -> u64 {
+        wait_ms * self.learned_timeout_ms() / self.base_timeout_ms()
+    }
+
     // ---- one missing batch -----------------------------------------------------------------
 
     /// Asks the next peer for a batch that `asked` peers were asked for already. Returns whether any peer was free.
@@ -58,7 +65,7 @@ impl<E: Hooks> Core<E> {
         turns
             .find(|peer| {
                 let busy = self.catch_up.peers.get(*peer).and_then(|peer| peer.busy_since_ms);
-                busy.is_none_or(|since| self.now_ms >= since + FETCH_MS)
+                busy.is_none_or(|since| self.now_ms >= since + self.scaled_ms(FETCH_MS))
             })
             .copied()
     }
@@ -130,8 +137,8 @@ impl<E: Hooks> Core<E> {
         let Some(fetch) = &self.catch_up.decided else { return false };
         // A run ends by its bytes or by its number of batches.
         let begun = fetch.heard_ms > fetch.asked_ms;
-        let silence_ms = if begun { RUN_ENDS_MS } else { FETCH_MS };
-        let slow = self.now_ms >= fetch.asked_ms + RUN_MS;
+        let silence_ms = self.scaled_ms(if begun { RUN_ENDS_MS } else { FETCH_MS });
+        let slow = self.now_ms >= fetch.asked_ms + self.scaled_ms(RUN_MS);
         if !slow && self.now_ms < fetch.heard_ms + silence_ms {
             return true;
         }

@@ -10,6 +10,7 @@
 //! | `checkpoint`              | OSDI'99 §4.3 CHECKPOINT, stable certificates, the window, when to fetch a state |
 //! | `dispute`                 | CHECKPOINTs of f+1 voters that differ from the own ledger                 |
 //! | `catch_up`, `fetching`    | STATUS, what replicas that are behind are sent and ask for                |
+//! | `learned_timeout`         | the time that a leader gets, which grows on slow links                    |
 //! | `early`                   | votes that cannot be counted yet                                          |
 //! | `left_behind`             | a state in place of blocks that the peers have pruned                     |
 //! | `epoch`                   | how an epoch ends and the next begins; Rejoin                             |
@@ -31,6 +32,7 @@ mod dispute;
 mod early;
 mod epoch;
 mod fetching;
+mod learned_timeout;
 mod left_behind;
 pub mod message;
 mod probe;
@@ -46,6 +48,7 @@ use self::checkpoint::Checkpoints;
 use self::deliver::Backlog;
 use self::early::Early;
 use self::epoch::Epochs;
+use self::learned_timeout::LearnedTimeout;
 use self::message::{Decided, Report, Shared};
 use self::probe::Probe;
 use self::seats::Seats;
@@ -54,6 +57,7 @@ use crate::agreement::engine::{
     After, Committed, DecodeContext, Effect, Engine, JournalKey, Record, Reject, To, Verifier,
 };
 use crate::agreement::evidence::Subject;
+use crate::agreement::links::Links;
 use crate::agreement::marks::Marks;
 use crate::agreement::requests::RequestQueue;
 use crate::agreement::statements::certificate::{CommitCertificate, Keys};
@@ -211,6 +215,7 @@ pub(crate) struct Core<E: Hooks> {
     pub(crate) checkpoints: Checkpoints,
     pub(crate) marks: Marks,
     catch_up: CatchUp,
+    timeout: LearnedTimeout,
     early: BTreeMap<ReplicaId, Early<E::Message>>,
     epochs: Epochs,
     switching: Switching,
@@ -269,6 +274,7 @@ impl<E: Hooks> Core<E> {
         let step = step.min(core.base_timeout_ms() / 4);
         core.now_ms += step;
         core.wall = wall;
+        core.timeout.tick(core.base_timeout_ms(), core.now_ms);
         core.tick_probe();
         Self::finish_epoch(engine);
         let core = engine.core_mut();
@@ -290,6 +296,31 @@ impl<E: Hooks> Core<E> {
 
     pub(crate) fn base_timeout_ms(&self) -> u64 {
         self.limits.view_change_timeout_ms
+    }
+
+    /// The base timeout, or a longer one if correct leaders have needed that.
+    pub(crate) fn learned_timeout_ms(&self) -> u64 {
+        self.timeout.get(self.base_timeout_ms())
+    }
+
+    /// The learned timeout, if it is longer than the base.
+    pub(crate) fn raised_timeout_ms(&self) -> Option<u64> {
+        Some(self.learned_timeout_ms()).filter(|it| *it > self.base_timeout_ms())
+    }
+
+    /// The time that this leader gets for a batch, before the engine's own factors.
+    pub(crate) fn leader_timeout_ms(&self, leader: ReplicaId) -> u64 {
+        self.timeout.of_leader(leader, self.base_timeout_ms())
+    }
+
+    /// Notes that this leader has let its timeout expire, and that its view or round is given up.
+    pub(crate) fn on_leader_failed(&mut self, leader: ReplicaId) {
+        self.timeout.on_failed(leader, self.sizes().f(), self.base_timeout_ms(), self.now_ms);
+    }
+
+    pub(crate) fn observe_links(&mut self, links: &dyn Links) {
+        let others = self.membership.ids().filter(|id| *id != self.id);
+        self.timeout.disconnected = others.filter(|id| !links.is_connected(*id)).collect();
     }
 
     /// The upper end of the window, h+L.

@@ -7,6 +7,7 @@ use super::catch_up::CatchUp;
 use super::checkpoint::Checkpoints;
 use super::deliver::Backlog;
 use super::epoch::Epochs;
+use super::learned_timeout::LearnedTimeout;
 use super::record::{self, Initial, Marker};
 use super::seats::Seats;
 use super::switch::Switching;
@@ -178,6 +179,7 @@ impl<E: Hooks> Core<E> {
             checkpoints: Checkpoints::recovered(tip.checkpoint.clone()),
             marks: Marks::new(genesis.limits.checkpoint_interval, tip.height),
             catch_up: CatchUp::default(),
+            timeout: LearnedTimeout::default(),
             early: BTreeMap::new(),
             epochs: Epochs::default(),
             switching: Switching::default(),

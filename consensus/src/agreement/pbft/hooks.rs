@@ -127,7 +127,7 @@ impl Hooks for Pbft {
             let limits = &self.core.limits;
             self.pace = Pace::new(limits.batch_bytes_max, limits.in_flight_max);
             self.checkpoint_lag = CheckpointLag::new(limits, limits.window);
-            self.suspicion.timeout_ms = limits.view_change_timeout_ms;
+            self.suspicion.timeout_factor = 1;
         }
         let last = self.core.base;
         self.view = View(0);

@@ -65,6 +65,7 @@ use crate::agreement::engine::{
     Committed, DecodeContext, Effect, Engine, EngineStatus, Input, Record, Reject, ReplicaRole,
     SlotStep, StepKind, ViewStep,
 };
+use crate::agreement::links::Links;
 use crate::agreement::requests::Pace;
 use crate::agreement::statements::prepared;
 use crate::common::in_flight::Payload;
@@ -289,6 +290,10 @@ impl Engine for Pbft {
         std::mem::take(&mut self.core.out)
     }
 
+    fn observe_links(&mut self, links: &dyn Links) {
+        self.core.observe_links(links);
+    }
+
     fn decode(
         decode_context: &DecodeContext<Progress>,
         from: ReplicaId,
@@ -358,6 +363,10 @@ impl Engine for Pbft {
 
     fn consents(&self) -> Vec<Consent> {
         self.core.consents()
+    }
+
+    fn learned_timeout_ms(&self) -> Option<u64> {
+        self.core.raised_timeout_ms()
     }
 
     fn buffered(&self) -> usize {

@@ -295,8 +295,8 @@ impl Pbft {
         // A replica that still has a reason to suspect this view sends its SUSPECT again.
         self.suspicion.forget(view);
         if self.decided_through >= last {
-            self.changes.deadline_ms = None;
-        } else if self.changes.deadline_ms.is_none_or(|deadline| deadline <= self.core.now_ms) {
+            self.changes.timed_since_ms = None;
+        } else if self.changes.settled() || self.change_timer_expired() {
             self.restart_timer();
         }
         self.restart_queue();

@@ -198,7 +198,7 @@ impl Pbft {
         }
         self.join_view_change();
         // The time during which this replica asked its peers does not count: the timer starts again.
-        self.changes.deadline_ms = None;
+        self.changes.timed_since_ms = None;
         if self.active && !self.changed() {
             self.restart_timer();
         }

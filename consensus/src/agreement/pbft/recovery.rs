@@ -72,7 +72,7 @@ impl Pbft {
             reserved: VecDeque::new(),
             pace: Pace::new(limits.batch_bytes_max, limits.in_flight_max),
             checkpoint_lag: CheckpointLag::new(limits, limits.window),
-            suspicion: Suspecting::new(limits.view_change_timeout_ms),
+            suspicion: Suspecting::new(),
             changes: ViewChanges::default(),
             accounted: Accounted::default(),
             due: Due::default(),

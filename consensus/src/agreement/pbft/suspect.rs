@@ -27,19 +27,20 @@
 //! otherwise a primary that always keeps something from a replica would stop its timers for ever.
 //!
 //! # When view changes do not help
-//! A replica whose own timer ran out doubles its timeout for the next view. That is not enough: if the timeout is shorter than the time that a batch takes, each new primary would be suspected like the one before.
-//! So from the second view in a row that ends without a decided request, each such view doubles the timeout of every
-//! replica and halves the bytes that a primary may have under way, until a request is decided within the base timeout.
+//! A replica whose own timer ran out doubles its timeout for the next view. That is not enough: if the timeout is shorter
+//! than the time that a batch takes, each new primary would be suspected like the one before. So from the second view in a
+//! row that ends without a decided request, each such view doubles the timeout of every replica, until a request is decided
+//! in time. These factors stop at eight. They multiply the core's learned timeout, which has no limit.
 
 use super::Pbft;
 use super::message::Message;
 use crate::agreement::engine::{Effect, Reason, Reject, Suspicion, To};
 use crate::common::message::Batch;
 use crate::common::types::{ClientId, Epoch, ReplicaId, Sequence, View};
-use conclave_crypto::{mistake, reached};
+use conclave_crypto::reached;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// The timeout in force is at most this many times the base timeout.
+/// The timeout in force is at most this many times the learned one.
 const TIMEOUT_FACTOR_MAX: u64 = 8;
 /// Samples of forwarding delay that a judgement on the primary rests on.
 const SAMPLES: usize = 64;
@@ -56,7 +57,7 @@ const SLOW_FACTOR: u64 = 8;
 const SLOW_PAUSE_MS: u64 = 60_000;
 /// A client's oldest request may wait for so many timeouts while others are decided.
 const LEFT_OUT_FACTOR: u64 = 4;
-/// After this many views in a row without a decided request, timeouts become longer and batches smaller.
+/// After this many views in a row without a decided request, timeouts become longer.
 const STALLED_VIEWS: u32 = 2;
 /// The most such views that are counted.
 const STALLED_VIEWS_MAX: u32 = 16;
@@ -76,8 +77,8 @@ pub(super) struct Suspecting {
     from_ms: u64,
     /// When the epoch began, on the request clock.
     pub(super) epoch_ms: u64,
-    /// The timeout in force.
-    pub(super) timeout_ms: u64,
+    /// The timeout in force is this many times the learned one.
+    pub(super) timeout_factor: u64,
     /// For how long the log has not moved although the ledger waits for it.
     stood_ms: u64,
     /// When the primary last sent anything.
@@ -103,8 +104,8 @@ pub(super) struct Suspecting {
 }
 
 impl Suspecting {
-    pub(super) fn new(timeout_ms: u64) -> Self {
-        Self { timeout_ms, ..Self::default() }
+    pub(super) fn new() -> Self {
+        Self { timeout_factor: 1, ..Self::default() }
     }
 
     /// The time on the request clock at which a request that arrives now begins to wait.
@@ -165,29 +166,22 @@ fn median(samples: &VecDeque<(ClientId, u64)>) -> u64 {
 }
 
 impl Pbft {
-    /// An expiry doubles the timeout, up to a cap.
-    pub(super) fn double_timeout(&mut self) {
-        reached!("an expiry doubles the timeout");
-        self.raise_timeout(self.suspicion.timeout_ms * 2);
+    /// The timeout in force.
+    pub(super) fn timeout_ms(&self) -> u64 {
+        self.core.leader_timeout_ms(self.primary()) * self.suspicion.timeout_factor
     }
 
-    /// Makes the timeout at least as long as this, up to a cap.
-    fn raise_timeout(&mut self, least_ms: u64) {
-        if !mistake!("timeout-never-doubles") {
-            let raised = self.suspicion.timeout_ms.max(least_ms);
-            self.suspicion.timeout_ms = raised.min(self.longest_timeout_ms());
-        }
+    /// Makes the timeout at least this many times the learned one, up to a cap.
+    fn raise_timeout(&mut self, factor: u64) {
+        let raised = self.suspicion.timeout_factor.max(factor);
+        self.suspicion.timeout_factor = raised.min(TIMEOUT_FACTOR_MAX);
     }
 
-    fn longest_timeout_ms(&self) -> u64 {
-        self.core.base_timeout_ms() * TIMEOUT_FACTOR_MAX
-    }
-
-    /// Resets the timeout if a client's oldest request was decided within the base timeout.
+    /// Resets the timeout if a client's oldest request was decided within the learned timeout.
     pub(super) fn reset_timeout(&mut self, waited_ms: u64) {
-        if waited_ms <= self.core.base_timeout_ms() {
+        if waited_ms <= self.core.learned_timeout_ms() {
             reached!("timeouts are normal again");
-            self.suspicion.timeout_ms = self.core.base_timeout_ms();
+            self.suspicion.timeout_factor = 1;
         }
     }
 
@@ -235,10 +229,12 @@ impl Pbft {
 
     /// The reason that an expired request timer gives, if one is expired.
     fn overdue(&self) -> Option<Reason> {
-        let Suspecting { clock_ms, from_ms, stood_ms, timeout_ms, .. } = self.suspicion;
+        let Suspecting { clock_ms, from_ms, stood_ms, timeout_factor, .. } = self.suspicion;
+        let timeout_ms = self.timeout_ms();
         let moves = stood_ms < timeout_ms;
         let patience = if moves {
-            (timeout_ms * LEFT_OUT_FACTOR).min(self.longest_timeout_ms())
+            let factor = (timeout_factor * LEFT_OUT_FACTOR).min(TIMEOUT_FACTOR_MAX);
+            self.core.leader_timeout_ms(self.primary()) * factor
         } else {
             timeout_ms
         };
@@ -287,10 +283,17 @@ impl Pbft {
         self.suspicion.heard_ms = self.core.now_ms;
     }
 
-    /// Judges the view that is left: if it decided no request, timeouts may become longer and batches smaller. That
-    /// holds for all replicas. Those that joined the others saw no timer of their own expire, and would otherwise
-    /// suspect the next primary first.
+    /// Judges the view that is left. If it decided no request, timeouts may become longer at all replicas: those that joined
+    /// the others saw no timer of their own expire, and would otherwise suspect the next primary first.
     pub(super) fn judge_view(&mut self) {
+        // A primary does not suspect itself, but it has to learn from its own failure too.
+        if self.expired_timer().or(self.overdue()).is_some() {
+            self.core.on_leader_failed(self.primary());
+        }
+        if self.expired_timer().is_some() {
+            reached!("an expiry doubles the timeout");
+            self.raise_timeout(self.suspicion.timeout_factor * 2);
+        }
         if std::mem::take(&mut self.suspicion.progressed) || self.core.queue.is_empty() {
             return;
         }
@@ -299,7 +302,7 @@ impl Pbft {
         if stalled >= STALLED_VIEWS {
             reached!("timeouts and batches give way when changes of views bring nothing");
             self.pace.give_way(self.core.now_ms);
-            self.raise_timeout(self.core.base_timeout_ms() << (stalled - 1));
+            self.raise_timeout(1 << (stalled - 1));
         }
     }
 
@@ -421,7 +424,7 @@ impl Pbft {
                 it.prepared.is_none()
                     && it
                         .proposed_body()
-                        .is_some_and(|batch| !self.core.is_timely(batch, self.suspicion.timeout_ms))
+                        .is_some_and(|batch| !self.core.is_timely(batch, self.timeout_ms()))
             });
         if vain {
             reached!("a primary whose proposal nobody accepts gives up its view");

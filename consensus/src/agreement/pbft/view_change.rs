@@ -21,8 +21,8 @@ use std::sync::Arc;
 pub(super) struct ViewChanges {
     /// Of each sender, this replica included, the VIEW-CHANGE for the highest view.
     pub(super) newest: Arc<BTreeMap<ReplicaId, Arc<Sealed<ViewChange>>>>,
-    /// The time after which the change to the current view, or the decision of its O, takes too long.
-    pub(super) deadline_ms: Option<u64>,
+    /// Since when the change to the current view, or the decision of its O, is timed.
+    pub(super) timed_since_ms: Option<u64>,
     /// The last sequence of O.
     pub(super) last_proposal: Sequence,
     /// The newest NEW-VIEW built or accepted, for replicas that are behind. `kept` holds its V.
@@ -38,7 +38,7 @@ pub(super) struct ViewChanges {
 impl ViewChanges {
     /// Whether the current view's O is decided.
     pub(super) fn settled(&self) -> bool {
-        self.deadline_ms.is_none()
+        self.timed_since_ms.is_none()
     }
 
     /// The senders of VIEW-CHANGEs for views above this one.
@@ -182,9 +182,6 @@ impl Pbft {
     pub(super) fn leave_view(&mut self, view: View) {
         assert!(view > self.view, "the view does not rise to {view}: {self}");
         let n = self.core.membership.members.len();
-        if self.expired_timer().is_some() {
-            self.double_timeout();
-        }
         self.judge_view();
         self.view = view;
         self.active = false;
@@ -193,14 +190,14 @@ impl Pbft {
             instance.enter_view();
         }
         self.suspicion.enter_view(view, n);
-        self.changes.deadline_ms = None;
+        self.changes.timed_since_ms = None;
         self.changes.pending.retain(|_, pending| pending.view() >= view);
     }
 
     /// The timer of view w runs once a quorum has sent VIEW-CHANGEs for w or higher.
     pub(super) fn start_timer(&mut self) {
         if !self.active
-            && self.changes.deadline_ms.is_none()
+            && self.changes.timed_since_ms.is_none()
             && self.changes.senders_from(self.view).count() >= self.sizes().quorum()
         {
             self.restart_timer();
@@ -210,13 +207,13 @@ impl Pbft {
     /// Gives the change to this view, or the decision of its O, one timeout from now on.
     pub(super) fn restart_timer(&mut self) {
         if !mistake!("view-timer-never-runs") {
-            self.changes.deadline_ms = Some(self.core.now_ms + self.suspicion.timeout_ms);
+            self.changes.timed_since_ms = Some(self.core.now_ms);
         }
     }
 
     /// Stops the timer of the view change once all of O is decided.
     pub(super) fn tick_view_change(&mut self) {
-        if self.changed() && self.changes.deadline_ms.take().is_some() {
+        if self.changed() && self.changes.timed_since_ms.take().is_some() {
             self.suspicion.restart_timers();
         }
     }
@@ -228,8 +225,13 @@ impl Pbft {
 
     /// Whether the change to this view takes too long.
     pub(super) fn change_overdue(&self) -> bool {
-        let expired = self.changes.deadline_ms.is_some_and(|deadline| self.core.now_ms >= deadline);
-        expired && !self.changed()
+        self.change_timer_expired() && !self.changed()
+    }
+
+    pub(super) fn change_timer_expired(&self) -> bool {
+        self.changes
+            .timed_since_ms
+            .is_some_and(|since| self.core.now_ms - since >= self.timeout_ms())
     }
 
     /// The VIEW-CHANGE of this replica for the view it changes to.

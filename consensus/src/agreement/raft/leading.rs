@@ -11,7 +11,9 @@ use super::rules::{bytes, sends_again, withholds_removal};
 use super::transfer::Transfer;
 use super::{Raft, Role};
 use crate::agreement::engine::{After, Effect, Reject, To};
+use crate::agreement::links::Links;
 use crate::agreement::requests::slow_link_ms;
+use crate::common::in_flight::Payload;
 use crate::common::message::Batch;
 use crate::common::response_time::ResponseTime;
 use crate::common::types::{ReplicaId, Sequence, Term};
@@ -439,6 +441,21 @@ impl Raft {
         self.read_heard(from, round);
         if let Some(checkpoint) = checkpoint {
             self.compare_checkpoint(from, checkpoint);
+        }
+    }
+
+    /// Starts the wait for a follower's reply again while its next entry is still on the connection: it is slow, not lost.
+    pub(super) fn await_slow_entries(&mut self, links: &dyn Links) {
+        let Role::Leader(leadership) = &mut self.role else { return };
+        for (id, follower) in &mut leadership.followers {
+            let Some((index, _)) = follower.in_flight.front() else { continue };
+            if self
+                .log
+                .batch(*index)
+                .is_some_and(|it| links.is_in_flight(*id, &Payload::batch(*index, it)))
+            {
+                follower.awaited_ms = self.now_ms;
+            }
         }
     }
 

@@ -86,6 +86,7 @@ use crate::agreement::engine::{
     Reject, ReplicaRole, SlotStep, StepKind, To, Verifier, ViewStep,
 };
 use crate::agreement::installation::Installation;
+use crate::agreement::links::Links;
 use crate::agreement::marks::Marks;
 use crate::agreement::requests::RequestQueue;
 use crate::common::in_flight::Payload;
@@ -374,6 +375,10 @@ impl Engine for Raft {
             self.assert_step(&before);
         }
         std::mem::take(&mut self.out)
+    }
+
+    fn observe_links(&mut self, links: &dyn Links) {
+        self.await_slow_entries(links);
     }
 
     fn decode(

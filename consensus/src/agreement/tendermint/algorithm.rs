@@ -112,7 +112,7 @@ impl Tendermint {
             }
             // Line 21.
             (Propose, Seen { propose_timer: ToSchedule, .. }) => {
-                self.height.round.propose_ms = Some(self.timeout_ends_ms(1));
+                self.height.round.propose_ms = Some(self.core.now_ms);
             }
             // Lines 57 to 60: OnTimeoutPropose.
             (Propose, Seen { propose_timer: Ended, .. }) => {
@@ -128,7 +128,7 @@ impl Tendermint {
             }
             // Lines 34 and 35: a quorum of prevotes that differ.
             (Prevote, Seen { prevote_timer: ToSchedule, .. }) => {
-                self.height.round.prevote_ms = Some(self.timeout_ends_ms(4));
+                self.height.round.prevote_ms = Some(self.core.now_ms);
             }
             // Lines 61 to 64: OnTimeoutPrevote.
             (Prevote, Seen { prevote_timer: Ended, .. }) => {
@@ -145,7 +145,7 @@ impl Tendermint {
             }
             // Lines 47 and 48: a quorum of precommits that decide nothing.
             (_, Seen { precommit_timer: ToSchedule, .. }) => {
-                self.height.round.precommit_ms = Some(self.timeout_ends_ms(4));
+                self.height.round.precommit_ms = Some(self.core.now_ms);
             }
             // Lines 65 to 67: OnTimeoutPrecommit.
             (_, Seen { precommit_timer: Ended, .. }) => {
@@ -160,10 +160,10 @@ impl Tendermint {
     fn seen(&self) -> Seen {
         let (height, round) = (&self.height, &self.height.round);
         let quorum = self.core.sizes().quorum();
-        let has_work = self.has_work();
-        let timer = |holds: bool, ends_ms: Option<u64>| match ends_ms {
+        let (has_work, timeout_ms) = (self.has_work(), self.propose_timeout_ms());
+        let timer = |holds: bool, since_ms: Option<u64>, length_ms: u64| match since_ms {
             None if holds => Timer::ToSchedule,
-            Some(ends_ms) if self.core.now_ms >= ends_ms => Timer::Ended,
+            Some(since_ms) if self.core.now_ms - since_ms >= length_ms => Timer::Ended,
             None | Some(_) => Timer::Quiet,
         };
         let reached_by_quorum = |kind| height.tally.reached(round.number, kind) >= quorum;
@@ -179,9 +179,13 @@ impl Tendermint {
             proposal: round.proposal.clone(),
             has_work,
             nil_polka: height.tally.nil(round.number, PREVOTE) >= quorum,
-            propose_timer: timer(has_work, round.propose_ms),
-            prevote_timer: timer(reached_by_quorum(PREVOTE), round.prevote_ms),
-            precommit_timer: timer(reached_by_quorum(PRECOMMIT), round.precommit_ms),
+            propose_timer: timer(has_work, round.propose_ms, timeout_ms),
+            prevote_timer: timer(reached_by_quorum(PREVOTE), round.prevote_ms, timeout_ms / 4),
+            precommit_timer: timer(
+                reached_by_quorum(PRECOMMIT),
+                round.precommit_ms,
+                timeout_ms / 4,
+            ),
         }
     }
 
@@ -189,6 +193,9 @@ impl Tendermint {
     fn start_round(&mut self, number: View) {
         let was_skipped = self.is_absent(self.proposer()) && !self.height.round.timed_out;
         self.failed_rounds += u64::from(!was_skipped);
+        if self.height.round.timed_out {
+            self.core.on_leader_failed(self.proposer());
+        }
         if self.take_back_proposal() {
             self.pace.give_way(self.core.now_ms);
         }
@@ -197,14 +204,10 @@ impl Tendermint {
         self.show_proposal_to_all();
     }
 
-    /// When a timeout ends that starts now, and takes `timeoutPropose` divided by this. Timeouts have no cap, since a
-    /// locked batch cannot be made smaller.
-    fn timeout_ends_ms(&self, divisor: u64) -> u64 {
-        self.core.now_ms.saturating_add(self.propose_timeout_ms() / divisor)
-    }
-
-    fn propose_timeout_ms(&self) -> u64 {
-        self.core.base_timeout_ms().saturating_mul(self.round().next().0)
+    /// The paper's `timeoutPropose`; the other two take a quarter of it. Timeouts have no cap, since a locked batch cannot be
+    /// made smaller.
+    pub(super) fn propose_timeout_ms(&self) -> u64 {
+        self.core.leader_timeout_ms(self.proposer()).saturating_mul(self.round().next().0)
     }
 
     /// Whether not every member has had its turn at this height. Later rounds take no shortcuts: otherwise rounds that

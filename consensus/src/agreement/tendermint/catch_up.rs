@@ -13,9 +13,9 @@ use conclave_crypto::{mistake, reached};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// A missing batch is first asked for after the base timeout divided by this: votes often overtake their proposal.
+/// A missing batch is first asked for after the learned timeout divided by this: votes often overtake their proposal.
 const FIRST_FETCH_DIVISOR: u64 = 50;
-/// The next peer is asked after the base timeout divided by this.
+/// The next peer is asked after the learned timeout divided by this.
 const NEXT_FETCH_DIVISOR: u64 = 10;
 
 /// A batch that is missing.
@@ -29,7 +29,7 @@ impl Tendermint {
     pub(super) fn fetch_missing(&mut self) {
         let missing = self.missing_batches();
         self.fetches.retain(|name, _| missing.contains_key(name));
-        let (now_ms, timeout_ms) = (self.core.now_ms, self.core.base_timeout_ms());
+        let (now_ms, timeout_ms) = (self.core.now_ms, self.core.learned_timeout_ms());
         for ((height, digest), holders) in missing {
             let first = Fetch { due_ms: now_ms + timeout_ms / FIRST_FETCH_DIVISOR, asked: 0 };
             let fetch = self.fetches.entry((height, digest)).or_insert(first);

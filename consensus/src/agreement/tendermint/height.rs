@@ -43,11 +43,11 @@ pub(super) struct Round {
     pub(super) proposer_lies: bool,
     /// Whether the proposer let this replica's timer end.
     pub(super) timed_out: bool,
-    /// When `timeoutPropose` ends, if it is scheduled.
+    /// When `timeoutPropose` was scheduled. Its length is not fixed then, since the proposer may disconnect.
     pub(super) propose_ms: Option<u64>,
-    /// When `timeoutPrevote` ends.
+    /// When `timeoutPrevote` was scheduled.
     pub(super) prevote_ms: Option<u64>,
-    /// When `timeoutPrecommit` ends.
+    /// When `timeoutPrecommit` was scheduled.
     pub(super) precommit_ms: Option<u64>,
 }
 

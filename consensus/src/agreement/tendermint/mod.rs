@@ -49,6 +49,7 @@ use crate::agreement::engine::{
     Committed, DecodeContext, Effect, Engine, EngineStatus, Input, Record, Reject, ReplicaRole,
     SlotStep, StepKind, Suspicion,
 };
+use crate::agreement::links::Links;
 use crate::agreement::requests::Pace;
 use crate::common::in_flight::Payload;
 use crate::common::membership::{Member, Membership};
@@ -209,6 +210,10 @@ impl Engine for Tendermint {
         std::mem::take(&mut self.core.out)
     }
 
+    fn observe_links(&mut self, links: &dyn Links) {
+        self.core.observe_links(links);
+    }
+
     fn decode(
         decode_context: &DecodeContext<Progress>,
         from: ReplicaId,
@@ -261,6 +266,10 @@ impl Engine for Tendermint {
 
     fn consents(&self) -> Vec<Consent> {
         self.core.consents()
+    }
+
+    fn learned_timeout_ms(&self) -> Option<u64> {
+        self.core.raised_timeout_ms()
     }
 
     fn buffered(&self) -> usize {
