@@ -16,7 +16,7 @@ use crate::common::in_flight::Payload;
 use crate::common::membership::{Member, Membership};
 use crate::common::message::{Batch, CheckpointCertificate, EpochEnd, SignedRequest};
 use crate::common::roster::Roster;
-use crate::common::types::{ClientId, Epoch, ReadToken, ReplicaId, Sequence, Timestamp};
+use crate::common::types::{ClientId, Epoch, ReadToken, ReplicaId, Sequence, SessionId, Timestamp};
 use crate::common::version::Consent;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::KeyCache;
@@ -774,6 +774,9 @@ pub trait Engine: Send + fmt::Display {
     /// Looks at the connections to the peers. The caller does this before each [`Input::Tick`]; if it never does, the engine
     /// takes all peers for connected and all frames for acknowledged.
     fn observe_links(&mut self, _links: &dyn Links) {}
+
+    /// Drops the waiting requests of a session that has no connection to this replica any more.
+    fn abandon_session(&mut self, _client: ClientId, _session: SessionId) {}
 
     /// Decodes a peer's message and verifies the signatures of replicas in it; no other function turns a peer's bytes
     /// into a message. Runs on a pool of threads.

@@ -12,27 +12,36 @@
 //! client its answer. And if a peer forwards a decided request, it does not know that the request was decided: the
 //! primary orders it again, which ends the peer's wait.
 //!
+//! Small and large requests wait apart (module `taking`), and those of a client that is gone are dropped (`abandoning`).
+//!
 //! To serve clients in turn is fair only while all lanes are full. One client that fills every batch still makes the
 //! others wait, and clients that wait for answers send fewer requests meanwhile. So while several clients are active,
 //! each may have only about as many requests proposed and undecided as the others usually have (module `share`).
 
 use crate::common::message::{RequestKey, SignedRequest};
 use crate::common::quorum::Quorums;
+use crate::common::size::Size;
 use crate::common::tagged;
-use crate::common::types::{ClientId, ReplicaId, RequestNumber, Sequence, SessionId};
+use crate::common::types::{ClientId, ReplicaId, Sequence, SessionId};
 use conclave_crypto::{mistake, reached};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+mod abandoning;
 mod decided;
 mod forwarding;
+mod lane;
 mod pace;
 mod restriction;
 mod share;
+mod taking;
+mod turns;
 
 use decided::Decided;
+use lane::{Key, Lane, Pending};
 use restriction::Restriction;
 use share::{Account, Route, SHARE_MIN, Shares};
+use turns::Turns;
 
 pub use forwarding::{FORWARD_ITEMS_MAX, frames, slow_link_ms};
 pub use pace::Pace;
@@ -69,47 +78,6 @@ const ORIGIN_BYTES_MAX: usize = 32 << 20;
 /// waited for this time goes ahead of its client's others when a peer forwards it again. Milliseconds.
 pub const FORWARD_AGAIN_MS: u64 = 250;
 
-/// Keys of requests that have left, which a queue of a lane may hold beside those of pending requests.
-const GONE_MAX: usize = 64;
-
-struct Pending {
-    request: Arc<SignedRequest>,
-    origin: Origin,
-    arrival: u64,
-    /// The time of arrival, on the request clock.
-    arrived_ms: u64,
-    /// Whether a batch holds the request: one that this replica proposed as the leader, or one that it accepted.
-    proposed: bool,
-    /// Whether a peer forwarded the request too. Its key then also stands in the queue of forwarded requests, which
-    /// puts it ahead of its client's others.
-    ahead: bool,
-    /// When the request was first forwarded to this primary or leader. Taken out once the primary proposes the request,
-    /// to measure the primary's delay.
-    forwarded_ms: Option<u64>,
-    /// When it was last forwarded.
-    sent_ms: u64,
-}
-
-#[derive(Default)]
-struct Lane {
-    pending: BTreeMap<(SessionId, RequestNumber), Pending>,
-    /// How many of the pending requests are proposed, for each [`Route`].
-    proposed: [usize; Route::ALL.len()],
-    /// Keys not yet proposed, in order of arrival. May name requests that have left.
-    forwarded: VecDeque<(SessionId, RequestNumber)>,
-    direct: VecDeque<(SessionId, RequestNumber)>,
-    /// Requests of which peers reminded this replica, at most one for each peer. They go ahead of forwarded requests.
-    reminded: VecDeque<(Origin, (SessionId, RequestNumber))>,
-    /// Pending requests by their order of arrival.
-    arrivals: BTreeMap<u64, (SessionId, RequestNumber)>,
-    /// When the oldest pending request became the oldest, on the request clock.
-    since_ms: u64,
-    items: BTreeMap<Origin, usize>,
-    /// The lane's key in `turns`, while it has a turn.
-    turn: Option<u64>,
-    direct_next: bool,
-}
-
 #[derive(Default)]
 struct Usage {
     items: usize,
@@ -120,9 +88,11 @@ struct Usage {
 #[derive(Default)]
 pub struct RequestQueue {
     lanes: BTreeMap<ClientId, Lane>,
-    /// Clients with something to propose, in the order of their turns, each once.
-    turns: BTreeMap<u64, ClientId>,
-    turns_given: u64,
+    turns: Turns,
+    /// Whether the next batch begins with the large requests.
+    large_first: bool,
+    /// Whether large requests are kept out of batches.
+    holds_large: bool,
     usage: BTreeMap<Origin, Usage>,
     arrivals: u64,
     unproposed: usize,
@@ -225,8 +195,10 @@ impl RequestQueue {
         let usage = self.usage.entry(origin).or_default();
         let bytes = request.wire_bytes();
         if let Some(lane) = self.lanes.get_mut(&client) {
-            if lane.pending.contains_key(&(session, number)) {
-                if origin != Origin::Direct {
+            if let Some(known) = lane.pending.get_mut(&(session, number)) {
+                if origin == Origin::Direct {
+                    known.abandoned = false;
+                } else {
                     lane.put_ahead((session, number));
                     lane.remind(origin, (session, number), clock_ms);
                 }
@@ -256,10 +228,8 @@ impl RequestQueue {
         }
         *lane.items.entry(origin).or_default() += 1;
         lane.arrivals.insert(self.arrivals, (session, number));
-        match origin {
-            Origin::Direct => lane.direct.push_back((session, number)),
-            Origin::Forwarded(_) => lane.forwarded.push_back((session, number)),
-        }
+        let size = Size::of(&request);
+        lane.queue(size, origin).push_back((session, number));
         let arrival = self.arrivals;
         let pending = Pending {
             request,
@@ -268,13 +238,12 @@ impl RequestQueue {
             arrived_ms: clock_ms,
             proposed: false,
             ahead: false,
+            abandoned: false,
             forwarded_ms: None,
             sent_ms: 0,
         };
         lane.pending.insert((session, number), pending);
-        if lane.turn.is_none() {
-            give_turn(&mut self.turns, &mut self.turns_given, lane, client);
-        }
+        self.turns.give(size, client, lane);
         set_pending(&mut self.shares, &mut self.full, lane, client);
         Offered::New
     }
@@ -292,52 +261,6 @@ impl RequestQueue {
     ) -> bool {
         let proposable = if self.unproposed == 0 { 0 } else { self.proposable() };
         proposable > 0 && proposable >= on_their_way.sum::<usize>().min(batch_requests_max as usize)
-    }
-
-    /// Chooses the requests for one batch and marks them as proposed: one of each client per turn, and at least one if
-    /// any may be proposed.
-    pub fn take(&mut self, items_max: usize, bytes_max: usize) -> Vec<Arc<SignedRequest>> {
-        let mut taken = Vec::new();
-        let mut bytes = 0;
-        self.sample_demand();
-        let mut passed_over = Vec::new();
-        while taken.len() < items_max {
-            let Some((turn, client)) = self.turns.pop_first() else { break };
-            let shares = Route::ALL.map(|route| self.share(&(client, route)));
-            let Some(lane) = self.lanes.get_mut(&client) else { continue };
-            lane.turn = None;
-            let heads = lane.heads();
-            let has_room = |(key, _): &(_, _)| {
-                let route = lane.pending.get(key).map(|pending| Route::of(pending.origin));
-                route.is_some_and(|route| lane.proposed[route as usize] < shares[route as usize])
-            };
-            let Some((key, is_direct)) = heads.into_iter().flatten().find(has_room) else {
-                if heads != [None; 2] {
-                    lane.turn = Some(turn);
-                    passed_over.push((turn, client));
-                }
-                continue;
-            };
-            let Some(pending) = lane.pending.get_mut(&key) else { continue };
-            let size = pending.request.wire_bytes();
-            if !taken.is_empty() && bytes + size > bytes_max {
-                lane.turn = Some(turn);
-                self.turns.insert(turn, client);
-                break;
-            }
-            bytes += size;
-            pending.proposed = true;
-            lane.proposed[Route::of(pending.origin) as usize] += 1;
-            self.unproposed -= 1;
-            taken.push(Arc::clone(&pending.request));
-            lane.consume(is_direct);
-            if !self.turns.is_empty() && lane.pending.len() > lane.proposed.iter().sum::<usize>() {
-                reached!("a client's next request waits until others had their turn");
-            }
-            give_turn(&mut self.turns, &mut self.turns_given, lane, client);
-        }
-        self.turns.extend(passed_over);
-        taken
     }
 
     /// Samples how many requests each client has pending, which gives its demand. Called when a batch leaves and when
@@ -361,13 +284,14 @@ impl RequestQueue {
         timeout_ms: u64,
     ) -> Option<u64> {
         self.decided.insert(request.digest(), height);
+        self.large_first = Size::of(request) == Size::Small;
         let RequestKey { client, session, number } = request.key();
         let lane = self.lanes.get_mut(&client)?;
-        let oldest = lane.arrivals.first_key_value().map(|(_, key)| *key);
+        let oldest = lane.oldest();
         // A salted request speaks only for its own process. Otherwise a primary could replay it to clear the timers of
         // another process's requests.
         let first = number.origin().min(request.acknowledged());
-        let mut gone: Vec<(SessionId, RequestNumber)> = lane
+        let mut gone: Vec<Key> = lane
             .pending
             .range((session, first)..=(session, request.acknowledged()))
             .map(|(key, _)| *key)
@@ -385,14 +309,12 @@ impl RequestQueue {
         lane.forget_gone();
         set_pending(&mut self.shares, &mut self.full, lane, client);
         let waited = clock_ms.saturating_sub(lane.since_ms);
-        if lane.arrivals.first_key_value().map(|(_, key)| *key) != oldest {
+        if lane.oldest() != oldest {
             lane.since_ms = clock_ms - waited.saturating_sub(timeout_ms);
         }
         let waited = (oldest == Some((session, number))).then_some(waited);
         if lane.pending.is_empty() {
-            if let Some(turn) = lane.turn {
-                self.turns.remove(&turn);
-            }
+            self.turns.withdraw(lane);
             self.lanes.remove(&client);
         }
         waited
@@ -407,46 +329,32 @@ impl RequestQueue {
     /// Starts anew for a new view or term, in which nothing is proposed yet. Only its leader sets `keep_forwarded`: all
     /// others keep only what their own clients sent. Nobody keeps a vote to end leases.
     pub fn restart(&mut self, keep_forwarded: bool) {
-        self.turns.clear();
-        self.unproposed = 0;
         self.shares = Shares::default();
+        self.large_first = false;
         // The clients keep their order. Otherwise short epochs would serve only those with the lowest keys.
-        let mut clients: Vec<ClientId> = self.lanes.keys().copied().collect();
-        clients.sort_by_key(|client| self.lanes[client].turn);
+        let mut clients = self.clients();
+        clients
+            .sort_by_key(|client| self.lanes[client].queues.iter().filter_map(|it| it.turn).min());
+        self.turns = Turns::default();
         for client in clients {
             let Some(lane) = self.lanes.get_mut(&client) else { continue };
-            lane.forwarded.clear();
-            lane.direct.clear();
-            lane.reminded.clear();
-            lane.proposed = Default::default();
-            let keys: Vec<_> = lane.arrivals.values().copied().collect();
-            for key in keys {
+            (lane.queues, lane.proposed) = Default::default();
+            for key in Vec::from_iter(lane.arrivals.values().copied()) {
                 let Some(pending) = lane.pending.get_mut(&key) else { continue };
                 pending.ahead = false;
                 if std::mem::take(&mut pending.proposed) {
                     reached!("a request of a batch that was given up waits again");
+                    self.unproposed += 1;
                 }
-                let stays = outlasts_view(&pending.request);
-                match pending.origin {
-                    Origin::Direct if stays => lane.direct.push_back(key),
-                    Origin::Forwarded(_) if stays && keep_forwarded => {
-                        lane.forwarded.push_back(key);
-                    }
-                    Origin::Direct | Origin::Forwarded(_) => {
-                        if let Some(pending) = lane.pending.remove(&key) {
-                            release(&mut self.usage, lane, &pending);
-                        }
-                        continue;
-                    }
-                }
-                self.unproposed += 1;
+                let (size, origin) = (pending.size(), pending.origin);
+                lane.queue(size, origin).push_back(key);
+                self.turns.give(size, client, lane);
             }
-            if lane.pending.is_empty() {
-                self.lanes.remove(&client);
-            } else {
-                set_pending(&mut self.shares, &mut self.full, lane, client);
-                give_turn(&mut self.turns, &mut self.turns_given, lane, client);
-            }
+            set_pending(&mut self.shares, &mut self.full, lane, client);
+            self.drop_where(client, |it| {
+                !outlasts_view(&it.request) || (it.origin != Origin::Direct && !keep_forwarded)
+            });
+            self.drop_abandoned(client);
         }
     }
 
@@ -480,22 +388,48 @@ impl RequestQueue {
             pending.proposed = false;
             lane.proposed[Route::of(pending.origin) as usize] -= 1;
             self.unproposed += 1;
-            match pending.origin {
-                Origin::Direct => lane.direct.push_front((session, number)),
-                Origin::Forwarded(_) => lane.forwarded.push_front((session, number)),
-            }
-            if lane.turn.is_none() {
-                give_turn(&mut self.turns, &mut self.turns_given, lane, client);
-            }
+            let (size, origin) = (pending.size(), pending.origin);
+            lane.queue(size, origin).push_front((session, number));
+            self.turns.give(size, client, lane);
         }
     }
 
     /// Marks a request as proposed by the primary. Returns how long that took since this replica forwarded the request,
-    /// if it did; only once for each request.
+    /// if it did; only once for each request, and never for a large one.
     pub fn seen_proposed(&mut self, request: &SignedRequest, now_ms: u64) -> Option<u64> {
         self.mark_proposed(request);
         let forwarded_ms = self.pending_mut(&request.key())?.forwarded_ms.take()?;
-        Some(now_ms.saturating_sub(forwarded_ms))
+        (Size::of(request) == Size::Small).then(|| now_ms.saturating_sub(forwarded_ms))
+    }
+
+    fn clients(&self) -> Vec<ClientId> {
+        self.lanes.keys().copied().collect()
+    }
+
+    /// Removes those of a client's requests that meet the condition, although they are not decided. Returns whether there were
+    /// any.
+    fn drop_where(&mut self, client: ClientId, goes: impl Fn(&Pending) -> bool) -> bool {
+        let Some(lane) = self.lanes.get_mut(&client) else { return false };
+        let gone = lane.pending.iter().filter(|(_, pending)| goes(pending));
+        let gone: Vec<Key> = gone.map(|(key, _)| *key).collect();
+        if gone.is_empty() {
+            return false;
+        }
+        for key in gone {
+            let Some(pending) = lane.pending.remove(&key) else { continue };
+            release(&mut self.usage, lane, &pending);
+            self.unproposed -= usize::from(!pending.proposed);
+        }
+        lane.forget_gone();
+        set_pending(&mut self.shares, &mut self.full, lane, client);
+        if let Some(oldest) = lane.oldest().and_then(|key| lane.pending.get(&key)) {
+            // A leader is not to blame for the time before this request arrived.
+            lane.since_ms = lane.since_ms.max(oldest.arrived_ms);
+        } else {
+            self.turns.withdraw(lane);
+            self.lanes.remove(&client);
+        }
+        true
     }
 
     fn pending_mut(&mut self, key: &RequestKey) -> Option<&mut Pending> {
@@ -513,17 +447,6 @@ fn drops_late_copy(origin: Origin) -> bool {
 /// leader's failure, and would overtake the renewals that this failure held up.
 fn outlasts_view(request: &SignedRequest) -> bool {
     !request.has_tag(tagged::LEASES) || mistake!("lease-votes-wait-across-views")
-}
-
-fn give_turn(
-    turns: &mut BTreeMap<u64, ClientId>,
-    given: &mut u64,
-    lane: &mut Lane,
-    client: ClientId,
-) {
-    *given += 1;
-    lane.turn = Some(*given);
-    turns.insert(*given, client);
 }
 
 /// Updates what depends on the number of a client's pending requests: its shares, and whether its queue is full.
@@ -557,84 +480,6 @@ fn release(usage: &mut BTreeMap<Origin, Usage>, lane: &mut Lane, pending: &Pendi
     }
     if let Some(items) = lane.items.get_mut(&pending.origin) {
         *items -= 1;
-    }
-}
-
-impl Lane {
-    /// How many pending requests came this way.
-    fn pending_by(&self, route: Route) -> usize {
-        let direct = self.items.get(&Origin::Direct).copied().unwrap_or(0);
-        if route == Route::Direct { direct } else { self.pending.len() - direct }
-    }
-
-    /// Puts a request that its client sent here ahead of the client's others, because a peer forwards it too. The peer
-    /// measures this primary's delay by it, so it must not wait for everything that the client sent before.
-    fn put_ahead(&mut self, key: (SessionId, RequestNumber)) {
-        if let Some(pending) = self.pending.get_mut(&key)
-            && pending.origin == Origin::Direct
-            && !pending.proposed
-            && !std::mem::replace(&mut pending.ahead, true)
-        {
-            self.forwarded.push_back(key);
-        }
-    }
-
-    /// Handles a request that a peer forwards although it is queued here already. If the request has waited for a
-    /// while, the peer is reminding this replica, and will suspect it next: the request goes ahead of its client's
-    /// others. At most one request for each peer does, so that no peer holds up what another reminds of.
-    fn remind(&mut self, peer: Origin, key: (SessionId, RequestNumber), clock_ms: u64) {
-        let Self { reminded, pending, .. } = self;
-        let waits = |key: &(SessionId, RequestNumber)| {
-            pending.get(key).is_some_and(|pending| !pending.proposed)
-        };
-        let long = pending.get(&key).is_some_and(|it| clock_ms >= it.arrived_ms + FORWARD_AGAIN_MS);
-        if long && waits(&key) {
-            reminded.retain(|(_, key)| waits(key));
-            if !reminded.iter().any(|(from, _)| *from == peer) {
-                reached!("a request that a peer reminds of goes ahead");
-                reminded.push_back((peer, key));
-            }
-        }
-    }
-
-    /// Removes the keys of requests that have left or are proposed from queues that consist mostly of such keys. A
-    /// replica that leads also removes them when it proposes.
-    fn forget_gone(&mut self) {
-        let pending = &self.pending;
-        for queue in [&mut self.forwarded, &mut self.direct] {
-            if queue.len() > 2 * pending.len() + GONE_MAX {
-                queue.retain(|key| pending.get(key).is_some_and(|pending| !pending.proposed));
-            }
-        }
-    }
-
-    /// The keys to propose next, in order, and for each whether it comes from the queue of direct requests. Removes the
-    /// keys of requests that have left or are proposed from the front of the queues.
-    fn heads(&mut self) -> [Option<((SessionId, RequestNumber), bool)>; 2] {
-        let pending = &self.pending;
-        self.reminded.retain(|(_, key)| pending.get(key).is_some_and(|pending| !pending.proposed));
-        for queue in [&mut self.forwarded, &mut self.direct] {
-            while let Some(key) = queue.front() {
-                if self.pending.get(key).is_some_and(|pending| !pending.proposed) {
-                    break;
-                }
-                queue.pop_front();
-            }
-        }
-        let forwarded = self.reminded.front().map(|(_, key)| key).or(self.forwarded.front());
-        let forwarded = forwarded.map(|key| (*key, false));
-        let direct = self.direct.front().map(|key| (*key, true));
-        if self.direct_next { [direct, forwarded] } else { [forwarded, direct] }
-    }
-
-    /// Removes the key that was chosen among those that `heads` returned, because its request is proposed.
-    fn consume(&mut self, from_direct: bool) {
-        if from_direct {
-            self.direct.pop_front();
-        } else if self.reminded.pop_front().is_none() {
-            self.forwarded.pop_front();
-        }
-        self.direct_next = !from_direct;
     }
 }
 

@@ -15,13 +15,14 @@ use crate::common::configuration::{GOVERNANCE_BYTES_MAX, accepts_form};
 use crate::common::membership::Limits;
 use crate::common::message::{BlockReplies, SignedRequest};
 use crate::common::outcome::{Outcome, Refusal};
-use crate::common::types::{ClientId, ReadToken, Sequence};
+use crate::common::types::{ClientId, ReadToken, Sequence, SessionId};
 use crate::common::wire::{self, WireError};
 use crate::execution::executor::{Executed, Executor};
 use crate::execution::state_machine::StateMachine;
 use crate::execution::storage::{Storage, StorageError};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::mistake;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -91,6 +92,12 @@ impl<C: Copy + Ord> IngressHost<C> {
     pub fn down(&self, connection: C) {
         self.routes.down(connection);
         self.announcer.down(connection);
+    }
+
+    /// Takes the sessions whose last connections have closed, for [`ReplicaHost::abandon_sessions`](super::ReplicaHost::abandon_sessions).
+    #[must_use]
+    pub fn take_abandoned(&self) -> BTreeSet<(ClientId, SessionId)> {
+        self.routes.take_abandoned()
     }
 
     /// Takes the limits of the ledger's epoch and its dispute, and returns the announcement of that epoch when it is due.

@@ -9,7 +9,7 @@ use crate::agreement::replica::{JournalWrite, Replica, Step, WriteNumber};
 use crate::common::join::Join;
 use crate::common::message::{Batch, EpochEnd, SignedRequest};
 use crate::common::roster::Roster;
-use crate::common::types::{ReplicaId, Sequence, Timestamp};
+use crate::common::types::{ClientId, ReplicaId, Sequence, SessionId, Timestamp};
 use conclave_crypto::signature::Signed;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -210,6 +210,14 @@ impl<E: Engine> ReplicaHost<E> {
     /// Shows the engine its connections. The caller does this before each step in which a tick is due.
     pub fn observe_links(&mut self, links: &dyn Links) {
         self.replica.engine_mut().observe_links(links);
+    }
+
+    /// Has the engine drop the waiting requests of these sessions. The caller does this after each step with a tick, when the
+    /// engine has the last requests of their connections too.
+    pub fn abandon_sessions(&mut self, sessions: impl IntoIterator<Item = (ClientId, SessionId)>) {
+        for (client, session) in sessions {
+            self.replica.engine_mut().abandon_session(client, session);
+        }
     }
 
     /// Runs the engine on the events that were taken in. `clocks` is `Some` if a tick is due. The clocks are read only

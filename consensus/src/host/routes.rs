@@ -2,6 +2,8 @@
 //!
 //! A connection gets the answers of a session once it has sent an OpenSession or an Attach for it, or one of its requests
 //! again, until it sends a Detach. Answers to OpenSession go to every connection of that client.
+//!
+//! A session is abandoned when the last connection that has used it is gone.
 
 use crate::common::message::RequestKey;
 use crate::common::types::{ClientId, SessionId};
@@ -11,7 +13,11 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Sessions that one connection may attach to; the oldest is forgotten beyond that.
 const SESSIONS_PER_CONNECTION_MAX: usize = 64;
 
+/// Abandoned sessions that wait for the replica's next tick. The requests of further ones are ordered after all.
+const ABANDONED_MAX: usize = 4096;
+
 struct Table<C> {
+    abandoned: BTreeSet<(ClientId, SessionId)>,
     clients: BTreeMap<ClientId, BTreeSet<C>>,
     sessions: BTreeMap<(ClientId, SessionId), BTreeSet<C>>,
     connections: BTreeMap<C, Connection>,
@@ -22,6 +28,8 @@ struct Connection {
     sessions: Vec<SessionId>,
     /// The one of these that the client is still opening. Another of its processes may get that session instead.
     opening: Option<SessionId>,
+    /// The last session that it attached to, even if it has detached since.
+    used: Option<SessionId>,
     /// Whether its client wants answers signed.
     signatures: bool,
 }
@@ -42,8 +50,8 @@ pub(super) struct Routes<C> {
 
 impl<C> Default for Routes<C> {
     fn default() -> Self {
-        let (clients, sessions, connections) = Default::default();
-        Self { table: Mutex::new(Table { clients, sessions, connections }) }
+        let (abandoned, clients, sessions, connections) = Default::default();
+        Self { table: Mutex::new(Table { abandoned, clients, sessions, connections }) }
     }
 }
 
@@ -55,7 +63,13 @@ impl<C: Copy + Ord> Routes<C> {
     /// Adds a connection of this client.
     pub(super) fn up(&self, connection: C, client: ClientId) {
         let mut table = self.lock();
-        let known = Connection { client, sessions: Vec::new(), opening: None, signatures: true };
+        let known = Connection {
+            client,
+            sessions: Vec::new(),
+            opening: None,
+            used: None,
+            signatures: true,
+        };
         table.connections.insert(connection, known);
         table.clients.entry(client).or_default().insert(connection);
     }
@@ -64,11 +78,25 @@ impl<C: Copy + Ord> Routes<C> {
     pub(super) fn down(&self, connection: C) {
         let table = &mut *self.lock();
         let Some(gone) = table.connections.remove(&connection) else { return };
-        let Connection { client, sessions, .. } = gone;
+        let Connection { client, sessions, used, .. } = gone;
+        if let Some(session) = used.filter(|_| table.abandoned.len() < ABANDONED_MAX) {
+            table.abandoned.insert((client, session));
+        }
         remove(&mut table.clients, &client, connection);
         for session in sessions {
             remove(&mut table.sessions, &(client, session), connection);
         }
+    }
+
+    /// Takes the sessions whose connections have closed, unless their clients have connected again.
+    pub(super) fn take_abandoned(&self) -> BTreeSet<(ClientId, SessionId)> {
+        let table = &mut *self.lock();
+        let mut abandoned = std::mem::take(&mut table.abandoned);
+        abandoned.retain(|(client, session)| {
+            let mut connections = table.clients.get(client).into_iter().flatten();
+            !connections.any(|it| table.connections[it].used == Some(*session))
+        });
+        abandoned
     }
 
     /// Sends the answers of this session of the connection's client to the connection from now on.
@@ -133,7 +161,10 @@ impl<C: Copy + Ord> Table<C> {
             self.detach(connection, opening);
         }
         let Some(known) = self.connections.get_mut(&connection) else { return };
-        let Connection { client, sessions, opening, .. } = known;
+        let Connection { client, sessions, opening, used, .. } = known;
+        if !is_opening {
+            *used = Some(session);
+        }
         if sessions.contains(&session) {
             return;
         }
@@ -227,6 +258,25 @@ mod tests {
         assert_eq!(answered(), [2, 3]);
         routes.attach(1, SessionId(4));
         assert_eq!(answered(), [2, 4]);
+    }
+
+    #[test]
+    fn a_session_is_abandoned_when_its_last_connection_closes() {
+        let routes = Routes::default();
+        let alice = PublicKey::from_bytes([1; 32]);
+        for connection in [1, 2, 3] {
+            routes.up(connection, alice);
+        }
+        routes.attach(1, SessionId(7));
+        routes.attach(2, SessionId(7));
+        routes.detach(2, SessionId(7));
+        routes.submitted(3, &RequestKey { number: RequestNumber(7), ..key(1, 0) }, false);
+        routes.down(1);
+        assert!(routes.take_abandoned().is_empty(), "the client has connected again");
+        routes.down(2);
+        assert_eq!(routes.take_abandoned(), [(alice, SessionId(7))].into());
+        routes.down(3);
+        assert!(routes.take_abandoned().is_empty(), "another process has got that session");
     }
 
     #[test]

@@ -18,13 +18,13 @@ use super::watchdog::Watchdog;
 use super::{Ended, Failure};
 use crate::journal::JournalThread;
 use crate::metrics::{Metrics, gauge, set_total};
-use crate::transport::{Class, PeerMeshHandle};
+use crate::transport::{Class, ConnectionId, PeerMeshHandle};
 use conclave_consensus::agreement::engine::{
     Engine, EngineStatus, Input, ReplicaRole, Suspicion, To,
 };
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::host::{
-    BackgroundTask, LedgerTask, ReplicaEvent, ReplicaHost, ReplicaOutput,
+    BackgroundTask, IngressHost, LedgerTask, ReplicaEvent, ReplicaHost, ReplicaOutput,
 };
 use conclave_crypto::cpu_time::Purpose;
 use std::collections::BTreeSet;
@@ -48,6 +48,7 @@ pub(crate) struct ReplicaThread<E: Engine> {
     pub inbox: Arc<Inbox<ReplicaEvent<E::Message>>>,
     pub verify: Arc<VerifyQueue<E>>,
     pub mesh: PeerMeshHandle,
+    pub ingress: Arc<IngressHost<ConnectionId>>,
     pub directory: Arc<PeerDirectory>,
     pub members: Arc<Members>,
     pub journal: JournalThread,
@@ -140,6 +141,9 @@ impl<E: Engine + 'static> ReplicaThread<E> {
         }
         let clock = self.lease.clock;
         self.host.step(tick.then_some(|| (clock.now_ms(), self.clocks.for_blocks())));
+        if tick {
+            self.host.abandon_sessions(self.ingress.take_abandoned());
+        }
         self.lease.set(self.host.engine().lease_until_ms());
         self.verify.publish(self.host.engine().decode_context());
         if tick {

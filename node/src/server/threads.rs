@@ -200,7 +200,8 @@ impl<M: Clone + Send + Sync + std::fmt::Debug + 'static> Threads<M> {
         let executor =
             executor_thread(executor, &verify, &queues, ingress_host, ends, &shared, &transfer);
         let host = replica_host(node, (engine, recovered), &executor);
-        let replica = replica_thread(host, &verify, (&mesh, &directory), journal, &queues, &shared);
+        let replica =
+            replica_thread(host, &verify, (&mesh, &directory), journal, &queues, &executor);
         let home = home_thread(node, (known, events), start.instances, directory, &executor);
         node.current_run.show(Some(&shared));
         // If one of these threads cannot be started, dropping the handles ends those before it, the transport's last.

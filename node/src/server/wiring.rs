@@ -219,13 +219,15 @@ pub(super) fn replica_thread<E: Engine + 'static>(
     (mesh, directory): (&PeerMeshHandle, &Arc<PeerDirectory>),
     journal: JournalThread,
     queues: &Queues<E::Message>,
-    shared: &Arc<Shared>,
+    executor: &ExecutorThread<E::Message>,
 ) -> ReplicaThread<E> {
+    let shared = &executor.shared;
     ReplicaThread {
         host,
         inbox: queues.replica.clone(),
         verify: verify.queue(),
         mesh: mesh.clone(),
+        ingress: executor.ingress.clone(),
         directory: directory.clone(),
         members: shared.members.clone(),
         journal,

@@ -10,7 +10,7 @@ use conclave_consensus::agreement::engine::{
 use conclave_consensus::agreement::links::Links;
 use conclave_consensus::agreement::replica::JournalWrite;
 use conclave_consensus::common::membership::{Member, Membership};
-use conclave_consensus::common::types::ReplicaId;
+use conclave_consensus::common::types::{ClientId, ReplicaId, SessionId};
 use conclave_consensus::common::version::Consent;
 use conclave_crypto::versions::Feature;
 use parking_lot::{Mutex, MutexGuard};
@@ -111,6 +111,10 @@ impl<E: Engine> Engine for Counted<E> {
 
     fn observe_links(&mut self, links: &dyn Links) {
         self.engine.observe_links(links);
+    }
+
+    fn abandon_session(&mut self, client: ClientId, session: SessionId) {
+        self.engine.abandon_session(client, session);
     }
 
     fn decode(

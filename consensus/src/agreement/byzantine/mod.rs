@@ -59,7 +59,7 @@ use crate::agreement::engine::{
 use crate::agreement::evidence::Subject;
 use crate::agreement::links::Links;
 use crate::agreement::marks::Marks;
-use crate::agreement::requests::RequestQueue;
+use crate::agreement::requests::{Pace, RequestQueue};
 use crate::agreement::statements::certificate::{CommitCertificate, Keys};
 use crate::common::configuration::Configuration;
 use crate::common::epoch_ends::EpochEnds;
@@ -318,7 +318,9 @@ impl<E: Hooks> Core<E> {
         self.timeout.on_failed(leader, self.sizes().f(), self.base_timeout_ms(), self.now_ms);
     }
 
-    pub(crate) fn observe_links(&mut self, links: &dyn Links) {
+    /// Notes which voters are disconnected, and whether this replica may propose large requests at its `pace`.
+    pub(crate) fn observe_links(&mut self, links: &dyn Links, pace: &mut Pace) {
+        self.queue.hold_large(pace.awaits_acknowledgements(links, self.id, &self.membership));
         let others = self.membership.ids().filter(|id| *id != self.id);
         self.timeout.disconnected = others.filter(|id| !links.is_connected(*id)).collect();
     }

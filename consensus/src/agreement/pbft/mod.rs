@@ -72,7 +72,7 @@ use crate::common::in_flight::Payload;
 use crate::common::membership::{Member, Membership};
 use crate::common::message::{Batch, EpochEnd};
 use crate::common::quorum::Quorums;
-use crate::common::types::{Epoch, ReplicaId, Sequence, Timestamp, View};
+use crate::common::types::{ClientId, Epoch, ReplicaId, Sequence, SessionId, Timestamp, View};
 use crate::common::version::Consent;
 use conclave_crypto::reached;
 use conclave_crypto::versions::Feature;
@@ -291,7 +291,11 @@ impl Engine for Pbft {
     }
 
     fn observe_links(&mut self, links: &dyn Links) {
-        self.core.observe_links(links);
+        self.core.observe_links(links, &mut self.pace);
+    }
+
+    fn abandon_session(&mut self, client: ClientId, session: SessionId) {
+        self.core.queue.abandon(client, session);
     }
 
     fn decode(

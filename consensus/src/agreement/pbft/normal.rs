@@ -31,8 +31,8 @@ fn is_notice_of(key: &PublicKey, request: &SignedRequest) -> bool {
 }
 
 impl Pbft {
-    /// Takes requests from clients of this replica. A backup forwards them at once, so that it knows that the primary
-    /// was told, and need not believe the primary.
+    /// Takes requests from clients of this replica. A backup forwards the small ones at once, so that it knows that the primary
+    /// was told, and need not trust the primary.
     pub(super) fn on_requests(&mut self, requests: Vec<Arc<SignedRequest>>) {
         let clock = self.request_clock();
         let mut forwarded = Vec::new();
@@ -158,8 +158,7 @@ impl Pbft {
         self.core.queue.suspend_shares(
             self.core.checkpoints.stands_still() || self.core.delivered < self.decided_through,
         );
-        let may_leave = room > 0 || on_their_way == 0;
-        if may_leave && self.worth_a_batch() {
+        if room > 0 && self.worth_a_batch() {
             let requests = self.core.queue.take(items, bytes);
             if !requests.is_empty() {
                 let is_marked = self.core.marks.is_due(self.next, self.core.now_ms);

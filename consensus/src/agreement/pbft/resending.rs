@@ -75,7 +75,6 @@ impl Pbft {
                 statement: statement(*digest),
                 signature: *signature,
             };
-            // A large batch may still be on its way: a second copy would delay the next one.
             let fresh = instance.proposed_ms.is_some_and(|at| self.core.now_ms < at + patience_ms);
             if primary
                 && !fresh

@@ -264,6 +264,9 @@ impl Pbft {
         let (clock, pause) = (self.suspicion.clock_ms, self.core.base_timeout_ms() / 2);
         let requests = self.core.queue.to_remind(clock, self.core.now_ms, pause);
         self.forward(requests);
+        for request in self.core.queue.large_to_remind(self.core.now_ms, self.timeout_ms() / 2) {
+            self.forward(vec![request]);
+        }
     }
 
     /// Notes that the log moved by a batch with requests.
@@ -300,8 +303,7 @@ impl Pbft {
         let stalled = (self.suspicion.stalled_views + 1).min(STALLED_VIEWS_MAX);
         self.suspicion.stalled_views = stalled;
         if stalled >= STALLED_VIEWS {
-            reached!("timeouts and batches give way when changes of views bring nothing");
-            self.pace.give_way(self.core.now_ms);
+            reached!("timeouts grow when changes of views bring nothing");
             self.raise_timeout(1 << (stalled - 1));
         }
     }

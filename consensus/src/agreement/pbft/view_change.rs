@@ -183,6 +183,9 @@ impl Pbft {
         assert!(view > self.view, "the view does not rise to {view}: {self}");
         let n = self.core.membership.members.len();
         self.judge_view();
+        let own = self.log.iter().filter(|(_, instance)| instance.proposed_ms.is_some());
+        self.pace
+            .restart(own.filter_map(|(sequence, it)| Some((*sequence, &**it.proposed_body()?))));
         self.view = view;
         self.active = false;
         self.reserved.clear();

@@ -12,7 +12,7 @@ use super::transfer::Transfer;
 use super::{Raft, Role};
 use crate::agreement::engine::{After, Effect, Reject, To};
 use crate::agreement::links::Links;
-use crate::agreement::requests::slow_link_ms;
+use crate::agreement::requests::{Pace, slow_link_ms};
 use crate::common::in_flight::Payload;
 use crate::common::message::Batch;
 use crate::common::response_time::ResponseTime;
@@ -177,6 +177,9 @@ pub(super) struct Leadership {
     /// It hands over for the sake of a change no earlier than this.
     pub(super) hand_over_ms: u64,
     heartbeat_due_ms: u64,
+    pub(super) pace: Pace,
+    /// The undecided batches with requests that this leader has proposed: index, time and bytes.
+    pub(super) proposed: VecDeque<(Sequence, u64, usize)>,
     pub(super) reads: Reads,
     pub(super) transfer: Option<Transfer>,
     /// Whether another replica was ever asked to take over in this term.
@@ -184,6 +187,19 @@ pub(super) struct Leadership {
 }
 
 impl Leadership {
+    /// The bytes that this leader has proposed, and that are not decided.
+    pub(super) fn undecided_bytes(&self) -> usize {
+        self.proposed.iter().map(|(.., bytes)| bytes).sum()
+    }
+
+    /// Adapts the pace to the batches that are decided now, up to this index.
+    fn on_decided(&mut self, index: Sequence, now_ms: u64, timeout_ms: u64) {
+        while let Some((_, proposed_ms, _)) = self.proposed.front().filter(|it| it.0 <= index) {
+            self.pace.decided(*proposed_ms, now_ms, self.undecided_bytes(), timeout_ms);
+            self.proposed.pop_front();
+        }
+    }
+
     /// Makes these replicas the followers of a log that ends at `last`.
     pub(super) fn set_followers(&mut self, ids: &BTreeSet<ReplicaId>, last: Sequence, now_ms: u64) {
         self.followers.retain(|id, _| ids.contains(id));
@@ -230,12 +246,15 @@ impl Raft {
         let follower = |id| (id, Follower::new(last.next(), now_ms));
         let followers = self.others().map(follower).collect();
         self.leader = Some(self.id);
+        let limits = &self.epochs.last().limits;
         self.role = Role::Leader(Box::new(Leadership {
             followers,
             first: last.next(),
             since_ms: now_ms,
             hand_over_ms: now_ms + self.election_timeout_ms(),
             heartbeat_due_ms: now_ms + self.heartbeat_ms(),
+            pace: Pace::new(limits.batch_bytes_max, limits.in_flight_max),
+            proposed: VecDeque::new(),
             reads: Reads::default(),
             transfer: None,
             transferred: false,
@@ -522,6 +541,13 @@ impl Raft {
         let last = self.log.last().index;
         let index = self.reached_by(self.copies_needed(), last, |follower| follower.matched);
         if index > self.decided && self.is_committed_by_counting(index) {
+            if let Role::Leader(leadership) = &mut self.role {
+                leadership.on_decided(
+                    index,
+                    self.now_ms,
+                    self.epochs.last().limits.view_change_timeout_ms,
+                );
+            }
             self.await_own_copy(index);
             self.decide(index);
             self.start_reading();

@@ -92,7 +92,7 @@ use crate::agreement::requests::RequestQueue;
 use crate::common::in_flight::Payload;
 use crate::common::membership::{Genesis, Member, Membership};
 use crate::common::roster::{Roster, Stage};
-use crate::common::types::{Epoch, ReplicaId, Sequence, Term, Timestamp};
+use crate::common::types::{ClientId, Epoch, ReplicaId, Sequence, SessionId, Term, Timestamp};
 use crate::common::version::Consent;
 use crate::common::wire;
 use conclave_crypto::digest::Digest;
@@ -379,6 +379,10 @@ impl Engine for Raft {
 
     fn observe_links(&mut self, links: &dyn Links) {
         self.await_slow_entries(links);
+    }
+
+    fn abandon_session(&mut self, client: ClientId, session: SessionId) {
+        self.queue.abandon(client, session);
     }
 
     fn decode(

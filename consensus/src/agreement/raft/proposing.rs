@@ -59,26 +59,31 @@ impl Raft {
         }
     }
 
-    /// Sends the leader all pending requests of this replica's clients.
+    /// Sends the leader the small pending requests of this replica's clients.
     pub(super) fn forward_all(&mut self, leader: ReplicaId) {
         let requests = self.queue.to_forward(self.now_ms);
         self.forward(leader, requests);
     }
 
     /// Forwards requests again that the leader has not committed for two election timeouts, so that clients need not
-    /// notice: a FORWARD may be lost, or refused because the leader's queue is full. Over a slow link the first one may
+    /// notice: a FORWARD may be lost, or refused because the leader's queue is full. Large requests wait for one
+    /// election timeout before they are forwarded at all. Over a slow link the first one may
     /// still be on its way, so the pause grows with the bytes and doubles with each repetition. A follower that lacks
     /// entries which its leader has executed forwards nothing again: it cannot tell which requests were committed, and
     /// the leader would commit them once more.
     pub(super) fn tick_forwarding(&mut self) {
         let pause_ms = 2 * self.election_timeout_ms() + self.queue.slow_link_ms();
         if let Some(leader) = self.leader
-            && self.now_ms >= self.forward_again_ms
             && self.decided >= self.following.leader_executed()
         {
-            self.forward_again_ms = self.now_ms + self.heartbeat_ms();
-            let requests = self.queue.to_forward_again(self.now_ms, pause_ms);
-            self.forward(leader, requests);
+            for request in self.queue.large_to_remind(self.now_ms, self.election_timeout_ms()) {
+                self.forward(leader, vec![request]);
+            }
+            if self.now_ms >= self.forward_again_ms {
+                self.forward_again_ms = self.now_ms + self.heartbeat_ms();
+                let requests = self.queue.to_forward_again(self.now_ms, pause_ms);
+                self.forward(leader, requests);
+            }
         }
     }
 
@@ -117,17 +122,23 @@ impl Raft {
         }
         self.checkpoint_lag.on_checkpoint(self.checkpointed(), self.now_ms);
         let holds_requests = self.order_change();
-        while !holds_requests && self.may_propose() {
+        while !holds_requests
+            && self.may_propose()
+            && let Role::Leader(leadership) = &mut self.role
+        {
             let limits = &self.epochs.last().limits;
             let items = limits.batch_requests_max as usize;
-            let bytes = limits.batch_bytes_max as usize;
-            let requests = self.queue.take(items, bytes);
+            let room = leadership.pace.room(leadership.undecided_bytes());
+            let requests = self.queue.take(items, room.min(limits.batch_bytes_max as usize));
             if requests.is_empty() {
                 break;
             }
-            let is_marked = self.marks.is_due(self.log.last().index.next(), self.now_ms);
-            self.append_batch(Arc::new(Batch::new(self.wall, is_marked, None, requests)));
-            self.checkpoint_lag.on_proposed(self.log.last().index, self.now_ms);
+            let index = self.log.last().index.next();
+            let batch =
+                Batch::new(self.wall, self.marks.is_due(index, self.now_ms), None, requests);
+            leadership.proposed.push_back((index, self.now_ms, batch.bytes().len()));
+            self.append_batch(Arc::new(batch));
+            self.checkpoint_lag.on_proposed(index, self.now_ms);
         }
         if self.idle_mark_due() {
             self.marked_ms = self.now_ms;
@@ -161,6 +172,7 @@ impl Raft {
             && last.0 - self.decided.0 < self.epochs.last().limits.in_flight_max
             && self.decided.0.saturating_sub(self.executed.0) < UNEXECUTED_MAX
             && self.checkpoint_lag.allows_batch(self.now_ms)
+            && leadership.pace.room(leadership.undecided_bytes()) > 0
             && self.worth_a_batch(last)
     }
 

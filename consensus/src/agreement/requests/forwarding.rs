@@ -1,9 +1,13 @@
 //! Forwards requests from the replica that a client asked to the primary or leader, which orders them.
+//!
+//! A small request is forwarded at once. A large one most likely came from its client to the leader too, and copies would
+//! delay its batch. So it is forwarded only as a reminder, when it is overdue.
 
 use super::{Offered, Origin, Pending, RequestQueue};
 use crate::common::message::{RequestKey, SignedRequest};
+use crate::common::size::Size;
 use crate::common::types::{ReplicaId, Sequence};
-use conclave_crypto::reached;
+use conclave_crypto::{mistake, reached};
 use std::sync::Arc;
 
 /// Requests in one FORWARD.
@@ -61,12 +65,13 @@ impl RequestQueue {
         pause_ms: u64,
     ) -> bool {
         let key = request.key();
+        let is_small = Size::of(request) == Size::Small;
         match offered {
             Offered::New => {
                 self.forwarded(&key, now_ms);
-                true
+                is_small
             }
-            Offered::Known => self.forward_again(&key, now_ms, pause_ms),
+            Offered::Known => is_small && self.forward_again(&key, now_ms, pause_ms),
             Offered::Full | Offered::Refused => false,
         }
     }
@@ -85,18 +90,48 @@ impl RequestQueue {
         had_room
     }
 
-    /// The pending requests of this replica's own clients, in order of arrival. They count as forwarded at `now_ms`.
+    /// The small pending requests of this replica's own clients, in order of arrival. They count as forwarded at `now_ms`,
+    /// and the large ones begin to wait for their reminders.
     pub fn to_forward(&mut self, now_ms: u64) -> Vec<Arc<SignedRequest>> {
-        self.forward_where(now_ms, |pending| {
+        let mut requests = self.forward_where(now_ms, |pending| {
             pending.forwarded_ms = None;
             true
-        })
+        });
+        requests.retain(|request| Size::of(request) == Size::Small);
+        requests
     }
 
     /// As [`Self::to_forward`], but only the requests that were last forwarded `pause_ms` ago or earlier: they may have
     /// been lost. The pause doubles each time.
     pub fn to_forward_again(&mut self, now_ms: u64, pause_ms: u64) -> Vec<Arc<SignedRequest>> {
-        self.forward_where(now_ms, |pending| pending.is_due_again(now_ms, pause_ms))
+        self.forward_where(now_ms, |it| {
+            it.size() == Size::Small && it.is_due_again(now_ms, pause_ms)
+        })
+    }
+
+    /// The large requests of which the leader is to be reminded, each in a frame of its own: a client's oldest request, if it
+    /// has waited for `pause_ms` and no batch that this replica has seen holds it. The pause doubles each time.
+    pub(crate) fn large_to_remind(
+        &mut self,
+        now_ms: u64,
+        pause_ms: u64,
+    ) -> Vec<Arc<SignedRequest>> {
+        let mut all = Vec::new();
+        for lane in self.lanes.values_mut() {
+            if let Some(pending) = lane.oldest().and_then(|key| lane.pending.get_mut(&key))
+                && pending.size() == Size::Large
+                && pending.origin == Origin::Direct
+                && !(pending.proposed || pending.abandoned)
+                && pending.is_due_again(now_ms, pause_ms)
+                && !mistake!("large-request-never-forwarded")
+            {
+                reached!("a leader is reminded of a large request");
+                pending.forwarded_ms.get_or_insert(now_ms);
+                pending.sent_ms = now_ms;
+                all.push(Arc::clone(&pending.request));
+            }
+        }
+        all
     }
 
     /// How long a slow link takes for all pending requests of this replica's own clients, milliseconds: once when they
@@ -125,7 +160,7 @@ impl RequestQueue {
         all.into_iter().map(|(_, request)| request).collect()
     }
 
-    /// The requests of which the primary is to be reminded: each client's oldest one, unless a batch that this replica
+    /// The small requests of which the primary is to be reminded: each client's oldest one, unless a batch that this replica
     /// has seen holds it. The first reminder is due when the request has been the oldest for `pause_ms`, each further
     /// one when it has waited twice as long.
     pub fn to_remind(
@@ -139,11 +174,9 @@ impl RequestQueue {
     }
 
     /// As [`Self::to_remind`], where every replica proposes and so all of them are told. That includes forwarded
-    /// requests, which a liar may have sent to this replica alone. A large request is given time to cross a slow link
-    /// twice: from its client, and in a batch.
+    /// requests, which a liar may have sent to this replica alone.
     pub fn to_spread(&mut self, now_ms: u64, pause_ms: u64) -> Vec<Arc<SignedRequest>> {
-        let pause = |it: &Pending| Some(pause_ms + slow_link_ms(2 * it.request.wire_bytes()));
-        self.oldest_due(now_ms, now_ms, pause)
+        self.oldest_due(now_ms, now_ms, |_| Some(pause_ms))
     }
 
     /// Whether this request was lately decided above a height. A peer at that height could not know it.
@@ -152,7 +185,7 @@ impl RequestQueue {
         self.decided.get(&request.digest()).is_some_and(|decided| decided > height)
     }
 
-    /// Each client's oldest request, if it is not proposed and has waited for its pause.
+    /// Each client's oldest request, if it is small, not proposed, and has waited for its pause.
     fn oldest_due(
         &mut self,
         clock_ms: u64,
@@ -162,8 +195,8 @@ impl RequestQueue {
         let mut all = Vec::new();
         for lane in self.lanes.values_mut() {
             let waited = clock_ms.saturating_sub(lane.since_ms);
-            let oldest = lane.arrivals.first_key_value().map(|(_, key)| *key);
-            if let Some(pending) = oldest.and_then(|key| lane.pending.get_mut(&key))
+            if let Some(pending) = lane.oldest().and_then(|key| lane.pending.get_mut(&key))
+                && pending.size() == Size::Small
                 && !pending.proposed
                 && let Some(pause_ms) = pause_ms(pending)
                 && waited >= pause_ms

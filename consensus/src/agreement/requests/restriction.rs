@@ -3,7 +3,7 @@
 //!
 //! If such a request stayed, its timer would depose one correct leader after another.
 
-use super::{RequestQueue, release, set_pending};
+use super::RequestQueue;
 use crate::common::authorize;
 use crate::common::configuration::{Configuration, accepts_form};
 use crate::common::message::SignedRequest;
@@ -43,20 +43,11 @@ impl RequestQueue {
         configuration: Arc<Configuration>,
     ) {
         let restriction = Restriction { senders, configuration };
-        self.lanes.retain(|client, lane| {
-            let refused = lane.pending.iter().filter(|(_, it)| !restriction.admits(&it.request));
-            for key in refused.map(|(key, _)| *key).collect::<Vec<_>>() {
-                let Some(pending) = lane.pending.remove(&key) else { continue };
+        for client in self.clients() {
+            if self.drop_where(client, |it| !restriction.admits(&it.request)) {
                 reached!("a request that may no longer be ordered leaves the queue");
-                release(&mut self.usage, lane, &pending);
-                self.unproposed -= usize::from(!pending.proposed);
             }
-            set_pending(&mut self.shares, &mut self.full, lane, *client);
-            if let Some(turn) = lane.turn.filter(|_| lane.pending.is_empty()) {
-                self.turns.remove(&turn);
-            }
-            !lane.pending.is_empty()
-        });
+        }
         self.restriction = Some(restriction);
     }
 }

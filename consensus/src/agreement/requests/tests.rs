@@ -3,6 +3,7 @@
 use super::*;
 use crate::common::message::{Request, RequestBody};
 use crate::common::quorum::Faults;
+use crate::common::types::RequestNumber;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
 
@@ -417,7 +418,8 @@ fn a_replica_that_never_leads_forgets_decided_requests() {
     }
     let lane = queue.lanes.values().next().expect("client 1 has a lane");
     assert_eq!(lane.pending.len(), 2);
-    assert!(lane.direct.len() <= GONE_MAX + 5, "{} keys", lane.direct.len());
+    let keys = lane.queues[Size::Small as usize].direct.len();
+    assert!(keys <= lane::GONE_MAX + 5, "{keys} keys");
     assert_eq!(numbers(&queue.take(9, 1 << 20)), [1, 1_000]);
 }
 
@@ -453,4 +455,77 @@ fn a_forwarded_request_is_spread_after_its_pause_but_no_primary_is_reminded_of_i
     assert!(queue.to_remind(250, 250, 250).is_empty());
     assert_eq!(numbers(&queue.to_spread(250, 250)), [1]);
     assert!(queue.to_spread(499, 250).is_empty());
+}
+
+const LARGE: usize = 100_000;
+
+#[test]
+fn small_and_large_requests_take_turns_and_small_ones_go_first_after_a_failure() {
+    let mut queue = RequestQueue::new();
+    for number in 1..=3 {
+        queue.offer(signed(1, number, 0, LARGE), Origin::Direct, 0);
+    }
+    let mut batches = Vec::new();
+    for number in 11..=15 {
+        queue.offer(request(1, number, 0), Origin::Direct, 0);
+        let batch = queue.take(9, LARGE / 2);
+        if number == 14 {
+            queue.restart(true);
+        } else {
+            decide(&mut queue, &batch);
+        }
+        batches.push(numbers(&batch));
+    }
+    assert_eq!(batches, [vec![11], vec![1], vec![12, 13], vec![2], vec![14, 15]]);
+}
+
+#[test]
+fn large_requests_that_are_held_leave_no_batch_to_propose() {
+    let mut queue = RequestQueue::new();
+    queue.offer(signed(1, 1, 0, LARGE), Origin::Direct, 0);
+    queue.hold_large(true);
+    assert!(!queue.has_batch() && queue.take(9, 1 << 20).is_empty());
+    queue.offer(request(1, 2, 0), Origin::Direct, 0);
+    assert!(queue.has_batch());
+    assert_eq!(numbers(&queue.take(9, 1 << 20)), [2]);
+    queue.hold_large(false);
+    assert_eq!(numbers(&queue.take(9, 1 << 20)), [1]);
+}
+
+#[test]
+fn of_an_abandoned_session_only_the_oldest_small_request_outlasts_the_view() {
+    let mut queue = RequestQueue::new();
+    for number in 1..=4 {
+        queue.offer(signed(1, number, 0, LARGE), Origin::Direct, 0);
+    }
+    assert_eq!(numbers(&queue.take(1, 1 << 20)), [1]);
+    queue.offer(signed(1, 2, 0, LARGE), Origin::Forwarded(ReplicaId(2)), 0);
+    for number in 5..=7 {
+        queue.offer(request(1, number, 0), Origin::Direct, 500);
+    }
+    let client = request(1, 1, 0).key().client;
+    queue.abandon(client, SessionId(2));
+    assert_eq!(queue.len(), 7, "another session is gone");
+    queue.abandon(client, SessionId(1));
+    assert_eq!(queue.len(), 3, "the proposed one, the forwarded one and the oldest small one");
+    queue.restart(true);
+    assert_eq!(queue.waits_since(), Some(500));
+    assert_eq!(numbers(&queue.take(9, 1 << 20)), [5]);
+}
+
+#[test]
+fn a_large_request_is_forwarded_only_as_a_reminder_and_ever_less_often() {
+    let mut queue = RequestQueue::new();
+    let large = signed(1, 1, 0, LARGE);
+    let offered = queue.offer(Arc::clone(&large), Origin::Direct, 0);
+    assert!(
+        !queue.forwards(&large, offered, 0, 250)
+            && !queue.forwards(&large, Offered::Known, 400, 250)
+    );
+    assert!(
+        queue.to_forward(1_000).is_empty(),
+        "nor in a new view, in which its wait begins again"
+    );
+    let reminders = (1_000..6_000).filter(|now_ms| !queue.large_to_remind(*now_ms, 500).is_empty());
+    assert_eq!(reminders.collect::<Vec<_>>(), [1_500, 2_000, 3_000, 5_000]);
 }

@@ -196,9 +196,10 @@ impl Tendermint {
         if self.height.round.timed_out {
             self.core.on_leader_failed(self.proposer());
         }
-        if self.take_back_proposal() {
-            self.pace.give_way(self.core.now_ms);
+        if let Some(batch) = self.take_back_proposal() {
+            self.pace.restart([(self.height.number, &*batch)]);
         }
+        self.core.queue.on_round_failed();
         let proposal = self.height.proposal(number).cloned();
         self.height.round = Round { number, proposal, ..Round::default() };
         self.show_proposal_to_all();

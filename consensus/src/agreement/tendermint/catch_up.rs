@@ -108,8 +108,8 @@ impl Tendermint {
         }
     }
 
-    /// Sends this replica's proposal again to a voter that has not prevoted. A large batch may still be in flight, and a
-    /// second copy would delay it. A peer that has just entered the epoch has refused the first.
+    /// Sends this replica's proposal again to a voter that has not prevoted. A peer that has just entered the epoch has refused
+    /// the first copy.
     fn resend_proposal(&mut self, peer: &Laggard<'_>) {
         let (core, round) = (&mut self.core, &mut self.height.round);
         let Some((proposed_ms, proposal)) = round.proposed_ms.zip(round.proposal.as_ref()) else {

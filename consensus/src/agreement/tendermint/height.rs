@@ -39,6 +39,8 @@ pub(super) struct Round {
     pub(super) proposed_ms: Option<u64>,
     /// When it last sent the proposal again to each peer.
     pub(super) resent_ms: BTreeMap<ReplicaId, u64>,
+    /// Whether this replica has sent the proposer a large request.
+    pub(super) reminded: bool,
     /// Whether the proposer is proven to lie.
     pub(super) proposer_lies: bool,
     /// Whether the proposer let this replica's timer end.

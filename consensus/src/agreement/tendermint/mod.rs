@@ -54,7 +54,7 @@ use crate::agreement::requests::Pace;
 use crate::common::in_flight::Payload;
 use crate::common::membership::{Member, Membership};
 use crate::common::message::EpochEnd;
-use crate::common::types::{ReplicaId, Sequence, Timestamp, View};
+use crate::common::types::{ClientId, ReplicaId, Sequence, SessionId, Timestamp, View};
 use crate::common::version::Consent;
 use crate::common::wire;
 use conclave_crypto::digest::Digest;
@@ -211,7 +211,11 @@ impl Engine for Tendermint {
     }
 
     fn observe_links(&mut self, links: &dyn Links) {
-        self.core.observe_links(links);
+        self.core.observe_links(links, &mut self.pace);
+    }
+
+    fn abandon_session(&mut self, client: ClientId, session: SessionId) {
+        self.core.queue.abandon(client, session);
     }
 
     fn decode(

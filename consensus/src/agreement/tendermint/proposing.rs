@@ -35,13 +35,33 @@ impl Tendermint {
         self.core.due.propose = true;
     }
 
-    /// Forwards each client's oldest request once it has waited for a quarter of the timeout. The other replicas may
-    /// not have it, and would stay idle.
+    /// Forwards each client's oldest request, if it is small, once it has waited for a quarter of the timeout. The other
+    /// replicas may not have it, and would stay idle.
     pub(super) fn forward_overdue(&mut self) {
         if !self.ledger_is_behind() && !mistake!("overdue-requests-not-forwarded") {
             let pause_ms = self.core.base_timeout_ms() / 4;
             let overdue = self.core.queue.to_spread(self.core.now_ms, pause_ms);
             self.forward(overdue);
+            self.remind_proposer();
+        }
+    }
+
+    /// Sends the proposer one large request shortly before its time is up. Otherwise a client that leaves out the proposer could
+    /// make it fail, and raise the learned timeout. No other replica needs a copy, since this one gets its own turn.
+    fn remind_proposer(&mut self) {
+        let (proposer, timeout_ms) = (self.proposer(), self.propose_timeout_ms());
+        let (core, round) = (&mut self.core, &mut self.height.round);
+        let is_late =
+            round.propose_ms.is_some_and(|since_ms| core.now_ms - since_ms >= timeout_ms / 4 * 3);
+        if is_late
+            && round.proposal.is_none()
+            && proposer != core.id
+            && !round.reminded
+            && let Some(request) = core.queue.large_to_remind(core.now_ms, 0).pop()
+        {
+            round.reminded = true;
+            let forward = Message::Forward { delivered: core.delivered, requests: vec![request] };
+            core.send_after(To::One(proposer), forward, 0);
         }
     }
 
@@ -75,7 +95,7 @@ impl Tendermint {
     pub(super) fn may_propose(&self) -> bool {
         let core = &self.core;
         let has_batch = || {
-            core.queue.proposable() > 0
+            core.queue.has_batch()
                 || core.pending_change().is_some()
                 || core.idle_mark_due(self.decided_through())
         };
@@ -135,7 +155,7 @@ impl Tendermint {
     /// Changes must not starve requests. So after a change, requests go first until a correct replica has had a turn.
     fn requests_go_first(&self) -> bool {
         self.follows_change_within(1)
-            && self.core.queue.proposable() > 0
+            && self.core.queue.has_batch()
             && !mistake!("changes-starve-requests")
     }
 
@@ -159,13 +179,11 @@ impl Tendermint {
             && self.height.number <= base.plus(runs * self.core.sizes().f_plus_one() as u64)
     }
 
-    /// Makes the requests wait again that this replica proposed in the round that ends. Returns whether it had proposed.
-    pub(super) fn take_back_proposal(&mut self) -> bool {
+    /// Makes the requests wait again that this replica proposed in the round that ends. Returns its batch, if it had proposed.
+    pub(super) fn take_back_proposal(&mut self) -> Option<Arc<Batch>> {
         let round = &mut self.height.round;
-        let own = round.proposed_ms.take().and(round.proposal.as_ref());
-        if let Some(proposal) = own {
-            self.core.queue.put_back(&proposal.batch.requests);
-        }
-        own.is_some()
+        let own = round.proposed_ms.take().and(round.proposal.as_ref())?;
+        self.core.queue.put_back(&own.batch.requests);
+        Some(Arc::clone(&own.batch))
     }
 }

@@ -13,6 +13,7 @@
 use super::LeaseNews;
 use crate::clients::frames::lease_timers::TimerQuery;
 use crate::common::outcome::{Found, State};
+use crate::common::size::LARGE_BYTES;
 use crate::common::types::Sequence;
 use crate::common::wire;
 use crate::execution::executor::Executor;
@@ -171,7 +172,8 @@ impl LeaseTimers {
         let configuration = executor.configuration();
         let leases: Vec<_> = (self.unvoted.iter())
             .take_while(|(ends_ms, _)| ends_ms + GRACE_MS <= self.running_ms)
-            .take(Vote::leases_max(configuration.limits.request_bytes_max))
+            // A large vote would be forwarded only when it is overdue.
+            .take(Vote::leases_max(configuration.limits.request_bytes_max.min(LARGE_BYTES as u32)))
             .map(|(_, lease)| (*lease, self.timers[lease].renewal))
             .collect();
         let voters = configuration.members_digest;

@@ -1,0 +1,50 @@
+//! Drops the requests of a session whose connection has closed. On a slow link an abandoned burst would otherwise hold up all
+//! other writes for minutes. A client that is still there sends its requests again when it reconnects.
+//!
+//! Three kinds stay. A proposed request stays until its batch is given up. One that a peer has forwarded too stays because that
+//! peer waits for it. And each client's oldest small request stays, or clients that give up early would never depose a leader
+//! that proposes nothing.
+
+use super::{Origin, RequestQueue};
+use crate::common::size::Size;
+use crate::common::types::{ClientId, RequestNumber, SessionId};
+use conclave_crypto::{mistake, reached};
+
+impl RequestQueue {
+    /// Drops the requests that a session has sent to this replica, as far as they may go.
+    pub(crate) fn abandon(&mut self, client: ClientId, session: SessionId) {
+        let Some(lane) = self.lanes.get_mut(&client) else { return };
+        let numbers = (session, RequestNumber(0))..=(session, RequestNumber(u64::MAX));
+        for (_, pending) in lane.pending.range_mut(numbers) {
+            pending.abandoned =
+                pending.origin == Origin::Direct && !mistake!("abandoned-requests-stay");
+        }
+        self.drop_abandoned(client);
+    }
+
+    /// Handles a failed round where every replica proposes. Large requests go unless their client still waits here: if forwarded
+    /// ones stayed, they would outlive their client.
+    pub(crate) fn on_round_failed(&mut self) {
+        self.large_first = false;
+        for client in self.clients() {
+            self.drop_abandoned(client);
+            self.drop_where(client, |it| {
+                it.size() == Size::Large
+                    && !it.proposed
+                    && (it.abandoned || it.origin != Origin::Direct)
+            });
+        }
+    }
+
+    pub(super) fn drop_abandoned(&mut self, client: ClientId) {
+        let Some(lane) = self.lanes.get(&client) else { return };
+        let small = lane.pending.values().filter(|it| it.size() == Size::Small);
+        let oldest =
+            small.map(|it| it.arrival).min().filter(|_| !mistake!("oldest-request-dropped"));
+        if self.drop_where(client, |it| {
+            it.abandoned && !it.proposed && !it.ahead && Some(it.arrival) != oldest
+        }) {
+            reached!("the requests of a closed connection are dropped");
+        }
+    }
+}
