@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 use std::ops::{Add, Sub};
 use std::time::Duration;
 
-/// The reserve of each client and peer: enough to send a thousand requests again after a view change.
+/// The reserve of each client and peer: enough to send ten thousand requests again after an outage.
 const RESERVE: Duration = Duration::from_secs(2);
 /// The longest time for which a client or peer is not read.
 const DEBT_MAX: Duration = Duration::from_secs(30);
@@ -90,21 +90,21 @@ impl Offence {
     /// The time that the offence takes from a budget.
     #[must_use]
     pub fn cost(self) -> Duration {
-        Duration::from_millis(match self {
+        Duration::from_micros(match self {
             // A second for the largest block, several times what reading it takes, since other clients want answers as
             // well.
-            Self::Reread(bytes) => bytes as u64 >> 16,
+            Self::Reread(bytes) => 1_000 * (1 + (bytes as u64 >> 16)),
             // A client may read 128 MB a second. A few bytes of operations name a row that has to be looked up, so they
             // count eightfold.
-            Self::Read { operations, result } => {
-                return Duration::from_micros((8 * operations as u64 + result as u64) / 128);
-            }
-            Self::SessionAttachment => 1,
-            Self::Resent | Self::Excess => 2,
-            Self::StatusQuery => 5,
-            Self::Repeated => 10,
-            Self::Refused | Self::Broken => 20,
-            Self::Forged => 250,
+            Self::Read { operations, result } => (8 * operations as u64 + result as u64) / 128,
+            // Twice what a look-up and a signature take. After an outage all sessions of a key resend at once.
+            Self::Resent => 200,
+            Self::SessionAttachment => 1_000,
+            Self::Excess => 2_000,
+            Self::StatusQuery => 5_000,
+            Self::Repeated => 10_000,
+            Self::Refused | Self::Broken => 20_000,
+            Self::Forged => 250_000,
         })
     }
 }
@@ -160,21 +160,21 @@ mod tests {
     }
 
     #[test]
-    fn a_client_can_resend_a_whole_window_before_its_abuse_budget_is_exhausted() {
+    fn a_client_can_resend_ten_thousand_requests_before_its_abuse_budget_is_exhausted() {
         let mut debts = Debts::default();
         let now = Duration::from_secs(100);
-        for _ in 0..1000 {
+        for _ in 0..10_000 {
             debts.charge(&client(1), Offence::Resent, now);
         }
         assert_eq!(
             debts.throttled_until(&client(1), now),
             None,
-            "the budget covers a whole window that is sent again"
+            "the budget covers forty requests of each of 256 sessions"
         );
         debts.charge(&client(1), Offence::Resent, now);
         assert!(
             debts.throttled_until(&client(1), now).is_some(),
-            "the budget covers no more than a window at once"
+            "the budget covers no more at once"
         );
         assert_eq!(
             debts.throttled_until(&client(2), now),
@@ -195,8 +195,8 @@ mod tests {
 
     #[test]
     fn answers_that_are_read_again_cost_by_their_size() {
-        assert_eq!(Offence::Reread(20_000).cost(), Duration::ZERO);
-        assert_eq!(Offence::Reread(64 << 20).cost(), Duration::from_millis(1024));
+        assert_eq!(Offence::Reread(20_000).cost(), Duration::from_millis(1));
+        assert_eq!(Offence::Reread(64 << 20).cost(), Duration::from_millis(1025));
     }
 
     #[test]

@@ -126,7 +126,7 @@ impl<C: Copy + Ord> IngressHost<C> {
         if frame == epoch_wire::FOLLOW {
             let present = self.announcer.follow(connection);
             let output = present.map_or(IngressOutput::Done, IngressOutput::Announce);
-            return (output, Some(Offence::SessionAttachment));
+            return (output, self.unless_greeting(connection, Offence::SessionAttachment));
         }
         let configuration = self.announcer.configuration();
         let limit = ENVELOPE_BYTES_MAX
@@ -197,7 +197,7 @@ impl<C: Copy + Ord> IngressHost<C> {
             }
             ClientFrame::Attach { session } => {
                 self.routes.attach(connection, session);
-                (IngressOutput::Done, Some(Offence::SessionAttachment))
+                (IngressOutput::Done, self.unless_greeting(connection, Offence::SessionAttachment))
             }
             ClientFrame::Detach { session } => {
                 self.routes.detach(connection, session);
@@ -207,13 +207,18 @@ impl<C: Copy + Ord> IngressHost<C> {
                 self.routes.skip_signatures(connection);
                 (IngressOutput::Done, None)
             }
-            ClientFrame::Status { token } => {
-                (IngressOutput::Status(token), Some(Offence::StatusQuery))
-            }
+            ClientFrame::Status { token } => (
+                IngressOutput::Status(token),
+                self.unless_greeting(connection, Offence::StatusQuery),
+            ),
             ClientFrame::EpochEnds { from } => {
                 (IngressOutput::EpochEnds(from), Some(Offence::StatusQuery))
             }
         }
+    }
+
+    fn unless_greeting(&self, connection: C, offence: Offence) -> Option<Offence> {
+        (!self.routes.is_greeting(connection)).then_some(offence)
     }
 
     fn on_submit(

@@ -16,6 +16,10 @@ const SESSIONS_PER_CONNECTION_MAX: usize = 64;
 /// Abandoned sessions that wait for the replica's next tick. The requests of further ones are ordered after all.
 const ABANDONED_MAX: usize = 4096;
 
+/// The attachments and questions for the status with which a client begins a connection and opens its session. They cost
+/// less than the handshake did, and after a partition all sessions of a key send them at once.
+const GREETINGS_MAX: u8 = 8;
+
 struct Table<C> {
     abandoned: BTreeSet<(ClientId, SessionId)>,
     clients: BTreeMap<ClientId, BTreeSet<C>>,
@@ -32,6 +36,7 @@ struct Connection {
     used: Option<SessionId>,
     /// Whether its client wants answers signed.
     signatures: bool,
+    greetings: u8,
 }
 
 /// The answers of a block that a connection wants, and how.
@@ -69,6 +74,7 @@ impl<C: Copy + Ord> Routes<C> {
             opening: None,
             used: None,
             signatures: true,
+            greetings: 0,
         };
         table.connections.insert(connection, known);
         table.clients.entry(client).or_default().insert(connection);
@@ -125,6 +131,13 @@ impl<C: Copy + Ord> Routes<C> {
         if let Some(known) = self.lock().connections.get_mut(&connection) {
             known.signatures = false;
         }
+    }
+
+    /// Counts an attachment or a question, and returns whether it is one of the connection's first.
+    pub(super) fn is_greeting(&self, connection: C) -> bool {
+        let mut table = self.lock();
+        let known = table.connections.get_mut(&connection);
+        known.filter(|it| it.greetings < GREETINGS_MAX).map(|it| it.greetings += 1).is_some()
     }
 
     /// For each connection, the positions in `keys` of the answers it wants.
