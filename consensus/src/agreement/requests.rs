@@ -43,7 +43,8 @@ use restriction::Restriction;
 use share::{Account, Route, SHARE_MIN, Shares};
 use turns::Turns;
 
-pub use forwarding::{FORWARD_ITEMS_MAX, frames, slow_link_ms};
+pub use crate::common::size::slow_link_ms;
+pub use forwarding::{FORWARD_ITEMS_MAX, frames};
 pub use pace::Pace;
 
 /// Where a request came from.

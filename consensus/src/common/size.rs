@@ -20,7 +20,22 @@ impl Size {
         if bytes > LARGE_BYTES { Self::Large } else { Self::Small }
     }
 
+    /// The size of a request that is not signed yet. The path of a bundle may still make a small one large.
+    pub(crate) fn of_operations(bytes: usize) -> Self {
+        Self::of_bytes(SignedRequest::OVERHEAD_BYTES + bytes)
+    }
+
     pub(crate) fn of(request: &SignedRequest) -> Self {
         Self::of_bytes(request.wire_bytes())
     }
+}
+
+/// The bytes that a slow link carries in a millisecond.
+const SLOW_LINK_BYTES_PER_MS: usize = 1_000;
+
+/// How long a slow link takes for so many bytes, milliseconds. Before that time they do not count as lost, because a
+/// copy would delay what comes after it.
+#[must_use]
+pub fn slow_link_ms(bytes: usize) -> u64 {
+    (bytes / SLOW_LINK_BYTES_PER_MS) as u64
 }

@@ -5,7 +5,7 @@
 
 use super::{Offered, Origin, Pending, RequestQueue};
 use crate::common::message::{RequestKey, SignedRequest};
-use crate::common::size::Size;
+use crate::common::size::{Size, slow_link_ms};
 use crate::common::types::{ReplicaId, Sequence};
 use conclave_crypto::{mistake, reached};
 use std::sync::Arc;
@@ -14,15 +14,6 @@ use std::sync::Arc;
 pub const FORWARD_ITEMS_MAX: usize = 1024;
 /// Bytes of requests in one FORWARD.
 const FORWARD_BYTES_MAX: usize = 4 << 20;
-/// The bytes that a slow link carries in a millisecond.
-const SLOW_LINK_BYTES_PER_MS: usize = 1_000;
-
-/// How long a slow link takes for so many bytes, milliseconds. Before that time they do not count as lost, because a
-/// copy would delay what comes after it.
-#[must_use]
-pub fn slow_link_ms(bytes: usize) -> u64 {
-    (bytes / SLOW_LINK_BYTES_PER_MS) as u64
-}
 
 /// Divides requests among FORWARDs of bounded size.
 #[must_use]

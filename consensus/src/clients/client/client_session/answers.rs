@@ -4,13 +4,14 @@ use super::primary_guess::OWN_TOKEN;
 use super::tally::{Counted, ProvenBlock};
 use super::{
     ClientSession, Completion, Destination, Event, Fallback, Misbehaviour, OPENING, Phase, Proof,
-    SessionState, Ticket, WindowEntry,
+    Resend, SessionState, Ticket, WindowEntry,
 };
 use crate::clients::frames::client_wire::{ClientFrame, NodeStatus};
 use crate::common::epoch_chain::{ChainError, MemberKeys};
 use crate::common::message::{BlockHeader, BlockReplies, RequestBody, ResultEntry, result_leaf};
 use crate::common::outcome::{Outcome, Refusal};
 use crate::common::proven_header::Signers;
+use crate::common::size::Size;
 use crate::common::types::{Epoch, ReplicaId};
 use crate::common::wire;
 use conclave_crypto::digest::Digest;
@@ -110,6 +111,12 @@ impl ClientSession {
             {
                 let block = block.clone();
                 pending.fallback = Some(Fallback { outcome, entry, block, resends: 0 });
+                // Even this reply shows that an outage is over.
+                let (size, replicas) = (Size::of(&pending.request), self.replicas());
+                let window = self.window(size);
+                if window.oldest() == Some(number) && window.restart_timer(replicas, now_ms) {
+                    self.resend_overdue(size, now_ms);
+                }
             }
             return Ok(());
         }
@@ -132,10 +139,13 @@ impl ClientSession {
         } else if let Some(slot) = self.slot_mut(number)
             && let WindowEntry::Waiting(pending) = std::mem::replace(slot, WindowEntry::Answered)
         {
-            self.timers.remove(&(pending.due_ms, number));
-            self.interval.measured(now_ms.saturating_sub(pending.sent_ms), pending.resends > 0);
+            let (size, bytes) = (Size::of(&pending.request), pending.request.wire_bytes());
+            let took_ms = now_ms.saturating_sub(pending.sent_ms);
+            self.window(size).measure(bytes, took_ms, pending.was_resent, now_ms);
+            self.leave_window(number, size, now_ms);
+            self.busy_rounds = 0;
             self.outstanding -= 1;
-            self.outstanding_bytes -= pending.request.wire_bytes();
+            self.outstanding_bytes -= bytes;
             self.advance();
             self.listen_to_fewer(now_ms);
             if let Phase::Open(open) = self.phase
@@ -158,7 +168,7 @@ impl ClientSession {
         else {
             return;
         };
-        self.timers.remove(&(pending.due_ms, OPENING));
+        self.leave_window(OPENING, Size::Small, now_ms);
         let closing = match pending.request.request().body {
             RequestBody::OpenSession { close, .. } => close,
             RequestBody::Submit { .. } => None,
@@ -174,7 +184,7 @@ impl ClientSession {
                     self.opened(session, closing, block);
                 }
                 self.state = SessionState { opened, session: Some(session) };
-                self.phase = Phase::Open(session);
+                (self.phase, self.opened_ms) = (Phase::Open(session), now_ms);
                 self.send(Destination::All, ClientFrame::Attach { session });
                 self.out.push(Event::Opened { session, state: self.state });
             }
@@ -202,16 +212,17 @@ impl ClientSession {
         now_ms: u64,
     ) {
         let Some(number) = self.by_digest.get(request).copied() else { return };
-        let half_ms = self.interval.after_ms(0);
+        let is_overdue = self.windows.iter().any(|it| it.is_overdue());
         let Some(pending) = self.pending_mut(number) else { return };
-        // A Busy changes nothing if the request went to all replicas. A replica that answers Busy for ever must not
-        // delay the time at which the request goes to all.
-        let backoff = BUSY_BACKOFF_MS.saturating_mul(1 << pending.busy.min(10)).min(half_ms);
-        let again_ms = now_ms.saturating_add(backoff);
-        if pending.sent_to == Some(from) && !pending.retry && again_ms < pending.all_ms {
-            pending.busy = pending.busy.saturating_add(1);
-            pending.retry = true;
-            self.set_timer(number, again_ms);
+        // A Busy changes nothing if the request went to all replicas. It leaves the window's timer alone, so a replica
+        // that answers Busy for ever does not delay the time at which the others are asked.
+        if pending.sent_to == Some(from) && !is_overdue {
+            pending.resend.get_or_insert(Resend::ToPrimary);
+            if self.resend_ms.is_none() {
+                let backoff_ms = BUSY_BACKOFF_MS << self.busy_rounds.min(10);
+                self.busy_rounds = self.busy_rounds.saturating_add(1);
+                self.resend_ms = Some(now_ms + backoff_ms.min(self.config.view_change_timeout_ms));
+            }
         }
         let ticket = (number != OPENING).then_some(Ticket(number));
         self.out.push(Event::Busy { ticket, replica: from, reason });

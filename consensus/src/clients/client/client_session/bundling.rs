@@ -7,6 +7,7 @@ use super::{
 };
 use crate::common::bundle::{BUNDLE_MAX, BUNDLE_PATH_BYTES_MAX};
 use crate::common::message::{REQUEST_WINDOW, Request, RequestBody, SignedRequest};
+use crate::common::size::Size;
 use crate::common::types::RequestNumber;
 use crate::common::version::ClusterVersion;
 use conclave_crypto::SigningError;
@@ -14,10 +15,10 @@ use conclave_crypto::reached;
 
 /// From this size on, a lone request is a bundle of one: its signature then covers a root, which spares the client and
 /// the replicas a second hash of its operations. Bytes.
-const LARGE_BYTES: usize = 4096;
+const BUNDLED_ALONE_BYTES: usize = 4096;
 
 /// From this size on, an external key signs a bundle of one even for a receipt: `ssh-agent` takes 256 KiB at most.
-const EXTERNAL_LARGE_BYTES: usize = 255 << 10;
+const EXTERNAL_BUNDLED_ALONE_BYTES: usize = 255 << 10;
 
 impl ClientSession {
     /// Numbers, signs and sends one transaction, together with any that were [gathered](Self::gather).
@@ -31,6 +32,27 @@ impl ClientSession {
     ) -> Result<(Ticket, Vec<Event>), RejectedSubmit> {
         let ticket = self.gather(operations)?;
         Ok((ticket, self.send_gathered(now_ms)))
+    }
+
+    /// Whether the window of a transaction of this many bytes has capacity for it. [`Self::gather`] takes it in any case.
+    pub(crate) fn admits(&mut self, operations_bytes: usize, now_ms: u64) -> bool {
+        let (size, bytes) = footprint(operations_bytes);
+        // Without a primary, a large request would cross the client's link once for each replica.
+        let awaits_primary = size == Size::Large
+            && self.primary().is_none()
+            && !self.primary.rotates()
+            && now_ms < self.opened_ms + self.config.view_change_timeout_ms / 2;
+        !awaits_primary && self.window(size).admits(bytes, now_ms)
+    }
+
+    /// Whether the renewal of leases may be gathered now. It counts as gathered then.
+    pub(crate) fn admit_renewal(&mut self) -> bool {
+        self.window(Size::Small).admit_renewal()
+    }
+
+    /// The time that requests of this size have lately taken, if nothing was lost.
+    pub(crate) fn latency_ms(&self, size: Size) -> u64 {
+        self.windows[size as usize].latency_ms()
     }
 
     /// Numbers a transaction and keeps it until [`Self::send_gathered`].
@@ -47,6 +69,8 @@ impl ClientSession {
                 let acknowledged = RequestNumber(self.acknowledged);
                 let number = acknowledged.plus(in_window + 1);
                 self.outstanding_bytes += operations.len();
+                let (size, bytes) = footprint(operations.len());
+                self.window(size).reserve(bytes);
                 let body = RequestBody::Submit { session, number, acknowledged, operations };
                 self.gathered.push(Request { client: self.config.key.public(), body });
                 return Ok(Ticket(number.0));
@@ -63,7 +87,11 @@ impl ClientSession {
     pub fn send_gathered(&mut self, now_ms: u64) -> Vec<Event> {
         let taken = self.in_window();
         let gathered = std::mem::take(&mut self.gathered);
-        self.outstanding_bytes -= gathered.iter().map(Request::operations_bytes).sum::<usize>();
+        for request in &gathered {
+            self.outstanding_bytes -= request.operations_bytes();
+            let (size, bytes) = footprint(request.operations_bytes());
+            self.window(size).release(bytes);
+        }
         let limit = self.bundled_bytes_max();
         let fits = |request: &Request| limit.is_some_and(|it| request.operations_bytes() <= it);
         let runs = gathered.chunk_by(|one, next| fits(one) && fits(next));
@@ -111,8 +139,8 @@ impl ClientSession {
     /// A caller that sends one request at a time gets only receipts that earlier releases verify.
     fn is_bundled_alone(&self, request: &Request) -> bool {
         let bytes = request.operations_bytes();
-        (!self.config.receipts && bytes >= LARGE_BYTES)
-            || (self.config.key.is_external() && bytes >= EXTERNAL_LARGE_BYTES)
+        (!self.config.receipts && bytes >= BUNDLED_ALONE_BYTES)
+            || (self.config.key.is_external() && bytes >= EXTERNAL_BUNDLED_ALONE_BYTES)
     }
 
     fn bundle(&mut self, requests: &[Request]) -> Result<Vec<SignedRequest>, SigningError> {
@@ -121,10 +149,19 @@ impl ClientSession {
     }
 
     fn send_new(&mut self, request: SignedRequest, now_ms: u64) {
-        let to = self.primary.next_destination(now_ms);
+        let to = match Size::of(&request) {
+            Size::Small => self.primary.next_destination(now_ms),
+            // Copies of a large request would slow the primary down more than they could show.
+            Size::Large => self.primary.destination(now_ms),
+        };
         self.outstanding += 1;
         self.outstanding_bytes += request.wire_bytes();
         let pending = self.launch(request.key().number.0, request, to, now_ms);
         self.slots.push_back(WindowEntry::Waiting(Box::new(pending)));
     }
+}
+
+/// The size and the bytes of a request that is not signed yet, with this many bytes of operations.
+fn footprint(operations_bytes: usize) -> (Size, usize) {
+    (Size::of_operations(operations_bytes), SignedRequest::OVERHEAD_BYTES + operations_bytes)
 }

@@ -1,6 +1,5 @@
 //! Follows the ends of epochs, after which other replicas may vote and another one leads.
 
-use super::resend_interval::ResendInterval;
 use super::{ClientSession, Destination, Event, Misbehaviour};
 use crate::clients::client::epoch_follower::EpochFollower;
 use crate::clients::frames::epoch_wire::Announcement;
@@ -72,9 +71,10 @@ impl ClientSession {
             && timeout_ms != self.config.view_change_timeout_ms
         {
             self.config.view_change_timeout_ms = timeout_ms;
-            self.interval = ResendInterval::new(timeout_ms);
+            self.windows.iter_mut().for_each(|window| window.set_timeout(timeout_ms));
             self.primary.set_timeout(timeout_ms);
         }
+        self.apply_limit(now_ms);
         let (epoch, digest) = self.proven();
         if epoch == before.0 {
             return;
@@ -87,9 +87,6 @@ impl ClientSession {
         // for its timer.
         self.listen_to_all();
         self.primary.enter(epoch, now_ms);
-        let numbers: Vec<u64> = self.timers.iter().map(|(_, number)| *number).collect();
-        for number in numbers {
-            self.set_timer(number, now_ms);
-        }
+        self.resend_at_once(|_| true, now_ms);
     }
 }

@@ -15,6 +15,7 @@ use super::{ClientSession, OPENING, Phase};
 use crate::common::message::{BlockHeader, RequestBody};
 use crate::common::outcome::{Outcome, Refusal};
 use crate::common::salt::PLAIN_MAX;
+use crate::common::size::Size;
 use crate::common::types::{Epoch, RequestNumber, Sequence, SessionId};
 use crate::common::version::ClusterVersion;
 use conclave_crypto::{mistake, reached};
@@ -82,6 +83,7 @@ impl ClientSession {
         reached!("an heir gets no proof, and opens a session of its own");
         self.inheriting = None;
         self.by_digest.retain(|_, number| *number != OPENING);
+        self.leave_window(OPENING, Size::Small, now_ms);
         self.open(self.state.session, 0, now_ms);
     }
 

@@ -19,6 +19,7 @@
 //! Each request executes exactly once. Requests are numbered from 1 in a session, and `acknowledged` is the number up
 //! to which all are answered. The session resends a request with the same bytes until it is answered, without a time
 //! limit, because the request may be executed as long as its session is open. The caller decides how long a user waits.
+//! Small and large requests each have a `window`, which limits the bytes in flight and times the resends.
 
 mod answers;
 mod bundling;
@@ -32,6 +33,7 @@ mod sending;
 mod tally;
 #[cfg(test)]
 mod tests;
+mod window;
 
 pub use event::{
     ClientConfig, Completion, Event, Misbehaviour, Proof, RejectedSubmit, SessionState,
@@ -41,6 +43,7 @@ pub use handover::Handover;
 pub use primary_guess::{COPIES_MS, Destination};
 pub use resend_interval::ResendInterval;
 pub use tally::ProvenBlock;
+pub use window::RESEND_WAIT_MAX_MS;
 
 use crate::clients::client::epoch_follower::EpochFollower;
 use crate::clients::frames::client_wire::{ClientFrame, NodeFrame};
@@ -49,19 +52,21 @@ use crate::common::epoch_chain::{ChainError, EpochChain, EpochLink, MemberKeys};
 use crate::common::message::{Request, ResultEntry, SignedRequest};
 use crate::common::outcome::Outcome;
 use crate::common::quorum::Faults;
+use crate::common::size::Size;
 use crate::common::types::{Epoch, ReplicaId, SessionId};
 use conclave_crypto::SigningError;
 use conclave_crypto::digest::Digest;
 use listening::AnswerSelection;
 use primary_guess::PrimaryGuess;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use tally::Tally;
+use window::Window;
 
 /// Bytes of requests that may be outstanding at once.
 pub const OUTSTANDING_BYTES_MAX: usize = 64 << 20;
 
-/// A request on its way.
+/// A request in flight.
 struct Pending {
     request: SignedRequest,
     /// The newest epoch that was proven when the request was first sent.
@@ -69,16 +74,22 @@ struct Pending {
     /// The replica, if the request was sent to one alone.
     sent_to: Option<ReplicaId>,
     sent_ms: u64,
-    due_ms: u64,
-    /// When the request goes to all replicas, even if the one that it was sent to still answers Busy.
-    all_ms: u64,
-    resends: u32,
-    busy: u32,
-    /// Whether the next send follows a Busy and not a missing answer.
-    retry: bool,
+    /// Whether it was sent to all replicas for want of a reply.
+    was_resent: bool,
+    /// Set if it is sent again at the session's `resend_ms`.
+    resend: Option<Resend>,
     /// Whether a replica has replied to it, whatever that reply proves. Noted only for an OpenSession.
     has_reply: bool,
     fallback: Option<Fallback>,
+}
+
+/// The destination of a request that is sent again before the timer of its window expires.
+#[derive(Clone, Copy)]
+enum Resend {
+    /// The primary had no capacity for it.
+    ToPrimary,
+    /// The replica that has it may not lead any more.
+    ToAll,
 }
 
 /// A proven answer that is taken if no better one comes: that the request was executed before, in another block, or its
@@ -103,7 +114,7 @@ enum Phase {
     Failed,
 }
 
-/// The number of the OpenSession in `timers` and `by_digest`.
+/// The number of the OpenSession in its window and in `by_digest`.
 const OPENING: u64 = 0;
 
 /// One client process's session with the cluster.
@@ -134,8 +145,14 @@ pub struct ClientSession {
     outstanding: usize,
     outstanding_bytes: usize,
     by_digest: BTreeMap<Digest, u64>,
-    timers: BTreeSet<(u64, u64)>,
-    interval: ResendInterval,
+    /// The window of each [`Size`].
+    windows: [Window; 2],
+    /// When the requests that have a [`Resend`] are sent again.
+    resend_ms: Option<u64>,
+    /// The rounds of resends after a Busy since a request was last completed.
+    busy_rounds: u32,
+    /// When the session was opened or inherited.
+    opened_ms: u64,
     /// When the connection to a replica last carried a transfer that takes long.
     long_transfers: BTreeMap<ReplicaId, u64>,
     ends_at_ms: u64,
@@ -182,7 +199,7 @@ impl ClientSession {
     ) -> (Self, Vec<Event>) {
         let mut session = Self {
             primary: PrimaryGuess::new(config.view_change_timeout_ms.max(2)),
-            interval: ResendInterval::new(config.view_change_timeout_ms),
+            windows: Size::ALL.map(|size| Window::new(size, config.view_change_timeout_ms)),
             listening: AnswerSelection::default(),
             salts: Salts::new(&config.key, &nonce),
             config,
@@ -200,7 +217,9 @@ impl ClientSession {
             outstanding: 0,
             outstanding_bytes: 0,
             by_digest: BTreeMap::new(),
-            timers: BTreeSet::new(),
+            resend_ms: None,
+            busy_rounds: 0,
+            opened_ms: now_ms,
             long_transfers: BTreeMap::new(),
             ends_at_ms: 0,
             ends_wanted: false,
@@ -262,7 +281,7 @@ impl ClientSession {
     #[must_use]
     pub fn next_tick_ms(&self) -> Option<u64> {
         let ends = self.ends_wanted.then_some(self.ends_at_ms);
-        self.timers.first().map(|(due, _)| *due).into_iter().chain(ends).min()
+        self.windows.iter().filter_map(Window::due_ms).chain(self.resend_ms).chain(ends).min()
     }
 
     /// The requests that the last call could not sign. With an external key, ask after each call that returns events.
@@ -314,7 +333,7 @@ impl ClientSession {
         if self.config.faults == Faults::Crash {
             // A replica hands over leadership before it stops, and a crashed one does not lead, so there is nothing to
             // wait for.
-            self.ask_others_at_once(replica, now_ms);
+            self.resend_at_once(|pending| pending.sent_to == Some(replica), now_ms);
         }
         self.drain()
     }
@@ -340,15 +359,7 @@ impl ClientSession {
     /// Handles the passing of time: resends the requests that are due.
     #[must_use]
     pub fn on_tick(&mut self, now_ms: u64) -> Vec<Event> {
-        // The loop ends: each outstanding request has at most one timer, and `resend` sets it into the future, at the
-        // second call at the latest.
-        while let Some((due, number)) = self.timers.first().copied() {
-            if due > now_ms {
-                break;
-            }
-            self.timers.pop_first();
-            self.resend(number, now_ms);
-        }
+        self.resend_due(now_ms);
         if self.outstanding > 0 || matches!(self.phase, Phase::Opening { .. }) {
             self.ask_status(now_ms);
         }
@@ -377,6 +388,14 @@ impl ClientSession {
 
     fn drain(&mut self) -> Vec<Event> {
         std::mem::take(&mut self.out)
+    }
+
+    fn window(&mut self, size: Size) -> &mut Window {
+        &mut self.windows[size as usize]
+    }
+
+    fn replicas(&self) -> usize {
+        self.members().members().len()
     }
 
     fn slot_mut(&mut self, number: u64) -> Option<&mut WindowEntry> {

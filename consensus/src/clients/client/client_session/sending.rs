@@ -1,12 +1,15 @@
-//! Sending and resending, and how long to wait in between.
+//! Sends requests, and sends them again when the timer of a [`Window`] expires or when there is reason not to wait for it.
 
+use super::window::Window;
 use super::{
-    ClientSession, Destination, Fallback, OPENING, Pending, Phase, SigningFailure, WindowEntry,
+    ClientSession, Destination, Fallback, OPENING, Pending, Phase, Resend, SigningFailure,
+    WindowEntry,
 };
 use crate::clients::frames::client_wire::ClientFrame;
 use crate::common::message::{Request, RequestBody, SignedRequest};
+use crate::common::size::Size;
 use crate::common::types::{ReplicaId, SessionId};
-use conclave_crypto::reached;
+use conclave_crypto::{mistake, reached};
 
 /// Resends after which a [`Fallback`] is taken for the answer.
 const FALLBACK_RESENDS_MAX: u32 = 3;
@@ -31,7 +34,7 @@ impl ClientSession {
         self.ask_status(now_ms);
     }
 
-    /// Sends a new request and starts its timer.
+    /// Sends a new request, and puts it into its window.
     pub(super) fn launch(
         &mut self,
         number: u64,
@@ -46,58 +49,100 @@ impl ClientSession {
         // An earlier process has sent the request that opened an inherited session.
         let resent = self.inheriting.is_some();
         self.send(to, ClientFrame::Submit { request: request.clone(), resent });
-        let due_ms = now_ms.saturating_add(self.interval.after_ms(0));
-        self.timers.insert((due_ms, number));
+        let replicas = self.replicas();
+        self.window(Size::of(&request)).insert(number, request.wire_bytes(), replicas, now_ms);
         Pending {
             request,
             epoch: self.chain().newest(),
             sent_to: single_replica(to),
             sent_ms: now_ms,
-            due_ms,
-            all_ms: due_ms,
-            resends: 0,
-            busy: 0,
-            retry: false,
+            was_resent: false,
+            resend: None,
             has_reply: false,
             fallback: None,
         }
     }
 
-    /// Sends a request again, unless its answer may only be late because the line is slow.
-    pub(super) fn resend(&mut self, number: u64, now_ms: u64) {
-        if let Some(later_ms) = self.resend_deferred_until(number, now_ms) {
-            if let Some(pending) = self.pending_mut(number) {
-                pending.all_ms = later_ms;
+    /// Takes a request out of its window. If that was overdue with it, the outage is over.
+    pub(super) fn leave_window(&mut self, number: u64, size: Size, now_ms: u64) {
+        let replicas = self.replicas();
+        if self.window(size).remove(number, replicas, now_ms) {
+            self.resend_overdue(size, now_ms);
+        }
+    }
+
+    /// Lets the requests of a window that was overdue go to all replicas at the next tick. Those that are answered in
+    /// the same frame as the oldest are gone by then.
+    pub(super) fn resend_overdue(&mut self, size: Size, now_ms: u64) {
+        self.resend_at_once(|pending| Size::of(&pending.request) == size, now_ms);
+    }
+
+    /// Lets these requests go to all replicas at the next tick.
+    pub(super) fn resend_at_once(&mut self, chosen: impl Fn(&Pending) -> bool, now_ms: u64) {
+        for number in Vec::from_iter(self.windows.iter().flat_map(Window::numbers)) {
+            if let Some(pending) = self.pending_mut(number).filter(|pending| chosen(pending)) {
+                pending.resend = Some(Resend::ToAll);
+                self.resend_ms = Some(now_ms);
             }
-            return self.set_timer(number, later_ms);
+        }
+    }
+
+    /// Sends the requests again whose time has come.
+    pub(super) fn resend_due(&mut self, now_ms: u64) {
+        for size in Size::ALL {
+            if self.window(size).due_ms().is_some_and(|due_ms| due_ms <= now_ms) {
+                self.on_window_timeout(size, now_ms);
+            }
+        }
+        if self.resend_ms.take_if(|due_ms| *due_ms <= now_ms).is_none() {
+            return;
+        }
+        for number in Vec::from_iter(self.windows.iter().flat_map(Window::numbers)) {
+            match self.pending_mut(number).and_then(|pending| pending.resend) {
+                Some(Resend::ToAll) => self.resend(number, Destination::All, now_ms),
+                Some(Resend::ToPrimary) => {
+                    self.resend(number, self.primary.destination(now_ms), now_ms);
+                }
+                None => {}
+            }
+        }
+    }
+
+    fn on_window_timeout(&mut self, size: Size, now_ms: u64) {
+        let Some(oldest) = self.window(size).oldest() else { return };
+        let transfer_ms = match self.pending_mut(oldest).and_then(|pending| pending.sent_to) {
+            Some(replica) => self.long_transfers.get(&replica).copied(),
+            None => self.long_transfers.values().max().copied(),
+        };
+        let replicas = self.replicas();
+        if !self.window(size).on_timeout(transfer_ms, replicas, now_ms) {
+            return;
         }
         if self.inherits_in_vain(now_ms) {
             return self.give_up_inheriting(now_ms);
         }
+        // A request with a fallback is resent only a few times, so it need not wait until it is the oldest.
+        for number in Vec::from_iter(self.window(size).numbers()) {
+            let has_fallback = self.pending_mut(number).is_some_and(|it| it.fallback.is_some());
+            if number == oldest || has_fallback || mistake!("every-request-is-resent") {
+                self.resend(number, Destination::All, now_ms);
+            }
+        }
+    }
+
+    fn resend(&mut self, number: u64, to: Destination, now_ms: u64) {
         reached!("a client sends a request again");
-        let retry_to = self.primary.destination(now_ms);
         let Some(pending) = self.pending_mut(number) else { return };
-        let to = if std::mem::take(&mut pending.retry) { retry_to } else { Destination::All };
         let unanswered_by = pending.sent_to.filter(|_| to == Destination::All);
-        pending.sent_to = single_replica(to);
+        (pending.sent_to, pending.resend) = (single_replica(to), None);
+        pending.was_resent |= to == Destination::All;
         if let Some(Fallback { resends, .. }) = &mut pending.fallback {
             *resends += 1;
             if *resends >= FALLBACK_RESENDS_MAX {
                 return self.fall_back(number, now_ms);
             }
         }
-        if to == Destination::All {
-            pending.resends = pending.resends.saturating_add(1);
-        }
-        let (request, resends) = (pending.request.clone(), pending.resends);
-        let mut due_ms = pending.all_ms;
-        if to == Destination::All {
-            due_ms = now_ms.saturating_add(self.interval.after_ms(resends));
-            if let Some(pending) = self.pending_mut(number) {
-                pending.all_ms = due_ms;
-            }
-        }
-        self.set_timer(number, due_ms);
+        let request = pending.request.clone();
         match single_replica(to) {
             Some(replica) => self.listen_to(replica),
             None => self.listen_to_all(),
@@ -105,36 +150,6 @@ impl ClientSession {
         self.send(to, ClientFrame::Submit { request, resent: true });
         if let Some(replica) = unanswered_by {
             self.primary.on_timeout(replica, now_ms);
-        }
-    }
-
-    /// Returns the time until which a resend has to wait, because a connection that the request went over carried a
-    /// long transfer a moment ago. The request may still be in the client's own queue, or its answer in a replica's; a
-    /// resend would only join that queue, and delay everything behind it.
-    fn resend_deferred_until(&mut self, number: u64, now_ms: u64) -> Option<u64> {
-        let pending = self.pending_mut(number)?;
-        let (sent_to, sent_ms, resends) = (pending.sent_to, pending.sent_ms, pending.resends);
-        if pending.retry {
-            return None;
-        }
-        let transfer_ms = match sent_to {
-            Some(replica) => self.long_transfers.get(&replica),
-            None => self.long_transfers.values().max(),
-        }?;
-        let answer_ms = transfer_ms.saturating_add(self.interval.after_ms(resends));
-        let later_ms = answer_ms.min(sent_ms.saturating_add(self.interval.during_transfers_ms()));
-        (later_ms > now_ms).then_some(later_ms)
-    }
-
-    /// Lets the requests that only this replica got go to all others at the next tick.
-    pub(super) fn ask_others_at_once(&mut self, replica: ReplicaId, now_ms: u64) {
-        let numbers = (self.acknowledged + 1..).zip(&self.slots);
-        let asked = numbers.filter_map(|(number, slot)| match slot {
-            WindowEntry::Waiting(pending) if pending.sent_to == Some(replica) => Some(number),
-            WindowEntry::Waiting(_) | WindowEntry::Answered => None,
-        });
-        for number in asked.collect::<Vec<_>>() {
-            self.set_timer(number, now_ms);
         }
     }
 
@@ -146,11 +161,22 @@ impl ClientSession {
         }
     }
 
-    pub(super) fn set_timer(&mut self, number: u64, due_ms: u64) {
-        let Some(pending) = self.pending_mut(number) else { return };
-        let before = std::mem::replace(&mut pending.due_ms, due_ms);
-        self.timers.remove(&(before, number));
-        self.timers.insert((due_ms, number));
+    /// Keeps those requests in their windows that the cluster's limit allows. No replica would answer the others, so
+    /// their windows would stay overdue for ever.
+    pub(super) fn apply_limit(&mut self, now_ms: u64) {
+        let Some(settings) = self.epochs.settings() else { return };
+        let replicas = self.replicas();
+        for (number, slot) in (self.acknowledged + 1..).zip(&self.slots) {
+            let WindowEntry::Waiting(pending) = slot else { continue };
+            let (request, bytes) = (&pending.request, pending.request.wire_bytes());
+            let window = &mut self.windows[Size::of(request) as usize];
+            let limit = settings.request_bytes_max(request.operations().unwrap_or_default());
+            if bytes <= limit {
+                window.insert(number, bytes, replicas, now_ms);
+            } else {
+                window.remove(number, replicas, now_ms);
+            }
+        }
     }
 }
 

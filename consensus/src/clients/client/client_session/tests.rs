@@ -231,7 +231,8 @@ fn f_plus_one_equal_attested_results_complete_a_request_and_fewer_do_not() {
     assert_eq!(signers, [1, 3], "in id order");
     assert_eq!(done[0].proof.request, request);
     assert!(session.on_frame(ReplicaId(2), cluster.frame(&block, 2), 12).is_empty(), "redundant");
-    assert_eq!((session.outstanding(), session.timers.len(), session.by_digest.len()), (0, 0, 0));
+    assert_eq!((session.outstanding(), session.by_digest.len()), (0, 0));
+    assert_eq!(session.next_tick_ms(), None);
 }
 
 #[test]
