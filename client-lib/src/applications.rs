@@ -16,6 +16,7 @@
 
 use conclave_application::{Application, Json};
 use conclave_config::ExitCode;
+use conclave_consensus::clients::client::client_core::Proven;
 use conclave_consensus::clients::client::client_session::Proof;
 use conclave_consensus::clients::receipt::Receipt;
 use conclave_consensus::common::epoch_chain::EpochLink;
@@ -29,7 +30,6 @@ use serde::de::IgnoredAny;
 use std::time::{Duration, Instant};
 
 use crate::client::Client;
-use crate::driver::Proven;
 use crate::error::ClientError;
 use crate::governing::GovernError;
 use crate::text::printable;

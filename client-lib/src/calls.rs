@@ -1,5 +1,6 @@
 //! Ordered calls: the requests that follow etcd's data model, with revisions and leases.
 
+use conclave_consensus::clients::client::client_core::Proven;
 use conclave_consensus::clients::client::client_session::{Completion, Proof};
 use conclave_consensus::clients::frames::page_wire::Tip;
 use conclave_consensus::clients::receipt::Receipt;
@@ -13,7 +14,6 @@ use std::time::Instant;
 
 use crate::client::Client;
 use crate::crowded_out::ATTEMPTS_MAX;
-use crate::driver::Proven;
 use crate::error::ClientError;
 
 pub use crate::call_failure::CallFailure;

@@ -1,12 +1,14 @@
 //! The public interface of the client.
 
 use conclave_config::home::client_config::ClientHome;
+use conclave_consensus::clients::client::client_core::{Order, Proven, Signing};
 use conclave_consensus::clients::client::client_session::Completion;
 use conclave_consensus::clients::client::client_session::Proof;
 use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::clients::receipt::Receipt;
 use conclave_consensus::common::epoch_chain::{EpochChain, EpochLink};
 use conclave_consensus::common::membership::{ClientEntry, Genesis, Limits, Member};
+use conclave_consensus::common::message::SignedRequest;
 use conclave_consensus::common::outcome::{Outcome, Refusal, State};
 use conclave_consensus::common::types::{ClientId, Sequence, Timestamp};
 use conclave_consensus::common::version::ClusterVersion;
@@ -21,12 +23,11 @@ use std::time::{Duration, Instant};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 
 use crate::crowded_out::{ATTEMPTS_MAX, may_be_crowded_out};
-use crate::driver::{Browse, Command, Driver, Known, Proven, Read, Transact, WatchCommand};
+use crate::driver::{Browse, Command, Driver, Known, OrderCaller, Read, WatchCommand};
 use crate::error::ClientError;
 use crate::gathering::Gathering;
 use crate::proven_height::LedgerWentBack;
 use crate::renewal::WaitingRenewal;
-use crate::request_size::request_overhead;
 use crate::shared_home::SharedHome;
 use crate::text::DURATION_MAX;
 
@@ -62,8 +63,6 @@ struct ClientInfo {
     /// The entry that the cluster has reported, which replaces the one in the genesis.
     entry: OnceLock<ClientEntry>,
     receipts: bool,
-    /// The bytes of a request without its operations.
-    request_overhead: usize,
     known: watch::Receiver<Known>,
     went_back: Arc<OnceLock<LedgerWentBack>>,
     /// Whether the only replica is an observer.
@@ -202,12 +201,10 @@ impl Client {
         let (commands, receiver) = mpsc::channel(COMMANDS_MAX);
         let (urgent, urgent_receiver) = mpsc::channel(COMMANDS_MAX);
         let timeout = home.config.timeout;
-        let request_overhead = request_overhead(&home.key);
         let key = home.key.public();
         let observes = observer.is_some();
         let driver = Driver::new(home.clone(), receipts, observer)?;
         let about = ClientInfo {
-            request_overhead,
             known: driver.known(),
             receipts: receipts && home.genesis.faults().replicas_may_lie(),
             home,
@@ -308,15 +305,11 @@ impl Client {
     #[doc(hidden)]
     pub fn transaction_bytes_max(&self) -> usize {
         let limit = self.about.known.borrow().limits.request_bytes_max as usize;
-        limit.saturating_sub(self.request_overhead())
-    }
-
-    pub(crate) fn request_overhead(&self) -> usize {
-        self.about.request_overhead
+        limit.saturating_sub(SignedRequest::OVERHEAD_BYTES)
     }
 
     #[doc(hidden)]
-    pub fn signing(&self) -> crate::driver::Signing {
+    pub fn signing(&self) -> Signing {
         self.about.known.borrow().signing
     }
 
@@ -507,9 +500,12 @@ impl Client {
         called: Instant,
     ) -> Result<Proven, ClientError> {
         let (reply, answer) = oneshot::channel();
-        let command =
-            Transact { operations, writes, called, deadline: called + self.timeout, reply };
-        self.commands.send(Command::Transact(command)).await.map_err(|_| ClientError::Stopped)?;
+        let order = Order { operations, writes, is_renewal: false };
+        let caller = OrderCaller { writes, called, deadline: called + self.timeout, reply };
+        self.commands
+            .send(Command::Order(order, caller))
+            .await
+            .map_err(|_| ClientError::Stopped)?;
         answer.await.map_err(|_| ClientError::Stopped)?
     }
 
@@ -702,7 +698,7 @@ impl Client {
 #[doc(hidden)]
 pub fn transaction_bytes_max(home: &ClientHome) -> usize {
     let limit = home.genesis.limits.request_bytes_max as usize;
-    limit.saturating_sub(request_overhead(&home.key))
+    limit.saturating_sub(SignedRequest::OVERHEAD_BYTES)
 }
 
 #[doc(hidden)]

@@ -10,6 +10,7 @@ mod stranger;
 
 use bytes::Bytes;
 use conclave_config::dial::{ATTEMPT_DELAY, Host, Resolver, connect_first, in_turn};
+use conclave_consensus::common::in_flight::{Transmission, Unacknowledged};
 use conclave_consensus::common::message::EpochEnd;
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::common::wire::FRAME_BYTES_MAX;
@@ -161,12 +162,13 @@ impl Link {
         Self { queue, task }
     }
 
-    /// Queues one frame; nothing leaves before [`Self::flush`].
-    pub(crate) fn queue(&self, payload: &[u8]) {
+    /// Queues one frame; nothing leaves before [`Self::flush`]. The transmission ends when the frame is acknowledged or dropped.
+    pub(crate) fn queue(&self, payload: &[u8], transmission: Option<Transmission>) {
         let mut waiting = self.queue.lock();
         if waiting.open && waiting.bytes.len() + FRAME_HEADER + payload.len() <= QUEUE_BYTES_MAX {
             waiting.bytes.extend_from_slice(&frame_header(payload.len()));
             waiting.bytes.extend_from_slice(payload);
+            waiting.transmissions.extend(transmission);
         }
     }
 
@@ -205,6 +207,7 @@ struct Queue {
 struct Waiting {
     /// Frames with their headers.
     bytes: Vec<u8>,
+    transmissions: Vec<Transmission>,
     /// Whether there is a connection to write to.
     open: bool,
     broken: bool,
@@ -441,18 +444,18 @@ async fn read(
 
 async fn write(send: &mut SendStream, queue: &Queue) -> Option<CloseCode> {
     loop {
-        let bytes = {
+        let (bytes, transmissions) = {
             let mut waiting = queue.lock();
             if waiting.broken {
                 return Some(CloseCode::Malformed);
             }
-            std::mem::take(&mut waiting.bytes)
+            (std::mem::take(&mut waiting.bytes), std::mem::take(&mut waiting.transmissions))
         };
         if bytes.is_empty() {
             queue.wake.notified().await;
         } else {
             let began = Instant::now();
-            let mut rest = [Bytes::from(bytes)];
+            let mut rest = [Bytes::from_owner(Unacknowledged::new(bytes, transmissions))];
             while !rest[0].is_empty() {
                 send.write_chunks(&mut rest).await.ok()?;
                 queue.progressed(began);

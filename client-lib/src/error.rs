@@ -12,6 +12,9 @@ use std::path::PathBuf;
 mod words {
     /// The end of the text for a write that had been sent.
     pub(super) const IN_FLIGHT: &str = "; the request was in flight, and may have taken effect";
+    /// The further line of the text for a call that waited behind others.
+    pub(super) const NOT_SENT: &str = "\n  the cluster or the link to it is overloaded: send less, or wait longer with \
+        --timeout; if it stays so, run `conclave doctor`";
     /// The beginning of the text for a ledger that went back.
     pub(super) const WENT_BACK: &str = "the ledger went back while this client ran";
 }
@@ -23,6 +26,9 @@ pub enum ErrorKind {
     /// Too few replicas replied in time, and it is safe to try again. A write was not sent, and never will be. A read or the
     /// renewal of a lease may still be executed.
     Unreachable,
+    /// The call was not sent, and never will be: the replicas are connected, but this client's earlier requests take so
+    /// long that it would have timed out. It may fail well before its timeout. Pause before you try again.
+    NotSent,
     /// The request may have taken effect, or may still. See [the guide](crate#handle-an-unknown-outcome) before you send
     /// it again.
     OutcomeUnknown,
@@ -54,7 +60,7 @@ pub enum ClientError {
     /// Too few replicas gave the same answer in time.
     #[error(
         "{}{}{why}",
-        no_answer(*answered, *of, *needed),
+        if why == words::NOT_SENT { "not sent, because earlier requests still wait".to_owned() } else { no_answer(*answered, *of, *needed) },
         if *unknown { "; the outcome is unknown: the request may have taken effect or may still" } else { "" }
     )]
     Unreachable {
@@ -151,6 +157,12 @@ impl ClientError {
         ))
     }
 
+    /// A call could not be served in time, although `connected` replicas are a quorum.
+    pub(crate) fn not_sent(connected: usize, of: usize, needed: usize) -> Self {
+        let why = words::NOT_SENT.to_owned();
+        Self::Unreachable { answered: connected, of, needed, unknown: false, why }
+    }
+
     /// This failure for a write that had been sent, and whose outcome is therefore unknown.
     pub(crate) fn in_flight(self) -> Self {
         if let Self::Rejected { reason, foreign } = self {
@@ -166,6 +178,7 @@ impl ClientError {
             Self::Unreachable { unknown: true, .. } | Self::SessionClosed | Self::Answer(_) => {
                 ErrorKind::OutcomeUnknown
             }
+            Self::Unreachable { why, .. } if why == words::NOT_SENT => ErrorKind::NotSent,
             Self::Unreachable { unknown: false, .. } => ErrorKind::Unreachable,
             Self::Refused(_) => ErrorKind::Refused,
             Self::Rejected { reason, .. } if reason.ends_with(words::IN_FLIGHT) => {
@@ -292,6 +305,7 @@ mod tests {
         let io = || io::Error::other("x");
         for (error, kind, code) in [
             (unreachable(false), Kind::Unreachable, ExitCode::Unreachable),
+            (ClientError::not_sent(4, 4, 2), Kind::NotSent, ExitCode::Unreachable),
             (unreachable(true), Kind::OutcomeUnknown, ExitCode::Unreachable),
             (ClientError::Refused(Refusal::NotRegistered), Kind::Refused, ExitCode::Refused),
             (rejected(false), Kind::Rejected, ExitCode::Refused),

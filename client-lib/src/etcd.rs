@@ -25,7 +25,11 @@ impl From<CallFailure> for ClusterError {
 fn lacks_reply(error: &ClientError) -> bool {
     matches!(
         error.kind(),
-        ErrorKind::OutcomeUnknown | ErrorKind::Unreachable | ErrorKind::Busy | ErrorKind::Stopped
+        ErrorKind::OutcomeUnknown
+            | ErrorKind::Unreachable
+            | ErrorKind::NotSent
+            | ErrorKind::Busy
+            | ErrorKind::Stopped
     )
 }
 

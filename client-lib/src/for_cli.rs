@@ -4,8 +4,8 @@
 //! are not part of the library's interface, and any release may change them.
 
 pub use crate::browse::receipts::BEFORE_VERSION_3;
-pub use crate::driver::Signing;
 pub use crate::lease::clock::{since_boot, sleep_while};
 pub use crate::proven_height::proven_height;
 pub use crate::stored_members::StoredMembers;
 pub use crate::version::version_3_height;
+pub use conclave_consensus::clients::client::client_core::Signing;

@@ -1,17 +1,18 @@
 //! Operations of governance: proposals, votes, and changes of replicas and clients.
 
 use conclave_config::ExitCode;
+use conclave_consensus::clients::client::client_core::Proven;
 use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::clients::receipt::Receipt;
 use conclave_consensus::common::configuration::GOVERNANCE_BYTES_MAX;
 use conclave_consensus::common::membership::ClientEntry;
+use conclave_consensus::common::message::SignedRequest;
 use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::types::{ClientId, Sequence, Timestamp};
 use conclave_consensus::execution::governance::{Denial, Operation, Overview, Reply};
 use std::time::Instant;
 
 use crate::client::Client;
-use crate::driver::Proven;
 use crate::error::ClientError;
 
 /// The result of an operation of governance that was not denied.
@@ -79,7 +80,8 @@ impl Client {
     /// [`Self::transact`].
     pub async fn govern(&self, operation: &Operation) -> Result<Governed, GovernError> {
         let operations = operation.encode();
-        let (bytes, limit) = (operations.len(), GOVERNANCE_BYTES_MAX - self.request_overhead());
+        let (bytes, limit) =
+            (operations.len(), GOVERNANCE_BYTES_MAX - SignedRequest::OVERHEAD_BYTES);
         if bytes > limit {
             let text = format!("the operation has {bytes} bytes; at most {limit} are allowed");
             return Err(ClientError::Invalid(text).into());

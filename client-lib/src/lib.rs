@@ -129,13 +129,18 @@
 //! # async fn example(client: conclave_client_lib::Client) {
 //! if let Err(error) = client.put(b"ship/42", b"sold").await {
 //!     match error.kind() {
-//!         ErrorKind::Unreachable | ErrorKind::Busy => println!("not written; try again"),
+//!         ErrorKind::Unreachable | ErrorKind::NotSent | ErrorKind::Busy => {
+//!             println!("not written; try again");
+//!         }
 //!         ErrorKind::OutcomeUnknown => println!("perhaps written"),
 //!         _ => println!("{error}"),
 //!     }
 //! }
 //! # }
 //! ```
+//!
+//! A client keeps about as many bytes in flight as the cluster completes in one view-change timeout. Further calls wait in
+//! the client, and fail early with [`ErrorKind::NotSent`] if their turn would come too late.
 //!
 //! If a write was sent and no reply came in time, it may have taken effect, or may do so later: the client goes on sending
 //! it. The same holds if you drop the future of a call. Calling again makes a *new* request, which could pay twice. So
@@ -203,7 +208,6 @@ pub mod lock;
 mod names;
 mod proven_height;
 mod renewal;
-mod request_size;
 pub mod script;
 mod shared_home;
 mod socket;

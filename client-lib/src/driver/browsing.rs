@@ -1,14 +1,11 @@
 //! Carries queries for blocks, histories and evidence to single replicas. The caller chooses the replica, checks the
 //! reply and keeps the time.
 
-use conclave_consensus::clients::client::continuity;
 use conclave_consensus::clients::frames::browse_wire::{Frame, Query, Reply};
 use conclave_consensus::common::membership::Member;
 use conclave_consensus::common::types::ReplicaId;
-use conclave_consensus::common::wire::FRAME_BYTES_MAX;
 use std::collections::BTreeMap;
 use tokio::sync::oneshot;
-use tracing::warn;
 
 use super::Driver;
 use crate::connection::Down;
@@ -56,34 +53,19 @@ impl Driver {
 
     fn send_query(&mut self, id: ReplicaId, query: Query) -> Result<u64, NotAsked> {
         let left = || NotAsked::Down(Down::Lost("it is no longer a member".to_owned()));
-        let replica = self.replicas.get_mut(&id).ok_or_else(left)?;
-        if !replica.connected {
-            return Err(replica.down.clone().map_or(NotAsked::Connecting, NotAsked::Down));
-        }
-        if !replica.version.is_some_and(|it| it.has(query.feature())) {
+        let replica = self.replicas.get(&id).ok_or_else(left)?;
+        let down = || replica.down.clone().map_or(NotAsked::Connecting, NotAsked::Down);
+        if !self.core.version(id).ok_or_else(down)?.has(query.feature()) {
             return Err(NotAsked::OlderRelease);
         }
-        let token = self.next_token;
-        self.next_token += 1;
-        replica.link.queue(&Frame { token, body: query }.encode());
-        (replica.urgent, self.dirty) = (true, true);
+        let token = self.take_token();
+        self.queue(id, &Frame { token, body: query }.encode(), None);
         Ok(token)
     }
 
-    pub(super) fn on_browse_reply(&mut self, id: ReplicaId, bytes: &[u8]) {
-        match Frame::<Reply>::decode(bytes, FRAME_BYTES_MAX) {
-            Ok(frame) if continuity::TOKENS.contains(&frame.token) => {
-                self.continuity.on_reply(id, &frame)
-            }
-            Ok(Frame { token, body }) => {
-                if let Some(caller) = self.queries.remove(&(id, token)) {
-                    let _ = caller.send(Ok(body));
-                }
-            }
-            Err(error) => {
-                warn!(replica = id.0, %error, "sent a frame that cannot be decoded");
-                self.reset(id);
-            }
+    pub(super) fn on_query_reply(&mut self, id: ReplicaId, Frame { token, body }: Frame<Reply>) {
+        if let Some(caller) = self.queries.remove(&(id, token)) {
+            let _ = caller.send(Ok(body));
         }
     }
 }

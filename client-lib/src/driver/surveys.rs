@@ -1,9 +1,10 @@
 //! Asks every voter a stale read whose result differs from replica to replica. The caller weighs the replies and keeps
 //! the time.
 
-use conclave_consensus::clients::frames::read_wire::{self, Consistency, Question};
+use conclave_consensus::clients::frames::read_wire::{self, Answer, Consistency, Question};
 use conclave_consensus::common::outcome::{Found, State};
 use conclave_consensus::common::types::ReplicaId;
+use conclave_crypto::versions::Feature;
 use std::collections::BTreeMap;
 use tokio::sync::mpsc;
 
@@ -22,19 +23,19 @@ pub(super) type Surveys = BTreeMap<(ReplicaId, u64), mpsc::Sender<(ReplicaId, St
 impl Driver {
     pub(super) fn survey(&mut self, Survey { operations, replies }: Survey) {
         self.surveys.retain(|_, caller| !caller.is_closed());
-        let token = self.next_token;
-        self.next_token += 1;
+        let token = self.take_token();
         let consistency = Consistency::Stale;
         let frame = read_wire::encode(&Question { token, consistency, operations });
-        let able = self.replicas.iter().filter(|(_, it)| it.connected && it.coordinates);
-        for id in able.map(|(id, _)| *id).collect::<Vec<_>>() {
+        let is_able =
+            |id: &ReplicaId| self.core.version(*id).is_some_and(|it| it.has(Feature::Coordination));
+        for id in Vec::from_iter(self.core.connected().filter(is_able)) {
             self.surveys.insert((id, token), replies.clone());
-            self.queue(id, &frame);
+            self.queue(id, &frame, None);
         }
     }
 
     /// Passes on the reply to a question of [`Self::surveys`].
-    pub(super) fn on_survey_reply(&mut self, id: ReplicaId, token: u64, found: Found) {
+    pub(super) fn on_survey_reply(&mut self, id: ReplicaId, Answer { token, found }: Answer) {
         if let (Some(caller), Found::State(state)) = (self.surveys.remove(&(id, token)), found) {
             // A caller that is still busy with earlier replies asks again.
             let _ = caller.try_send((id, state));

@@ -1,11 +1,9 @@
-//! Connects [`Watches`] to the driver's callers, links and clock.
+//! Connects the core's watches to the driver's callers.
 
 use conclave_consensus::clients::client::watch::{
-    Action, Barrier, Replicas, StreamId, Update, WatchId, WatchOptions, Watches,
+    Action, Barrier, StreamId, Update, WatchId, WatchOptions,
 };
-use conclave_consensus::clients::frames::feed_wire::{HEARTBEAT_MS, Report};
 use conclave_consensus::clients::frames::page_wire::Tip;
-use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::execution::kv::call::Revision;
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -40,7 +38,7 @@ pub(crate) enum WatchCommand {
     Rejected,
 }
 
-/// An update in the queue of its stream. [`Watches`] bounds that queue.
+/// An update in the queue of its stream. The core bounds that queue.
 #[derive(Debug)]
 pub(crate) struct Queued {
     pub(crate) update: Update,
@@ -51,7 +49,6 @@ pub(crate) struct Queued {
 
 /// The driver's part in watching.
 pub(super) struct Watching {
-    pub(super) watches: Watches,
     pub(super) commands: mpsc::UnboundedReceiver<WatchCommand>,
     sender: mpsc::UnboundedSender<WatchCommand>,
     readers: BTreeMap<StreamId, Reader>,
@@ -66,7 +63,7 @@ struct Reader {
 impl Watching {
     pub(super) fn new() -> Self {
         let (sender, commands) = mpsc::unbounded_channel();
-        Self { watches: Watches::new(HEARTBEAT_MS), commands, sender, readers: BTreeMap::new() }
+        Self { commands, sender, readers: BTreeMap::new() }
     }
 }
 
@@ -78,10 +75,10 @@ impl Driver {
     pub(super) fn on_watch_command(&mut self, command: WatchCommand) {
         // An update is stamped when it is queued, so earlier ones have to be queued before a watch is added.
         if matches!(command, WatchCommand::Add { .. }) {
-            self.serve_watches();
+            self.carry_out();
         }
         let now_ms = self.now_ms();
-        let Watching { watches, readers, .. } = &mut self.watching;
+        let (watches, readers) = (self.core.watches(), &mut self.watching.readers);
         match command {
             WatchCommand::Open(stream, updates, start_barrier) => {
                 readers.insert(stream, Reader { updates, start_barrier, added: 0 });
@@ -102,9 +99,7 @@ impl Driver {
                 readers.remove(&stream);
                 watches.close(stream);
             }
-            WatchCommand::Reached(called, tip) => {
-                self.continuity.on_barrier(self.ms_at(called), tip.height, tip.revision)
-            }
+            WatchCommand::Reached(called, tip) => self.core.on_barrier(self.ms_at(called), tip),
             WatchCommand::Barrier(barrier) => watches.on_barrier(barrier, now_ms),
             WatchCommand::Rejected => self.end_streams(),
         }
@@ -113,57 +108,29 @@ impl Driver {
     /// Ends all streams with their watches.
     pub(super) fn end_streams(&mut self) {
         let now_ms = self.now_ms();
-        let Watching { watches, readers, .. } = &mut self.watching;
+        let (watches, readers) = (self.core.watches(), &mut self.watching.readers);
         std::mem::take(readers).into_keys().for_each(|stream| watches.close(stream));
         watches.on_barrier(None, now_ms);
     }
 
-    pub(super) fn on_feed_report(&mut self, id: ReplicaId, frame: &[u8], now_ms: u64) {
-        match Report::decode(frame) {
-            Ok(report) => self.watching.watches.on_report(id, report, now_ms),
-            Err(error) => {
-                warn!(replica = id.0, %error, "sent a frame that cannot be decoded");
-                self.reset(id);
+    pub(super) fn on_watch_action(&mut self, action: Action) {
+        match action {
+            Action::Send(id, request) => self.queue(id, &request.encode(), None),
+            Action::Barrier => {
+                let now_ms = self.now_ms();
+                match self.watching.readers.values().next() {
+                    Some(reader) => (reader.start_barrier)(),
+                    None => self.core.watches().on_barrier(None, now_ms),
+                }
             }
-        }
-    }
-
-    /// Tells the watches which replicas count, after a connection or the members have changed.
-    pub(super) fn update_watches(&mut self) {
-        let serving = self.replicas.iter().filter(|(_, it)| it.connected && it.coordinates);
-        self.watching.watches.set_replicas(Replicas {
-            members: Some(self.epochs.chain().members().digest()),
-            count: self.replicas.len(),
-            needed: self.needed,
-            connected: serving.map(|(id, _)| *id).collect(),
-        });
-    }
-
-    /// Carries out the actions of the watches.
-    pub(super) fn serve_watches(&mut self) {
-        if let Some(leader) = self.leader() {
-            self.watching.watches.set_leader(leader);
-        }
-        while let Some(action) = self.watching.watches.poll() {
-            match action {
-                Action::Send(id, request) => self.queue(id, &request.encode()),
-                Action::Barrier => {
-                    let now_ms = self.now_ms();
-                    match self.watching.readers.values().next() {
-                        Some(reader) => (reader.start_barrier)(),
-                        None => self.watching.watches.on_barrier(None, now_ms),
-                    }
+            Action::Deliver { stream, update, bytes } => {
+                if let Some(Reader { updates, added, .. }) = self.watching.readers.get(&stream) {
+                    // A stream that was dropped is about to be closed.
+                    let _ = updates.send(Queued { update, bytes, added: *added });
                 }
-                Action::Deliver { stream, update, bytes } => {
-                    if let Some(Reader { updates, added, .. }) = self.watching.readers.get(&stream)
-                    {
-                        // A stream that was dropped is about to be closed.
-                        let _ = updates.send(Queued { update, bytes, added: *added });
-                    }
-                }
-                Action::Contradicted(id) => {
-                    warn!(replica = id.0, "omitted, invented or altered an event");
-                }
+            }
+            Action::Contradicted(id) => {
+                warn!(replica = id.0, "omitted, invented or altered an event");
             }
         }
     }

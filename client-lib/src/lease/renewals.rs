@@ -4,6 +4,7 @@
 //! request. A renewal leaves at once, unless another call left within the last 100 ms.
 
 use conclave_config::ConfigError;
+use conclave_consensus::clients::client::client_core::Order;
 use conclave_consensus::common::outcome::Refusal;
 use conclave_consensus::execution::kv::call::{
     Call, LeaseCall, LeaseId, LeaseResponse, Renewal, Response, Revision,
@@ -17,7 +18,7 @@ use tokio::sync::oneshot;
 use super::{Lease, clock, mismatch};
 use crate::calls::{CallFailure, Called};
 use crate::client::Client;
-use crate::driver::{Command, Transact};
+use crate::driver::{Command, OrderCaller};
 use crate::error::ClientError;
 use crate::gathering::Collector;
 use crate::renewal::WaitingRenewal;
@@ -87,8 +88,9 @@ impl Client {
         let deadline = gathered.iter().map(|waiting| waiting.deadline).fold(called, Instant::max);
         let operations = renewal(gathered).encode();
         // A renewal may run twice, so the driver can treat it like a read and repeat it in another session.
-        let transact = Transact { operations, writes: false, called, deadline, reply };
-        self.tell(Command::TransactFirst(transact)).await?;
+        let order = Order { operations, writes: false, is_renewal: true };
+        let caller = OrderCaller { writes: false, called, deadline, reply };
+        self.tell(Command::Order(order, caller)).await?;
         let proven = proven.await.map_err(|_| ClientError::Stopped)??;
         let Called { response, revision, .. } = Called::new(proven, false)?;
         let Response::Lease(LeaseResponse::Renewed(outcomes)) = response else {

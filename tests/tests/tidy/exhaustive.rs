@@ -27,9 +27,10 @@ const LIBRARIES: [&str; 11] = [
 ];
 
 /// Code among them that no user's program links: hidden modules, and the files of a new project.
-const EXEMPT: [&str; 3] = [
+const EXEMPT: [&str; 4] = [
     "client/src/cli/project/template",
     "client/src/cli/view/demonstration.rs",
+    "consensus/src/clients/client/client_core",
     "etcd/src/messages",
 ];
 

@@ -197,7 +197,7 @@ async fn a_link_notices_a_transfer_that_takes_long_in_either_direction() {
         assert!(matches!(inbound.recv().await, Some((_, Inbound::Connected(..)))));
         assert_eq!(link.long_transfer_at(), None);
         if let Slow::Reads = slow {
-            link.queue(&[0; 8 << 20]);
+            link.queue(&[0; 8 << 20], None);
             link.flush();
         }
         let noticed = async {

@@ -1,5 +1,7 @@
 //! The client's side of the protocol: what it sends to whom, and when it accepts a reply.
 //!
+//! The [`client_core`] is the whole client without its IO, and joins the other parts.
+//!
 //! A [`client_session`] numbers requests and counts the replicas that vouch for a result. An [`epoch_follower`] keeps
 //! track of members and limits, and [`watch`] confirms the changes of keys that replicas push. [`header_claims`] weighs
 //! the headers that replicas name for an earlier block, and a [`header_chain`] proves those that too few can attest.
@@ -13,6 +15,8 @@
 //! | [`quorum_reader`] | linearizable reads where replicas may lie                             |
 //! | [`page_reader`]   | keys at a revision where replicas may lie                             |
 
+#[doc(hidden)]
+pub mod client_core;
 pub mod client_session;
 pub mod continuity;
 pub mod direct_reader;

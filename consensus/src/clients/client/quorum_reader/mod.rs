@@ -27,6 +27,7 @@ use conclave_crypto::digest::Digest;
 use conclave_crypto::{mistake, reached};
 use serde_bytes::Bytes;
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::RangeFrom;
 use std::sync::Arc;
 
 /// The most reads in a batch. With larger ones, client and replicas would take turns instead of working side by side.
@@ -35,8 +36,8 @@ const BATCH_READS_MAX: usize = 32;
 /// The most bytes of a batch of several reads. It fits into a frame under the lowest `request_bytes_max`.
 pub(crate) const BATCH_BYTES_MAX: usize = 2_900;
 
-/// The token of the first read. Lower tokens are left to the caller's other questions.
-const FIRST_TOKEN: u64 = 1 << 63;
+/// The tokens of a reader's questions. Others are left to the caller.
+pub const TOKENS: RangeFrom<u64> = 1 << 63..;
 
 /// An action that the caller of a [`QuorumReader`] carries out. `T` identifies a read.
 #[derive(Debug, PartialEq, Eq)]
@@ -103,7 +104,7 @@ impl<T> QuorumReader<T> {
     #[must_use]
     pub fn new(members: Arc<MemberKeys>, view_change_timeout_ms: u64, spread: usize) -> Self {
         Self {
-            voters: ReadVoters::new(members, view_change_timeout_ms, spread, FIRST_TOKEN),
+            voters: ReadVoters::new(members, view_change_timeout_ms, spread, TOKENS.start),
             gathered: VecDeque::new(),
             rounds: BTreeMap::new(),
             events: VecDeque::new(),

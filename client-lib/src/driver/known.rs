@@ -1,0 +1,61 @@
+//! Shares the core's knowledge of the cluster with the callers.
+
+use conclave_consensus::clients::client::client_core::{ClientCore, Signing};
+use conclave_consensus::common::epoch_chain::EpochChain;
+use conclave_consensus::common::membership::Limits;
+use conclave_consensus::common::version::ClusterVersion;
+use std::sync::Arc;
+use tokio::sync::watch;
+
+use super::{Channels, Driver};
+use crate::proven_height::LedgerWentBack;
+
+/// The driver's knowledge of the cluster and its own counts.
+#[derive(Debug)]
+pub(crate) struct Known {
+    pub(crate) chain: EpochChain,
+    pub(crate) limits: Arc<Limits>,
+    pub(crate) version: ClusterVersion,
+    /// Whether the replicas that can be reached know of nothing newer.
+    pub(crate) is_current: bool,
+    /// Whether `version` is announced, or no announcement can be expected.
+    pub(crate) has_version: bool,
+    pub(crate) signing: Signing,
+    /// Set once the ledger went back while this client ran.
+    pub(crate) halted: Option<LedgerWentBack>,
+}
+
+impl Known {
+    pub(super) fn of(core: &ClientCore<Channels>) -> Self {
+        Self {
+            chain: core.chain().clone(),
+            limits: Arc::clone(&core.settings().limits),
+            version: core.settings().version,
+            is_current: core.is_current(),
+            has_version: core.has_version(),
+            signing: core.signing(),
+            halted: None,
+        }
+    }
+}
+
+impl Driver {
+    /// The channel on which callers see the members and limits.
+    pub(crate) fn known(&self) -> watch::Receiver<Known> {
+        self.known.subscribe()
+    }
+
+    pub(super) fn share_known(&self) {
+        self.known.send_replace(Known { halted: self.halted.clone(), ..Known::of(&self.core) });
+    }
+
+    pub(super) fn share_signing(&self) {
+        if self.known.borrow().signing != self.core.signing() {
+            // Nobody waits for these counts, so nobody is woken.
+            self.known.send_if_modified(|known| {
+                known.signing = self.core.signing();
+                false
+            });
+        }
+    }
+}

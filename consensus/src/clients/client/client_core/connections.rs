@@ -1,0 +1,217 @@
+//! The connections to the replicas: what each can be sent, and to which part of the client each of its frames belongs.
+
+use super::{Callers, ClientCore, Effect, Fault, Outgoing};
+use crate::clients::client::client_session::{COPIES_MS, Destination};
+use crate::clients::client::continuity;
+use crate::clients::client::quorum_reader::Reach;
+use crate::clients::frames::browse_wire::{self, Frame, Reply};
+use crate::clients::frames::client_wire::{ClientFrame, NodeFrame, StatusDetails};
+use crate::clients::frames::epoch_wire::{self, Announcement};
+use crate::clients::frames::feed_wire::{self, Report};
+use crate::clients::frames::read_wire;
+use crate::common::in_flight::{InFlight, Payload};
+use crate::common::size::Size;
+use crate::common::types::ReplicaId;
+use crate::common::wire::{self, FRAME_BYTES_MAX};
+use conclave_crypto::versions::{Feature, Version};
+use std::error::Error;
+use std::sync::Arc;
+
+/// One of the members.
+pub(super) struct Replica {
+    connection: Option<Connection>,
+    /// Whether an attempt to connect has ended.
+    was_tried: bool,
+    /// Whether its first announcement may still come: it has not failed to connect, and is not of an earlier release.
+    pub(super) will_announce: bool,
+}
+
+struct Connection {
+    version: Version,
+    in_flight: InFlight,
+    /// Copies of requests that wait for another frame to share a packet with.
+    copies: Vec<Outgoing>,
+}
+
+impl Replica {
+    pub(super) fn new(will_announce: bool) -> Self {
+        Self { connection: None, was_tried: false, will_announce }
+    }
+
+    /// The version of its connection.
+    pub(super) fn version(&self) -> Option<Version> {
+        self.connection.as_ref().map(|connection| connection.version)
+    }
+
+    /// Whether it is connected, with this feature.
+    pub(super) fn has(&self, feature: Feature) -> bool {
+        self.version().is_some_and(|version| version.has(feature))
+    }
+
+    /// Whether it can be asked for something that needs this feature.
+    pub(super) fn reach(&self, feature: Feature) -> Reach {
+        if self.has(feature) {
+            Reach::Ready
+        } else if self.was_tried {
+            Reach::Unavailable
+        } else {
+            Reach::Connecting
+        }
+    }
+}
+
+impl<C: Callers> ClientCore<C> {
+    /// The version of the connection to this replica, if there is one.
+    #[must_use]
+    pub fn version(&self, id: ReplicaId) -> Option<Version> {
+        self.replicas.get(&id)?.version()
+    }
+
+    /// The replicas that are connected.
+    pub fn connected(&self) -> impl Iterator<Item = ReplicaId> + '_ {
+        self.replicas.iter().filter(|(_, it)| it.connection.is_some()).map(|(id, _)| *id)
+    }
+
+    /// Handles a new connection to a member.
+    pub fn on_connected(&mut self, id: ReplicaId, version: Version, now_ms: u64) {
+        let Some(replica) = self.replicas.get_mut(&id) else { return };
+        let connection = Connection { version, in_flight: InFlight::default(), copies: Vec::new() };
+        let will_announce = version.has(Feature::Epochs) && !self.observes;
+        *replica = Replica { connection: Some(connection), was_tried: true, will_announce };
+        self.continuity.on_connected(id);
+        if will_announce {
+            self.send_bytes(id, epoch_wire::FOLLOW.to_vec());
+        }
+        if !self.config.receipts && version.has(Feature::UnsignedAnswers) {
+            self.send(Destination::One(id), &ClientFrame::SkipSignatures, now_ms);
+        }
+        self.with_session(now_ms, |session| session.on_connected(id));
+        self.follow(now_ms);
+    }
+
+    /// Handles the end of a connection, or an attempt to connect that has failed.
+    pub fn on_disconnected(&mut self, id: ReplicaId, now_ms: u64) {
+        let Some(replica) = self.replicas.get_mut(&id) else { return };
+        (replica.was_tried, replica.will_announce) = (true, false);
+        self.epochs.on_disconnected(id);
+        if replica.connection.take().is_some() {
+            self.continuity.on_disconnected(id, self.watches.newest(), now_ms);
+            self.with_session(now_ms, |session| session.on_disconnected(id, now_ms));
+        }
+        self.follow(now_ms);
+    }
+
+    /// Notes that a transfer that takes long made progress on this connection at this time, in either direction.
+    pub fn on_long_transfer(&mut self, id: ReplicaId, at_ms: u64) {
+        if let Some(session) = &mut self.session {
+            session.on_long_transfer(id, at_ms);
+        }
+        self.direct_reader.on_long_transfer(id, at_ms);
+        self.quorum_reader.on_long_transfer(at_ms);
+        self.page_reader.on_long_transfer(at_ms);
+    }
+
+    /// Handles a frame of this authenticated replica. Poll before the next one, since this one may prove that the
+    /// replica's key has left.
+    pub fn on_frame(&mut self, from: ReplicaId, bytes: &[u8], now_ms: u64) {
+        if let Err(error) = self.dispatch(from, bytes, now_ms) {
+            self.effects.push_back(Effect::Reset(from, Fault::Undecodable(error.to_string())));
+        }
+    }
+
+    fn dispatch(
+        &mut self,
+        from: ReplicaId,
+        bytes: &[u8],
+        now_ms: u64,
+    ) -> Result<(), Box<dyn Error>> {
+        if StatusDetails::is_in(bytes) {
+            if !self.replicas.get(&from).is_some_and(|it| it.has(Feature::StatusDetails)) {
+                return Err("details that this connection does not have".into());
+            }
+            self.effects.push_back(Effect::Details(from, Box::new(StatusDetails::decode(bytes)?)));
+        } else if browse_wire::is_in(bytes) {
+            let frame = Frame::<Reply>::decode(bytes, FRAME_BYTES_MAX)?;
+            if continuity::TOKENS.contains(&frame.token) {
+                self.continuity.on_reply(from, &frame);
+            } else {
+                self.effects.push_back(Effect::QueryReply(from, Box::new(frame)));
+            }
+        } else if feed_wire::is_in(bytes) {
+            self.watches.on_report(from, Report::decode(bytes)?, now_ms);
+        } else if epoch_wire::is_in(bytes) {
+            self.on_announcement(from, Announcement::decode(bytes)?, now_ms);
+        } else if read_wire::is_in(bytes) {
+            self.on_answer(from, read_wire::decode(bytes, FRAME_BYTES_MAX)?, now_ms);
+        } else {
+            match wire::decode(bytes, FRAME_BYTES_MAX)? {
+                NodeFrame::EpochEnds(ends) => self.on_epoch_ends(from, &ends, now_ms),
+                NodeFrame::Status { token, status } if self.session.is_none() => {
+                    self.effects.push_back(Effect::Status(from, token, status));
+                }
+                frame @ (NodeFrame::Status { .. }
+                | NodeFrame::Replies(_)
+                | NodeFrame::Busy { .. }) => {
+                    self.with_session(now_ms, |session| session.on_frame(from, frame, now_ms));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends a frame of the session's protocol to those of its destinations that are connected.
+    pub(super) fn send(&mut self, to: Destination, frame: &ClientFrame, now_ms: u64) {
+        let (is_bundled, payload) = match frame {
+            ClientFrame::Submit { request, resent } => {
+                // A small request is seldom still in flight when it is first resent, so its original is not tracked.
+                let is_tracked = *resent || Size::of(request) == Size::Large;
+                (request.is_bundled(), is_tracked.then(|| Payload::Request(request.digest())))
+            }
+            ClientFrame::Attach { .. }
+            | ClientFrame::Detach { .. }
+            | ClientFrame::SkipSignatures
+            | ClientFrame::Status { .. }
+            | ClientFrame::EpochEnds { .. } => (false, None),
+        };
+        let bytes = Arc::new(wire::encode(frame));
+        for (id, replica) in &mut self.replicas {
+            let (is_wanted, is_urgent) = match to {
+                Destination::One(one) => (*id == one, true),
+                Destination::All => (true, true),
+                Destination::Copied(first) => (true, *id == first),
+            };
+            // A replica of an earlier release that the switch left behind would take a bundled request for an attack.
+            let is_wanted = is_wanted && (!is_bundled || replica.has(Feature::Bundles));
+            let Some(connection) = replica.connection.as_mut().filter(|_| is_wanted) else {
+                continue;
+            };
+            let transmission = payload.and_then(|payload| connection.in_flight.begin(&[payload]));
+            if transmission.is_some() == payload.is_some() {
+                connection.copies.push(Outgoing { bytes: Arc::clone(&bytes), transmission });
+            }
+            if is_urgent {
+                self.effects.extend(connection.copies.drain(..).map(|it| Effect::Send(*id, it)));
+            } else {
+                self.copies_ms.get_or_insert(now_ms + COPIES_MS);
+            }
+        }
+    }
+
+    /// Sends any other frame, if the replica is connected.
+    pub(super) fn send_bytes(&mut self, id: ReplicaId, bytes: Vec<u8>) {
+        if let Some(connection) = self.replicas.get_mut(&id).and_then(|it| it.connection.as_mut()) {
+            connection.copies.push(Outgoing { bytes: Arc::new(bytes), transmission: None });
+            self.effects.extend(connection.copies.drain(..).map(|it| Effect::Send(id, it)));
+        }
+    }
+
+    pub(super) fn send_due_copies(&mut self, now_ms: u64) {
+        if self.copies_ms.take_if(|due_ms| *due_ms <= now_ms).is_none() {
+            return;
+        }
+        for (id, replica) in &mut self.replicas {
+            let copies = replica.connection.iter_mut().flat_map(|it| it.copies.drain(..));
+            self.effects.extend(copies.map(|it| Effect::Send(*id, it)));
+        }
+    }
+}

@@ -1,0 +1,1 @@
+//! A core against scripted replicas.
