@@ -68,6 +68,7 @@ mod sequence_exhauster;
 mod serial_rejoiner;
 mod signature_flooder;
 mod silent_primary;
+mod slow_link_liars;
 pub(super) mod slow_primary;
 pub(super) mod splicer;
 mod split_rejoiner;
@@ -165,6 +166,7 @@ pub fn all() -> Vec<Attack> {
 pub(crate) fn against(protocol: Protocol) -> Vec<Attack> {
     let mut attacks = [early(), late(), of_members(), of_bundles(), of_coordination()].concat();
     attacks.push(turn_rejoiner::attack());
+    attacks.extend(slow_link_liars::attacks());
     if protocol == Protocol::Tendermint {
         attacks.retain(|attack| !ON_VIEWS.contains(&attack.name));
         attacks.extend(of_tendermint());

@@ -19,6 +19,7 @@ use conclave_consensus::clients::frames::client_wire::{ClientFrame, NodeFrame};
 use conclave_consensus::clients::frames::feed_wire::Report;
 use conclave_consensus::clients::frames::page_wire::PageReply;
 use conclave_consensus::clients::frames::read_batch::{ReadBatch, Results};
+use conclave_consensus::common::in_flight::Transmission;
 use conclave_consensus::common::membership::{Genesis, Membership};
 use conclave_consensus::common::outcome::State;
 use conclave_consensus::common::roster::Roster;
@@ -196,6 +197,7 @@ pub struct Knowledge {
 enum Deed {
     Peer { to: u16, bulk: bool, bytes: Arc<Vec<u8>>, after: u64 },
     Client { client: u16, bytes: Arc<Vec<u8>> },
+    Withhold,
     CopyDisks,
     RestoreDisks { both: bool },
     Clock { skew_ms: i64 },
@@ -306,6 +308,11 @@ impl TraitorContext<'_> {
     pub fn send_transfer_later(&mut self, to: ReplicaId, message: &TransferMessage, after_ms: u64) {
         let bytes = Arc::new(message.encode());
         self.deeds.push(Deed::Peer { to: to.0, bulk: true, bytes, after: after_ms * 1000 });
+    }
+
+    /// Acknowledges no frame from now on.
+    pub fn withhold_acknowledgements(&mut self) {
+        self.deeds.push(Deed::Withhold);
     }
 
     /// Sends a frame to a client.
@@ -457,6 +464,7 @@ impl<E: Simulated> Node<E> {
                     fabric.schedule(after, Event::Held { from, to, bulk, bytes });
                 }
                 Deed::Client { client, bytes } => fabric.send_answer(from, client, &bytes),
+                Deed::Withhold => fabric.withhold_acknowledgements(from),
                 Deed::CopyDisks => self.copy_disks(),
                 Deed::RestoreDisks { both } => self.forget(fabric, both),
                 Deed::Clock { skew_ms } => self.skew_ms = skew_ms,
@@ -530,7 +538,13 @@ impl<E: Simulated> Node<E> {
         sees.unwrap_or(true)
     }
 
-    pub(crate) fn send_as_traitor(&mut self, fabric: &mut Fabric, to: u16, message: &E::Message) {
+    pub(crate) fn send_as_traitor(
+        &mut self,
+        fabric: &mut Fabric,
+        to: u16,
+        message: &E::Message,
+        mut transmission: Option<Transmission>,
+    ) {
         let target = ReplicaId(to);
         let frames: Option<Vec<Vec<u8>>> =
             self.as_traitor(fabric, |adversaries, context| match E::said(message) {
@@ -551,7 +565,7 @@ impl<E: Simulated> Node<E> {
                 }
             });
         for bytes in frames.unwrap_or_default() {
-            fabric.send_peer(self.id, to, false, &Arc::new(bytes));
+            fabric.transmit_peer((self.id, to), false, &Arc::new(bytes), transmission.take());
         }
     }
 

@@ -12,6 +12,7 @@ mod caps;
 mod certificates;
 mod charges;
 mod checkpoints;
+pub(crate) mod copies;
 mod disputes;
 mod durability;
 mod encodings;
@@ -210,6 +211,8 @@ pub enum Fact<'a> {
     LeftBehind { replica: u16, version: ClusterVersion },
     /// The state of governance after the highest block that a sound replica executed.
     Governed { state: &'a Governance },
+    /// A large frame enters an uplink; `is_copy` if the same one still waits there for the same connection.
+    SendsLarge { from: usize, to: usize, bytes: usize, is_copy: bool },
     /// A correct client sent a request.
     Asked { client: u16, request: &'a SignedRequest },
     /// A correct client believes an answer; `links` are the changes of members before it.
@@ -384,6 +387,7 @@ group! {
         order: durability::Order,
         caps: caps::Caps,
         charges: charges::FairCharges,
+        copies: copies::Copies,
         switches: switches::Switches,
         encodings: encodings::Encodings,
         governance: governance::Governance,

@@ -3,9 +3,7 @@
 
 use crate::random::Random;
 use conclave_consensus::clients::client::client_session::{Handover, SessionState};
-use conclave_consensus::common::message::RequestKey;
 use conclave_consensus::common::types::Epoch;
-use std::collections::BTreeSet;
 
 /// How often a home is restored from its backup between two processes, in a thousand.
 const RESTORE_PERMILLE: u64 = 300;
@@ -23,8 +21,6 @@ pub(crate) struct ClientHome {
     /// Whether its processes hand on their sessions, as short commands do.
     hands_on: bool,
     backup: Option<(SessionState, Handover)>,
-    /// The requests of all its processes.
-    requests: BTreeSet<RequestKey>,
     random: Random,
     /// Decides which handovers name a later epoch.
     reordering: Random,
@@ -36,7 +32,7 @@ impl ClientHome {
         let mut random = Random::new(client.clone().draw() ^ u64::from_le_bytes(*b"handover"));
         let (state, hands_on) = (SessionState::default(), random.chance(700));
         let reordering = random.clone().fork();
-        Self { state, hands_on, backup: None, requests: BTreeSet::new(), random, reordering }
+        Self { state, hands_on, backup: None, random, reordering }
     }
 
     /// Takes the handover of a process that ends in this epoch, and returns the one that the next process finds.
@@ -56,12 +52,6 @@ impl ClientHome {
         left.map(|left| {
             if self.reordering.chance(REORDERED_PERMILLE) { reordered(left, epoch) } else { left }
         })
-    }
-
-    /// Notes a request, and returns whether its key differs from those of all earlier ones. If not, an equal transaction
-    /// would get the earlier reply and never execute.
-    pub(crate) fn is_new(&mut self, request: RequestKey) -> bool {
-        self.requests.insert(request)
     }
 }
 

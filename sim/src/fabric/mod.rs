@@ -3,7 +3,9 @@
 pub mod chronicle;
 pub mod losses;
 pub mod old_frames;
+mod sending;
 pub mod trace;
+mod uplinks;
 
 use super::application::ApplicationRun;
 use super::check::store::Reference;
@@ -14,7 +16,9 @@ use crate::fabric::chronicle::Chronicle;
 use crate::fabric::losses::Losses;
 use crate::fabric::old_frames::OldFrames;
 use crate::fabric::trace::Trace;
+use crate::fabric::uplinks::Uplinks;
 use crate::world::backups::Backups;
+use conclave_consensus::common::in_flight::Transmission;
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::types::Timestamp;
 use conclave_crypto::digest::Digest;
@@ -56,6 +60,10 @@ pub enum Event {
     Ask { client: u16, to: u16, bytes: Frame },
     /// A replica's frame arrives at a client.
     Answer { from: u16, client: u16, bytes: Frame },
+    /// A packet has left the uplink of this host.
+    PacketSent { from: End },
+    /// The sender of a frame learns that it has arrived.
+    Acknowledged(Transmission),
     /// Two replicas have a connection.
     Connected { at: u16, peer: u16, boot: u64 },
     /// A client and a replica have a connection.
@@ -82,6 +90,14 @@ pub enum Event {
     Heal,
     /// The run checks whether it is over.
     Watch,
+}
+
+/// The kind of connection that a frame takes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Channel {
+    Peer { bulk: bool },
+    Ask,
+    Answer,
 }
 
 struct Scheduled {
@@ -279,6 +295,13 @@ pub struct Fabric {
     pub random: Random,
     /// The links.
     pub links: Links,
+    uplinks: Option<Uplinks>,
+    /// The replicas whose processes have ended.
+    down: BTreeSet<End>,
+    /// The transmissions to each replica that acknowledges nothing.
+    withheld: BTreeMap<End, Vec<Transmission>>,
+    /// The bytes of the large frames that have entered an uplink, without those of state transfer.
+    pub large_bytes: u64,
     /// Copies of frames between replicas, if a story delivers them again.
     pub old_frames: OldFrames,
     /// The snapshots that operators have saved.
@@ -329,6 +352,10 @@ impl Fabric {
             queue: BinaryHeap::new(),
             random,
             links: Links::new(n + clients + 1),
+            uplinks: None,
+            down: BTreeSet::new(),
+            withheld: BTreeMap::new(),
+            large_bytes: 0,
             old_frames: OldFrames::default(),
             trace: Trace::default(),
             checks,
@@ -397,15 +424,6 @@ impl Fabric {
         self.queue.push(Scheduled { at: self.now + after, order: self.order, event });
     }
 
-    /// Drops the frames in flight between clients and replicas whose connections have ended.
-    pub fn end_connections(&mut self, has_ended: impl Fn(u16, u16) -> bool) {
-        self.queue.retain(|it| match it.event {
-            Event::Ask { client, to: replica, .. }
-            | Event::Answer { from: replica, client, .. } => !has_ended(client, replica),
-            _ => true,
-        });
-    }
-
     /// When the next event is due.
     #[must_use]
     pub fn next_at(&self) -> Option<u64> {
@@ -459,75 +477,6 @@ impl Fabric {
             && let Err((property, what)) = reference.see(fact, self.checks.roles(), self.now)
         {
             self.checks.report(property, what, self.now);
-        }
-    }
-
-    /// Sends a frame from one replica to another.
-    pub fn send_peer(&mut self, from: u16, to: u16, bulk: bool, bytes: &Frame) {
-        let (one, other) = (End::from(from), End::from(to));
-        let lost = match self.links.votes_only_to {
-            Some((votes_only_to, votes)) => {
-                votes_only_to != other && !bulk && bytes.starts_with(&votes.tag())
-            }
-            None => false,
-        };
-        let unheard =
-            self.links.transfer_only_from.is_some_and(|(deaf, but)| deaf == other && but != one);
-        if lost || bulk && unheard || !self.links.are_connected(from, to) {
-            return;
-        }
-        if !bulk && !self.links.is_cut(one, other) {
-            self.old_frames.keep(from, to, bytes);
-        }
-        self.travel(from.into(), to.into(), bytes, |bytes| Event::Peer { from, to, bulk, bytes });
-    }
-
-    /// Delivers the old frames once more, whatever has happened to their senders and links since.
-    pub fn deliver_old_frames(&mut self) {
-        for (from, to, bytes) in self.old_frames.all() {
-            let after = self.random.below(Conditions::GOOD.delay.1);
-            self.schedule(after, Event::Peer { from, to, bulk: false, bytes });
-        }
-    }
-
-    /// Sends a client's frame to a replica.
-    pub fn send_ask(&mut self, client: u16, to: u16, bytes: &Frame) {
-        let end = self.client_end(client);
-        self.travel(end, to.into(), bytes, |bytes| Event::Ask { client, to, bytes });
-    }
-
-    /// Sends an answer to a client.
-    pub fn send_answer(&mut self, from: u16, client: u16, bytes: &Frame) {
-        let end = self.client_end(client);
-        self.travel(from.into(), end, bytes, |bytes| Event::Answer { from, client, bytes });
-    }
-
-    fn travel(&mut self, from: End, to: End, bytes: &Frame, event: impl Fn(Frame) -> Event) {
-        self.frames += 1;
-        self.trace.fold((from << 8 | to) as u64);
-        self.trace.bytes(bytes);
-        let cut = self.links.is_cut(from, to)
-            || self.links.losses.iter().any(|losses| losses.cover(from, to, bytes));
-        if let Some(listener) = &mut self.listener {
-            listener(Passing { now: self.now, from, to, bytes, cut });
-        }
-        if cut {
-            return;
-        }
-        let Conditions { delay, loss, duplicates, reordered, late } = self.links.conditions;
-        let copies = if duplicates > 0 && self.random.chance(duplicates) { 2 } else { 1 };
-        let added =
-            |links: &BTreeMap<(End, End), u64>| links.get(&(from, to)).copied().unwrap_or(0);
-        let slow = added(&self.links.slow) + added(&self.links.far);
-        for _ in 0..copies {
-            if loss > 0 && self.random.chance(loss) {
-                continue;
-            }
-            let mut after = self.random.between(delay.0, delay.1) + slow;
-            if reordered > 0 && self.random.chance(reordered) {
-                after += self.random.below(late);
-            }
-            self.schedule(after, event(Arc::clone(bytes)));
         }
     }
 }

@@ -4,7 +4,7 @@
 //! A scene is a fixed small run without any other fault than its own. It is run once for each boundary, from its fault on,
 //! until a run ends before it reaches the boundary. Every property of the simulator has to hold in each run.
 
-use crate::client::Habit;
+use crate::client::{Habit, Load};
 use crate::engine::Simulated;
 use crate::fabric::Conditions;
 use crate::node::{Fate, Speed};
@@ -141,6 +141,7 @@ impl CrashPoints {
             life: u64::MAX,
             quorum_reads: self.scene == CrashScene::Normal && self.protocol.rejoins(),
             stale_reads: false,
+            load: Load::default(),
         }];
         (plan.far, plan.rests) = (Vec::new(), false);
         (plan.limits.checkpoint_interval, plan.limits.window) = (interval, interval * 2);

@@ -13,6 +13,7 @@ mod modules;
 mod proofs;
 mod pruning;
 mod reads;
+mod slow_links;
 mod tendermint;
 mod unaided;
 mod voters;
@@ -23,6 +24,7 @@ use super::plan::coordination::Coordination;
 use super::plan::members::Changes;
 use super::plan::pruning::Pruning;
 use super::plan::short::Length;
+use super::plan::slow_links::SlowLinks;
 use super::plan::{Attackers, Options, StoryChoice, protocol_arguments};
 use conclave_config::Protocol;
 
@@ -51,6 +53,8 @@ pub struct Shape {
     pub coordination: Coordination,
     /// The name of the application that is deployed and called.
     pub application: Option<&'static str>,
+    /// Whether hosts have little bandwidth.
+    pub slow_links: SlowLinks,
     /// Whether its runs are long or short.
     pub length: Length,
 }
@@ -90,6 +94,7 @@ impl Shape {
             pruning,
             coordination: self.coordination,
             application: self.application.and_then(|name| Workload::named(name).ok()),
+            slow_links: self.slow_links,
             length: self.length,
         }
     }
@@ -113,7 +118,8 @@ impl Shape {
         let application =
             self.application.map_or(String::new(), |it| format!(" --application {it}"));
         format!(
-            "{protocol}{replicas}{attack}{calm}{hasty}{story}{changes}{wish}{pruning}{coordination}{application}{}",
+            "{protocol}{replicas}{attack}{calm}{hasty}{story}{changes}{wish}{pruning}{coordination}{application}{}{}",
+            self.slow_links.arguments(),
             self.length.arguments()
         )
     }
@@ -146,6 +152,7 @@ const SEED: Shape = Shape {
     pruning: Pruning::Never,
     coordination: Coordination::Never,
     application: None,
+    slow_links: SlowLinks::Random,
     length: Length::Long,
 };
 
@@ -234,6 +241,7 @@ pub fn all() -> impl Iterator<Item = &'static Mistake> {
         .chain(coordination::ALL)
         .chain(applications::ALL)
         .chain(modules::ALL)
+        .chain(slow_links::ALL)
         .chain(tendermint::ALL)
         .chain(unaided::ALL)
 }
@@ -402,12 +410,6 @@ const ALL: &[Mistake] = &[
         "no request timer runs while anything decided is not executed, a change that is awaited among it",
         &["liveness"],
         &[LED],
-    ),
-    mistake(
-        "timeout-never-doubles",
-        "timeouts stay as they are when they expire",
-        &["liveness"],
-        HASTY,
     ),
     mistake(
         "laggards-not-helped",

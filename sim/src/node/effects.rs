@@ -14,6 +14,7 @@ use conclave_consensus::agreement::pbft::message::Message;
 use conclave_consensus::agreement::raft;
 use conclave_consensus::agreement::replica::JournalWrite;
 use conclave_consensus::agreement::tendermint;
+use conclave_consensus::common::in_flight::Transmission;
 use conclave_consensus::common::types::{ReplicaId, Sequence, Term};
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::host::{BackgroundTask, LedgerTask, Offence, ReplicaEvent, ReplicaOutput};
@@ -128,7 +129,14 @@ impl<E: Simulated> Node<E> {
         let clocks = (self.monotonic_ms(fabric), fabric.wall(self.skew_ms));
         let Some(process) = &mut self.process else { return };
         let tick_due = std::mem::take(&mut process.tick_due);
+        if tick_due {
+            process.links.tick(fabric, self.id);
+            process.replica.observe_links(&process.links);
+        }
         process.replica.step(tick_due.then_some(|| clocks));
+        if tick_due {
+            process.replica.abandon_sessions(process.ingress.take_abandoned());
+        }
         process.decode_context = process.replica.engine().decode_context();
         let lease_until_ms = process.replica.engine().lease_until_ms();
         let before_ms = std::mem::replace(&mut process.lease_until_ms, lease_until_ms);
@@ -369,19 +377,24 @@ impl<E: Simulated> Node<E> {
             To::One(target) => target.0..target.0 + 1,
             To::Others => 0..fabric.n,
         };
-        let feature = E::feature(message);
-        let targets: Vec<u16> = targets
+        let (feature, payloads) = (E::feature(message), E::payloads(message));
+        let Some(process) = &self.process else { return };
+        let targets: Vec<(u16, Option<Transmission>)> = targets
             .filter(|target| {
                 *target != replica
                     && fabric.links.are_connected(replica, *target)
                     && fabric.version(replica, *target).carries(feature)
             })
+            .filter_map(|target| match payloads[..] {
+                [] => Some((target, None)),
+                _ => Some((target, Some(process.links.in_flight(target).begin(&payloads)?))),
+            })
             .collect();
         let now = fabric.now;
         fabric.trace.line(now, format_args!("r{replica} -> {to:?} {message}"));
         if self.traitor.is_some() {
-            for target in targets {
-                self.send_as_traitor(fabric, target, message);
+            for (target, transmission) in targets {
+                self.send_as_traitor(fabric, target, message, transmission);
             }
             return;
         }
@@ -393,8 +406,8 @@ impl<E: Simulated> Node<E> {
             AnyMessage::Raft(message) => self.leads_or_stands(fabric, message),
         }
         let bytes = Arc::new(E::encode(message));
-        for target in targets {
-            fabric.send_peer(replica, target, false, &bytes);
+        for (target, transmission) in targets {
+            fabric.transmit_peer((replica, target), false, &bytes, transmission);
         }
     }
 

@@ -31,6 +31,11 @@ impl Feeds {
         let recent = Arc::<RecentChanges>::default();
         Self { host: FeedHost::new(ledger, Arc::clone(&recent), HEARTBEAT_MS), recent }
     }
+
+    /// Ends the feeds of a connection that is replaced.
+    pub(crate) fn close(&mut self, client: u16) {
+        self.host.close(client);
+    }
 }
 
 impl FeedLinks<u16> for Reports {

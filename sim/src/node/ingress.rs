@@ -7,7 +7,7 @@ use crate::fabric::{Fabric, Frame};
 use conclave_consensus::agreement::engine::Input;
 use conclave_consensus::clients::frames::client_wire::{NodeFrame, NodeStatus};
 use conclave_consensus::clients::frames::epoch_wire::{EPOCH_ENDS_MAX, ends_frame};
-use conclave_consensus::clients::frames::feed_wire;
+use conclave_consensus::clients::frames::{browse_wire, feed_wire};
 use conclave_consensus::common::message::SignedRequest;
 use conclave_consensus::common::types::{ClientId, Sequence};
 use conclave_consensus::common::wire;
@@ -25,6 +25,7 @@ impl<E: Simulated> Node<E> {
     pub fn client_up(&mut self, client: u16, id: ClientId, boot: u64) -> bool {
         match &mut self.process {
             Some(process) if process.boot == boot => {
+                process.feeds.close(client);
                 process.ingress.down(client);
                 process.ingress.up(client, id);
                 process.clients.insert(client, id);
@@ -40,6 +41,18 @@ impl<E: Simulated> Node<E> {
         let Some(&id) = process.clients.get(&client) else { return };
         if feed_wire::is_in(frame) {
             return self.feed_frame(fabric, (client, id), frame);
+        }
+        if let Ok(browse_wire::Frame { token, body }) =
+            browse_wire::Frame::decode(frame, frame.len())
+        {
+            if let Some(body) = self.browse_as(&id, &body) {
+                fabric.send_answer(
+                    self.id,
+                    client,
+                    &Arc::new(browse_wire::Frame { token, body }.encode()),
+                );
+            }
+            return;
         }
         let (output, offence) = process.ingress.frame(client, id, frame, || true);
         let full = process.inbox.len().max(process.tasks.len()) >= REQUESTS_MAX;

@@ -11,6 +11,7 @@ pub(crate) mod feeds;
 pub mod home;
 pub(crate) mod ingress;
 pub(crate) mod ledger;
+mod links;
 mod membership;
 mod miscomputing;
 pub(crate) mod order;
@@ -23,6 +24,7 @@ use super::fabric::{Event, Fabric, Wake};
 use crate::node::disk::{JournalDisk, LedgerDisk};
 use crate::node::feeds::Feeds;
 use crate::node::home::{Home, Standing};
+use crate::node::links::PeerLinks;
 use crate::node::order::{Counted, Shared};
 use crate::node::transfer::transfer_of;
 use conclave_consensus::agreement::engine::{
@@ -154,6 +156,7 @@ pub(super) struct Process<E: Simulated> {
     pub transfer: TransferHost<LedgerDisk>,
     pub ingress: IngressHost<u16>,
     pub feeds: Feeds,
+    pub links: PeerLinks,
     /// The clients that are connected. Each has one connection.
     pub clients: BTreeMap<u16, ClientId>,
     pub debts: Debts,
@@ -426,6 +429,12 @@ impl<E: Simulated> Node<E> {
         self.process.as_ref().map(|process| &process.status)
     }
 
+    /// The timeout that it has learned, if that is above the base. Milliseconds.
+    #[must_use]
+    pub fn learned_timeout_ms(&self) -> Option<u64> {
+        self.process.as_ref()?.replica.engine().engine().learned_timeout_ms()
+    }
+
     /// Whether it has taken a peer's target for the state that it fetches.
     #[must_use]
     pub fn has_target(&self) -> bool {
@@ -564,6 +573,7 @@ impl<E: Simulated> Node<E> {
         executor: Executor<LedgerDisk, KeyValueStore>,
     ) {
         let (id, boot) = (self.id, self.boot);
+        fabric.set_running(id, true);
         let jobs = executor.pending_checkpoints().expect("memory can be read");
         let diverged = executor.diverged().cloned();
         let order = Shared::default();
@@ -596,6 +606,7 @@ impl<E: Simulated> Node<E> {
             accusations: executor.reader().accusations().expect("memory can be read"),
             reader: executor.reader(),
             feeds: Feeds::new(executor.reader()),
+            links: PeerLinks::new(fabric.n),
             ledger: LedgerHost::new(executor, Arc::clone(&reads)),
             tasks: VecDeque::new(),
             executing: false,
@@ -637,6 +648,7 @@ impl<E: Simulated> Node<E> {
     /// Ends the process as a power failure does: a part of what was not synced survives.
     pub fn crash(&mut self, fabric: &mut Fabric) {
         let Some(process) = self.process.take() else { return };
+        fabric.set_running(self.id, false);
         self.power = None;
         self.tear = None;
         self.last_end = process.ended.clone();
@@ -675,6 +687,7 @@ impl<E: Simulated> Node<E> {
         }
         self.durable.store(self.journal.number(), Ordering::Relaxed);
         self.execute_tasks(fabric);
+        fabric.set_running(self.id, false);
         let ended = self.process.take().and_then(|process| process.ended);
         let unsynced = self.ledger.unsynced();
         self.ledger.crash(if ended.is_some() { 0 } else { unsynced });

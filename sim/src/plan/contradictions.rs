@@ -3,6 +3,7 @@
 use super::coordination::Coordination;
 use super::members::Changes;
 use super::pruning::Pruning;
+use super::slow_links::SlowLinks;
 use super::{Attackers, Options, StoryChoice};
 use crate::adversary::catalogue;
 use crate::story;
@@ -45,6 +46,10 @@ impl Options {
             {
                 return Some(format!("{name} has nothing to attack with --coordination never"));
             }
+        }
+        if self.slow_links == SlowLinks::Always && self.excludes_slow_links() {
+            let others = "story, haste, change, pruning, coordination or application";
+            return Some(format!("a run with slow links has no {others}"));
         }
         if let Some(name) = self.mistake.filter(|it| it.starts_with("raft-") && !is_raft) {
             return Some(format!("the mistake {name} needs --protocol raft"));

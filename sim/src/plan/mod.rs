@@ -14,16 +14,18 @@ pub mod pruning;
 pub mod rare;
 mod rounds;
 pub mod short;
+pub mod slow_links;
 
 use self::coordination::{Coordination, CoordinationPlan};
 use self::everyday::Everyday;
 use self::members::{Changes, MemberPlan};
 use self::pruning::Pruning;
 use self::short::Length;
+use self::slow_links::{Bandwidth, SlowLinks};
 use super::adversary::{self, Make};
 use super::application::{self, ApplicationRun, Workload};
 use super::check::keeping;
-use super::client::Habit;
+use super::client::{Habit, Load};
 use super::fabric::{Conditions, End, Votes};
 use super::node::Speed;
 use super::operators::Wish;
@@ -74,6 +76,8 @@ pub struct Options {
     pub coordination: Coordination,
     /// The application that is deployed and called.
     pub application: Option<Workload>,
+    /// Whether hosts have little bandwidth.
+    pub slow_links: SlowLinks,
     /// Whether runs are long or short.
     pub length: Length,
 }
@@ -264,6 +268,8 @@ pub struct Plan {
     pub coordination: Option<CoordinationPlan>,
     /// The application, if the run has one.
     pub application: Option<ApplicationRun>,
+    /// The hosts' bandwidth and the size of large values, if the run has slow links.
+    pub bandwidth: Option<Bandwidth>,
     /// The limits in the genesis.
     pub limits: Limits,
     /// Time between two ticks of a process, microseconds.
@@ -313,6 +319,11 @@ impl Plan {
     /// The plan of a seed.
     #[must_use]
     pub fn new(seed: u64, given: &Options) -> Self {
+        if let Some(options) = slow_links::aim(seed, given) {
+            let mut plan = Self::basic(seed, &options);
+            slow_links::add(&mut plan);
+            return plan;
+        }
         let options = &short::aim(seed, given);
         let mut plan = Self::basic(seed, options);
         if options.length == Length::Short {
@@ -417,6 +428,7 @@ impl Plan {
             retentions: Vec::new(),
             coordination: None,
             application: None,
+            bandwidth: None,
             limits,
             tick,
             speeds,
@@ -457,6 +469,7 @@ impl Plan {
             && self.faults.is_empty()
             && self.conditions.are_fair()
             && !self.hasty
+            && self.bandwidth.is_none()
             && self.members.as_ref().is_none_or(|members| {
                 members.disturbed == 0
                     && members.upgrades.iter().all(|upgrade| upgrade.at == 0)
@@ -541,6 +554,7 @@ fn clients(random: &mut Random) -> Vec<Habit> {
             life: u64::MAX,
             quorum_reads: false,
             stale_reads: false,
+            load: Load::default(),
         })
         .collect()
 }

@@ -15,7 +15,7 @@ pub use self::diagram::Election;
 
 use self::diagram::{Diagram, Lines};
 use self::script::{Script, Step};
-use super::client::Habit;
+use super::client::{Habit, Load};
 use super::engine::Simulated;
 use super::fabric::Conditions;
 use super::node::Speed;
@@ -115,6 +115,7 @@ fn plan(scenario: &Scenario, seed: u64) -> Plan {
         life: u64::MAX,
         quorum_reads: false,
         stale_reads: false,
+        load: Load::default(),
     };
     plan.clients = vec![habit; scenario.clients];
     (plan.far, plan.rests) = (Vec::new(), false);

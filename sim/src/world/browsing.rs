@@ -270,7 +270,7 @@ impl<E: Simulated> Node<E> {
         self.browse_as(&keys::client(0).public(), query)
     }
 
-    pub(super) fn browse_as(&self, asker: &ClientId, query: &Query) -> Option<Reply> {
+    pub(crate) fn browse_as(&self, asker: &ClientId, query: &Query) -> Option<Reply> {
         let process = self.process.as_ref()?;
         let mut server = BrowseServer::open(process.reader.clone()).expect("memory can be read");
         Some(

@@ -236,7 +236,7 @@ impl<E: Simulated> World<E> {
         let consent = home.consent.take().map(|it| it.value);
         home.consent = consent.map(|it| Signed::sign(it, &next, &self.fabric.cluster));
         home.key = next;
-        self.fabric.end_connections(|_, replica| replica == id);
+        (0..=self.fabric.clients).for_each(|client| self.fabric.end_connection(client, id));
     }
 
     /// Ends a removed replica for good, unless it lies.
@@ -380,7 +380,7 @@ impl<E: Simulated> World<E> {
         for index in locked_out {
             let correct = self.nodes.iter().filter(|node| node.traitor.is_none());
             let ends = correct.map(Node::epoch_ends).max_by_key(Vec::len).unwrap_or_default();
-            self.clients[index].load(&mut self.fabric, &mut self.history, ends);
+            self.clients[index].load(&mut self.fabric, &mut self.history, &ends);
         }
     }
 

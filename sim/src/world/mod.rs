@@ -9,12 +9,14 @@ pub(crate) mod browsing;
 mod members;
 mod proving;
 mod quiet;
+pub(crate) mod slow_links;
 mod slow_primaries;
 mod strikes;
 mod waiters;
 
 use self::browsing::Visitor;
 use self::members::Changing;
+use self::slow_links::SlowRun;
 use self::slow_primaries::SlowPrimaries;
 use super::adversary::{self, HostileClient, Make, Traitor};
 use super::check::keeping::{self, Stability};
@@ -59,7 +61,7 @@ const PATIENCE: u64 = 8;
 /// The same where replicas prune: one that the others need may first have to find out that its blocks do not come.
 const PRUNING_PATIENCE: u64 = 5;
 
-/// The longest time of a run, microseconds.
+/// The longest time for which a run goes on after its faults, beside what slow links need. Microseconds.
 const END: u64 = 120_000_000;
 
 /// Longest time that a story goes on after the plan's faults have ended, microseconds.
@@ -118,6 +120,13 @@ pub struct World<E: Simulated = Pbft> {
     /// The bounds of liveness are this many times as long.
     patience: u64,
     slow_primaries: SlowPrimaries,
+    slow: Option<SlowRun>,
+    /// Whether only liars keep a leader from deciding in time.
+    has_only_liars: bool,
+    /// The longest timeout that a correct replica had learned when the faults ended, milliseconds.
+    learned_ms: u64,
+    /// When the run has to be over, microseconds.
+    end: u64,
     /// Whether a view may change at present.
     stability: Stability,
     /// A request that waits this long shows an overload. Microseconds.
@@ -145,6 +154,8 @@ impl<E: Simulated> World<E> {
         let overload_after = keeping::overload_after(&plan);
         let stability = Stability::of(&plan);
         let (is_quiet, has_only_a_story) = (plan.is_quiet(), plan.has_only_a_story());
+        let (slow, has_only_liars) = (SlowRun::of(&plan), slow_links::has_only_liars(&plan));
+        let end = plan.heal_at + END + slow.as_ref().map_or(0, |it| 4 * it.added_ms(true) * 1000);
         let Plan { n, limits, tick, speeds, skews, paces, conditions, faults, .. } = plan;
         let connections = plan.clients.len() + plan.hostile.len();
         let mut genesis = genesis::<E>(n, connections as u16, limits);
@@ -160,9 +171,10 @@ impl<E: Simulated> World<E> {
         let mut fabric = Fabric::new(genesis, connections, random.fork(), Checks::all(roles));
         fabric.links.conditions = conditions;
         fabric.application = plan.application;
+        plan.bandwidth.inspect(|it| fabric.limit_bandwidth(it.bytes_per_ms));
         fabric.backups = Backups::of(plan.seed, plan.story.is_none());
         // No earlier release has Tendermint.
-        if plan.members.is_none() && !E::PROTOCOL.rotates() {
+        if plan.members.is_none() && slow.is_none() && !E::PROTOCOL.rotates() {
             fabric.mix_versions(plan.seed);
         }
         for (client, replica, by) in &plan.far {
@@ -219,6 +231,10 @@ impl<E: Simulated> World<E> {
             f,
             patience: if plan.retentions.is_empty() { 1 } else { PRUNING_PATIENCE },
             slow_primaries,
+            slow,
+            has_only_liars,
+            learned_ms: 0,
+            end,
             stability,
             overload_after,
             judged: 0,
@@ -247,7 +263,7 @@ impl<E: Simulated> World<E> {
     pub fn run(&mut self) {
         while !self.done && (self.fabric.checks.violation().is_none() || self.goes_on()) {
             let Some(event) = self.fabric.next_event() else { break };
-            if self.fabric.now > END {
+            if self.fabric.now > self.end {
                 self.report_waiters("liveness", "the run does not end");
                 break;
             }
@@ -332,6 +348,8 @@ impl<E: Simulated> World<E> {
             Event::Peer { from, to, bulk, bytes } => self.peer_frame(from, to, bulk, &bytes),
             Event::Ask { client, to, bytes } => self.ask(client, to, &bytes),
             Event::Answer { from, client, bytes } => self.answer(from, client, &bytes),
+            Event::PacketSent { from } => self.fabric.on_packet_sent(from),
+            Event::Acknowledged(transmission) => drop(transmission),
             Event::Connected { at, peer, boot } => self.connect(at, peer, boot),
             Event::Attached { client, replica, boot } => self.attach(client, replica, boot),
             Event::Dialled { client, replica } => {
@@ -418,7 +436,7 @@ impl<E: Simulated> World<E> {
             // A service manager starts it again and again, until its operator has consented.
             Ended::LeftBehind => 200_000,
             // A halted replica waits for its operators. For a correct replica this is a violation.
-            Ended::Halted(_) | Ended::Failed(_) => END,
+            Ended::Halted(_) | Ended::Failed(_) => self.end,
         };
         self.crash(id);
         if let Ended::RolledBack(_) = ended {
@@ -548,11 +566,15 @@ impl<E: Simulated> World<E> {
         if self.fabric.links.is_cut(end, replica.into()) {
             return self.fabric.schedule(50_000, Event::Attached { client, replica, boot });
         }
-        let id = keys::client(client).public();
+        let correct = self.clients.get_mut(usize::from(client));
+        let id = keys::client(correct.as_ref().map_or(client, |it| it.key_holder())).public();
         if !self.nodes[usize::from(replica)].client_up(client, id, boot) {
             return;
         }
-        if let Some(client) = self.clients.get_mut(usize::from(client)) {
+        if let Some(client) = correct {
+            if client.is_new_to(replica) {
+                self.fabric.end_connection(client.index, replica);
+            }
             client.connected(&mut self.fabric, &mut self.history, replica);
         }
     }
@@ -589,6 +611,8 @@ impl<E: Simulated> World<E> {
             self.fabric.schedule(after, Event::Start { id });
         }
         self.healed_at = Some(now);
+        self.learned_ms = self.learned_timeout_ms();
+        self.clients.iter_mut().for_each(|it| it.heal(&mut self.fabric, &mut self.history));
         self.settles_from = self.fabric.last_arrival();
         self.ask_for(AFTER_HEALING);
         self.fabric.schedule(WATCH, Event::Watch);
@@ -598,7 +622,14 @@ impl<E: Simulated> World<E> {
     fn watch(&mut self) {
         let Some(healed) = self.healed_at else { return };
         let now = self.fabric.now;
-        let bound_ms = liveness::bound_ms(self.f, self.timeout() / 1000) * self.patience;
+        // On slow links a learned timeout is as long as a transfer, and those are counted instead.
+        let learned_ms = if self.slow.is_some() { 0 } else { self.learned_ms };
+        let base_ms =
+            liveness::bound_ms(self.f, learned_ms.max(self.timeout() / 1000)) * self.patience;
+        let [small_ms, bound_ms] = [false, true]
+            .map(|large| base_ms + self.slow.as_ref().map_or(0, |it| it.added_ms(large)));
+        self.watch_timeouts();
+        self.watch_failover();
         self.watch_changes(healed, (bound_ms + CATCH_UP_MS + self.ahead_ms) * 1000);
         // Every other change has to compete with requests until it is ordered. The rest have to wake an idle cluster.
         if self.fabric.chronicle.governance.pending.first().is_some_and(|it| it.number % 2 == 1)
@@ -611,6 +642,7 @@ impl<E: Simulated> World<E> {
         }
         for client in &self.clients {
             // To open a session may take several requests, one after the other.
+            let bound_ms = if client.awaits_large() { bound_ms } else { small_ms };
             let waits =
                 [(client.waits_since(), bound_ms), (client.opens_since(), bound_ms + CATCH_UP_MS)];
             for (since, bound_ms) in waits {
@@ -663,7 +695,7 @@ impl<E: Simulated> World<E> {
     fn rest(&mut self, since: u64) {
         let (now, timeout) = (self.fabric.now, self.timeout());
         match self.stability {
-            Stability::Never => self.done = true,
+            Stability::Never => self.done = !self.crash_slow_leader(),
             Stability::Later => {
                 self.stability = Stability::Settling(now.max(self.settles_from));
                 // A replica's turns are skipped until it has voted again, for which it needs a block.
@@ -706,6 +738,8 @@ impl<E: Simulated> World<E> {
             node.compare_application_rows(&mut self.fabric);
             node.verify_pruned(&mut self.fabric).expect("memory can be read");
         }
+        self.watch_timeouts();
+        self.judge_copies();
         let now = self.fabric.now;
         self.fabric.checks.end(now);
         if let Err(what) = linearizable::check(&self.history.operations) {

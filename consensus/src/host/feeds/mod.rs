@@ -99,6 +99,12 @@ impl<S: Storage, C: Copy + Ord> FeedHost<S, C> {
         self.feeds.len()
     }
 
+    /// Ends the feeds of a connection at once. A caller that reuses its identifiers has to; others may leave it to
+    /// [`Self::serve`].
+    pub fn close(&mut self, connection: C) {
+        self.feeds.retain(|(of, _), _| *of != connection);
+    }
+
     /// Handles a request that [`feed_request`] has accepted.
     pub fn request(
         &mut self,

@@ -15,6 +15,7 @@ use conclave_sim::plan::coordination::Coordination;
 use conclave_sim::plan::members::Changes;
 use conclave_sim::plan::pruning::Pruning;
 use conclave_sim::plan::short::Length;
+use conclave_sim::plan::slow_links::SlowLinks;
 use conclave_sim::plan::{Attackers, Options, Plan, StoryChoice, protocol_arguments};
 use conclave_sim::run;
 use conclave_sim::scenario;
@@ -180,6 +181,9 @@ struct Setting {
     /// Deploy and call this application: `bank`, or `probe` or `module`, which try the rules of execution and of modules
     #[arg(long, value_name = "NAME", value_parser = Workload::named, conflicts_with = "coordination")]
     application: Option<Workload>,
+    /// Whether hosts have 1 to 10 Mbit/s, and clients write values of up to 1 MiB
+    #[arg(long, value_enum, default_value_t)]
+    slow_links: SlowLinks,
     /// Whether runs are a cluster's whole life, or go straight to one hard situation
     #[arg(long, value_enum, default_value = "mixed")]
     length: Length,
@@ -208,6 +212,7 @@ impl Setting {
             pruning,
             coordination,
             application: self.application.clone(),
+            slow_links: self.slow_links,
             length: self.length,
         }
     }
@@ -232,7 +237,8 @@ impl Setting {
         let application =
             self.application.as_ref().map_or(String::new(), |it| format!(" --application {it:?}"));
         format!(
-            "{protocol}{replicas}{attack}{calm}{hasty}{story}{changes}{wish}{pruning}{coordination}{application}{}{mistake}",
+            "{protocol}{replicas}{attack}{calm}{hasty}{story}{changes}{wish}{pruning}{coordination}{application}{}{}{mistake}",
+            self.slow_links.arguments(),
             self.length.arguments()
         )
     }

@@ -14,30 +14,27 @@ use self::invent::Inventor;
 use self::reads::{Purpose, Reads};
 use self::tokens::{ClaimCall, LOCK};
 use self::watchers::Watchers;
+use super::Core;
+use super::wiretap::Wiretap;
 use crate::check::Roles;
 use crate::check::store::{Broken, Reference};
 use crate::fabric::Fabric;
 use crate::keys;
 use crate::plan::coordination::CoordinationPlan;
-use conclave_consensus::clients::client::client_session::{Completion, Ticket};
-use conclave_consensus::clients::client::page_reader::TOKENS;
-use conclave_consensus::clients::client::watch::StreamId;
-use conclave_consensus::clients::frames::feed_wire::Report;
+use conclave_consensus::clients::client::client_core;
+use conclave_consensus::clients::client::client_session::Completion;
+use conclave_consensus::clients::client::watch::{Action, StreamId};
 use conclave_consensus::clients::frames::page_wire::Tip;
-use conclave_consensus::clients::frames::read_wire::{self, Answer};
 use conclave_consensus::clients::lock::Claim;
 use conclave_consensus::clients::receipt::Receipt;
-use conclave_consensus::common::epoch_chain::{EpochLink, MemberKeys};
+use conclave_consensus::common::epoch_chain::EpochLink;
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::message::SignedRequest;
 use conclave_consensus::common::outcome::Outcome;
-use conclave_consensus::common::types::ReplicaId;
-use conclave_consensus::common::wire;
 use conclave_consensus::execution::kv::call::{
     Call, LeaseCall, LeaseId, LeaseResponse, Reply, Response, Revision,
 };
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::Arc;
+use std::collections::BTreeSet;
 
 /// The time to live of all leases, seconds. Replicas vote a second after it.
 const TTL_S: u64 = 2;
@@ -45,21 +42,17 @@ const TTL_S: u64 = 2;
 /// The time until a client looks again whether it can go on, microseconds.
 const RETRY: u64 = 10_000;
 
-/// A client's voters, and whether it is connected to each replica.
-pub(crate) struct Connections<'a> {
-    pub voters: &'a Arc<MemberKeys>,
-    pub connected: &'a [bool],
-}
-
 /// A request that the client's session has to order.
 pub(crate) struct Order {
-    pub operations: Vec<u8>,
+    operations: Vec<u8>,
     intent: Intent,
 }
 
 /// The use of a request's reply.
 enum Intent {
     None,
+    /// It renews a lease, and goes before the others.
+    Renewal,
     /// It is the barrier of a read.
     Barrier,
     /// It may prove that this key holds the lock.
@@ -79,41 +72,41 @@ pub(crate) struct Coordinator {
     /// When it last took a step and when it takes the next one, microseconds.
     stepped_at: u64,
     next_at: u64,
-    reads: Reads,
+    pub(super) reads: Reads,
     watchers: Watchers,
-    /// The requests that the session has not taken yet.
-    pub to_order: VecDeque<Order>,
-    ordered: BTreeMap<Ticket, Order>,
+    /// The requests that the core has not taken yet.
+    pub to_order: Vec<Order>,
     /// The renewals to come, by their time in microseconds.
     renewals: BTreeSet<(u64, LeaseId)>,
     /// The revision when nothing but the watchers was left to wait for.
     last: Option<Revision>,
 }
 
-impl Connections<'_> {
-    fn has(&self, ReplicaId(replica): ReplicaId) -> bool {
-        self.connected[usize::from(replica)]
+impl Order {
+    pub(super) fn for_core(&self) -> client_core::Order {
+        let is_renewal = matches!(self.intent, Intent::Renewal);
+        let writes = !matches!(self.intent, Intent::Renewal | Intent::Barrier);
+        client_core::Order { operations: self.operations.clone(), writes, is_renewal }
+    }
+
+    /// Whether its request has at most so many bytes.
+    pub(super) fn fits(&self, limit: usize) -> bool {
+        SignedRequest::OVERHEAD_BYTES + self.operations.len() <= limit
     }
 }
 
 impl Coordinator {
-    pub(crate) fn new(
-        fabric: &Fabric,
-        client: u16,
-        plan: &mut CoordinationPlan,
-        voters: &Arc<MemberKeys>,
-    ) -> Self {
+    pub(crate) fn new(client: u16, plan: &mut CoordinationPlan) -> Self {
         let mut random = plan.random.fork();
         Self {
             client,
-            reads: Reads::new(fabric, client, voters, random.index(64)),
+            reads: Reads::new(client),
             watchers: Watchers::new(client, plan.lossy_until, random.fork()),
             inventor: Inventor::new(random, plan.leases),
             plan: plan.clone(),
             stepped_at: 0,
             next_at: 0,
-            to_order: VecDeque::new(),
-            ordered: BTreeMap::new(),
+            to_order: Vec::new(),
             renewals: BTreeSet::new(),
             last: None,
         }
@@ -126,8 +119,12 @@ impl Coordinator {
     }
 
     /// The thing that it still waits for, and since when at most; microseconds.
-    pub(crate) fn unfinished(&mut self, reference: &Reference) -> Option<(&'static str, u64)> {
-        let orders = self.to_order.len() + self.ordered.len() + self.renewals.len();
+    pub(crate) fn unfinished(
+        &mut self,
+        reference: &Reference,
+        has_orders: bool,
+    ) -> Option<(&'static str, u64)> {
+        let orders = self.to_order.len() + usize::from(has_orders) + self.renewals.len();
         let what = if self.last.is_none() && (self.plan.steps > 0 || orders > 0) {
             "its calls"
         } else if self.last.is_none() && self.reads.has_own() {
@@ -146,77 +143,47 @@ impl Coordinator {
     }
 
     /// When it next has something to do, microseconds.
-    pub(crate) fn due(&self, now: u64) -> Option<u64> {
-        let times = [
-            (self.plan.steps > 0).then_some(self.next_at),
-            self.renewals.first().map(|(at, _)| *at),
-            self.reads.due(),
-            self.watchers.watches.next_tick_ms().map(|due_ms| due_ms * 1000),
-            // The session may not be open yet.
-            (!self.to_order.is_empty()).then_some(now + RETRY),
-        ];
-        times.into_iter().flatten().min()
+    pub(crate) fn due(&self) -> Option<u64> {
+        let step = (self.plan.steps > 0).then_some(self.next_at);
+        [step, self.renewals.first().map(|(at, _)| *at), self.reads.due()]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
-    /// Notes that the session has taken the first request of [`Self::to_order`].
-    pub(crate) fn on_submitted(&mut self, ticket: Ticket) {
-        self.ordered.extend(self.to_order.pop_front().map(|order| (ticket, order)));
+    /// Makes a request again whose outcome is unknown.
+    pub(super) fn repeat(&mut self, order: Order) {
+        self.to_order.push(order);
     }
 
-    /// Notes that a new session has replaced the client's. Requests without a reply are made again.
-    pub(crate) fn on_new_session(&mut self) {
-        self.to_order.extend(std::mem::take(&mut self.ordered).into_values());
+    /// Goes on in a new process. It repeats the requests without a reply, and resumes each watch where it was.
+    pub(super) fn on_new_process(&mut self, unanswered: impl Iterator<Item = Order>) {
+        self.to_order.extend(unanswered);
+        self.to_order.retain(|order| !matches!(order.intent, Intent::Barrier));
+        self.reads.on_new_process();
+        self.reads.waiting.extend(self.watchers.take_all());
     }
 
-    /// Forgets the submitted requests that have more than `limit` bytes, so that they are not made again.
-    pub(crate) fn forget_larger_than(&mut self, limit: usize) {
-        self.ordered.retain(|_, it| SignedRequest::OVERHEAD_BYTES + it.operations.len() <= limit);
+    /// Carries out an action of the core's watches.
+    pub(super) fn on_watch(&mut self, fabric: &mut Fabric, core: &mut Core, action: Action) {
+        self.reads.waiting.extend(self.watchers.carry_out(fabric, core.watches(), action));
     }
 
-    /// Notes a new connection.
-    pub(crate) fn on_connected(&mut self, replica: u16) {
-        self.watchers.on_connected(ReplicaId(replica));
-    }
-
-    /// Handles a frame of an authenticated replica, and returns whether it was one of its own. [`Self::run`] has to
-    /// follow then.
-    pub(crate) fn frame(
+    /// Handles the reply to one of its requests.
+    pub(super) fn on_completed(
         &mut self,
         fabric: &mut Fabric,
-        (from, bytes): (u16, &[u8]),
-        connections: &Connections<'_>,
-    ) -> bool {
-        if let Ok(report) = Report::decode(bytes) {
-            self.watchers.follow(connections);
-            self.watchers.watches.on_report(ReplicaId(from), report, fabric.now_ms());
-            self.watchers.carry_out(fabric, &mut self.reads.waiting);
-            return true;
-        }
-        match read_wire::decode::<Answer>(bytes, wire::FRAME_BYTES_MAX) {
-            Ok(answer) if TOKENS.contains(&answer.token) => {
-                self.reads.run(fabric, connections);
-                self.reads.on_answer(fabric, from, answer, connections.voters);
-                true
-            }
-            _ => false,
-        }
-    }
-
-    /// Handles the reply to a request, which may be one of its own.
-    pub(crate) fn on_completed(
-        &mut self,
-        fabric: &mut Fabric,
+        order: Order,
         done: &Completion,
         links: &[EpochLink],
     ) {
-        let Some(order) = self.ordered.remove(&done.ticket) else { return };
         let reply = match &done.outcome {
             Outcome::Executed(result) => Reply::decode(result).ok().and_then(Result::ok),
             _ => None,
         };
         let Some(Reply { revision, response }) = reply else {
             if matches!(order.intent, Intent::Barrier) {
-                self.to_order.push_back(order);
+                self.to_order.push(order);
             }
             return;
         };
@@ -257,9 +224,8 @@ impl Coordinator {
     }
 
     /// Does everything that is due.
-    pub(crate) fn run(&mut self, fabric: &mut Fabric, connections: &Connections<'_>) {
-        let (now, now_ms) = (fabric.now, fabric.now_ms());
-        self.watchers.follow(connections);
+    pub(super) fn run(&mut self, fabric: &mut Fabric, core: &mut Core, wiretap: &mut Wiretap) {
+        let now = fabric.now;
         if !fabric.chronicle.is_governed() {
             self.next_at = now + RETRY;
         } else if self.plan.steps > 0 && self.next_at <= now {
@@ -271,38 +237,35 @@ impl Coordinator {
             self.plan.steps -= 1;
             (self.stepped_at, self.next_at) =
                 (now, now + self.inventor.random.below(self.plan.pause));
-            self.step();
+            self.step(core);
         }
         while let Some((_, lease)) = self.renewals.first().copied().filter(|(at, _)| *at <= now) {
             self.renewals.pop_first();
-            self.order(&Call::Lease(LeaseCall::Renew(vec![lease])), Intent::None);
+            self.order(&Call::Lease(LeaseCall::Renew(vec![lease])), Intent::Renewal);
         }
-        self.reads.run(fabric, connections);
-        if std::mem::take(&mut self.reads.needs_barrier) {
-            self.order(&Call::Barrier, Intent::Barrier);
-        }
-        if let Some(leader) = self.reads.leader.take() {
-            self.watchers.watches.set_leader(leader);
-        }
-        self.watchers.carry_out(fabric, &mut self.reads.waiting);
         for (purpose, tip) in std::mem::take(&mut self.reads.ended) {
             let Inventor { revision, compacted, .. } = &mut self.inventor;
             (*revision, *compacted) = (tip.revision.max(*revision), tip.compacted.max(*compacted));
-            self.watchers.on_barrier(fabric, purpose, tip);
-            self.watchers.carry_out(fabric, &mut self.reads.waiting);
+            self.watchers.on_barrier(fabric, core.watches(), purpose, tip);
+            // The updates for the earlier watches must not reach the next one that is added.
+            while let Some(action) = core.watches().poll() {
+                self.on_watch(fabric, core, action);
+            }
         }
-        self.watchers.watches.on_tick(now_ms);
-        self.watchers.carry_out(fabric, &mut self.reads.waiting);
+        self.reads.run(fabric, core, wiretap);
+        if std::mem::take(&mut self.reads.needs_barrier) {
+            self.order(&Call::Barrier, Intent::Barrier);
+        }
     }
 
-    fn step(&mut self) {
+    fn step(&mut self, core: &mut Core) {
         let inventor = &mut self.inventor;
         let stream = StreamId(inventor.random.below(2));
         match inventor.random.below(24) {
             0..=3 => self.reads.waiting.push_back(Purpose::List(inventor.query())),
             4..=7 => self.reads.waiting.push_back(Purpose::Watch(stream, inventor.watch())),
             8 => self.reads.waiting.push_back(Purpose::Progress(stream)),
-            9 => self.watchers.cancel_one(),
+            9 => self.watchers.cancel_one(core.watches()),
             10 | 11 if self.plan.compacts => {
                 let revision = inventor.revision();
                 self.order(&Call::Compact(revision), Intent::None);
@@ -310,7 +273,7 @@ impl Coordinator {
             12..=16 if self.plan.leases => self.step_on_lease(),
             17 | 18 => {
                 let operations = inventor.transaction().encode();
-                self.to_order.push_back(Order { operations, intent: Intent::None });
+                self.to_order.push(Order { operations, intent: Intent::None });
             }
             _ => {
                 let call = Call::Op(inventor.op());
@@ -347,7 +310,7 @@ impl Coordinator {
     }
 
     fn order(&mut self, call: &Call, intent: Intent) {
-        self.to_order.push_back(Order { operations: call.encode(), intent });
+        self.to_order.push(Order { operations: call.encode(), intent });
     }
 }
 

@@ -1,18 +1,18 @@
-//! A client's watches, with real [`Watches`]. One that is compacted starts again where it is told to.
+//! A client's watchers, which the [`Watches`] of its core serve. One that is compacted starts again where it is told to.
 
+use super::judge;
 use super::reads::Purpose;
-use super::{Connections, judge};
 use crate::check::store::{COMPACTED, EVENTS, Reference, Watcher};
 use crate::fabric::Fabric;
 use crate::random::Random;
 use conclave_consensus::clients::client::watch::{
-    Action, Barrier, Replicas, StreamId, Update, WatchId, WatchOptions, Watches,
+    Action, Barrier, StreamId, Update, WatchId, WatchOptions, Watches,
 };
 use conclave_consensus::clients::frames::page_wire::Tip;
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::execution::kv::call::Revision;
 use conclave_crypto::reached;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The heartbeat of feeds, milliseconds. It is shorter than a node's, as the timeouts are.
@@ -21,8 +21,6 @@ pub(crate) const HEARTBEAT_MS: u64 = 100;
 /// One client's watches.
 pub(super) struct Watchers {
     client: u16,
-    pub watches: Watches,
-    replicas: Replicas,
     watchers: BTreeMap<(StreamId, WatchId), Watcher>,
     added: u64,
     /// The tip of the latest barrier.
@@ -34,9 +32,8 @@ pub(super) struct Watchers {
 
 impl Watchers {
     pub(super) fn new(client: u16, lossy_until: u64, random: Random) -> Self {
-        let (watches, replicas) = (Watches::new(HEARTBEAT_MS), Replicas::default());
         let (watchers, tip) = (BTreeMap::new(), Tip::default());
-        Self { client, watches, replicas, watchers, added: 0, tip, lossy_until, random }
+        Self { client, watchers, added: 0, tip, lossy_until, random }
     }
 
     /// Whether each has all its events up to a revision.
@@ -45,88 +42,88 @@ impl Watchers {
     }
 
     /// Ends the oldest watch of the first stream that has one.
-    pub(super) fn cancel_one(&mut self) {
+    pub(super) fn cancel_one(&mut self, watches: &mut Watches) {
         if let Some(((stream, watch), _)) = self.watchers.pop_first() {
-            self.watches.cancel(stream, watch);
+            watches.cancel(stream, watch);
         }
     }
 
-    /// Notes that a connection was replaced by a new one.
-    pub(super) fn on_connected(&mut self, replica: ReplicaId) {
-        if self.replicas.connected.remove(&replica) {
-            self.watches.set_replicas(self.replicas.clone());
-        }
-    }
-
-    /// Follows the client's voters and connections.
-    pub(super) fn follow(&mut self, connections: &Connections<'_>) {
-        let voters = connections.voters;
-        let ids = voters.members().iter().map(|voter| voter.id);
-        let replicas = Replicas {
-            members: Some(voters.digest()),
-            count: voters.members().len(),
-            needed: voters.sizes().f_plus_one(),
-            connected: ids.filter(|id| connections.has(*id)).collect(),
-        };
-        if replicas != self.replicas {
-            self.replicas = replicas.clone();
-            self.watches.set_replicas(replicas);
-        }
+    /// Ends all watches with their process, and returns those that take their places.
+    pub(super) fn take_all(&mut self) -> impl Iterator<Item = Purpose> {
+        let watchers = std::mem::take(&mut self.watchers).into_iter();
+        watchers.map(|((stream, _), it)| Purpose::Watch(stream, it.options.starting_at(it.next)))
     }
 
     /// Does what a barrier was taken for.
-    pub(super) fn on_barrier(&mut self, fabric: &mut Fabric, purpose: Purpose, tip: Tip) {
+    pub(super) fn on_barrier(
+        &mut self,
+        fabric: &mut Fabric,
+        watches: &mut Watches,
+        purpose: Purpose,
+        tip: Tip,
+    ) {
         let barrier = Barrier { revision: tip.revision, floor: tip.compacted };
         self.tip = tip;
         match purpose {
             Purpose::Watch(stream, options) => {
                 // Progress is hardest to get right while a new watch catches up.
                 let wants_progress = options.progress_notify;
-                self.add(fabric, stream, options, barrier);
+                self.add(fabric, watches, stream, options, barrier);
                 if wants_progress {
                     // An old request, which a stuck feed has kept waiting, must not get an old revision.
                     let is_old = self.added.is_multiple_of(2);
-                    self.watches
+                    watches
                         .request_progress(stream, if is_old { Revision(1) } else { tip.revision });
                 }
             }
-            Purpose::Progress(stream) => self.watches.request_progress(stream, tip.revision),
-            Purpose::Stall => self.watches.on_barrier(Some(barrier), fabric.now_ms()),
+            Purpose::Progress(stream) => watches.request_progress(stream, tip.revision),
+            Purpose::Stall => watches.on_barrier(Some(barrier), fabric.now_ms()),
             Purpose::List(_) => {}
         }
     }
 
-    /// Carries out all actions, and adds the barriers that they need to `reads`.
-    pub(super) fn carry_out(&mut self, fabric: &mut Fabric, reads: &mut VecDeque<Purpose>) {
+    /// Carries out an action of the watches. Returns the barrier that it needs.
+    pub(super) fn carry_out(
+        &mut self,
+        fabric: &mut Fabric,
+        watches: &mut Watches,
+        action: Action,
+    ) -> Option<Purpose> {
         let (client, now) = (self.client, fabric.now);
-        while let Some(action) = self.watches.poll() {
-            match action {
-                Action::Send(..) if now < self.lossy_until && self.random.chance(500) => {}
-                Action::Send(ReplicaId(to), request) => {
-                    fabric.send_ask(client, to, &Arc::new(request.encode()));
-                }
-                Action::Barrier => reads.push_back(Purpose::Stall),
-                Action::Deliver { stream, update, bytes } => {
-                    reads.extend(self.deliver(fabric, stream, &update));
-                    self.watches.on_read(stream, bytes, fabric.now_ms());
-                }
-                Action::Contradicted(ReplicaId(replica)) => {
-                    fabric.trace.line(now, format_args!("c{client} finds r{replica}'s feed false"));
-                    reached!("a liar's feed is found out");
-                    let roles = fabric.checks.roles();
-                    if roles.is_correct(replica) && !roles.ever_damaged.contains(&replica) {
-                        let what = format!("c{client} blames the correct replica r{replica}");
-                        fabric.checks.report(EVENTS, what, now);
-                    }
+        match action {
+            Action::Send(..) if now < self.lossy_until && self.random.chance(500) => {}
+            Action::Send(ReplicaId(to), request) => {
+                fabric.send_ask(client, to, &Arc::new(request.encode()));
+            }
+            Action::Barrier => return Some(Purpose::Stall),
+            Action::Deliver { stream, update, bytes } => {
+                watches.on_read(stream, bytes, fabric.now_ms());
+                return self.deliver(fabric, stream, &update);
+            }
+            Action::Contradicted(ReplicaId(replica)) => {
+                fabric.trace.line(now, format_args!("c{client} finds r{replica}'s feed false"));
+                reached!("a liar's feed is found out");
+                let roles = fabric.checks.roles();
+                if roles.is_correct(replica) && !roles.ever_damaged.contains(&replica) {
+                    let what = format!("c{client} blames the correct replica r{replica}");
+                    fabric.checks.report(EVENTS, what, now);
                 }
             }
         }
+        None
     }
 
-    fn add(&mut self, fabric: &mut Fabric, stream: StreamId, options: WatchOptions, at: Barrier) {
+    fn add(
+        &mut self,
+        fabric: &mut Fabric,
+        watches: &mut Watches,
+        stream: StreamId,
+        options: WatchOptions,
+        at: Barrier,
+    ) {
         self.added += 1;
         let (client, watch, now) = (self.client, WatchId(self.added), fabric.now);
-        let created = self.watches.add(stream, watch, options.clone(), at, fabric.now_ms());
+        let created = watches.add(stream, watch, options.clone(), at, fabric.now_ms());
         fabric
             .trace
             .line(now, format_args!("c{client} begins {watch:?} at {created}: {options:?}"));

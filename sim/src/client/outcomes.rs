@@ -1,0 +1,46 @@
+//! Reads the answer to a transaction as results of the history's operations.
+
+use crate::history::{Action, Found, Operation};
+use conclave_consensus::common::outcome::Outcome;
+use conclave_consensus::execution::kv::{Answer, KeyValue, OperationResult};
+
+/// The answer to a transaction.
+pub(super) struct Done {
+    succeeded: bool,
+    results: Vec<OperationResult>,
+    refused: bool,
+}
+
+pub(super) fn found(outcome: &Outcome) -> Option<Done> {
+    match outcome {
+        Outcome::Executed(bytes) => match Answer::decode(bytes) {
+            Ok(Answer::Done { succeeded, results }) => {
+                Some(Done { succeeded, results, refused: false })
+            }
+            Ok(Answer::Refused(_)) | Err(_) => {
+                Some(Done { succeeded: false, results: Vec::new(), refused: true })
+            }
+        },
+        Outcome::Refused(_) => Some(Done { succeeded: false, results: Vec::new(), refused: true }),
+        Outcome::Duplicate { .. } | Outcome::Opened { .. } => None,
+    }
+}
+
+impl Done {
+    /// Returns the result of the transaction's operation number `place`, which is `operation`.
+    pub(super) fn of(&self, place: usize, operation: &Operation) -> Found {
+        if self.refused {
+            return Found::Refused;
+        }
+        let value = |entry: &Option<KeyValue>| entry.as_ref().map(|entry| entry.value.clone());
+        match (&operation.action, self.results.get(place)) {
+            (Action::Put(_), Some(OperationResult::Put { .. })) => Found::Put,
+            (Action::Get, Some(OperationResult::Get(entry))) => Found::Get(value(entry)),
+            (Action::Delete, Some(OperationResult::Delete { deleted })) => Found::Delete(*deleted),
+            (Action::Swap { .. }, _) if self.succeeded => Found::Swapped,
+            (Action::Swap { .. }, Some(OperationResult::Get(entry))) => Found::Kept(value(entry)),
+            // The answer does not fit the operation. Checkers refuse this result for a put, a get and a swap.
+            _ => Found::Delete(true),
+        }
+    }
+}

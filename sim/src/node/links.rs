@@ -1,0 +1,48 @@
+//! The connections of a simulated process to its peers, as its engine sees them.
+
+use crate::fabric::Fabric;
+use conclave_consensus::agreement::links::Links;
+use conclave_consensus::common::in_flight::{InFlight, Payload};
+use conclave_consensus::common::types::ReplicaId;
+
+/// A connection times out after this many view-change timeouts without a keep-alive, as with a node's defaults.
+const IDLE_TIMEOUTS: u64 = 5;
+
+/// The connection to each replica.
+pub(crate) struct PeerLinks(Vec<PeerLink>);
+
+#[derive(Default)]
+struct PeerLink {
+    in_flight: InFlight,
+    /// When the last keep-alive came, in microseconds; `None` without a connection.
+    heard_at: Option<u64>,
+}
+
+impl PeerLinks {
+    pub(super) fn new(replicas: u16) -> Self {
+        Self((0..replicas).map(|_| PeerLink::default()).collect())
+    }
+
+    pub(super) fn in_flight(&self, peer: u16) -> &InFlight {
+        &self.0[usize::from(peer)].in_flight
+    }
+
+    /// Lets keep-alives pass, or connections time out.
+    pub(super) fn tick(&mut self, fabric: &Fabric, id: u16) {
+        let idle = IDLE_TIMEOUTS * fabric.genesis.limits.view_change_timeout_ms * 1000;
+        for (peer, link) in (0..).zip(&mut self.0) {
+            let heard_at = fabric.reach_each_other(id, peer).then_some(fabric.now);
+            link.heard_at = heard_at.or(link.heard_at).filter(|at| fabric.now < at + idle);
+        }
+    }
+}
+
+impl Links for PeerLinks {
+    fn is_connected(&self, peer: ReplicaId) -> bool {
+        self.0.get(usize::from(peer.0)).is_some_and(|link| link.heard_at.is_some())
+    }
+
+    fn is_in_flight(&self, peer: ReplicaId, payload: &Payload) -> bool {
+        self.0.get(usize::from(peer.0)).is_some_and(|link| link.in_flight.contains(payload))
+    }
+}

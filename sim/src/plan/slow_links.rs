@@ -1,0 +1,164 @@
+//! The plans in which hosts have little bandwidth and clients write large values.
+//!
+//! They have the sizes, the timeout and the links of real clusters, so their times can be compared with measured ones. The
+//! last client makes small requests throughout. The others send a burst of large ones that they do not wait for, or one
+//! that they do wait for.
+
+use super::coordination::Coordination;
+use super::members::Changes;
+use super::pruning::Pruning;
+use super::short::Length;
+use super::{Attackers, Fault, Options, Plan, StoryChoice};
+use crate::client::{Habit, Load};
+use crate::random::Random;
+use conclave_config::Protocol;
+use conclave_consensus::common::membership::Limits;
+
+/// In a mixed hunt, one seed in this many has slow links.
+const EVERY: u64 = 20;
+
+/// The liars of such a seed, if it has one.
+const LIARS: [&str; 3] = ["dripper", "withholder", "silent-primary"];
+
+/// The faults of a short seed are spread over a time that is this many times as long.
+const STRETCH: u64 = 20;
+
+/// Whether hosts have little bandwidth.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
+pub enum SlowLinks {
+    /// In one seed of twenty, unless other options aim the hunt
+    #[default]
+    Random,
+    /// In every run
+    Always,
+    /// In no run
+    Never,
+}
+
+impl SlowLinks {
+    /// The command-line arguments that ask for this.
+    #[must_use]
+    pub fn arguments(self) -> &'static str {
+        match self {
+            Self::Random => "",
+            Self::Always => " --slow-links always",
+            Self::Never => " --slow-links never",
+        }
+    }
+}
+
+/// The links and values of a run.
+#[derive(Clone, Copy, Debug)]
+pub struct Bandwidth {
+    /// The uplink of each host.
+    pub bytes_per_ms: u64,
+    /// The size of large values.
+    pub value_bytes: usize,
+}
+
+impl Bandwidth {
+    /// The time in which a leader sends one large value to all its peers.
+    #[must_use]
+    pub fn broadcast_ms(self, replicas: u16) -> u64 {
+        self.value_bytes as u64 * u64::from(replicas - 1) / self.bytes_per_ms
+    }
+}
+
+impl Options {
+    /// Whether these options ask for something that a run with slow links does not have.
+    pub(super) fn excludes_slow_links(&self) -> bool {
+        self.story != StoryChoice::Nothing
+            || self.hasty
+            || self.wish.is_some()
+            || self.application.is_some()
+            || self.changes == Changes::Always
+            || self.pruning == Pruning::Always
+            || self.coordination == Coordination::Always
+    }
+}
+
+/// The options of a seed, if it has slow links.
+pub(super) fn aim(seed: u64, given: &Options) -> Option<Options> {
+    let is_drawn = given.slow_links == SlowLinks::Random
+        && given.length == Length::Mixed
+        && seed % EVERY == EVERY / 2
+        && !given.excludes_slow_links()
+        && !matches!(given.attackers, Attackers::Named(_));
+    if !is_drawn && given.slow_links != SlowLinks::Always {
+        return None;
+    }
+    let mut random = Random::new(seed ^ u64::from_le_bytes(*b"aim slow"));
+    let (is_raft, liar) = (given.protocol == Protocol::Raft, *random.pick(&LIARS));
+    let attackers = match &given.attackers {
+        Attackers::Random if !is_raft && random.chance(400) => Attackers::Named(liar.to_owned()),
+        Attackers::Random => Attackers::None,
+        other => other.clone(),
+    };
+    Some(Options {
+        attackers,
+        replicas: given.replicas.or(Some(if is_raft { 3 } else { 4 })),
+        calm: given.calm || random.chance(600),
+        changes: Changes::Never,
+        pruning: Pruning::Never,
+        coordination: Coordination::Never,
+        length: Length::Short,
+        ..given.clone()
+    })
+}
+
+/// Gives a short plan its slow links, its large values and the time for both.
+pub(super) fn add(plan: &mut Plan) {
+    let mut random = Random::new(plan.seed ^ u64::from_le_bytes(*b"slow lnk"));
+    let bytes_per_ms = *random.pick(&[125, 250, 1_250]);
+    let value_bytes = *random.pick(&[64 << 10, 256 << 10, 1 << 20]);
+    plan.bandwidth = Some(Bandwidth { bytes_per_ms, value_bytes });
+    plan.limits =
+        Limits { rejoin_interval_ms: plan.limits.rejoin_interval_ms, ..Limits::default() };
+    (plan.tick, plan.story, plan.rests) = (20_000, None, false);
+    plan.speeds.iter_mut().for_each(|speed| speed.checkpoint = 0);
+    plan.heal_at *= STRETCH;
+    plan.faults.retain(|(_, fault)| is_passing(fault));
+    plan.faults.iter_mut().for_each(|(at, _)| *at *= STRETCH);
+    plan.traitors.iter_mut().for_each(|(id, _)| *id = *random.pick(&[0, 0, 1, *id]));
+    plan.traitors.dedup_by_key(|(id, _)| *id);
+
+    let impatient = Load { timeout: Some(random.between(1, 5) * 1_000_000), ..Load::default() };
+    let small = Habit {
+        requests: 20,
+        outstanding: *random.pick(&[1, 12]),
+        pause: (100, plan.heal_at / 8),
+        life: u64::MAX,
+        load: impatient,
+        ..plan.clients[0]
+    };
+    let large = Habit { quorum_reads: false, stale_reads: false, pause: (100, 300), ..small };
+    for habit in &mut plan.clients {
+        *habit = if random.chance(700) {
+            let load = Load { value_bytes, exits: random.chance(600), ..impatient };
+            Habit { requests: 8, outstanding: 8, load, ..large }
+        } else {
+            Habit { requests: 1, load: Load { value_bytes, ..Load::default() }, ..large }
+        };
+    }
+    // The faults name the ends that the plan had, so the new client comes last.
+    plan.clients.push(small);
+    if random.chance(300) {
+        plan.clients.iter_mut().for_each(|habit| habit.load.key = Some(0));
+    }
+}
+
+/// Whether a fault loses no data. A transfer of the state would take most of such a run.
+fn is_passing(fault: &Fault) -> bool {
+    matches!(
+        fault,
+        Fault::Crash { .. }
+            | Fault::Stop { .. }
+            | Fault::Pause { .. }
+            | Fault::Cut { .. }
+            | Fault::Partition { .. }
+            | Fault::SlowLink { .. }
+            | Fault::Weather(_)
+            | Fault::Mend
+            | Fault::ClientRestart { .. }
+    )
+}

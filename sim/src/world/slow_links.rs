@@ -1,0 +1,126 @@
+//! The properties of timeouts and of slow links: how long a write may take, how often a value may be sent, and that a
+//! timeout is learned only where it is needed.
+
+use super::World;
+use crate::check::copies;
+use crate::engine::Simulated;
+use crate::node::Node;
+use crate::plan::slow_links::Bandwidth;
+use crate::plan::{Fault, Plan};
+
+/// The name of the property that f liars leave the learned timeout at its base.
+pub(crate) const LIARS_RAISE_NOTHING: &str = "liars do not raise the timeout";
+
+/// Time that is allowed beside the transfers, milliseconds.
+const GRACE_MS: u64 = 10_000;
+
+/// The time until a crashed leader's connections have timed out and it is replaced, and for which it stays down.
+/// Milliseconds.
+const FAILOVER_MS: u64 = 12_000;
+
+/// Without faults, the large frames of a run have at most this many bytes for each byte of a large value and each replica.
+const COPIES_PER_REPLICA_MAX: u64 = 8;
+
+/// The slow links of a run.
+pub(super) struct SlowRun {
+    bandwidth: Bandwidth,
+    /// The time in which a leader sends one large value to all its peers.
+    broadcast_ms: u64,
+    /// The clients whose large requests outlast the faults.
+    lasting: u64,
+    /// Whether nothing fails and nobody lies.
+    is_calm: bool,
+    /// When the leader was crashed, after all else was over. Microseconds.
+    crashed_at: Option<u64>,
+}
+
+impl SlowRun {
+    pub(super) fn of(plan: &Plan) -> Option<Self> {
+        let bandwidth = plan.bandwidth?;
+        let lasting = plan.clients.iter().filter(|it| it.load.value_bytes > 0 && !it.load.exits);
+        Some(Self {
+            bandwidth,
+            broadcast_ms: bandwidth.broadcast_ms(plan.n),
+            lasting: lasting.count() as u64,
+            is_calm: plan.faults.is_empty()
+                && plan.conditions.are_fair()
+                && plan.traitors.is_empty(),
+            crashed_at: None,
+        })
+    }
+
+    /// The time that the links add to the bound of liveness, for a small request or a large one.
+    pub(super) fn added_ms(&self, is_large: bool) -> u64 {
+        let broadcasts = if is_large { 10 + 3 * self.lasting } else { 3 + self.lasting };
+        broadcasts * self.broadcast_ms + GRACE_MS
+    }
+}
+
+/// Whether only liars keep a leader from deciding in time.
+pub(super) fn has_only_liars(plan: &Plan) -> bool {
+    plan.faults.is_empty()
+        && plan.conditions.are_fair()
+        && plan.hostile.is_empty()
+        && !plan.hasty
+        && plan.story.is_none()
+        && plan.members.is_none()
+        && plan.speeds.iter().all(|speed| speed.checkpoint == 0)
+        && plan
+            .bandwidth
+            .is_none_or(|it| it.broadcast_ms(plan.n) * 4 < plan.limits.view_change_timeout_ms)
+}
+
+impl<E: Simulated> World<E> {
+    /// The longest timeout that a correct replica has at present, milliseconds.
+    pub(super) fn learned_timeout_ms(&self) -> u64 {
+        let correct = self.nodes.iter().filter(|node| node.traitor.is_none());
+        correct.filter_map(Node::learned_timeout_ms).fold(self.timeout() / 1000, u64::max)
+    }
+
+    /// Reports a timeout that liars alone have raised.
+    pub(super) fn watch_timeouts(&mut self) {
+        let learned_ms = self.learned_timeout_ms();
+        if self.has_only_liars && learned_ms > self.timeout() / 1000 {
+            self.report(
+                LIARS_RAISE_NOTHING,
+                format!("a correct replica has learned {learned_ms} ms"),
+            );
+        }
+    }
+
+    /// Crashes the leader of a calm run whose timeout has grown beyond the time that a failover may take. Returns
+    /// whether it did.
+    pub(super) fn crash_slow_leader(&mut self) -> bool {
+        let (now, is_long) = (self.fabric.now, self.learned_timeout_ms() > FAILOVER_MS);
+        let Some(id) = self.leader().filter(|_| is_long) else { return false };
+        let Some(slow) = self.slow.as_mut().filter(|it| it.is_calm && it.crashed_at.is_none())
+        else {
+            return false;
+        };
+        slow.crashed_at = Some(now);
+        self.strike(Fault::Crash { id, boundary: None, down: 2 * FAILOVER_MS * 1000 });
+        self.content_at = None;
+        self.ask_for(2);
+        true
+    }
+
+    /// Reports a write that the crash of that leader delays for too long.
+    pub(super) fn watch_failover(&mut self) {
+        let Some(crashed_at) = self.slow.as_ref().and_then(|slow| slow.crashed_at) else { return };
+        let since = self.clients.iter().filter_map(|client| client.writes_since()).min();
+        if since.is_some_and(|since| self.fabric.now > since.max(crashed_at) + FAILOVER_MS * 1000) {
+            self.report_waiters("liveness", "a crashed leader is not replaced in time");
+        }
+    }
+
+    /// Reports a calm run whose values have crossed the links too often.
+    pub(super) fn judge_copies(&mut self) {
+        let Some(slow) = self.slow.as_ref().filter(|slow| slow.is_calm) else { return };
+        let values: u64 = self.clients.iter().map(|client| client.large_requests()).sum();
+        let sent = self.fabric.large_bytes / slow.bandwidth.value_bytes as u64;
+        self.fabric.trace.line(self.fabric.now, format_args!("{values} values in {sent} copies"));
+        if sent > values * COPIES_PER_REPLICA_MAX * u64::from(self.fabric.n) {
+            self.report(copies::NAME, format!("{values} large values were sent {sent} times"));
+        }
+    }
+}
