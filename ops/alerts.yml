@@ -32,6 +32,22 @@ groups:
           runbook: docs/operate/incidents.md#when-something-breaks
           action: Run `conclave doctor`; look at clocks and at the last suspicion in `/status`.
 
+      - alert: ConclaveStalled
+        expr: conclave_stalled_seconds > 90
+        labels: { severity: critical }
+        annotations:
+          summary: "Requests have waited at {{ $labels.instance }} for {{ $value | humanizeDuration }}, and none was executed"
+          runbook: docs/operate/incidents.md#a-link-is-too-slow
+          action: Run `conclave doctor`, which names a link that is too slow.
+
+      - alert: ConclaveTimeoutTooShort
+        expr: avg_over_time(conclave_timeout_factor[30m]) > 2
+        labels: { severity: warning }
+        annotations:
+          summary: "Leaders keep needing more than the view-change timeout, according to {{ $labels.instance }}"
+          runbook: docs/operate/incidents.md#a-link-is-too-slow
+          action: Run `conclave doctor`. Add bandwidth, write smaller values, or raise `view_change_timeout_ms`.
+
       - alert: ConclaveNotReady
         expr: conclave_ready == 0
         for: 5m

@@ -72,6 +72,24 @@ tests:
         eval_time: 6m
         exp_samples:
           - { labels: 'ALERTS{alertname="ConclaveNoProgress", alertstate="firing", instance="a", severity="critical"}', value: 1 }
+  - interval: 15s
+    input_series:
+      - { series: 'conclave_stalled_seconds{instance="a"}', values: '0+15x10' }
+      - { series: 'conclave_stalled_seconds{instance="b"}', values: '0 15 30 0 15 30 0 15 30 0 15' }
+    promql_expr_test:
+      - expr: ALERTS{alertname="ConclaveStalled", alertstate="firing"}
+        eval_time: 2m
+        exp_samples:
+          - { labels: 'ALERTS{alertname="ConclaveStalled", alertstate="firing", instance="a", severity="critical"}', value: 1 }
+  - interval: 1m
+    input_series:
+      - { series: 'conclave_timeout_factor{instance="a"}', values: '4x30' }
+      - { series: 'conclave_timeout_factor{instance="b"}', values: '1x20 4 4 2 1x7' }
+    promql_expr_test:
+      - expr: ALERTS{alertname="ConclaveTimeoutTooShort", alertstate="firing"}
+        eval_time: 30m
+        exp_samples:
+          - { labels: 'ALERTS{alertname="ConclaveTimeoutTooShort", alertstate="firing", instance="a", severity="warning"}', value: 1 }
   # Prometheus scrapes once in a minute unless it is told otherwise.
   - interval: 1m
     input_series:

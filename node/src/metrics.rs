@@ -153,6 +153,10 @@ pub struct Metrics {
     pub stable: Gauge,
     /// Requests waiting to be ordered.
     pub pending: Gauge,
+    /// Seconds for which requests have waited while none was executed; 0 unless that is too long.
+    pub(crate) stalled: Gauge,
+    /// The learned timeout, as a multiple of the cluster's.
+    pub(crate) timeout_factor: Gauge,
     /// Other voters with a live connection.
     pub peers_up: Gauge,
     /// Whether `/readyz` answers 200.
@@ -206,6 +210,8 @@ impl Default for Metrics {
             view: Gauge::default(),
             stable: Gauge::default(),
             pending: Gauge::default(),
+            stalled: Gauge::default(),
+            timeout_factor: Gauge::default(),
             peers_up: Gauge::default(),
             ready: Gauge::default(),
             view_changes: Counter::default(),
@@ -279,6 +285,16 @@ impl Metrics {
         conclave.register("view", "Current view, term or round", m.view.clone());
         conclave.register("stable_checkpoint", "Height of the stable checkpoint", m.stable.clone());
         conclave.register("pending_requests", "Requests waiting to be ordered", m.pending.clone());
+        conclave.register(
+            "stalled_seconds",
+            "Time for which requests have waited while none was executed; 0 unless that is too long",
+            m.stalled.clone(),
+        );
+        conclave.register(
+            "timeout_factor",
+            "The learned view-change timeout, as a multiple of the configured one",
+            m.timeout_factor.clone(),
+        );
         conclave.register("peers_up", "Other voters with a live connection", m.peers_up.clone());
         conclave.register("quorum", "Replicas in a quorum", m.quorum.clone());
         conclave.register(

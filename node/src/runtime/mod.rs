@@ -28,6 +28,7 @@ pub(crate) mod block_times;
 pub(crate) mod browse;
 pub(crate) mod cells;
 pub(crate) mod clocks;
+pub(crate) mod delays;
 pub(crate) mod evidence;
 pub(crate) mod executor_thread;
 pub(crate) mod feeds;
@@ -267,6 +268,7 @@ pub struct Shared {
     pub(crate) view_changes: Arc<ViewChanges>,
     /// Names an application that does not return.
     pub(crate) watchdog: Arc<Watchdog>,
+    pub(crate) delays: Arc<parking_lot::Mutex<delays::Delays>>,
     /// The comparison of clocks.
     pub(crate) clocks: Arc<Clocks>,
     /// The peers that had less than they acknowledged, as of the last tick.
@@ -362,7 +364,7 @@ impl Shared {
         if engine.proven.0 > height + READY_LAG_MAX {
             return Some(format!("catching up: at height {height} of {}", engine.proven));
         }
-        None
+        self.delays.lock().trouble()
     }
 
     /// The voters that this replica reaches, itself included if it is one.
@@ -470,6 +472,12 @@ impl Shared {
         details.view_change = self.view_changes.last();
         details.clocks_apart = self.clocks.trouble(self.voters_up(), self.members.quorum());
         details.clock_ahead_ms = (self.clocks.peers)();
+        let delays = self.delays.lock();
+        details.stalled_ms =
+            delays.stalled.map(|it| u64::try_from(it.as_millis()).unwrap_or(u64::MAX));
+        details.learned_timeout_ms = delays.learned_timeout_ms;
+        details.slow_transfers.clone_from(&delays.slow_transfers);
+        drop(delays);
         details.last_suspicion = self.engine().suspicion.map(|suspicion| LastSuspicion {
             reason: suspicion.reason.name().to_owned(),
             epoch: suspicion.epoch.0,

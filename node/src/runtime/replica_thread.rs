@@ -5,6 +5,7 @@
 
 use super::block_times::BlockTimes;
 use super::clocks::Clocks;
+use super::delays::Delays;
 use super::executor_thread::Task;
 use super::inbox::{Inbox, Source};
 use super::lease::Lease;
@@ -60,6 +61,7 @@ pub(crate) struct ReplicaThread<E: Engine> {
     pub lease: Arc<Lease>,
     pub slots: Arc<Slots>,
     pub watchdog: Arc<Watchdog>,
+    pub delays: Arc<parking_lot::Mutex<Delays>>,
     pub view_changes: Arc<ViewChanges>,
     /// How long blocks take.
     pub(crate) times: BlockTimes,
@@ -184,6 +186,7 @@ impl<E: Engine + 'static> ReplicaThread<E> {
         let status = self.host.engine().status();
         self.view_changes.tick(status.epoch, status.view, status.normal);
         self.view_changes.count(status.view_changes);
+        self.show_delays(status.pending > 0);
         self.metrics.view.set(gauge(status.view));
         self.metrics.stable.set(gauge(status.stable.0));
         self.metrics.pending.set(gauge(status.pending as u64));
@@ -198,6 +201,23 @@ impl<E: Engine + 'static> ReplicaThread<E> {
             tracing::info!(view = status.view, epoch = status.epoch.0, primary = ?status.primary, "entered a view");
         }
         *shown = status;
+    }
+
+    fn show_delays(&self, has_pending: bool) {
+        let timeout_ms = self.members.roster().configuration.limits.view_change_timeout_ms;
+        let (now, mut delays) = (Instant::now(), self.delays.lock());
+        delays.tick(
+            has_pending,
+            self.metrics.requests.get(),
+            Duration::from_millis(timeout_ms),
+            now,
+        );
+        delays.learned_timeout_ms = self.host.engine().learned_timeout_ms();
+        delays.slow_transfers = self.mesh.slow_transfers(timeout_ms, now);
+        self.metrics.stalled.set(gauge(delays.stalled.unwrap_or_default().as_secs()));
+        self.metrics
+            .timeout_factor
+            .set(gauge(delays.learned_timeout_ms.map_or(1, |it| it / timeout_ms)));
     }
 
     /// Publishes the engine's peers and consents, and ends the run of a replica that has left the cluster.

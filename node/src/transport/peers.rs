@@ -28,11 +28,13 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Instant;
 
 use bytes::Bytes;
 use conclave_config::dial::Resolver;
 use conclave_consensus::agreement::engine::{Engine, To};
 use conclave_consensus::agreement::links::Links;
+use conclave_consensus::clients::frames::client_wire::Transfer;
 use conclave_consensus::common::in_flight::{InFlight, Payload};
 use conclave_consensus::common::types::{ReplicaId, Timestamp};
 use conclave_crypto::framing::{CloseCode, Hello, Role};
@@ -58,6 +60,7 @@ mod connection;
 mod dialling;
 mod identities;
 mod members_file;
+mod transfers;
 
 /// A member of the cluster, as the mesh needs it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -175,6 +178,7 @@ struct Live {
     version: Version,
     lanes: [Arc<Lane>; 3],
     in_flight: InFlight,
+    transfers: transfers::Transfers,
     /// False once this connection is replaced or gone: then its readers deliver nothing more.
     current: Arc<AtomicBool>,
 }
@@ -425,6 +429,20 @@ impl PeerMeshHandle {
     }
 }
 
+impl PeerMeshHandle {
+    /// The slowest recent batch or request to each peer for which one took longer than this.
+    pub(crate) fn slow_transfers(
+        &self,
+        least_ms: u64,
+        now: Instant,
+    ) -> BTreeMap<ReplicaId, Transfer> {
+        let members = self.0.members.read();
+        let slowest = |member: &Member| member.live.lock().as_ref()?.transfers.slowest(now);
+        let transfers = members.iter().filter_map(|(id, member)| Some((*id, slowest(member)?)));
+        transfers.filter(|(_, transfer)| transfer.took_ms > least_ms).collect()
+    }
+}
+
 impl Links for PeerMeshHandle {
     fn is_connected(&self, peer: ReplicaId) -> bool {
         self.0.members.read().get(&peer).is_some_and(|member| member.is_up())
@@ -526,6 +544,7 @@ impl Member {
         };
         let transmission =
             if payloads.is_empty() { None } else { Some(live.in_flight.begin(payloads)?) };
+        let bytes = if payloads.is_empty() { bytes } else { live.transfers.time(bytes) };
         let frame = Frame { bytes, transmission };
         live.version.carries(feature).then(|| live.lanes[class.index()].push(frame))
     }

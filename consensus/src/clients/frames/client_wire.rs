@@ -178,6 +178,30 @@ pub struct StatusDetails {
     pub twins: BTreeMap<ReplicaId, [SocketAddr; 2]>,
     /// The state of its home.
     pub home: Option<HomeStatus>,
+    /// For how long requests have waited while none was executed, milliseconds, if that is too long.
+    pub stalled_ms: Option<u64>,
+    /// The time that it gives a leader, if it has learned a longer one than `view_change_timeout_ms`.
+    pub learned_timeout_ms: Option<u64>,
+    /// The peers to which a frame of the last five minutes took longer than `view_change_timeout_ms`, each with the slowest.
+    pub slow_transfers: BTreeMap<ReplicaId, Transfer>,
+}
+
+/// One frame's way to a peer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Transfer {
+    /// The size of the frame.
+    pub bytes: u64,
+    /// The time from its queueing to its acknowledgement.
+    pub took_ms: u64,
+}
+
+impl Transfer {
+    /// A transfer of this size and duration.
+    #[must_use]
+    pub fn new(bytes: u64, took_ms: u64) -> Self {
+        Self { bytes, took_ms }
+    }
 }
 
 /// The part of a replica's home that has to match the ledger's entry for the replica.

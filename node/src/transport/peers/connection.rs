@@ -15,6 +15,7 @@ use tokio::time::timeout;
 use super::super::inbound::{End, FrameReader};
 use super::super::lane::{Lane, write_lane};
 use super::connect::{closed_because, log_failed_handshake};
+use super::transfers::Transfers;
 use super::{Class, Live, Member, Mesh, PeerEvent, clock};
 
 /// The result of a task of a connection.
@@ -220,6 +221,7 @@ impl<'a> LiveConnection<'a> {
             connection: up.connection.clone(),
             lanes: up.lanes.clone(),
             in_flight: InFlight::default(),
+            transfers: Transfers::default(),
             current: Arc::clone(&up.current),
         };
         let older = member.live.lock().replace(live);

@@ -5,6 +5,7 @@
 
 pub(crate) mod entries;
 mod ledgers;
+mod links;
 mod machines;
 mod writes;
 
@@ -118,6 +119,8 @@ pub(crate) fn examine(cluster: &Cluster<'_>) -> Diagnosis {
     findings.extend(accused(cluster));
     findings.extend(unsettled(cluster));
     findings.extend(uncertified(cluster));
+    findings.extend(links::slow(cluster));
+    findings.extend(links::learned_timeout(cluster));
     findings.extend(machines::clocks(cluster));
     findings.extend(machines::disks(cluster));
     findings.extend(machines::lost_entries(cluster));

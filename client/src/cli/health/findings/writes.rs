@@ -24,6 +24,11 @@ pub(super) fn obstacle(cluster: &Cluster<'_>) -> Option<Obstacle> {
         let problem = format!("Nothing can be written: {reason}.");
         return Some(new(true, Severity::Stopped, "nothing-decided", problem, ""));
     }
+    if let Some(seconds) = stalled_s(cluster) {
+        let problem = format!("Nothing has been written for {seconds} s, although requests wait.");
+        let advice = "A large value on a slow link passes by itself. Otherwise look at the other findings, and at the replicas' logs.";
+        return Some(new(true, Severity::Stopped, "stalled", problem, advice));
+    }
     let is_ready = |row: &DetailedStatus, status: &NodeStatus| {
         status.engine.normal && row.details.as_ref().is_none_or(|it| it.not_ready.is_none())
     };
@@ -85,6 +90,15 @@ fn too_few_answer(cluster: &Cluster<'_>) -> Obstacle {
     let advice =
         if silent.is_empty() { "" } else { "Start these replicas, or fix the network to them." };
     unreachable(true, "no-quorum", problem, advice)
+}
+
+/// The time for which so many replicas have executed none of the requests that wait that no quorum is left.
+fn stalled_s(cluster: &Cluster<'_>) -> Option<u64> {
+    let needed = cluster.sizes.n() - cluster.sizes.quorum() + 1;
+    let stalls = cluster.rows.iter().filter_map(|row| row.details.as_ref()?.stalled_ms);
+    let mut stalls = Vec::from_iter(stalls);
+    stalls.sort_unstable();
+    stalls.iter().nth_back(needed - 1).map(|ms| ms / 1000)
 }
 
 /// Says that replicas have executed all that their last certified checkpoint allows, if too few others are left.
