@@ -7,6 +7,7 @@ use crate::agreement::byzantine::message::{Report, Vote};
 use crate::agreement::byzantine::{BODIES_AHEAD, Core};
 use crate::agreement::engine::To;
 use crate::agreement::statements::certificate::Statement;
+use crate::common::size::LARGE_BYTES;
 use crate::common::types::ReplicaId;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::reached;
@@ -54,7 +55,8 @@ impl Pbft {
     }
 
     /// Sends a stuck peer this replica's votes of this view again, at the sequences that the peer lacks. A
-    /// proposal is sent again only if it is `patience_ms` old.
+    /// proposal is sent again only if it is `patience_ms` old, and a large one not to a peer that has prepared it and only
+    /// waits for slower ones.
     pub(super) fn resend_votes(&mut self, to: ReplicaId, report: &Report, patience_ms: u64) {
         if !self.core.can_sign() {
             return;
@@ -80,6 +82,7 @@ impl Pbft {
                 && !fresh
                 && let Some(proposal) = instance.proposal
                 && let Some(batch) = instance.body(&proposal.statement.digest)
+                && (batch.bytes().len() <= LARGE_BYTES || !instance.prepares.contains_key(&to))
             {
                 bytes += batch.bytes().len();
                 let batch = Arc::clone(batch);
