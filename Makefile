@@ -42,14 +42,14 @@ COMPARE ?=
 SUITES ?=
 PROTOCOLS ?= pbft tendermint raft
 
-# With PROGRAMS=DIR, the targets conformance, dist, image and test-containers compile nothing, and take the programs there.
+# With PROGRAMS=DIR, the targets conformance, slow-links, dist, image and test-containers compile nothing, and take the programs there.
 PROGRAMS ?=
 
 # The name that `make image` gives the image, and the program that builds it; by default docker, or else podman.
 IMAGE ?= localhost/conclave
 ENGINE ?=
 
-.PHONY: help build production test test-long advisories test-containers conformance demo screenshots bench compare protocols fuzz sim models siege dist image tools
+.PHONY: help build production test test-long advisories test-containers conformance demo screenshots bench compare protocols slow-links fuzz sim models siege dist image tools
 
 ## help: this list
 help:
@@ -125,6 +125,10 @@ endif
 ## protocols: PBFT, Tendermint and Raft under the same load, in ten minutes, with plots
 protocols: production
 	"$(PRODUCTION)/conclave" bench --compare pbft,tendermint,raft --rounds 3 --clients 256 --duration 4s --out "$(TARGET)/compare" $(COMPARE)
+
+## slow-links: large values on links of 1 and 10 Mbit/s, in about six minutes; needs tc and user namespaces
+slow-links: $(if $(PROGRAMS),,build)
+	exec benches/slow-links "$(or $(PROGRAMS),$(BIN))" $(PROTOCOLS)
 
 ## fuzz: broken inputs for every decoder, as long as FOR says (make fuzz FOR=10m)
 fuzz:
