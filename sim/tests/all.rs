@@ -3,6 +3,7 @@
 mod applications;
 mod crash_points;
 mod mutants;
+mod outages;
 mod regressions;
 mod scenarios;
 mod simulation;

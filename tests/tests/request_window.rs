@@ -12,7 +12,7 @@ use conclave_tests::quic::{RawConnection, To, block_on, frame};
 use conclave_tests::{Cluster, audit, workload::Acknowledged, workload::Written};
 use std::time::Duration;
 
-/// More than the window of 1,024.
+/// More than a session may number at once, and far more than the 16 KiB that its window admits at first.
 const REQUESTS: usize = 1200;
 
 #[test]
@@ -46,7 +46,7 @@ fn a_full_window_waits_for_a_quorum_and_then_every_request_is_answered_once() {
     conclave_tests::wait::until("requests to wait for a quorum", || {
         let pending: Vec<_> =
             cluster.nodes[..2].iter().filter_map(|n| n.status_number("pending").ok()).collect();
-        if pending.iter().any(|count| *count >= 256) { Ok(()) } else { Err(format!("{pending:?}")) }
+        if pending.iter().any(|count| *count >= 64) { Ok(()) } else { Err(format!("{pending:?}")) }
     });
     assert!(puts.iter().all(|put| !put.is_finished()), "answered without a quorum");
     cluster.nodes[2].resume();

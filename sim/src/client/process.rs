@@ -22,6 +22,12 @@ impl Client {
         self.begin(fabric, history, None);
     }
 
+    /// Ends all its connections, and dials again.
+    pub fn reconnect(&mut self, fabric: &mut Fabric, history: &mut History) {
+        (0..fabric.n).for_each(|replica| self.disconnected(fabric, history, replica));
+        self.follow_members(fabric);
+    }
+
     /// Whether its next connection to this replica is the first of a new process.
     #[must_use]
     pub fn is_new_to(&self, replica: u16) -> bool {

@@ -77,6 +77,6 @@ pub(super) const ALL: &[Mistake] = &[
         "every-request-is-resent",
         "a client that hears nothing repeats all its requests",
         &[FEW_RESENDS],
-        &[FAULTS],
+        &[Shape { slow_links: SlowLinks::Always, ..FAULTS }],
     ),
 ];

@@ -391,7 +391,8 @@ impl<E: Simulated> Node<E> {
             })
             .collect();
         let now = fabric.now;
-        fabric.trace.line(now, format_args!("r{replica} -> {to:?} {message}"));
+        let remark = if targets.is_empty() && !payloads.is_empty() { " (not sent)" } else { "" };
+        fabric.trace.line(now, format_args!("r{replica} -> {to:?} {message}{remark}"));
         if self.traitor.is_some() {
             for (target, transmission) in targets {
                 self.send_as_traitor(fabric, target, message, transmission);

@@ -23,6 +23,9 @@ const LIARS: [&str; 3] = ["dripper", "withholder", "silent-primary"];
 /// The faults of a short seed are spread over a time that is this many times as long.
 const STRETCH: u64 = 20;
 
+/// The length of an outage, microseconds.
+const OUTAGE: u64 = 20_000_000;
+
 /// Whether hosts have little bandwidth.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum SlowLinks {
@@ -126,25 +129,43 @@ pub(super) fn add(plan: &mut Plan) {
     let small = Habit {
         requests: 20,
         outstanding: *random.pick(&[1, 12]),
-        pause: (100, plan.heal_at / 8),
+        pause: (100, *random.pick(&[20_000, plan.heal_at / 8])),
         life: u64::MAX,
         load: impatient,
         ..plan.clients[0]
     };
     let large = Habit { quorum_reads: false, stale_reads: false, pause: (100, 300), ..small };
     for habit in &mut plan.clients {
+        // A client that begins with the cluster learns no primary, and sends its first value to all replicas.
+        let begins = *random.pick(&[0, 300_000, 300_000]);
         *habit = if random.chance(700) {
-            let load = Load { value_bytes, exits: random.chance(600), ..impatient };
+            let load = Load { value_bytes, begins, exits: random.chance(600), ..impatient };
             Habit { requests: 8, outstanding: 8, load, ..large }
         } else {
-            Habit { requests: 1, load: Load { value_bytes, ..Load::default() }, ..large }
+            let load = Load { value_bytes, begins, ..Load::default() };
+            Habit { requests: 1, outstanding: 1, load, ..large }
         };
     }
     // The faults name the ends that the plan had, so the new client comes last.
     plan.clients.push(small);
+    if !plan.faults.is_empty() && random.chance(400) {
+        add_outage(plan, OUTAGE, 12, random.chance(500));
+    }
     if random.chance(300) {
         plan.clients.iter_mut().for_each(|habit| habit.load.key = Some(0));
     }
+}
+
+/// Cuts all clients off for `length` microseconds after the other faults, and lets each make `more` requests meanwhile.
+/// With `reconnects` their connections have timed out by the end.
+pub fn add_outage(plan: &mut Plan, length: u64, more: u64, reconnects: bool) {
+    let (begins, side) = (plan.heal_at, Vec::from_iter(0..plan.speeds.len()));
+    plan.heal_at += length;
+    plan.faults.extend([
+        (begins, Fault::Partition { side, one_way: false }),
+        (begins, Fault::Ask { more }),
+    ]);
+    plan.faults.extend(reconnects.then_some((plan.heal_at - 1, Fault::Reconnect)));
 }
 
 /// Whether a fault loses no data. A transfer of the state would take most of such a run.

@@ -18,8 +18,12 @@ const GRACE_MS: u64 = 10_000;
 /// Milliseconds.
 const FAILOVER_MS: u64 = 12_000;
 
-/// Without faults, the large frames of a run have at most this many bytes for each byte of a large value and each replica.
-const COPIES_PER_REPLICA_MAX: u64 = 8;
+/// Without faults a large value is sent at most this often for each replica: by its client, as a reminder, in a proposal, and
+/// in reply to a fetch.
+const COPIES_PER_REPLICA: u64 = 4;
+
+/// Each replica that leaves a view or round may cause so many more, since all but the client's are sent again.
+const COPIES_PER_ATTEMPT: u64 = 3;
 
 /// The slow links of a run.
 pub(super) struct SlowRun {
@@ -118,8 +122,11 @@ impl<E: Simulated> World<E> {
         let Some(slow) = self.slow.as_ref().filter(|slow| slow.is_calm) else { return };
         let values: u64 = self.clients.iter().map(|client| client.large_requests()).sum();
         let sent = self.fabric.large_bytes / slow.bandwidth.value_bytes as u64;
-        self.fabric.trace.line(self.fabric.now, format_args!("{values} values in {sent} copies"));
-        if sent > values * COPIES_PER_REPLICA_MAX * u64::from(self.fabric.n) {
+        self.fabric
+            .trace
+            .line(self.fabric.now, format_args!("{values} large values were sent {sent} times"));
+        let first = values * COPIES_PER_REPLICA * u64::from(self.fabric.n);
+        if sent > first + self.fabric.views_left * COPIES_PER_ATTEMPT {
             self.report(copies::NAME, format!("{values} large values were sent {sent} times"));
         }
     }

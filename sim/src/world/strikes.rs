@@ -61,6 +61,11 @@ impl<E: Simulated> World<E> {
                 let client = &mut self.clients[usize::from(client)];
                 client.restart(&mut self.fabric, &mut self.history);
             }
+            Fault::Reconnect => {
+                self.clients
+                    .iter_mut()
+                    .for_each(|it| it.reconnect(&mut self.fabric, &mut self.history));
+            }
             Fault::KeepFrames => self.fabric.old_frames.start_keeping(),
             Fault::OldFrames => self.fabric.deliver_old_frames(),
             Fault::Ask { more } => self.ask_for(more),

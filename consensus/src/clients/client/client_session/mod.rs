@@ -32,7 +32,7 @@ mod resend_interval;
 mod sending;
 mod tally;
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;
 mod window;
 
 pub use event::{

@@ -24,7 +24,7 @@ use conclave_crypto::signature::Signed;
 
 const TIMEOUT_MS: u64 = 1000;
 
-struct Cluster {
+pub(in crate::clients::client) struct Cluster {
     id: Digest,
     keys: Vec<SecretKey>,
     membership: Membership,
@@ -32,7 +32,7 @@ struct Cluster {
 }
 
 impl Cluster {
-    fn new() -> Self {
+    pub(in crate::clients::client) fn new() -> Self {
         let keys: Vec<_> = (1..=4).map(|seed| SecretKey::from_seed([seed; 32])).collect();
         let members = keys
             .iter()
@@ -49,7 +49,7 @@ impl Cluster {
         Self { id: Digest::from_bytes([7; 32]), keys, membership, height: 0 }
     }
 
-    fn config(&self) -> ClientConfig {
+    pub(in crate::clients::client) fn config(&self) -> ClientConfig {
         ClientConfig {
             receipts: true,
             cluster: self.id,
@@ -61,7 +61,10 @@ impl Cluster {
     }
 
     /// A block that answers these requests with these outcomes.
-    fn block(&mut self, answers: &[(Digest, Outcome)]) -> (BlockHeader, Vec<ResultEntry>) {
+    pub(in crate::clients::client) fn block(
+        &mut self,
+        answers: &[(Digest, Outcome)],
+    ) -> (BlockHeader, Vec<ResultEntry>) {
         self.height += 1;
         let results: Vec<_> = answers.iter().map(|(_, outcome)| wire::encode(outcome)).collect();
         let leaves = answers
@@ -104,7 +107,11 @@ impl Cluster {
         Signed::sign(value, &self.keys[usize::from(replica)], &self.id).signature
     }
 
-    fn frame(&self, block: &(BlockHeader, Vec<ResultEntry>), replica: u16) -> NodeFrame {
+    pub(in crate::clients::client) fn frame(
+        &self,
+        block: &(BlockHeader, Vec<ResultEntry>),
+        replica: u16,
+    ) -> NodeFrame {
         NodeFrame::Replies(Box::new(BlockReplies {
             header: block.0.clone(),
             replica: ReplicaId(replica),
@@ -129,11 +136,11 @@ impl Cluster {
     }
 }
 
-fn opened(session: u64) -> Outcome {
+pub(in crate::clients::client) fn opened(session: u64) -> Outcome {
     Outcome::Opened { session: SessionId(session) }
 }
 
-fn executed(byte: u8) -> Outcome {
+pub(in crate::clients::client) fn executed(byte: u8) -> Outcome {
     Outcome::Executed(vec![byte])
 }
 
@@ -143,7 +150,11 @@ fn status(session: &ClientSession, view: u64, primary: u16) -> NodeFrame {
 }
 
 /// The status of a replica in this view.
-fn node_status(epoch: Epoch, view: u64, primary: ReplicaId) -> NodeStatus {
+pub(in crate::clients::client) fn node_status(
+    epoch: Epoch,
+    view: u64,
+    primary: ReplicaId,
+) -> NodeStatus {
     let engine = EngineStatus {
         epoch,
         view,
@@ -619,7 +630,7 @@ fn slow_answers_lengthen_the_wait_before_a_resend() {
 fn no_request_is_resent_behind_a_long_transfer_on_its_own_connection() {
     let mut cluster = Cluster::new();
     let mut session = cluster.open();
-    let _ = session.submit(vec![7; 1 << 20], 0).unwrap();
+    let _ = session.submit(b"put".to_vec(), 0).unwrap();
     let mut resent = Vec::new();
     for now_ms in 1..10_000 {
         // The transfer goes on for two seconds.
@@ -639,13 +650,16 @@ fn no_request_is_resent_behind_a_long_transfer_on_its_own_connection() {
 
 #[test]
 fn a_primary_that_reads_slowly_for_ever_does_not_keep_a_request_from_the_others() {
-    let mut session = Cluster::new().open();
-    let _ = session.submit(vec![7; 1 << 20], 0).unwrap();
-    let asked_all = (1..=10_000).find(|now_ms| {
-        session.on_long_transfer(ReplicaId(0), *now_ms);
-        destinations(&session.on_tick(*now_ms)).contains(&(Destination::All, true))
-    });
-    assert_eq!(asked_all, Some(4 * TIMEOUT_MS));
+    // A large request also gets the time that a slow link needs for a copy to each replica.
+    for (bytes, more_ms) in [(3, 0), (1 << 20, 4_195)] {
+        let mut session = Cluster::new().open();
+        let _ = session.submit(vec![7; bytes], 0).unwrap();
+        let asked_all = (1..=10_000).find(|now_ms| {
+            session.on_long_transfer(ReplicaId(0), *now_ms);
+            destinations(&session.on_tick(*now_ms)).contains(&(Destination::All, true))
+        });
+        assert_eq!(asked_all.map(|ms| ms / 10), Some((4 * TIMEOUT_MS + more_ms) / 10));
+    }
 }
 
 /// The end of epoch 0, after which `next` are the members, certified by the first three of `cluster`.
