@@ -92,6 +92,8 @@ pub struct RequestQueue {
     turns: Turns,
     /// Whether the next batch begins with the large requests.
     large_first: bool,
+    /// The arrival of the large request that was last found to be the oldest.
+    oldest_large: Option<u64>,
     /// Whether large requests are kept out of batches.
     holds_large: bool,
     usage: BTreeMap<Origin, Usage>,

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// A batch or request in a frame, whichever message carries it.
+/// Something large in a frame, whichever message carries it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Payload {
@@ -24,6 +24,8 @@ pub enum Payload {
     Batch(Sequence, Digest),
     /// The request with this digest.
     Request(Digest),
+    /// The VIEW-CHANGE with this digest. With a certificate for each slot of the window it is as large as a batch.
+    ViewChange(Digest),
 }
 
 impl Payload {

@@ -224,6 +224,13 @@ impl Client {
         self.asked.values().any(|asked| asked.is_large)
     }
 
+    /// The requests that its session has sent and that have no reply, if all are large.
+    #[must_use]
+    pub fn large_in_flight(&self) -> usize {
+        let session = self.core.session().filter(|_| self.habit.load.value_bytes > 0);
+        session.map_or(0, |session| session.outstanding())
+    }
+
     /// The large requests that it has sent.
     #[must_use]
     pub fn large_requests(&self) -> u64 {

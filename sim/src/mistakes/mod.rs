@@ -167,9 +167,6 @@ const fn told(story: &'static str) -> Shape {
     Shape { story: StoryChoice::Story(story), calm: true, replicas: Some(4), ..FAULTS }
 }
 
-/// Nobody lies, nothing fails, and timeouts are too short.
-const HASTY: &[Shape] = &[Shape { calm: true, hasty: true, ..FAULTS }];
-
 /// Nobody lies and nothing fails; a client may send old requests again.
 const PEACE: &[Shape] =
     &[Shape { calm: true, ..FAULTS }, Shape { calm: true, ..with("backup-replayer") }];

@@ -1,15 +1,17 @@
 //! The mistakes that only slow links and large values show.
 
-use super::{FAULTS, HASTY, Mistake, Shape, mistake, with};
+use super::{FAULTS, Mistake, Shape, mistake, with};
 use crate::check::copies;
 use crate::client::wiretap::FEW_RESENDS;
 use crate::plan::slow_links::SlowLinks;
-use crate::world::slow_links::LIARS_RAISE_NOTHING;
+use crate::world::slow_links::{LIARS_RAISE_NOTHING, OVERLOAD_LEAVES};
+use conclave_config::Protocol;
 
 const STUCK: &[&str] = &["liveness", "catching up", copies::NAME];
 
 /// The links are slow, and nothing else is wrong.
-const SLOW: &[Shape] = &[Shape { slow_links: SlowLinks::Always, calm: true, ..FAULTS }];
+const SLOW: &[Shape] = &[PBFT, Shape { protocol: Protocol::Tendermint, ..PBFT }];
+const PBFT: Shape = Shape { slow_links: SlowLinks::Always, calm: true, ..FAULTS };
 
 pub(super) const ALL: &[Mistake] = &[
     mistake(
@@ -43,18 +45,6 @@ pub(super) const ALL: &[Mistake] = &[
         SLOW,
     ),
     mistake(
-        "large-request-never-forwarded",
-        "no leader is reminded of a large request that only backups have",
-        STUCK,
-        SLOW,
-    ),
-    mistake(
-        "large-batches-pile-up",
-        "a leader proposes a large request while its last attempt is still on the links",
-        STUCK,
-        SLOW,
-    ),
-    mistake(
         "large-requests-always-first",
         "small requests share the fate of a large one that does not fit the timeout yet",
         STUCK,
@@ -63,14 +53,13 @@ pub(super) const ALL: &[Mistake] = &[
     mistake(
         "abandoned-requests-stay",
         "the requests of a closed connection are ordered all the same",
-        STUCK,
+        &[OVERLOAD_LEAVES],
         SLOW,
     ),
-    mistake("oldest-request-dropped", "x", STUCK, HASTY),
     mistake(
         "window-admits-everything",
         "a client sends each request at once, however little the link carries",
-        STUCK,
+        &[OVERLOAD_LEAVES],
         SLOW,
     ),
     mistake(

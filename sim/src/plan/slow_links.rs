@@ -23,6 +23,9 @@ const LIARS: [&str; 3] = ["dripper", "withholder", "silent-primary"];
 /// The faults of a short seed are spread over a time that is this many times as long.
 const STRETCH: u64 = 20;
 
+/// The programs of a burst, each of which sends one value and exits.
+const PROGRAMS: usize = 8;
+
 /// The length of an outage, microseconds.
 const OUTAGE: u64 = 20_000_000;
 
@@ -145,6 +148,10 @@ pub(super) fn add(plan: &mut Plan) {
             let load = Load { value_bytes, begins, ..Load::default() };
             Habit { requests: 1, outstanding: 1, load, ..large }
         };
+    }
+    if plan.faults.is_empty() && random.chance(250) {
+        let load = Load { value_bytes, begins: 300_000, exits: true, ..impatient };
+        plan.clients = vec![Habit { requests: 1, load, ..large }; PROGRAMS];
     }
     // The faults name the ends that the plan had, so the new client comes last.
     plan.clients.push(small);

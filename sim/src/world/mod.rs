@@ -572,7 +572,7 @@ impl<E: Simulated> World<E> {
             return;
         }
         if let Some(client) = correct {
-            if client.is_new_to(replica) {
+            if client.is_new_to(replica) || self.slow.is_some() {
                 self.fabric.end_connection(client.index, replica);
             }
             client.connected(&mut self.fabric, &mut self.history, replica);
@@ -612,6 +612,7 @@ impl<E: Simulated> World<E> {
         }
         self.healed_at = Some(now);
         self.learned_ms = self.learned_timeout_ms();
+        self.judge_windows();
         self.clients.iter_mut().for_each(|it| it.heal(&mut self.fabric, &mut self.history));
         self.settles_from = self.fabric.last_arrival();
         self.ask_for(AFTER_HEALING);
@@ -629,7 +630,7 @@ impl<E: Simulated> World<E> {
         let [small_ms, bound_ms] = [false, true]
             .map(|large| base_ms + self.slow.as_ref().map_or(0, |it| it.added_ms(large)));
         self.watch_timeouts();
-        self.watch_failover();
+        self.watch_slow_links(healed);
         self.watch_changes(healed, (bound_ms + CATCH_UP_MS + self.ahead_ms) * 1000);
         // Every other change has to compete with requests until it is ordered. The rest have to wake an idle cluster.
         if self.fabric.chronicle.governance.pending.first().is_some_and(|it| it.number % 2 == 1)
@@ -695,7 +696,7 @@ impl<E: Simulated> World<E> {
     fn rest(&mut self, since: u64) {
         let (now, timeout) = (self.fabric.now, self.timeout());
         match self.stability {
-            Stability::Never => self.done = !self.crash_slow_leader(),
+            Stability::Never => self.done = !self.prolong_slow_run(),
             Stability::Later => {
                 self.stability = Stability::Settling(now.max(self.settles_from));
                 // A replica's turns are skipped until it has voted again, for which it needs a block.

@@ -1,8 +1,9 @@
 //! The properties of timeouts and of slow links: how long a write may take, how often a value may be sent, and that a
 //! timeout is learned only where it is needed.
 
-use super::World;
+use super::{WATCH, World};
 use crate::check::copies;
+use crate::client::Client;
 use crate::engine::Simulated;
 use crate::node::Node;
 use crate::plan::slow_links::Bandwidth;
@@ -11,19 +12,24 @@ use crate::plan::{Fault, Plan};
 /// The name of the property that f liars leave the learned timeout at its base.
 pub(crate) const LIARS_RAISE_NOTHING: &str = "liars do not raise the timeout";
 
+/// The name of the property that links carry few writes that nobody awaits.
+pub(crate) const OVERLOAD_LEAVES: &str = "overload waits in the client, and leaves with it";
+
 /// Time that is allowed beside the transfers, milliseconds.
 const GRACE_MS: u64 = 10_000;
 
-/// The time until a crashed leader's connections have timed out and it is replaced, and for which it stays down.
-/// Milliseconds.
-const FAILOVER_MS: u64 = 12_000;
+/// The time between two small requests beside a large one, microseconds.
+const SMALL_EVERY: u64 = 500_000;
+
+/// The time until a crashed leader's connections have timed out and it is replaced, milliseconds.
+const FAILOVER_MS: u64 = 8_000;
 
 /// Without faults a large value is sent at most this often for each replica: by its client, as a reminder, in a proposal, and
-/// in reply to a fetch.
-const COPIES_PER_REPLICA: u64 = 4;
+/// in replies to the fetches of the slowest replica, which asks each peer.
+const COPIES_PER_REPLICA: u64 = 5;
 
 /// Each replica that leaves a view or round may cause so many more, since all but the client's are sent again.
-const COPIES_PER_ATTEMPT: u64 = 3;
+const COPIES_PER_ATTEMPT: u64 = 4;
 
 /// The slow links of a run.
 pub(super) struct SlowRun {
@@ -34,6 +40,10 @@ pub(super) struct SlowRun {
     lasting: u64,
     /// Whether nothing fails and nobody lies.
     is_calm: bool,
+    /// The large bytes that had been sent when the links should have become quiet.
+    quiet_bytes: Option<u64>,
+    /// Whether small requests have followed the large ones.
+    has_rested: bool,
     /// When the leader was crashed, after all else was over. Microseconds.
     crashed_at: Option<u64>,
 }
@@ -49,6 +59,8 @@ impl SlowRun {
             is_calm: plan.faults.is_empty()
                 && plan.conditions.are_fair()
                 && plan.traitors.is_empty(),
+            quiet_bytes: None,
+            has_rested: false,
             crashed_at: None,
         })
     }
@@ -92,24 +104,66 @@ impl<E: Simulated> World<E> {
         }
     }
 
-    /// Crashes the leader of a calm run whose timeout has grown beyond the time that a failover may take. Returns
-    /// whether it did.
-    pub(super) fn crash_slow_leader(&mut self) -> bool {
-        let (now, is_long) = (self.fabric.now, self.learned_timeout_ms() > FAILOVER_MS);
-        let Some(id) = self.leader().filter(|_| is_long) else { return false };
+    /// Reports a client that has sent more than two values although each takes several timeouts.
+    pub(super) fn judge_windows(&mut self) {
+        let timeout_ms = self.timeout() / 1000;
+        if self.slow.as_ref().is_some_and(|it| it.is_calm && it.broadcast_ms > 2 * timeout_ms)
+            && let Some(client) = self.clients.iter().find(|it| it.large_in_flight() > 2)
+        {
+            let what =
+                format!("c{} has {} values in flight", client.index, client.large_in_flight());
+            self.report(OVERLOAD_LEAVES, what);
+        }
+    }
+
+    /// Keeps small requests coming while a large one waits, and reports values that are still sent long after their
+    /// clients have exited.
+    pub(super) fn watch_slow_links(&mut self, healed: u64) {
+        let Some(slow) = &mut self.slow else { return };
+        let sent = self.fabric.large_bytes;
+        let is_due = slow.is_calm
+            && slow.lasting == 0
+            && self.fabric.now > healed + slow.added_ms(false) * 1000;
+        if is_due && *slow.quiet_bytes.get_or_insert(sent) < sent {
+            self.report(
+                OVERLOAD_LEAVES,
+                "the values of clients that have exited are still sent".to_owned(),
+            );
+        }
+        let awaits_large =
+            self.fabric.now % SMALL_EVERY < WATCH && self.clients.iter().any(Client::awaits_large);
+        if let Some(small) = self.clients.last_mut().filter(|it| awaits_large && it.is_content()) {
+            small.ask_for(&mut self.fabric, 1);
+        }
+        self.watch_failover();
+    }
+
+    /// Returns whether a calm run goes on although its clients are content: while replicas hold requests, and to crash a
+    /// leader whose learned timeout is longer than a failover may take.
+    pub(super) fn prolong_slow_run(&mut self) -> bool {
+        let (now, is_long) = (self.fabric.now, self.learned_timeout_ms() >= FAILOVER_MS);
+        let has_pending = self.nodes.iter().filter_map(Node::status).any(|it| it.pending > 0);
+        let leader = self.leader().filter(|_| is_long);
         let Some(slow) = self.slow.as_mut().filter(|it| it.is_calm && it.crashed_at.is_none())
         else {
             return false;
         };
-        slow.crashed_at = Some(now);
-        self.strike(Fault::Crash { id, boundary: None, down: 2 * FAILOVER_MS * 1000 });
+        if has_pending && slow.lasting == 0 {
+            return true;
+        }
+        let Some(id) = leader.filter(|_| !has_pending) else { return false };
+        // A small request first takes back the doublings of the last views.
+        if std::mem::replace(&mut slow.has_rested, true) {
+            slow.crashed_at = Some(now);
+            self.strike(Fault::Crash { id, boundary: None, down: 2 * FAILOVER_MS * 1000 });
+        }
         self.content_at = None;
         self.ask_for(2);
         true
     }
 
     /// Reports a write that the crash of that leader delays for too long.
-    pub(super) fn watch_failover(&mut self) {
+    fn watch_failover(&mut self) {
         let Some(crashed_at) = self.slow.as_ref().and_then(|slow| slow.crashed_at) else { return };
         let since = self.clients.iter().filter_map(|client| client.writes_since()).min();
         if since.is_some_and(|since| self.fabric.now > since.max(crashed_at) + FAILOVER_MS * 1000) {

@@ -238,6 +238,8 @@ impl Message {
             vec![Payload::batch(proposal.vote.statement.sequence, &proposal.batch)]
         } else if let Self::Forward(requests) = self {
             Payload::forwarded(requests)
+        } else if let Self::ViewChange(change) = self {
+            vec![Payload::ViewChange(change.name())]
         } else {
             self.shared().and_then(|shared| shared.payload()).into_iter().collect()
         }

@@ -264,7 +264,9 @@ impl Pbft {
         let (clock, pause) = (self.suspicion.clock_ms, self.core.base_timeout_ms() / 2);
         let requests = self.core.queue.to_remind(clock, self.core.now_ms, pause);
         self.forward(requests);
-        for request in self.core.queue.large_to_remind(self.core.now_ms, self.timeout_ms() / 2) {
+        if let Some(request) =
+            self.core.queue.large_to_remind(self.core.now_ms, self.timeout_ms() / 2)
+        {
             self.forward(vec![request]);
         }
     }

@@ -76,7 +76,9 @@ impl Raft {
         if let Some(leader) = self.leader
             && self.decided >= self.following.leader_executed()
         {
-            for request in self.queue.large_to_remind(self.now_ms, self.election_timeout_ms()) {
+            if let Some(request) =
+                self.queue.large_to_remind(self.now_ms, self.election_timeout_ms())
+            {
                 self.forward(leader, vec![request]);
             }
             if self.now_ms >= self.forward_again_ms {

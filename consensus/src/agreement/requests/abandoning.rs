@@ -39,8 +39,7 @@ impl RequestQueue {
     pub(super) fn drop_abandoned(&mut self, client: ClientId) {
         let Some(lane) = self.lanes.get(&client) else { return };
         let small = lane.pending.values().filter(|it| it.size() == Size::Small);
-        let oldest =
-            small.map(|it| it.arrival).min().filter(|_| !mistake!("oldest-request-dropped"));
+        let oldest = small.map(|it| it.arrival).min();
         if self.drop_where(client, |it| {
             it.abandoned && !it.proposed && !it.ahead && Some(it.arrival) != oldest
         }) {

@@ -7,7 +7,7 @@ use super::{Offered, Origin, Pending, RequestQueue};
 use crate::common::message::{RequestKey, SignedRequest};
 use crate::common::size::{Size, slow_link_ms};
 use crate::common::types::{ReplicaId, Sequence};
-use conclave_crypto::{mistake, reached};
+use conclave_crypto::reached;
 use std::sync::Arc;
 
 /// Requests in one FORWARD.
@@ -100,29 +100,32 @@ impl RequestQueue {
         })
     }
 
-    /// The large requests of which the leader is to be reminded, each in a frame of its own: a client's oldest request, if it
-    /// has waited for `pause_ms` and no batch that this replica has seen holds it. The pause doubles each time.
+    /// The large request of which the leader is to be reminded: the oldest one, if it has been that for `pause_ms` and no
+    /// batch that this replica has seen holds it. The pause doubles each time.
+    ///
+    /// The leader cannot drop a forwarded request when its client leaves, so reminders of a whole burst would outlive it.
     pub(crate) fn large_to_remind(
         &mut self,
         now_ms: u64,
         pause_ms: u64,
-    ) -> Vec<Arc<SignedRequest>> {
-        let mut all = Vec::new();
-        for lane in self.lanes.values_mut() {
-            if let Some(pending) = lane.oldest().and_then(|key| lane.pending.get_mut(&key))
-                && pending.size() == Size::Large
-                && pending.origin == Origin::Direct
-                && !(pending.proposed || pending.abandoned)
-                && pending.is_due_again(now_ms, pause_ms)
-                && !mistake!("large-request-never-forwarded")
-            {
-                reached!("a leader is reminded of a large request");
-                pending.forwarded_ms.get_or_insert(now_ms);
-                pending.sent_ms = now_ms;
-                all.push(Arc::clone(&pending.request));
-            }
+    ) -> Option<Arc<SignedRequest>> {
+        let heads = self
+            .lanes
+            .values_mut()
+            .filter_map(|it| it.oldest().and_then(|key| it.pending.get_mut(&key)));
+        let pending = heads
+            .filter(|it| it.size() == Size::Large && it.origin == Origin::Direct && !it.abandoned)
+            .min_by_key(|it| it.arrival)?;
+        if self.oldest_large.replace(pending.arrival) != Some(pending.arrival) {
+            (pending.forwarded_ms, pending.sent_ms) = (Some(now_ms), now_ms);
         }
-        all
+        if pending.proposed || !pending.is_due_again(now_ms, pause_ms) {
+            return None;
+        }
+        reached!("a leader is reminded of a large request");
+        pending.forwarded_ms.get_or_insert(now_ms);
+        pending.sent_ms = now_ms;
+        Some(Arc::clone(&pending.request))
     }
 
     /// How long a slow link takes for all pending requests of this replica's own clients, milliseconds: once when they

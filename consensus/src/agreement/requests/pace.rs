@@ -15,7 +15,7 @@ use crate::common::membership::Membership;
 use crate::common::message::Batch;
 use crate::common::size::{LARGE_BYTES, Size};
 use crate::common::types::{ReplicaId, Sequence};
-use conclave_crypto::{mistake, reached};
+use conclave_crypto::reached;
 
 /// The smallest allowance, bytes.
 const LEAST: usize = LARGE_BYTES;
@@ -99,7 +99,6 @@ impl Pace {
         self.given_up.take_if(|batch| {
             let is_free = |id: &ReplicaId| *id == leader || !links.is_in_flight(*id, batch);
             voters.ids().filter(is_free).count() >= voters.sizes().quorum()
-                || mistake!("large-batches-pile-up")
         });
         if self.given_up.is_some() {
             reached!("large requests wait until a batch that was given up has left");

@@ -526,6 +526,11 @@ fn a_large_request_is_forwarded_only_as_a_reminder_and_ever_less_often() {
         queue.to_forward(1_000).is_empty(),
         "nor in a new view, in which its wait begins again"
     );
-    let reminders = (1_000..6_000).filter(|now_ms| !queue.large_to_remind(*now_ms, 500).is_empty());
+    assert_eq!(queue.offer(signed(2, 1, 0, LARGE), Origin::Direct, 0), Offered::New);
+    let is_reminded = |request: Arc<SignedRequest>| {
+        assert_eq!(request, large, "only the oldest");
+    };
+    let reminders = (1_000..6_000)
+        .filter(|now_ms| queue.large_to_remind(*now_ms, 500).map(is_reminded).is_some());
     assert_eq!(reminders.collect::<Vec<_>>(), [1_500, 2_000, 3_000, 5_000]);
 }

@@ -57,7 +57,7 @@ impl Tendermint {
             && round.proposal.is_none()
             && proposer != core.id
             && !round.reminded
-            && let Some(request) = core.queue.large_to_remind(core.now_ms, 0).pop()
+            && let Some(request) = core.queue.large_to_remind(core.now_ms, 0)
         {
             round.reminded = true;
             let forward = Message::Forward { delivered: core.delivered, requests: vec![request] };
