@@ -32,6 +32,7 @@ mod decided;
 mod forwarding;
 mod lane;
 mod pace;
+mod reminding;
 mod restriction;
 mod share;
 mod taking;
@@ -92,8 +93,7 @@ pub struct RequestQueue {
     turns: Turns,
     /// Whether the next batch begins with the large requests.
     large_first: bool,
-    /// The arrival of the large request that was last found to be the oldest.
-    oldest_large: Option<u64>,
+    reminder: Option<reminding::Reminder>,
     /// Whether large requests are kept out of batches.
     holds_large: bool,
     usage: BTreeMap<Origin, Usage>,

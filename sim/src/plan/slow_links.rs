@@ -18,7 +18,7 @@ use conclave_consensus::common::membership::Limits;
 const EVERY: u64 = 20;
 
 /// The liars of such a seed, if it has one.
-const LIARS: [&str; 3] = ["dripper", "withholder", "silent-primary"];
+const LIARS: [&str; 4] = ["dripper", "withholder", "large-forwarder", "silent-primary"];
 
 /// The faults of a short seed are spread over a time that is this many times as long.
 const STRETCH: u64 = 20;

@@ -219,6 +219,7 @@ impl Pbft {
             self.tick_clock(step_ms);
         }
         if !self.is_primary() && self.core.can_sign() {
+            self.core.queue.excuse_unreminded(self.suspicion.clock_ms);
             self.suspicion.expired = self.overdue();
         }
         if runs && !self.is_primary() && (self.core.can_sign() || !self.core.is_voter()) {

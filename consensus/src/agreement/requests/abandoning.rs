@@ -22,8 +22,8 @@ impl RequestQueue {
         self.drop_abandoned(client);
     }
 
-    /// Handles a failed round where every replica proposes. Large requests go unless their client still waits here: if forwarded
-    /// ones stayed, they would outlive their client.
+    /// Handles a failed round where every replica proposes. A large request stays only if it came from a client that is still
+    /// connected. Forwarded ones would outlive their client; one that is still there sends them again.
     pub(crate) fn on_round_failed(&mut self) {
         self.large_first = false;
         for client in self.clients() {

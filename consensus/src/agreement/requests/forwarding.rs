@@ -1,7 +1,6 @@
 //! Forwards requests from the replica that a client asked to the primary or leader, which orders them.
 //!
-//! A small request is forwarded at once. A large one most likely came from its client to the leader too, and copies would
-//! delay its batch. So it is forwarded only as a reminder, when it is overdue.
+//! A small request is forwarded at once, and a large one only as a [reminder](super::reminding).
 
 use super::{Offered, Origin, Pending, RequestQueue};
 use crate::common::message::{RequestKey, SignedRequest};
@@ -39,7 +38,7 @@ pub fn frames(requests: Vec<Arc<SignedRequest>>) -> Vec<Vec<Arc<SignedRequest>>>
 impl Pending {
     /// Whether the request is to be forwarded again: after `pause_ms`, and then each time after as long as it has
     /// waited since it was first forwarded.
-    fn is_due_again(&self, now_ms: u64, pause_ms: u64) -> bool {
+    pub(super) fn is_due_again(&self, now_ms: u64, pause_ms: u64) -> bool {
         let waited_ms = self.sent_ms.saturating_sub(self.forwarded_ms.unwrap_or(self.sent_ms));
         now_ms >= self.sent_ms + waited_ms.max(pause_ms)
     }
@@ -84,6 +83,7 @@ impl RequestQueue {
     /// The small pending requests of this replica's own clients, in order of arrival. They count as forwarded at `now_ms`,
     /// and the large ones begin to wait for their reminders.
     pub fn to_forward(&mut self, now_ms: u64) -> Vec<Arc<SignedRequest>> {
+        self.reminder = None;
         let mut requests = self.forward_where(now_ms, |pending| {
             pending.forwarded_ms = None;
             true
@@ -98,34 +98,6 @@ impl RequestQueue {
         self.forward_where(now_ms, |it| {
             it.size() == Size::Small && it.is_due_again(now_ms, pause_ms)
         })
-    }
-
-    /// The large request of which the leader is to be reminded: the oldest one, if it has been that for `pause_ms` and no
-    /// batch that this replica has seen holds it. The pause doubles each time.
-    ///
-    /// The leader cannot drop a forwarded request when its client leaves, so reminders of a whole burst would outlive it.
-    pub(crate) fn large_to_remind(
-        &mut self,
-        now_ms: u64,
-        pause_ms: u64,
-    ) -> Option<Arc<SignedRequest>> {
-        let heads = self
-            .lanes
-            .values_mut()
-            .filter_map(|it| it.oldest().and_then(|key| it.pending.get_mut(&key)));
-        let pending = heads
-            .filter(|it| it.size() == Size::Large && it.origin == Origin::Direct && !it.abandoned)
-            .min_by_key(|it| it.arrival)?;
-        if self.oldest_large.replace(pending.arrival) != Some(pending.arrival) {
-            (pending.forwarded_ms, pending.sent_ms) = (Some(now_ms), now_ms);
-        }
-        if pending.proposed || !pending.is_due_again(now_ms, pause_ms) {
-            return None;
-        }
-        reached!("a leader is reminded of a large request");
-        pending.forwarded_ms.get_or_insert(now_ms);
-        pending.sent_ms = now_ms;
-        Some(Arc::clone(&pending.request))
     }
 
     /// How long a slow link takes for all pending requests of this replica's own clients, milliseconds: once when they

@@ -526,11 +526,26 @@ fn a_large_request_is_forwarded_only_as_a_reminder_and_ever_less_often() {
         queue.to_forward(1_000).is_empty(),
         "nor in a new view, in which its wait begins again"
     );
-    assert_eq!(queue.offer(signed(2, 1, 0, LARGE), Origin::Direct, 0), Offered::New);
-    let is_reminded = |request: Arc<SignedRequest>| {
-        assert_eq!(request, large, "only the oldest");
-    };
-    let reminders = (1_000..6_000)
-        .filter(|now_ms| queue.large_to_remind(*now_ms, 500).map(is_reminded).is_some());
+    let reminders = (1_000..6_000).filter(|now_ms| queue.large_to_remind(*now_ms, 500).is_some());
     assert_eq!(reminders.collect::<Vec<_>>(), [1_500, 2_000, 3_000, 5_000]);
+}
+
+#[test]
+fn clients_take_turns_at_reminders_and_no_timer_runs_before_its_reminder() {
+    let mut queue = RequestQueue::new();
+    for (client, number) in [(1, 1), (1, 2), (2, 1), (2, 2)] {
+        assert_eq!(queue.offer(signed(client, number, 0, LARGE), Origin::Direct, 0), Offered::New);
+    }
+    let mut reminded = Vec::new();
+    for now_ms in (0..=800).step_by(100) {
+        queue.excuse_unreminded(now_ms);
+        assert_eq!(queue.waits_since(), Some(now_ms));
+        if let Some(request) = queue.large_to_remind(now_ms, 500) {
+            queue.excuse_unreminded(now_ms + 50);
+            assert_eq!(queue.waits_since(), Some(now_ms), "this timer runs");
+            queue.decided(&request, Sequence(now_ms), now_ms, 1_000);
+            reminded.push((now_ms, request.key().number.0));
+        }
+    }
+    assert_eq!(reminded, [(500, 1), (600, 1), (700, 2), (800, 2)]);
 }

@@ -35,26 +35,35 @@ impl Tendermint {
         self.core.due.propose = true;
     }
 
-    /// Forwards each client's oldest request, if it is small, once it has waited for a quarter of the timeout. The other
-    /// replicas may not have it, and would stay idle.
+    /// Forwards each client's oldest request, if it is small, once it has waited for a quarter of the timeout or the proposer's
+    /// time is nearly up. The other replicas may not have it, and would stay idle.
     pub(super) fn forward_overdue(&mut self) {
+        if self.core.queue.is_empty() && !self.has_work() {
+            // The requests that started the timer have left with their clients.
+            self.height.round.propose_ms = None;
+        }
         if !self.ledger_is_behind() && !mistake!("overdue-requests-not-forwarded") {
-            let pause_ms = self.core.base_timeout_ms() / 4;
+            let pause_ms =
+                if self.is_proposal_late() { 0 } else { self.core.base_timeout_ms() / 4 };
             let overdue = self.core.queue.to_spread(self.core.now_ms, pause_ms);
             self.forward(overdue);
             self.remind_proposer();
         }
     }
 
-    /// Sends the proposer one large request shortly before its time is up. Otherwise a client that leaves out the proposer could
-    /// make it fail, and raise the learned timeout. No other replica needs a copy, since this one gets its own turn.
+    /// Whether three quarters of the proposer's time have passed without a proposal.
+    fn is_proposal_late(&self) -> bool {
+        let (round, late_ms) = (&self.height.round, self.propose_timeout_ms() / 4 * 3);
+        round.proposal.is_none()
+            && round.propose_ms.is_some_and(|it| self.core.now_ms - it >= late_ms)
+    }
+
+    /// Sends the proposer one large request shortly before its time is up. Otherwise a client or liar that leaves out the proposer
+    /// could make it fail, and raise the learned timeout. No other replica needs a copy, since this one gets its own turn.
     fn remind_proposer(&mut self) {
-        let (proposer, timeout_ms) = (self.proposer(), self.propose_timeout_ms());
+        let (proposer, is_late) = (self.proposer(), self.is_proposal_late());
         let (core, round) = (&mut self.core, &mut self.height.round);
-        let is_late =
-            round.propose_ms.is_some_and(|since_ms| core.now_ms - since_ms >= timeout_ms / 4 * 3);
         if is_late
-            && round.proposal.is_none()
             && proposer != core.id
             && !round.reminded
             && let Some(request) = core.queue.large_to_remind(core.now_ms, 0)

@@ -100,12 +100,14 @@ impl<C: Callers> ClientCore<C> {
         } else {
             (is_open && bytes > limit).then_some(Failure::TooLarge { bytes, limit })
         };
+        let request_bytes_max = self.settings.limits.request_bytes_max as usize;
         let Some(session) = &mut self.session else { return false };
         let is_admitted = |session: &mut ClientSession| match queue {
             Queue::Renewals => session.admit_renewal(),
             Queue::Large | Queue::Small => session.admits(bytes, now_ms),
         };
         if failure.is_none() && is_open && !is_admitted(session) {
+            self.drop_session_if(|it| it.is_stuck(request_bytes_max));
             return false;
         }
         let Some(Call { caller, order, time }) = self.waiting.queue(queue).pop_front() else {
@@ -125,25 +127,17 @@ impl<C: Callers> ClientCore<C> {
             Err(RejectedSubmit { reason, operations }) => {
                 let order = Order { operations, writes, is_renewal };
                 self.waiting.queue(queue).push_front(Call { caller, order, time });
-                self.drop_useless_session(&reason);
+                let is_closed = matches!(reason, SubmitError::Closed(_));
+                self.drop_session_if(|it| is_closed || it.is_stuck(request_bytes_max));
                 false
             }
         }
     }
 
-    /// Drops a session that the cluster has closed, or whose numbers are stuck behind a request that exceeds a lowered
-    /// limit. The calls in flight in it have to end first.
-    fn drop_useless_session(&mut self, reason: &SubmitError) {
-        let Some(session) = self.session.as_ref().filter(|_| self.sent.is_empty()) else { return };
-        let limit = self.settings.limits.request_bytes_max as usize;
-        let is_useless = match reason {
-            SubmitError::WindowFull => session.oldest_request_bytes().is_some_and(|it| it > limit),
-            SubmitError::Closed(_) => true,
-            SubmitError::NotOpen => false,
-        };
-        if is_useless {
+    /// Drops a session that takes no more requests, once the calls in flight in it have ended.
+    fn drop_session_if(&mut self, is_useless: impl FnOnce(&ClientSession) -> bool) {
+        if let Some(session) = self.session.take_if(|it| self.sent.is_empty() && is_useless(it)) {
             self.state.session = session.session();
-            self.session = None;
         }
     }
 

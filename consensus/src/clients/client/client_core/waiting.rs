@@ -14,7 +14,7 @@ pub(super) struct Call<T> {
     pub(super) time: CallTime,
 }
 
-/// The queues, in the order in which they are served. A full window holds up only its own.
+/// The queues, in the order in which they are served. A full window holds up only its own queue, until the core has no capacity left.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Queue {
     Renewals,

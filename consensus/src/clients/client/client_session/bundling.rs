@@ -20,6 +20,9 @@ const BUNDLED_ALONE_BYTES: usize = 4096;
 /// From this size on, an external key signs a bundle of one even for a receipt: `ssh-agent` takes 256 KiB at most.
 const EXTERNAL_BUNDLED_ALONE_BYTES: usize = 255 << 10;
 
+/// The last numbers of [`REQUEST_WINDOW`] are kept for renewals of leases.
+const RENEWAL_NUMBERS: u64 = 16;
+
 impl ClientSession {
     /// Numbers, signs and sends one transaction, together with any that were [gathered](Self::gather).
     ///
@@ -42,7 +45,18 @@ impl ClientSession {
             && self.primary().is_none()
             && !self.primary.rotates()
             && now_ms < self.opened_ms + self.config.view_change_timeout_ms / 2;
-        !awaits_primary && self.window(size).admits(bytes, now_ms)
+        !awaits_primary && self.has_numbers() && self.window(size).admits(bytes, now_ms)
+    }
+
+    /// Whether numbers are left beside those for renewals. All count from the oldest request without a reply, which on a slow
+    /// link may be a large one that many small ones have overtaken.
+    fn has_numbers(&self) -> bool {
+        self.in_window() + RENEWAL_NUMBERS < REQUEST_WINDOW
+    }
+
+    /// Whether the numbers are used up behind a request above this limit, which no replica accepts.
+    pub(crate) fn is_stuck(&self, request_bytes_max: usize) -> bool {
+        !self.has_numbers() && self.oldest_request_bytes().is_some_and(|it| it > request_bytes_max)
     }
 
     /// Whether the renewal of leases may be gathered now. It counts as gathered then.
