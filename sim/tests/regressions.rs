@@ -1,10 +1,11 @@
 //! Seeds that once broke a property, each with its cause.
 
 use conclave_config::Protocol;
-use conclave_sim::plan::Options;
 use conclave_sim::plan::coordination::Coordination;
 use conclave_sim::plan::members::Changes;
 use conclave_sim::plan::short::Length;
+use conclave_sim::plan::slow_links::SlowLinks;
+use conclave_sim::plan::{Attackers, Options};
 use conclave_sim::run;
 
 #[test]
@@ -39,4 +40,16 @@ fn a_rejoin_that_is_executed_after_its_epoch_has_ended_does_not_count_as_refused
 /// The options of `conclave-sim hunt` and `run` without arguments.
 fn as_in_a_hunt() -> Options {
     Options { length: Length::Mixed, ..Options::default() }
+}
+
+#[test]
+fn a_primary_that_gives_up_its_own_slow_proposal_counts_towards_the_learned_timeout() {
+    // Each primary asked for a view change just before the backups' timers expired, so the timeout stayed at 16 s.
+    let options = Options {
+        attackers: Attackers::Named("large-forwarder".to_owned()),
+        calm: true,
+        slow_links: SlowLinks::Always,
+        ..as_in_a_hunt()
+    };
+    assert_eq!(run::seed(94, &options).violation, None);
 }

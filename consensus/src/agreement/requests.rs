@@ -329,6 +329,14 @@ impl RequestQueue {
         self.lanes.values().map(|lane| lane.since_ms).min()
     }
 
+    /// When the oldest request arrived, whether or not its timer runs.
+    pub(crate) fn oldest_arrival_ms(&self) -> Option<u64> {
+        self.lanes
+            .values()
+            .filter_map(|lane| Some(lane.pending.get(&lane.oldest()?)?.arrived_ms))
+            .min()
+    }
+
     /// Starts anew for a new view or term, in which nothing is proposed yet. Only its leader sets `keep_forwarded`: all
     /// others keep only what their own clients sent. Nobody keeps a vote to end leases.
     pub fn restart(&mut self, keep_forwarded: bool) {

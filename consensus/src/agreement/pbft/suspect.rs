@@ -292,8 +292,12 @@ impl Pbft {
     /// Judges the view that is left. If it decided no request, timeouts may become longer at all replicas: those that joined
     /// the others saw no timer of their own expire, and would otherwise suspect the next primary first.
     pub(super) fn judge_view(&mut self) {
-        // A primary does not suspect itself, but it has to learn from its own failure too.
-        if self.expired_timer().or(self.overdue()).is_some() {
+        // No timer need have expired here: a primary has none, and gives up by itself when its proposal has grown too old.
+        let half_ms = self.core.learned_timeout_ms() / 2;
+        let Suspecting { clock_ms, stood_ms, .. } = self.suspicion;
+        let has_waited =
+            self.core.queue.oldest_arrival_ms().is_some_and(|it| it + half_ms <= clock_ms);
+        if self.expired_timer().is_some() || (has_waited && stood_ms >= half_ms) {
             self.core.on_leader_failed(self.primary());
         }
         if self.expired_timer().is_some() {
