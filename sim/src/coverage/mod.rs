@@ -227,6 +227,7 @@ pub const MARKS: &[Mark] = &[
     rare("large requests wait until a batch that was given up has left", "Slow links"),
     rare("the requests of a closed connection are dropped", "Slow links"),
     rare("a call fails without being sent", "Slow links"),
+    rare("a silent peer was only slow", "Slow links"),
     rare("a call is repeated in another session", "Clients"),
     required("an epoch begins with other members", "Members"),
     required("an epoch begins with other limits", "Members"),

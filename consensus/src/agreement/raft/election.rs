@@ -77,11 +77,11 @@ impl Raft {
     /// How long a replica waits for a leader, or a leader for its followers and its disk. Where a vote takes longer
     /// than the election timeout, because disks or processors are busy, each election would end the one before it, and
     /// nobody would ever lead. So the wait doubles with each term that executes nothing, and shrinks again while the
-    /// log grows. A follower's promise to vote for no other replica does not grow: it lasts for the plain election
-    /// timeout.
+    /// log grows. [False alarms](super::false_alarms) double it too. A follower's promise to vote for no other replica
+    /// does not grow: it lasts for the plain election timeout.
     pub(super) fn backed_off_timeout_ms(&self) -> u64 {
         let doublings = self.terms_in_vain.saturating_sub(TERMS_IN_VAIN).min(DOUBLINGS_MAX);
-        self.election_timeout_ms() << doublings
+        self.election_timeout_ms() << doublings.max(self.false_alarms.doublings())
     }
 
     /// Whether no entry of this term was executed here. One that was decided is not enough: a leader whose disk is too
@@ -154,6 +154,9 @@ impl Raft {
     }
 
     pub(super) fn tick_election(&mut self) {
+        if self.now_ms >= self.election_due_ms {
+            self.false_alarms.suspect(self.leader);
+        }
         if self.now_ms >= self.election_due_ms && self.may_lead() {
             self.start_pre_vote();
         } else if self.now_ms >= self.election_due_ms && !self.may_stand() {

@@ -273,6 +273,10 @@ impl Raft {
         // Thesis §6.2: a leader that reaches no majority would hold its clients up for nothing; so would one that
         // cannot execute, for instance because its disk hangs.
         let reaches_no_majority = now_ms.saturating_sub(heard_ms) >= timeout_ms;
+        if reaches_no_majority {
+            let last_heard = leadership.followers.iter().find(|(_, it)| it.heard_ms == heard_ms);
+            self.false_alarms.suspect(last_heard.map(|(id, _)| *id));
+        }
         if reaches_no_majority || (majority > 1 && self.stalled()) {
             self.become_follower();
             if reaches_no_majority {

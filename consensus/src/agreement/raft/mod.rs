@@ -7,6 +7,7 @@
 //! | file          | what                                                                     |
 //! |---------------|--------------------------------------------------------------------------|
 //! | `election`    | §5.2, §5.4.1 terms, votes, pre-votes                                      |
+//! | `false_alarms` | a longer election timeout where links are slow                           |
 //! | `leading`     | §5.3, §5.4.2 what a leader sends to each follower, and what is committed  |
 //! | `following`   | §5.3 what a follower takes from its leader                                |
 //! | `fetching`    | decided entries for a follower whose leader's log lacks them              |
@@ -53,6 +54,7 @@ mod consenting;
 mod contradiction;
 mod election;
 mod epochs;
+mod false_alarms;
 mod fetching;
 mod following;
 mod inspection;
@@ -183,6 +185,7 @@ pub struct Raft {
     terms_in_vain: u32,
     /// When `terms_in_vain` last changed.
     backoff_changed_ms: u64,
+    false_alarms: false_alarms::FalseAlarms,
     /// The last term in which this replica ended its pre-vote in favour of a rival.
     gave_way_in: Option<Term>,
 
@@ -251,6 +254,7 @@ impl Raft {
     }
 
     fn on_message(&mut self, from: ReplicaId, message: Message) {
+        self.false_alarms.on_message(from, self.now_ms);
         match message {
             Message::Append(append) => self.on_append(from, append),
             Message::Appended { term, through } => self.on_appended(from, term, through),
@@ -361,7 +365,10 @@ impl Engine for Raft {
             Input::TransferLeadership => self.on_transfer_leadership(),
             Input::Executed(sequence) => self.on_executed(sequence),
             Input::Checkpointed(checkpointed) => self.on_checkpointed(&checkpointed),
-            Input::Connected(peer) => self.on_connected(peer),
+            Input::Connected(peer) => {
+                self.false_alarms.on_connected(peer);
+                self.on_connected(peer);
+            }
             Input::Installed { certificate, next, proof } => {
                 self.on_installed(certificate, next, &proof)
             }
@@ -379,6 +386,12 @@ impl Engine for Raft {
 
     fn observe_links(&mut self, links: &dyn Links) {
         self.await_slow_entries(links);
+        self.false_alarms.tick(links, self.election_timeout_ms(), self.now_ms);
+        if self.false_alarms.doublings() > 0
+            && self.leader.is_some_and(|it| it != self.id && !links.is_connected(it))
+        {
+            self.wait_no_longer_than_plain();
+        }
     }
 
     fn abandon_session(&mut self, client: ClientId, session: SessionId) {

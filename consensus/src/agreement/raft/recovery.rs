@@ -233,6 +233,7 @@ impl Raft {
             elections: 0,
             terms_in_vain: 0,
             backoff_changed_ms: 0,
+            false_alarms: Default::default(),
             gave_way_in: None,
             persists: 0,
             term_written: 0,

@@ -1,0 +1,94 @@
+//! Lengthens the election timeout where it expires although nobody has failed.
+//!
+//! A large batch fills a slow link. Heartbeats overtake it in the replica, but they wait in the router's queue or are lost there,
+//! and each new leader sends the batch from its beginning. Small entries are executed in between, so no term looks in vain.
+//!
+//! Nobody lies here, so a replica can tell: if the peer whose silence made its timer expire speaks again on the same connection,
+//! the timeout was too short, and doubles (Chandra and Toueg, 1996, §9.1). A crash doubles nothing.
+
+use crate::agreement::links::Links;
+use crate::common::types::ReplicaId;
+use conclave_crypto::reached;
+
+/// The timeout halves after this many timeouts without a false alarm.
+const CALM_TIMEOUTS: u64 = 64;
+
+/// With the default limits this is longer than a silent connection lasts.
+const DOUBLINGS_MAX: u32 = 4;
+
+/// The false alarms of one replica.
+#[derive(Debug, Default)]
+pub(super) struct FalseAlarms {
+    /// The peer whose silence made the last timer expire, while its connection lasts.
+    suspect: Option<ReplicaId>,
+    doublings: u32,
+    changed_ms: u64,
+}
+
+impl FalseAlarms {
+    /// How often the election timeout is doubled.
+    pub(super) fn doublings(&self) -> u32 {
+        self.doublings
+    }
+
+    /// Notes that a timer has expired because this peer was silent.
+    pub(super) fn suspect(&mut self, peer: Option<ReplicaId>) {
+        self.suspect = peer.or(self.suspect);
+    }
+
+    /// Notes a message of this peer.
+    pub(super) fn on_message(&mut self, from: ReplicaId, now_ms: u64) {
+        if self.suspect.take_if(|suspect| *suspect == from).is_some() {
+            reached!("a silent peer was only slow");
+            (self.doublings, self.changed_ms) = ((self.doublings + 1).min(DOUBLINGS_MAX), now_ms);
+        }
+    }
+
+    /// Notes a new connection. Its peer may have restarted.
+    pub(super) fn on_connected(&mut self, peer: ReplicaId) {
+        self.suspect.take_if(|suspect| *suspect == peer);
+    }
+
+    /// Forgets a suspect whose connection has ended, and halves the timeout after a long calm.
+    pub(super) fn tick(&mut self, links: &dyn Links, election_timeout_ms: u64, now_ms: u64) {
+        self.suspect.take_if(|suspect| !links.is_connected(*suspect));
+        if now_ms - self.changed_ms >= (election_timeout_ms << self.doublings) * CALM_TIMEOUTS {
+            (self.doublings, self.changed_ms) = (self.doublings.saturating_sub(1), now_ms);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::common::in_flight::Payload;
+
+    struct AllConnected;
+
+    impl Links for AllConnected {
+        fn is_connected(&self, _: ReplicaId) -> bool {
+            true
+        }
+
+        fn is_in_flight(&self, _: ReplicaId, _: &Payload) -> bool {
+            false
+        }
+    }
+
+    #[test]
+    fn a_slow_peer_doubles_the_timeout_for_a_while_and_one_that_restarted_does_not() {
+        let (mut alarms, leader) = (FalseAlarms::default(), ReplicaId(1));
+        alarms.suspect(Some(leader));
+        alarms.on_message(ReplicaId(2), 0);
+        alarms.on_connected(leader);
+        alarms.on_message(leader, 0);
+        assert_eq!(alarms.doublings(), 0);
+        alarms.suspect(Some(leader));
+        alarms.on_message(leader, 0);
+        alarms.on_message(leader, 0);
+        for (now_ms, doublings) in [(63_999, 1), (64_000, 0)] {
+            alarms.tick(&AllConnected, 500, now_ms);
+            assert_eq!(alarms.doublings(), doublings);
+        }
+    }
+}
