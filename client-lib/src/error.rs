@@ -158,7 +158,9 @@ impl ClientError {
     }
 
     /// A call could not be served in time, although `connected` replicas are a quorum.
-    pub(crate) fn not_sent(connected: usize, of: usize, needed: usize) -> Self {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn not_sent(connected: usize, of: usize, needed: usize) -> Self {
         let why = words::NOT_SENT.to_owned();
         Self::Unreachable { answered: connected, of, needed, unknown: false, why }
     }
@@ -224,7 +226,7 @@ pub(crate) fn unreachable_advice(answered: usize, quorum: usize) -> String {
     } else if answered < quorum {
         format!("a quorum is {quorum} replicas; `conclave doctor` names those that are missing")
     } else {
-        "fewer than a quorum work together (see `conclave doctor`), or the cluster is busy (wait longer with --timeout)"
+        "fewer than a quorum work together (see `conclave doctor`), or the cluster or a link is busy (wait longer with --timeout)"
             .to_owned()
     };
     format!("\n  {advice}")

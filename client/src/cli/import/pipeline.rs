@@ -11,7 +11,7 @@
 //! the end of the file.
 
 use conclave_client_lib::client::Committed;
-use conclave_client_lib::error::ClientError;
+use conclave_client_lib::error::{ClientError, ErrorKind};
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::kv::{
     Compare, Operation, OperationResult, Relation, Target, Transaction,
@@ -300,6 +300,11 @@ where
             Ok(_) | Err(ClientError::SessionClosed | ClientError::Answer(_)) => {
                 self.restore_order(run).await?;
             }
+            // The link does not carry a whole window within the timeout.
+            Err(error) if error.kind() == ErrorKind::NotSent => {
+                self.shape.window /= 2;
+                self.restore_order(run).await?;
+            }
             Err(error) => return Err(self.stopped(&run, error)),
         }
         Ok(())
@@ -390,11 +395,16 @@ mod tests {
         /// The number of the transaction that is answered with a closed session, and whether it takes effect all the
         /// same.
         closes: Option<(u64, bool)>,
+        /// The number of the transaction that is not sent.
+        not_sent: Option<u64>,
     }
 
     impl Store {
         fn run(&mut self, transaction: &Transaction) -> Answer {
             self.runs += 1;
+            if self.not_sent == Some(self.runs) {
+                return Err(ClientError::not_sent(4, 4, 2));
+            }
             let closes = self.closes.take_if(|(run, _)| *run == self.runs);
             if closes.is_some_and(|(_, runs)| !runs) {
                 return Err(ClientError::SessionClosed);
@@ -544,6 +554,17 @@ mod tests {
                 assert_eq!((store.keys.len(), store.puts), (96, 95 + 10), "{ran}");
             });
         }
+    }
+
+    #[test]
+    fn a_transaction_that_waited_too_long_behind_others_is_sent_again() {
+        run(async {
+            let store = Arc::new(Mutex::new(Store { not_sent: Some(3), ..Store::default() }));
+            let imported =
+                import(&store, records(0..95), None, Progress::start(), |_| 0).await.unwrap();
+            assert_eq!((imported.records, imported.transactions), (95, 10));
+            assert_eq!(store.lock().unwrap().puts, 95 + 10);
+        });
     }
 
     /// Imports the same five records a second time, from the first one on.
