@@ -1,49 +1,72 @@
 //! Findings about links that are too slow for the values that cross them.
 
 use conclave_client_lib::client::DetailedStatus;
+use conclave_consensus::clients::frames::client_wire::Transfer;
 
 use super::{Cluster, Finding, Severity, name, names};
 
-/// Reports each replica that has lately needed longer than the view-change timeout to send something to its peers.
-pub(super) fn slow(cluster: &Cluster<'_>) -> Vec<Finding> {
-    let finding = |row: &DetailedStatus| {
-        let transfers = row.details.as_ref()?.slow_transfers.iter();
-        let slow: Vec<_> = transfers.filter_map(|(id, it)| Some((cluster.row(*id)?, it))).collect();
-        let (_, slowest) = slow.iter().max_by_key(|(_, transfer)| transfer.took_ms)?;
-        Some(Finding {
-            severity: Severity::Notice,
-            condition: "slow-link",
-            problem: format!(
-                "The link from {} to {} is too slow for the view-change timeout: {} KiB took {:.1} s.",
-                name(row),
-                names(slow.iter().map(|(peer, _)| *peer)),
-                slowest.bytes >> 10,
-                slowest.took_ms as f64 / 1e3
-            ),
-            advice: "Add bandwidth, write smaller values, or raise the timeout with `conclave propose limit \
-                     view_change_timeout_ms=...`."
-                .into(),
-        })
+/// A replica may lie about its transfers, so the advice goes no higher than this.
+const ADVISED_TIMEOUT_MAX_MS: u64 = 120_000;
+
+/// Reports the replicas that have lately needed longer than the view-change timeout to send something to their peers.
+pub(super) fn slow(cluster: &Cluster<'_>) -> Option<Finding> {
+    let links = |row: &DetailedStatus| {
+        let peers = row.details.as_ref()?.slow_transfers.keys().filter_map(|id| cluster.row(*id));
+        let peers = Vec::from_iter(peers);
+        (!peers.is_empty()).then(|| format!("from {} to {}", name(row), names(peers)))
     };
-    cluster.rows.iter().filter_map(finding).collect()
+    let links = Vec::from_iter(cluster.rows.iter().filter_map(links));
+    let slowest = slowest_transfer(cluster).filter(|_| !links.is_empty())?;
+    Some(Finding {
+        severity: Severity::Notice,
+        condition: "slow-link",
+        problem: format!(
+            "The links {} are too slow for the view-change timeout: {} KiB took {:.1} s.",
+            links.join(", and "),
+            slowest.bytes >> 10,
+            slowest.took_ms as f64 / 1e3
+        ),
+        advice: format!("Add bandwidth, write smaller values, or {}", raise_timeout(cluster)),
+    })
 }
 
 /// Reports that f+1 replicas have learned a longer timeout than the cluster's.
 pub(super) fn learned_timeout(cluster: &Cluster<'_>) -> Option<Finding> {
-    let learned = cluster.rows.iter().filter_map(|row| row.details.as_ref()?.learned_timeout_ms);
-    let mut learned = Vec::from_iter(learned);
-    learned.sort_unstable();
-    let learned_ms = learned.iter().nth_back(cluster.sizes.f_plus_one() - 1)?;
+    let learned_ms = learned_timeout_ms(cluster)?;
     Some(Finding {
         severity: Severity::Notice,
         condition: "timeout-grown",
         problem: format!(
             "Correct leaders have missed the view-change timeout, so the replicas now wait for {learned_ms} ms."
         ),
-        advice: "That falls again by itself. If it keeps growing back, raise the timeout towards that value with `conclave propose \
-                 limit view_change_timeout_ms=...`."
-            .into(),
+        advice: format!(
+            "That falls again by itself. If it keeps growing back, {}",
+            raise_timeout(cluster)
+        ),
     })
+}
+
+fn slowest_transfer<'a>(cluster: &Cluster<'a>) -> Option<&'a Transfer> {
+    let details = cluster.rows.iter().filter_map(|row| row.details.as_ref());
+    details.flat_map(|it| it.slow_transfers.values()).max_by_key(|transfer| transfer.took_ms)
+}
+
+/// The longest timeout that f+1 replicas have learned.
+fn learned_timeout_ms(cluster: &Cluster<'_>) -> Option<u64> {
+    let learned = cluster.rows.iter().filter_map(|row| row.details.as_ref()?.learned_timeout_ms);
+    let mut learned = Vec::from_iter(learned);
+    learned.sort_unstable();
+    learned.into_iter().nth_back(cluster.sizes.f_plus_one() - 1)
+}
+
+/// Names one timeout for both findings, so that they do not contradict each other.
+fn raise_timeout(cluster: &Cluster<'_>) -> String {
+    let needed_ms = slowest_transfer(cluster).map(|it| it.took_ms).max(learned_timeout_ms(cluster));
+    let timeout_ms =
+        needed_ms.unwrap_or_default().min(ADVISED_TIMEOUT_MAX_MS).next_multiple_of(1000);
+    format!(
+        "let an owner raise the timeout with `conclave propose limit view_change_timeout_ms={timeout_ms}`."
+    )
 }
 
 #[cfg(test)]
@@ -55,10 +78,12 @@ mod tests {
         let mut rows = healthy(1000);
         let slow = r#"{"1":{"bytes":65536,"took_ms":1500},"3":{"bytes":1048576,"took_ms":12600}}"#;
         rows[0].details = details(&format!(r#"{{"slow_transfers":{slow}}}"#));
+        rows[2].details = details(r#"{"slow_transfers":{"0":{"bytes":65536,"took_ms":1100}}}"#);
         let (conditions, text) = found(&rows);
         assert_eq!(conditions, ["slow-link"]);
-        assert!(text.starts_with("The link from acme (0) to acme (1), acme (3)"), "{text}");
-        assert!(text.contains("1024 KiB took 12.6 s"), "{text}");
+        let links = "from acme (0) to acme (1), acme (3), and from acme (2) to acme (0)";
+        assert!(text.contains(links) && text.contains("1024 KiB took 12.6 s"), "{text}");
+        assert!(text.contains("view_change_timeout_ms=13000`"), "{text}");
     }
 
     #[test]

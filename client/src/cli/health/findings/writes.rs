@@ -68,8 +68,9 @@ fn too_few_answer(cluster: &Cluster<'_>) -> Obstacle {
     if answered == 0 {
         let problem =
             format!("Nothing can be written from here: this machine reaches no replica{silent}.");
-        let advice =
-            &format!("Start the replicas. If they run, let this machine reach {addresses}.");
+        let advice = &format!(
+            "Start the replicas. If they run, let this machine reach {addresses}. Over a busy link, wait longer with --timeout."
+        );
         return unreachable(false, "no-quorum", problem, advice);
     }
     if cluster.connectivity().has_quorum_out_of_reach() {
