@@ -89,7 +89,12 @@ fn a_backup_answers_a_new_session_whose_attach_is_late() {
         let mut primary = RawClient::connect(&cluster, 1, 0).await;
         let first = primary.sign(put(1));
         primary.ask([ClientFrame::Submit { request: first.clone(), resent: false }]).await;
-        assert_eq!(answered(&mut backup).await, [first.digest()]);
+        // The backup may have forwarded the opening twice while the cluster started, and then it is answered twice.
+        let mut answer = answered(&mut backup).await;
+        while answer == [open.digest()] {
+            answer = answered(&mut backup).await;
+        }
+        assert_eq!(answer, [first.digest()]);
         primary.leave().await;
         backup.leave().await;
     });

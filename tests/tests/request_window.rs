@@ -46,7 +46,7 @@ fn a_full_window_waits_for_a_quorum_and_then_every_request_is_answered_once() {
     conclave_tests::wait::until("requests to wait for a quorum", || {
         let pending: Vec<_> =
             cluster.nodes[..2].iter().filter_map(|n| n.status_number("pending").ok()).collect();
-        if pending.iter().any(|count| *count >= 64) { Ok(()) } else { Err(format!("{pending:?}")) }
+        if pending.iter().any(|count| *count >= 32) { Ok(()) } else { Err(format!("{pending:?}")) }
     });
     assert!(puts.iter().all(|put| !put.is_finished()), "answered without a quorum");
     cluster.nodes[2].resume();

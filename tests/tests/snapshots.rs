@@ -80,6 +80,9 @@ fn a_snapshot_taken_under_load_replaces_a_lost_ledger(setup: Setup) {
     assert_eq!(verified["state_root"], saved["state_root"]);
     assert_eq!(verified["certified"], cluster.quorums.checkpoint_signatures() > 0);
     load.wait_for_more(100);
+    // A replica that loses its ledger after it has signed a checkpoint, and before that is stable, has to rejoin.
+    let mut acknowledged = load.finish();
+    cluster.wait_settled(acknowledged.height());
     let node = &mut cluster.nodes[index];
     refused(restore(node, &file), 6, "in use");
     node.kill();
@@ -89,8 +92,9 @@ fn a_snapshot_taken_under_load_replaces_a_lost_ledger(setup: Setup) {
     assert_eq!(restore(node, &file).succeeds().json()["has_to_rejoin"], false);
     assert!(journal == tree(&node.data().join("journal")), "the journal was written");
     node.start();
+    let load = Workload::start(cluster.client_home(0), "later", 4);
     load.wait_for_more(50);
-    let acknowledged = load.finish();
+    acknowledged.merge(load.finish());
     wait::until("the older blocks", || {
         match cluster.nodes[index].status_number("first_block")? {
             1 => Ok(()),
