@@ -71,11 +71,10 @@ fn barriers_renewals_and_retries_do_not_pile_up_during_an_outage() {
         for _ in 0..40 {
             impatient.barrier().await.expect_err("there is no quorum");
         }
-        let put = impatient.put(b"k", b"v").await.expect_err("there is no quorum");
-        assert!(put.is_unknown(), "the first write is not held back: {put}");
+        // The first renewal is overdue, so nothing else is sent until it has its reply.
         for attempt in 0..15 {
             let put = impatient.put(b"k", b"v").await.expect_err("there is no quorum");
-            assert!(attempt == 0 || !put.is_unknown(), "retry {attempt} was sent: {put}");
+            assert!(!put.is_unknown(), "attempt {attempt} was sent: {put}");
         }
         kept
     });
@@ -83,7 +82,7 @@ fn barriers_renewals_and_retries_do_not_pile_up_during_an_outage() {
     user.call(Call::Barrier);
     let renewed = runtime.block_on(async { tokio::time::timeout(TIMEOUT, kept.renewed()).await });
     renewed.expect("a renewal").expect("the lease outlasts the outage");
-    // Two renewals, two puts and the last barrier, each of which a view change may order again.
+    // Two renewals, the first barriers and the last one, each of which a view change may order again.
     let ordered = requests(&cluster) - before;
     assert!((3..=10).contains(&ordered), "{ordered} requests were ordered");
 }
