@@ -69,8 +69,11 @@ fn a_state_transfer_survives_power_failures() {
 
 #[test]
 fn a_term_or_a_vote_that_is_not_durable_is_caught() {
-    for mistake in ["raft-term-not-durable", "raft-vote-not-durable"].map(Some) {
-        let points = CrashPoints { protocol: Raft, replicas: 3, scene: Normal, mistake };
+    // A leader that comes back hears of a term in which it has not voted.
+    for (mistake, scene) in
+        [("raft-term-not-durable", ViewChange), ("raft-vote-not-durable", Normal)]
+    {
+        let points = CrashPoints { protocol: Raft, replicas: 3, scene, mistake: Some(mistake) };
         assert!(points.every(Victim::All, 1).is_err(), "{mistake:?}");
     }
 }
