@@ -25,6 +25,18 @@ class Vectors(Case):
         _, facts, _ = run("receipt", VECTORS / "valid/first-call.json", "--genesis", GENESIS)
         self.assertEqual((facts["asked"]["call"], facts["answered"]["reply"]), ("bank", "99"))
 
+    def test_version_4_has_the_numbers_of_its_request_as_texts(self) -> None:
+        for name in "first-call", "version-2":
+            path = VECTORS / f"valid/{name}.json"
+            file, expected = load(path), self.verdict("receipt", path, GENESIS)
+            submit = file["request"]["body"]["submit"]
+            file["format"] = "conclave receipt, version 4"
+            self.assertFalse(self.verdict("receipt", self.write(file), GENESIS)["proven"])
+            submit |= {it: str(submit[it]) for it in ("session", "number", "acknowledged")}
+            self.assertEqual(self.verdict("receipt", self.write(file), GENESIS), expected)
+            submit["number"] = "0" + submit["number"]
+            self.assertFalse(self.verdict("receipt", self.write(file), GENESIS)["proven"])
+
     def test_each_token_gets_its_verdict(self) -> None:
         for line, expected in load(TOKENS / "expected.json").items():
             file, *words = line.split()

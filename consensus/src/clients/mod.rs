@@ -6,9 +6,11 @@
 //! | [`server`]    | the replica's side: reads, pages and browsing                              |
 //! | [`client`]    | the client's side: sessions, readers and watches                           |
 //! | [`receipt`]   | the file that proves a result offline                                      |
+//! | [`account`]   | a request and its result, whole, as every view shows them                  |
 //! | [`lock`]      | locks as a recipe of calls, with fencing tokens that are checked offline   |
 //! | [`call_json`] | calls and their results as JSON                                            |
 
+pub mod account;
 pub mod call_json;
 pub mod client;
 pub mod frames;

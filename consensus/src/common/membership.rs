@@ -170,6 +170,7 @@ pub struct ClientEntry {
     /// Its permissions.
     pub role: Role,
     /// The keys it may write start with this; empty allows all.
+    #[serde(with = "serde_bytes")]
     pub prefix: Vec<u8>,
 }
 

@@ -16,7 +16,8 @@
 use bincode::config::{Configuration, Fixint, Limit, LittleEndian};
 use bincode::enc::write::Writer;
 use bincode::error::EncodeError;
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde::{Deserialize, Serialize, Serializer, de::DeserializeOwned};
+use serde_bytes::Bytes;
 
 /// The largest frame that carries no batch: votes, certificates, view changes. Bytes.
 pub const CONTROL_BYTES_MAX: usize = 1 << 20;
@@ -79,6 +80,22 @@ pub fn encode<T: Serialize + ?Sized>(value: &T) -> Vec<u8> {
 pub(crate) fn append<T: Serialize + ?Sized>(bytes: &mut Vec<u8>, value: &T) {
     bincode::serde::encode_into_writer(value, Encoding(bytes), bincode::config::legacy())
         .expect("our own types always encode");
+}
+
+/// Serializes each item as bytes, and not as a list of numbers. The encoding is the same, and JSON shows a text.
+pub(crate) fn as_byte_strings<S: Serializer>(items: &[Vec<u8>], to: S) -> Result<S::Ok, S::Error> {
+    to.collect_seq(items.iter().map(|item| Bytes::new(item)))
+}
+
+/// As [`as_byte_strings`], for an optional list.
+pub(crate) fn as_optional_byte_strings<S: Serializer>(
+    items: &Option<Vec<Vec<u8>>>,
+    to: S,
+) -> Result<S::Ok, S::Error> {
+    items
+        .as_ref()
+        .map(|items| Vec::from_iter(items.iter().map(|item| Bytes::new(item))))
+        .serialize(to)
 }
 
 /// Decodes a value that must fill `bytes` exactly and be no longer than `limit` bytes.

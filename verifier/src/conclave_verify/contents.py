@@ -3,6 +3,7 @@
 from collections.abc import Callable
 from contextlib import suppress
 
+from .account import account
 from .encoding import Reader
 from .errors import NotProvenError
 from .outcome import read_refusal
@@ -16,12 +17,14 @@ _OPERATIONS = ("put", "get", "delete", "range")
 
 
 def contents(request: Request) -> Fields:
-    """Return the `outcome`, and whichever of `refusal`, `asked` and `answered` the request has.
+    """Return the `account`, which has the whole request and its result, and a summary.
 
-    Transactions and calls of applications are decoded. Anything else is given as `hex`, a store
+    The summary is `outcome`, and whichever of `refusal`, `asked` and `answered` the request has.
+    These decode transactions and calls of applications, and give anything else as `hex`, a store
     call also with what it `wrote`.
     """
-    fields: Fields = {"outcome": request.outcome.kind}
+    fields: Fields = {"account": account(request.body, request.result)}
+    fields["outcome"] = request.outcome.kind
     is_call = request.tag == Tag.APPLICATION
     if request.outcome.refusal is not None:
         fields["refusal"] = request.outcome.refusal

@@ -57,6 +57,11 @@ class Node:
             raise NotProvenError(f"{self} is not a whole number of {8 * width} bits")
         return self.value
 
+    def quoted_number(self) -> int:
+        """Return a whole number of 64 bits that is written as a text."""
+        is_number = re.fullmatch("0|[1-9][0-9]{0,19}", self.text()) is not None
+        return Node(int(self.text()) if is_number else None, self.place).number()
+
     def text(self) -> str:
         """Return a text that UTF-8 can encode."""
         if not isinstance(self.value, str) or re.search(r"[\ud800-\udfff]", self.value):

@@ -1,10 +1,8 @@
 """When the genesis proves a client's organization (formats.md, "What the genesis proves")."""
 
-from .errors import NotProvenError
+from .account import REQUESTS, decode
 from .genesis import Genesis
 from .request import Request, Tag
-
-_ADD_CLIENT, _REVOKE_CLIENT = 6, 7
 
 
 def listed_organization(request: Request, genesis: Genesis) -> str | None:
@@ -20,11 +18,10 @@ def listed_organization(request: Request, genesis: Genesis) -> str | None:
 
 
 def _changes_clients(request: Request, organization: str) -> bool:
-    reader = Tag.GOVERNANCE.reader(request.operations, "the operation")
-    try:
-        variant, _key = reader.number(4), reader.take(32)
-        return (
-            reader.text() == organization if variant == _ADD_CLIENT else variant == _REVOKE_CLIENT
-        )
-    except NotProvenError:
-        return False
+    match decode(request.operations or b"", REQUESTS).get("Governance"):
+        case {"AddClient": {"join": {"value": {"organization": joined}}}}:
+            return bool(joined == organization)
+        case {"RemoveClient": _}:
+            return True
+        case _:
+            return False

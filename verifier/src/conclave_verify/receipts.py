@@ -11,7 +11,7 @@ from .genesis import Genesis
 from .header import Header
 from .history import History
 from .organization import listed_organization
-from .request import tag_of, verify_request
+from .request import VERSION_4, tag_of, verify_request
 from .rows import Rows
 from .trie import proven_row
 
@@ -24,15 +24,18 @@ _HAS_REVISIONS = 1 << 63
 
 def verify_any(file: Node, genesis: Genesis) -> ProvenRequest | ProvenValue:
     """Verify a receipt of any version."""
+    if file["format"].text() == VERSION_4 and "checkpoint" in file:
+        return _verify_certified(file, genesis)
     if file["format"].text() != _VERSION_3:
         return verify_attested(file, genesis)
     return _verify_value(file, genesis) if "key" in file else _verify_certified(file, genesis)
 
 
 def verify_attested(file: Node, genesis: Genesis) -> ProvenRequest:
-    """Verify a receipt of version 1 or 2."""
+    """Verify a receipt without a checkpoint."""
     version = file["format"].text()
-    require(version in (_VERSION_1, _VERSION_2), f"the format {version[:40]!a} is not supported")
+    is_known = version in (_VERSION_1, _VERSION_2, VERSION_4)
+    require(is_known, f"the format {version[:40]!a} is not supported")
     chain = _verify_common(file, genesis, *_REQUEST_FIELDS)
     block = Header.parse(file["block"])
     signers = chain.attesters(block, file["attestations"])
@@ -40,9 +43,8 @@ def verify_attested(file: Node, genesis: Genesis) -> ProvenRequest:
     # Releases up to 0.3 wrote version 1 for a tagged operation, which their clusters refused.
     allows_2 = "bundle" in file or request.tag is not None
     needs_2 = "bundle" in file or (allows_2 and tag_of(request.outcome.answer) is not None)
-    require(
-        allows_2 if version == _VERSION_2 else not needs_2, "its version does not fit its request"
-    )
+    fits = {_VERSION_1: not needs_2, _VERSION_2: allows_2, VERSION_4: True}
+    require(fits[version], "its version does not fit its request")
     organization = listed_organization(request, genesis)
     return ProvenRequest(block, signers, History(chain, block), request, organization, None)
 

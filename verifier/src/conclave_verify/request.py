@@ -12,6 +12,9 @@ from .merkle import root_of
 from .outcome import Outcome
 from .signatures import Kind, prefix, verifies
 
+VERSION_4 = "conclave receipt, version 4"
+"""The format in which the numbers of a request are strings."""
+
 _MARKER = b"\xff" * 8
 _ENCODED_BYTES_MAX = 8 << 20
 _BUNDLE_REQUESTS_MAX = 64
@@ -43,6 +46,8 @@ class Request:
         outcome: What the ledger did with it.
         index: Its position in the block.
         leaf: The Merkle leaf of the request and its result.
+        body: The encoded request, without its client.
+        result: The encoded outcome.
     """
 
     client: bytes
@@ -50,6 +55,8 @@ class Request:
     outcome: Outcome
     index: int
     leaf: bytes
+    body: bytes = b""
+    result: bytes = b""
 
     @property
     def tag(self) -> int | None:
@@ -66,7 +73,7 @@ def verify_request(file: Node, block: Header) -> Request:
     """Verify that the client signed a receipt's request, and that the block has its result."""
     request = file["request"].fields("client", "body")
     client = request["client"].hex(32)
-    body, operations = _encode_body(request["body"])
+    body, operations = _encode_body(request["body"], file["format"].text() == VERSION_4)
     if "bundle" in file:
         bundle = file["bundle"].fields("salt", "path")
         require(bundle["path"]["count"].number() <= _BUNDLE_REQUESTS_MAX, "its bundle is too large")
@@ -89,16 +96,18 @@ def verify_request(file: Node, block: Header) -> Request:
     require(
         root_of(leaf, file["path"]) == block.results_root, "its block does not have this result"
     )
-    return Request(client, operations, Outcome.decode(result), file["path"]["index"].number(), leaf)
+    index = file["path"]["index"].number()
+    return Request(client, operations, Outcome.decode(result), index, leaf, body, result)
 
 
-def _encode_body(body: Node) -> tuple[bytes, bytes | None]:
+def _encode_body(body: Node, is_quoted: bool) -> tuple[bytes, bytes | None]:
     if "open_session" in body:
         node = body.fields("open_session")["open_session"].fields("opened", "close", "nonce")
         close = b"\0" if node["close"].value is None else b"\1" + number(node["close"].number())
         return number(0, 4) + number(node["opened"].number()) + close + node["nonce"].hex(16), None
     node = body.fields("submit")["submit"].fields("session", "number", "acknowledged", "operations")
-    session, own, acknowledged = (node[it].number() for it in ("session", "number", "acknowledged"))
+    read = Node.quoted_number if is_quoted else Node.number
+    session, own, acknowledged = (read(node[it]) for it in ("session", "number", "acknowledged"))
     require(
         session > 0 and 0 < own - acknowledged <= _UNACKNOWLEDGED_MAX, "its request is malformed"
     )

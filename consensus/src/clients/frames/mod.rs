@@ -9,11 +9,13 @@
 //! | [`feed_wire`]    | changes of keys, which replicas push                      |
 //! | [`epoch_wire`]   | changes of members and limits                             |
 //! | [`browse_wire`]  | blocks, histories, evidence and proofs of rows            |
+//! | [`introduction`] | the owner that a replica names before it is admitted      |
 
 pub mod browse_wire;
 pub mod client_wire;
 pub mod epoch_wire;
 pub mod feed_wire;
+pub mod introduction;
 pub mod lease_timers;
 pub mod page_wire;
 pub mod read_batch;

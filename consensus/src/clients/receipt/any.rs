@@ -1,6 +1,6 @@
 //! A receipt of any version.
 
-use super::json::{Outline, parse};
+use super::json::{FOURTH_FORMAT, Outline, parse, pretty};
 use super::pin::Excerpt;
 use super::state_json;
 use super::token_file::TokenFile;
@@ -37,15 +37,30 @@ impl AnyReceipt {
         }
     }
 
+    /// As [`Self::to_json`], but in version 4 if JavaScript would round the request's numbers. Releases before 0.6 refuse that.
+    #[must_use]
+    pub fn to_portable_json(&self) -> String {
+        let large = self.request().map(Receipt::text).filter(|text| text.has_large_numbers());
+        match (self, large) {
+            (Self::Attested(_), Some(mut text)) => {
+                text.make_fourth();
+                pretty(&text)
+            }
+            (Self::Certified(it), Some(_)) => it.to_fourth_json(),
+            _ => self.to_json(),
+        }
+    }
+
     /// Reads the text form. Checks that its fields agree with each other; only [`Self::verify`] checks what they prove.
     ///
     /// # Errors
     /// As [`Receipt::from_json`].
     pub fn from_json(json: &str) -> Result<Self, ReceiptError> {
-        let Outline { format, key } = parse(json)?;
+        let Outline { format, key, checkpoint } = parse(json)?;
         if format == state_json::FORMAT && key.is_some() {
             ValueProof::from_json(json).map(Self::Value)
-        } else if format == state_json::FORMAT {
+        } else if format == state_json::FORMAT || (format == FOURTH_FORMAT && checkpoint.is_some())
+        {
             CertifiedReceipt::from_json(json).map(Self::Certified)
         } else if let Some(file) = TokenFile::from_json(json)? {
             Ok(Self::Token(Box::new(file)))

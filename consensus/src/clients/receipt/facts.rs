@@ -48,15 +48,16 @@ impl RequestFacts {
     /// The facts that follow from the genesis alone.
     pub(super) fn new(receipt: VerifiedReceipt, genesis: &Genesis) -> Self {
         let entry = genesis.clients.iter().find(|entry| entry.key == receipt.request.client);
-        let entry = entry.filter(|it| fits_client(&receipt, it));
+        let entry = entry.filter(|it| fits_client(&receipt.request.body, &receipt.outcome, it));
         Self { organization: entry.map(|it| it.organization.clone()), receipt, application: None }
     }
 }
 
 /// Whether the key can have sent this request as this client. Once it is revoked, it may become an owner of another
 /// organization.
-fn fits_client(receipt: &VerifiedReceipt, entry: &ClientEntry) -> bool {
-    let RequestBody::Submit { operations, .. } = &receipt.request.body else { return true };
+#[must_use]
+pub fn fits_client(body: &RequestBody, outcome: &Outcome, entry: &ClientEntry) -> bool {
+    let RequestBody::Submit { operations, .. } = body else { return true };
     let is_admin = entry.role == Role::Admin;
     match Operation::decode(operations) {
         Some(Operation::AddClient { join, .. }) => {
@@ -65,6 +66,6 @@ fn fits_client(receipt: &VerifiedReceipt, entry: &ClientEntry) -> bool {
         Some(Operation::RemoveClient { .. }) => is_admin,
         Some(_) => false,
         None if tagged::body(tagged::GOVERNANCE, operations).is_some() => false,
-        None => !matches!(receipt.outcome, Outcome::Refused(Refusal::Role { .. })),
+        None => !matches!(outcome, Outcome::Refused(Refusal::Role { .. })),
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! | field          | content                                                                    |
 //! |----------------|----------------------------------------------------------------------------|
-//! | `format`       | [`FORMAT`], or [`SECOND_FORMAT`]                                           |
+//! | `format`       | [`FORMAT`], [`SECOND_FORMAT`] or [`FOURTH_FORMAT`]                          |
 //! | `reading`      | what it says, in words; follows from the rest                              |
 //! | `request`      | the request's fields; its signed bytes are their canonical encoding        |
 //! | `bundle`       | only if the request is in a bundle: its salt and its path there            |
@@ -17,6 +17,7 @@
 //! strings are free, because databases and tools write JSON anew. Every field and value has to be what `to_json`
 //! writes, or wrote in an earlier release.
 
+use super::number::Number;
 use super::{RECEIPT_BYTES_MAX, Receipt, ReceiptError, reading};
 use crate::common::bundle::BundlePath;
 use crate::common::epoch_chain::EpochLink;
@@ -36,6 +37,9 @@ const FORMAT: &str = "conclave receipt, version 1";
 /// The format of receipts of bundled requests and [`tagged`] operations, which earlier releases would take for altered.
 const SECOND_FORMAT: &str = "conclave receipt, version 2";
 
+/// As version 2 or 3, but the numbers of the request are strings. JavaScript and jq would round those of a salted request.
+pub(super) const FOURTH_FORMAT: &str = "conclave receipt, version 4";
+
 /// A receipt has fewer values and lists than this. Each takes memory when it is compared, even in an unknown field.
 const VALUES_MAX: usize = RECEIPT_BYTES_MAX / 32;
 
@@ -44,6 +48,7 @@ const VALUES_MAX: usize = RECEIPT_BYTES_MAX / 32;
 pub(super) struct Outline {
     pub(super) format: String,
     pub(super) key: Option<IgnoredAny>,
+    pub(super) checkpoint: Option<IgnoredAny>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -81,9 +86,9 @@ struct RequestText {
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 enum BodyText {
     Submit {
-        session: SessionId,
-        number: RequestNumber,
-        acknowledged: RequestNumber,
+        session: Number,
+        number: Number,
+        acknowledged: Number,
         #[serde(with = "hex_bytes")]
         operations: Vec<u8>,
     },
@@ -110,6 +115,8 @@ impl Receipt {
         let Request { client, body } = self.request.request();
         let body = match body {
             RequestBody::Submit { session, number, acknowledged, operations } => {
+                let [session, number, acknowledged] =
+                    [session.0, number.0, acknowledged.0].map(Number::bare);
                 BodyText::Submit { session, number, acknowledged, operations }
             }
             RequestBody::OpenSession { opened, close, nonce } => {
@@ -140,18 +147,20 @@ impl Receipt {
         }
     }
 
-    /// Reads version 1 or 2.
+    /// Reads a receipt without a checkpoint.
     pub(super) fn from_attested_json(json: &str) -> Result<Self, ReceiptError> {
         let Outline { format, .. } = parse(json)?;
-        if format != FORMAT && format != SECOND_FORMAT {
-            let known = format!("the format is not {FORMAT:?}, 2 or 3");
+        if format != FORMAT && format != SECOND_FORMAT && format != FOURTH_FORMAT {
+            let known = format!("the format is not {FORMAT:?}, 2, 3 or 4");
             return Err(ReceiptError::Text(known));
         }
         let text: Text = parse(json)?;
         let given = text.reading.clone();
         let receipt = text.read()?;
         let mut written = receipt.text();
-        if format == FORMAT
+        if format == FOURTH_FORMAT {
+            written.make_fourth();
+        } else if format == FORMAT
             && written.format != FORMAT
             && let Some(reading) = reading::Reading::before_tags(&receipt)
         {
@@ -165,16 +174,35 @@ impl Receipt {
 }
 
 impl Text {
+    /// Whether a program that holds all numbers as doubles would change this text.
+    pub(super) fn has_large_numbers(&self) -> bool {
+        matches!(self.request.body, BodyText::Submit { session, number, .. } if session.is_rounded() || number.is_rounded())
+    }
+
+    pub(super) fn make_fourth(&mut self) {
+        FOURTH_FORMAT.clone_into(&mut self.format);
+        if let BodyText::Submit { session, number, acknowledged, .. } = &mut self.request.body {
+            [session, number, acknowledged].into_iter().for_each(|it| it.is_quoted = true);
+        }
+    }
+
     pub(super) fn read(self) -> Result<Receipt, ReceiptError> {
         let body = match self.request.body {
             BodyText::Submit { number, acknowledged, .. }
-                if number == acknowledged && number.0 >> f64::MANTISSA_DIGITS > 0 =>
+                if number.value == acknowledged.value && number.is_rounded() =>
             {
-                let why = "its large numbers were rounded, as JavaScript and jq before 1.7 do; use the original file";
+                let why = "its large numbers were rounded, as JavaScript and jq before 1.7 do; use the original file, or `conclave receipt get --receipt-version 4`";
                 return Err(ReceiptError::Text(why.to_owned()));
             }
             BodyText::Submit { session, number, acknowledged, operations } => {
-                RequestBody::Submit { session, number, acknowledged, operations }
+                let [number, acknowledged] =
+                    [number, acknowledged].map(|it| RequestNumber(it.value));
+                RequestBody::Submit {
+                    session: SessionId(session.value),
+                    number,
+                    acknowledged,
+                    operations,
+                }
             }
             BodyText::OpenSession { opened, close, nonce } => {
                 let nonce = nonce

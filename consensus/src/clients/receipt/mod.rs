@@ -15,7 +15,7 @@
 //!
 //! A [`Receipt`] has version 1 or 2. Version 3 rests on a checkpoint: a [`CertifiedReceipt`] also proves the client's
 //! organization, and blocks that their members cannot attest any more; a [`ValueProof`] proves a key's value.
-//! [`AnyReceipt`] reads and verifies all of them.
+//! Version 4 is either kind of receipt, with the numbers of its request as strings. [`AnyReceipt`] reads and verifies all of them.
 
 mod any;
 pub mod application_words;
@@ -24,6 +24,7 @@ mod certified;
 mod error;
 mod facts;
 mod json;
+mod number;
 mod pin;
 mod reading;
 mod state_json;
@@ -35,7 +36,7 @@ mod value;
 pub use any::AnyReceipt;
 pub use certified::{CertifiedReceipt, HEADERS_MAX, RowKind};
 pub use error::{ProofFault, ReceiptError};
-pub use facts::{Facts, RequestFacts, ValueFacts};
+pub use facts::{Facts, RequestFacts, ValueFacts, fits_client};
 pub use value::ValueProof;
 
 use crate::clients::client::client_session::Proof;

@@ -8,7 +8,7 @@
 //!
 //! The proof of a value has `format`, `reading`, `key`, `row`, `checkpoint` and `epochs`.
 
-use super::json::{Text, check_canonical, hex_bytes, parse, pretty};
+use super::json::{FOURTH_FORMAT, Text, check_canonical, hex_bytes, parse, pretty};
 use super::reading::Reading;
 use super::{CertifiedReceipt, HEADERS_MAX, ReceiptError, RowKind, ValueProof};
 use crate::common::epoch_chain::EpochLink;
@@ -72,9 +72,21 @@ impl CertifiedReceipt {
         pretty(&CertifiedText::of(self))
     }
 
+    pub(super) fn to_fourth_json(&self) -> String {
+        let mut text = CertifiedText::of(self);
+        text.request.make_fourth();
+        pretty(&text)
+    }
+
     pub(super) fn from_json(json: &str) -> Result<Self, ReceiptError> {
-        let receipt = parse::<CertifiedText>(json)?.read()?;
-        check_canonical(json, &CertifiedText::of(&receipt)).map(|()| receipt)
+        let given = parse::<CertifiedText>(json)?;
+        let is_fourth = given.request.format == FOURTH_FORMAT;
+        let receipt = given.read()?;
+        let mut written = CertifiedText::of(&receipt);
+        if is_fourth {
+            written.request.make_fourth();
+        }
+        check_canonical(json, &written).map(|()| receipt)
     }
 }
 

@@ -189,6 +189,7 @@ pub enum Motion {
         /// Its name.
         name: String,
         /// The prefixes under which its clients may write. Its clients outside them are revoked.
+        #[serde(serialize_with = "wire::as_optional_byte_strings")]
         prefixes: Option<Vec<Vec<u8>>>,
         /// The most clients that it may have.
         quota: Option<u32>,

@@ -85,6 +85,7 @@ impl Governance {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Organization {
     /// The prefixes under which its clients may write.
+    #[serde(serialize_with = "crate::common::wire::as_byte_strings")]
     pub prefixes: Vec<Vec<u8>>,
     /// The most clients that it may have.
     pub quota: u32,

@@ -1,0 +1,240 @@
+//! The account of a request and its result: all that a block or a receipt proves about them, as one JSON document.
+//!
+//! An account is not written by hand. It is the decoded request and result themselves, under the names of their fields and
+//! variants, so it cannot leave out a field, and two requests or results that differ have different accounts. Every view shows it.
+//!
+//! | field     | content                                                                              |
+//! |-----------|--------------------------------------------------------------------------------------|
+//! | `outcome` | `executed`, `refused`, or `repeated` if the result only points to an earlier request |
+//! | `request` | the operations, by their kind                                                        |
+//! | `result`  | the result, by its kind                                                              |
+//! | `session` | its `id`, the request's `number`, and `acknowledged`; null for an opening            |
+//!
+//! A variant is an object with its name as the only field, or just that name if it has no content. Bytes are a string if they are
+//! UTF-8, and otherwise `{"base64": …}`. A number beyond 2^53 is a string, because JavaScript would round it.
+
+mod exact;
+mod outline;
+#[cfg(test)]
+mod tests;
+
+use crate::common::message::RequestBody;
+use crate::common::outcome::{Outcome, Refusal};
+use crate::common::types::{RequestNumber, Sequence, SessionId};
+use crate::common::wire;
+use crate::execution::applications::{self, Failure, Kind};
+use crate::execution::governance;
+use crate::execution::kv::call::{self, OpResult, Response, TxnResult};
+use crate::execution::kv::{self, Implied};
+use crate::execution::leases::Vote;
+use serde::Serialize;
+use serde_bytes::{ByteBuf, Bytes};
+use serde_json::value::RawValue;
+
+/// The account of one request and its result. It serializes as its JSON.
+#[derive(Clone, Debug, Serialize)]
+#[serde(transparent)]
+pub struct Account {
+    json: Box<RawValue>,
+    #[serde(skip)]
+    verdict: Verdict,
+}
+
+/// What became of a request.
+#[derive(Clone, Debug)]
+enum Verdict {
+    Executed,
+    /// A transaction ran its second branch.
+    Otherwise,
+    Refused(String),
+    /// It had run in this block already.
+    Repeated(Sequence),
+}
+
+#[derive(Serialize)]
+struct Document<'a> {
+    outcome: &'static str,
+    request: Asked<'a>,
+    result: Answered<'a>,
+    session: Option<Numbers>,
+}
+
+#[derive(Serialize)]
+struct Numbers {
+    id: SessionId,
+    number: RequestNumber,
+    acknowledged: RequestNumber,
+}
+
+#[derive(Serialize)]
+enum Asked<'a> {
+    OpenSession { opened: u64, close: Option<SessionId>, nonce: &'a Bytes },
+    Transaction(kv::Transaction),
+    StoreCall(call::Call),
+    LeaseVote(Vote),
+    Governance(governance::Operation),
+    Call { application: &'a str, input: &'a str, idempotency_key: Option<&'a str> },
+    Query { application: &'a str, input: &'a str },
+    Undecoded(&'a Bytes),
+}
+
+#[derive(Serialize)]
+enum Answered<'a> {
+    Opened {
+        session: SessionId,
+    },
+    Duplicate {
+        height: Sequence,
+        index: u32,
+    },
+    Refused(&'a Refusal),
+    Transaction(kv::Answer),
+    StoreCall {
+        reply: Result<call::Reply, call::CallError>,
+        removed: Vec<ByteBuf>,
+        kept: Vec<ByteBuf>,
+    },
+    Governance(governance::Reply),
+    Application(applications::Answer),
+    Undecoded(&'a Bytes),
+}
+
+impl Account {
+    /// The account of a request, and of the outcome that its block has for it.
+    #[must_use]
+    pub fn new(body: &RequestBody, outcome: &Outcome) -> Self {
+        let (request, session) = match body {
+            RequestBody::OpenSession { opened, close, nonce } => (
+                Asked::OpenSession { opened: *opened, close: *close, nonce: Bytes::new(nonce) },
+                None,
+            ),
+            &RequestBody::Submit { session, number, acknowledged, ref operations } => {
+                let asked =
+                    Asked::decode(operations).unwrap_or(Asked::Undecoded(Bytes::new(operations)));
+                (asked, Some(Numbers { id: session, number, acknowledged }))
+            }
+        };
+        let result = match outcome {
+            Outcome::Executed(bytes) => {
+                Answered::decode(bytes).unwrap_or(Answered::Undecoded(Bytes::new(bytes)))
+            }
+            &Outcome::Opened { session } => Answered::Opened { session },
+            &Outcome::Duplicate { height, index } => Answered::Duplicate { height, index },
+            Outcome::Refused(refusal) => Answered::Refused(refusal),
+        };
+        let verdict = result.verdict();
+        let outcome = match verdict {
+            Verdict::Executed | Verdict::Otherwise => "executed",
+            Verdict::Refused(_) => "refused",
+            Verdict::Repeated(_) => "repeated",
+        };
+        Self { json: exact::to_json(&Document { outcome, request, result, session }), verdict }
+    }
+
+    /// The JSON, on one line.
+    #[must_use]
+    pub fn json(&self) -> &str {
+        self.json.get()
+    }
+
+    /// Whether the `outcome` is `executed`. A transaction whose compares did not hold was executed too.
+    #[must_use]
+    pub fn is_executed(&self) -> bool {
+        matches!(self.verdict, Verdict::Executed | Verdict::Otherwise)
+    }
+
+    /// The same facts as indented lines for people. Every text that somebody chose is in quotation marks, and has no character
+    /// that is invisible or moves the cursor. One of more than `characters_max` characters is cut, and `…` follows its closing mark.
+    /// If the request did not do what it reads like, a sentence says so first.
+    #[must_use]
+    pub fn outline(&self, characters_max: usize) -> String {
+        let sentence = match &self.verdict {
+            Verdict::Executed => String::new(),
+            Verdict::Otherwise => {
+                "Not all compares held, so `otherwise` ran, and `then` did not.\n".to_owned()
+            }
+            Verdict::Refused(why) => {
+                format!("This request was refused: {}.\n", outline::visible(why))
+            }
+            Verdict::Repeated(height) => {
+                format!("This request changed nothing: it had run in block {height}.\n")
+            }
+        };
+        sentence + &outline::of(self.json(), characters_max)
+    }
+}
+
+impl<'a> Asked<'a> {
+    fn decode(operations: &'a [u8]) -> Option<Self> {
+        if let Some(applications::Request { kind, application, json: input }) =
+            applications::Request::decode(operations)
+        {
+            let keyed = application.split_once('#');
+            return Some(match kind {
+                Kind::Query => Self::Query { application, input },
+                Kind::Call => Self::Call {
+                    application: keyed.map_or(application, |(name, _)| name),
+                    input,
+                    idempotency_key: keyed.map(|(_, key)| key),
+                },
+            });
+        }
+        (call::Call::decode(operations).ok().map(Self::StoreCall))
+            .or_else(|| Vote::decode(operations).map(Self::LeaseVote))
+            .or_else(|| governance::Operation::decode(operations).map(Self::Governance))
+            .or_else(|| wire::decode(operations, wire::FRAME_BYTES_MAX).ok().map(Self::Transaction))
+    }
+}
+
+impl Answered<'_> {
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        if let Some(Implied { removed, kept }) = Implied::of(bytes) {
+            return Some(Self::StoreCall {
+                reply: call::Reply::decode(bytes).ok()?,
+                removed,
+                kept,
+            });
+        }
+        // A map decodes alike whatever the order of its entries is, so only the encoding that replicas write counts.
+        let reply = governance::Reply::decode(bytes).filter(|reply| reply.encode() == bytes);
+        (reply.map(Self::Governance))
+            .or_else(|| applications::Answer::decode(bytes).map(Self::Application))
+            .or_else(|| kv::Answer::decode(bytes).ok().map(Self::Transaction))
+    }
+
+    fn verdict(&self) -> Verdict {
+        match self {
+            Self::Duplicate { height, .. } => Verdict::Repeated(*height),
+            Self::Application(applications::Answer {
+                reply: Err(Failure::Repeated(first)),
+                ..
+            }) => Verdict::Repeated(first.height),
+            Self::Application(applications::Answer { reply: Err(failure), .. }) => {
+                Verdict::Refused(failure.to_string())
+            }
+            Self::Refused(refusal) => Verdict::Refused(refusal.to_string()),
+            Self::Transaction(kv::Answer::Refused(refusal)) => {
+                Verdict::Refused(refusal.to_string())
+            }
+            Self::StoreCall { reply: Err(error), .. } => Verdict::Refused(error.to_string()),
+            Self::Governance(governance::Reply::Denied(denial)) => {
+                Verdict::Refused(denial.to_string())
+            }
+            Self::Transaction(kv::Answer::Done { succeeded: false, .. })
+            | Self::StoreCall {
+                reply:
+                    Ok(call::Reply {
+                        response: Response::Op(OpResult::Txn(TxnResult { succeeded: false, .. })),
+                        ..
+                    }),
+                ..
+            } => Verdict::Otherwise,
+            Self::Opened { .. }
+            | Self::Transaction(_)
+            | Self::StoreCall { .. }
+            | Self::Governance(_)
+            | Self::Application(_)
+            | Self::Undecoded(_) => Verdict::Executed,
+        }
+    }
+}
