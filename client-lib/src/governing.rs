@@ -2,15 +2,16 @@
 
 use conclave_config::ExitCode;
 use conclave_consensus::clients::client::client_core::Proven;
+use conclave_consensus::clients::frames::introduction;
 use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::clients::receipt::Receipt;
 use conclave_consensus::common::configuration::GOVERNANCE_BYTES_MAX;
-use conclave_consensus::common::membership::ClientEntry;
+use conclave_consensus::common::membership::{ClientEntry, Member};
 use conclave_consensus::common::message::SignedRequest;
 use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::types::{ClientId, Sequence, Timestamp};
 use conclave_consensus::execution::governance::{Denial, Operation, Overview, Reply};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use crate::client::Client;
 use crate::error::ClientError;
@@ -134,6 +135,27 @@ impl Client {
             return Err(ClientError::unreadable("a result that does not match the request").into());
         };
         Ok(*overview)
+    }
+
+    /// Asks a replica that waits to be admitted whom it names as its owner. The handshake proves that the reply is its own.
+    ///
+    /// # Errors
+    /// The reason why it gave no reply within `patience`.
+    pub async fn owner_named_by(
+        &self,
+        newcomer: Member,
+        patience: Duration,
+    ) -> Result<Option<ClientId>, String> {
+        let client = self.of_observer(newcomer).map_err(|error| error.to_string())?;
+        let rows = client.detailed_status(patience).await;
+        client.close().await;
+        let row = rows.ok().and_then(|rows| rows.into_iter().next()).ok_or("no reply in time")?;
+        match (row.replica.status, row.details.and_then(|it| it.home)) {
+            (Ok(_), Some(home)) => Ok(home.owner),
+            (Ok(_), None) => Err("it does not tell".to_owned()),
+            (Err(_), _) if row.unknown_key => Err("it does not tell".to_owned()),
+            (Err(reason), _) => introduction::owner_in(&reason).ok_or(reason),
+        }
     }
 
     /// The entry of a client; `None` if the cluster has no such client, or has not switched.

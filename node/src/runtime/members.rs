@@ -72,6 +72,11 @@ impl Members {
         self.roster.read().learner(self.replica).map(|learner| learner.stage)
     }
 
+    /// Whether this replica is neither a voter, nor a learner or an observer.
+    pub(crate) fn is_outsider(&self) -> bool {
+        self.stage().is_none() && !self.is_voter(self.replica)
+    }
+
     /// Why this replica has no vote, unless it is a voter or an observer.
     pub(crate) fn why_no_vote(&self) -> Option<&'static str> {
         match self.stage() {

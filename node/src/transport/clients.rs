@@ -120,6 +120,8 @@ struct Shared {
     /// As [`ClientLimits::frame_max`], which only gives the first value.
     frame_max: AtomicUsize,
     allowed: ClientRegistry,
+    /// The words for keys that are not allowed, if these are not refused in the handshake.
+    introduction: Arc<RwLock<Option<String>>>,
     sink: ClientSink,
     thread: Arc<ThreadCore>,
     endpoint: EndpointSlot,
@@ -159,7 +161,10 @@ impl ClientEndpoint {
     ) -> Result<ClientEndpointHandle, TransportError> {
         let limits = config.limits;
         let refusals = Arc::new(Refusals::default());
-        let allowed = count_unknown(Arc::clone(&config.allowed), &refusals);
+        let introduction = Arc::new(RwLock::new(None));
+        let (is_known, words) =
+            (count_unknown(Arc::clone(&config.allowed), &refusals), Arc::clone(&introduction));
+        let allowed: ClientRegistry = Arc::new(move |key| words.read().is_some() || is_known(key));
         let mut server = tls::server_config(&config.key, allowed, WireProtocol::Client)?;
         harden(&mut server, &limits.transport, limits.handshakes.half_open_max);
         let (address, socket) = config.port.into_parts();
@@ -175,6 +180,7 @@ impl ClientEndpoint {
             limits,
             frame_max: AtomicUsize::new(limits.frame_max),
             allowed: config.allowed,
+            introduction,
             sink,
             thread: Arc::clone(thread.core()),
             endpoint,
@@ -272,6 +278,11 @@ impl ClientEndpointHandle {
                 connection.close(CloseCode::NotAllowed.code(), b"no longer registered");
             }
         }
+    }
+
+    /// With words, a key that is not allowed completes the handshake, and is then turned away with them.
+    pub(crate) fn set_introduction(&self, words: Option<String>) {
+        *self.0.introduction.write() = words;
     }
 
     /// Sets the largest payload, in bytes, for connections that are made from now on. It is at most

@@ -22,6 +22,7 @@ use conclave_config::home::consent_file::{self, ConsentFile};
 use conclave_config::home::members_file::{self, MembersFile};
 use conclave_config::home::owner_file::{self, OwnerFile};
 use conclave_config::home::replica_keys;
+use conclave_consensus::clients::frames::introduction;
 use conclave_consensus::common::membership::Member;
 use conclave_consensus::common::roster::Roster;
 use conclave_consensus::execution::ledger::LedgerHandle;
@@ -117,6 +118,10 @@ impl<M> HomeThread<M> {
             // The queues refuse an event of the process only when the run is ending.
             let _ = self.replica.push(Source::Internal, 0, event);
         }
+        let owner = self.shared.home.lock().status.owner;
+        self.clients.set_introduction(
+            self.shared.members.is_outsider().then(|| introduction::words(owner)),
+        );
         let read = |home| MembersFile::of_home(home, self.known.genesis()).map(Some);
         if let Some(file) = self.changed(seen, members_file::FILE_NAME, read) {
             self.known.take_file(file);

@@ -74,6 +74,14 @@ async fn admit(shared: &Arc<Shared>, connection: &Connection) -> Result<Admitted
     let client = tls::peer_key(connection).ok_or_else(|| {
         End::Fault(CloseCode::NotAllowed, "the handshake showed no key".to_owned())
     })?;
+    // This comes first, so that a stranger takes no client's place.
+    if !(shared.allowed)(&client) {
+        let words = shared.introduction.read().clone();
+        return Err(End::Fault(
+            CloseCode::NotAllowed,
+            words.unwrap_or_else(|| "no longer registered".to_owned()),
+        ));
+    }
     let slot = shared
         .admit_key(client, connection)
         .map_err(|reason| End::Fault(CloseCode::Quota, reason))?;
