@@ -1,8 +1,12 @@
 //! Asks one replica or all of them, and keeps track of those that gave no usable reply.
 
 use conclave_consensus::clients::frames::browse_wire::{ITEMS_MAX, Query, Reply, Unavailable};
-use conclave_consensus::common::membership::Member;
+use conclave_consensus::clients::receipt::fits_client;
+use conclave_consensus::common::membership::{ClientEntry, Member, Role};
+use conclave_consensus::common::message::SignedRequest;
+use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::types::ClientId;
+use conclave_consensus::common::{tagged, wire};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
@@ -226,10 +230,31 @@ impl Browser {
         }
     }
 
-    pub(super) fn author(&self, client: ClientId) -> Author {
-        let organization = self.organizations.get(&client).cloned().flatten();
+    pub(super) fn author(&self, client: ClientId, as_client: bool) -> Author {
+        let organization = self.organizations.get(&client).cloned().flatten().filter(|_| as_client);
         let replica = self.replicas.iter().find(|it| it.key == client).map(|it| it.id);
         Author { client, organization, name: None, replica, proposal: None, recovered: false }
+    }
+
+    /// Whether a request is one that its sender's organization, as a client, can have sent. A client that was revoked may have become
+    /// another organization's owner, and the genesis and the replicas know it by its former one.
+    pub(super) fn sent_as_client(&self, request: &SignedRequest, result: &[u8]) -> bool {
+        let key = request.key().client;
+        let is_governance =
+            request.operations().is_some_and(|it| tagged::body(tagged::GOVERNANCE, it).is_some());
+        if !is_governance && !Outcome::is_refusal(result) {
+            return true;
+        }
+        let listed = self.client.genesis().clients.iter().find(|entry| entry.key == key).cloned();
+        // The replicas do not tell a role, so a later client may have been an admin.
+        let entry = listed.or_else(|| {
+            let (organization, _) = self.organizations.get(&key)?.clone()?;
+            Some(ClientEntry { key, organization, role: Role::Admin, prefix: Vec::new() })
+        });
+        let outcome = wire::decode(result, wire::FRAME_BYTES_MAX).ok();
+        entry
+            .zip(outcome)
+            .is_some_and(|(entry, outcome)| fits_client(&request.request().body, &outcome, &entry))
     }
 }
 

@@ -68,6 +68,18 @@ impl Browser {
         from: u32,
         limit: u32,
     ) -> Result<Block, BrowseError> {
+        self.block_within(height, from, limit, usize::MAX).await
+    }
+
+    /// As [`Self::block`], but the requests end early once they and their results have more than `bytes_max` bytes.
+    #[doc(hidden)]
+    pub async fn block_within(
+        &mut self,
+        height: Sequence,
+        from: u32,
+        limit: u32,
+        bytes_max: usize,
+    ) -> Result<Block, BrowseError> {
         let MarkedHeader { header, mark, .. } = self.header(height).await?;
         // The path of the first request proves the count.
         let mut signers = Vec::new();
@@ -75,18 +87,26 @@ impl Browser {
             signers = browser.signers(&header, certificate)?;
             Ok(())
         });
-        let count = first.await?.first().map_or(0, |entry| entry.path.count);
-        let (mut entries, mut next) = (Vec::new(), from);
+        let first = first.await?;
+        let count = first.first().map_or(0, |entry| entry.path.count);
+        let mut first = Some(first).filter(|_| from == 0);
+        let (mut entries, mut next, mut bytes) = (Vec::new(), from, 0);
         let end = count.min(from.saturating_add(limit));
-        while next < end {
-            let page = self.page(&header, next, end - next, |_, _, _| Ok(())).await?;
+        while next < end && bytes <= bytes_max {
+            let page = match first.take() {
+                Some(first) => first,
+                None => self.page(&header, next, end - next, |_, _, _| Ok(())).await?,
+            };
             next = page.last().map_or(end, |last| last.path.index + 1);
+            let size =
+                |it: &Entry| it.request.operations().map_or(0, <[u8]>::len) + it.result.len();
+            bytes += page.iter().map(size).sum::<usize>();
             entries.extend(page);
         }
         let clients = entries.iter().map(|entry| entry.request.key().client);
         self.learn_clients(Vec::from_iter(clients)).await;
         let request = |Entry { request, result, path, .. }| {
-            let author = self.author(request.key().client);
+            let author = self.author(request.key().client, self.sent_as_client(&request, &result));
             BlockRequest { index: path.index, author, request, result }
         };
         let requests = entries.into_iter().map(request).collect();

@@ -23,6 +23,7 @@ use conclave_consensus::execution::sessions::RequestPosition;
 use conclave_crypto::Digest;
 use serde_bytes::ByteBuf;
 use std::collections::BTreeSet;
+use std::fmt;
 
 use super::asking::NoReply;
 use super::{Author, BrowseError, Browser, Mark};
@@ -37,12 +38,52 @@ pub struct HistoryOptions {
     pub oldest_version: u64,
     /// The most changes of earlier lives. They are fetched only if the present life is listed down to version 1.
     pub earlier_max: usize,
+    /// The end of the page before, as [`History::next`] gives it. Only older changes are listed.
+    pub after: Option<HistoryCursor>,
+}
+
+/// The end of a page of a history. Its text is `HEIGHT-COUNT`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct HistoryCursor {
+    /// The block of the oldest change that was listed.
+    height: Sequence,
+    /// How many of the key's changes in that block were listed; at least one.
+    listed: usize,
+}
+
+impl fmt::Display for HistoryCursor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}", self.height, self.listed)
+    }
+}
+
+impl HistoryCursor {
+    /// Reads the text of a cursor.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        let (height, listed) = text.split_once('-')?;
+        let (height, listed) = (Sequence(height.parse().ok()?), listed.parse().ok()?);
+        (height.0 > 0 && listed > 0).then_some(Self { height, listed })
+    }
+
+    /// The end of a page that began after `before`, unless no older change can be listed.
+    fn at_end_of(history: &History, before: Option<Self>) -> Option<Self> {
+        let earlier = history.earlier.iter().flatten();
+        let has_versions = history.current.last().is_some_and(|it| it.change.version() > Some(1));
+        let has_lives = earlier.clone().any(|it| it.more && it.pruned_below.is_none());
+        let heights = history.current.iter().chain(earlier.flat_map(|it| &it.changes));
+        let heights = heights.map(|change| change.position.height);
+        let height = heights.clone().next_back()?;
+        let listed = heights.filter(|it| *it == height).count()
+            + before.filter(|it| it.height == height).map_or(0, |it| it.listed);
+        ((has_versions && history.gap.is_none()) || has_lives).then_some(Self { height, listed })
+    }
 }
 
 impl Default for HistoryOptions {
     /// Up to 1,000 versions, and the last delete before them.
     fn default() -> Self {
-        Self { versions_max: 1000, oldest_version: 1, earlier_max: 1 }
+        Self { versions_max: 1000, oldest_version: 1, earlier_max: 1, after: None }
     }
 }
 
@@ -62,6 +103,8 @@ pub struct History {
     pub gap: Option<Gap>,
     /// The lives that deletes ended, or why they cannot be listed; `None` if they were not asked for.
     pub earlier: Option<Result<EarlierLives, String>>,
+    /// Where the next page begins, if the options have left out older changes.
+    pub next: Option<HistoryCursor>,
 }
 
 /// Versions that are missing from a history: all from 1 to `newest`.
@@ -80,7 +123,7 @@ pub struct Gap {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct EarlierLives {
-    /// The changes, the newest first. The first is a delete.
+    /// The changes, the newest first. The first is a delete, except on a later page.
     pub changes: Vec<Change>,
     /// The mark of the statement that none of them is left out.
     pub mark: Mark,
@@ -168,9 +211,15 @@ impl Browser {
         }
         let mut walk = self.begin(key, row, height).await?;
         let version = walk.next;
-        let fitting = version.saturating_sub(options.versions_max).saturating_add(1);
+        let (mut present, mut former) = (Vec::new(), None);
+        if let Some(after) = options.after {
+            let rest = self.resume(&mut walk, after).await?;
+            if walk.next > 0 { present = rest } else { former = Some(rest) }
+        }
+        let fitting = walk.next.saturating_sub(options.versions_max).saturating_add(1);
         walk.oldest = options.oldest_version.max(fitting);
         walk.room = bytes_max;
+        walk.take(present);
         self.walk(&mut walk).await;
         let gap = (!walk.is_done()).then(|| Gap {
             newest: walk.next,
@@ -182,8 +231,9 @@ impl Browser {
                 height,
                 index: index.saturating_add(1),
             };
-            let before = walk.found.last().map_or(end_of(height), |it| including(it.position));
-            Some(self.earlier_lives(key, before, options.earlier_max, bytes_max).await)
+            let begin = if former.is_some() { walk.before } else { end_of(height) };
+            let before = walk.found.last().map_or(begin, |it| including(it.position));
+            Some(self.earlier_lives(key, before, former, options.earlier_max, bytes_max).await)
         } else {
             None
         };
@@ -192,7 +242,8 @@ impl Browser {
         // The read's own block counts too, if it decided where the walk began.
         let own = self.headers.get(&height).map(|attested| attested.mark);
         let mark = current.iter().map(|change| change.mark).chain(own).fold(read, Mark::min);
-        let mut history = History { height, version, current, mark, gap, earlier };
+        let mut history = History { height, version, current, mark, gap, earlier, next: None };
+        history.next = HistoryCursor::at_end_of(&history, options.after);
         self.name_authors(&mut history).await;
         Ok(history)
     }
@@ -255,6 +306,30 @@ impl Browser {
             room: usize::MAX,
             found: Vec::new(),
         })
+    }
+
+    /// Moves a walk to the end of the page before, and returns the older changes in that block. They are of an earlier life if the
+    /// walk has no version left.
+    async fn resume(
+        &mut self,
+        walk: &mut Walk<'_>,
+        after: HistoryCursor,
+    ) -> Result<Vec<Found>, BrowseError> {
+        let HistoryCursor { height, listed } = after;
+        let mut changes = self.found_in(walk.key, height).await?;
+        if listed > changes.len() || height > walk.before.height {
+            return Err(BrowseError::NotFound(format!(
+                "no page of this key's history ends at {after}"
+            )));
+        }
+        let rest = changes.split_off(listed);
+        let is_present = walk.next > 0
+            && height >= walk.created
+            && changes.iter().all(|it| it.change != KeyChange::Delete);
+        let version = changes[listed - 1].change.version().filter(|_| is_present);
+        (walk.next, walk.before) =
+            (version.map_or(0, |it| it.saturating_sub(1)), RequestPosition { height, index: 0 });
+        Ok(rest)
     }
 
     /// Takes versions from one replica for as long as they hold, and then from the next one.
@@ -324,15 +399,18 @@ impl Browser {
         Ok(())
     }
 
-    /// Lists the changes from the last delete before a position on, from pages on which the replicas agree.
+    /// Lists the changes from the last delete before a position on, from pages on which the replicas agree. If the list is
+    /// resumed, it begins with the changes in `resumed` instead of at a delete.
     async fn earlier_lives(
         &mut self,
         key: &[u8],
         mut before: RequestPosition,
+        resumed: Option<Vec<Found>>,
         changes_max: usize,
         bytes_max: usize,
     ) -> Result<EarlierLives, String> {
-        let (mut found, mut mark, mut more) = (Vec::new(), Mark::Agreed, true);
+        let is_resumed = resumed.is_some();
+        let (mut found, mut mark, mut more) = (resumed.unwrap_or_default(), Mark::Agreed, true);
         let mut pruned_below = None;
         // Only the request that created the key and the read's own block add no change, so the list grows.
         while more
@@ -359,7 +437,7 @@ impl Browser {
                 }
                 before = entry.position();
                 // The puts after the last delete belong to the present life.
-                let is_first = found.is_empty();
+                let is_first = found.is_empty() && !is_resumed;
                 let is_present = |it: &Found| is_first && it.change != KeyChange::Delete;
                 found.extend(changes.into_iter().skip_while(is_present));
             }
@@ -420,7 +498,7 @@ impl Browser {
         let describe = |Found { change, position, client, call, proposal, recovered }| {
             let attested = self.headers.get(&position.height)?;
             let (timestamp, mark) = (attested.header.timestamp, attested.mark);
-            let author = Author { proposal, recovered, ..self.author(client) };
+            let author = Author { proposal, recovered, ..self.author(client, proposal.is_none()) };
             Some(Change { change, position, timestamp, author, call, mark })
         };
         found.into_iter().filter_map(describe).collect()

@@ -29,7 +29,7 @@ mod state;
 
 pub use block::{Block, BlockRequest, Signer};
 pub use conclave_consensus::clients::client::header_claims::Mark;
-pub use history::{Change, EarlierLives, Gap, History, HistoryOptions};
+pub use history::{Change, EarlierLives, Gap, History, HistoryCursor, HistoryOptions};
 pub use keys::{Child, Children};
 pub use receipts::{FetchedReceipt, ReceiptVersion};
 pub use state::Unanchored;
@@ -54,7 +54,8 @@ use asking::NoReply;
 pub struct Author {
     /// Its key.
     pub client: ClientId,
-    /// Its organization, which the genesis proves or the replicas name; `None` if neither knows the client.
+    /// Its organization, which the genesis proves or the replicas name; `None` if neither knows the client, or if an
+    /// owner may have sent the request.
     pub organization: Option<(String, Mark)>,
     /// In a history, the name that its organization gives it today, if any. No signature proves it.
     pub name: Option<String>,

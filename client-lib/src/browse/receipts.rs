@@ -17,17 +17,19 @@ use crate::error::ClientError;
 /// Why a receipt has an earlier version by default.
 pub const BEFORE_VERSION_3: &str = "the cluster has not switched to version 3";
 
-/// The newest version that a receipt may have. Releases before 0.5 refuse version 3.
+/// The newest version that a receipt may have. Releases before 0.5 refuse version 3, and those before 0.6 version 4.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ReceiptVersion {
-    /// Version 3 once the cluster has switched to its version 3, or where no other receipt can be had.
+    /// Version 3 or 4 once the cluster has switched to its version of that number, and 3 where no other receipt can be had.
     #[default]
     OfCluster,
     /// Version 2.
     Second,
     /// Version 3.
     Third,
+    /// Version 4, which JavaScript can parse and write again whatever the numbers of its request are.
+    Fourth,
 }
 
 /// A receipt that a [`Browser`] has assembled and verified.
@@ -47,7 +49,19 @@ impl ReceiptVersion {
         match self {
             Self::OfCluster => client.cluster_version() >= ClusterVersion::THIRD,
             Self::Second => false,
-            Self::Third => true,
+            Self::Third | Self::Fourth => true,
+        }
+    }
+
+    /// The text of a receipt that this client has fetched.
+    #[must_use]
+    pub fn text(self, receipt: &AnyReceipt, client: &Client) -> String {
+        let has_switched =
+            self == Self::OfCluster && client.cluster_version() > ClusterVersion::THIRD;
+        if self == Self::Fourth || has_switched {
+            receipt.to_portable_json()
+        } else {
+            receipt.to_json()
         }
     }
 }
@@ -86,6 +100,36 @@ impl Browser {
         }
         let receipt = AnyReceipt::Attested(receipt);
         Ok(FetchedReceipt { receipt, incomplete: lacks_rows.then_some(why) })
+    }
+
+    /// As [`Self::fetch_receipt`], for a request that was just answered, and without waiting for the checkpoint after its block.
+    /// So the receipt proves no application's version, and an organization only if an earlier checkpoint lists the client.
+    ///
+    /// # Errors
+    /// As [`Self::fetch_receipt`].
+    pub async fn quick_receipt(
+        &mut self,
+        position: RequestPosition,
+    ) -> Result<AnyReceipt, BrowseError> {
+        let receipt = self.request_at(position, true).await?;
+        if receipt.attestations.is_empty() {
+            return self.certify(receipt).await;
+        }
+        let (client, genesis) = (receipt.request.key().client, self.client.genesis().clone());
+        if ReceiptVersion::OfCluster.certifies(&self.client)
+            && genesis.clients.iter().all(|it| it.key != client)
+        {
+            let (names, least) = ([RowName::Client(client)], self.last_change().next());
+            let has_row = |state: &ProvenState| state.existing_row(&names[0]).is_some();
+            if let Some(state) = self.state(&names, least, has_row).await.ok().filter(has_row) {
+                let certified =
+                    AnyReceipt::Certified(CertifiedReceipt::attested(receipt.clone(), &state));
+                if certified.verify(&genesis, &[]).is_ok() {
+                    return Ok(certified);
+                }
+            }
+        }
+        Ok(AnyReceipt::Attested(receipt))
     }
 
     /// As [`Self::fetch_receipt`], in version 1 or 2.
