@@ -91,6 +91,16 @@ methods! {
     }
 }
 
+impl Method {
+    /// Whether running it twice may differ from running it once.
+    fn may_write(self) -> bool {
+        matches!(
+            self,
+            Self::Put | Self::DeleteRange | Self::Txn | Self::LeaseGrant | Self::Proclaim
+        )
+    }
+}
+
 /// The encoding of a request, and of its response.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Codec {
@@ -110,6 +120,11 @@ type Served = Result<Response<Body>, Status>;
 impl Unread<'_> {
     pub(crate) async fn serve(self, method: Method, head: &Parts, exchange: &Exchange) -> Served {
         let g = self.gateway;
+        if method.may_write() && head.headers.contains_key("idempotency-key") {
+            g.budget.discard(self.body).await;
+            let why = "only calls of applications take an Idempotency-Key; make this write safe to repeat with a compare";
+            return Err(crate::status::own(tonic::Code::InvalidArgument, why));
+        }
         match method {
             Method::Range => self.unary(|it| g.range(it, exchange)).await,
             Method::Put => self.unary(|it| g.put(it, exchange)).await,

@@ -161,7 +161,8 @@ async fn serve_own(
 fn own_response(
     OwnResponse { status, json, allow, .. }: OwnResponse,
 ) -> (Response<Body>, Option<Code>) {
-    let mut response = json::response(status, json);
+    // The text may have many megabytes, so it is not copied.
+    let mut response = crate::body::text_response(status, "application/json", json + "\n");
     response.headers_mut().extend(allow.map(|method| (ALLOW, HeaderValue::from_static(method))));
     let failure = match status.as_u16() {
         ..400 => None,
