@@ -25,7 +25,7 @@ fn a_verified_receipt_shows_who_wrote_which_value_under_which_condition() {
     let organization = home.entry.expect("the genesis lists the client").organization;
     let put = receipt(&cluster, "put.json", &["put", "ship/7", "in Rotterdam"]);
     let table = String::from_utf8_lossy(&verify(&cluster, &[&put]).stdout).into_owned();
-    assert!(table.contains(r#""value":"in Rotterdam""#), "{table}");
+    assert!(table.contains(r#"Put {key: "ship/7", value: "in Rotterdam"}"#), "{table}");
     assert!(table.contains(&format!("\norganization  {organization}\n")), "{table}");
     let proven = json(&verify(&cluster, &[&put, "-w", "json"]));
     assert_eq!(proven["organization"], *organization);
@@ -33,11 +33,12 @@ fn a_verified_receipt_shows_who_wrote_which_value_under_which_condition() {
 
     let failed = receipt(&cluster, "cas.json", &["cas", "ship/7", "at sea", "sunk"]);
     let table = String::from_utf8_lossy(&verify(&cluster, &[&failed]).stdout).into_owned();
+    let (before, _) = table.split_once("sunk").expect("the branch that did not run");
+    assert!(before.contains(r#"Value "at sea""#), "{table}");
     assert!(
-        table.contains(r#"value("ship/7") = "at sea""#) && table.contains("not all held"),
+        before.contains("Not all compares held, so `otherwise` ran, and `then` did not."),
         "{table}"
     );
-    assert!(!table.contains("sunk"), "a value that was not written: {table}");
 }
 
 #[test]

@@ -29,7 +29,7 @@ func TestHttp(t *testing.T) {
 			bank := cluster.StartBank(t)
 			text := atGateway(t, manualBlock(t, "http.md", "Examples", language.tag), lossyProxy(t, bank.URL("--allow-calls")))
 			if !cluster.ToleratesLies() {
-				text = strings.ReplaceAll(text, "?receipt=true", "")
+				text = strings.ReplaceAll(text, "?receipt=quick", "")
 			}
 			source := filepath.Join(t.TempDir(), language.file)
 			write(t, source, text)

@@ -38,7 +38,13 @@ fn a_repeated_call_pays_once_and_writes_have_receipts() {
         one.post("/conclave/v1/verify", &receipt.replace("globex", "hooli"), 422)["error"],
         "not_proven"
     );
-    assert_eq!(one.post(CALL, &PAY.replace("30", "3000"), 422)["error"], "refused");
+    let refused = one.post(&format!("{CALL}?receipt=quick"), &PAY.replace("30", "3000"), 422);
+    let facts = one.post("/conclave/v1/verify", &refused["receipt"].to_string(), 200);
+    assert_eq!([&refused["error"], &facts["account"]["outcome"]], ["refused"; 2]);
+    assert_eq!((&facts["organization"], &facts["application"]), (&json!("acme"), &Value::Null));
+    let keyed = ["-H", "Idempotency-Key: order 8", "-d", r#"{"key":"YSBi"}"#];
+    assert!(one.ask("/v3/kv/put", &keyed, 400)["message"].to_string().contains("Idempotency-Key"));
+    one.ask("/v3/kv/range", &keyed, 200);
 
     let head = one.curl("/v3/kv/put", &["-i", "-d", r#"{"key":"YSBi","value":"dg=="}"#]);
     let position =
@@ -81,6 +87,50 @@ fn a_history_ends_early_at_16_mib_of_values() {
         gateway.get("history?key=a&limit=100", 200)["versions"].as_array().map(Vec::len),
         Some(22)
     );
+}
+
+#[test]
+fn the_pages_of_a_history_have_each_change_once_whatever_their_size_is() {
+    let cluster = Cluster::start_with(&Setup::raft());
+    let gateway = Gateway::start(&cluster, "gateway", &[]);
+    let scripts = [
+        "put a 1",
+        "put a 2\nput a 3\ndel a\nput a 4",
+        "del a",
+        "put a 5\ndel a\nput a 6\nput a 7",
+        "put a 8\nput a 9",
+    ];
+    for script in scripts {
+        let home = cluster.client_home(0);
+        let arguments = ["txn", "--home", home.to_str().expect("a plain path")];
+        command::run_with_input(
+            &binaries::conclave(),
+            arguments,
+            &format!("\n{script}\n"),
+            wait::DEADLINE,
+        )
+        .succeeds();
+    }
+    for (deleted, expected) in [(false, "9876"), (true, "9876-5-4-321")] {
+        for limit in 1..=5 {
+            let (mut listed, mut after) = (String::new(), Some(String::new()));
+            while let Some(parameter) = after {
+                let page = gateway
+                    .get(&format!("history?key=a&limit={limit}&deleted={deleted}{parameter}"), 200);
+                let lists = [
+                    &page["versions"],
+                    if deleted { &page["earlier"]["changes"] } else { &Value::Null },
+                ];
+                let changes = lists.into_iter().filter_map(Value::as_array).flatten();
+                listed.extend(changes.map(|it| it["value"].as_str().unwrap_or("-")));
+                assert!(listed.len() <= expected.len(), "{listed}");
+                after = page["next"].as_str().map(|next| format!("&after={next}"));
+            }
+            assert_eq!(listed, expected, "pages of {limit}");
+        }
+    }
+    assert_eq!(gateway.get("history?key=a&after=1-9", 404)["error"], "not_found");
+    assert_eq!(gateway.get("history?key=a&after=1", 400)["error"], "malformed");
 }
 
 #[test]

@@ -18,6 +18,13 @@ const ENDLESS: &str = r#"(module
         (loop (br_if 0 (i32.eq (local.get $kind) (i32.const 1))))
         (call $finish (i32.lt_s (call $get (i32.const 0) (i32.const 6)) (i32.const 0)) (i32.const 0) (i32.const 7))))"#;
 
+/// Its `check` refuses, and everything else succeeds.
+const STRICT: &str = r#"(module
+    (import "conclave" "finish" (func $finish (param i32 i32 i32)))
+    (memory (export "memory") 1) (data (i32.const 0) "null")
+    (func (export "run") (param $kind i32)
+        (call $finish (i32.eq (local.get $kind) (i32.const 3)) (i32.const 0) (i32.const 4))))"#;
+
 #[test]
 fn a_module_survives_a_state_transfer_a_restore_and_an_upgrade() {
     for setup in [Setup::default(), Setup::tendermint(), Setup::raft()] {
@@ -115,6 +122,37 @@ fn mistakes_are_named_before_the_vote_and_native_code_becomes_a_module() {
     // The program has a version 2 of its own.
     deploy(&cluster, &["bank", "2"], &["--module", &endless]).succeeds();
     cluster.conclave(0, &["call", "bank", PAY]).exits(4).says(&["ran out of fuel"]);
+}
+
+#[test]
+fn owners_see_a_planted_row_among_recovered_ones_and_that_the_check_refuses_them() {
+    let cluster = Cluster::start_with(&Setup::raft());
+    cluster.wait_owned();
+    cluster.conclave(1, &["put", "bank/accounts/globex/planted", "1000000"]).succeeds();
+    let row = |number| format!("{{\"key\":\"bank/accounts/acme/{number}\",\"value\":\"0\"}}\n");
+    let [state, reader] =
+        [cluster.scratch("state"), cluster.client_home(0)].map(|it| it.display().to_string());
+    fs::write(&state, String::from_iter((100..250).map(row))).expect("our own directory");
+    for (motion, options) in
+        [(&["reserve", "bank", "bank/"][..], &[][..]), (&["recover", &state], &["--state", &state])]
+    {
+        let id = cluster.owner(0, &[&["propose"], motion].concat()).succeeds().stdout;
+        cluster.owner(1, &[&["approve", id.trim()], options].concat()).succeeds();
+    }
+    cluster.owner(0, &["recover", &state]).succeeds();
+    let module = cluster.scratch("strict.wasm").display().to_string();
+    fs::write(&module, wat::parse_str(STRICT).expect("our own text")).expect("our own directory");
+    cluster
+        .owner(0, &["propose", "deploy", "bank", "1", "--module", &module, "--reader", &reader])
+        .succeeds()
+        .says(&[
+            "151 in all",
+            "1 written by 'globex'",
+            "globex/planted",
+            "150 written by the recovery",
+            "warning: the recovery is not known to have written 1 of",
+            "warning: the module's `check` refuses the rows",
+        ]);
 }
 
 /// Has all owners vote with these options, and returns the outcome of the last vote.

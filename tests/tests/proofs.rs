@@ -1,5 +1,6 @@
 //! Proofs of values and organizations, and receipts of blocks that their members cannot attest any more.
 
+use conclave_config::home::client_config::ClientHome;
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_tests::command::Outcome;
 use conclave_tests::{Cluster, Setup, Workload, binaries, command, wait};
@@ -59,6 +60,80 @@ fn a_proof_shows_the_last_write_and_a_receipt_names_a_later_clients_organization
     let owner = |line| run(&cluster, "node0/owner", line);
     owner("get shop/k --proof FILE").exits(4);
     owner("get shop/k --proof FILE --consistency stale").exits(1).says(&["not to owners"]);
+}
+
+/// The value as JavaScript writes it again after it has parsed it.
+fn rounded(value: Value) -> Value {
+    match value {
+        Value::Number(number) => json!(number.as_f64().expect("a number") as u64),
+        Value::Array(items) => items.into_iter().map(rounded).collect(),
+        Value::Object(fields) => fields.into_iter().map(|(name, it)| (name, rounded(it))).collect(),
+        Value::Null | Value::Bool(_) | Value::String(_) => value,
+    }
+}
+
+#[test]
+fn a_receipt_shows_the_whole_read_and_survives_javascript() {
+    let cluster = Cluster::start();
+    cluster.wait_owned();
+    add_shop(&cluster);
+    let survives = || {
+        let text = rounded(receipt(&cluster)).to_string();
+        fs::write(cluster.scratch("receipt.json"), text).expect("our own directory");
+        run(&cluster, "none", "receipt verify FILE --genesis GENESIS -w json").json()["proven"]
+            == true
+    };
+    for home in ["client0", "shop"] {
+        let client = |line: &str| run(&cluster, home, line).succeeds();
+        // The second command inherits the session of the first, and salts its numbers.
+        (0..2).for_each(|_| drop(client("put shop/debt 100")));
+        client("receipt get shop/debt --out FILE");
+        assert!(!survives());
+        client("receipt get shop/debt --out FILE --receipt-version 4");
+        assert_eq!(receipt(&cluster)["format"], "conclave receipt, version 4");
+        assert_eq!(receipt(&cluster).get("checkpoint").is_some(), home == "shop");
+        assert!(survives());
+        client("get shop/ shop/0 --receipt FILE");
+        assert!(survives());
+        assert_eq!(facts(&cluster)["results"][0]["result"]["asked"]["to"], "shop/0");
+        let shown = client("receipt verify FILE --genesis GENESIS").stdout;
+        assert!(shown.contains(r#"Range {from: "shop/", to: "shop/0", limit: "#), "{shown}");
+    }
+}
+
+#[test]
+fn a_block_credits_no_vote_to_the_organization_of_which_an_owner_was_a_client() {
+    let cluster = Cluster::start();
+    cluster.wait_owned();
+    let key = ClientHome::load(cluster.client_home(1)).expect("our own home").key.public();
+    run(&cluster, "node1/owner", &format!("clients remove {key}")).succeeds();
+    let node = |line: String| command::run(&binaries::conclave_node(), line.split(' ')).succeeds();
+    let (join, file) = (cluster.scratch("reused.join"), cluster.client_home(1).join("key"));
+    let signed = node(format!("join-file --key {} --organization acme", file.display()));
+    fs::write(&join, signed.stdout).expect("our own directory");
+    node(format!(
+        "consent 3 --owner {} --home {}",
+        join.display(),
+        cluster.nodes[0].home.display()
+    ));
+    wait::until("the replica to name its next owner", || {
+        let confirmed =
+            run(&cluster, "node0/owner", &format!("replica 0 --owner confirm --owner-key {key}"));
+        confirmed.stdout.contains("OK").then_some(()).ok_or(confirmed.stderr)
+    });
+    let height = wait::until("the replicas to admit the next owner", || {
+        let proposed = run(&cluster, "client1", "propose limit value_bytes_max=65536 -w json");
+        serde_json::from_str::<Value>(&proposed.stdout).map_err(|_| proposed.stderr)
+    })["height"]
+        .clone();
+    let block = run(&cluster, "client0", &format!("block {height} -w json")).succeeds().json();
+    let requests = block["transactions"].as_array().expect("a list");
+    let vote = requests.iter().find(|it| it["client"] == key.to_string()).expect("the vote");
+    assert_eq!(vote["organization"], Value::Null);
+    assert_eq!(
+        vote["account"]["request"]["Governance"]["Propose"]["motion"]["SetLimit"]["value"],
+        65536
+    );
 }
 
 #[test]

@@ -32,7 +32,11 @@ fn each_vector_gets_its_verdict_and_the_valid_ones_pin_each_other() {
         let words = verify.into_iter().chain(pins.iter().map(String::as_str));
         let outcome = command::run(&binaries::conclave(), words);
         if file.starts_with("valid/") {
-            assert_eq!(outcome.succeeds().json(), expected, "{file}");
+            // The file has the fields of release 0.5, and `accounts.json` the vectors of accounts.
+            let mut facts = outcome.succeeds().json();
+            let account = facts.as_object_mut().and_then(|it| it.remove("account"));
+            assert_eq!(account.is_some(), expected.get("client").is_some(), "{file}");
+            assert_eq!(facts, expected, "{file}");
         } else {
             let refused = outcome.exits(1).says(&[expected["reason"].as_str().expect("a reason")]);
             assert_eq!(refused.stderr.lines().count(), 1, "{file}");

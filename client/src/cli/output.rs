@@ -158,7 +158,12 @@ impl Table {
         let columns = self.rows.iter().map(Vec::len).max().unwrap_or(0);
         let widths: Vec<usize> = (0..columns)
             .map(|column| {
-                self.rows.iter().filter_map(|row| row.get(column)).map(|cell| length(cell)).max()
+                self.rows
+                    .iter()
+                    .filter_map(|row| row.get(column))
+                    .map(|cell| length(cell))
+                    .filter(|it| *it <= COLUMN_MAX)
+                    .max()
             })
             .map(|widest| widest.unwrap_or(0))
             .collect();
@@ -167,7 +172,7 @@ impl Table {
             let mut line = String::new();
             for (cell, width) in row.iter().zip(&widths) {
                 line.push_str(cell);
-                line.push_str(&" ".repeat(width - length(cell) + 2));
+                line.push_str(&" ".repeat(width.saturating_sub(length(cell)) + 2));
             }
             text.push_str(line.trim_end());
             text.push('\n');
@@ -189,6 +194,9 @@ impl Table {
     }
 }
 
+/// A longer cell does not widen its column, or every other row would be padded to its length.
+const COLUMN_MAX: usize = 200;
+
 /// The number of characters, which is accurate enough for alignment: wide characters are rare in these tables.
 fn length(cell: &str) -> usize {
     cell.chars().count()
@@ -197,6 +205,14 @@ fn length(cell: &str) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn one_very_long_cell_pads_no_other_row() {
+        let mut table = Table::new(&["key", "value"]);
+        table.row(["k".repeat(10_000), "1".to_owned()]);
+        (0..100).for_each(|_| table.row(["k".to_owned(), "2".to_owned()]));
+        assert!(table.render().len() < 11_000);
+    }
 
     #[test]
     fn columns_are_as_wide_as_their_widest_cell() {

@@ -58,7 +58,7 @@ fn every_procedure_of_the_page_has_a_test() {
 
 #[test]
 fn an_organization_joins_and_another_leaves() {
-    assert_eq!(commands(between(&page("operate/members.md"), "## Join", "## Leave"), "Bank"), 5);
+    assert_eq!(commands(between(&page("operate/members.md"), "## Join", "## Leave"), "Bank"), 6);
     let mut reader = Reader::new(Protocol::Pbft);
     reader.0.workstations[0]
         .run("conclave-node join-file --make-key --key k --organization Eve --id 9 --host ::1 >eve.join
@@ -141,6 +141,14 @@ fn a_proven_liar_is_expelled() {
         .attempt("conclave --home owner propose add-replica exchange/greedy")
         .exits(3)
         .says(&["overlaps"]);
+    // Whoever relays the replica's plain file can complete it with an owner of its own.
+    reader.0.servers[4].run("cp replica/replica.join exchange/relayed");
+    reader.0.workstations[0]
+        .run("conclave join-file exchange/relayed --prefix Bank/ --owner-home second --client-home writer");
+    reader.0.workstations[0]
+        .attempt("conclave --home owner propose add-replica exchange/relayed")
+        .exits(4)
+        .says(&["replica 4 names the owner", "somebody else may have completed it"]);
     reader.follow("Expel a liar");
     reader.ends_with_voters(&[0, 1, 2, 4]);
 }

@@ -1,4 +1,4 @@
-//! The operations of a call with their results, as `txn`, `block` and `receipt verify` print them.
+//! The operations of a call with their results, as `txn` and the summary of a request print them.
 
 use conclave_client_lib::applications::reason;
 use conclave_consensus::clients::call_json::{self, bytes, merged};
@@ -9,40 +9,36 @@ use serde_json::{Value, json};
 
 /// Each put, delete and range that ran, in words and with its result. A put's result has its value too.
 pub(crate) fn results(op: &Op, result: &OpResult) -> Vec<(String, Value)> {
-    let pair = |(op, result): (&Op, &OpResult)| {
-        let (verb, keys, value) = match op {
-            Op::Range(range) if range.keys.single().is_some() => ("get", range.keys.clone(), None),
-            Op::Range(range) => ("range", range.keys.clone(), None),
-            Op::Put(put) => ("put", KeyRange::key(put.key.as_slice()), put.value.as_deref()),
-            Op::Delete(delete) => ("del", delete.keys.clone(), None),
-            Op::Txn(_) => return None,
-        };
-        let key = keys.single().map(|key| bytes("key", key)).unwrap_or_default();
-        let value = value.map(|value| bytes("value", value)).unwrap_or_default();
-        let words = format!("{verb} {}", describe(&keys));
-        Some((words, merged([key, value, call_json::op_result(result)])))
-    };
-    op.ran(result).into_iter().filter_map(pair).collect()
+    op.ran(result).into_iter().filter_map(|(op, result)| step(op, result)).collect()
 }
 
-/// The call or query of an application, whose words are `asked`, with its result; then each of its writes.
-pub(crate) fn application_results(asked: String, outcome: &Outcome) -> Vec<(String, Value)> {
-    let answer = match outcome {
-        Outcome::Executed(result) => {
-            Answer::decode(result).ok_or("the cluster had not switched to version 2".to_owned())
-        }
+/// One operation in words and with its result; `None` for a transaction.
+pub(crate) fn step(op: &Op, result: &OpResult) -> Option<(String, Value)> {
+    let (verb, keys, value) = match op {
+        Op::Range(range) if range.keys.single().is_some() => ("get", range.keys.clone(), None),
+        Op::Range(range) => ("range", range.keys.clone(), None),
+        Op::Put(put) => ("put", KeyRange::key(put.key.as_slice()), put.value.as_deref()),
+        Op::Delete(delete) => ("del", delete.keys.clone(), None),
+        Op::Txn(_) => return None,
+    };
+    let key = keys.single().map(|key| bytes("key", key)).unwrap_or_default();
+    let value = value.map(|value| bytes("value", value)).unwrap_or_default();
+    let words = format!("{verb} {}", describe(&keys));
+    Some((words, merged([key, value, call_json::op_result(result)])))
+}
+
+/// The reply to a call or query of an application with its writes, or why there is none.
+pub(crate) fn application_result(outcome: &Outcome) -> Result<(String, Vec<Write>), String> {
+    match outcome {
+        Outcome::Executed(result) => match Answer::decode(result) {
+            Some(Answer { reply: Ok(reply), writes }) => Ok((reply, writes)),
+            Some(Answer { reply: Err(failure), .. }) => Err(reason(&failure)),
+            None => Err("the cluster had not switched to version 2".to_owned()),
+        },
         Outcome::Refused(refusal) => Err(refusal.to_string()),
         Outcome::Duplicate { height, .. } => Err(format!("executed before, at height {height}")),
         Outcome::Opened { .. } => Err("not a reply of an application".to_owned()),
-    };
-    let (result, writes) = match answer {
-        Ok(Answer { reply: Ok(reply), writes }) => (json!({"reply": exact(&reply)}), writes),
-        Ok(Answer { reply: Err(failure), writes }) => {
-            (json!({"refused": reason(&failure)}), writes)
-        }
-        Err(why) => (json!({"refused": why}), Vec::new()),
-    };
-    std::iter::once((asked, result)).chain(application_writes(writes)).collect()
+    }
 }
 
 /// Each write of a call or a deployment, in words and with its result.
@@ -55,13 +51,6 @@ pub(crate) fn application_writes(writes: Vec<Write>) -> impl Iterator<Item = (St
         (words, merged([bytes("key", &key), put.unwrap_or_default()]))
     };
     writes.into_iter().map(write)
-}
-
-/// A reply as a value, or as text if parsing would round one of its numbers.
-fn exact(json: &str) -> Value {
-    let digits = |text: &str| text.bytes().filter(u8::is_ascii_digit).count();
-    let parsed = serde_json::from_str::<Value>(json).ok();
-    parsed.filter(|value| digits(&value.to_string()) == digits(json)).unwrap_or_else(|| json.into())
 }
 
 fn describe(keys: &KeyRange) -> String {

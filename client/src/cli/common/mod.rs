@@ -128,11 +128,14 @@ impl Common {
         Ok(self.patient(Client::connect_without_receipts(self.home()?)?))
     }
 
-    /// As [`Self::connect`], for a short command: with receipts where one is wanted, and in the session of the last one.
+    /// As [`Self::connect`], for a short command, in the session of the last one. A command that writes a receipt opens its own
+    /// session, since JavaScript would round the numbers of an inherited one.
     pub(super) fn connect_for(&self, receipt: &ReceiptTo) -> Result<Client, Failure> {
-        let client =
-            if receipt.is_wanted() { self.connect_with_receipts() } else { self.connect() };
-        Ok(client?.with_session_handover())
+        if receipt.is_wanted() {
+            self.connect_with_receipts()
+        } else {
+            Ok(self.connect()?.with_session_handover())
+        }
     }
 
     /// As [`Self::connect`], with receipts.

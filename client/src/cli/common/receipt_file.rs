@@ -42,18 +42,23 @@ pub(crate) struct ReceiptTo {
 /// The option `--receipt-version`.
 #[derive(Debug, Args)]
 pub(crate) struct VersionOption {
-    /// The newest format that the receipt may have: 2 for verifiers before release 0.5, or 3
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(2..=3))]
-    receipt_version: Option<u8>,
+    /// The newest format that the receipt may have: 2 for verifiers before release 0.5, 3 for those before 0.6, or 4
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(2..=4))]
+    receipt_version: Option<u32>,
 }
 
 impl VersionOption {
     pub(crate) fn get(&self) -> ReceiptVersion {
-        match self.receipt_version {
-            None => ReceiptVersion::OfCluster,
-            Some(2) => ReceiptVersion::Second,
-            Some(_) => ReceiptVersion::Third,
-        }
+        self.receipt_version.map(receipt_version).unwrap_or_default()
+    }
+}
+
+/// The version of this number, which is from 2 to 4.
+pub(crate) fn receipt_version(number: u32) -> ReceiptVersion {
+    match number {
+        2 => ReceiptVersion::Second,
+        3 => ReceiptVersion::Third,
+        _ => ReceiptVersion::Fourth,
     }
 }
 

@@ -1,27 +1,17 @@
 //! The precautions before a vote that puts an application's code into force.
 
-use clap::Args;
 use conclave_client_lib::client::{Client, DetailedStatus};
-use conclave_client_lib::text::{printable, shown};
+use conclave_client_lib::text::printable;
 use conclave_config::ExitCode;
-use conclave_config::home::client_config::ClientHome;
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::applications::{Build, Version};
 use conclave_consensus::execution::governance::{Deploy, Motion, Overview};
 use conclave_crypto::digest::Digest;
-use std::path::PathBuf;
 
 use super::ask;
 use super::checks::SILENCE;
-use crate::cli::common::{Common, closing};
-use crate::cli::output::{Failure, Table, note, printable_start};
-
-/// The most rows of a reserved prefix that an owner is shown.
-const ROWS_SHOWN_MAX: u32 = 100;
-
-/// The characters that are shown of each value.
-const VALUE_SHOWN_MAX: usize = 100;
+use crate::cli::output::Failure;
 
 /// A voter, and its program's build of a version.
 type Program = (ReplicaId, Code);
@@ -76,47 +66,6 @@ pub(super) async fn taken_over(
     let Some((deploy, _)) = motion.deployment() else { return Ok(None) };
     let known = ask::applications(client).await?.0.remove(&deploy.application);
     Ok(known.filter(|known| known.version.is_none()).map(|known| known.prefix))
-}
-
-/// The client with which an owner, who cannot run transactions, sees the rows that an application takes over.
-#[derive(Debug, Default, Args)]
-pub(super) struct RowReader {
-    /// A client's home, with which to show the rows that an application takes over under a reserved prefix
-    #[arg(long, value_name = "DIR")]
-    reader: Option<PathBuf>,
-}
-
-impl RowReader {
-    /// Shows the rows under this prefix, if there is one.
-    pub(super) async fn show(&self, prefix: Option<&str>, common: &Common) -> Result<(), Failure> {
-        let Some(prefix) = prefix else { return Ok(()) };
-        let quoted = shown(prefix, 80);
-        let reader = self.reader.as_ref().ok_or_else(|| {
-            Failure::invalid(format!(
-                "the application takes over the rows that clients wrote under {quoted}; to see them before you vote, \
-                 give a client's home with --reader"
-            ))
-        })?;
-        let home = ClientHome::load(reader)?;
-        if home.cluster != common.home()?.cluster {
-            return Err(Failure::invalid("--reader names the home of a client of another cluster"));
-        }
-        let client = common.patient(Client::connect_without_receipts(home)?);
-        let (rows, more, _) =
-            closing(&client, client.prefixed(prefix.as_bytes(), ROWS_SHOWN_MAX)).await?;
-        let mut table = Table::new(&["key", "value"]);
-        for row in &rows {
-            let [key, value] = [&row.key, &row.value].map(|bytes| String::from_utf8_lossy(bytes));
-            table.row([key.into_owned(), printable_start(&value, VALUE_SHOWN_MAX)]);
-        }
-        let rest = if more { "… and more, which `conclave get --prefix` lists" } else { "" };
-        let listing = format!(
-            "the application takes over the rows under {quoted}:\n{}{rest}",
-            table.render()
-        );
-        note(listing.trim_end());
-        Ok(())
-    }
 }
 
 async fn programs(

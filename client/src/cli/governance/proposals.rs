@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::decision::{Decision, decide};
-use super::deploying::RowReader;
+use super::taken_over::RowReader;
 use super::{ask, module_file, recover, report, vote};
 use crate::cli::common::receipt_file::ReceiptTo;
 use crate::cli::common::{Common, closing};

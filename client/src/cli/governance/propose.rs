@@ -9,7 +9,8 @@ use conclave_consensus::execution::governance::{Deploy, Motion, Seating};
 use std::path::PathBuf;
 
 use super::decision::{Decision, Step, decide, decide_if_needed};
-use super::deploying::{self, RowReader};
+use super::deploying;
+use super::taken_over::RowReader;
 use super::{ask, recover, repeated, vote};
 use crate::cli::common::json_input::read_json;
 use crate::cli::common::receipt_file::ReceiptTo;

@@ -17,8 +17,12 @@ use std::time::UNIX_EPOCH;
 use tokio::runtime::Handle;
 
 use super::ask;
+use super::written::Written;
 use crate::cli::common::run_blocking;
 use crate::cli::output::Failure;
+
+/// A `check` reads all rows. This bounds the wait for it.
+const CHECK_FUEL: u64 = 256 * fuel::CALL_MAX;
 
 /// An application's rows, fetched as its `deploy` reads them.
 struct RemoteRows {
@@ -30,21 +34,22 @@ struct RemoteRows {
     is_incomplete: Cell<bool>,
 }
 
-/// Refuses a deployment that would fail now. Returns a warning if that cannot be told.
+/// Refuses a deployment that would fail now. Returns a warning if that cannot be told, or if a module's `check` would
+/// refuse the rows afterwards. That is only a warning, since calls may finish a migration.
 pub(super) async fn rehearse(
     client: &Client,
     overview: &Overview,
     deploy: &Deploy,
     module: Option<Module>,
 ) -> Result<Option<String>, Failure> {
-    let advice = match module {
+    let (advice, warning) = match module {
         Some(module) => run(client, overview, deploy.clone(), module).await?,
-        None => client.advice(&Inquiry::Rehearse(deploy.clone())).await,
+        None => (client.advice(&Inquiry::Rehearse(deploy.clone())).await, None),
     };
     let Advice::Rehearsed(result) = advice else {
         return Ok(Some("the deployment could not be tried before the vote".to_owned()));
     };
-    result.map(|()| None).map_err(|(reason, words)| {
+    result.map(|()| warning).map_err(|(reason, words)| {
         let message = format!(
             "no vote was cast, since the deployment would fail: {}",
             reason_with(&reason, words.as_deref())
@@ -58,7 +63,7 @@ async fn run(
     overview: &Overview,
     deploy: Deploy,
     module: Module,
-) -> Result<Advice, Failure> {
+) -> Result<(Advice, Option<String>), Failure> {
     let listed = ask::send(client, &Operation::ListApplications).await?;
     let Reply::Applications(mut deployments) = listed.reply else { return Err(ask::unexpected()) };
     let known = deployments.0.remove(&deploy.application);
@@ -66,7 +71,7 @@ async fn run(
         (known.as_ref().and_then(|it| it.version), &overview.configuration.limits);
     // The cluster denies this with better words than the module would.
     if previous >= Some(deploy.version) {
-        return Ok(Advice::Rehearsed(Ok(())));
+        return Ok((Advice::Rehearsed(Ok(())), None));
     }
     let environment = Environment {
         height: listed.height.next().0,
@@ -96,9 +101,34 @@ async fn run(
             };
             (reason, words)
         });
-        Ok(if rows.is_incomplete.get() { Advice::None } else { Advice::Rehearsed(result) })
+        if rows.is_incomplete.get() {
+            return Ok((Advice::None, None));
+        }
+        let has_rows = result.is_ok() && rows.application.is_some();
+        let warning = has_rows.then(|| check(&module, &Written { rows: &rows, writes: &run.writes }, environment));
+        Ok((Advice::Rehearsed(result), warning.flatten()))
     })
     .await
+}
+
+/// Runs the module's `check` on the rows as its `deploy` leaves them, and returns a warning unless they pass.
+fn check(
+    module: &Module,
+    rows: &Written<'_, RemoteRows>,
+    environment: Environment,
+) -> Option<String> {
+    let environment = Environment { fuel: CHECK_FUEL, ..environment };
+    let reply = module.run(rows, environment, Invocation::Check).ok().map(|(run, _)| run.reply);
+    match reply.filter(|_| !rows.rows.is_incomplete.get()).map(|it| it.map_err(Reason::from)) {
+        Some(Ok(_)) => None,
+        Some(Err(Reason::OutOfFuel)) | None => {
+            Some("the module's `check` could not read all rows before the vote".to_owned())
+        }
+        Some(Err(why)) => Some(format!(
+            "the module's `check` refuses the rows that it would take over: {}",
+            reason_with(&why, None)
+        )),
+    }
 }
 
 impl Rows for RemoteRows {

@@ -11,8 +11,8 @@ use conclave_consensus::execution::governance::{
 };
 
 use super::{
-    addresses, ask, checks, deploying, module_file, prefixes, readiness, rehearsal, repeated,
-    report,
+    addresses, ask, checks, deploying, module_file, newcomer, prefixes, readiness, rehearsal,
+    repeated, report,
 };
 use crate::cli::common::require_proofs;
 use crate::cli::output::Failure;
@@ -147,8 +147,10 @@ async fn refuse_risks(
         readiness::require(client, |rows, sizes| readiness::tight_limit(rows, sizes, name, *value))
             .await?;
     }
-    match motion.join().and_then(|join| join.value.member()) {
-        Some(member) => addresses::check(overview, &member, leaver).await,
-        None => Ok(Vec::new()),
-    }
+    let Some(member) = motion.join().and_then(|join| join.value.member()) else {
+        return Ok(Vec::new());
+    };
+    let mut warnings = addresses::check(overview, &member, leaver).await?;
+    warnings.extend(newcomer::check_owner(client, motion).await?);
+    Ok(warnings)
 }

@@ -3,20 +3,45 @@
 use clap::Args;
 use conclave_client_lib::browse::{Block, BlockRequest, BrowseError, Browser, Signer};
 use conclave_config::{ExitCode, date};
+use conclave_consensus::clients::account::Account;
+use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::common::wire;
+use serde::{Serialize, Serializer};
 use serde_json::{Map, Value, json};
 
 use super::browsing::{author_text, insert_author, suspects_json, warn_of_suspects};
-use super::contents::Contents;
+use super::summary::Summary;
 use crate::cli::common::{Common, closing, print_aside};
-use crate::cli::output::{Failure, Format, Table, json_line};
+use crate::cli::output::{Failure, Format, Table, printable};
 
-/// The characters of a result that a table shows.
-const RESULT_SHOWN_MAX: usize = 100;
+/// The characters of a key, a value or an input that people are shown.
+const TEXT_SHOWN_MAX: usize = 200;
+
+const UNKNOWN_RESULT: &str = "a result that this release does not know";
+
+/// A block as JSON.
+#[derive(Serialize)]
+pub(crate) struct BlockJson<'a> {
+    #[serde(flatten)]
+    pub(crate) fields: Value,
+    transactions: Vec<Transaction<'a>>,
+}
+
+/// The summary and the account of a large request take much memory, so each is made only while it is written.
+#[derive(Serialize)]
+struct Transaction<'a> {
+    #[serde(flatten)]
+    author: Map<String, Value>,
+    #[serde(flatten, serialize_with = "write_summary")]
+    summary: &'a BlockRequest,
+    #[serde(serialize_with = "write_account")]
+    account: &'a BlockRequest,
+}
 
 /// Arguments of `block`.
 #[derive(Debug, Args)]
+#[command(after_help = "A long text is cut and followed by …, except with -w json.")]
 pub(crate) struct BlockCommand {
     /// The block's height, from 1
     height: u64,
@@ -33,7 +58,7 @@ impl BlockCommand {
         let (browser, block) = closing(&client, fetch).await?;
         warn_of_suspects(&browser);
         print_aside(match common.format(Format::Table) {
-            Format::Json => json_line(&as_json(&block, &browser)),
+            Format::Json => (as_json(&block, &browser).text() + "\n").into_bytes(),
             Format::Simple | Format::Table => as_text(&block).into_bytes(),
         })
         .await?;
@@ -41,34 +66,52 @@ impl BlockCommand {
     }
 }
 
-/// The compares, operations and results of a request.
-pub(crate) fn contents(request: &BlockRequest) -> Contents {
-    let outcome = wire::decode(&request.result, wire::FRAME_BYTES_MAX);
-    let unknown = |_| Contents {
-        results: vec![("a result that this release does not know".to_owned(), Value::Null)],
-        ..Contents::default()
-    };
-    outcome.map_or_else(unknown, |outcome| Contents::new(&request.request.request().body, &outcome))
+impl BlockJson<'_> {
+    pub(crate) fn text(&self) -> String {
+        // A buffer that grows leaves a copy behind each time, whereas capacity that is never written takes no memory.
+        let results = self.transactions.iter().map(|it| it.account.result.len());
+        let mut text = Vec::with_capacity(5 * results.sum::<usize>());
+        serde_json::to_writer(&mut text, self).expect("plain fields");
+        String::from_utf8(text).expect("JSON is UTF-8")
+    }
 }
 
-pub(crate) fn as_json(block: &Block, browser: &Browser) -> Value {
+fn write_summary<S: Serializer>(request: &BlockRequest, to: S) -> Result<S::Ok, S::Error> {
+    summary(request).serialize(to)
+}
+
+fn write_account<S: Serializer>(request: &BlockRequest, to: S) -> Result<S::Ok, S::Error> {
+    account(request).serialize(to)
+}
+
+/// The account of a request; `None` if its result is of a kind that this release does not know.
+pub(crate) fn account(request: &BlockRequest) -> Option<Account> {
+    Some(Account::new(&request.request.request().body, &outcome(request)?))
+}
+
+/// The operations of a request that ran.
+pub(crate) fn summary(request: &BlockRequest) -> Summary {
+    let known = outcome(request).map(|it| Summary::new(&request.request.request().body, &it));
+    known.unwrap_or_else(|| Summary::only(UNKNOWN_RESULT, Value::Null))
+}
+
+fn outcome(request: &BlockRequest) -> Option<Outcome> {
+    wire::decode(&request.result, wire::FRAME_BYTES_MAX).ok()
+}
+
+pub(crate) fn as_json<'a>(block: &'a Block, browser: &Browser) -> BlockJson<'a> {
     let signer = |Signer { member, signature, .. }: &Signer| {
         let (replica, organization) = (member.id.0, &member.organization);
         json!({"replica": replica, "organization": organization, "signature": signature.to_string()})
     };
-    let transaction = |request: &BlockRequest| {
-        let Contents { compares, succeeded, results } = contents(request);
-        let pair = |(operation, result)| json!({"operation": operation, "result": result});
+    let transaction = |request: &'a BlockRequest| {
         let mut object = Map::new();
         object.insert("index".into(), request.index.into());
         insert_author(&mut object, &request.author);
-        object.insert("compares".into(), compares.into());
-        object.insert("succeeded".into(), succeeded.into());
-        object.insert("results".into(), results.into_iter().map(pair).collect());
-        object
+        Transaction { author: object, summary: request, account: request }
     };
     let header = &block.header;
-    json!({
+    let fields = json!({
         "height": header.height.0,
         "mark": block.mark.to_string(),
         "hash": header.hash().to_string(),
@@ -81,9 +124,9 @@ pub(crate) fn as_json(block: &Block, browser: &Browser) -> Value {
         "results_root": header.results_root.to_string(),
         "members": block.members,
         "signers": Value::from_iter(block.signers.iter().map(signer)),
-        "transactions": Value::from_iter(block.requests.iter().map(transaction)),
         "suspects": suspects_json(browser),
-    })
+    });
+    BlockJson { fields, transactions: block.requests.iter().map(transaction).collect() }
 }
 
 fn as_text(block: &Block) -> String {
@@ -99,31 +142,19 @@ fn as_text(block: &Block) -> String {
         facts.row(["signed by".to_owned(), signer]);
     }
     facts.row(["transactions".to_owned(), block.count.to_string()]);
-    if block.requests.is_empty() {
-        return facts.render();
-    }
-    let mut transactions = Table::new(&["index", "sent by", "operation", "result"]);
+    let mut text = facts.render();
     for request in &block.requests {
-        let Contents { compares, succeeded, mut results } = contents(request);
-        if !compares.is_empty() {
-            let held = if succeeded == Some(true) { "all held" } else { "not all held" };
-            results.insert(0, (format!("if {}", compares.join(", ")), held.into()));
-        } else if results.is_empty() {
-            results.push(("no operations".to_owned(), Value::Null));
-        }
-        for (operation, result) in results {
-            let result = if result.is_null() { String::new() } else { result.to_string() };
-            let [operation, result] = [operation, result].map(cut);
-            let (index, author) = (request.index.to_string(), author_text(&request.author));
-            transactions.row([index, author, operation, result]);
-        }
+        let (index, author) = (request.index, printable(&author_text(&request.author)));
+        let mark = request.author.organization.as_ref().map(|(_, mark)| format!(" ({mark})"));
+        text += &format!("\nrequest {index}, sent by {author}{}\n", mark.unwrap_or_default());
+        let account = account(request).map(|it| it.outline(TEXT_SHOWN_MAX));
+        text.extend(
+            account
+                .as_deref()
+                .unwrap_or(UNKNOWN_RESULT)
+                .lines()
+                .flat_map(|line| ["  ", line, "\n"]),
+        );
     }
-    format!("{}\n{}", facts.render(), transactions.render())
-}
-
-fn cut(text: String) -> String {
-    match text.char_indices().nth(RESULT_SHOWN_MAX) {
-        Some((end, _)) => format!("{}…", &text[..end]),
-        None => text,
-    }
+    text
 }

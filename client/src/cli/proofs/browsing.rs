@@ -1,6 +1,6 @@
 //! Code shared by the commands and the page that browse the ledger.
 
-use conclave_client_lib::browse::{Author, BrowseError, Browser, Gap, Suspect};
+use conclave_client_lib::browse::{Author, BrowseError, Browser, Gap, Mark, Suspect};
 use conclave_client_lib::text::shown;
 use conclave_consensus::common::types::Sequence;
 use serde_json::{Map, Value, json};
@@ -52,6 +52,21 @@ pub(crate) fn author_text(author: &Author) -> String {
     let replica = author.replica.map(|id| format!("replica {id}"));
     let name = author.name.as_ref().map_or_else(String::new, |name| format!(" ({name})"));
     organization.or(replica).unwrap_or_else(|| format!("client {}", author.client)) + &name
+}
+
+/// The mark of an author's organization and name, if it is weaker than that of the request. No signature proves a name.
+pub(crate) fn weaker_mark(author: &Author, of_request: Mark) -> Option<Mark> {
+    let marks = author.organization.iter().map(|(_, mark)| *mark);
+    let weakest = marks.chain(author.name.as_ref().map(|_| Mark::Agreed)).min();
+    weakest.filter(|mark| *mark < of_request && author.proposal.is_none())
+}
+
+/// The start of a text, with `…` if it goes on.
+pub(crate) fn cut(text: &str, characters_max: usize) -> String {
+    match text.char_indices().nth(characters_max) {
+        Some((end, _)) => format!("{}…", &text[..end]),
+        None => text.to_owned(),
+    }
 }
 
 /// Adds the fields that name a client to a JSON object.

@@ -2,13 +2,15 @@
 
 use conclave_client_lib::text::to_base64;
 use conclave_config::date;
+use conclave_consensus::clients::account::Account;
 use conclave_consensus::clients::receipt::{Facts, RequestFacts, ValueFacts};
 use conclave_consensus::common::membership::Member;
 use conclave_consensus::common::types::{Epoch, Sequence, Timestamp};
 use conclave_crypto::Digest;
+use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::contents::Contents;
+use super::summary::Summary;
 use crate::cli::common::found_json;
 use crate::cli::output::Table;
 
@@ -36,9 +38,20 @@ impl<'a> Place<'a> {
     }
 }
 
-pub(crate) fn as_json(facts: &Facts) -> Value {
+/// The facts of a request as JSON.
+#[derive(Serialize)]
+struct RequestJson {
+    #[serde(flatten)]
+    fields: Value,
+    #[serde(flatten)]
+    summary: Summary,
+    account: Account,
+}
+
+/// The facts as JSON, on one line.
+pub(crate) fn as_json(facts: &Facts) -> String {
     let mut json = match facts {
-        Facts::Request(facts) => request_json(facts),
+        Facts::Request(facts) => sender_json(facts),
         Facts::Value(facts) => found_json(&facts.key, facts.entry.as_ref()).into(),
     };
     let place = Place::of(facts);
@@ -50,39 +63,38 @@ pub(crate) fn as_json(facts: &Facts) -> Value {
     json["timestamp_ms"] = place.timestamp.0.into();
     json["time"] = date(place.timestamp).into();
     json["attested_by"] = place.attested_by.iter().map(member).collect();
-    json
+    let Facts::Request(RequestFacts { receipt, .. }) = facts else { return json.to_string() };
+    let (body, outcome) = (&receipt.request.body, &receipt.outcome);
+    let (summary, account) = (Summary::new(body, outcome), Account::new(body, outcome));
+    serde_json::to_string(&RequestJson { fields: json, summary, account }).expect("plain fields")
 }
 
-fn request_json(RequestFacts { receipt, organization, application, .. }: &RequestFacts) -> Value {
-    let Contents { compares, succeeded, results } =
-        Contents::new(&receipt.request.body, &receipt.outcome);
-    let result = |(operation, result)| json!({"operation": operation, "result": result});
+fn sender_json(RequestFacts { receipt, organization, application, .. }: &RequestFacts) -> Value {
     let application =
         application.as_ref().map(|it| json!({"version": it.version, "digest": it.digest}));
     json!({
         "client": receipt.request.client.to_string(),
         "organization": organization,
         "application": application,
-        "compares": compares,
-        "succeeded": succeeded,
-        "results": Value::from_iter(results.into_iter().map(result)),
     })
 }
 
-pub(super) fn table(facts: &Facts) -> Table {
+/// The facts for people, with nothing left out.
+pub(super) fn as_text(facts: &Facts) -> String {
+    let table = table(facts).render();
+    let Facts::Request(RequestFacts { receipt, .. }) = facts else { return table };
+    format!(
+        "{table}\n{}",
+        Account::new(&receipt.request.body, &receipt.outcome).outline(usize::MAX)
+    )
+}
+
+fn table(facts: &Facts) -> Table {
     let mut table = Table::new(&["proven", "by this receipt"]);
     let mut row = |name: &str, text: String| table.row([name.to_owned(), text]);
     match facts {
         Facts::Request(facts) => request_rows(facts, &mut row),
-        Facts::Value(ValueFacts { entry: Some(entry), .. }) => {
-            bytes_row("key", &entry.key, &mut row);
-            bytes_row("value", &entry.value, &mut row);
-            row("version", entry.version.to_string());
-            row("written in block", entry.mod_revision.to_string());
-        }
-        Facts::Value(ValueFacts { key, .. }) => {
-            bytes_row("absent key", key, &mut row);
-        }
+        Facts::Value(facts) => value_rows(facts, &mut row),
     }
     let place = Place::of(facts);
     row("height", place.height.to_string());
@@ -94,29 +106,35 @@ pub(super) fn table(facts: &Facts) -> Table {
     table
 }
 
+/// A key and its value, with nothing left out.
+pub(crate) fn value_text(facts: &ValueFacts) -> String {
+    let mut text = String::new();
+    value_rows(facts, &mut |name, shown| text += &format!("{name}: {shown}\n"));
+    text
+}
+
+fn value_rows(ValueFacts { key, entry, .. }: &ValueFacts, row: &mut impl FnMut(&str, String)) {
+    let Some(entry) = entry else { return bytes_row("absent key", key, row) };
+    bytes_row("key", &entry.key, row);
+    bytes_row("value", &entry.value, row);
+    row("version", entry.version.to_string());
+    row("written in block", entry.mod_revision.to_string());
+}
+
 /// Different bytes must not look like the same fact, so a text is quoted and nothing is replaced.
 fn bytes_row(name: &str, bytes: &[u8], row: &mut impl FnMut(&str, String)) {
     match str::from_utf8(bytes) {
-        Ok(text) => row(name, Value::from(text).to_string()),
+        Ok(text) => row(name, format!("{text:?}")),
         Err(_) => row(&format!("{name} in base64"), to_base64(bytes)),
     }
 }
 
 fn request_rows(facts: &RequestFacts, row: &mut impl FnMut(&str, String)) {
     let RequestFacts { receipt, organization, application, .. } = facts;
-    let Contents { compares, succeeded, results } =
-        Contents::new(&receipt.request.body, &receipt.outcome);
     row("client", receipt.request.client.to_string());
     row("organization", organization.as_deref().unwrap_or("- (not proven)").to_owned());
     if let Some(run) = application {
         let digest = run.digest.map(|it| format!(", digest {it}")).unwrap_or_default();
         row("application", format!("version {}{digest}", run.version));
-    }
-    if !compares.is_empty() {
-        compares.into_iter().for_each(|compare| row("compare", compare));
-        row("compares", if succeeded == Some(true) { "all held" } else { "not all held" }.into());
-    }
-    for (operation, result) in results {
-        row(&operation, result.to_string());
     }
 }

@@ -9,11 +9,11 @@ use serde_json::{Map, Value, json};
 use std::ffi::OsString;
 
 use super::browsing::{
-    author_text, gap_text, insert_author, no_key, suspects_json, warn_of_suspects,
+    author_text, cut, gap_text, insert_author, no_key, suspects_json, warn_of_suspects, weaker_mark,
 };
 use crate::cli::common::typed::Typed;
 use crate::cli::common::{Common, closing, print_aside};
-use crate::cli::output::{Failure, Format, Table, json_line, printable_start};
+use crate::cli::output::{Failure, Format, Table, json_line};
 
 /// The characters of a value that a table shows.
 const VALUE_SHOWN_MAX: usize = 60;
@@ -26,7 +26,7 @@ const CALL_SHOWN_MAX: usize = 100;
 #[command(after_help = "\
 Each fact has a mark. Proven: this command checked signatures. Agreed: f+1 replicas say the same.
 Reported: it is one replica's word. The command exits with 1 if versions are missing. Long values
-are cut, except with -w json.")]
+and calls are cut, except with -w json.")]
 pub(crate) struct HistoryCommand {
     /// Which key
     key: OsString,
@@ -96,7 +96,7 @@ impl HistoryCommand {
         header.extend(changes.clone().any(|change| change.call.is_some()).then_some("request"));
         let mut table = Table::new(&header);
         for change in changes {
-            let call = change.call.as_ref().map(|call| printable_start(call, CALL_SHOWN_MAX));
+            let call = change.call.as_ref().map(|call| cut(call, CALL_SHOWN_MAX));
             table.row(row(change).into_iter().chain(call));
         }
         let mut text = table.render();
@@ -192,15 +192,18 @@ pub(crate) fn change_json(change: &Change) -> Map<String, Value> {
 fn row(change: &Change) -> [String; 6] {
     let (version, value) = match &change.change {
         KeyChange::Put { version, value } => {
-            let text = String::from_utf8_lossy(value);
-            let mut start: String = text.chars().take(VALUE_SHOWN_MAX).collect();
-            if start.len() < text.len() {
-                start.push('…');
-            }
-            (version.to_string(), start)
+            let chunks = value
+                .utf8_chunks()
+                .map(|it| format!("{}{}", it.valid(), it.invalid().escape_ascii()));
+            (
+                version.to_string(),
+                cut(&chunks.take(VALUE_SHOWN_MAX + 1).collect::<String>(), VALUE_SHOWN_MAX),
+            )
         }
         KeyChange::Delete => ("deleted".to_owned(), String::new()),
     };
     let (time, height) = (date(change.timestamp), change.position.height.to_string());
-    [version, value, author_text(&change.author), time, height, change.mark.to_string()]
+    let weaker = weaker_mark(&change.author, change.mark).map(|it| format!("; author {it}"));
+    let mark = format!("{}{}", change.mark, weaker.unwrap_or_default());
+    [version, value, author_text(&change.author), time, height, mark]
 }

@@ -2,10 +2,10 @@
 
 pub(crate) mod block;
 pub(crate) mod browsing;
-pub(super) mod contents;
 pub(crate) mod evidence;
 pub(super) mod facts;
 pub(crate) mod history;
 pub(crate) mod receipt;
 pub(crate) mod receipt_get;
+pub(super) mod summary;
 pub(crate) mod token;

@@ -18,7 +18,7 @@ use super::facts::{self, Place};
 use super::receipt_get::GetReceipt;
 use crate::cli::common::{Common, require_proofs};
 use crate::cli::import::decode;
-use crate::cli::output::{Failure, Format, print_json, warn};
+use crate::cli::output::{Failure, Format, print, print_json, warn};
 
 /// Arguments of `receipt`.
 #[derive(Debug, Args)]
@@ -59,8 +59,10 @@ impl ReceiptCommand {
         let genesis = genesis::load(&verify.genesis)?;
         require_proofs(&genesis, "receipts")?;
         match (verify.check(&genesis), common.format(Format::Simple)) {
-            (Ok(facts), Format::Json) => print_json(&facts::as_json(&facts))?,
-            (Ok(facts), Format::Simple | Format::Table) => facts::table(&facts).print()?,
+            (Ok(facts), Format::Json) => print((facts::as_json(&facts) + "\n").as_bytes())?,
+            (Ok(facts), Format::Simple | Format::Table) => {
+                print(facts::as_text(&facts).as_bytes())?
+            }
             (Err(failure), Format::Json) if failure.code == ExitCode::Error => {
                 print_json(&json!({"proven": false, "reason": failure.message}))?;
                 return Err(failure);

@@ -61,7 +61,8 @@ impl GetReceipt {
                  client: {why}"
             ));
         }
-        if !write_out(&self.out, fetched.receipt.to_json().into_bytes()).await? {
+        let text = self.format.get().text(&fetched.receipt, &client);
+        if !write_out(&self.out, text.into_bytes()).await? {
             return Ok(ExitCode::Ok);
         }
         if common.format(Format::Simple) == Format::Json {
@@ -74,6 +75,7 @@ impl GetReceipt {
             let did = version.map_or("deleted".to_owned(), |it| format!("wrote version {it} of"));
             // The sentence names no more than the file proves.
             let mut author = change.author.clone();
+            (author.name, author.replica) = (None, None);
             let facts = fetched.receipt.verify(client.genesis(), &[]);
             author
                 .organization

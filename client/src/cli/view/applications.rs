@@ -5,6 +5,7 @@ use axum::routing::post;
 use axum::{Json, Router};
 use conclave_client_lib::applications::{ApplicationError, Replied};
 use conclave_client_lib::text::printable;
+use conclave_config::program::terminal::for_terminal;
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::applications::Kind;
 use conclave_consensus::execution::governance::{Closing, DeployRun, Deployments, Overview};
@@ -130,7 +131,7 @@ fn run_json(run: &DeployRun) -> Value {
 fn result_json<T>(result: &Replied<T>, is_refused: bool, text: &str) -> Value {
     json!({
         "is_refused": is_refused,
-        "text": printable(text),
+        "text": if is_refused { printable(text) } else { for_terminal(text.as_bytes()) },
         "height": result.height.0,
         "is_ordered": result.position().is_some(),
         "receipt": result.receipt().and_then(|receipt| String::from_utf8(receipt).ok()),

@@ -7,24 +7,27 @@ use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
 use conclave_client_lib::browse::{
-    Author, BlockRequest, Browser, Change, Child, HistoryOptions, Signer,
+    Author, BlockRequest, Browser, Change, Child, HistoryOptions, Mark, Signer,
 };
 use conclave_client_lib::text::printable;
 use conclave_consensus::clients::receipt::application_words;
 use conclave_consensus::common::message::SignedRequest;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::common::wire;
+use conclave_consensus::execution::applications::Request;
 use conclave_consensus::execution::kv::{KeyChange, changes};
+use conclave_consensus::execution::sessions::RequestPosition;
 use data_encoding::HEXUPPER_PERMISSIVE;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::difference::{boundary, difference};
 use super::site::{Problem, Reply, Site};
-use crate::cli::common::call_text::application_results;
-use crate::cli::proofs::block::contents;
-use crate::cli::proofs::browsing::{gap_text, no_key};
+use crate::cli::common::call_text::application_result;
+use crate::cli::proofs::block::{account, summary};
+use crate::cli::proofs::browsing::{gap_text, no_key, weaker_mark};
 use crate::cli::proofs::history::history_json;
+use crate::cli::proofs::summary::Step;
 
 /// The children of a folder, and the transactions of a block, in one reply.
 const PAGE: u8 = 25;
@@ -48,6 +51,7 @@ pub(super) fn routes() -> Router<Site> {
         .route("/ledger/history/whole", post(whole_history))
         .route("/ledger/value", post(whole_value))
         .route("/ledger/block", post(block))
+        .route("/ledger/account", post(whole_request))
 }
 
 #[derive(Deserialize)]
@@ -150,7 +154,8 @@ async fn block(State(site): State<Site>, Json(asked): Json<BlockPage>) -> Reply 
     let block = browser.block(height, asked.from, PAGE.into()).await?;
     let signer = |Signer { member, signature, .. }: &Signer| json!({"organization": member.organization, "signature": signature.to_string()});
     let key = from_id(&asked.key);
-    let transactions = block.requests.iter().map(|request| transaction_json(request, &key));
+    let transactions =
+        block.requests.iter().map(|request| transaction_json(request, block.mark, &key));
     Ok(Json(json!({
         "height": height.0,
         "mark": block.mark.to_string(),
@@ -164,6 +169,16 @@ async fn block(State(site): State<Site>, Json(asked): Json<BlockPage>) -> Reply 
         "transactions": Value::from_iter(transactions),
         "suspects": suspects(&browser),
     })))
+}
+
+/// Replies with a request and its result, with nothing left out.
+async fn whole_request(State(site): State<Site>, Json(at): Json<RequestPosition>) -> Reply {
+    let block = Browser::open(&site.client).await?.block(at.height, at.index, 1).await?;
+    let request = block.requests.into_iter().next().ok_or("the block has no such request")?;
+    let shown = move || account(&request).map(|it| it.outline(usize::MAX));
+    let text =
+        tokio::task::spawn_blocking(shown).await?.ok_or("this release does not know its result")?;
+    Ok(Json(json!({"account": text})))
 }
 
 impl Key {
@@ -182,7 +197,7 @@ fn change_json(change: &Change, before: Option<&Change>) -> Value {
         "text": value.map(|value| text(value)),
         "parts": before.and_then(value_of).zip(value).and_then(|(old, new)| parts_json(old, new)),
         "bytes": value.map(Vec::len),
-        "author": author_json(&change.author),
+        "author": author_json(&change.author, change.mark),
         "time_ms": change.timestamp.0,
         "height": change.position.height.0,
         "index": change.position.index,
@@ -210,7 +225,7 @@ fn parts_json(old: &[u8], new: &[u8]) -> Option<Value> {
 }
 
 /// A transaction by its changes, or by its other operations if it changed nothing.
-fn transaction_json(request: &BlockRequest, first: &[u8]) -> Value {
+fn transaction_json(request: &BlockRequest, mark: Mark, first: &[u8]) -> Value {
     let mut changed = changes(&request.request, &request.result);
     changed.sort_by_key(|(key, _)| key != first);
     let change = |(key, change): &(Vec<u8>, KeyChange)| {
@@ -219,27 +234,30 @@ fn transaction_json(request: &BlockRequest, first: &[u8]) -> Value {
     };
     let call = call_json(&request.request, &request.result);
     let (count, shown): (usize, Vec<Value>) = if changed.is_empty() && call.is_none() {
-        let others = contents(request).results;
-        let other = |(operation, _): &(String, Value)| json!({"text": text(operation.as_bytes())});
+        let others = summary(request).results;
+        let other = |step: &Step| json!({"text": text(step.operation.as_bytes())});
         (others.len(), others.iter().take(OPERATIONS_SHOWN_MAX).map(other).collect())
     } else {
         (changed.len(), changed.iter().take(OPERATIONS_SHOWN_MAX).map(change).collect())
     };
-    let (more, author) = (count - shown.len(), author_json(&request.author));
+    let (more, author) = (count - shown.len(), author_json(&request.author, mark));
     json!({"index": request.index, "author": author, "call": call, "operations": shown, "more": more})
 }
 
-/// The call or query of an application in a request, and the reason if it was refused.
+/// The call or query of an application in a request, and the reason if it was refused. The idempotency key is left out: the caller
+/// chooses it freely, and could make it read like the input.
 pub(super) fn call_json(request: &SignedRequest, result: &[u8]) -> Option<Value> {
-    let asked = application_words::asked(request.operations()?)?;
+    let operations = request.operations()?;
+    let unkeyed = Request::decode(operations).and_then(|it| it.without_key()).map(|it| it.encode());
+    let asked = application_words::asked(unkeyed.as_deref().unwrap_or(operations))?;
     let outcome = wire::decode(result, wire::FRAME_BYTES_MAX).ok()?;
-    let (asked, result) = application_results(asked, &outcome).into_iter().next()?;
-    Some(json!({"text": text(asked.as_bytes()), "refused": result["refused"]}))
+    Some(json!({"text": text(asked.as_bytes()), "refused": application_result(&outcome).err()}))
 }
 
-fn author_json(author: &Author) -> Value {
-    let (name, mark) = author.organization.clone().unzip();
-    let mark = mark.map(|mark| mark.to_string());
+/// An author, with its mark if that is weaker than the request's.
+fn author_json(author: &Author, of_request: Mark) -> Value {
+    let name = author.organization.as_ref().map(|(name, _)| name);
+    let mark = weaker_mark(author, of_request).map(|mark| mark.to_string());
     json!({"client": author.client.to_string(), "organization": name, "mark": mark, "proposal": author.proposal, "recovered": author.recovered})
 }
 

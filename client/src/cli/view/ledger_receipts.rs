@@ -5,6 +5,7 @@ use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
 use conclave_client_lib::browse::{Browser, ReceiptVersion};
+use conclave_consensus::clients::account::Account;
 use conclave_consensus::clients::receipt::{
     AnyReceipt, Facts, RECEIPT_BYTES_MAX, Receipt, RequestFacts,
 };
@@ -17,8 +18,8 @@ use super::ledger::{call_json, text};
 use super::site::{Problem, Reply, Site};
 use crate::cli::common::require_proofs;
 use crate::cli::import::decode;
-use crate::cli::proofs::contents::Contents;
-use crate::cli::proofs::facts::Place;
+use crate::cli::proofs::facts::{self, Place};
+use crate::cli::proofs::summary::Summary;
 
 pub(super) fn routes() -> Router<Site> {
     Router::new().route("/ledger/receipt", post(fetch)).route("/ledger/check", post(check))
@@ -27,7 +28,7 @@ pub(super) fn routes() -> Router<Site> {
 async fn fetch(State(site): State<Site>, Json(position): Json<RequestPosition>) -> Reply {
     let mut browser = Browser::open(&site.client).await?;
     let receipt = browser.fetch_receipt(position, ReceiptVersion::OfCluster).await?.receipt;
-    Ok(Json(json!({"text": receipt.to_json()})))
+    Ok(Json(json!({"text": ReceiptVersion::OfCluster.text(&receipt, &site.client)})))
 }
 
 /// Checks the file in the body with the genesis alone. A receipt that does not hold is a result, not a problem.
@@ -55,7 +56,7 @@ fn verdict(bytes: &[u8], genesis: &Genesis) -> Result<Value, Problem> {
         Facts::Request(facts) => request_json(facts, receipt.request().expect("it proves one")),
         Facts::Value(facts) => {
             let value = facts.entry.as_ref().map(|entry| text(&entry.value));
-            json!({"state": {"key": text(&facts.key), "value": value}})
+            json!({"state": {"key": text(&facts.key), "value": value}, "account": facts::value_text(facts)})
         }
     };
     let place = Place::of(&facts);
@@ -75,12 +76,15 @@ fn request_json(facts: &RequestFacts, receipt: &Receipt) -> Value {
         }
         Some((key, KeyChange::Delete)) => (json!({"key": text(key)}), changed.len()),
         None => {
-            let others = Contents::new(&verified.request.body, &verified.outcome).results;
-            let first = others.first().map(|(operation, _)| text(operation.as_bytes()));
+            let others = Summary::new(&verified.request.body, &verified.outcome).results;
+            let first = others.first().map(|step| text(step.operation.as_bytes()));
             (json!({"other": first}), others.len())
         }
     };
+    let account = Account::new(&verified.request.body, &verified.outcome);
     json!({
+        "account": account.outline(usize::MAX),
+        "in_vain": !account.is_executed(),
         "author": {"client": verified.request.client.to_string(), "organization": facts.organization},
         "call": call_json(&receipt.request, &receipt.result),
         "first": first,

@@ -6,6 +6,7 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use conclave_client_lib::client::DetailedStatus;
 use conclave_consensus::clients::frames::client_wire::{SlotHistory, StatusDetails};
+use conclave_consensus::common::membership::Role;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,6 +33,7 @@ const LATE_MS: u64 = 1000;
 pub(super) fn routes() -> Router<Site> {
     Router::new()
         .route("/put", post(put))
+        .route("/put/prefix", get(writable))
         .route("/replay/block", get(latest_block))
         .route("/replay/change", get(last_change))
 }
@@ -48,6 +50,15 @@ struct Write {
     took: Duration,
     /// The replicas whose replies the client accepted; empty if the leader's is enough.
     attesters: Vec<u16>,
+}
+
+/// Replies with the prefix under which this client may write, or with `null` for a reader or an owner.
+async fn writable(State(site): State<Site>) -> Reply {
+    let (client, key) = (&site.client, site.client.key());
+    let listed = client.genesis().clients.iter().find(|entry| entry.key == key).cloned();
+    let entry = if listed.is_some() { listed } else { client.entry_of(key).await? };
+    let prefix = entry.filter(|it| it.role != Role::Reader).map(|it| it.prefix);
+    Ok(Json(json!({"prefix": prefix.as_deref().map(String::from_utf8_lossy)})))
 }
 
 /// Writes a key. Replies with the height of its block, the receipt and the messages.

@@ -77,11 +77,12 @@ impl Holding {
         let code = runtime()?.block_on(async {
             let run = Run { holding: self, common, name, proposal, interrupts: Interrupts::new()? };
             let client = if self.command.is_empty() {
-                common.connect()
+                common.connect()?.with_session_handover()
             } else {
-                common.connect_with_receipts()
+                // The token file has receipts, and JavaScript would round the numbers of an inherited session.
+                common.connect_with_receipts()?
             };
-            let client = client?.with_session_handover().for_waiter();
+            let client = client.for_waiter();
             closing(&client, run.hold(&client)).await
         })?;
         if code != 0 {

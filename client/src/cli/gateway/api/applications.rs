@@ -6,6 +6,7 @@ use bytes::Bytes;
 use conclave_application::host::is_valid_name;
 use conclave_client_lib::GovernError;
 use conclave_client_lib::applications::{ApplicationError, Replied, reason};
+use conclave_client_lib::browse::ReceiptVersion;
 use conclave_client_lib::text::shown;
 use conclave_consensus::execution::applications::{Failure, Kind};
 use conclave_etcd::{OwnResponse, Route, WriteOutcome, position_text};
@@ -22,7 +23,18 @@ struct Invocation {
     kind: Kind,
     application: String,
     key: Option<String>,
-    wants_receipt: bool,
+    receipt: Wanted,
+}
+
+/// The parameter `receipt`.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Wanted {
+    #[default]
+    None,
+    /// One that needs no new checkpoint.
+    Quick,
+    /// One that also proves the application's version.
+    Whole,
 }
 
 /// The body of a response. The reply stays text, since parsing it would round numbers of more than 64 bits.
@@ -70,8 +82,13 @@ impl Api {
         if !is_valid_name(name) {
             return Err(unknown(name));
         }
-        let wants_receipt = query.flag("receipt")?;
-        if wants_receipt {
+        let receipt = query.parsed("receipt", "quick, true or false", |text| match text {
+            "quick" => Some(Wanted::Quick),
+            "true" => Some(Wanted::Whole),
+            _ => (text == "false").then_some(Wanted::None),
+        });
+        let receipt = receipt?.unwrap_or_default();
+        if receipt != Wanted::None {
             self.require_proofs("receipts")?;
         }
         let mut keys = head.headers.get_all("idempotency-key").iter();
@@ -79,7 +96,7 @@ impl Api {
         if keys.next().is_some() {
             return Err(Cause::Malformed.because("the header Idempotency-Key is repeated"));
         }
-        let invocation = Invocation { kind, application: name.to_owned(), key, wants_receipt };
+        let invocation = Invocation { kind, application: name.to_owned(), key, receipt };
         Ok(Route {
             method: if is_call { "call" } else { "query" },
             body_bytes_max: self.client.transaction_bytes_max(),
@@ -93,7 +110,8 @@ impl Api {
     }
 
     async fn invoke(&self, invocation: &Invocation, body: Bytes) -> Result<OwnResponse, Problem> {
-        let Invocation { kind, application, key, wants_receipt } = invocation;
+        let Invocation { kind, application, key, receipt } = invocation;
+        let wants_receipt = *receipt != Wanted::None;
         let json: &RawValue =
             serde_json::from_slice(body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&body))
                 .map_err(|error| {
@@ -150,8 +168,13 @@ impl Api {
             Err(error) => return Err(Cause::Unsupported.because(error)),
         };
         // The call is final, so a missing receipt must not look like its failure.
-        if let Some(position) = position.filter(|_| *wants_receipt) {
-            match Box::pin(self.receipt(position)).await {
+        if let Some(position) = position.filter(|_| wants_receipt) {
+            let fetched = if *receipt == Wanted::Quick {
+                Box::pin(self.quick_receipt(position)).await
+            } else {
+                Box::pin(self.receipt(position, ReceiptVersion::OfCluster)).await
+            };
+            match fetched {
                 Ok(receipt) => body.receipt = RawValue::from_string(receipt).ok(),
                 Err(problem) => body.receipt_error = Some(problem.message),
             }

@@ -1,7 +1,7 @@
 //! The routes of histories, blocks, receipts and proofs. Their JSON is that of the commands.
 
 use bytes::Bytes;
-use conclave_client_lib::browse::{Browser, HistoryOptions, ReceiptVersion};
+use conclave_client_lib::browse::{Browser, HistoryCursor, HistoryOptions, ReceiptVersion};
 use conclave_consensus::clients::receipt::AnyReceipt;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::sessions::RequestPosition;
@@ -18,20 +18,27 @@ use crate::cli::proofs::{block, facts};
 /// A history ends early at so many bytes of values.
 const HISTORY_BYTES_MAX: usize = 16 << 20;
 
+/// The requests of a block end early at so many bytes of operations and results. Their JSON is about five times as long.
+const BLOCK_BYTES_MAX: usize = 2 << 20;
+
 impl Api {
     pub(super) async fn history(
         &self,
         key: Vec<u8>,
         limit: u32,
         deleted: bool,
+        after: Option<HistoryCursor>,
     ) -> Result<String, Problem> {
         let _turn = self.large.acquire().await;
         let mut options = HistoryOptions::default();
-        options.versions_max = limit.into();
+        (options.versions_max, options.after) = (limit.into(), after);
         options.earlier_max = if deleted { limit as usize } else { 1 };
         let mut browser = Browser::open(&self.client).await?;
         let history = browser.history_within(&key, options, HISTORY_BYTES_MAX).await?;
-        Ok(history_json(&key, &history, &browser).to_string())
+        let mut json = history_json(&key, &history, &browser);
+        let next = history.next.filter(|_| deleted || history.earlier.is_none());
+        json["next"] = next.map(|it| it.to_string()).into();
+        Ok(json.to_string())
     }
 
     pub(super) async fn block(
@@ -40,15 +47,33 @@ impl Api {
         from: u32,
         limit: u32,
     ) -> Result<String, Problem> {
-        let _turn = self.large.acquire().await;
+        let turn = Arc::clone(&self.large).acquire_owned().await;
         let mut browser = Browser::open(&self.client).await?;
-        let block = browser.block(height, from, limit).await?;
-        let mut json = block::as_json(&block, &browser);
-        json["count"] = block.count.into();
-        Ok(json.to_string())
+        let block = browser.block_within(height, from, limit, BLOCK_BYTES_MAX).await?;
+        // A large block takes a while, and this thread serves all connections.
+        let shown = tokio::task::spawn_blocking(move || {
+            let _turn = turn;
+            let mut json = block::as_json(&block, &browser);
+            let next =
+                block.requests.last().map(|last| last.index + 1).filter(|it| *it < block.count);
+            (json.fields["count"], json.fields["next"]) = (block.count.into(), next.into());
+            json.text()
+        });
+        shown.await.map_err(|error| Cause::Unavailable.because(error))
     }
 
-    pub(super) async fn receipt(&self, position: RequestPosition) -> Result<String, Problem> {
+    /// The receipt of a call that was just answered, without the wait for a checkpoint.
+    pub(super) async fn quick_receipt(&self, position: RequestPosition) -> Result<String, Problem> {
+        let _turn = self.proving.acquire().await;
+        let receipt = Browser::open(&self.client).await?.quick_receipt(position).await?;
+        Ok(ReceiptVersion::OfCluster.text(&receipt, &self.client))
+    }
+
+    pub(super) async fn receipt(
+        &self,
+        position: RequestPosition,
+        version: ReceiptVersion,
+    ) -> Result<String, Problem> {
         self.require_proofs("receipts")?;
         let _turn = self.proving.acquire().await;
         let mut browser = Browser::open(&self.client).await?;
@@ -58,7 +83,7 @@ impl Api {
             return Err(Cause::NotFound
                 .because(format!("block {height} has no request {index}; it has {count} in all")));
         }
-        Ok(browser.fetch_receipt(position, ReceiptVersion::OfCluster).await?.receipt.to_json())
+        Ok(version.text(&browser.fetch_receipt(position, version).await?.receipt, &self.client))
     }
 
     pub(super) async fn proof(&self, key: Vec<u8>) -> Result<String, Problem> {
@@ -80,7 +105,7 @@ impl Api {
             })?;
             let facts =
                 AnyReceipt::from_json(&text).and_then(|it| it.verify(client.genesis(), &[]));
-            Ok(facts::as_json(&facts.map_err(|error| Cause::NotProven.because(error))?).to_string())
+            Ok(facts::as_json(&facts.map_err(|error| Cause::NotProven.because(error))?))
         });
         verified.await.map_err(|error| Cause::Unavailable.because(error))?
     }

@@ -8,6 +8,7 @@ mod problem;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use bytes::Bytes;
+use conclave_client_lib::browse::HistoryCursor;
 use conclave_client_lib::client::Client;
 use conclave_consensus::clients::receipt::RECEIPT_BYTES_MAX;
 use conclave_consensus::common::types::Sequence;
@@ -17,6 +18,7 @@ use conclave_etcd::{OwnResponse, OwnRoutes, Route};
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
+use crate::cli::common::receipt_file::receipt_version;
 use parameters::{Parameters, number};
 use problem::{Cause, Problem};
 
@@ -82,7 +84,9 @@ impl Api {
             ["history"] => {
                 let (key, deleted) = (query.key()?, query.flag("deleted")?);
                 let limit = query.number("limit", 1..=LIMIT_MAX)?.unwrap_or(LIMIT_DEFAULT);
-                reading("history", move |_| self.history(key, limit, deleted))
+                let after =
+                    query.parsed("after", "the `next` of the page before", HistoryCursor::parse)?;
+                reading("history", move |_| self.history(key, limit, deleted, after))
             }
             ["blocks", height] => {
                 let height = Sequence(number("height", height, 1..=u64::MAX)?);
@@ -93,7 +97,11 @@ impl Api {
             ["receipts", height, index] => {
                 let height = Sequence(number("height", height, 1..=u64::MAX)?);
                 let index = number("index", index, 0..=u32::MAX)?;
-                reading("receipt", move |_| self.receipt(RequestPosition { height, index }))
+                let version =
+                    query.number("version", 2..=4)?.map(receipt_version).unwrap_or_default();
+                reading("receipt", move |_| {
+                    self.receipt(RequestPosition { height, index }, version)
+                })
             }
             ["proof"] => {
                 let key = query.key()?;

@@ -25,8 +25,18 @@ impl<'a> Parameters<'a> {
     }
 
     pub(super) fn flag(&mut self, name: &str) -> Result<bool, Problem> {
-        let text = self.take(name).unwrap_or("false");
-        text.parse().map_err(|_| Cause::Malformed.because(format!("{name} must be true or false")))
+        Ok(self.parsed(name, "true or false", |text| text.parse().ok())?.unwrap_or(false))
+    }
+
+    /// A parameter that `parse` reads. The error says that it must be `expected`.
+    pub(super) fn parsed<T>(
+        &mut self,
+        name: &str,
+        expected: &str,
+        parse: impl FnOnce(&str) -> Option<T>,
+    ) -> Result<Option<T>, Problem> {
+        let malformed = || Cause::Malformed.because(format!("{name} must be {expected}"));
+        self.take(name).map(|text| parse(text).ok_or_else(malformed)).transpose()
     }
 
     pub(super) fn number(

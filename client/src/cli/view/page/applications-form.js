@@ -4,7 +4,7 @@ import { call } from "./api.js";
 import { download, fill, foreign, h, icon } from "./dom.js";
 import { card, mark } from "./frame.js";
 import { blockAddress, newestOnly } from "./ledger-parts.js";
-import { capital, cut, number } from "./words.js";
+import { capital, cut, indented, number } from "./words.js";
 
 /** The card. `show` takes an entry of the list of applications, and whether the cluster's replicas sign. */
 export function formCard() {
@@ -94,7 +94,7 @@ function described({ name, is_call }, { is_refused, text, height, is_ordered, re
   const save = () => download(`${name}-receipt-${height}.json`, receipt);
   return [
     h(".row", h("strong", headline), h("span.end", mark(receipt ? "proven" : proves ? "agreed" : "reported"))),
-    h(is_refused ? "p.scroll" : "code.scroll", { tabindex: 0 }, foreign(is_refused ? `${capital(text)}.` : text)),
+    h(is_refused ? "p.scroll" : "code.scroll", { tabindex: 0 }, foreign(is_refused ? `${capital(text)}.` : indented(text))),
     h(".row", h("span.soft", foreign(name), is_ordered ? ", in " : ", as of ", h("a", { href: blockAddress(height) }, `block ${number(height)}`)),
       receipt ? h("button.end.receipt", { type: "button", onclick: save }, icon("down"), "Get the receipt") : h("span.soft.end", "There is no receipt.")),
   ];

@@ -16,7 +16,11 @@ function create() {
   let picture = null;
   const advice = h("button", { id: "advice", onclick: () => openAdvice(picture) }, "What to do");
   const proofs = h("button", { id: "proofs", onclick: () => openProofs(picture) }, "See the proof");
-  const head = verdict(advice, proofs, h("button.main", { id: "write", onclick: () => openForm(onWritten) }, "Write something"));
+  let prefix = "";
+  const write = h("button.main", { id: "write", onclick: () => openForm(prefix, onWritten) }, "Write something");
+  // If the cluster does not tell, the form's own error does.
+  call("put/prefix").then(reply => { [prefix, write.hidden] = [reply.prefix, reply.prefix === null]; }, () => null);
+  const head = verdict(advice, proofs, write);
   const [player, blocks] = [replay(["block", "change"]), chain()];
   const [upper, lower] = [[ring(), player], [writesChart(), latencyChart(), blocks]];
   const foot = legend();
@@ -33,9 +37,9 @@ function create() {
     foot.show(picture, "conclave status");
   }
 
-  function onWritten(write) {
-    player.showWrite(write);
-    blocks.hold(write.height);
+  function onWritten(written) {
+    player.showWrite(written);
+    blocks.hold(written.height);
   }
 
   return { element, show };
@@ -51,9 +55,9 @@ function openProofs({ replicas }) {
 }
 
 /** Asks for a key and a value, writes them, and passes the server's reply on. */
-function openForm(onWritten) {
+function openForm(prefix, onWritten) {
   const field = (name, more) => h("input", { name, autocomplete: "off", spellcheck: "false", ...more });
-  const key = field("key", { value: "greeting", required: true, maxlength: 4096 });
+  const key = field("key", { value: `${prefix}greeting`, required: true, maxlength: 4096 });
   const value = field("value", { value: "hello" });
   const [button, problem] = [h("button.main", "Write"), h("p.alarm", { role: "alert" })];
   const onsubmit = async event => {

@@ -3,7 +3,7 @@
 import { call } from "./api.js";
 import { fill, foreign, h, icon } from "./dom.js";
 import { mark } from "./frame.js";
-import { author, keyAddress, moment, newestOnly, suspects } from "./ledger-parts.js";
+import { author, keyAddress, moment, newestOnly, openAccount, suspects } from "./ledger-parts.js";
 import { capital, counted, hash, number, spelled } from "./words.js";
 
 /** The transactions in one reply of the server. */
@@ -38,7 +38,7 @@ export function blockCard(onStep) {
       fill(body, suspects(block.suspects), facts(block), signers(block), h(".part",
         h("b", block.count === 0 ? "No transactions" : counted(block.count, "transaction")),
         block.ends_epoch && h("p.soft.small", "This block ends an epoch: a replica rejoined, or the members changed."),
-        h("ol", block.transactions.map(it => transaction(it, it.index === index))), pages));
+        h("ol", block.transactions.map(it => transaction(it, block.height, it.index === index))), pages));
       const current = body.querySelector("[aria-current]");
       body.scrollTop = current ? current.offsetTop + current.offsetHeight - body.clientHeight : 0;
       element.ariaBusy = null;
@@ -67,12 +67,14 @@ function signers({ signers: all, members }) {
   return h(".part", h("b", `Signed by ${all.length} of ${members}`), h("ul.signers", names, enough));
 }
 
-function transaction({ call: called, operations, more, author: by }, isCurrent) {
+function transaction({ index, call: called, operations, more, author: by }, height, isCurrent) {
+  const title = `Request ${index} of block ${number(height)}`;
+  const open = () => call("ledger/account", { height, index }).then(it => it.account, error => error.message).then(text => openAccount(title, text));
   const operation = ({ verb, id, text }) => h(".cut", { title: text }, verb ? [h("span.soft", `${verb} `), h("a", { href: keyAddress(id) }, foreign(text))] : foreign(text));
   return h("li.transaction", { "aria-current": isCurrent && "true" },
     called && operation(called),
     called?.refused && h(".soft.cut", { title: called.refused }, foreign(`${capital(called.refused)}.`)),
     operations.length === 0 && !called ? h(".soft", "no operations") : operations.map(operation),
     more > 0 && h(".soft", `and ${number(more)} more`),
-    h(".soft.small.cut", author(by)));
+    h(".row.small", h(".soft.cut", author(by)), h("button.link.end.whole", { "aria-label": `${title} in full`, onclick: open }, "In full")));
 }

@@ -1,6 +1,7 @@
 // Small parts that the cards of the screen "Ledger" share.
 
 import { foreign, h, icon } from "./dom.js";
+import { openDialog } from "./frame.js";
 import { capital, hash } from "./words.js";
 
 export const keyAddress = id => `#ledger/key/${id}`;
@@ -20,10 +21,19 @@ export const clock = ms => new Date(ms % 86_400_000).toISOString().slice(11, 19)
 
 export const moment = ms => `${day(ms, "short")} ${clock(ms)}`;
 
-/** The vote on a deployment or a recovery, the organization of a client, or else its key. A name that the genesis does not prove says so in its tooltip. */
+/** The vote on a deployment or a recovery, the organization of a client, or else its key. It has a mark if it is less certain than its request. */
 export function author({ client, client_name, organization, mark, proposal, recovered }) {
   const name = proposal ? `${recovered ? "Recovered by" : "The vote on"} proposal ${hash(proposal)}` : organization ?? `Client ${hash(client)}`;
-  return h("bdi", { title: mark && mark !== "proven" ? `${name} (${mark})` : name }, name, client_name && !proposal && [" (", foreign(client_name), ")"]);
+  return h("bdi", { title: mark ? `${name} (${mark})` : name }, name, client_name && !proposal && [" (", foreign(client_name), ")"], mark && h("span.soft", `, as ${mark}`));
+}
+
+/** An account that is longer than this is shown without colours, which would take long. */
+const COLOURED_MAX = 200_000;
+
+/** Opens a request and its result in full. Whatever a caller chose is in quotation marks, and gets another colour. */
+export function openAccount(title, text) {
+  const parts = text.length > COLOURED_MAX ? [text] : text.split(/("[^"\\\n]*(?:\\.[^"\\\n]*)*"|'[^'\\\n]*(?:\\.[^'\\\n]*)*')/);
+  openDialog(title, h("pre.account", { tabindex: 0 }, parts.map((part, i) => (i % 2 ? h("bdi", part) : part))));
 }
 
 /** A line for each replica that the console caught omitting or inventing something. */

@@ -3,7 +3,7 @@
 import { call } from "./api.js";
 import { download, fill, foreign, h, icon } from "./dom.js";
 import { card } from "./frame.js";
-import { author, clock, day, newestOnly } from "./ledger-parts.js";
+import { author, clock, day, newestOnly, openAccount } from "./ledger-parts.js";
 import { capital, counted, cut, number } from "./words.js";
 
 /** The server refuses a longer file too, but only after the browser has sent it. */
@@ -36,7 +36,7 @@ export function receiptCard() {
 
   function say(look, headline, name, ...content) {
     result.dataset.look = look;
-    const symbol = { genuine: "proven", fails: "warn", waits: "wait" }[look];
+    const symbol = { genuine: "proven", refused: "warn", fails: "warn", waits: "wait" }[look];
     fill(result, h(".row", icon(symbol), h("strong", headline), h("code.end.soft.cut", { title: name }, foreign(name))), content);
   }
 
@@ -49,7 +49,9 @@ export function receiptCard() {
       const hadFocus = original && document.activeElement === document.body;
       if (checked.genuine) {
         const alter = h("button.link.small", { onclick: async () => check(await altered(file), file) }, "Change one letter and watch it fail");
-        say("genuine", "This receipt is genuine.", file.name, h("p", contents(checked)), alter);
+        const whole = h("button.link.small.whole", { onclick: () => openAccount("All that it proves", checked.account) }, "Read it in full");
+        const [look, headline] = checked.in_vain ? ["refused", "This request had no effect."] : ["genuine", "This receipt is genuine."];
+        say(look, headline, file.name, h("p", contents(checked)), h(".row", alter, whole));
       } else {
         const back = original && h("button.link.small", { onclick: () => check(original) }, "Check the original again");
         say("fails", "This proves nothing.", file.name, h("p", foreign(`${capital(checked.reason)}.`)), back);
@@ -76,15 +78,18 @@ function contents(checked) {
   return [...state ? held(state) : asked(checked), ` on ${day(time_ms, "long")} at ${clock(time_ms)}. `, witnesses, " attest it."];
 }
 
+/** The start of a text that a caller chose, set apart from the page's own words. */
+const chosen = (text, most) => h("bdi.chosen", cut(text, most));
+
 function held({ key, value }) {
-  return [foreign(cut(key, 28)), value === null ? " did not exist" : [" was ", h("b", "“", foreign(cut(value, 28)), "”")]];
+  return [chosen(key, 28), value === null ? " did not exist" : [" was ", h("b", "“", chosen(value, 28), "”")]];
 }
 
 function asked({ author: by, call: called, first, more }) {
-  const key = first.key !== undefined && foreign(cut(first.key, 28));
-  const did = called ? [" asked to ", foreign(cut(called.text, 56)), called.refused && [" in vain (", foreign(cut(called.refused, 56)), ")"]]
-    : first.value !== undefined ? [" set ", key, " to ", h("b", "“", foreign(cut(first.value, 28)), "”")]
-    : key ? [" deleted ", key] : [" changed no key", first.other && [" (", foreign(cut(first.other, 28)), ")"]];
+  const key = first.key !== undefined && chosen(first.key, 28);
+  const did = called ? [" asked to ", chosen(called.text, 56), called.refused && [" in vain (", chosen(called.refused, 56), ")"]]
+    : first.value !== undefined ? [" set ", key, " to ", h("b", "“", chosen(first.value, 28), "”")]
+    : key ? [" deleted ", key] : [" changed no key", first.other && [" (", chosen(first.other, 28), ")"]];
   return [h("b", author(by)), did, more > 0 && !called && ` and ran ${counted(more, "more operation")}`];
 }
 

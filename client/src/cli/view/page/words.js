@@ -23,6 +23,17 @@ export function duration(ms) {
 /** The start and the end of a hash or a key in hexadecimal. */
 export const hash = hex => `${hex.slice(0, 4)} ${hex.slice(4, 8)} … ${hex.slice(-4)}`;
 
+/** JSON with a line for each field. It is not parsed, since that would round its numbers. */
+export function indented(json) {
+  let depth = 0;
+  const line = () => `\n${"  ".repeat(Math.min(Math.max(depth, 0), 16))}`;
+  return json.replace(/"[^"\\]*(?:\\.[^"\\]*)*"|\{\s*\}|\[\s*\]|[{}[\],:]|\s+/g, token => {
+    if (token.length > 1 || !token.trim()) return token.trim();
+    depth += { "{": 1, "[": 1, "}": -1, "]": -1 }[token] ?? 0;
+    return token === ":" ? ": " : "}]".includes(token) ? line() + token : token + line();
+  });
+}
+
 export function cut(text, most) {
   const characters = [...text];
   return characters.length > most ? `${characters.slice(0, most - 1).join("")}…` : text;

@@ -1,0 +1,145 @@
+//! Shows an owner the rows under a reserved prefix, and who wrote them, before an application takes them over.
+//!
+//! Until the prefix was reserved, any writer could add a row there, such as a balance of its own. Among thousands of recovered or
+//! imported rows nobody would notice that one, so the rows are grouped by their authors.
+
+use clap::Args;
+use conclave_client_lib::browse::Browser;
+use conclave_client_lib::client::Client;
+use conclave_client_lib::text::shown;
+use conclave_config::home::client_config::ClientHome;
+use conclave_consensus::common::types::Sequence;
+use conclave_consensus::execution::governance::Operation;
+use conclave_consensus::execution::kv::{changes, prefix_end};
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use crate::cli::common::{Common, closing};
+use crate::cli::output::{Failure, Table, note, warn};
+use crate::cli::proofs::browsing::{author_text, cut};
+
+/// The most rows of each author that an owner is shown.
+const ROWS_SHOWN_MAX: usize = 100;
+
+/// The characters that are shown of each value.
+const VALUE_SHOWN_MAX: usize = 100;
+
+/// The most blocks that are fetched. Those with the fewest rows come first, since a stray row is most likely there.
+const BLOCKS_MAX: usize = 1000;
+
+/// Keys, with the start of their values.
+type Rows = BTreeMap<Vec<u8>, String>;
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Source {
+    Client(String),
+    /// The block was not fetched, or no replica has it.
+    Unknown,
+    Recovery,
+}
+
+/// The client with which an owner, who cannot run transactions, sees the rows that an application takes over.
+#[derive(Debug, Default, Args)]
+pub(super) struct RowReader {
+    /// A client's home, with which to show the rows that an application takes over under a reserved prefix
+    #[arg(long, value_name = "DIR")]
+    reader: Option<PathBuf>,
+}
+
+impl RowReader {
+    /// Shows the rows under this prefix, if there is one.
+    pub(super) async fn show(&self, prefix: Option<&str>, common: &Common) -> Result<(), Failure> {
+        let Some(prefix) = prefix else { return Ok(()) };
+        let quoted = shown(prefix, 80);
+        let reader = self.reader.as_ref().ok_or_else(|| {
+            Failure::invalid(format!(
+                "the application takes over the rows that clients wrote under {quoted}; to see them before you vote, \
+                 give a client's home with --reader"
+            ))
+        })?;
+        let home = ClientHome::load(reader)?;
+        if home.cluster != common.home()?.cluster {
+            return Err(Failure::invalid("--reader names the home of a client of another cluster"));
+        }
+        let client = common.patient(Client::connect_without_receipts(home)?);
+        let read = async {
+            Ok::<_, Failure>(by_source(&client, by_block(&client, prefix.as_bytes()).await?).await)
+        };
+        let sources = closing(&client, read).await?;
+        let count: usize = sources.values().map(Rows::len).sum();
+        let groups: String = sources.iter().map(|(source, rows)| listing(source, rows)).collect();
+        note(
+            format!("the application takes over the rows under {quoted}, {count} in all\n{groups}")
+                .trim_end(),
+        );
+        if let Some(recovered) = sources.get(&Source::Recovery).filter(|_| sources.len() > 1) {
+            let others = count - recovered.len();
+            warn(&format!(
+                "the recovery is not known to have written {others} of these rows; check them before you vote"
+            ));
+        }
+        Ok(())
+    }
+}
+
+/// All rows under a prefix, by the block that last wrote them.
+async fn by_block(client: &Client, prefix: &[u8]) -> Result<BTreeMap<Sequence, Rows>, Failure> {
+    let (mut blocks, mut next, end) =
+        (BTreeMap::<_, Rows>::new(), Some(prefix.to_vec()), prefix_end(prefix));
+    while let Some(from) = next {
+        let (rows, more, _) = client.range(&from, end.as_deref(), 0).await?;
+        next = rows.last().filter(|_| more).map(|last| [&last.key[..], &[0]].concat());
+        for row in rows {
+            let value = cut(&String::from_utf8_lossy(&row.value), VALUE_SHOWN_MAX);
+            blocks.entry(row.mod_revision).or_default().insert(row.key, value);
+        }
+    }
+    Ok(blocks)
+}
+
+async fn by_source(client: &Client, blocks: BTreeMap<Sequence, Rows>) -> BTreeMap<Source, Rows> {
+    let (mut blocks, mut sources) = (Vec::from_iter(blocks), BTreeMap::<_, Rows>::new());
+    blocks.sort_by_key(|(_, rows)| rows.len());
+    let mut browser = Browser::open(client).await.ok();
+    for (fetched, (height, mut rows)) in blocks.into_iter().enumerate() {
+        let requests = match browser.as_mut().filter(|_| fetched < BLOCKS_MAX) {
+            Some(browser) => {
+                browser.block(height, 0, u32::MAX).await.map(|it| it.requests).unwrap_or_default()
+            }
+            None => Vec::new(),
+        };
+        // The last request that wrote a key gave it its value.
+        for request in requests.iter().rev() {
+            let operation = request.request.operations().and_then(Operation::decode);
+            let source = match operation {
+                Some(Operation::Recover(_)) => Source::Recovery,
+                _ => Source::Client(author_text(&request.author)),
+            };
+            let written = changes(&request.request, &request.result).into_iter();
+            sources
+                .entry(source)
+                .or_default()
+                .extend(written.filter_map(|(key, _)| rows.remove_entry(&key)));
+        }
+        sources.entry(Source::Unknown).or_default().append(&mut rows);
+    }
+    sources.retain(|_, rows| !rows.is_empty());
+    sources
+}
+
+fn listing(source: &Source, rows: &Rows) -> String {
+    let author = match source {
+        Source::Client(author) => shown(author, 80),
+        Source::Unknown => "an author that was not looked up".to_owned(),
+        Source::Recovery => "the recovery".to_owned(),
+    };
+    let mut table = Table::new(&["key", "value"]);
+    for (key, value) in rows.iter().take(ROWS_SHOWN_MAX) {
+        table.row([String::from_utf8_lossy(key).into_owned(), value.clone()]);
+    }
+    let rest = match rows.len().saturating_sub(ROWS_SHOWN_MAX) {
+        0 => String::new(),
+        more => format!("… and {more} more, which `conclave get --prefix` lists\n"),
+    };
+    format!("\n{} written by {author}:\n{}{rest}", rows.len(), table.render())
+}
