@@ -333,7 +333,8 @@ impl Client {
             return self.wake_later(fabric);
         }
         self.carry_out(fabric, history);
-        loop {
+        // A core that has found a violation may have halted, and would then fail each new call at once, for ever.
+        while fabric.checks.violation().is_none() {
             if let Some(coordinator) = &mut self.coordinator {
                 coordinator.run(fabric, &mut self.core, &mut self.wiretap);
                 for order in std::mem::take(&mut coordinator.to_order) {
