@@ -349,7 +349,7 @@ impl RequestQueue {
         self.turns = Turns::default();
         for client in clients {
             let Some(lane) = self.lanes.get_mut(&client) else { continue };
-            (lane.queues, lane.proposed) = Default::default();
+            lane.restart();
             for key in Vec::from_iter(lane.arrivals.values().copied()) {
                 let Some(pending) = lane.pending.get_mut(&key) else { continue };
                 pending.ahead = false;

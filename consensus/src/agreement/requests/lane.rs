@@ -78,6 +78,15 @@ impl Lane {
         self.arrivals.first_key_value().map(|(_, key)| *key)
     }
 
+    /// Empties the queues for a new view. Direct and forwarded requests go on taking turns: if each short epoch began with a
+    /// forwarded one, a liar could starve the client with its own old requests.
+    pub(super) fn restart(&mut self) {
+        self.proposed = Default::default();
+        for queues in &mut self.queues {
+            *queues = Queues { direct_next: queues.direct_next, ..Queues::default() };
+        }
+    }
+
     /// The queue in which a request of this size and origin waits.
     pub(super) fn queue(&mut self, size: Size, origin: Origin) -> &mut VecDeque<Key> {
         let queues = &mut self.queues[size as usize];

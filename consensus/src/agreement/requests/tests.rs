@@ -395,6 +395,23 @@ fn clients_keep_their_order_when_each_view_has_one_small_batch() {
 }
 
 #[test]
+fn replayed_requests_do_not_starve_their_client_when_each_view_has_one_small_batch() {
+    let mut queue = RequestQueue::new();
+    for number in 1..=5 {
+        queue.offer(request(1, number, 0), Origin::Forwarded(ReplicaId(3)), 0);
+    }
+    ask(&mut queue, 1, 9..=9);
+    let mut served = Vec::new();
+    for _ in 0..2 {
+        let batch = queue.take(1, 1 << 20);
+        decide(&mut queue, &batch);
+        served.extend(batch.iter().map(|request| request.key().number.0));
+        queue.restart(true);
+    }
+    assert_eq!(served, [1, 9]);
+}
+
+#[test]
 fn a_new_view_counts_shares_anew() {
     let mut queue = RequestQueue::new();
     ask(&mut queue, 1, 1..=20);
