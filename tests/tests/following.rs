@@ -102,7 +102,8 @@ fn status_names_proposals_and_observers_and_a_trusted_observer_serves_reads_alon
     cluster.owner(0, &["propose", "limit", "in_flight_max=4", "--receipt", &receipt]).succeeds();
     let words = ["receipt", "verify", &receipt, "--genesis", &text(&cluster.genesis())];
     let verified = cluster.conclave(0, &words).succeeds().stdout;
-    assert!(verified.contains("in_flight_max") && verified.contains("1 of 3"), "{verified}");
+    let words = [r#"SetLimit {name: "in_flight_max", value: 4}"#, "votes: 1", "quorum: 3"];
+    assert!(words.iter().all(|it| verified.contains(it)), "{verified}");
     wait::until("the status to name both", || {
         let shown = cluster.conclave(0, &["status"]).stdout;
         let words = ["Cluster version 3.", "has 1 of 3 required votes", "(4) is at height"];

@@ -98,7 +98,7 @@ fn the_opening_balance_has_an_author(cluster: &Cluster) {
     let genesis = path(&cluster.genesis());
     let verify = |file| cluster.conclave(0, &["receipt", "verify", file, "--genesis", &genesis]);
     let proven = verify(&receipt).succeeds().stdout;
-    assert!(proven.contains(r#""key":"bank/accounts/initech","value":"5""#), "{proven}");
+    assert!(proven.contains(r#"{key: "bank/accounts/initech", put: [1, "5"]}"#), "{proven}");
     let released = path(&cluster.scratch("receipt3.json"));
     verify(&released).succeeds();
 }
