@@ -468,6 +468,7 @@ impl Pbft {
         let clients =
             self.core.roster.clients.len().saturating_sub(self.core.roster.owner_notices.len());
         let of_each = SAMPLES.div_ceil(clients.clamp(1, SAMPLED_CLIENTS));
+        let mut longest_ms = 0;
         for request in &batch.requests {
             let Some(delay) = self.core.queue.seen_proposed(request, self.core.now_ms) else {
                 continue;
@@ -485,11 +486,13 @@ impl Pbft {
                 samples.pop_front();
             }
             samples.push_back((client, delay));
+            longest_ms = longest_ms.max(delay);
         }
-        self.judge_slowness();
+        self.judge_slowness(longest_ms);
     }
 
-    fn judge_slowness(&mut self) {
+    /// A primary is slow only if its newest batch was too. The other samples may be those of a backlog that is long gone.
+    fn judge_slowness(&mut self, newest_ms: u64) {
         let unknown = self.core.base_timeout_ms() / 4;
         // In a large cluster a request waits for the whole batch in flight, however quick the primary is.
         let least = if self.sizes().is_large() { unknown.max(SLOW_MS) } else { SLOW_MS };
@@ -502,7 +505,7 @@ impl Pbft {
         }
         let best = suspicion.medians.iter().min();
         let slow = best.map_or(unknown, |best| SLOW_FACTOR * best);
-        if median(&suspicion.samples) > least.max(slow) {
+        if median(&suspicion.samples).min(newest_ms) > least.max(slow) {
             reached!("a primary is found slow");
             suspicion.slow_judged_ms = Some(self.core.now_ms);
             suspicion.slow_until_ms = self.core.now_ms + self.core.limits.view_change_timeout_ms;
