@@ -12,6 +12,10 @@ use std::ops::Range;
 pub(crate) struct Field {
     /// The name of its type, as [`type_of`] gives it.
     pub(crate) kind: &'static str,
+    /// Its name in the struct that holds it, or else empty.
+    pub(crate) name: Name,
+    /// The name of its variant, if it is an enum.
+    pub(crate) variant: Option<Name>,
     pub(crate) form: Form,
     pub(crate) depth: usize,
     /// Its bytes in the message.
@@ -92,8 +96,13 @@ struct Walker {
 
 impl Walker {
     fn field<T: Serialize + ?Sized>(&mut self, value: &T) -> fmt::Result {
-        let (index, at) = (self.fields.len(), self.offset..self.offset);
-        self.fields.push(Field { kind: type_of::<T>(), form: Form::Other, depth: self.depth, at });
+        self.named("", value)
+    }
+
+    fn named<T: Serialize + ?Sized>(&mut self, name: Name, value: &T) -> fmt::Result {
+        let (index, at, kind) = (self.fields.len(), self.offset..self.offset, type_of::<T>());
+        let (variant, form) = (None, Form::Other);
+        self.fields.push(Field { kind, name, variant, form, depth: self.depth, at });
         self.depth += 1;
         value.serialize(&mut *self)?;
         self.depth -= 1;
@@ -115,6 +124,11 @@ impl Walker {
         self.fields.last_mut().ok_or(fmt::Error)?.form = form;
         self.offset += bytes;
         Ok(self)
+    }
+
+    fn variant(&mut self, name: Name) -> Result<&mut Self, fmt::Error> {
+        self.fields.last_mut().ok_or(fmt::Error)?.variant = Some(name);
+        self.begin(Form::Variant, 4)
     }
 }
 
@@ -175,8 +189,8 @@ impl ser::Serializer for &mut Walker {
         Ok(())
     }
 
-    fn serialize_unit_variant(self, _: Name, _: u32, _: Name) -> fmt::Result {
-        self.begin(Form::Variant, 4).map(drop)
+    fn serialize_unit_variant(self, _: Name, _: u32, variant: Name) -> fmt::Result {
+        self.variant(variant).map(drop)
     }
 
     fn serialize_newtype_struct<T: Serialize + ?Sized>(self, _: Name, value: &T) -> fmt::Result {
@@ -187,10 +201,10 @@ impl ser::Serializer for &mut Walker {
         self,
         _: Name,
         _: u32,
-        _: Name,
+        variant: Name,
         value: &T,
     ) -> fmt::Result {
-        self.begin(Form::Variant, 4)?.field(value)
+        self.variant(variant)?.field(value)
     }
 
     fn serialize_seq(self, _: Option<usize>) -> Result<Self, fmt::Error> {
@@ -209,10 +223,10 @@ impl ser::Serializer for &mut Walker {
         self,
         _: Name,
         _: u32,
-        _: Name,
+        variant: Name,
         _: usize,
     ) -> Result<Self, fmt::Error> {
-        self.begin(Form::Variant, 4)
+        self.variant(variant)
     }
 
     fn serialize_map(self, _: Option<usize>) -> Result<Self, fmt::Error> {
@@ -227,21 +241,21 @@ impl ser::Serializer for &mut Walker {
         self,
         _: Name,
         _: u32,
-        _: Name,
+        variant: Name,
         _: usize,
     ) -> Result<Self, fmt::Error> {
-        self.begin(Form::Variant, 4)
+        self.variant(variant)
     }
 }
 
 macro_rules! compound {
-    ($trait:ident, $($method:ident($($name:ty)?) => $walk:ident),+) => {
+    ($trait:ident, $($method:ident($($name:ident)?) => $walk:ident),+) => {
         impl ser::$trait for &mut Walker {
             type Ok = ();
             type Error = fmt::Error;
 
-            $(fn $method<T: Serialize + ?Sized>(&mut self, $(_: $name,)? value: &T) -> fmt::Result {
-                self.$walk(value)
+            $(fn $method<T: Serialize + ?Sized>(&mut self, $($name: Name,)? value: &T) -> fmt::Result {
+                self.$walk($($name,)? value)
             })+
 
             fn end(self) -> fmt::Result {
@@ -256,8 +270,8 @@ compound!(SerializeTuple, serialize_element() => element);
 compound!(SerializeTupleStruct, serialize_field() => field);
 compound!(SerializeTupleVariant, serialize_field() => field);
 compound!(SerializeMap, serialize_key() => field, serialize_value() => field);
-compound!(SerializeStruct, serialize_field(Name) => field);
-compound!(SerializeStructVariant, serialize_field(Name) => field);
+compound!(SerializeStruct, serialize_field(name) => named);
+compound!(SerializeStructVariant, serialize_field(name) => named);
 
 #[cfg(test)]
 mod tests {

@@ -5,7 +5,7 @@ use conclave_sim::plan::coordination::Coordination;
 use conclave_sim::plan::members::Changes;
 use conclave_sim::plan::short::Length;
 use conclave_sim::plan::slow_links::SlowLinks;
-use conclave_sim::plan::{Attackers, Options};
+use conclave_sim::plan::{Attackers, Options, StoryChoice};
 use conclave_sim::run;
 
 #[test]
@@ -24,8 +24,9 @@ fn the_checks_see_a_block_whose_process_died_before_it_could_report_it() {
 #[test]
 fn a_stale_read_may_come_from_replicas_whose_state_roots_alone_are_wrong() {
     // In the story of split ledgers, the two wrong replicas execute a block and serve it before the others have it.
+    let options = Options { story: StoryChoice::Story("split-ledgers"), ..as_in_a_hunt() };
     for seed in [116_869_262, 131_002_030] {
-        assert_eq!(run::seed(seed, &as_in_a_hunt()).violation, None, "seed {seed}");
+        assert_eq!(run::seed(seed, &options).violation, None, "seed {seed}");
     }
 }
 
@@ -52,4 +53,10 @@ fn a_primary_that_gives_up_its_own_slow_proposal_counts_towards_the_learned_time
         ..as_in_a_hunt()
     };
     assert_eq!(run::seed(94, &options).violation, None);
+}
+
+#[test]
+fn a_primary_is_not_found_slow_for_a_backlog_that_is_long_gone() {
+    // Most samples were from the backlog after the faults, and the votes on a lease completed them ten seconds later.
+    assert_eq!(run::seed(261, &as_in_a_hunt()).violation, None);
 }

@@ -4,7 +4,7 @@
 use conclave_config::Protocol;
 use conclave_consensus::common::membership::Limits;
 use conclave_sim::client::Habit;
-use conclave_sim::coverage::Coverage;
+use conclave_sim::coverage::{Coverage, kinds};
 use conclave_sim::hunt::{Hunt, Until, hunt};
 use conclave_sim::operators::Wish;
 use conclave_sim::plan::coordination::Coordination;
@@ -12,6 +12,7 @@ use conclave_sim::plan::members::Changes;
 use conclave_sim::plan::short::Length;
 use conclave_sim::plan::{Attackers, Fault, Options, Plan, StoryChoice, long};
 use conclave_sim::{run, story};
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 /// The options of runs whose members do not change.
@@ -221,21 +222,6 @@ fn halves_whose_ledgers_differ_serve_nobody_until_two_are_rebuilt() {
 }
 
 #[test]
-fn every_property_holds_in_short_seeds_of_each_protocol() {
-    let jobs = std::thread::available_parallelism().map_or(1, usize::from);
-    for protocol in [Protocol::Pbft, Protocol::Tendermint, Protocol::Raft] {
-        let (options, until) =
-            (Options { protocol, length: Length::Short, ..Options::default() }, Until::Seeds(500));
-        let found = hunt(&Hunt { from: 0, until, jobs, options, stop_at_first: false }, &|_| ());
-        assert!(
-            found.findings.is_empty(),
-            "--protocol {protocol} --length short: {:?}",
-            found.findings
-        );
-    }
-}
-
-#[test]
 fn liars_that_rejoin_in_each_turn_are_removed() {
     let attackers = Attackers::Named("turn-rejoiner".to_owned());
     let options = Options {
@@ -284,4 +270,36 @@ fn one_seed_has_one_trace() {
         assert_eq!(one.hash, two.hash);
         assert_eq!(one.frames, two.frames);
     }
+}
+
+/// The kinds that no simulated run has. Tests of their own modules and of real clusters cover them.
+const BEYOND_A_RUN: [&str; 4] = [
+    // A node serves it from its files, outside the core.
+    "Query::Evidence",
+    // These need 256 KiB of changes in a feed, a peer that exceeds its rate, and a block of 4 MiB.
+    "Demand::Acknowledge",
+    "TransferMessage::Busy",
+    "TransferMessage::Part",
+];
+
+/// The first seeds of a default hunt, most of which are short.
+const DEFAULT_SEEDS: u64 = 400;
+
+#[test]
+fn a_default_hunt_keeps_every_property_and_has_every_kind_of_frame_and_request() {
+    let kinds_of = |protocol| {
+        let options = Options { protocol, length: Length::Mixed, ..Options::default() };
+        kinds::record(|| {
+            for seed in 0..DEFAULT_SEEDS {
+                let violation = run::seed(seed, &options).violation;
+                assert_eq!(violation, None, "run --seed {seed} --protocol {protocol}");
+            }
+        })
+    };
+    let threads = Protocol::ALL.map(|protocol| std::thread::spawn(move || kinds_of(protocol)));
+    let seen = threads.into_iter().flat_map(|thread| thread.join().unwrap()).collect();
+    let name =
+        |(path, variant): &kinds::Kind| format!("{}::{variant}", path.rsplit("::").next().unwrap());
+    let missing = BTreeSet::from_iter(kinds::all().difference(&seen).map(name));
+    assert_eq!(missing, BEYOND_A_RUN.map(str::to_owned).into());
 }

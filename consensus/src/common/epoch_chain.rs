@@ -16,6 +16,7 @@ use crate::common::quorum::{Faults, Quorums};
 use crate::common::types::{Epoch, ReplicaId, Sequence};
 use conclave_crypto::digest::{Digest, digest};
 use conclave_crypto::keys::VerifyingKey;
+use conclave_crypto::mistake;
 use conclave_crypto::signature::Signed;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -336,7 +337,7 @@ impl EpochChain {
         let stay = members == known.members();
         let digest =
             if stay { known.digest } else { membership_change_digest(&known.digest, members) };
-        if digest != header.membership {
+        if digest != header.membership && !mistake!("members-of-a-link-unchecked") {
             return Err(ChainError::Next(header.epoch));
         }
         self.signers(header)?.certified_by(certificate)?;

@@ -1,7 +1,7 @@
 //! The liars in leases.
 //!
-//! Tries: votes to end each lease as soon as it is granted or renewed, for that renewal or for another one. Or, as the
-//! primary, orders no vote of another replica, so that a dead holder keeps its lock.
+//! Tries: votes to end each lease as soon as it is granted or renewed, for that renewal or for another one. It
+//! votes twice, and again when the voters have changed. Or, as the primary, orders no vote of another replica, so that a dead holder keeps its lock.
 //! Stopped by: a lease ends only by f+1 votes of the present voters for its last renewal. Votes are requests, so the
 //! request timers remove a primary that withholds them.
 
@@ -17,6 +17,7 @@ use conclave_consensus::execution::kv::call::{
 };
 use conclave_consensus::execution::leases::Vote;
 use conclave_consensus::execution::sessions::RequestPosition;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub(super) fn attacks() -> Vec<Attack> {
@@ -25,7 +26,8 @@ pub(super) fn attacks() -> Vec<Attack> {
             name: "lease-thief",
             tries: "votes to end every lease at once",
             make: Make::Replica(|random| {
-                Box::new(Thief { offset: random.below(2) as u32, number: RequestNumber(0) })
+                let offset = random.below(2) as u32;
+                Box::new(Thief { offset, number: RequestNumber(0), leases: BTreeMap::new() })
             }),
         },
         Attack {
@@ -40,6 +42,8 @@ struct Thief {
     /// Added to the index of each renewal; with 1 its votes name a renewal that is not the lease's.
     offset: u32,
     number: RequestNumber,
+    /// The last renewal of each lease.
+    leases: BTreeMap<LeaseId, RequestPosition>,
 }
 
 struct Keeper;
@@ -54,19 +58,29 @@ impl Adversary for Thief {
             let renewed = renewed(request, &result.outcome).unwrap_or_default();
             leases.extend(renewed.into_iter().map(|lease| (lease, renewal)));
         }
-        if leases.is_empty() || context.is_primary() {
+        self.leases.extend(leases.iter().copied());
+        if block.header.next_epoch > block.header.epoch {
+            leases = Vec::from_iter(self.leases.clone());
+        }
+        if leases.is_empty() {
             return;
         }
-        self.number = self.number.next();
-        let body = RequestBody::Submit {
-            session: SessionId(2),
-            number: self.number,
-            acknowledged: RequestNumber(0),
-            operations: Vote { voters: block.header.membership, leases }.encode(),
-        };
-        let request = Request { client: context.key().public(), body };
-        let vote = SignedRequest::sign(&request, context.key(), &context.cluster);
-        context.send(context.knows.primary, &Message::Forward(vec![Arc::new(vote)]));
+        let voters = block.header.membership;
+        for (leases, after_ms) in [(leases.clone(), 0), (leases.repeat(2), 100)] {
+            self.number = self.number.next();
+            let body = RequestBody::Submit {
+                session: SessionId(2),
+                number: self.number,
+                acknowledged: RequestNumber(0),
+                operations: Vote { voters, leases }.encode(),
+            };
+            let request = Request { client: context.key().public(), body };
+            let vote = Arc::new(SignedRequest::sign(&request, context.key(), &context.cluster));
+            // Another replica may lead by then.
+            for to in context.others() {
+                context.send_later(to, &Message::Forward(vec![Arc::clone(&vote)]), after_ms);
+            }
+        }
     }
 }
 

@@ -61,6 +61,7 @@ mod raft_liars;
 mod read_liar;
 pub mod receipt_tamperer;
 mod reconfigurer;
+pub(super) mod repeater;
 mod replayer;
 mod reply_liar;
 mod selective_sender;
@@ -165,7 +166,7 @@ pub fn all() -> Vec<Attack> {
 /// The attacks that apply to a protocol which tolerates liars.
 pub(crate) fn against(protocol: Protocol) -> Vec<Attack> {
     let mut attacks = [early(), late(), of_members(), of_bundles(), of_coordination()].concat();
-    attacks.push(turn_rejoiner::attack());
+    attacks.extend([turn_rejoiner::attack(), repeater::attack()]);
     attacks.extend(slow_link_liars::attacks());
     if protocol == Protocol::Tendermint {
         attacks.retain(|attack| !ON_VIEWS.contains(&attack.name));

@@ -3,7 +3,7 @@
 use super::{Make, forge, named};
 use crate::engine::translation;
 use crate::engine::{AnyMessage, Simulated};
-use crate::fabric::{Event, Fabric};
+use crate::fabric::{Event, Fabric, ToClient};
 use crate::node::Node;
 use crate::random::Random;
 use conclave_config::Protocol;
@@ -116,7 +116,23 @@ pub trait Adversary {
         Verdict::Pass
     }
 
-    /// Called for each frame that the honest half wants to send to a client.
+    /// Called for each frame of any kind that is about to leave for a client, after the methods for its kind.
+    fn telling(
+        &mut self,
+        context: &mut TraitorContext<'_>,
+        client: u16,
+        frame: &ToClient,
+    ) -> Verdict<ToClient> {
+        let _ = (context, client, frame);
+        Verdict::Pass
+    }
+
+    /// Whether the honest half announces epochs to clients.
+    fn announces(&self) -> bool {
+        false
+    }
+
+    /// Called for each frame of the session's protocol that the honest half wants to send to a client.
     fn answering(
         &mut self,
         context: &mut TraitorContext<'_>,
@@ -391,6 +407,11 @@ impl Traitor {
         }
     }
 
+    /// Whether its honest half announces epochs to clients.
+    pub(crate) fn announces(&self) -> bool {
+        self.adversaries.iter().any(|adversary| adversary.announces())
+    }
+
     /// Lets the adversaries change the reply to a batch of reads.
     pub(crate) fn read(
         &mut self,
@@ -594,7 +615,16 @@ impl<E: Simulated> Node<E> {
             pass(adversaries, frame, |mind, frame| mind.answering(context, client, frame))
         });
         for frame in left.unwrap_or_default() {
-            fabric.send_answer(self.id, client, &Arc::new(wire::encode(&frame)));
+            self.tell_as_traitor(fabric, client, &ToClient::Session(frame));
+        }
+    }
+
+    pub(crate) fn tell_as_traitor(&mut self, fabric: &mut Fabric, client: u16, frame: &ToClient) {
+        let left = self.as_traitor(fabric, |adversaries, context| {
+            pass(adversaries, frame, |mind, frame| mind.telling(context, client, frame))
+        });
+        for frame in left.unwrap_or_default() {
+            fabric.send_answer(self.id, client, &Arc::new(frame.encode()));
         }
     }
 }

@@ -11,6 +11,10 @@ use conclave_consensus::execution::kv::call::{
 const LEASE: LeaseId = LeaseId(1);
 const LEASE_TTL_S: u64 = 3_600;
 
+/// Calls of a thousand that have an idempotency key, and the number of these keys.
+const KEYED_PERMILLE: u64 = 250;
+const IDEMPOTENCY_KEYS: u64 = 4;
+
 impl ApplicationRun {
     /// The operations of this client's next request; `None` if that is an ordinary transaction.
     pub(crate) fn request(&mut self, client: u16) -> Option<Vec<u8>> {
@@ -29,6 +33,9 @@ impl ApplicationRun {
     fn call(&mut self, client: u16) -> Vec<u8> {
         let caller = &self.organizations[usize::from(client) % self.organizations.len()];
         let json = (self.workload.call)(&mut self.random, caller, &self.organizations);
+        if self.random.chance(KEYED_PERMILLE) {
+            return self.keyed_call(json);
+        }
         let call = Request { kind: Kind::Call, application: self.workload.name(), json: &json };
         let request = match self.random.below(30) {
             0 => Request { application: "unknown", ..call },
@@ -37,6 +44,15 @@ impl ApplicationRun {
             _ => call,
         };
         request.encode()
+    }
+
+    /// A call with one of a few idempotency keys, which all organizations use. Mostly it has the key's first input.
+    fn keyed_call(&mut self, json: String) -> Vec<u8> {
+        let key = self.random.below(IDEMPOTENCY_KEYS);
+        let first = self.keyed_inputs.entry(key).or_insert_with(|| json.clone());
+        let json = if self.random.chance(700) { first } else { &json };
+        let application = &format!("{}#{key}", self.workload.name());
+        Request { kind: Kind::Call, application, json }.encode()
     }
 
     /// A request that changes keys under the prefix, unless that is closed.

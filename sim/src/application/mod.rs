@@ -27,6 +27,7 @@ use crate::run;
 use conclave_application::host::Code;
 use conclave_application::{Application, Applications, Json, applications};
 pub use conclave_config::Protocol;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::io::Write;
 use std::ops::Range;
@@ -82,6 +83,8 @@ pub struct ApplicationRun {
     other_build: Option<Code>,
     /// Whether disks fail while the application reads.
     has_faults: bool,
+    /// The first input of each idempotency key.
+    keyed_inputs: BTreeMap<u64, String>,
     random: Random,
 }
 
@@ -197,6 +200,7 @@ pub(crate) fn add(plan: &mut Plan, options: &Options) {
         outdated: is_late.then(|| random.below(plan.n.into()) as u16),
         other_build,
         has_faults,
+        keyed_inputs: BTreeMap::new(),
         random,
     });
 }

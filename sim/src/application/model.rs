@@ -17,7 +17,9 @@ use conclave_consensus::execution::applications::{
 use conclave_consensus::execution::governance::{Motion, Operation, Reply};
 use conclave_consensus::execution::kv::{ANSWER_BYTES_MAX, KeyChange, changes};
 use conclave_consensus::execution::ledger::BlockResult;
+use conclave_consensus::execution::sessions::RequestPosition;
 use conclave_crypto::digest::Digest;
+use conclave_crypto::reached;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
@@ -52,12 +54,16 @@ pub struct Model {
     proposals: BTreeMap<Digest, Motion>,
     /// The digest of each version that has run with one.
     digests: BTreeMap<u32, Digest>,
+    /// The first call with each idempotency key of each organization, and its input. No run lasts until one is forgotten.
+    keyed_calls: BTreeMap<(String, String), (RequestPosition, String)>,
 }
 
 /// The block that is being executed, and what its requests have used so far.
 struct Usage<'a> {
     genesis: &'a Genesis,
     header: &'a BlockHeader,
+    /// The place of the present request.
+    index: u32,
     fuel: BTreeMap<String, u64>,
     result_bytes: usize,
 }
@@ -78,6 +84,7 @@ impl Model {
             added_clients: BTreeMap::new(),
             proposals: BTreeMap::new(),
             digests: BTreeMap::new(),
+            keyed_calls: BTreeMap::new(),
         }
     }
 
@@ -106,10 +113,11 @@ impl Model {
         }
         assert_eq!(header.height, self.height.next(), "the model misses a block");
         self.height = header.height;
-        let mut usage = Usage { genesis, header, fuel: BTreeMap::new(), result_bytes: 0 };
+        let mut usage = Usage { genesis, header, index: 0, fuel: BTreeMap::new(), result_bytes: 0 };
         for (request, result) in batch.requests.iter().zip(results) {
             self.request(request, &result.outcome, &mut usage)?;
             usage.result_bytes += result.outcome.len();
+            usage.index += 1;
         }
         if let Some(Change::Version(switch)) = &batch.change
             && header.next_epoch > header.epoch
@@ -165,11 +173,30 @@ impl Model {
         if used + fuel::CALL_MAX > ORGANIZATION_FUEL_MAX {
             return Failure::Busy.into();
         }
+        let has_keys = call.kind == Kind::Call && self.cluster_version >= ClusterVersion::THIRD;
+        let Some((application, key)) = call.application.split_once('#').filter(|_| has_keys) else {
+            return self.invoke(call, client, usage);
+        };
+        let key = (client.organization.clone(), key.to_owned());
+        if let Some((position, input)) = self.keyed_calls.get(&key) {
+            reached!("a call has the idempotency key of an earlier one");
+            let failure = if input == call.json { Failure::Repeated } else { Failure::KeyReused };
+            return failure(*position).into();
+        }
+        let answer = self.invoke(Request { application, ..call }, client, usage);
+        if !matches!(answer.reply, Err(Failure::Unknown | Failure::Suspended | Failure::Reader)) {
+            let position = RequestPosition { height: self.height, index: usage.index };
+            self.keyed_calls.insert(key, (position, call.json.to_owned()));
+        }
+        answer
+    }
+
+    fn invoke(&mut self, call: Request<'_>, client: ClientEntry, usage: &mut Usage<'_>) -> Answer {
         let Some(code) = self.in_force.filter(|code| code.name == call.application) else {
             return Failure::Unknown.into();
         };
         let mut caller = Caller::of(&client.organization);
-        (caller.key, caller.prefix) = (*key.as_bytes(), client.prefix);
+        (caller.key, caller.prefix) = (*client.key.as_bytes(), client.prefix);
         if client.role == Role::Admin {
             caller.role = conclave_application::Role::Admin;
         }
@@ -183,7 +210,7 @@ impl Model {
         let surcharge = 3
             * fuel.saturating_sub(1_000_000)
             * u64::from(self.cluster_version >= ClusterVersion::THIRD);
-        usage.fuel.insert(client.organization, used + fuel + surcharge);
+        *usage.fuel.entry(client.organization).or_default() += fuel + surcharge;
         answer
     }
 

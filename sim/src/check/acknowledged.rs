@@ -4,13 +4,29 @@
 //! voters. The check of durability compares its block with the ledgers.
 
 use super::{Check, Fact, Roles};
-use conclave_consensus::common::message::{Attestation, result_leaf};
-use conclave_crypto::signature::Signed;
+use conclave_consensus::common::message::{Attestation, BlockHeader, result_leaf};
+use conclave_consensus::common::types::ReplicaId;
+use conclave_crypto::signature::{Signature, Signed};
 use std::collections::BTreeSet;
 
 /// Judges each answer by itself.
 #[derive(Default)]
 pub(super) struct Acknowledged;
+
+/// Counts the voters of a header's epoch that have attested it.
+pub(crate) fn attesters(
+    header: &BlockHeader,
+    attestations: &[(ReplicaId, Signature)],
+    roles: &Roles,
+) -> usize {
+    let (epoch, height, members) = (header.epoch, header.height, roles.epochs.voters(header.epoch));
+    let has_signed = |&&(replica, signature): &&(ReplicaId, Signature)| {
+        let value = Attestation { epoch, height, header: header.hash(), replica };
+        let signed = Signed { value, signature };
+        members.key(replica).is_some_and(|key| signed.verify(key, &header.cluster).is_ok())
+    };
+    attestations.iter().filter(has_signed).map(|(id, _)| *id).collect::<BTreeSet<_>>().len()
+}
 
 impl Check for Acknowledged {
     fn name(&self) -> &'static str {
@@ -18,25 +34,14 @@ impl Check for Acknowledged {
     }
 
     fn see(&mut self, fact: &Fact<'_>, roles: &Roles) -> Result<(), String> {
-        let Fact::Answered { client, completion, .. } = fact else { return Ok(()) };
+        let Fact::Answered { client, completion, is_signed, .. } = fact else { return Ok(()) };
         let proof = &completion.proof;
         let header = &proof.block.header;
         let members = roles.epochs.voters(header.epoch);
         let f_plus_one = roles.epochs.f(header.epoch) + 1;
-        let mut signers = BTreeSet::new();
-        for (replica, signature) in &proof.block.attestations {
-            let hash = header.hash();
-            let (epoch, height, replica) = (header.epoch, header.height, *replica);
-            let value = Attestation { epoch, height, header: hash, replica };
-            let signed = Signed { value, signature: *signature };
-            let key = members.key(replica);
-            if key.is_some_and(|key| signed.verify(key, &header.cluster).is_ok()) {
-                signers.insert(replica);
-            }
-        }
+        let found = attesters(header, &proof.block.attestations, roles);
         let is_confirmed = !proof.is_attested() && members != roles.epochs.newest();
-        if signers.len() < f_plus_one && !is_confirmed {
-            let found = signers.len();
+        if *is_signed && found < f_plus_one && !is_confirmed {
             return Err(format!("c{client} believes {found} attestations of {}", header.height));
         }
         let leaf = result_leaf(&proof.request.digest(), &proof.result);

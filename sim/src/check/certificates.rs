@@ -70,7 +70,11 @@ fn prepares(certificate: &PreparedCertificate, roles: &Roles) -> Result<(), Stri
     Ok(())
 }
 
-fn checkpoints(certificate: &CheckpointCertificate, roles: &Roles) -> Result<(), String> {
+/// Checks that a quorum of its epoch has signed a checkpoint.
+pub(crate) fn checkpoints(
+    certificate: &CheckpointCertificate,
+    roles: &Roles,
+) -> Result<(), String> {
     let checkpoint = &certificate.checkpoint;
     let members = roles.epochs.voters(checkpoint.epoch);
     let cluster = roles.genesis.cluster();
@@ -83,7 +87,7 @@ fn checkpoints(certificate: &CheckpointCertificate, roles: &Roles) -> Result<(),
         certificate.signatures.iter().filter(signed).map(|(id, _)| *id).collect();
     if signers.len() < roles.epochs.quorum(checkpoint.epoch) {
         let (height, found) = (checkpoint.height, signers.len());
-        return Err(format!("the journal is cut at {height} on {found} CHECKPOINTs"));
+        return Err(format!("the checkpoint at {height} counts with {found} CHECKPOINTs"));
     }
     Ok(())
 }

@@ -5,6 +5,7 @@ use conclave_consensus::common::epoch_chain::MemberKeys;
 use conclave_consensus::common::membership::{Genesis, Limits};
 use conclave_consensus::common::message::Change;
 use conclave_consensus::common::types::{Epoch, Sequence};
+use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::executor::Executed;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,6 +17,8 @@ pub struct Epochs {
     voters: Vec<Arc<MemberKeys>>,
     /// The limits of the newest epoch.
     pub limits: Limits,
+    /// The version and the limits of each epoch.
+    settings: Vec<(ClusterVersion, Limits)>,
     /// For each former voter, the first epoch without it and the height after which that began.
     left: BTreeMap<u16, (Epoch, Sequence)>,
     /// The first epoch with governance.
@@ -27,6 +30,7 @@ impl Epochs {
         Self {
             voters: vec![keys::members(genesis)],
             limits: genesis.limits.clone(),
+            settings: vec![(ClusterVersion::FIRST, genesis.limits.clone())],
             left: BTreeMap::new(),
             switched: None,
         }
@@ -39,19 +43,30 @@ impl Epochs {
             return;
         }
         let mut voters = Arc::clone(self.newest());
+        let mut version = self.settings[self.settings.len() - 1].0;
         match &block.batch.change {
             Some(Change::Configure(configure)) => {
                 let next = MemberKeys::new(configure.members.clone(), voters.faults());
                 voters = next.map_or(voters, Arc::new);
                 self.limits = configure.limits.clone();
             }
-            Some(Change::Version(_)) => self.switched = self.switched.or(Some(header.next_epoch)),
+            Some(Change::Version(switch)) => {
+                (version, self.switched) =
+                    (switch.version, self.switched.or(Some(header.next_epoch)));
+            }
             Some(Change::Rejoin(_)) | None => {}
         }
         let before = Arc::clone(self.newest());
         let gone = before.members().iter().filter(|it| voters.key(it.id).is_none());
         self.left.extend(gone.map(|it| (it.id.0, (header.next_epoch, header.height))));
         self.voters.push(voters);
+        self.settings.push((version, self.limits.clone()));
+    }
+
+    /// The version and the limits of an epoch that has begun.
+    #[must_use]
+    pub fn settings(&self, epoch: Epoch) -> Option<&(ClusterVersion, Limits)> {
+        self.settings.get(usize::try_from(epoch.0).ok()?)
     }
 
     /// The voters of an epoch; those of the newest if it has not begun.

@@ -5,11 +5,11 @@
 //! they can, they judge what was signed, executed or answered, and not what a replica says about itself.
 
 mod accountability;
-mod acknowledged;
+pub(crate) mod acknowledged;
 mod agreement;
 mod bundles;
 mod caps;
-mod certificates;
+pub(crate) mod certificates;
 mod charges;
 mod checkpoints;
 pub(crate) mod copies;
@@ -18,6 +18,7 @@ mod durability;
 mod encodings;
 mod epochs;
 mod exactly_once;
+pub(crate) mod following;
 mod forwards;
 mod governance;
 pub mod keeping;
@@ -36,6 +37,7 @@ mod signatures;
 mod stale_reads;
 mod state;
 pub mod store;
+pub(crate) mod subjects;
 mod switches;
 mod tendermint;
 #[cfg(test)]
@@ -62,9 +64,11 @@ use conclave_consensus::agreement::replica::JournalWrite;
 use conclave_consensus::agreement::statements::certificate::Statement;
 use conclave_consensus::agreement::tendermint::message::Message as TendermintMessage;
 use conclave_consensus::clients::client::client_session::{Completion, Misbehaviour};
+use conclave_consensus::clients::frames::epoch_wire::Settings;
+use conclave_consensus::clients::frames::page_wire::{PageBatch, PageReply};
 use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::common::dispute::Dispute;
-use conclave_consensus::common::epoch_chain::EpochLink;
+use conclave_consensus::common::epoch_chain::{EpochChain, EpochLink};
 use conclave_consensus::common::membership::{Genesis, Membership};
 use conclave_consensus::common::message::{
     Batch, BlockHeader, CheckpointCertificate, EpochEnd, SignedRequest,
@@ -73,6 +77,7 @@ use conclave_consensus::common::types::{ClientId, Epoch, Sequence, Term, Timesta
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::executor::Executed;
 use conclave_consensus::execution::governance::Governance;
+use conclave_consensus::execution::kv::call::LeaseId;
 use conclave_consensus::execution::staging::TransferTarget;
 use conclave_consensus::host::{NewFault, Offence};
 use conclave_crypto::PublicKey;
@@ -157,7 +162,7 @@ pub enum Fact<'a> {
     AsksVoter { client: u16, replica: u16, token: u64 },
     /// A replica replies to a batch of reads. It is no traitor, and its journal is no old copy.
     ServedBatch { replica: u16, client: u16, token: u64, epoch: Epoch, height: Sequence },
-    /// A correct client accepts a quorum read, after these replicas have replied.
+    /// A correct client accepts the result of a quorum read, which these replicas have sent.
     QuorumRead { client: u16, replied: &'a BTreeSet<u16>, height: Sequence, ceiling: Sequence },
     /// A replica sends a message as the leader of this term. `now` is in microseconds.
     Leads { replica: u16, boot: u64, term: Term, now: u64 },
@@ -213,10 +218,23 @@ pub enum Fact<'a> {
     Governed { state: &'a Governance },
     /// A large frame enters an uplink; `is_copy` if the same one still waits there for the same connection.
     SendsLarge { from: usize, to: usize, bytes: usize, is_copy: bool },
+    /// A replica that is no traitor replies to these queries for pages.
+    ServedPages { replica: u16, asked: &'a PageBatch, reply: &'a PageReply },
+    /// A replica at this height tells a client how long a lease has left; `None` if it has no timer for it.
+    LeaseTimer { replica: u16, lease: LeaseId, height: Sequence, remaining_ms: Option<u64> },
     /// A correct client sent a request.
     Asked { client: u16, request: &'a SignedRequest },
-    /// A correct client believes an answer; `links` are the changes of members before it.
-    Answered { client: u16, completion: &'a Completion, links: &'a [EpochLink], called: u64 },
+    /// A correct client believes an answer; `links` are the changes of members before it. Unless it `is_signed`, the client has
+    /// asked for no attestations.
+    Answered {
+        client: u16,
+        completion: &'a Completion,
+        links: &'a [EpochLink],
+        called: u64,
+        is_signed: bool,
+    },
+    /// A correct client believes in these epochs and settings.
+    Follows { client: u16, chain: &'a EpochChain, settings: &'a Settings },
     /// A correct client found a replica lying.
     Caught { client: u16, replica: u16, what: &'a Misbehaviour },
     /// The run is over, and this replica's ledger ends here. From `lowest` on its blocks have no gap.
@@ -404,6 +422,7 @@ group! {
         disputes: disputes::Disputes,
         leaving: leaving::Leaving,
         seats: seats::Seats,
+        following: following::Following,
         forwards: forwards::Forwards,
         bundles: bundles::Bundles,
         rejoins: rejoins::Rejoins,

@@ -4,7 +4,7 @@
 //! A false proof forks the ledger only if many other things happen at the right time. This check sees it at once. It
 //! finds proofs by their types, so it also judges a message that it has never heard of, and it counts signatures itself.
 
-use super::{Check, Fact, Roles};
+use super::{Check, Fact, Roles, subjects};
 use crate::engine::AnyMessage;
 use crate::engine::signatures::{self, SignedSlot};
 use crate::structure::Structure;
@@ -13,9 +13,7 @@ use conclave_consensus::agreement::pbft::message::{Message, NewView, Sealed, Vie
 use conclave_consensus::agreement::statements::certificate::{CommitCertificate, Statement};
 use conclave_consensus::agreement::tendermint::{self, message::Polka};
 use conclave_consensus::common::membership::Membership;
-use conclave_consensus::common::message::{
-    Batch, BlockHeader, Checkpoint, CheckpointCertificate, CheckpointVote, Rejoin, kind,
-};
+use conclave_consensus::common::message::{CheckpointCertificate, CheckpointVote, Rejoin, kind};
 use conclave_consensus::common::types::{Epoch, ReplicaId};
 use conclave_crypto::signature::{Signable, Signature, Signed};
 use conclave_crypto::{Digest, VerifyingKey};
@@ -31,7 +29,7 @@ pub(super) struct Proofs {
     cluster: Digest,
 }
 
-type Judged = Result<(), &'static str>;
+type Judged = Result<(), String>;
 
 impl Check for Proofs {
     fn name(&self) -> &'static str {
@@ -92,7 +90,7 @@ impl Proofs {
         }
         self.judge_signed(&parts, members)?;
         self.judge_quorums(&parts)?;
-        judge_subjects(&parts)
+        subjects::judge(&parts)
     }
 
     fn judge_signed(&self, parts: &Structure, members: &Membership) -> Judged {
@@ -175,34 +173,6 @@ impl Proofs {
     }
 }
 
-/// A message is about its first statement or its header, and its other parts have to be about the same.
-fn judge_subjects(parts: &Structure) -> Judged {
-    let (first, header) = (parts.first::<Statement>(), parts.first::<BlockHeader>());
-    let named = first.map(|it| it.digest).or(header.as_ref().map(|it| it.batch));
-    let batch = parts.first::<Batch>().map(|batch| batch.digest());
-    require(
-        named.zip(batch).is_none_or(|(named, batch)| named == batch),
-        "a batch under another's name",
-    )?;
-    let certified = header.zip(parts.first::<Checkpoint>());
-    require(
-        certified.is_none_or(|(header, it)| header.hash() == it.header),
-        "the checkpoint of another header",
-    )?;
-    let Some(first) = first else { return Ok(()) };
-    require(
-        parts.all::<Statement>().all(|(_, it)| it.epoch == first.epoch),
-        "statements of two epochs",
-    )?;
-    let fits = |polka: Statement| {
-        polka.view <= first.view && Statement { view: first.view, ..polka } == first
-    };
-    require(
-        parts.all::<Polka>().all(|(_, it)| fits(it.statement)),
-        "the polka of another batch, height or round",
-    )
-}
-
 fn require(holds: bool, otherwise: &'static str) -> Judged {
-    if holds { Ok(()) } else { Err(otherwise) }
+    if holds { Ok(()) } else { Err(otherwise.to_owned()) }
 }

@@ -37,7 +37,7 @@ impl Check for Receipts {
     }
 
     fn see(&mut self, fact: &Fact<'_>, roles: &Roles) -> Result<(), String> {
-        let Fact::Answered { completion, links, .. } = fact else { return Ok(()) };
+        let Fact::Answered { completion, links, is_signed: true, .. } = fact else { return Ok(()) };
         let epoch = completion.proof.block.header.epoch;
         if !completion.proof.is_attested()
             || self.kept.contains_key(&epoch)

@@ -106,7 +106,7 @@ pub(crate) fn completion(block: &Executed, position: usize) -> Completion {
 }
 
 pub(crate) fn answered(client: u16, completion: &Completion) -> Fact<'_> {
-    Fact::Answered { client, completion, links: &[], called: 0 }
+    Fact::Answered { client, completion, links: &[], called: 0, is_signed: true }
 }
 
 pub(crate) fn status(epoch: u64, view: u64) -> EngineStatus {

@@ -10,6 +10,7 @@ mod process;
 mod reads;
 mod requests;
 pub(crate) mod wiretap;
+pub(crate) mod witnesses;
 
 use super::adversary::former_members;
 use super::check::Fact;
@@ -20,6 +21,7 @@ use super::random::Random;
 use crate::client::coordination::Coordinator;
 use crate::client::home::ClientHome;
 use conclave_consensus::clients::client::client_core::{Callers, ClientCore, Effect, Fault};
+use conclave_consensus::clients::client::watch::{Action, Update};
 use conclave_consensus::clients::frames::client_wire::NodeFrame;
 use conclave_consensus::clients::frames::epoch_wire::Announcement;
 use conclave_consensus::common::message::EpochEnd;
@@ -30,6 +32,7 @@ use reads::{Read, Reads};
 use requests::PendingRequest;
 use std::collections::{BTreeMap, BTreeSet};
 use wiretap::Wiretap;
+use witnesses::Word;
 
 /// The behaviour of a client.
 #[derive(Clone, Copy, Debug)]
@@ -65,6 +68,10 @@ pub struct Load {
     pub key: Option<u16>,
     /// When it begins, microseconds.
     pub begins: u64,
+    /// The reads of each kind that it makes beyond the number of its requests.
+    pub more_reads: u64,
+    /// Whether it asks for replies without signatures, as a client does that needs no receipts.
+    pub skips_signatures: bool,
 }
 
 /// The core is ticked at least this often, as in the library. Microseconds.
@@ -137,7 +144,7 @@ impl Client {
         let mut client = Self {
             index,
             home: ClientHome::new(&random),
-            core: process::core(fabric, habit.load.key.unwrap_or(index), None, &mut random),
+            core: process::core(fabric, index, &habit.load, None, &mut random),
             wiretap: Wiretap::new(index),
             unconnected: (0..fabric.n).collect(),
             habit,
@@ -300,13 +307,11 @@ impl Client {
 
     /// Handles a frame of an authenticated replica.
     pub fn frame(&mut self, fabric: &mut Fabric, history: &mut History, from: u16, bytes: &[u8]) {
-        if !self.unconnected.contains(&from) {
-            let swapped = self.wiretap.receive(from, bytes, self.core.members().digest());
-            self.core.on_frame(
-                ReplicaId(from),
-                swapped.as_deref().unwrap_or(bytes),
-                fabric.now_ms(),
-            );
+        let (voters, roles) = (self.core.members(), fabric.checks.roles());
+        if !self.unconnected.contains(&from)
+            && let Some(bytes) = self.wiretap.receive(from, bytes, voters, roles)
+        {
+            self.core.on_frame(ReplicaId(from), &bytes, fabric.now_ms());
             self.go_on(fabric, history);
         }
     }
@@ -378,6 +383,10 @@ impl Client {
             (Effect::Reset(ReplicaId(replica), Fault::Misbehaved(what)), _) => {
                 fabric.saw(&Fact::Caught { client, replica, what: &what });
             }
+            (Effect::Learned, _) => {
+                let (chain, settings) = (self.core.chain(), self.core.settings());
+                fabric.saw(&Fact::Follows { client, chain, settings });
+            }
             (Effect::Members, _) => self.follow_members(fabric),
             (Effect::Opened(state), _) => {
                 self.home.state = state;
@@ -391,7 +400,8 @@ impl Client {
                 }
             }
             (Effect::Read(Reader::Key(read), Ok(Some(agreed))), _) => {
-                self.reads.finish((fabric, history), &self.wiretap, read, agreed);
+                let heard = (&self.wiretap.witnesses, &**self.core.members());
+                self.reads.finish((fabric, history), heard, read, agreed);
             }
             (Effect::Read(Reader::Key(read), Ok(None)), _) => {
                 let read = self.reads.hand_back(read);
@@ -408,10 +418,15 @@ impl Client {
                 it.reads.on_trusted(fabric, agreed)
             }
             (Effect::Page((), result), Some(it)) => {
-                let has_quorum = self.wiretap.paged.len() >= self.core.members().sizes().quorum();
-                it.reads.on_page(fabric, result, has_quorum);
+                it.reads.on_page(fabric, result, (&self.wiretap.witnesses, self.core.members()));
             }
-            (Effect::Watch(action), Some(it)) => it.on_watch(fabric, &mut self.core, action),
+            (Effect::Watch(action), Some(it)) => {
+                if let Action::Deliver { update: Update::Events { revision, .. }, .. } = &action {
+                    let word = Word::Change(*revision);
+                    self.wiretap.witnesses.judge(fabric, client, word, self.core.members());
+                }
+                it.on_watch(fabric, &mut self.core, action);
+            }
             (Effect::WentBack(loss), _) => {
                 fabric.checks.report(
                     "the ledger never goes back",

@@ -1,7 +1,7 @@
 //! The processes of a client, and their connections.
 
 use super::coordination::HEARTBEAT_MS;
-use super::{Client, Core};
+use super::{Client, Core, Load};
 use crate::fabric::{Event, Fabric};
 use crate::history::History;
 use crate::keys;
@@ -114,27 +114,27 @@ impl Client {
         self.unconnected = (0..fabric.n).collect();
         // Most processes find the members in their home. The others begin with the genesis, as after a month away.
         let chain = self.random.chance(800).then(|| self.core.chain().clone());
-        self.core = core(fabric, self.key_holder(), chain, &mut self.random);
+        self.core = core(fabric, self.index, &self.habit.load, chain, &mut self.random);
         self.open_session(fabric, handover);
         self.follow_members(fabric);
         self.go_on(fabric, history);
     }
 }
 
-/// The core of a process with the key of this client.
+/// The core of a process of this client.
 pub(super) fn core(
     fabric: &Fabric,
-    key_holder: u16,
+    client: u16,
+    load: &Load,
     chain: Option<EpochChain>,
     random: &mut Random,
 ) -> Core {
     let session = ClientConfig {
-        // The checks need the attestations to judge what a client accepts.
-        receipts: true,
+        receipts: !load.skips_signatures,
         cluster: fabric.cluster,
         membership: fabric.genesis.membership.clone(),
         faults: fabric.genesis.faults(),
-        key: keys::client(key_holder),
+        key: keys::client(load.key.unwrap_or(client)),
         view_change_timeout_ms: fabric.genesis.limits.view_change_timeout_ms,
     };
     let chain = chain.unwrap_or_else(|| {

@@ -4,15 +4,18 @@
 //! read times out, so that the check of liveness sees every wait.
 
 use super::wiretap::Wiretap;
+use super::witnesses::{Witnesses, Word};
 use super::{Core, Habit, Reader, outcomes};
 use crate::check::Fact;
 use crate::fabric::Fabric;
 use crate::history::{Action, Found, History, Operation};
 use crate::random::Random;
 use conclave_consensus::clients::client::client_core::{CallTime, Outgoing};
-use conclave_consensus::clients::client::quorum_reader::Agreed;
+use conclave_consensus::clients::client::direct_reader;
+use conclave_consensus::clients::client::quorum_reader::{self, Agreed};
 use conclave_consensus::clients::frames::read_batch::ReadBatch;
 use conclave_consensus::clients::frames::read_wire::{self, Consistency};
+use conclave_consensus::common::epoch_chain::MemberKeys;
 use conclave_consensus::common::outcome::{Outcome, State};
 use conclave_consensus::execution::kv::Transaction;
 use std::sync::Arc;
@@ -60,7 +63,7 @@ impl Reads {
                 Series {
                     consistencies,
                     asks_quorum,
-                    left: habit.requests,
+                    left: habit.requests + habit.load.more_reads,
                     in_flight: 0,
                     called: 0,
                     next_at,
@@ -102,7 +105,9 @@ impl Reads {
                 continue;
             }
             let consistency = *self.random.pick(series.consistencies);
-            if consistency != Consistency::Stale {
+            if consistency == Consistency::Stale {
+                wiretap.witnesses.begin_read(&direct_reader::TOKENS);
+            } else {
                 fabric.saw(&Fact::AsksToRead { client });
             }
             let (mut pause, mut deadline_ms) = (40_000, u64::MAX);
@@ -112,7 +117,7 @@ impl Reads {
                 pause = self.habit.pause.1.max(20_000);
                 // After half of this time the read is ordered.
                 deadline_ms = now_ms + 4 * fabric.genesis.limits.view_change_timeout_ms;
-                wiretap.replied.clear();
+                wiretap.witnesses.begin_read(&quorum_reader::TOKENS);
                 // A reader avoids replicas that are behind, so all get an empty batch, whose replies only the checks see.
                 self.probe += 1;
                 let probe = ReadBatch { digests: true, transactions: Vec::new() };
@@ -146,21 +151,24 @@ impl Reads {
     pub(super) fn finish(
         &mut self,
         (fabric, history): (&mut Fabric, &mut History),
-        wiretap: &Wiretap,
+        (witnesses, voters): (&Witnesses, &MemberKeys),
         Read { series, consistency, operation }: Read,
         Agreed { state, ceiling }: Agreed,
     ) {
         let (client, now, State { height, timestamp, answer }) = (self.client, fabric.now, state);
         self.series[series].in_flight -= 1;
         fabric.trace.line(now, format_args!("c{client} read at {height}, {consistency:?}"));
+        let result = Word::digest(answer.clone());
         let found = outcomes::found(&Outcome::Executed(answer));
         let found = found.map_or(Found::Forgotten, |found| found.of(0, &operation));
         if consistency == Consistency::Stale {
             let (key, found) = (operation.key.as_slice(), &found);
-            return fabric.saw(&Fact::StaleRead { client, key, found, height, timestamp });
+            fabric.saw(&Fact::StaleRead { client, key, found, height, timestamp });
+            return witnesses.judge(fabric, client, Word::StaleRead(result), voters);
         }
         if self.series[series].asks_quorum {
-            fabric.saw(&Fact::QuorumRead { client, replied: &wiretap.replied, height, ceiling });
+            let replied = &witnesses.of(Word::QuorumRead(result), voters);
+            fabric.saw(&Fact::QuorumRead { client, replied, height, ceiling });
         } else {
             fabric.saw(&Fact::Read { client, consistency, height });
         }

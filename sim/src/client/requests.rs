@@ -150,7 +150,10 @@ impl Client {
         if now - called >= fabric.genesis.limits.view_change_timeout_ms * 1000 / 2 {
             self.long_waits.push((now, now - called));
         }
-        fabric.saw(&Fact::Answered { client, completion, links, called });
+        let (header, is_signed) =
+            (&completion.proof.block.header, !self.habit.load.skips_signatures);
+        fabric.saw(&Fact::Answered { client, completion, links, called, is_signed });
+        self.wiretap.witnesses.judge_block(fabric, client, header, self.core.members());
         if let (Some(coordinator), Some(order)) = (&mut self.coordinator, order) {
             coordinator.on_completed(fabric, order, completion, links);
         }

@@ -3,20 +3,20 @@
 //! A simulated replica knows a client by one connection, whichever of its processes runs. So the tokens of reads are made
 //! unique here, or a late reply to one process would pass for a reply to the next.
 
-use crate::check::Fact;
-use crate::fabric::{Fabric, Frame};
+use super::witnesses::Witnesses;
+use crate::check::{Fact, Roles};
+use crate::fabric::{Fabric, Frame, ToClient};
 use conclave_consensus::clients::client::client_core::Outgoing;
-use conclave_consensus::clients::client::{direct_reader, page_reader, quorum_reader};
+use conclave_consensus::clients::client::{direct_reader, page_reader};
 use conclave_consensus::clients::frames::client_wire::ClientFrame;
-use conclave_consensus::clients::frames::page_wire::PageReply;
-use conclave_consensus::clients::frames::read_batch::Results;
-use conclave_consensus::clients::frames::read_wire::{self, Answer, Question};
+use conclave_consensus::clients::frames::read_wire::{self, Question};
+use conclave_consensus::common::epoch_chain::MemberKeys;
 use conclave_consensus::common::message::{RequestKey, SignedRequest};
-use conclave_consensus::common::outcome::Found;
 use conclave_consensus::common::size::LARGE_BYTES;
 use conclave_consensus::common::types::SessionId;
 use conclave_consensus::common::wire::{self, FRAME_BYTES_MAX};
 use conclave_crypto::digest::Digest;
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -25,6 +25,9 @@ pub(crate) const FEW_RESENDS: &str = "an outage costs few resends";
 
 /// A request that is resent this often without any news is repeated by a timer.
 const REPEATS: u32 = 3;
+
+/// The bits of a token that name the process. The readers use none of them.
+const PROCESS_BITS: u64 = 0xffff << 32;
 
 /// The observer of one client.
 #[derive(Default)]
@@ -43,10 +46,7 @@ pub(super) struct Wiretap {
     pub new_requests: Vec<Digest>,
     /// The large requests that were sent so far.
     pub large_requests: u64,
-    /// The replicas that have replied to the present quorum reads, and to the present read of a page, from a state with
-    /// the voters that the client knew then.
-    pub replied: BTreeSet<u16>,
-    pub paged: BTreeSet<u16>,
+    pub witnesses: Witnesses,
 }
 
 impl Wiretap {
@@ -57,6 +57,7 @@ impl Wiretap {
     pub(super) fn on_new_process(&mut self) {
         self.process += 1;
         self.digests.clear();
+        self.witnesses = Witnesses::default();
         self.on_news();
     }
 
@@ -69,6 +70,7 @@ impl Wiretap {
     pub(super) fn send(&mut self, fabric: &mut Fabric, replica: u16, frame: Outgoing) {
         let (client, Outgoing { mut bytes, transmission }) = (self.client, frame);
         if let Ok(mut question) = read_wire::decode::<Question>(&bytes, FRAME_BYTES_MAX) {
+            self.witnesses.on_question(question.token);
             question.token = self.swap(question.token);
             let token = question.token;
             if !direct_reader::TOKENS.contains(&token) && !page_reader::TOKENS.contains(&token) {
@@ -84,26 +86,31 @@ impl Wiretap {
         fabric.transmit_ask(client, replica, bytes, transmission);
     }
 
-    /// Looks at a frame for a core that knows these voters. Returns the frame to give it, if that is another one.
-    pub(super) fn receive(&mut self, from: u16, bytes: &[u8], voters: Digest) -> Option<Vec<u8>> {
+    /// Looks at a frame for a core that knows these voters. Returns the frame to give it, unless that is for an earlier process.
+    pub(super) fn receive<'a>(
+        &mut self,
+        from: u16,
+        bytes: &'a [u8],
+        voters: &MemberKeys,
+        roles: &Roles,
+    ) -> Option<Cow<'a, [u8]>> {
         self.on_news();
-        let mut answer = read_wire::decode::<Answer>(bytes, FRAME_BYTES_MAX).ok()?;
-        answer.token = self.swap(answer.token);
-        if let Found::State(state) = &answer.found {
-            if quorum_reader::TOKENS.contains(&answer.token) {
-                let results = wire::decode::<Results>(&state.answer, FRAME_BYTES_MAX);
-                self.replied.extend(results.is_ok_and(|it| it.members == voters).then_some(from));
-            } else if page_reader::TOKENS.contains(&answer.token) {
-                let reply = PageReply::decode(&state.answer);
-                self.paged.extend(reply.is_some_and(|it| it.members == voters).then_some(from));
+        let Some(mut frame) = ToClient::decode(bytes) else { return Some(bytes.into()) };
+        if let ToClient::Read(answer) = &mut frame {
+            answer.token = self.swap(answer.token);
+            if answer.token & PROCESS_BITS != 0 && roles.is_correct(from) {
+                return None;
             }
         }
-        Some(read_wire::encode(&answer))
+        if voters.faults().replicas_may_lie() {
+            self.witnesses.hear(from, &frame, voters, roles);
+        }
+        Some(if let ToClient::Read(_) = frame { frame.encode().into() } else { bytes.into() })
     }
 
     /// Turns a token of the core into one on the wire, or back.
     fn swap(&self, token: u64) -> u64 {
-        token ^ (self.process << 32)
+        token ^ (self.process << PROCESS_BITS.trailing_zeros())
     }
 
     fn on_submit(&mut self, fabric: &mut Fabric, request: &SignedRequest, resent: bool) {

@@ -1,6 +1,7 @@
 //! Coverage marks in the product, and in the simulator's observers and clients: they show which rules and rare branches the runs of a
 //! hunt reached.
 
+pub mod kinds;
 pub(crate) mod observed;
 
 use conclave_config::Protocol;
@@ -43,6 +44,8 @@ pub const MARKS: &[Mark] = &[
     required("a stable certificate is stored without a sync", "Checkpoints"),
     required("a dispute ends", "Checkpoints"),
     required("a value is proven", "Proofs"),
+    required("the history of a key is read", "Proofs"),
+    required("a spliced proof is offered to a verifier", "Proofs"),
     required("a receipt hangs on an anchor", "Proofs"),
     required("a browser makes a receipt", "Proofs"),
     required("f+1 earlier members attest a forged block", "Proofs"),
@@ -54,6 +57,7 @@ pub const MARKS: &[Mark] = &[
     required("a liar's feed is found out", "Coordination"),
     required("votes end a lease", "Coordination"),
     rare("an application is deployed", "Applications"),
+    rare("a call has the idempotency key of an earlier one", "Applications"),
     rare("an application panics", "Applications"),
     rare("an application runs out of fuel", "Applications"),
     rare("a call of an application is told that the block is busy", "Applications"),

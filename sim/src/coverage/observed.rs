@@ -13,6 +13,7 @@ use conclave_crypto::reached;
 
 /// Counts the marks that this fact shows; `interval` is the number of blocks between checkpoints.
 pub(crate) fn see(fact: &Fact<'_>, interval: u64) {
+    super::kinds::see(fact);
     match fact {
         Fact::Sent { message: AnyMessage::Raft(message), .. } => sent_by_raft(message),
         Fact::Sent { message, .. } => message.in_pbft_terms().iter().for_each(|it| sent(it)),

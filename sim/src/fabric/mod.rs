@@ -4,13 +4,17 @@ pub mod chronicle;
 pub mod losses;
 pub mod old_frames;
 mod sending;
+mod to_client;
 pub mod trace;
 mod uplinks;
+
+pub use to_client::ToClient;
 
 use super::application::ApplicationRun;
 use super::check::store::Reference;
 use super::check::{Checks, Fact};
 use super::random::Random;
+use crate::client::coordination::ClaimCall;
 use crate::coverage::observed;
 use crate::fabric::chronicle::Chronicle;
 use crate::fabric::losses::Losses;
@@ -312,6 +316,8 @@ pub struct Fabric {
     pub checks: Checks,
     /// The model of the store, in a run whose clients use revisions.
     pub reference: Option<Reference>,
+    /// The first calls of all claims on the lock.
+    pub(crate) claims: Vec<ClaimCall>,
     /// The application and its model, in a run that has one.
     pub application: Option<ApplicationRun>,
     /// The newest state of governance.
@@ -360,6 +366,7 @@ impl Fabric {
             trace: Trace::default(),
             checks,
             reference: None,
+            claims: Vec::new(),
             application: None,
             backups: Backups::default(),
             chronicle: Chronicle::new(&genesis),

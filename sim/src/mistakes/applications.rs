@@ -30,6 +30,18 @@ pub(super) const ALL: &[Mistake] = &[
         CALM,
     ),
     mistake(
+        "refused-call-frees-its-key",
+        "a call that the application refuses leaves its idempotency key free",
+        &[RESULTS],
+        CALM,
+    ),
+    mistake(
+        "idempotency-keys-are-shared",
+        "all organizations have the same idempotency keys",
+        &[RESULTS],
+        CALM,
+    ),
+    mistake(
         "put-writes-application-rows",
         "a put may write under an application's prefix",
         &[ROWS],

@@ -1,10 +1,13 @@
 //! Mistakes that were written without a look at the attackers. They are searched for with the seeds of a default hunt.
 
 use super::{Mistake, SEED, Shape, mistake};
+use crate::check::{following, proofs, store};
+use crate::client::witnesses;
 use crate::plan::coordination::Coordination;
 use crate::plan::members::Changes;
 use crate::plan::pruning::Pruning;
 use crate::plan::short::Length;
+use crate::world::browsing;
 use conclave_config::Protocol;
 
 const PBFT: Shape = Shape {
@@ -76,6 +79,60 @@ pub(super) const ALL: &[Mistake] = &[
         "parent-hash-not-compared",
         "a header passes for a parent whatever its hash",
         &["proven means true"],
+        &[PBFT],
+    ),
+    mistake(
+        "trie-proof-ends-early",
+        "a row is absent wherever its proof ends",
+        &[browsing::NAME],
+        &[PBFT],
+    ),
+    mistake(
+        "members-of-a-link-unchecked",
+        "the end of an epoch may name any next members",
+        &[following::NAME, browsing::NAME],
+        &[PBFT],
+    ),
+    mistake(
+        "view-change-above-its-certificate",
+        "a VIEW-CHANGE may claim a higher checkpoint than it proves",
+        &[proofs::NAME],
+        &[PBFT],
+    ),
+    mistake(
+        "read-reply-counted-twice",
+        "a voter that replies twice to a read has two votes",
+        &[witnesses::NAME, "quorum reads", "stale reads", store::PAGES],
+        &[PBFT],
+    ),
+    mistake(
+        "token-of-any-reads",
+        "a call with any two reads proves a token",
+        &[store::TOKENS],
+        &[PBFT],
+    ),
+    mistake(
+        "any-put-passes-for-creation",
+        "a later put in the same block passes for the creation of a lock's key",
+        &[store::TOKENS],
+        &[PBFT],
+    ),
+    mistake(
+        "token-signed-by-the-asker",
+        "whoever inspects a claim may sign its token",
+        &[store::TOKENS],
+        &[PBFT],
+    ),
+    mistake(
+        "lease-timers-begin-anew",
+        "a change of voters gives each lease its whole time again",
+        &[store::LEASE_TIMERS],
+        &[PBFT],
+    ),
+    mistake(
+        "page-holds-for-ever",
+        "a replica vouches for a key's value at revisions before its last put",
+        &[store::PAGES],
         &[PBFT],
     ),
 ];

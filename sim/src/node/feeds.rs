@@ -2,11 +2,12 @@
 
 use super::Node;
 use super::disk::LedgerDisk;
+use crate::check::Fact;
 use crate::client::coordination::HEARTBEAT_MS;
 use crate::engine::Simulated;
 use crate::fabric::Fabric;
 use conclave_consensus::clients::frames::feed_wire::Report;
-use conclave_consensus::clients::frames::page_wire::PageReply;
+use conclave_consensus::clients::frames::page_wire::{PageBatch, PageReply};
 use conclave_consensus::common::outcome::Found;
 use conclave_consensus::common::types::ClientId;
 use conclave_consensus::execution::ledger::LedgerHandle;
@@ -75,7 +76,7 @@ impl<E: Simulated> Node<E> {
         process.feeds.host.serve(now_ms, &mut reports);
         for (client, mut report) in reports.0 {
             if self.traitor.as_mut().is_none_or(|traitor| traitor.report(&mut report)) {
-                fabric.send_answer(self.id, client, &Arc::new(report.encode()));
+                self.tell(fabric, client, report.encode());
             }
         }
     }
@@ -88,10 +89,14 @@ impl<E: Simulated> Node<E> {
     ) -> Result<(), StorageError> {
         if let Some(PagesServed { read, mut found, charge, .. }) = served {
             self.charge(fabric, &read.client, charge);
-            if let (Some(traitor), Found::State(state)) = (&mut self.traitor, &mut found) {
+            if let Found::State(state) = &mut found {
                 let mut reply = PageReply::decode(&state.answer).expect("our own reply");
-                traitor.page(&mut reply);
-                state.answer = reply.encode();
+                if let Some(traitor) = &mut self.traitor {
+                    traitor.page(&mut reply);
+                    state.answer = reply.encode();
+                } else if let Some(asked) = &PageBatch::decode(&read.question.operations) {
+                    fabric.saw(&Fact::ServedPages { replica: self.id, asked, reply: &reply });
+                }
             }
             self.answer_read_with(fabric, &read, found);
         }

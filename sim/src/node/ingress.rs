@@ -1,9 +1,11 @@
 //! Clients' connections to a simulated process. It drives the real [`IngressHost`](host::IngressHost) as the node does.
 
 use super::{Node, Task};
+use crate::adversary::Traitor;
 use crate::check::Fact;
+use crate::coverage::kinds;
 use crate::engine::Simulated;
-use crate::fabric::{Fabric, Frame};
+use crate::fabric::{Fabric, ToClient};
 use conclave_consensus::agreement::engine::Input;
 use conclave_consensus::clients::frames::client_wire::{NodeFrame, NodeStatus};
 use conclave_consensus::clients::frames::epoch_wire::{EPOCH_ENDS_MAX, ends_frame};
@@ -39,6 +41,7 @@ impl<E: Simulated> Node<E> {
     pub fn client_frame(&mut self, fabric: &mut Fabric, client: u16, frame: &[u8]) {
         let Some(process) = &self.process else { return };
         let Some(&id) = process.clients.get(&client) else { return };
+        kinds::note_from_client(frame);
         if feed_wire::is_in(frame) {
             return self.feed_frame(fabric, (client, id), frame);
         }
@@ -46,11 +49,7 @@ impl<E: Simulated> Node<E> {
             browse_wire::Frame::decode(frame, frame.len())
         {
             if let Some(body) = self.browse_as(&id, &body) {
-                fabric.send_answer(
-                    self.id,
-                    client,
-                    &Arc::new(browse_wire::Frame { token, body }.encode()),
-                );
+                self.tell(fabric, client, browse_wire::Frame { token, body }.encode());
             }
             return;
         }
@@ -88,7 +87,7 @@ impl<E: Simulated> Node<E> {
                 let ends = ends.expect("memory can be read");
                 self.send_to_client(fabric, client, &ends_frame(ends));
             }
-            IngressOutput::Announce(frame) => self.announce_to(fabric, &[client], frame),
+            IngressOutput::Announce(frame) => self.announce_to(fabric, &[client], &frame),
         }
         if let Some(offence) = offence {
             self.charge(fabric, &id, offence);
@@ -100,16 +99,15 @@ impl<E: Simulated> Node<E> {
         if let Some(process) = &self.process
             && let Some(announce) = process.ingress.announce(process.ledger.executor())?
         {
-            self.announce_to(fabric, &announce.to, announce.frame);
+            self.announce_to(fabric, &announce.to, &announce.frame);
         }
         Ok(())
     }
 
-    /// A traitor announces nothing, since it gains from clients that know only earlier members.
-    fn announce_to(&self, fabric: &mut Fabric, clients: &[u16], frame: Vec<u8>) {
-        let frame: Frame = Arc::new(frame);
-        for client in clients.iter().filter(|_| self.traitor.is_none()) {
-            fabric.send_answer(self.id, *client, &frame);
+    /// Most traitors announce nothing, since they gain from clients that know only earlier members.
+    fn announce_to(&mut self, fabric: &mut Fabric, clients: &[u16], frame: &[u8]) {
+        if self.traitor.as_ref().is_none_or(Traitor::announces) {
+            clients.iter().for_each(|client| self.tell(fabric, *client, frame.to_vec()));
         }
     }
 
@@ -175,7 +173,16 @@ impl<E: Simulated> Node<E> {
         } else if let NodeFrame::EpochEnds(ends) = frame {
             fabric.saw(&Fact::ToldEnds { replica: self.id, ends });
         }
-        let bytes: Frame = Arc::new(wire::encode(frame));
-        fabric.send_answer(self.id, client, &bytes);
+        self.tell(fabric, client, wire::encode(frame));
+    }
+
+    /// The one way from a process to a client, so that a traitor can change every kind of frame.
+    pub(crate) fn tell(&mut self, fabric: &mut Fabric, client: u16, frame: Vec<u8>) {
+        let decoded = || ToClient::decode(&frame).expect("the product's own frame");
+        if self.traitor.is_some() {
+            return self.tell_as_traitor(fabric, client, &decoded());
+        }
+        kinds::note(decoded);
+        fabric.send_answer(self.id, client, &Arc::new(frame));
     }
 }

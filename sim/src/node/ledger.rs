@@ -5,8 +5,10 @@ use super::{Ended, Loss, Node, Process, Task};
 use crate::check::Fact;
 use crate::engine::Simulated;
 use crate::fabric::Fabric;
+use crate::structure::decode;
 use conclave_consensus::agreement::engine::{Input, To};
 use conclave_consensus::clients::frames::client_wire::NodeFrame;
+use conclave_consensus::clients::frames::lease_timers::TimerQuery;
 use conclave_consensus::clients::frames::read_batch::{ReadBatch, Results};
 use conclave_consensus::clients::frames::read_wire::{self, Answer, Consistency};
 use conclave_consensus::clients::server::reads::Read;
@@ -262,6 +264,13 @@ impl<E: Simulated> Node<E> {
                 None => break,
                 Some(ReadOutput::Found(read, mut found)) => {
                     self.charge(fabric, &read.client, Offence::of_read(&read.question, &found));
+                    if let (Some(lease), Found::State(state)) =
+                        (TimerQuery::lease_in(&read.question.operations), &found)
+                    {
+                        let remaining_ms = decode(&state.answer).expect("our own reply");
+                        let (replica, height) = (self.id, state.height);
+                        fabric.saw(&Fact::LeaseTimer { replica, lease, height, remaining_ms });
+                    }
                     if let (Some(traitor), Found::State(state)) = (&mut self.traitor, &mut found)
                         && read.question.consistency == Consistency::Stale
                     {
@@ -309,7 +318,7 @@ impl<E: Simulated> Node<E> {
 
     pub(crate) fn answer_read_with(&mut self, fabric: &mut Fabric, read: &Read<u16>, found: Found) {
         let answer = read_wire::encode(&Answer { token: read.question.token, found });
-        fabric.send_answer(self.id, read.connection, &Arc::new(answer));
+        self.tell(fabric, read.connection, answer);
     }
 
     /// The background thread does its next job.

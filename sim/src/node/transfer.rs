@@ -3,6 +3,7 @@
 use super::disk::LedgerDisk;
 use super::{Ended, Node, Task};
 use crate::check::Fact;
+use crate::coverage::kinds;
 use crate::engine::Simulated;
 use crate::fabric::Fabric;
 use crate::keys;
@@ -129,6 +130,7 @@ impl<E: Simulated> Node<E> {
         if self.traitor.is_some() {
             return self.send_transfer_as_traitor(fabric, to.0, message);
         }
+        kinds::note(|| message);
         fabric.send_peer(self.id, to.0, true, &Arc::new(frame));
     }
 }

@@ -9,8 +9,11 @@ use crate::keys;
 use conclave_consensus::common::join::{Join, Seat};
 use conclave_consensus::common::membership::Role;
 use conclave_consensus::common::types::{ClientId, ReplicaId};
-use conclave_consensus::execution::governance::{FirstKeys, Motion, Operation, Seating};
+use conclave_consensus::execution::governance::{
+    FirstKeys, Motion, Operation, RecoveryPart, Seating,
+};
 use conclave_consensus::execution::kv::Transaction;
+use conclave_crypto::Digest;
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::signature::Signed;
 
@@ -47,6 +50,8 @@ pub enum Wish {
     SmallRequests,
     /// An organization joins, adds and revokes clients, and leaves.
     Clients,
+    /// The owners read the state of governance, compact the store and recover a key.
+    Upkeep,
     /// A replica gets one owner after another while a proposal is open.
     NewOwner,
     /// Something that governance has to deny.
@@ -61,11 +66,13 @@ const NAMED: &[(&str, Wish)] = &[
     ("remove", Wish::Remove(Whom::Anybody)),
     ("remove-liar", Wish::Remove(Whom::Liar)),
     ("replace", Wish::Replace(Whom::Anybody)),
+    ("replace-liar", Wish::Replace(Whom::Liar)),
     ("rotate", Wish::Rotate(Whom::Anybody)),
     ("move", Wish::Move(Whom::Anybody)),
     ("limit", Wish::Limit),
     ("small-requests", Wish::SmallRequests),
     ("clients", Wish::Clients),
+    ("upkeep", Wish::Upkeep),
     ("new-owner", Wish::NewOwner),
     ("altered-join", Wish::Abuse(Abuse::AlteredJoin)),
     ("return", Wish::Abuse(Abuse::Return)),
@@ -158,6 +165,7 @@ impl Operators {
             Wish::DoubleTimeout | Wish::HalveTimeout => return None,
             Wish::SmallRequests => self.small_requests(scene),
             Wish::Clients => self.clients(),
+            Wish::Upkeep => upkeep(scene)?,
             Wish::NewOwner => self.new_owners(self.subject(Whom::Anybody, scene)?, scene)?,
             Wish::Abuse(abuse) => return self.abuse(abuse, scene),
         };
@@ -348,6 +356,36 @@ impl Operators {
 /// The steps by which a motion passes.
 pub(super) fn decide(motion: Motion) -> Vec<Step> {
     vec![Step::Propose(Box::new(motion), Vec::new()), Step::Pass]
+}
+
+/// An owner reads all that governance knows and names a client. Then the owners compact the store and recover a key into it.
+fn upkeep<E: Simulated>(scene: &Scene<'_, E>) -> Option<Vec<Step>> {
+    // The models of the store and of applications know nothing of these motions.
+    if scene.fabric.reference.is_some() || scene.fabric.application.is_some() {
+        return None;
+    }
+    let ((owner, _), client) = (owner_and_organization(0, scene)?, keys::client(0).public());
+    let send = |operation: Operation| Step::Send(owner, operation.encode());
+    let part = RecoveryPart {
+        rows: vec![(b"recovered".to_vec().into(), b"1".to_vec().into())],
+        next: Digest::ZERO,
+    };
+    let mut steps = Vec::from(
+        [
+            Operation::Show,
+            Operation::ShowEvidence(Digest::ZERO),
+            Operation::ListClients { after: None },
+            Operation::ListApplications,
+            Operation::ListDeployRuns("none".to_owned()),
+            Operation::NameClient { key: client, name: "first".to_owned() },
+            Operation::ListNames(vec![client]),
+        ]
+        .map(send),
+    );
+    steps.extend(decide(Motion::Compact { revision: 2 }));
+    steps.extend(decide(Motion::Recover { state: part.digest(), keys: 1 }));
+    steps.push(send(Operation::Recover(part)));
+    Some(steps)
 }
 
 /// The steps by which a limit changes, with so many bytes of evidence in the proposal.

@@ -79,7 +79,7 @@ pub(super) fn add(plan: &mut Plan, options: &Options) {
         arm(&mut random, plan);
     }
     let is_about_votes = attacks(plan).any(|name| name.starts_with("lease-"));
-    let leases = random.chance(400) || is_about_votes;
+    let leases = random.chance(if options.wish.is_some() { 700 } else { 400 }) || is_about_votes;
     if leases && random.chance(500) && !plan.faults.is_empty() {
         let until = plan.heal_at.max(VOTES_UNTIL);
         plan.faults.iter_mut().for_each(|(at, _)| *at = *at * until / plan.heal_at);
@@ -88,8 +88,10 @@ pub(super) fn add(plan: &mut Plan, options: &Options) {
     if !plan.faults.is_empty() && random.chance(400) {
         hold_back(&mut random, plan);
     }
-    // A process that ends with its last request could hold no lease and no watch.
-    plan.clients.iter_mut().for_each(|habit| habit.life = u64::MAX);
+    // A process that ends with its last request could hold no lease and no watch, and a token needs receipts.
+    for habit in &mut plan.clients {
+        (habit.life, habit.load.skips_signatures) = (u64::MAX, false);
+    }
     let is_calm = plan.faults.is_empty()
         && plan.conditions.are_fair()
         && plan.story.is_none()

@@ -330,6 +330,7 @@ impl Plan {
         let mut plan = Self::basic(seed, options);
         if options.length == Length::Short {
             short::arm(&mut plan, given);
+            short::vary_clients(&mut plan, options);
         }
         story::narrow_window::prepare(&mut plan);
         rounds::adapt(&mut plan, options);

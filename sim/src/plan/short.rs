@@ -6,11 +6,11 @@
 use super::coordination::Coordination;
 use super::members::Changes;
 use super::pruning::Pruning;
-use super::{Attackers, Options, Plan, StoryChoice};
-use crate::adversary::{self, Make, splicer};
+use super::{Attackers, Fault, Options, Plan, StoryChoice};
+use crate::adversary::{self, Make, repeater, splicer};
 use crate::application::Workload;
 use crate::client::Habit;
-use crate::operators::Wish;
+use crate::operators::{Whom, Wish};
 use crate::random::Random;
 use crate::story;
 use conclave_config::Protocol;
@@ -21,6 +21,18 @@ const LONG_EVERY: u64 = 20;
 
 /// The requests of all clients together, before a story or a change asks for more.
 const REQUESTS: u64 = 12;
+
+/// The further reads of each kind in a run whose members change, so that some meet the change.
+const MORE_READS: u64 = 30;
+
+const CHANGES_OF_VOTERS: [Wish; 6] = [
+    Wish::Add,
+    Wish::Remove(Whom::Anybody),
+    Wish::Remove(Whom::Liar),
+    Wish::Replace(Whom::Anybody),
+    Wish::Replace(Whom::Liar),
+    Wish::Rotate(Whom::Anybody),
+];
 
 /// The length of runs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
@@ -56,11 +68,15 @@ enum Situation {
     Pruning,
     Coordination,
     Application,
+    /// Clients read, watch and hold leases beside a liar, often while the members change.
+    Clients,
 }
 
 /// The situations of consecutive seeds.
 fn cycle(protocol: Protocol) -> &'static [Situation] {
-    use Situation::{Application, Attack, Change, Coordination, Faults, Pruning, Splicer, Story};
+    use Situation::{
+        Application, Attack, Change, Clients, Coordination, Faults, Pruning, Splicer, Story,
+    };
     if protocol == Protocol::Raft {
         return &[
             Story,
@@ -74,21 +90,27 @@ fn cycle(protocol: Protocol) -> &'static [Situation] {
             Change,
             Story,
             Application,
+            Clients,
+            Faults,
         ];
     }
     &[
         Splicer,
         Attack,
         Change,
+        Clients,
         Story,
         Attack,
         Coordination,
+        Clients,
         Attack,
         Application,
         Story,
+        Clients,
         Change,
         Attack,
         Faults,
+        Clients,
         Pruning,
     ]
 }
@@ -131,8 +153,8 @@ fn choose(seed: u64, options: &mut Options) {
     match cycle[at] {
         Situation::Splicer if may_attack => {
             options.attackers = named(splicer::NAME);
-            // Only rounds that fail bring proposals with a polka.
-            if turn % 2 == 1 && options.protocol.rotates() && !must_change {
+            // Only views and rounds that fail bring VIEW-CHANGEs, and proposals with a polka.
+            if turn % 2 == 1 && !must_change {
                 (options.hasty, options.calm) = (true, true);
             }
         }
@@ -168,8 +190,20 @@ fn choose(seed: u64, options: &mut Options) {
         Situation::Coordination if options.coordination != Coordination::Never => {
             options.coordination = Coordination::Always;
         }
+        Situation::Clients if options.coordination != Coordination::Never => {
+            options.coordination = Coordination::Always;
+            options.calm |= random.chance(500);
+            if may_attack {
+                options.attackers =
+                    in_turn(&against_clients(), turn).map_or(Attackers::None, named);
+            }
+            if may_change && random.chance(600) {
+                options.wish.get_or_insert(*random.pick(&CHANGES_OF_VOTERS));
+            }
+        }
         Situation::Application if may_change && options.coordination != Coordination::Always => {
-            options.application = Workload::named("probe").ok();
+            options.application =
+                Workload::named(if turn % 4 == 3 { "module" } else { "probe" }).ok();
         }
         _ if options.calm => {}
         _ if options.protocol != Protocol::Raft && !must_change && turn % 4 == 3 => {
@@ -177,6 +211,13 @@ fn choose(seed: u64, options: &mut Options) {
         }
         _ => options.story = StoryChoice::Rare,
     }
+}
+
+/// The attacks on what clients accept, with several turns for the splicer. Without a liar, a replica may lose its ledger.
+fn against_clients() -> Vec<Option<&'static str>> {
+    let aimed = adversary::of_coordination().into_iter().map(|attack| attack.name);
+    let all = aimed.chain(["read-liar", "reply-liar"]).chain([splicer::NAME; 5]);
+    all.map(Some).chain([None]).collect()
 }
 
 /// Neighbours in a list are alike, so this takes every 101st.
@@ -197,7 +238,7 @@ pub(super) fn trim(heal_at: &mut u64, clients: &mut [Habit], limits: &mut Limits
     }
 }
 
-/// Lets a liar of a short plan lead from the start in most seeds, and in some play a second attack.
+/// Lets a liar of a short plan lead from the start in most seeds, and in some play a second attack or repeat itself.
 pub(super) fn arm(plan: &mut Plan, given: &Options) {
     let mut random = Random::new(plan.seed ^ u64::from_le_bytes(*b"at once."));
     let [(id, attacks)] = &mut plan.traitors[..] else { return };
@@ -211,5 +252,28 @@ pub(super) fn arm(plan: &mut Plan, given: &Options) {
         && random.chance(300)
     {
         attacks.insert(0, second.name);
+    }
+    if given.attackers == Attackers::Random && random.chance(400) {
+        attacks.push(repeater::NAME);
+    }
+}
+
+/// Lets some clients do without signatures. Where they coordinate they all read, and a replica may have to fetch their leases.
+pub(super) fn vary_clients(plan: &mut Plan, options: &Options) {
+    let mut random = Random::new(plan.seed ^ u64::from_le_bytes(*b"clients."));
+    if options.coordination == Coordination::Always && !options.calm && random.chance(500) {
+        let id = random.below(plan.n.into()) as u16;
+        let cut_off = Fault::Partition { side: vec![id.into()], one_way: false };
+        let faults = [(plan.heal_at - 1, Fault::LoseLedger { id }), (plan.heal_at / 8, cut_off)];
+        plan.faults.push(random.pick(&faults).clone());
+        plan.faults.sort_by_key(|(at, _)| *at);
+    }
+    for habit in &mut plan.clients {
+        if options.coordination == Coordination::Always {
+            (habit.quorum_reads, habit.stale_reads) = (true, true);
+            habit.load.more_reads = if options.wish.is_some() { MORE_READS } else { 0 };
+        } else {
+            habit.load.skips_signatures = random.chance(300);
+        }
     }
 }

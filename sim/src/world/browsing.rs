@@ -1,11 +1,15 @@
 //! A client that visits the ledger now and then: it asks the replicas' real [`BrowseServer`]s for headers, weighs their
-//! replies with the real [`HeaderClaims`], and makes receipts. The [`history_forgers`] reply first.
+//! replies with the real [`HeaderClaims`], and makes receipts. The [`history_forgers`] reply first, and in a run
+//! with a splicer a [`Tamperer`] changes every proof.
 //!
 //! A visit takes no time and has a generator of its own, so it changes no run.
 
+use super::histories;
 use super::proving::Prover;
+use super::tampering::Tamperer;
 use crate::adversary::history_forgers;
-use crate::check::Fact;
+use crate::check::{Fact, Roles};
+use crate::coverage::kinds;
 use crate::engine::Simulated;
 use crate::fabric::Fabric;
 use crate::keys;
@@ -43,15 +47,24 @@ pub(super) struct Visitor {
     chain: EpochChain,
     pins: Vec<Receipt>,
     states: Vec<ProvenState>,
+    tamperer: Option<Tamperer>,
 }
 
 impl Visitor {
     /// The visitor of this seed; `None` where replicas do not lie.
-    pub(super) fn of(seed: u64, genesis: &Genesis) -> Option<Self> {
+    pub(super) fn of(seed: u64, genesis: &Genesis, splices: bool) -> Option<Self> {
         let chain = genesis.faults().replicas_may_lie().then(|| EpochChain::new(genesis))?;
         let chain = chain.expect("keys made from seeds are usable");
         let random = Random::new(seed ^ u64::from_le_bytes(*b"browsing"));
-        Some(Self { random, next_at: PAUSE.0, chain, pins: Vec::new(), states: Vec::new() })
+        let tamperer = splices.then(|| Tamperer::new(random.clone().fork()));
+        Some(Self {
+            random,
+            next_at: PAUSE.0,
+            chain,
+            pins: Vec::new(),
+            states: Vec::new(),
+            tamperer,
+        })
     }
 
     pub(super) fn is_due(&self, now: u64) -> bool {
@@ -74,7 +87,7 @@ impl Visitor {
         sound: &[&Node<E>],
     ) -> Result<(), String> {
         for node in sound {
-            self.learn_epochs(node)?;
+            self.learn_epochs(fabric.checks.roles(), node)?;
         }
         let Some(tip) = sound.iter().filter_map(|it| it.height()).max().filter(|it| it.0 > 0)
         else {
@@ -90,21 +103,23 @@ impl Visitor {
         let Some((_, truth, _)) = replies.first() else { return Ok(()) };
         let members = self.voters_in(fabric, truth.epoch);
         if let Some(proven) = self.weigh(&replies, &members)? {
-            self.make_receipt(&fabric.genesis, sound, proven, &members)?;
+            self.make_receipt(fabric.checks.roles(), sound, proven, &members)?;
         }
         self.refuse_misplaced(truth, &members)?;
         let node = sound[self.random.index(sound.len())];
-        self.prove(&fabric.genesis, node, tip)
+        histories::judge(node, &mut self.random)?;
+        self.prove(fabric.checks.roles(), node, tip)
     }
 
     /// Asks one replica for proofs of values, and for receipts that hang on its checkpoint.
     fn prove<E: Simulated>(
         &mut self,
-        genesis: &Genesis,
+        roles: &Roles,
         node: &Node<E>,
         tip: Sequence,
     ) -> Result<(), String> {
-        let prover = Prover { genesis, chain: &self.chain, node };
+        let mut prover =
+            Prover { roles, chain: &self.chain, node, tamperer: self.tamperer.as_mut() };
         prover.prove_values(&mut self.random)?;
         prover.check_lowest_anchor()?;
         for _ in 0..RECEIPTS_PER_VISIT {
@@ -116,13 +131,17 @@ impl Visitor {
         self.states.iter().try_for_each(|state| prover.attach(newest, state))
     }
 
-    fn learn_epochs<E: Simulated>(&mut self, node: &Node<E>) -> Result<(), String> {
+    fn learn_epochs<E: Simulated>(&mut self, roles: &Roles, node: &Node<E>) -> Result<(), String> {
         let Some(Reply::EpochEnds(ends)) = node.browse(&Query::EpochEnds(self.chain.newest()))
         else {
             return Ok(());
         };
-        let taken = ends.iter().try_for_each(|end| self.chain.extend(end.into()).map(drop));
-        taken.map_err(|error| format!("an end of an epoch of r{} is refused: {error}", node.id))
+        for link in ends.iter().map(EpochLink::from) {
+            self.tamperer.iter_mut().try_for_each(|it| it.link(roles, &self.chain, &link))?;
+            let refused = |error| format!("an end of an epoch of r{} is refused: {error}", node.id);
+            self.chain.extend(link).map_err(refused)?;
+        }
+        Ok(())
     }
 
     /// The members of an epoch, as the checks derive them.
@@ -145,7 +164,9 @@ impl Visitor {
             (history_forgers::with_other_results(truth), HeaderClaims::default());
         for liar in former.iter().chain(lying) {
             let signature = history_forgers::attestation(&forged, liar);
-            claims.count(&self.chain, liar, forged.clone(), signature);
+            for _ in 0..2 {
+                claims.count(&self.chain, liar, forged.clone(), signature);
+            }
         }
         if former.len() + lying.len() > (members.len() - 1) / 3 {
             reached!("f+1 earlier members attest a forged block");
@@ -171,16 +192,16 @@ impl Visitor {
         Ok(best.filter(|it| it.mark == Mark::Proven))
     }
 
-    /// Makes the receipt of a block's first request, which has to agree with all earlier ones, while a copy that its
+    /// Makes the receipt of a request, which has to agree with all earlier ones, while a copy that its
     /// signers date after a later receipt must not.
     fn make_receipt<E: Simulated>(
         &mut self,
-        genesis: &Genesis,
+        roles: &Roles,
         sound: &[&Node<E>],
         MarkedHeader { header, attestations, .. }: MarkedHeader,
         members: &[Member],
     ) -> Result<(), String> {
-        let height = header.height;
+        let (genesis, height) = (&roles.genesis, header.height);
         let Some(bare) = sound.iter().find_map(|node| node.unattested(height)) else {
             return Ok(());
         };
@@ -189,6 +210,7 @@ impl Visitor {
         let verified = receipt.verify_against(genesis, &self.pins);
         verified.map_err(|error| format!("the receipt of block {height} is refused: {error}"))?;
         reached!("a browser makes a receipt");
+        self.tamperer.iter_mut().try_for_each(|it| it.attested(roles, &receipt))?;
         if let Some(pin) = self.pins.iter().find(|pin| pin.header.height > height.next()) {
             let mut late = receipt.clone();
             late.header.timestamp = Timestamp(pin.header.timestamp.0 + 1);
@@ -244,11 +266,12 @@ impl<E: Simulated> Node<E> {
         attested
     }
 
-    /// The first request of a block, as a receipt that nothing proves yet.
+    /// A request of a block, and always the same, as a receipt that nothing proves yet.
     fn unattested(&self, height: Sequence) -> Option<Receipt> {
-        let query = Query::Block { from: RequestPosition { height, index: 0 }, limit: 1 };
-        let Reply::Block { mut entries, .. } = self.browse(&query)? else { return None };
-        let Entry { request, result, path, .. } = entries.pop()?;
+        let query = Query::Block { from: RequestPosition { height, index: 0 }, limit: 64 };
+        let Reply::Block { entries, .. } = self.browse(&query)? else { return None };
+        let at = (height.0 as usize).checked_rem(entries.len())?;
+        let Entry { request, result, path, .. } = entries.into_iter().nth(at)?;
         let header = self.linked_header(height)?;
         Some(Receipt {
             request,
@@ -272,6 +295,7 @@ impl<E: Simulated> Node<E> {
 
     pub(crate) fn browse_as(&self, asker: &ClientId, query: &Query) -> Option<Reply> {
         let process = self.process.as_ref()?;
+        kinds::note(|| query);
         let mut server = BrowseServer::open(process.reader.clone()).expect("memory can be read");
         Some(
             server

@@ -6,12 +6,14 @@
 
 pub(crate) mod backups;
 pub(crate) mod browsing;
+mod histories;
 mod members;
 mod proving;
 mod quiet;
 pub(crate) mod slow_links;
 mod slow_primaries;
 mod strikes;
+mod tampering;
 mod waiters;
 
 use self::browsing::Visitor;
@@ -31,6 +33,7 @@ use super::node::{Ended, Loss, Node};
 use super::plan::{Fault, Plan};
 use super::random::Random;
 use super::story::{Next, Story};
+use crate::adversary::splicer;
 use crate::client::coordination;
 use crate::fabric::trace::Trace;
 use crate::node::home::Standing;
@@ -211,10 +214,11 @@ impl<E: Simulated> World<E> {
         }
         fabric.schedule(plan.heal_at, Event::Heal);
         let faults = faults.into_iter().map(|(_, fault)| Some(fault)).collect();
+        let splices = plan.traitors.iter().any(|(_, attacks)| attacks.contains(&splicer::NAME));
         let told_by = plan.heal_at + STORY;
         let story = plan.story.and_then(|(tale, random)| E::told(tale.tell, random));
         let mut world = Self {
-            visitor: Visitor::of(plan.seed, &fabric.genesis),
+            visitor: Visitor::of(plan.seed, &fabric.genesis, splices),
             fabric,
             nodes,
             clients,

@@ -3,7 +3,9 @@
 //! One replica supplies a whole proof, so each true reply is tried beside those that a liar could send in its place:
 //! another row, an older state, another header.
 
+use super::tampering::Tamperer;
 use crate::adversary::history_forgers;
+use crate::check::Roles;
 use crate::engine::Simulated;
 use crate::keys;
 use crate::node::Node;
@@ -14,7 +16,6 @@ use conclave_consensus::clients::receipt::{
     AnyReceipt, CertifiedReceipt, Facts, Receipt, ValueProof,
 };
 use conclave_consensus::common::epoch_chain::EpochChain;
-use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::tagged;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::state_proof::{ProvenState, RowName, StateProof};
@@ -26,20 +27,21 @@ const STATES_MAX: usize = 8;
 
 /// One visit's view of the cluster.
 pub(super) struct Prover<'a, E: Simulated> {
-    pub genesis: &'a Genesis,
+    pub roles: &'a Roles,
     pub chain: &'a EpochChain,
     /// The replica that is asked.
     pub node: &'a Node<E>,
+    pub tamperer: Option<&'a mut Tamperer>,
 }
 
 impl<E: Simulated> Prover<'_, E> {
     /// Proves a key that exists and one that does not.
-    pub(super) fn prove_values(&self, random: &mut Random) -> Result<(), String> {
+    pub(super) fn prove_values(&mut self, random: &mut Random) -> Result<(), String> {
         let state = self.node.process.as_ref().and_then(|it| it.reader.certified_state());
         let Some((_, state)) = state else { return Ok(()) };
         let rows = state.tables.scan(Table::Store, b"", None, 16).expect("memory can be read");
         let Some((key, _)) = rows.get(random.index(rows.len().max(1))) else { return Ok(()) };
-        let absent = b"never written".to_vec();
+        let absent = format!("never written {}", random.below(100)).into_bytes();
         for (key, other, exists) in [(key, &absent, true), (&absent, key, false)] {
             let names = [RowName::Store(key.clone())];
             let Some((proof, state)) = self.state(&names)? else { return Ok(()) };
@@ -65,7 +67,7 @@ impl<E: Simulated> Prover<'_, E> {
     }
 
     /// Compares the lowest anchor with the ledger.
-    pub(super) fn check_lowest_anchor(&self) -> Result<(), String> {
+    pub(super) fn check_lowest_anchor(&mut self) -> Result<(), String> {
         let Some((_, state)) = self.state(&[RowName::LowestAnchor])? else { return Ok(()) };
         let mut chain = HeaderChain::above(Sequence(0), &state);
         let top = chain.top();
@@ -74,7 +76,7 @@ impl<E: Simulated> Prover<'_, E> {
 
     /// Makes a receipt without attestations of a true one, and keeps the state among the `earlier` ones.
     pub(super) fn chain_receipt(
-        &self,
+        &mut self,
         receipt: &Receipt,
         pins: &[Receipt],
         earlier: &mut Vec<ProvenState>,
@@ -97,7 +99,7 @@ impl<E: Simulated> Prover<'_, E> {
             return Err("the receipt of a request proves a value".to_owned());
         };
         let is_listed =
-            self.genesis.clients.iter().any(|it| it.key == receipt.request.key().client);
+            self.roles.genesis.clients.iter().any(|it| it.key == receipt.request.key().client);
         if facts.organization.is_some() && !is_listed && receipt.request.has_tag(tagged::GOVERNANCE)
         {
             return Err("a client's row names the organization behind governance".to_owned());
@@ -106,9 +108,12 @@ impl<E: Simulated> Prover<'_, E> {
     }
 
     /// Attaches an earlier state to a true receipt, which must not prove what may have changed since.
-    pub(super) fn attach(&self, receipt: &Receipt, state: &ProvenState) -> Result<(), String> {
+    pub(super) fn attach(&mut self, receipt: &Receipt, state: &ProvenState) -> Result<(), String> {
         let made = AnyReceipt::Certified(CertifiedReceipt::attested(receipt.clone(), state));
-        let Ok(Facts::Request(facts)) = made.verify(self.genesis, &[]) else { return Ok(()) };
+        let Ok(Facts::Request(facts)) = made.verify(&self.roles.genesis, &[]) else {
+            return Ok(());
+        };
+        self.tamper(&made)?;
         let height = state.checkpoint().height();
         if receipt.epochs.last().is_some_and(|change| height <= change.header.height) {
             return Err("former members add rows to a receipt of their successors".to_owned());
@@ -136,7 +141,7 @@ impl<E: Simulated> Prover<'_, E> {
         Ok(true)
     }
 
-    fn state(&self, names: &[RowName]) -> Result<Option<(StateProof, ProvenState)>, String> {
+    fn state(&mut self, names: &[RowName]) -> Result<Option<(StateProof, ProvenState)>, String> {
         let least = Sequence(0);
         let Some(Reply::Prove(proof)) =
             self.node.browse(&Query::Prove { rows: names.to_vec(), least })
@@ -147,15 +152,28 @@ impl<E: Simulated> Prover<'_, E> {
             return Ok(None);
         }
         match proof.clone().verify(self.chain, names, least) {
-            Ok(state) => Ok(Some((*proof, state))),
+            Ok(state) => {
+                let mut tamperer = self.tamperer.iter_mut();
+                tamperer.try_for_each(|it| it.state(self.roles, self.chain, names, &proof))?;
+                Ok(Some((*proof, state)))
+            }
             Err(error) => Err(format!("a proof of r{} is refused: {error}", self.node.id)),
         }
     }
 
-    fn verify(&self, receipt: &AnyReceipt, pins: &[Receipt]) -> Result<Facts, String> {
+    fn tamper(&mut self, receipt: &AnyReceipt) -> Result<(), String> {
+        match (&mut self.tamperer, receipt) {
+            (Some(tamperer), AnyReceipt::Value(it)) => tamperer.value(self.roles, it),
+            (Some(tamperer), AnyReceipt::Certified(it)) => tamperer.certified(self.roles, it),
+            _ => Ok(()),
+        }
+    }
+
+    fn verify(&mut self, receipt: &AnyReceipt, pins: &[Receipt]) -> Result<Facts, String> {
+        self.tamper(receipt)?;
         let pins = Vec::from_iter(pins.iter().cloned().map(AnyReceipt::Attested));
         let read = AnyReceipt::from_json(&receipt.to_json());
-        let facts = read.and_then(|it| it.verify(self.genesis, &pins));
+        let facts = read.and_then(|it| it.verify(&self.roles.genesis, &pins));
         facts.map_err(|error| format!("a true receipt of version 3 is refused: {error}"))
     }
 }

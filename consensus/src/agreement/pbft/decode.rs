@@ -251,7 +251,11 @@ impl<'a> Decoder<'a, Progress> {
     /// OSDI'99 §4.4: whether a VIEW-CHANGE is correct, apart from its signatures.
     fn view_change_shape(&self, change: &ViewChange) -> Result<(), Reject> {
         let proven = match &change.certificate {
-            Some(certificate) => certificate.checkpoint.height == change.stable,
+            Some(certificate) => {
+                certificate.checkpoint.height == change.stable
+                    || (certificate.checkpoint.height < change.stable
+                        && mistake!("view-change-above-its-certificate"))
+            }
             // The base of the epoch is proven by the epoch's start; the engine knows it.
             None => true,
         };

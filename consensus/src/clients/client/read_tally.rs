@@ -4,6 +4,7 @@ use crate::clients::frames::read_batch::ReadResult;
 use crate::common::outcome::State;
 use crate::common::types::{ReplicaId, Sequence, Timestamp};
 use conclave_crypto::digest::Digest;
+use conclave_crypto::mistake;
 use std::cmp::Reverse;
 
 /// At most one vote of each voter, in the order of their first replies. `C` is what a voter claims about the state that
@@ -44,8 +45,8 @@ impl<C> Tally<C> {
     /// Adds a vote, in place of its voter's earlier one.
     pub(super) fn add(&mut self, vote: Vote<C>) {
         match self.0.iter_mut().find(|earlier| earlier.voter == vote.voter) {
-            Some(earlier) => *earlier = vote,
-            None => self.0.push(vote),
+            Some(earlier) if !mistake!("read-reply-counted-twice") => *earlier = vote,
+            Some(_) | None => self.0.push(vote),
         }
     }
 

@@ -8,6 +8,7 @@ use crate::common::types::Sequence;
 use crate::common::wire;
 use crate::execution::kv::call::{Call, Entry, Op, OpResult, Reply, Response, Revision};
 use crate::execution::kv::{Implied, stamp};
+use conclave_crypto::mistake;
 
 /// An operation on keys that ran, with its result.
 pub(super) struct ProvenCall {
@@ -38,7 +39,8 @@ impl ProvenCall {
         let (Op::Txn(txn), OpResult::Txn(ran)) = (&self.op, &self.result) else { return None };
         let branch = txn.branch(ran.succeeded);
         let Op::Range(own) = branch.last()? else { return None };
-        if !branch.ends_with(&evidence(name, own.keys.single()?)) {
+        if !branch.ends_with(&evidence(name, own.keys.single()?)) && !mistake!("token-of-any-reads")
+        {
             return None;
         }
         Some(ran.results.last_chunk()?.each_ref().map(first_entry))
@@ -48,7 +50,7 @@ impl ProvenCall {
     /// the next write names it too.
     pub(super) fn has_put(&self, key: &[u8], revision: Revision) -> bool {
         let ran = self.op.ran(&self.result);
-        self.revision == revision
+        (self.revision == revision || mistake!("any-put-passes-for-creation"))
             && ran.iter().any(|(op, _)| matches!(op, Op::Put(put) if put.key == key))
     }
 

@@ -17,6 +17,7 @@
 use conclave_crypto::SigningError;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::{SecretKey, VerifyingKey};
+use conclave_crypto::mistake;
 use conclave_crypto::signature::{Signable, Signature, Signed};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -83,7 +84,8 @@ impl TokenFile {
     pub fn is_signed_by_creator(&self) -> bool {
         let value = Statement::of(&self.created, &self.held);
         let signed = Signed { value, signature: self.signature };
-        VerifyingKey::try_from(&self.created.request.key().client)
+        let signer = if mistake!("token-signed-by-the-asker") { &self.held } else { &self.created };
+        VerifyingKey::try_from(&signer.request.key().client)
             .is_ok_and(|key| signed.verify(&key, &self.held.header.cluster).is_ok())
     }
 

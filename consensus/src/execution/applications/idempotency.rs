@@ -17,6 +17,7 @@ use crate::execution::sessions::RequestPosition;
 use crate::execution::state_machine::StateView;
 use crate::execution::storage::{StorageError, Table};
 use conclave_crypto::digest::{Digest, digest};
+use conclave_crypto::mistake;
 use serde::de::DeserializeOwned;
 
 /// The ledger remembers a key for at least this long, by its own time.
@@ -36,6 +37,7 @@ pub(crate) struct KeyedCall {
 impl KeyedCall {
     /// A key belongs to an organization, so that a call may be repeated through another of its clients.
     pub(crate) fn new(organization: &str, request: &Request<'_>) -> Self {
+        let organization = if mistake!("idempotency-keys-are-shared") { "" } else { organization };
         Self {
             id: digest(
                 "idempotency-key",

@@ -98,6 +98,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         // A refusal is remembered too, or a late copy could pay after its caller was told no.
         if let Some(keyed) = keyed
             && answer.reply.as_ref().err().is_none_or(Failure::is_of_application)
+            && (answer.reply.is_ok() || !mistake!("refused-call-frees-its-key"))
         {
             keyed.remember(view, position, context.timestamp)?;
         }

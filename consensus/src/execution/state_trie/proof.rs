@@ -5,6 +5,7 @@ use super::{Child, DEPTH_MAX, Inner, Node, PAGE_LEAVES_MAX, Position};
 use super::{leaf_digest, load, load_child, path, root_digest, value_digest};
 use crate::execution::storage::{Snapshot, StorageError, Table};
 use conclave_crypto::digest::Digest;
+use conclave_crypto::mistake;
 use serde::{Deserialize, Serialize};
 
 /// Why a proof proves nothing.
@@ -119,7 +120,9 @@ impl TrieProof {
             }
             // The child on the path must be the node just computed, or absent if the proof shows that the row is
             // absent.
-            if !sorted || inner.children[usize::from(nibble_of(path, depth))] != below {
+            let fits = inner.children[usize::from(nibble_of(path, depth))] == below
+                || (below.is_none() && mistake!("trie-proof-ends-early"));
+            if !sorted || !fits {
                 return Err(ProofError::Shape);
             }
             below = Some(Child { count: inner.count(), hash: inner.hash() });

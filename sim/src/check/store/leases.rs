@@ -6,7 +6,9 @@ use conclave_consensus::agreement::pbft::message::Message;
 use conclave_consensus::common::message::{BlockHeader, SignedRequest};
 use conclave_consensus::common::tagged;
 use conclave_consensus::common::types::{Epoch, ReplicaId};
-use conclave_consensus::execution::kv::call::{KeyRange, LeaseResponse, Reply, Response, Revision};
+use conclave_consensus::execution::kv::call::{
+    KeyRange, LeaseId, LeaseResponse, Reply, Response, Revision,
+};
 use conclave_consensus::execution::leases::Vote;
 use conclave_crypto::reached;
 
@@ -15,6 +17,11 @@ impl Reference {
     #[must_use]
     pub fn has_leases(&self) -> bool {
         !self.model.leases.is_empty()
+    }
+
+    /// The leases that exist.
+    pub(crate) fn leases(&self) -> impl Iterator<Item = LeaseId> {
+        self.model.leases.keys().copied()
     }
 
     /// The create revision of a key, if it was the oldest under `prefix` at this revision.

@@ -7,6 +7,7 @@ mod calls;
 mod leases;
 mod model;
 mod reads;
+mod timers;
 mod watches;
 
 pub use reads::Decided;
@@ -19,8 +20,10 @@ use conclave_consensus::common::message::{Batch, BlockHeader, Change, SignedRequ
 use conclave_consensus::common::outcome::{Outcome, Refusal};
 use conclave_consensus::common::types::{Epoch, Sequence};
 use conclave_consensus::common::{tagged, wire};
-use conclave_consensus::execution::kv::call::{Call, CallError, LeaseResponse, Reply, Response};
-use conclave_consensus::execution::kv::{Answer, Operation, Transaction};
+use conclave_consensus::execution::kv::call::{
+    Call, CallError, KeyRange, LeaseResponse, Reply, Response,
+};
+use conclave_consensus::execution::kv::{Answer, Operation, OperationResult, Transaction};
 use conclave_consensus::execution::ledger::BlockResult;
 use conclave_consensus::execution::sessions::RequestPosition;
 use conclave_crypto::digest::Digest;
@@ -40,6 +43,9 @@ pub const COMPACTED: &str = "only lost revisions are compacted";
 
 /// No correct replica votes to end a lease before its holder's time to live has passed.
 pub const LEASES_LAST: &str = "leases last";
+
+/// A replica has a timer for each lease, which runs from its last renewal.
+pub const LEASE_TIMERS: &str = "the timers of leases run";
 
 /// Once the faults have ended, reads end, watchers catch up and abandoned leases end.
 pub const GOES_ON: &str = "coordination goes on";
@@ -66,6 +72,7 @@ pub struct Reference {
     is_calm: bool,
     /// Whether a correct replica may lack changes above the compaction.
     has_gaps: bool,
+    timers: timers::Timers,
 }
 
 impl Reference {
@@ -80,6 +87,7 @@ impl Reference {
             voters: None,
             is_calm,
             has_gaps: prunes,
+            timers: timers::Timers::default(),
         }
     }
 
@@ -99,6 +107,16 @@ impl Reference {
                 self.sent.entry(request.digest()).or_insert(now);
             }
             Fact::Installed { .. } => self.has_gaps = true,
+            Fact::ServedPages { replica, asked, reply } if roles.is_sound(replica) => {
+                self.judge_served(asked, reply)
+                    .map_err(|(name, what)| (name, format!("r{replica}: {what}")))?;
+            }
+            Fact::Started { replica, .. } => self.timers.on_start(replica),
+            Fact::LeaseTimer { replica, lease, height, remaining_ms }
+                if height == self.height && roles.is_sound(replica) =>
+            {
+                self.timers.judge((replica, lease), remaining_ms, &self.model, now)?;
+            }
             Fact::Executed { replica, executed } if roles.is_sound(replica) => {
                 self.execute((&executed.header, &executed.batch, &executed.results), roles, now)?;
             }
@@ -135,7 +153,7 @@ impl Reference {
                 continue;
             };
             match tagged::split(operations) {
-                None => self.transaction(operations, &result),
+                None => self.transaction(operations, &result)?,
                 Some((tagged::CALL, _)) => {
                     self.call(request, &result, RequestPosition { height, index }, roles)?;
                 }
@@ -151,26 +169,36 @@ impl Reference {
         Ok(())
     }
 
-    /// Applies the branch that a transaction took. The check of linearizability judges that choice.
-    fn transaction(&mut self, operations: &[u8], result: &[u8]) {
+    /// Applies the branch that a transaction took, and judges its ranges. The check of linearizability judges the rest.
+    fn transaction(&mut self, operations: &[u8], result: &[u8]) -> Result<(), Broken> {
         let transaction = wire::decode::<Transaction>(operations, wire::FRAME_BYTES_MAX);
-        let (Ok(transaction), Ok(Answer::Done { succeeded, .. })) =
+        let (Ok(transaction), Ok(Answer::Done { succeeded, results })) =
             (transaction, Answer::decode(result))
         else {
-            return;
+            return Ok(());
         };
         let mut draft = self.model.draft(self.height);
-        for operation in if succeeded { transaction.then } else { transaction.otherwise } {
-            match operation {
-                Operation::Put { key, value } => {
-                    draft.put(&key, value, None);
+        let branch = if succeeded { transaction.then } else { transaction.otherwise };
+        for step in branch.into_iter().zip(results) {
+            match step {
+                (Operation::Put { key, value }, _) => _ = draft.put(&key, value, None),
+                (Operation::Delete { key }, _) => draft.delete(&key),
+                (
+                    Operation::Range { from, to, .. },
+                    OperationResult::Range { entries, more: false },
+                ) => {
+                    let expected = draft.range(&KeyRange { from, to: to.map(|it| it.into_vec()) });
+                    let found = entries.into_iter().map(|it| (it.key, it.value));
+                    if !found.eq(expected.into_iter().map(|it| (it.key, it.value))) {
+                        return Err((RESULTS, format!("a range in block {} differs", self.height)));
+                    }
                 }
-                Operation::Delete { key } => draft.delete(&key),
-                Operation::Get { .. } | Operation::Range { .. } => {}
+                _ => {}
             }
         }
         let writes = draft.finish();
         self.model.commit(writes);
+        Ok(())
     }
 
     fn call(

@@ -2,8 +2,12 @@
 
 use super::calls::is_selected;
 use super::{Broken, COMPACTED, PAGES, Reference, Roles};
+use crate::structure::decode;
 use conclave_consensus::clients::client::page_reader::Paged;
-use conclave_consensus::clients::frames::page_wire::{PageQuery, Tip};
+use conclave_consensus::clients::frames::page_wire::{
+    Page, PageBatch, PageQuery, PageReply, PageResult, Tip,
+};
+use conclave_consensus::clients::frames::read_batch::ReadResult;
 use conclave_consensus::execution::kv::call::{CallError, Entry, KeyRange, Revision};
 
 /// The revision and the compaction that were decided at some time.
@@ -52,7 +56,7 @@ impl Reference {
                         format!("a read of {asked:?} after {began:?} shows {shown}"),
                     ));
                 }
-                self.judge_page(query, paged)
+                self.judge_page(query, paged.revision, &paged.page)
             }
             (Err(CallError::FutureRevision { current }), Some(asked))
                 if is_current(*current) && asked > *current =>
@@ -92,11 +96,28 @@ impl Reference {
         Ok(())
     }
 
+    /// Judges the first and the last revision for which one replica vouches. A client shows a false one only if a liar
+    /// happens to back it.
+    pub(super) fn judge_served(&self, asked: &PageBatch, reply: &PageReply) -> Result<(), Broken> {
+        for (number, result) in &reply.results {
+            if let PageResult::Page { since, revision, content: ReadResult::Whole(page) } = result
+                && let Some((_, query)) = asked.queries.iter().find(|(it, _)| it == number)
+                && *revision <= self.model.revision
+            {
+                let page = decode(page).expect("a replica's own page");
+                let first = (*since).max(self.model.compacted).min(*revision);
+                [first, *revision]
+                    .into_iter()
+                    .try_for_each(|it| self.judge_page(query, it, &page))?;
+            }
+        }
+        Ok(())
+    }
+
     /// A page may end anywhere after its first key. It has to be right about the keys that it covers.
-    fn judge_page(&self, query: &PageQuery, paged: &Paged) -> Result<(), Broken> {
-        let Paged { revision, page, .. } = paged;
+    fn judge_page(&self, query: &PageQuery, revision: Revision, page: &Page) -> Result<(), Broken> {
         let to = page.next.clone().or_else(|| query.keys.to.clone());
-        let covered = self.model.at(*revision, &KeyRange { from: query.keys.from.clone(), to });
+        let covered = self.model.at(revision, &KeyRange { from: query.keys.from.clone(), to });
         let count = covered.len() as u64;
         let selected =
             covered.into_iter().filter(|entry| is_selected(entry, query.created, query.modified));

@@ -48,7 +48,8 @@ impl Inventor {
         }
     }
 
-    /// A transaction as programs without calls send it. It may write a key twice, or create and remove one.
+    /// A transaction as programs without calls send it. It may write a key twice, or create and remove one. At its end it
+    /// reads its writes.
     pub(super) fn transaction(&mut self) -> Transaction {
         let operation = |_| {
             let key = self.random.pick(&KEYS[..3]).as_bytes().to_vec();
@@ -58,7 +59,9 @@ impl Inventor {
                 Operation::Put { key, value: self.value() }
             }
         };
-        Transaction { then: (0..3).map(operation).collect(), ..Transaction::default() }
+        let (from, to) = (b"k/".to_vec(), Some(b"k0".to_vec().into()));
+        let then = (0..3).map(operation).chain([Operation::Range { from, to, limit: 0 }]).collect();
+        Transaction { then, ..Transaction::default() }
     }
 
     pub(super) fn query(&mut self) -> PageQuery {

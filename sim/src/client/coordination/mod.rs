@@ -4,18 +4,22 @@
 //! lease a few times, now and then just when the replicas vote to end it, and then abandons it.
 
 mod invent;
+mod probes;
 mod reads;
 mod tokens;
 mod watchers;
 
+pub(crate) use tokens::ClaimCall;
 pub(crate) use watchers::HEARTBEAT_MS;
 
 use self::invent::Inventor;
+use self::probes::Probes;
 use self::reads::{Purpose, Reads};
-use self::tokens::{ClaimCall, LOCK};
+use self::tokens::LOCK;
 use self::watchers::Watchers;
 use super::Core;
 use super::wiretap::Wiretap;
+use crate::adversary::splicer::Splices;
 use crate::check::Roles;
 use crate::check::store::{Broken, Reference};
 use crate::fabric::Fabric;
@@ -57,6 +61,8 @@ enum Intent {
     Barrier,
     /// It may prove that this key holds the lock.
     Claim(Claim),
+    /// It follows this first call of a claim, but has other reads than a claim, or the claim is another client's.
+    FalseClaim(Box<ClaimCall>),
     /// It follows this first call of a claim, and may put the key again.
     ClaimAgain {
         first: Box<ClaimCall>,
@@ -69,11 +75,14 @@ pub(crate) struct Coordinator {
     client: u16,
     plan: CoordinationPlan,
     inventor: Inventor,
+    splices: Splices,
     /// When it last took a step and when it takes the next one, microseconds.
     stepped_at: u64,
     next_at: u64,
     pub(super) reads: Reads,
     watchers: Watchers,
+    /// Only the first client sends any.
+    probes: Option<Probes>,
     /// The requests that the core has not taken yet.
     pub to_order: Vec<Order>,
     /// The renewals to come, by their time in microseconds.
@@ -101,7 +110,9 @@ impl Coordinator {
         Self {
             client,
             reads: Reads::new(client),
+            probes: (client == 0).then(Probes::default),
             watchers: Watchers::new(client, plan.lossy_until, random.fork()),
+            splices: Splices::new(random.clone().fork()),
             inventor: Inventor::new(random, plan.leases),
             plan: plan.clone(),
             stepped_at: 0,
@@ -206,7 +217,23 @@ impl Coordinator {
                 let first = Box::new(claim_call(claim, true));
                 let verdict = first.present(&first, self.client, fabric);
                 judge(fabric, self.client, |_, _| verdict);
+                for call in first.with_other_reads(&mut self.splices) {
+                    self.order(&call, Intent::FalseClaim(first.clone()));
+                }
+                // Anybody can take the receipt of the holder's first call from the ledger.
+                if let Some(holder) = tokens::holder_but(self.client, fabric) {
+                    self.order(&holder.claim.inspect(holder.revision), Intent::FalseClaim(holder));
+                }
+                fabric.claims.push(*first.clone());
                 self.order(&again, Intent::ClaimAgain { first, puts });
+            }
+            (Intent::FalseClaim(first), _) if has_receipt => {
+                let verdict = claim_call(first.claim.clone(), false).present_false(
+                    &first,
+                    self.client,
+                    fabric,
+                );
+                judge(fabric, self.client, |_, _| verdict);
             }
             (Intent::ClaimAgain { first, puts }, _) if has_receipt => {
                 let again = claim_call(first.claim.clone(), puts);
@@ -253,6 +280,7 @@ impl Coordinator {
             }
         }
         self.reads.run(fabric, core, wiretap);
+        self.probes.iter_mut().for_each(|probes| probes.run(fabric, core, wiretap));
         if std::mem::take(&mut self.reads.needs_barrier) {
             self.order(&Call::Barrier, Intent::Barrier);
         }
@@ -299,7 +327,10 @@ impl Coordinator {
     fn hold(&mut self, lease: LeaseId, now: u64) {
         self.inventor.leases.push(lease);
         let claim = Claim::new(LOCK.0, lease);
-        self.order(&claim.enqueue(b"holder"), Intent::Claim(claim));
+        // A second put in the same block has the stamp of the key's creation.
+        for _ in 0..self.inventor.random.between(1, 2) {
+            self.order(&claim.enqueue(b"holder"), Intent::Claim(claim.clone()));
+        }
         let (random, ttl) = (&mut self.inventor.random, TTL_S * 1_000_000);
         let after = match random.below(8) {
             0 => ttl + random.between(950_000, 1_150_000),

@@ -1,8 +1,9 @@
 //! A client's barriers and pages, one at a time. It orders a barrier if the core finds no proof for one.
 
 use super::judge;
-use crate::check::store::{Decided, PAGES};
+use crate::check::store::Decided;
 use crate::client::wiretap::Wiretap;
+use crate::client::witnesses::{Witnesses, Word};
 use crate::client::{Core, Reader};
 use crate::fabric::Fabric;
 use conclave_consensus::clients::client::client_core::{CallTime, Failure};
@@ -11,6 +12,8 @@ use conclave_consensus::clients::client::quorum_reader::Agreed;
 use conclave_consensus::clients::client::watch::{StreamId, WatchOptions};
 use conclave_consensus::clients::frames::page_wire::{PageBatch, PageQuery, PageReply, Tip};
 use conclave_consensus::clients::frames::read_wire::Consistency;
+use conclave_consensus::common::epoch_chain::MemberKeys;
+use conclave_consensus::common::wire;
 use conclave_consensus::execution::kv::call::{CallError, KeyRange};
 use conclave_crypto::reached;
 use std::collections::VecDeque;
@@ -100,21 +103,21 @@ impl Reads {
         }
     }
 
-    /// Handles the end of a read where replicas may lie. `has_quorum` says whether a quorum has replied to it.
+    /// Handles the end of a read where replicas may lie.
     pub(in crate::client) fn on_page(
         &mut self,
         fabric: &mut Fabric,
         result: Result<Option<Result<Paged, CallError>>, Failure>,
-        has_quorum: bool,
+        (witnesses, voters): (&Witnesses, &MemberKeys),
     ) {
         let Some(reading) = &mut self.reading else { return };
         match result {
             Ok(Some(outcome)) => {
-                if reading.freshness == Freshness::Linearizable && !has_quorum {
-                    let what = format!("c{} takes a barrier from fewer than a quorum", self.client);
-                    fabric.checks.report(PAGES, what, fabric.now);
-                }
+                let barrier = (reading.freshness == Freshness::Linearizable).then_some(Word::Tip);
+                let page =
+                    outcome.iter().map(|it| Word::Page(Word::digest(wire::encode(&it.page))));
                 self.finish(fabric, &outcome);
+                page.chain(barrier).for_each(|it| witnesses.judge(fabric, self.client, it, voters));
             }
             Ok(None) => self.needs_barrier = true,
             Err(_) => reading.due = Some(fabric.now),
@@ -153,7 +156,7 @@ impl Reads {
         let (query, called_ms) = (reading.query.clone(), fabric.now_ms());
         if fabric.genesis.faults().replicas_may_lie() {
             let deadline_ms = called_ms + 4 * fabric.genesis.limits.view_change_timeout_ms;
-            wiretap.paged.clear();
+            wiretap.witnesses.begin_read(&page_reader::TOKENS);
             core.read_page((), query, reading.freshness, CallTime { called_ms, deadline_ms });
         } else {
             let operations = PageBatch { digests: false, queries: vec![(0, query)] }.encode();

@@ -1,18 +1,23 @@
 //! Presents the receipts of a claim to a fence, as their client does and as a bystander would.
 
+use crate::adversary::splicer::Splices;
 use crate::check::store::{Broken, TOKENS};
 use crate::fabric::Fabric;
 use crate::keys;
 use conclave_consensus::clients::lock::{Claim, Fence, TokenFile};
 use conclave_consensus::clients::receipt::Receipt;
 use conclave_consensus::common::membership::Genesis;
-use conclave_consensus::execution::kv::call::Revision;
+use conclave_consensus::execution::kv::call::{Call, Op, Range, Revision, Txn};
 
 /// The name of the lock, and the prefix of its keys.
 pub(super) const LOCK: (&[u8], &[u8]) = (b"k/lock", b"k/lock/");
 
+/// The spliced calls that follow each claim.
+const FALSE_CLAIMS: usize = 2;
+
 /// A call of a claim that ran.
-pub(super) struct ClaimCall {
+#[derive(Clone)]
+pub(crate) struct ClaimCall {
     pub claim: Claim,
     /// Whether it put the claim's key.
     pub puts: bool,
@@ -21,7 +26,49 @@ pub(super) struct ClaimCall {
     pub receipt: Receipt,
 }
 
+/// The first call of the lock's present holder, unless that is this client.
+pub(super) fn holder_but(client: u16, fabric: &Fabric) -> Option<Box<ClaimCall>> {
+    let reference = fabric.reference.as_ref()?;
+    let now = reference.decided().revision;
+    let holds =
+        |it: &&ClaimCall| reference.token_of((LOCK.1, it.claim.key()), now) == Some(it.revision);
+    let holder = fabric.claims.iter().find(holds)?;
+    (holder.receipt.request.key().client != keys::client(client).public())
+        .then(|| Box::new(holder.clone()))
+}
+
 impl ClaimCall {
+    /// Some calls that inspect this claim, but with one of their two reads spliced, as a waiter may send them.
+    pub(super) fn with_other_reads(&self, splices: &mut Splices) -> Vec<Call> {
+        let Call::Op(Op::Txn(txn)) = self.claim.inspect(self.revision) else { return Vec::new() };
+        let [first @ .., Op::Range(oldest), Op::Range(own)] = &txn.then[..] else {
+            return Vec::new();
+        };
+        let call = |(oldest, own): (Range, Range)| {
+            Txn { then: [first, &[oldest.into(), own.into()]].concat(), ..Txn::default() }.into()
+        };
+        let lies = splices.lies(None, &(oldest.clone(), own.clone()));
+        lies.into_iter().take(FALSE_CLAIMS).map(call).collect()
+    }
+
+    /// Presents one of those calls, or a bystander's. It proves nothing even if its key is the oldest.
+    pub(super) fn present_false(
+        &self,
+        created: &Self,
+        client: u16,
+        fabric: &Fabric,
+    ) -> Result<(), Broken> {
+        let fence = Fence::new(Genesis::clone(&fabric.genesis), LOCK.0, Revision(0));
+        let file =
+            TokenFile::sign(created.receipt.clone(), self.receipt.clone(), &keys::client(client));
+        match fence.verify(file.to_json().as_bytes()) {
+            Ok(_) => {
+                Err((TOKENS, "a fence admits a bystander, or reads that are no claim's".to_owned()))
+            }
+            Err(_) => Ok(()),
+        }
+    }
+
     /// Presents this call as the one that found the key to be the oldest, and `created` as the key's creation.
     pub(super) fn present(
         &self,
@@ -30,7 +77,8 @@ impl ClaimCall {
         fabric: &Fabric,
     ) -> Result<(), Broken> {
         let Some(reference) = &fabric.reference else { return Ok(()) };
-        let fence = Fence::new(Genesis::clone(&fabric.genesis), LOCK.0, Revision(0));
+        let fence =
+            |name: &[u8], highest| Fence::new(Genesis::clone(&fabric.genesis), name, highest);
         let (claim, height) = ((LOCK.1, self.claim.key()), self.receipt.header.height);
         let is_creation = created.puts
             && reference.token_of(claim, self.revision).is_none_or(|it| it == created.revision);
@@ -48,7 +96,18 @@ impl ClaimCall {
             ("a token that another client has signed", signed_by(client ^ 1), false),
             ("a bare receipt of version 3", self.receipt.to_json(), is_before_version_3),
         ] {
-            let token = fence.verify(text.as_bytes()).ok().map(|it| it.token.revision);
+            let admit = |fence: &mut Fence| fence.admit(text.as_bytes()).ok().map(|it| it.revision);
+            let mut own = fence(LOCK.0, Revision(0));
+            let token = admit(&mut own);
+            if let Some(token) = token {
+                let others = [(&b"k"[..], token), (b"k/loc", token), (LOCK.0, token.next())];
+                if others.into_iter().any(|(name, at)| admit(&mut fence(name, at)).is_some()) {
+                    return Err((TOKENS, format!("token {token} passes a later or another fence")));
+                }
+                if own.highest() != token || admit(&mut own).is_none() {
+                    return Err((TOKENS, format!("a fence does not stay at token {token}")));
+                }
+            }
             if may_prove {
                 reference.judge_token(claim, self.revision, token)?;
             } else if token.is_some() {

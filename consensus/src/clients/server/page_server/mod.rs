@@ -131,7 +131,9 @@ fn read(reading: Reading<'_>, work: &mut Work) -> Result<(Revision, Page), Stop>
         present = Some(Row::parse(row).map(|row| (row.mod_revision, query.visible(key, &row))));
     })?;
     let (since, visible) = match present.transpose()? {
-        Some((modified, visible)) if modified <= revision => (modified, Some(visible)),
+        Some((modified, visible)) if modified <= revision => {
+            (if mistake!("page-holds-for-ever") { Revision(1) } else { modified }, Some(visible))
+        }
         Some(_) | None => (revision, replaced_rows(reading, work)?.remove(key)),
     };
     if let Some(visible) = visible {

@@ -1,0 +1,158 @@
+//! The replicas behind each result that a client accepts.
+//!
+//! A client that needs too few replies seldom gets a false result, since the right liar has to be the first to reply. So this
+//! counts who has really sent each result, and notices the missing reply even if nobody lies.
+
+use crate::check::Roles;
+use crate::fabric::{Fabric, ToClient};
+use crate::structure::decode;
+use conclave_consensus::clients::client::{direct_reader, page_reader, quorum_reader};
+use conclave_consensus::clients::frames::client_wire::NodeFrame;
+use conclave_consensus::clients::frames::page_wire::{PageReply, PageResult};
+use conclave_consensus::clients::frames::read_batch::{ReadResult, Results};
+use conclave_consensus::clients::frames::read_wire::Answer;
+use conclave_consensus::common::epoch_chain::MemberKeys;
+use conclave_consensus::common::membership::Member;
+use conclave_consensus::common::message::BlockHeader;
+use conclave_consensus::common::outcome::Found;
+use conclave_consensus::execution::kv::call::Revision;
+use conclave_crypto::{Digest, PublicKey};
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeBounds;
+
+/// The name of the property.
+pub(crate) const NAME: &str = "enough replicas vouch for each result";
+
+/// Something that a replica has told the client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Word {
+    /// This is the hash of a block's header.
+    Block(Digest),
+    /// A stale read has this result.
+    StaleRead(Digest),
+    /// A quorum read has this result.
+    QuorumRead(Digest),
+    /// A page has this content.
+    Page(Digest),
+    /// Any tip, for a barrier.
+    Tip,
+    /// This revision has a change.
+    Change(Revision),
+}
+
+/// The words that one process has heard.
+#[derive(Default)]
+pub(super) struct Witnesses {
+    /// Who has said each, and the key by which the client knew that replica then.
+    said: BTreeMap<Word, BTreeSet<(u16, Option<PublicKey>)>>,
+    /// The tokens of the present reads.
+    asked: BTreeSet<u64>,
+}
+
+impl Word {
+    /// The digest by which words name this result.
+    pub(super) fn digest(result: Vec<u8>) -> Digest {
+        ReadResult::Whole(result).digest()
+    }
+}
+
+impl Witnesses {
+    /// Forgets the earlier reads of the reader with these tokens.
+    pub(super) fn begin_read(&mut self, tokens: &impl RangeBounds<u64>) {
+        self.asked.retain(|token| !tokens.contains(token));
+        self.said.retain(|word, _| match word {
+            Word::StaleRead(_) => !tokens.contains(&direct_reader::TOKENS.start),
+            Word::QuorumRead(_) => !tokens.contains(&quorum_reader::TOKENS.start),
+            Word::Page(_) | Word::Tip => !tokens.contains(&page_reader::TOKENS.start),
+            Word::Block(_) | Word::Change(_) => true,
+        });
+    }
+
+    pub(super) fn on_question(&mut self, token: u64) {
+        self.asked.insert(token);
+    }
+
+    /// Notes a frame for a client that knows these voters.
+    pub(super) fn hear(&mut self, from: u16, frame: &ToClient, voters: &MemberKeys, roles: &Roles) {
+        // A reply to an earlier read is no witness, but a liar's word counts under whatever token it comes.
+        if matches!(frame, ToClient::Read(it) if !self.asked.contains(&it.token) && roles.is_correct(from))
+        {
+            return;
+        }
+        let words = match frame {
+            ToClient::Session(NodeFrame::Replies(it)) => vec![Word::Block(it.header.hash())],
+            ToClient::Read(answer) => words_of(answer, voters).unwrap_or_default(),
+            ToClient::Report(it) => {
+                it.changes.iter().map(|it| Word::Change(it.event.position().revision)).collect()
+            }
+            _ => Vec::new(),
+        };
+        let key = voters.members().iter().find(|it| it.id.0 == from).map(|it| it.key);
+        for word in words {
+            self.said.entry(word).or_default().insert((from, key));
+        }
+    }
+
+    /// Those of these voters that have said this with their present keys.
+    pub(super) fn of(&self, word: Word, voters: &MemberKeys) -> BTreeSet<u16> {
+        let has_said = |voter: &&Member| {
+            self.said.get(&word).is_some_and(|it| it.contains(&(voter.id.0, Some(voter.key))))
+        };
+        voters.members().iter().filter(has_said).map(|voter| voter.id.0).collect()
+    }
+
+    /// Reports a result that the client accepts from too few of the voters that it knows.
+    pub(super) fn judge(&self, fabric: &mut Fabric, client: u16, word: Word, voters: &MemberKeys) {
+        let n = voters.members().len();
+        let needed = match word {
+            Word::QuorumRead(_) | Word::Tip => (n + liars(n) + 1).div_ceil(2),
+            _ => liars(n) + 1,
+        };
+        require(fabric, (client, word), self.of(word, voters).len(), needed);
+    }
+
+    /// As [`Self::judge`] for a block, which the voters of its own epoch may vouch for too.
+    pub(super) fn judge_block(
+        &self,
+        fabric: &mut Fabric,
+        client: u16,
+        header: &BlockHeader,
+        voters: &MemberKeys,
+    ) {
+        let word = Word::Block(header.hash());
+        let senders: BTreeSet<u16> =
+            self.said.get(&word).into_iter().flatten().map(|it| it.0).collect();
+        let f = liars(voters.members().len()).min(fabric.checks.roles().epochs.f(header.epoch));
+        require(fabric, (client, word), senders.len(), f + 1);
+    }
+}
+
+/// A linearizable read counts only from a state with the voters that the client knows.
+fn words_of(Answer { token, found }: &Answer, voters: &MemberKeys) -> Option<Vec<Word>> {
+    let Found::State(state) = found else { return None };
+    if direct_reader::TOKENS.contains(token) {
+        Some(vec![Word::StaleRead(Word::digest(state.answer.clone()))])
+    } else if page_reader::TOKENS.contains(token) {
+        let reply = PageReply::decode(&state.answer).filter(|it| it.members == voters.digest())?;
+        let pages = reply.results.iter().filter_map(|(_, result)| match result {
+            PageResult::Page { content, .. } => Some(Word::Page(content.digest())),
+            PageResult::Behind | PageResult::Dropped => None,
+        });
+        Some(pages.chain([Word::Tip]).collect())
+    } else {
+        let found = decode::<Results>(&state.answer).filter(|it| it.members == voters.digest())?;
+        Some(found.results.iter().map(|it| Word::QuorumRead(it.digest())).collect())
+    }
+}
+
+/// Computed without the product's code.
+fn liars(voters: usize) -> usize {
+    (voters - 1) / 3
+}
+
+fn require(fabric: &mut Fabric, (client, word): (u16, Word), found: usize, needed: usize) {
+    if found < needed && fabric.genesis.faults().replicas_may_lie() {
+        let what = format!("c{client} accepts {word:?} from {found} replicas, and needs {needed}");
+        fabric.checks.report(NAME, what, fabric.now);
+    }
+}
