@@ -22,6 +22,7 @@ use crate::fabric::old_frames::OldFrames;
 use crate::fabric::trace::Trace;
 use crate::fabric::uplinks::Uplinks;
 use crate::world::backups::Backups;
+use conclave_consensus::clients::receipt::Receipt;
 use conclave_consensus::common::in_flight::Transmission;
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::types::Timestamp;
@@ -316,8 +317,8 @@ pub struct Fabric {
     pub checks: Checks,
     /// The model of the store, in a run whose clients use revisions.
     pub reference: Option<Reference>,
-    /// The first calls of all claims on the lock.
-    pub(crate) claims: Vec<ClaimCall>,
+    /// The first call of each claim on the lock, with the receipt of that call or of a later one.
+    pub(crate) claims: Vec<(ClaimCall, Receipt)>,
     /// The application and its model, in a run that has one.
     pub application: Option<ApplicationRun>,
     /// The newest state of governance.

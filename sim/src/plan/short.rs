@@ -264,7 +264,7 @@ pub(super) fn vary_clients(plan: &mut Plan, options: &Options) {
     if options.coordination == Coordination::Always && !options.calm && random.chance(500) {
         let id = random.below(plan.n.into()) as u16;
         let cut_off = Fault::Partition { side: vec![id.into()], one_way: false };
-        let faults = [(plan.heal_at - 1, Fault::LoseLedger { id }), (plan.heal_at / 8, cut_off)];
+        let faults = [(plan.heal_at - 1, Fault::LoseLedger { id }), (plan.heal_at / 4, cut_off)];
         plan.faults.push(random.pick(&faults).clone());
         plan.faults.sort_by_key(|(at, _)| *at);
     }

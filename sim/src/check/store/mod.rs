@@ -102,6 +102,7 @@ impl Reference {
     /// # Errors
     /// If it breaks a property.
     pub fn see(&mut self, fact: &Fact<'_>, roles: &Roles, now: u64) -> Result<(), Broken> {
+        self.timers.see(fact, now);
         match *fact {
             Fact::Asked { request, .. } => {
                 self.sent.entry(request.digest()).or_insert(now);
@@ -111,7 +112,6 @@ impl Reference {
                 self.judge_served(asked, reply)
                     .map_err(|(name, what)| (name, format!("r{replica}: {what}")))?;
             }
-            Fact::Started { replica, .. } => self.timers.on_start(replica),
             Fact::LeaseTimer { replica, lease, height, remaining_ms }
                 if height == self.height && roles.is_sound(replica) =>
             {

@@ -4,6 +4,8 @@
 
 use super::model::Model;
 use super::{Broken, LEASE_TIMERS};
+use crate::check::Fact;
+use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::kv::call::LeaseId;
 use conclave_consensus::execution::sessions::RequestPosition;
 use std::collections::BTreeMap;
@@ -11,14 +13,34 @@ use std::collections::BTreeMap;
 /// The first tick after a renewal may count so much time from before it.
 const FIRST_TICK_MS: u64 = 500;
 
-/// The time that each running process last gave each lease, with the lease's renewal then. Milliseconds.
+/// All that is known of the timers of the running processes.
 #[derive(Default)]
-pub(super) struct Timers(BTreeMap<(u16, LeaseId), (RequestPosition, u64)>);
+pub(super) struct Timers {
+    /// The time that each last gave each lease, with the lease's renewal then. Milliseconds.
+    told: BTreeMap<(u16, LeaseId), (RequestPosition, u64)>,
+    heights: BTreeMap<u16, Sequence>,
+    /// The height from which each has last installed a state, and when. Microseconds.
+    installed: BTreeMap<u16, (Sequence, u64)>,
+}
 
 impl Timers {
-    /// A crash may lose some of the time that a replica has counted.
-    pub(super) fn on_start(&mut self, replica: u16) {
-        self.0.retain(|(of, _), _| *of != replica);
+    pub(super) fn see(&mut self, fact: &Fact<'_>, now: u64) {
+        match *fact {
+            // A crash may lose some of the time that a replica has counted.
+            Fact::Started { replica, .. } => {
+                self.told.retain(|(of, _), _| *of != replica);
+                self.heights.remove(&replica);
+                self.installed.remove(&replica);
+            }
+            Fact::Executed { replica, executed } => {
+                self.heights.insert(replica, executed.header.height);
+            }
+            Fact::Installed { replica, target } => {
+                let before = self.heights.insert(replica, target.height());
+                self.installed.extend(before.map(|height| (replica, (height, now))));
+            }
+            _ => {}
+        }
     }
 
     /// Judges the timer of a replica whose ledger is at the height of the model.
@@ -34,11 +56,14 @@ impl Timers {
             (None, Some(_)) => "a timer for a lease that has ended".to_owned(),
             (Some(_), None) => "no timer".to_owned(),
             (Some(lease), Some(remaining_ms)) => {
-                let before = self.0.insert((replica, id), (lease.renewal, remaining_ms));
+                let before = self.told.insert((replica, id), (lease.renewal, remaining_ms));
                 let before = before.filter(|(renewal, _)| *renewal == lease.renewal);
                 let most_ms = before.map_or(lease.ttl_s * 1000, |(_, before_ms)| before_ms);
+                let installed =
+                    self.installed.get(&replica).filter(|it| it.0 < lease.renewal.height);
+                let learned = installed.map_or(0, |it| it.1).max(lease.sent);
                 // Clocks may run a tenth too fast.
-                let counted_ms = (now - lease.sent) / 1000 * 11 / 10 + FIRST_TICK_MS;
+                let counted_ms = (now - learned) / 1000 * 11 / 10 + FIRST_TICK_MS;
                 let least_ms = (lease.ttl_s * 1000).saturating_sub(counted_ms);
                 if (least_ms..=most_ms).contains(&remaining_ms) {
                     return Ok(());

@@ -87,6 +87,8 @@ pub(crate) struct Coordinator {
     pub to_order: Vec<Order>,
     /// The renewals to come, by their time in microseconds.
     renewals: BTreeSet<(u64, LeaseId)>,
+    /// The changes of members in the last receipt that it has given a fence as a pin.
+    changes_pinned: usize,
     /// The revision when nothing but the watchers was left to wait for.
     last: Option<Revision>,
 }
@@ -119,6 +121,7 @@ impl Coordinator {
             next_at: 0,
             to_order: Vec::new(),
             renewals: BTreeSet::new(),
+            changes_pinned: 0,
             last: None,
         }
     }
@@ -200,7 +203,20 @@ impl Coordinator {
         };
         self.inventor.revision = self.inventor.revision.max(revision);
         let has_receipt = fabric.genesis.faults().replicas_may_lie() && done.proof.is_attested();
+        if has_receipt && links.len() > self.changes_pinned {
+            self.changes_pinned = links.len();
+            let verdict = tokens::present_after(&Receipt::new(&done.proof, links), fabric);
+            judge(fabric, self.client, |_, _| verdict);
+            if let Some(first) = tokens::holder(fabric).filter(|it| it.client == self.client) {
+                self.order(
+                    &first.claim.inspect(first.revision),
+                    Intent::ClaimAgain { first, puts: false },
+                );
+            }
+        }
+        let client = self.client;
         let claim_call = |claim, puts| ClaimCall {
+            client,
             claim,
             puts,
             revision,
@@ -221,10 +237,10 @@ impl Coordinator {
                     self.order(&call, Intent::FalseClaim(first.clone()));
                 }
                 // Anybody can take the receipt of the holder's first call from the ledger.
-                if let Some(holder) = tokens::holder_but(self.client, fabric) {
+                if let Some(holder) = tokens::holder(fabric).filter(|it| it.client != client) {
                     self.order(&holder.claim.inspect(holder.revision), Intent::FalseClaim(holder));
                 }
-                fabric.claims.push(*first.clone());
+                fabric.claims.push((*first.clone(), first.receipt.clone()));
                 self.order(&again, Intent::ClaimAgain { first, puts });
             }
             (Intent::FalseClaim(first), _) if has_receipt => {
@@ -242,6 +258,7 @@ impl Coordinator {
                     let verdict = again.present(created, self.client, fabric);
                     judge(fabric, self.client, |_, _| verdict);
                 }
+                fabric.claims.push((*first, again.receipt));
             }
             (_, Response::Lease(LeaseResponse::Granted { lease, .. })) => {
                 self.hold(lease, fabric.now)

@@ -18,6 +18,7 @@ const FALSE_CLAIMS: usize = 2;
 /// A call of a claim that ran.
 #[derive(Clone)]
 pub(crate) struct ClaimCall {
+    pub client: u16,
     pub claim: Claim,
     /// Whether it put the claim's key.
     pub puts: bool,
@@ -26,15 +27,37 @@ pub(crate) struct ClaimCall {
     pub receipt: Receipt,
 }
 
-/// The first call of the lock's present holder, unless that is this client.
-pub(super) fn holder_but(client: u16, fabric: &Fabric) -> Option<Box<ClaimCall>> {
+/// The first call of the lock's present holder.
+pub(super) fn holder(fabric: &Fabric) -> Option<Box<ClaimCall>> {
     let reference = fabric.reference.as_ref()?;
     let now = reference.decided().revision;
     let holds =
         |it: &&ClaimCall| reference.token_of((LOCK.1, it.claim.key()), now) == Some(it.revision);
-    let holder = fabric.claims.iter().find(holds)?;
-    (holder.receipt.request.key().client != keys::client(client).public())
-        .then(|| Box::new(holder.clone()))
+    fabric.claims.iter().map(|(created, _)| created).find(holds).cloned().map(Box::new)
+}
+
+/// Presents each token so far to a new fence that has pinned this receipt. Voters that have been replaced may not raise it.
+pub(super) fn present_after(pin: &Receipt, fabric: &Fabric) -> Result<(), Broken> {
+    let Some(changed) = pin.epochs.last().map(|link| link.header.height) else { return Ok(()) };
+    let unpinned = Fence::new(Genesis::clone(&fabric.genesis), LOCK.0, Revision(0));
+    let mut pinned = unpinned.clone();
+    let refused = |error| (TOKENS, format!("a fence refuses a true pin: {error}"));
+    pinned.pin(pin.to_json().as_bytes()).map_err(refused)?;
+    for (created, held) in &fabric.claims {
+        let (key, height) = (keys::client(created.client), held.header.height);
+        let text = TokenFile::sign(created.receipt.clone(), held.clone(), &key).to_json();
+        let [was_admitted, is_admitted] =
+            [&unpinned, &pinned].map(|fence| fence.verify(text.as_bytes()).is_ok());
+        if is_admitted != (was_admitted && height > changed) {
+            return Err((
+                TOKENS,
+                format!(
+                    "a pin of the change in block {changed} misjudges a token of block {height}"
+                ),
+            ));
+        }
+    }
+    Ok(())
 }
 
 impl ClaimCall {
