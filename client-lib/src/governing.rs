@@ -2,7 +2,7 @@
 
 use conclave_config::ExitCode;
 use conclave_consensus::clients::client::client_core::Proven;
-use conclave_consensus::clients::frames::introduction;
+use conclave_consensus::clients::frames::introduction::Introduction;
 use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::clients::receipt::Receipt;
 use conclave_consensus::common::configuration::GOVERNANCE_BYTES_MAX;
@@ -137,24 +137,24 @@ impl Client {
         Ok(*overview)
     }
 
-    /// Asks a replica that waits to be admitted whom it names as its owner. The handshake proves that the reply is its own.
+    /// Asks a replica that waits to be admitted which keys are its organization's. The handshake proves that the reply is its own.
     ///
     /// # Errors
     /// The reason why it gave no reply within `patience`.
-    pub async fn owner_named_by(
+    pub async fn introduction_of(
         &self,
         newcomer: Member,
         patience: Duration,
-    ) -> Result<Option<ClientId>, String> {
+    ) -> Result<Introduction, String> {
         let client = self.of_observer(newcomer).map_err(|error| error.to_string())?;
         let rows = client.detailed_status(patience).await;
         client.close().await;
         let row = rows.ok().and_then(|rows| rows.into_iter().next()).ok_or("no reply in time")?;
         match (row.replica.status, row.details.and_then(|it| it.home)) {
-            (Ok(_), Some(home)) => Ok(home.owner),
+            (Ok(_), Some(home)) => Ok(Introduction::new(home.owner, None)),
             (Ok(_), None) => Err("it does not tell".to_owned()),
             (Err(_), _) if row.unknown_key => Err("it does not tell".to_owned()),
-            (Err(reason), _) => introduction::owner_in(&reason).ok_or(reason),
+            (Err(reason), _) => Introduction::parse(&reason).ok_or(reason),
         }
     }
 

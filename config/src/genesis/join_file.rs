@@ -156,7 +156,10 @@ pub(crate) fn invalid(path: &Path, message: impl Into<String>) -> ConfigError {
     ConfigError::Invalid { path: path.to_owned(), line: None, message: message.into() }
 }
 
-fn parse_any(path: &Path, text: &str) -> Result<(Signed<Join>, Option<FirstKeys>), ConfigError> {
+pub(crate) fn parse_any(
+    path: &Path,
+    text: &str,
+) -> Result<(Signed<Join>, Option<FirstKeys>), ConfigError> {
     let source = Source::new(path, text);
     let keys = [
         "organization",

@@ -8,7 +8,7 @@
 //! | `data/`           | yes  |        | journal and ledger                        |
 //! | `members.json`    | yes  | yes    | see [`members_file`]; absent until the members change |
 //! | `consent.toml`    | yes  |        | see [`consent_file`] |
-//! | `owner.toml`, `owner/` | yes |    | see [`owner_file`] |
+//! | `owner.toml`, `owner/`, `complete.join` | yes |    | see [`owner_file`] |
 //! | `replica.join`, `next-key` | yes | | see [`replica_keys`] |
 //!
 //! `node.toml` or `client.toml` gets its name last. So a directory that a crash or a full disk left half made is no

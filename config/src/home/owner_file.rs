@@ -18,6 +18,7 @@ use crate::home::members_file::MembersFile;
 use crate::parse::document::{self, Section, Source};
 use conclave_consensus::common::join::Join;
 use conclave_consensus::common::membership::{Genesis, Member};
+use conclave_consensus::execution::governance::FirstKeys;
 use conclave_crypto::signature::Signed;
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -26,6 +27,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 pub const FILE_NAME: &str = "owner.toml";
 /// The name of the owner's home within a node's home, until the operator moves it to another machine.
 pub const HOME_NAME: &str = "owner";
+/// The name of the replica's complete join file within its home.
+pub const FIRST_KEYS_NAME: &str = "complete.join";
 
 /// The content of an owner file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -130,8 +133,36 @@ impl OwnerFile {
     }
 }
 
+/// Keeps a copy of this file in the home of `member`, if it is that replica's complete join file. Returns its keys then.
+///
+/// # Errors
+/// When a file cannot be read or written.
+pub fn keep_first_keys(
+    home: &Path,
+    member: &Member,
+    file: &Path,
+) -> Result<Option<FirstKeys>, ConfigError> {
+    let text = document::read(file)?;
+    let (replica, keys) = join_file::parse_any(file, &text)?;
+    let Some(keys) = keys.filter(|_| replica.value.key == member.key) else { return Ok(None) };
+    write_file(&home.join(FIRST_KEYS_NAME), &text).map(|()| Some(keys))
+}
+
+/// Reads the keys that [`keep_first_keys`] has kept in a home.
+///
+/// # Errors
+/// When the file cannot be read or its content is invalid.
+pub fn first_keys(home: impl AsRef<Path>) -> Result<Option<FirstKeys>, ConfigError> {
+    let path = home.as_ref().join(FIRST_KEYS_NAME);
+    if path.exists() { join_file::load_with_keys(&path).map(|(_, keys)| keys) } else { Ok(None) }
+}
+
 fn check(member: &Member, owner: &Join) -> Result<(), ConfigError> {
-    let problem = if owner.seat.is_some() || owner.key == member.key {
+    if owner.key == member.key {
+        let advice = "the join file is this replica's, and names no owner yet; complete a copy with `conclave join-file`, or use your owner's join file";
+        return Err(ConfigError::Option(advice.to_owned()));
+    }
+    let problem = if owner.seat.is_some() {
         "that of a replica".to_owned()
     } else if owner.organization != member.organization {
         format!(

@@ -7,6 +7,7 @@ use conclave_config::home::members_file::MembersFile;
 use conclave_config::home::node_config::NodeHome;
 use conclave_config::home::owner_file::{self, OwnerFile};
 use conclave_config::program::terminal::for_terminal;
+use conclave_config::program::terminal::printable;
 use conclave_config::{ExitCode, shell_word};
 use conclave_consensus::common::join::Join;
 use conclave_consensus::common::membership::Role;
@@ -53,6 +54,8 @@ pub fn run(args: ConsentArgs) -> Result<(), CommandError> {
         None if has_lost_files && !had_owner => None,
         None => Some(OwnerFile::ensure(&args.home, &home.genesis, &home.member)?),
     };
+    let keep = |file| owner_file::keep_first_keys(&args.home, &home.member, file);
+    let first_keys = args.owner.as_deref().map(keep).transpose()?.flatten();
     let ConsentFile { version, leaves_behind } = consent.give(&args.home)?;
     let mut out = std::io::stdout().lock();
     let waits = match leaves_behind {
@@ -74,6 +77,11 @@ pub fn run(args: ConsentArgs) -> Result<(), CommandError> {
         return Ok(writeln!(out, "{words}")?);
     };
     writeln!(out, "its owner is the key {}", owner.owner.value.key)?;
+    if let Some(keys) = first_keys {
+        let (writer, prefix) = (keys.client.value.key, printable(&keys.prefix));
+        writeln!(out, "its writer is the key {writer}, under the prefix \"{prefix}\"")?;
+        writeln!(out, "compare both keys with those that `conclave join-file` printed")?;
+    }
     if version < ClusterVersion::THIRD && Join::is_for_owner(&owner.owner) {
         writeln!(
             out,

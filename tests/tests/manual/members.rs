@@ -149,6 +149,16 @@ fn a_proven_liar_is_expelled() {
         .attempt("conclave --home owner propose add-replica exchange/relayed")
         .exits(4)
         .says(&["replica 4 names the owner", "somebody else may have completed it"]);
+    let forced = "conclave --home owner withdraw $(conclave --home owner propose add-replica exchange/relayed --force)";
+    reader.0.workstations[0].run(forced).says(&["warning: replica 4 names the owner"]);
+    // The owner's statement is in the file, so a relayer can also keep that, and change only the writer.
+    reader.0.servers[4].run("cp replica/replica.join exchange/mixed");
+    reader.0.workstations[4]
+        .run("conclave join-file exchange/mixed --prefix Bank/ --client-home relayer");
+    reader.0.workstations[0]
+        .attempt("conclave --home owner propose add-replica exchange/mixed")
+        .exits(4)
+        .says(&["replica 4 names another writer or prefix"]);
     reader.follow("Expel a liar");
     reader.ends_with_voters(&[0, 1, 2, 4]);
 }

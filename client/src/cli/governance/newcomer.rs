@@ -1,7 +1,7 @@
-//! Asks a new organization's replica whether the owner in its join file is its own.
+//! Asks a new organization's replica whether the owner, the writer and the prefix in a motion are its own.
 //!
-//! The replica signs its key and addresses, but whoever relays that file can complete it with any owner. That owner would cast the
-//! organization's vote.
+//! The replica signs its key and addresses, but whoever relays that file can complete it with any keys. Those would cast the
+//! organization's vote, and write in its name.
 
 use conclave_client_lib::client::Client;
 use conclave_client_lib::text::printable;
@@ -11,25 +11,43 @@ use conclave_consensus::execution::governance::Motion;
 use super::checks::SILENCE;
 use crate::cli::output::Failure;
 
-/// Refuses a motion with an owner that its replica contradicts. Returns a warning if the replica does not confirm that owner.
-pub(super) async fn check_owner(
+/// Returns a warning unless the replica confirms the motion's keys. Without `force`, refuses keys that it contradicts.
+pub(super) async fn check_keys(
     client: &Client,
     motion: &Motion,
+    force: bool,
 ) -> Result<Option<String>, Failure> {
     let newcomer = motion.join().and_then(|join| join.value.member());
     let Some((keys, member)) = motion.first_keys().zip(newcomer) else { return Ok(None) };
     let (id, name, proposed) = (member.id, printable(&member.organization), keys.owner.value.key);
-    let why = match client.owner_named_by(member, SILENCE.min(client.timeout())).await {
-        Ok(Some(owner)) if owner == proposed => return Ok(None),
-        Ok(Some(owner)) => {
-            let message = format!(
-                "replica {id} names the owner {owner}, but the join file has {proposed}, so somebody else may have completed it; \
-                 ask {name}, or add --force"
-            );
-            return Err(Failure::new(ExitCode::Refused, message));
-        }
-        Ok(None) => format!("replica {id} names no owner"),
-        Err(why) => format!("replica {id} cannot be asked for its owner ({why})"),
+    let unconfirmed = |why: String| {
+        let writer = keys.client.value.key;
+        Ok(Some(format!(
+            "{why}; confirm with {name} that its owner is {proposed} and its writer {writer}"
+        )))
     };
-    Ok(Some(format!("{why}; confirm with {name} that {proposed} is its key")))
+    let named = match client.introduction_of(member, SILENCE.min(client.timeout())).await {
+        Ok(named) => named,
+        Err(why) => {
+            return unconfirmed(format!("replica {id} cannot be asked for its owner ({why})"));
+        }
+    };
+    let difference = match (named.owner, named.has_terms_of(keys)) {
+        (None, _) => return unconfirmed(format!("replica {id} names no owner")),
+        (Some(owner), _) if owner != proposed => {
+            format!("the owner {owner}, but the join file has {proposed}")
+        }
+        (_, Some(false)) => "another writer or prefix than the join file has".to_owned(),
+        (_, Some(true)) => return Ok(None),
+        (_, None) => return unconfirmed(format!("replica {id} names no writer")),
+    };
+    let finding =
+        format!("replica {id} names {difference}, so somebody else may have completed it");
+    if force {
+        return Ok(Some(finding));
+    }
+    let advice = format!(
+        "ask {name}, which names its keys with `conclave-node consent --owner`, or add --force"
+    );
+    Err(Failure::new(ExitCode::Refused, format!("{finding}; {advice}")))
 }

@@ -114,6 +114,7 @@ async fn check(
     if !force {
         warnings.extend(refuse_risks(client, overview, motion).await?);
     }
+    warnings.extend(newcomer::check_keys(client, motion, force).await?);
     let Some((deploy, digest)) = motion.deployment() else { return Ok(warnings) };
     let load =
         |_| module_file::load(&deploy.application, deploy.version, evidence.unwrap_or_default());
@@ -150,7 +151,5 @@ async fn refuse_risks(
     let Some(member) = motion.join().and_then(|join| join.value.member()) else {
         return Ok(Vec::new());
     };
-    let mut warnings = addresses::check(overview, &member, leaver).await?;
-    warnings.extend(newcomer::check_owner(client, motion).await?);
-    Ok(warnings)
+    addresses::check(overview, &member, leaver).await
 }

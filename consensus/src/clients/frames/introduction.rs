@@ -1,26 +1,66 @@
 //! The words with which a replica that waits to be admitted turns a client away.
 //!
-//! Its ledger is empty, so it knows no owner of the cluster. Yet the owners who vote on it have to learn from the replica itself whom
-//! it names as its owner, because whoever relays its join file can add another. So it completes the handshake with any key, which
+//! Its ledger is empty, so it knows no owner of the cluster. Yet the owners who vote on it have to learn from the replica itself which
+//! keys are its organization's, because whoever relays its join file can add others. So it completes the handshake with any key, which
 //! proves its own, and closes the connection with these words.
 
 use crate::common::types::ClientId;
+use crate::common::wire;
+use crate::execution::governance::FirstKeys;
+use conclave_crypto::digest::{Digest, digest};
+use std::fmt;
 
 const START: &str = "it is not a member yet, and names ";
-const OWNER: &str = "the owner ";
 const NO_OWNER: &str = "no owner";
+const OWNER: &str = "the owner ";
+const TERMS: &str = " with the terms ";
 
-/// The words of a replica that names this owner.
-#[must_use]
-pub fn words(owner: Option<ClientId>) -> String {
-    owner.map_or_else(|| format!("{START}{NO_OWNER}"), |key| format!("{START}{OWNER}{key}"))
+/// The keys that a replica names as its organization's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Introduction {
+    /// Its owner.
+    pub owner: Option<ClientId>,
+    /// The digest of the first writer and the prefix that come with this owner.
+    terms: Option<Digest>,
 }
 
-/// The owner that a reason for a closed connection names, if any; `None` for any other reason.
-#[must_use]
-pub fn owner_in(reason: &str) -> Option<Option<ClientId>> {
-    match reason.split_once(START)?.1 {
-        NO_OWNER => Some(None),
-        named => named.strip_prefix(OWNER)?.parse().ok().map(Some),
+impl Introduction {
+    /// The introduction of a replica with this owner. First keys count only if they have the same owner.
+    #[must_use]
+    pub fn new(owner: Option<ClientId>, keys: Option<&FirstKeys>) -> Self {
+        Self { owner, terms: keys.filter(|it| Some(it.owner.value.key) == owner).map(terms) }
     }
+
+    /// Reads the reason for a closed connection; `None` if it is any other.
+    #[must_use]
+    pub fn parse(reason: &str) -> Option<Self> {
+        let named = reason.split_once(START)?.1;
+        if named == NO_OWNER {
+            return Some(Self::new(None, None));
+        }
+        let mut parts = named.strip_prefix(OWNER)?.split(TERMS);
+        let owner = Some(parts.next()?.parse().ok()?);
+        Some(Self { owner, terms: parts.next().map(str::parse).transpose().ok()? })
+    }
+
+    /// Whether it names this writer and prefix; `None` if it names none.
+    #[must_use]
+    pub fn has_terms_of(&self, keys: &FirstKeys) -> Option<bool> {
+        self.terms.map(|named| named == terms(keys))
+    }
+}
+
+impl fmt::Display for Introduction {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match (self.owner, self.terms) {
+            (None, _) => write!(out, "{START}{NO_OWNER}"),
+            (Some(owner), None) => write!(out, "{START}{OWNER}{owner}"),
+            (Some(owner), Some(terms)) => write!(out, "{START}{OWNER}{owner}{TERMS}{terms}"),
+        }
+    }
+}
+
+fn terms(keys: &FirstKeys) -> Digest {
+    digest("first-terms", &[&wire::encode(&(keys.client.value.key, &keys.prefix))])
 }

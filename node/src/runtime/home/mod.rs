@@ -22,9 +22,10 @@ use conclave_config::home::consent_file::{self, ConsentFile};
 use conclave_config::home::members_file::{self, MembersFile};
 use conclave_config::home::owner_file::{self, OwnerFile};
 use conclave_config::home::replica_keys;
-use conclave_consensus::clients::frames::introduction;
+use conclave_consensus::clients::frames::introduction::Introduction;
 use conclave_consensus::common::membership::Member;
 use conclave_consensus::common::roster::Roster;
+use conclave_consensus::execution::governance::FirstKeys;
 use conclave_consensus::execution::ledger::LedgerHandle;
 use conclave_consensus::execution::storage::StorageError;
 use conclave_consensus::host::{LedgerTask, ReplicaEvent};
@@ -82,6 +83,8 @@ struct Seen {
     retiring: Option<(Instant, BTreeSet<PublicKey>)>,
     /// The members file that the home and the mesh have.
     published: Option<MembersFile>,
+    /// The keys with which the organization asks to be admitted.
+    first_keys: Option<FirstKeys>,
 }
 
 impl<M> HomeThread<M> {
@@ -118,10 +121,13 @@ impl<M> HomeThread<M> {
             // The queues refuse an event of the process only when the run is ending.
             let _ = self.replica.push(Source::Internal, 0, event);
         }
-        let owner = self.shared.home.lock().status.owner;
-        self.clients.set_introduction(
-            self.shared.members.is_outsider().then(|| introduction::words(owner)),
-        );
+        if let Some(keys) = self.changed(seen, owner_file::FIRST_KEYS_NAME, owner_file::first_keys)
+        {
+            seen.first_keys = Some(keys);
+        }
+        let named =
+            Introduction::new(self.shared.home.lock().status.owner, seen.first_keys.as_ref());
+        self.clients.set_introduction(self.shared.members.is_outsider().then(|| named.to_string()));
         let read = |home| MembersFile::of_home(home, self.known.genesis()).map(Some);
         if let Some(file) = self.changed(seen, members_file::FILE_NAME, read) {
             self.known.take_file(file);
