@@ -44,6 +44,34 @@ pub fn shown(text: &str, characters_max: usize) -> String {
     in_quotes('\'', text, characters_max)
 }
 
+/// The first `characters_max` characters of a key or value, followed by `…` if it has more. Backslashes, bytes that are not UTF-8
+/// and all that [`printable`] escapes are written as escapes.
+#[must_use]
+pub fn escaped(bytes: &[u8], characters_max: usize) -> String {
+    let mut characters = bytes.utf8_chunks().flat_map(|chunk| {
+        let valid = chunk.valid().chars().map(Ok);
+        valid.chain(chunk.invalid().iter().map(Err))
+    });
+    let mut text = String::new();
+    for character in characters.by_ref().take(characters_max) {
+        match character {
+            Ok('\\') => text.push_str(r"\\"),
+            Ok(character) => text.push(character),
+            Err(byte) => text.extend(byte.escape_ascii().map(char::from)),
+        }
+    }
+    printable(&text) + if characters.next().is_some() { "…" } else { "" }
+}
+
+/// As [`escaped`], for a cell of a table. It is in quotation marks if its ends would be lost there, or misread.
+#[must_use]
+pub fn cell(bytes: &[u8], characters_max: usize) -> String {
+    let text = escaped(bytes, characters_max);
+    let is_plain =
+        text.trim() == text && !text.starts_with('\'') && !bytes.ends_with("…".as_bytes());
+    if is_plain { text } else { format!("'{text}'") }
+}
+
 /// Bytes on one line: where they have line breaks, these are shown as `\n` and `\r`, and a backslash as `\\`.
 #[must_use]
 pub fn one_line(bytes: &[u8]) -> Cow<'_, [u8]> {
@@ -180,6 +208,23 @@ pub fn thousands(number: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn values_that_differ_have_different_cells() {
+        let values: [(&[u8], &str); 8] = [
+            (b"a", "a"),
+            (b"a ", "'a '"),
+            (b"'a '", "''a ''"),
+            (b"a\n", r"a\n"),
+            (br"a\n", r"a\\n"),
+            (b"a\xff", r"a\xff"),
+            (b"abcdef", "abcde…"),
+            ("abcd…".as_bytes(), "'abcd…'"),
+        ];
+        for (value, shown) in values {
+            assert_eq!(cell(value, 5), shown);
+        }
+    }
     use conclave_config::program::terminal::for_terminal;
 
     #[test]

@@ -147,7 +147,7 @@ fn owners_see_a_planted_row_among_recovered_ones_and_that_the_check_refuses_them
         .succeeds()
         .says(&[
             "151 in all",
-            "1 written by 'globex'",
+            "1 written by 'globex' with the key",
             "globex/planted",
             "150 written by the recovery",
             "warning: the recovery is not known to have written 1 of",

@@ -147,6 +147,8 @@ pub struct Change {
     pub author: Author,
     /// The call of an application that made it, in words.
     pub call: Option<String>,
+    /// The same without the idempotency key, which its caller can make read like an input.
+    pub call_without_key: Option<String>,
     /// The mark of all of this but the organization.
     pub mark: Mark,
 }
@@ -158,6 +160,7 @@ struct Found {
     position: RequestPosition,
     client: ClientId,
     call: Option<String>,
+    call_without_key: Option<String>,
     proposal: Option<Digest>,
     recovered: bool,
 }
@@ -495,12 +498,14 @@ impl Browser {
 
     async fn described(&mut self, found: Vec<Found>) -> Vec<Change> {
         self.learn_clients(Vec::from_iter(found.iter().map(|found| found.client))).await;
-        let describe = |Found { change, position, client, call, proposal, recovered }| {
-            let attested = self.headers.get(&position.height)?;
-            let (timestamp, mark) = (attested.header.timestamp, attested.mark);
-            let author = Author { proposal, recovered, ..self.author(client, proposal.is_none()) };
-            Some(Change { change, position, timestamp, author, call, mark })
-        };
+        let describe =
+            |Found { change, position, client, call, call_without_key, proposal, recovered }| {
+                let attested = self.headers.get(&position.height)?;
+                let (timestamp, mark) = (attested.header.timestamp, attested.mark);
+                let author =
+                    Author { proposal, recovered, ..self.author(client, proposal.is_none()) };
+                Some(Change { change, position, timestamp, author, call, call_without_key, mark })
+            };
         found.into_iter().filter_map(describe).collect()
     }
 }
@@ -508,7 +513,7 @@ impl Browser {
 impl Found {
     fn bytes(&self) -> usize {
         let value = if let KeyChange::Put { value, .. } = &self.change { value.len() } else { 0 };
-        value + self.call.as_ref().map_or(0, String::len)
+        value + 2 * self.call.as_ref().map_or(0, String::len)
     }
 }
 
@@ -547,7 +552,7 @@ fn answers(query: &Query, entries: &[Entry]) -> bool {
 fn found_in_entry(key: &[u8], entry: &Entry) -> Vec<Found> {
     let (position, client) = (entry.position(), entry.request.key().client);
     let changes = changes_of(key, &entry.request, &entry.result).into_iter();
-    let call = || entry.request.operations().and_then(application_words::asked);
+    let asked = |words: fn(&[u8]) -> Option<String>| entry.request.operations().and_then(words);
     let (proposal, recovered) = match governance_reply(entry) {
         Some(governance::Reply::Deployed { proposal, .. }) => (Some(proposal), false),
         Some(governance::Reply::Recovered { proposal, .. }) => (Some(proposal), true),
@@ -555,7 +560,15 @@ fn found_in_entry(key: &[u8], entry: &Entry) -> Vec<Found> {
     };
     changes
         .rev()
-        .map(|change| Found { change, position, client, call: call(), proposal, recovered })
+        .map(|change| Found {
+            change,
+            position,
+            client,
+            call: asked(application_words::asked),
+            call_without_key: asked(application_words::asked_without_key),
+            proposal,
+            recovered,
+        })
         .collect()
 }
 

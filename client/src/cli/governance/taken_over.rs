@@ -6,9 +6,9 @@
 use clap::Args;
 use conclave_client_lib::browse::Browser;
 use conclave_client_lib::client::Client;
-use conclave_client_lib::text::shown;
+use conclave_client_lib::text::{cell, shown};
 use conclave_config::home::client_config::ClientHome;
-use conclave_consensus::common::types::Sequence;
+use conclave_consensus::common::types::{ClientId, Sequence};
 use conclave_consensus::execution::governance::Operation;
 use conclave_consensus::execution::kv::{changes, prefix_end};
 use std::collections::BTreeMap;
@@ -16,7 +16,7 @@ use std::path::PathBuf;
 
 use crate::cli::common::{Common, closing};
 use crate::cli::output::{Failure, Table, note, warn};
-use crate::cli::proofs::browsing::{author_text, cut};
+use crate::cli::proofs::browsing::author_text;
 
 /// The most rows of each author that an owner is shown.
 const ROWS_SHOWN_MAX: usize = 100;
@@ -32,7 +32,8 @@ type Rows = BTreeMap<Vec<u8>, String>;
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Source {
-    Client(String),
+    /// A client, with the words for its organization.
+    Client(String, ClientId),
     /// The block was not fetched, or no replica has it.
     Unknown,
     Recovery,
@@ -77,6 +78,8 @@ impl RowReader {
             warn(&format!(
                 "the recovery is not known to have written {others} of these rows; check them before you vote"
             ));
+        } else if sources.len() > 1 || sources.contains_key(&Source::Unknown) {
+            warn("these rows are not known to have one author; check each group before you vote");
         }
         Ok(())
     }
@@ -90,7 +93,7 @@ async fn by_block(client: &Client, prefix: &[u8]) -> Result<BTreeMap<Sequence, R
         let (rows, more, _) = client.range(&from, end.as_deref(), 0).await?;
         next = rows.last().filter(|_| more).map(|last| [&last.key[..], &[0]].concat());
         for row in rows {
-            let value = cut(&String::from_utf8_lossy(&row.value), VALUE_SHOWN_MAX);
+            let value = cell(&row.value, VALUE_SHOWN_MAX);
             blocks.entry(row.mod_revision).or_default().insert(row.key, value);
         }
     }
@@ -113,7 +116,7 @@ async fn by_source(client: &Client, blocks: BTreeMap<Sequence, Rows>) -> BTreeMa
             let operation = request.request.operations().and_then(Operation::decode);
             let source = match operation {
                 Some(Operation::Recover(_)) => Source::Recovery,
-                _ => Source::Client(author_text(&request.author)),
+                _ => Source::Client(author_text(&request.author), request.author.client),
             };
             let written = changes(&request.request, &request.result).into_iter();
             sources
@@ -129,13 +132,13 @@ async fn by_source(client: &Client, blocks: BTreeMap<Sequence, Rows>) -> BTreeMa
 
 fn listing(source: &Source, rows: &Rows) -> String {
     let author = match source {
-        Source::Client(author) => shown(author, 80),
-        Source::Unknown => "an author that was not looked up".to_owned(),
+        Source::Client(author, key) => format!("{} with the key {key}", shown(author, 80)),
+        Source::Unknown => "an author that is not known".to_owned(),
         Source::Recovery => "the recovery".to_owned(),
     };
     let mut table = Table::new(&["key", "value"]);
     for (key, value) in rows.iter().take(ROWS_SHOWN_MAX) {
-        table.row([String::from_utf8_lossy(key).into_owned(), value.clone()]);
+        table.row([cell(key, usize::MAX), value.clone()]);
     }
     let rest = match rows.len().saturating_sub(ROWS_SHOWN_MAX) {
         0 => String::new(),

@@ -169,6 +169,10 @@ impl Get {
                 "the range is empty, because END does not sort after KEY; --from-key reads all keys from KEY on",
             );
         }
+        if (self.keys_only || self.count_only) && (self.receipt.is_wanted() || self.proof.is_some())
+        {
+            warn("the file has the values too, although they are not printed");
+        }
         let format = common.format(Format::Simple);
         let started = Instant::now();
         let at_revision = self.reads_at_revision(&client, format, range.is_some()).await?;

@@ -2,7 +2,7 @@
 
 use conclave_client_lib::text::to_base64;
 use conclave_config::date;
-use conclave_consensus::clients::account::Account;
+use conclave_consensus::clients::account::{self, Account};
 use conclave_consensus::clients::receipt::{Facts, RequestFacts, ValueFacts};
 use conclave_consensus::common::membership::Member;
 use conclave_consensus::common::types::{Epoch, Sequence, Timestamp};
@@ -80,7 +80,7 @@ fn sender_json(RequestFacts { receipt, organization, application, .. }: &Request
 }
 
 /// The facts for people, with nothing left out.
-pub(super) fn as_text(facts: &Facts) -> String {
+pub(crate) fn as_text(facts: &Facts) -> String {
     let table = table(facts).render();
     let Facts::Request(RequestFacts { receipt, .. }) = facts else { return table };
     format!(
@@ -106,13 +106,6 @@ fn table(facts: &Facts) -> Table {
     table
 }
 
-/// A key and its value, with nothing left out.
-pub(crate) fn value_text(facts: &ValueFacts) -> String {
-    let mut text = String::new();
-    value_rows(facts, &mut |name, shown| text += &format!("{name}: {shown}\n"));
-    text
-}
-
 fn value_rows(ValueFacts { key, entry, .. }: &ValueFacts, row: &mut impl FnMut(&str, String)) {
     let Some(entry) = entry else { return bytes_row("absent key", key, row) };
     bytes_row("key", &entry.key, row);
@@ -124,7 +117,7 @@ fn value_rows(ValueFacts { key, entry, .. }: &ValueFacts, row: &mut impl FnMut(&
 /// Different bytes must not look like the same fact, so a text is quoted and nothing is replaced.
 fn bytes_row(name: &str, bytes: &[u8], row: &mut impl FnMut(&str, String)) {
     match str::from_utf8(bytes) {
-        Ok(text) => row(name, format!("{text:?}")),
+        Ok(text) => row(name, account::quoted(text)),
         Err(_) => row(&format!("{name} in base64"), to_base64(bytes)),
     }
 }

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use conclave_client_lib::browse::{BrowseError, Browser, Change, History, HistoryOptions};
-use conclave_client_lib::text::insert_bytes;
+use conclave_client_lib::text::{cell, insert_bytes};
 use conclave_config::{ExitCode, date};
 use conclave_consensus::execution::kv::KeyChange;
 use serde_json::{Map, Value, json};
@@ -96,7 +96,7 @@ impl HistoryCommand {
         header.extend(changes.clone().any(|change| change.call.is_some()).then_some("request"));
         let mut table = Table::new(&header);
         for change in changes {
-            let call = change.call.as_ref().map(|call| cut(call, CALL_SHOWN_MAX));
+            let call = change.call_without_key.as_ref().map(|call| cut(call, CALL_SHOWN_MAX));
             table.row(row(change).into_iter().chain(call));
         }
         let mut text = table.render();
@@ -191,15 +191,7 @@ pub(crate) fn change_json(change: &Change) -> Map<String, Value> {
 
 fn row(change: &Change) -> [String; 6] {
     let (version, value) = match &change.change {
-        KeyChange::Put { version, value } => {
-            let chunks = value
-                .utf8_chunks()
-                .map(|it| format!("{}{}", it.valid(), it.invalid().escape_ascii()));
-            (
-                version.to_string(),
-                cut(&chunks.take(VALUE_SHOWN_MAX + 1).collect::<String>(), VALUE_SHOWN_MAX),
-            )
-        }
+        KeyChange::Put { version, value } => (version.to_string(), cell(value, VALUE_SHOWN_MAX)),
         KeyChange::Delete => ("deleted".to_owned(), String::new()),
     };
     let (time, height) = (date(change.timestamp), change.position.height.to_string());

@@ -9,12 +9,11 @@ use axum::{Json, Router};
 use conclave_client_lib::browse::{
     Author, BlockRequest, Browser, Change, Child, HistoryOptions, Mark, Signer,
 };
-use conclave_client_lib::text::printable;
+use conclave_client_lib::text::{escaped, printable};
 use conclave_consensus::clients::receipt::application_words;
 use conclave_consensus::common::message::SignedRequest;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::common::wire;
-use conclave_consensus::execution::applications::Request;
 use conclave_consensus::execution::kv::{KeyChange, changes};
 use conclave_consensus::execution::sessions::RequestPosition;
 use data_encoding::HEXUPPER_PERMISSIVE;
@@ -25,7 +24,7 @@ use super::difference::{boundary, difference};
 use super::site::{Problem, Reply, Site};
 use crate::cli::common::call_text::application_result;
 use crate::cli::proofs::block::{account, summary};
-use crate::cli::proofs::browsing::{gap_text, no_key, weaker_mark};
+use crate::cli::proofs::browsing::{cut, gap_text, no_key, weaker_mark};
 use crate::cli::proofs::history::history_json;
 use crate::cli::proofs::summary::Step;
 
@@ -144,7 +143,7 @@ async fn whole_value(State(site): State<Site>, Json(asked): Json<Version>) -> Re
     let [(_, KeyChange::Put { value, .. })] = &found[..] else {
         return Err("only “Download history” has the rest of this value".into());
     };
-    Ok(Json(json!({"text": text_up_to(value, usize::MAX)})))
+    Ok(Json(json!({"text": escaped(value, usize::MAX)})))
 }
 
 async fn block(State(site): State<Site>, Json(asked): Json<BlockPage>) -> Reply {
@@ -235,7 +234,7 @@ fn transaction_json(request: &BlockRequest, mark: Mark, first: &[u8]) -> Value {
     let call = call_json(&request.request, &request.result);
     let (count, shown): (usize, Vec<Value>) = if changed.is_empty() && call.is_none() {
         let others = summary(request).results;
-        let other = |step: &Step| json!({"text": text(step.operation.as_bytes())});
+        let other = |step: &Step| json!({"text": words(&step.operation)});
         (others.len(), others.iter().take(OPERATIONS_SHOWN_MAX).map(other).collect())
     } else {
         (changed.len(), changed.iter().take(OPERATIONS_SHOWN_MAX).map(change).collect())
@@ -244,14 +243,11 @@ fn transaction_json(request: &BlockRequest, mark: Mark, first: &[u8]) -> Value {
     json!({"index": request.index, "author": author, "call": call, "operations": shown, "more": more})
 }
 
-/// The call or query of an application in a request, and the reason if it was refused. The idempotency key is left out: the caller
-/// chooses it freely, and could make it read like the input.
+/// The call or query of an application in a request, and the reason if it was refused.
 pub(super) fn call_json(request: &SignedRequest, result: &[u8]) -> Option<Value> {
-    let operations = request.operations()?;
-    let unkeyed = Request::decode(operations).and_then(|it| it.without_key()).map(|it| it.encode());
-    let asked = application_words::asked(unkeyed.as_deref().unwrap_or(operations))?;
+    let asked = application_words::asked_without_key(request.operations()?)?;
     let outcome = wire::decode(result, wire::FRAME_BYTES_MAX).ok()?;
-    Some(json!({"text": text(asked.as_bytes()), "refused": application_result(&outcome).err()}))
+    Some(json!({"text": words(&asked), "refused": application_result(&outcome).err()}))
 }
 
 /// An author, with its mark if that is weaker than the request's.
@@ -265,17 +261,14 @@ fn suspects(browser: &Browser) -> Vec<String> {
     browser.suspects().iter().map(ToString::to_string).collect()
 }
 
-/// The beginning of a key or value as text. Bytes that are not UTF-8 are escaped.
+/// The beginning of a key or value as text.
 pub(super) fn text(bytes: &[u8]) -> String {
-    text_up_to(bytes, SHOWN_MAX)
+    escaped(bytes, SHOWN_MAX)
 }
 
-fn text_up_to(bytes: &[u8], characters_max: usize) -> String {
-    let mut characters = bytes.utf8_chunks().flat_map(|chunk| {
-        chunk.valid().chars().chain(chunk.invalid().escape_ascii().map(char::from))
-    });
-    let start: String = characters.by_ref().take(characters_max).collect();
-    printable(&start) + if characters.next().is_some() { "…" } else { "" }
+/// The beginning of a sentence in which keys and values are escaped already.
+pub(super) fn words(sentence: &str) -> String {
+    printable(&cut(sentence, SHOWN_MAX))
 }
 
 /// A key as a part of an address.

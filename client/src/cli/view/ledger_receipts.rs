@@ -14,7 +14,7 @@ use conclave_consensus::execution::kv::{KeyChange, changes};
 use conclave_consensus::execution::sessions::RequestPosition;
 use serde_json::{Value, json};
 
-use super::ledger::{call_json, text};
+use super::ledger::{call_json, text, words};
 use super::site::{Problem, Reply, Site};
 use crate::cli::common::require_proofs;
 use crate::cli::import::decode;
@@ -49,18 +49,19 @@ fn verdict(bytes: &[u8], genesis: &Genesis) -> Result<Value, Problem> {
     let (facts, receipt) = match checked {
         Ok(both) => both,
         Err(error) => {
-            return Ok(json!({"genuine": false, "reason": text(error.to_string().as_bytes())}));
+            return Ok(json!({"genuine": false, "reason": words(&error.to_string())}));
         }
     };
     let mut verdict = match &facts {
         Facts::Request(facts) => request_json(facts, receipt.request().expect("it proves one")),
         Facts::Value(facts) => {
             let value = facts.entry.as_ref().map(|entry| text(&entry.value));
-            json!({"state": {"key": text(&facts.key), "value": value}, "account": facts::value_text(facts)})
+            json!({"state": {"key": text(&facts.key), "value": value}})
         }
     };
     let place = Place::of(&facts);
     verdict["genuine"] = true.into();
+    verdict["account"] = facts::as_text(&facts).into();
     verdict["height"] = place.height.0.into();
     verdict["time_ms"] = place.timestamp.0.into();
     verdict["attested_by"] = place.attested_by.iter().map(|it| it.organization.as_str()).collect();
@@ -77,13 +78,12 @@ fn request_json(facts: &RequestFacts, receipt: &Receipt) -> Value {
         Some((key, KeyChange::Delete)) => (json!({"key": text(key)}), changed.len()),
         None => {
             let others = Summary::new(&verified.request.body, &verified.outcome).results;
-            let first = others.first().map(|step| text(step.operation.as_bytes()));
+            let first = others.first().map(|step| words(&step.operation));
             (json!({"other": first}), others.len())
         }
     };
     let account = Account::new(&verified.request.body, &verified.outcome);
     json!({
-        "account": account.outline(usize::MAX),
         "in_vain": !account.is_executed(),
         "author": {"client": verified.request.client.to_string(), "organization": facts.organization},
         "call": call_json(&receipt.request, &receipt.result),

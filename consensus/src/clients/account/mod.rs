@@ -18,6 +18,8 @@ mod outline;
 #[cfg(test)]
 mod tests;
 
+pub use outline::quoted;
+
 use crate::common::message::RequestBody;
 use crate::common::outcome::{Outcome, Refusal};
 use crate::common::types::{RequestNumber, Sequence, SessionId};
@@ -30,6 +32,9 @@ use crate::execution::leases::Vote;
 use serde::Serialize;
 use serde_bytes::{ByteBuf, Bytes};
 use serde_json::value::RawValue;
+
+/// The reason for a refusal begins with our own words, and is never cut to fewer characters than this.
+const REASON_SHOWN_MIN: usize = 200;
 
 /// The account of one request and its result. It serializes as its JSON.
 #[derive(Clone, Debug, Serialize)]
@@ -154,7 +159,9 @@ impl Account {
                 "Not all compares held, so `otherwise` ran, and `then` did not.\n".to_owned()
             }
             Verdict::Refused(why) => {
-                format!("This request was refused: {}.\n", outline::visible(why))
+                let cut = why.char_indices().nth(characters_max.max(REASON_SHOWN_MIN));
+                let (start, end) = cut.map_or((&why[..], "."), |(at, _)| (&why[..at], "…"));
+                format!("This request was refused: {}{end}\n", outline::visible(start))
             }
             Verdict::Repeated(height) => {
                 format!("This request changed nothing: it had run in block {height}.\n")

@@ -28,10 +28,34 @@ pub(super) fn of(json: &str, characters_max: usize) -> String {
 
 /// A sentence that may quote somebody, with its invisible characters escaped.
 pub(super) fn visible(sentence: &str) -> String {
-    let shown = |it: char| {
-        if matches!(it, ' '..='~') { it.to_string() } else { it.escape_debug().to_string() }
-    };
-    sentence.chars().map(shown).collect()
+    let mut out = String::new();
+    for character in sentence.chars() {
+        if matches!(character, ' '..='~') {
+            out.push(character)
+        } else {
+            escape(character, &mut out)
+        }
+    }
+    out
+}
+
+/// A text in quotation marks, as an outline has it.
+#[must_use]
+pub fn quoted(text: &str) -> String {
+    let mut out = String::from('"');
+    for character in text.chars() {
+        if character == '\'' { out.push(character) } else { escape(character, &mut out) }
+    }
+    out + "\""
+}
+
+fn escape(character: char, out: &mut String) {
+    // Unicode counts the Hangul fillers as letters, and the empty Braille pattern as a symbol.
+    if matches!(character, '\u{115f}' | '\u{1160}' | '\u{3164}' | '\u{ffa0}' | '\u{2800}') {
+        out.extend(character.escape_unicode());
+    } else {
+        out.extend(character.escape_debug());
+    }
 }
 
 impl Node {
@@ -131,11 +155,7 @@ impl Writer {
         let mut characters = text.chars();
         self.out.push(mark);
         for character in characters.by_ref().take(self.characters_max) {
-            if character == other {
-                self.out.push(other)
-            } else {
-                self.out.extend(character.escape_debug())
-            }
+            if character == other { self.out.push(other) } else { escape(character, &mut self.out) }
         }
         self.out.push(mark);
         if characters.next().is_some() {

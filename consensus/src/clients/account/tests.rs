@@ -147,6 +147,16 @@ fn a_refused_call_has_its_input_apart_from_its_key_and_says_that_it_was_refused(
 }
 
 #[test]
+fn a_long_reason_for_a_refusal_is_cut_like_any_text() {
+    let refusal = applications::Answer::from(Failure::Refused("no".repeat(500))).encode();
+    let outline = account(&call("bank", "{}"), &refusal).outline(200);
+    assert!(
+        outline.lines().next().is_some_and(|it| it.len() < 250 && it.ends_with("…")),
+        "{outline}"
+    );
+}
+
+#[test]
 fn javascript_rounds_no_number_and_bytes_that_are_not_text_stay_whole() {
     let shown = |version| {
         let put = Operation::Put { key: vec![0xff], value: Vec::new() };
@@ -170,4 +180,9 @@ fn the_accounts_are_those_of_the_python_verifier() {
         let account: Value = serde_json::from_str(Account::new(&body, &outcome).json()).unwrap();
         assert_eq!(account, vector["account"]);
     }
+}
+
+#[test]
+fn letters_that_look_like_spaces_are_escaped() {
+    assert_eq!(quoted("a\u{3164}\u{2800}\u{a0}'é"), r#""a\u{3164}\u{2800}\u{a0}'é""#);
 }

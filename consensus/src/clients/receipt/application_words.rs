@@ -22,6 +22,13 @@ pub fn asked(operations: &[u8]) -> Option<String> {
     Some(format!("{verb} {} with {}", shown(application.as_bytes()), shown_json(json)))
 }
 
+/// As [`asked`], without the idempotency key: the caller chooses that freely, and could make it read like the input.
+#[must_use]
+pub fn asked_without_key(operations: &[u8]) -> Option<String> {
+    let unkeyed = Request::decode(operations).and_then(|it| it.without_key()).map(|it| it.encode());
+    asked(unkeyed.as_deref().unwrap_or(operations))
+}
+
 pub(super) fn answered(Answer { writes, reply }: &Answer) -> Vec<String> {
     let head = match reply {
         Ok(json) => format!("executed, with the reply {}", shown_json(json)),
