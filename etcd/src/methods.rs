@@ -96,7 +96,17 @@ impl Method {
     fn may_write(self) -> bool {
         matches!(
             self,
-            Self::Put | Self::DeleteRange | Self::Txn | Self::LeaseGrant | Self::Proclaim
+            Self::Put
+                | Self::DeleteRange
+                | Self::Txn
+                | Self::Compact
+                | Self::LeaseGrant
+                | Self::LeaseRevoke
+                | Self::Lock
+                | Self::Unlock
+                | Self::Campaign
+                | Self::Proclaim
+                | Self::Resign
         )
     }
 }

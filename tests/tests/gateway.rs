@@ -38,12 +38,17 @@ fn a_repeated_call_pays_once_and_writes_have_receipts() {
         one.post("/conclave/v1/verify", &receipt.replace("globex", "hooli"), 422)["error"],
         "not_proven"
     );
+    let whole = one.post("/conclave/v1/verify", &second.to_string(), 422);
+    assert!(whole["message"].to_string().contains("use its field `receipt`"), "{whole}");
+    let history = cluster.conclave(0, &["history", "bank/accounts/globex"]).succeeds().stdout;
+    assert!(history.contains(&format!(r#"call "bank" with {PAY}"#)), "{history}");
     let refused = one.post(&format!("{CALL}?receipt=quick"), &PAY.replace("30", "3000"), 422);
     let facts = one.post("/conclave/v1/verify", &refused["receipt"].to_string(), 200);
     assert_eq!([&refused["error"], &facts["account"]["outcome"]], ["refused"; 2]);
     assert_eq!((&facts["organization"], &facts["application"]), (&json!("acme"), &Value::Null));
     let keyed = ["-H", "Idempotency-Key: order 8", "-d", r#"{"key":"YSBi"}"#];
     assert!(one.ask("/v3/kv/put", &keyed, 400)["message"].to_string().contains("Idempotency-Key"));
+    assert!(one.ask("/v3/lock/unlock", &keyed, 400).to_string().contains("Idempotency-Key"));
     one.ask("/v3/kv/range", &keyed, 200);
 
     let head = one.curl("/v3/kv/put", &["-i", "-d", r#"{"key":"YSBi","value":"dg=="}"#]);
@@ -131,6 +136,10 @@ fn the_pages_of_a_history_have_each_change_once_whatever_their_size_is() {
     }
     assert_eq!(gateway.get("history?key=a&after=1-9", 404)["error"], "not_found");
     assert_eq!(gateway.get("history?key=a&after=1", 400)["error"], "malformed");
+    let first = gateway.get("history?key=a&limit=1", 200);
+    let second = format!("history?key=a&after={}", first["next"].as_str().expect("three more"));
+    cluster.conclave(0, &["del", "a"]).succeeds();
+    assert!(gateway.get(&second, 404)["message"].to_string().contains("deleted=true"));
 }
 
 #[test]

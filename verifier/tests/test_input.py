@@ -39,6 +39,12 @@ class Input(Case):
             with self.subTest(data[:20]):
                 self.assertFalse(self._is_proven(data))
 
+    def test_a_whole_response_and_rounded_numbers_are_named(self) -> None:
+        rounded = load(_PATH)
+        rounded["request"]["body"]["submit"].update(number=2**62, acknowledged=2**62)
+        for file, words in ({"receipt": load(_PATH)}, "whole response"), (rounded, "were rounded"):
+            self.assertIn(words, run("receipt", self.write(file), "--genesis", GENESIS)[1]["reason"])
+
     def test_the_version_has_to_fit_the_request(self) -> None:
         for own, other in (1, 2), (2, 1), (2, 3), (1, 4):
             file = load(VECTORS / f"valid/version-{own}.json")

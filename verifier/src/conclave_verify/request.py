@@ -18,6 +18,7 @@ VERSION_4 = "conclave receipt, version 4"
 _MARKER = b"\xff" * 8
 _ENCODED_BYTES_MAX = 8 << 20
 _BUNDLE_REQUESTS_MAX = 64
+_EXACT_MAX = 1 << 53
 _UNACKNOWLEDGED_MAX = 1024
 
 
@@ -108,6 +109,11 @@ def _encode_body(body: Node, is_quoted: bool) -> tuple[bytes, bytes | None]:
     node = body.fields("submit")["submit"].fields("session", "number", "acknowledged", "operations")
     read = Node.quoted_number if is_quoted else Node.number
     session, own, acknowledged = (read(node[it]) for it in ("session", "number", "acknowledged"))
+    require(
+        is_quoted or own != acknowledged or own < _EXACT_MAX,
+        "its large numbers were rounded, as JavaScript and jq before 1.7 do; use the original file,"
+        " or `conclave receipt get --receipt-version 4`",
+    )
     require(
         session > 0 and 0 < own - acknowledged <= _UNACKNOWLEDGED_MAX, "its request is malformed"
     )

@@ -30,6 +30,7 @@ use conclave_crypto::signature::Signature;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use std::collections::BTreeMap;
 
 /// Names the format and its version.
 const FORMAT: &str = "conclave receipt, version 1";
@@ -237,9 +238,16 @@ pub(super) fn parse<'a, T: Deserialize<'a>>(json: &'a str) -> Result<T, ReceiptE
     serde_json::from_str(json).map_err(|error| {
         ReceiptError::Text(match error.line() {
             line if error.is_eof() => format!("the text is cut off at line {line}"),
+            _ if is_response(json) => "it is a whole response; use its field `receipt`".to_owned(),
             _ => error.to_string(),
         })
     })
+}
+
+/// Whether this is the gateway's response to a call, which has the receipt inside.
+fn is_response(json: &str) -> bool {
+    let fields = serde_json::from_str::<BTreeMap<String, IgnoredAny>>(json);
+    fields.is_ok_and(|it| it.contains_key("receipt") && !it.contains_key("format"))
 }
 
 /// Checks that the text has the fields and values of `written`, and no others.

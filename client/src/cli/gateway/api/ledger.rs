@@ -18,7 +18,8 @@ use crate::cli::proofs::{block, facts};
 /// A history ends early at so many bytes of values.
 const HISTORY_BYTES_MAX: usize = 16 << 20;
 
-/// The requests of a block end early at so many bytes of operations and results. Their JSON is about five times as long.
+/// The requests of a block end early at so many bytes of operations and results. Their JSON is about five times as long, and
+/// twelve times for control characters.
 const BLOCK_BYTES_MAX: usize = 2 << 20;
 
 impl Api {
@@ -35,6 +36,10 @@ impl Api {
         options.earlier_max = if deleted { limit as usize } else { 1 };
         let mut browser = Browser::open(&self.client).await?;
         let history = browser.history_within(&key, options, HISTORY_BYTES_MAX).await?;
+        if after.is_some() && !deleted && history.current.is_empty() && history.gap.is_none() {
+            let why = "the key was deleted after the page before; go on with deleted=true";
+            return Err(Cause::NotFound.because(why));
+        }
         let mut json = history_json(&key, &history, &browser);
         let next = history.next.filter(|_| deleted || history.earlier.is_none());
         json["next"] = next.map(|it| it.to_string()).into();
