@@ -151,7 +151,6 @@ impl<E: Hooks> Core<E> {
             return;
         }
         let arrives = std::mem::replace(&mut peer.met_in, epoch) < epoch
-            && core.configuration.is_governed()
             && !mistake!("late-entrant-not-helped");
         let stuck = arrives
             || before.as_ref().is_none_or(|before| {

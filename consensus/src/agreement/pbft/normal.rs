@@ -148,6 +148,7 @@ impl Pbft {
 
     fn next_batch(&mut self) -> Option<Arc<Batch>> {
         if let Some(change) = self.change_in_turn() {
+            self.suspicion.has_seen_change = true;
             return Some(Arc::new(Batch::new(self.core.wall, true, Some(change), Vec::new())));
         }
         let items = self.core.limits.batch_requests_max as usize;
@@ -311,6 +312,7 @@ impl Pbft {
                         .core
                         .reject(from, Reject::Protocol("a timestamp far from our clock"));
                 }
+                self.suspicion.has_seen_change |= batch.change.is_some();
                 if self.rejoins_out_of_turn(&batch) {
                     return self.core.reject(from, Reject::Cap("rejoins"));
                 }

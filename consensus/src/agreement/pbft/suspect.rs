@@ -87,6 +87,8 @@ pub(super) struct Suspecting {
     pub(super) expired: Option<Reason>,
     /// Whether requests were decided since the last view was left.
     progressed: bool,
+    /// Whether this view's primary has proposed a change. All its batches have arrived then, so it was not short of time.
+    pub(super) has_seen_change: bool,
     /// How many views in a row were left without a decided request, while requests waited.
     stalled_views: u32,
     /// Whether this view's primary is proven faulty.
@@ -116,7 +118,7 @@ impl Suspecting {
     /// Starts anew because a view was left or entered: the reasons to suspect its primary are void.
     pub(super) fn enter_view(&mut self, view: View, views_kept: usize) {
         self.heard.retain(|_, (suspected, _)| *suspected >= view);
-        self.faulty = false;
+        (self.faulty, self.has_seen_change) = (false, false);
         self.reported.clear();
         if self.samples.len() >= SAMPLES {
             self.medians.push_back(median(&self.samples));
@@ -297,7 +299,9 @@ impl Pbft {
         let Suspecting { clock_ms, stood_ms, .. } = self.suspicion;
         let has_waited =
             self.core.queue.oldest_arrival_ms().is_some_and(|it| it + half_ms <= clock_ms);
-        if self.expired_timer().is_some() || (has_waited && stood_ms >= half_ms) {
+        let has_failed = self.expired_timer().is_some() || (has_waited && stood_ms >= half_ms);
+        // Liars can make backups refuse the Rejoin of a correct primary.
+        if !std::mem::take(&mut self.suspicion.has_seen_change) && has_failed {
             self.core.on_leader_failed(self.primary());
         }
         if self.expired_timer().is_some() {
