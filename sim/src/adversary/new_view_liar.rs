@@ -1,13 +1,14 @@
 //! The liar of new views: a NEW-VIEW that does not follow from its VIEW-CHANGEs.
 //!
 //! Tries: as the new primary it leaves a prepared batch out of O, swaps it for another or for a null batch, names too few
-//! VIEW-CHANGEs or one of them twice, withholds the NEW-VIEW from some, or sends two different ones.
+//! VIEW-CHANGEs or one of them twice, uses them for its next turn, withholds the NEW-VIEW from some, or sends two different ones.
 //! Stopped by: every backup recomputes O from the VIEW-CHANGEs that V names (OSDI'99 §4.4) and refuses another one; a
 //! backup that refuses a NEW-VIEW or waits for it in vain asks for the next view; a NEW-VIEW that does not follow from
 //! its V, and two for one view, are evidence.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
 use conclave_consensus::agreement::pbft::message::{Message, NewView, Sealed};
+use conclave_consensus::agreement::statements::certificate::Statement;
 use conclave_consensus::common::message::{Batch, kind};
 use conclave_consensus::common::types::{ReplicaId, Sequence};
 use conclave_crypto::digest::{Digest, digest};
@@ -24,6 +25,7 @@ enum Lie {
     FalseNames,
     Withholds,
     TwoForOneView,
+    NextTurn,
 }
 
 pub(super) fn attack() -> Attack {
@@ -41,6 +43,7 @@ pub(super) fn attack() -> Attack {
                 Lie::FalseNames,
                 Lie::Withholds,
                 Lie::TwoForOneView,
+                Lie::NextTurn,
             ];
             Box::new(NewViewLiar { lie: *random.pick(&lies), impatient: random.chance(500) })
         }),
@@ -92,6 +95,13 @@ impl NewViewLiar {
             Lie::FalseNames => {
                 for (_, name) in &mut lie.changes {
                     *name = Digest::ZERO;
+                }
+            }
+            Lie::NextTurn => {
+                lie.view = view.plus(context.knows.membership.members.len() as u64);
+                for vote in &mut lie.proposals {
+                    let Statement { sequence, digest, .. } = vote.statement;
+                    *vote = context.vote(kind::PRE_PREPARE, epoch, lie.view, sequence, digest);
                 }
             }
             Lie::Withholds => {}

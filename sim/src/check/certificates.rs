@@ -7,13 +7,14 @@
 
 use super::{Check, Fact, Roles};
 use crate::engine::AnyMessage;
+use conclave_config::Protocol;
 use conclave_consensus::agreement::engine::Committed;
 use conclave_consensus::agreement::pbft::certificate::{
     CommitCertificate, PreparedCertificate, Statement,
 };
 use conclave_consensus::agreement::pbft::message::{Message, NewView};
 use conclave_consensus::common::message::{CheckpointCertificate, CheckpointVote, kind};
-use conclave_consensus::common::types::ReplicaId;
+use conclave_consensus::common::types::{Epoch, ReplicaId};
 use conclave_consensus::common::wire;
 use conclave_crypto::digest::{Digest, digest};
 use conclave_crypto::signature::{Signature, Signed};
@@ -23,6 +24,8 @@ use std::collections::BTreeSet;
 #[derive(Default)]
 pub(super) struct Certificates {
     judged: BTreeSet<Digest>,
+    /// The views for which a replica that is no traitor has sent a VIEW-CHANGE.
+    asked: BTreeSet<(Epoch, u64)>,
 }
 
 fn commits(committed: &Committed, roles: &Roles) -> Result<(), String> {
@@ -120,6 +123,24 @@ impl Check for Certificates {
                 let found = senders.iter().filter(|id| voters.key(**id).is_some()).count();
                 if found < roles.epochs.quorum(*epoch) {
                     return Err(format!("r{replica} is in view {view} on {found} VIEW-CHANGEs"));
+                }
+                Ok(())
+            }
+            Fact::Sent { message: AnyMessage::Pbft(Message::ViewChange(sealed)), .. } => {
+                self.asked.insert((sealed.value().epoch, sealed.value().view.0));
+                Ok(())
+            }
+            Fact::Stepped { replica, status, .. }
+                if roles.protocol == Protocol::Pbft
+                    && status.normal
+                    && status.view > 0
+                    && roles.is_correct(*replica) =>
+            {
+                if !self.asked.contains(&(status.epoch, status.view)) {
+                    return Err(format!(
+                        "r{replica} is in view {}, for which only liars asked",
+                        status.view
+                    ));
                 }
                 Ok(())
             }

@@ -39,7 +39,7 @@ mod state;
 pub mod store;
 pub(crate) mod subjects;
 mod switches;
-mod tendermint;
+pub(crate) mod tendermint;
 #[cfg(test)]
 pub(crate) mod testing;
 mod unchecked_blocks;
@@ -261,6 +261,8 @@ pub struct Roles {
     pub replicas: u16,
     /// Replicas that may break the protocol.
     pub traitors: BTreeSet<u16>,
+    /// Whether nothing disturbs the run but those.
+    pub has_only_liars: bool,
     /// Correct clients, by key.
     pub clients: BTreeMap<ClientId, u16>,
     /// Replicas whose disks were ever lost or replaced by an old copy.
@@ -285,6 +287,7 @@ impl Roles {
             replicas: genesis.membership.members.len() as u16,
             genesis,
             traitors,
+            has_only_liars: false,
             clients: (0..clients).map(|id| (keys::client(id).public(), id)).collect(),
             forgetful: BTreeSet::new(),
             damaged: BTreeSet::new(),
@@ -439,6 +442,7 @@ group! {
     TendermintChecks {
         locks: tendermint::locks::Locks,
         rounds: tendermint::rounds::Rounds,
+        turns: tendermint::turns::Turns,
         journal: tendermint::journal::Journaled,
     }
 }

@@ -2,6 +2,7 @@
 
 use super::{FAULTS, Mistake, Shape, Who, mistake};
 use crate::check::store::{COMPACTED, EVENTS, GOES_ON, LEASES_LAST, PAGES, RESULTS, TOKENS};
+use crate::client::witnesses;
 use crate::plan::coordination::Coordination;
 use crate::plan::members::Changes;
 use crate::plan::pruning::Pruning;
@@ -100,7 +101,7 @@ pub(super) const ALL: &[Mistake] = &[
     mistake(
         "barrier-of-other-voters",
         "a barrier counts replies from states with other voters than the client knows",
-        &[PAGES],
+        &[witnesses::NAME],
         &[ADDING],
     ),
     mistake(

@@ -2,6 +2,7 @@
 
 use super::{FAULTS, Mistake, Shape, Who, mistake, told, with};
 use crate::check::proofs;
+use crate::check::tendermint::turns;
 use crate::plan::members::Changes;
 use crate::plan::short::Length;
 use crate::story::rounds::{PROMPT, THRIFTY};
@@ -29,6 +30,10 @@ const REJOINING: Shape = Shape {
     wish: Some("remove-liar"),
     ..against("turn-rejoiner")
 };
+
+/// Up to two liars of seven pass the lead to each other.
+const NEIGHBOURS: &[Shape] =
+    &[Shape { replicas: Some(7), length: Length::Short, ..against("turn-rejoiner") }];
 
 const SPLICED: &[Shape] = &[
     against("splicer"),
@@ -58,14 +63,14 @@ pub(super) const ALL: &[Mistake] = &[
     mistake(
         "changes-starve-requests",
         "a change may follow a change while requests wait",
-        &["liveness"],
-        &[Shape { hasty: true, ..against("serial-rejoiner") }],
+        &[turns::NAME],
+        NEIGHBOURS,
     ),
     mistake(
         "rejoin-out-of-turn",
         "liars may end each epoch before a correct replica orders what waits",
-        &["changes take effect", "liveness"],
-        &[REJOINING],
+        &[turns::NAME],
+        NEIGHBOURS,
     ),
     mistake(
         "rejoins-keep-the-lead",

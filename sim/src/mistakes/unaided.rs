@@ -1,8 +1,9 @@
-//! Mistakes that were written without a look at the attackers. They are searched for with the seeds of a default hunt.
+//! Mistakes that were written without a look at the attackers. Most are searched for with the seeds of a default hunt.
 
-use super::{Mistake, SEED, Shape, mistake};
+use super::{Mistake, SEED, Shape, Who, mistake};
 use crate::check::{following, proofs, store};
 use crate::client::witnesses;
+use crate::plan::StoryChoice;
 use crate::plan::coordination::Coordination;
 use crate::plan::members::Changes;
 use crate::plan::pruning::Pruning;
@@ -24,8 +25,8 @@ pub(super) const ALL: &[Mistake] = &[
     mistake(
         "old-view-changes-reused",
         "a NEW-VIEW may rest on VIEW-CHANGEs of another view",
-        &["liveness"],
-        &[PBFT],
+        &["certificates are a quorum's"],
+        &[Shape { attack: Who::Named("new-view-liar"), length: Length::Short, ..PBFT }],
     ),
     mistake(
         "start-ends-view-change",
@@ -43,7 +44,12 @@ pub(super) const ALL: &[Mistake] = &[
         "round-forgotten-at-start",
         "a restart returns to round 0",
         &["liveness"],
-        &[TENDERMINT],
+        &[Shape {
+            attack: Who::None,
+            story: StoryChoice::Rare,
+            length: Length::Short,
+            ..TENDERMINT
+        }],
     ),
     mistake(
         "signer-counted-twice",

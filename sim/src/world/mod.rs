@@ -170,7 +170,7 @@ impl<E: Simulated> World<E> {
         let n = n + plan.members.as_ref().map_or(0, |members| members.spares.len() as u16);
         let traitors = plan.traitors.iter().map(|(id, _)| *id).collect();
         let roles = Roles::new(Arc::clone(&genesis), traitors, plan.clients.len() as u16);
-        let roles = Roles { replicas: n, ..roles };
+        let roles = Roles { replicas: n, has_only_liars, ..roles };
         let mut fabric = Fabric::new(genesis, connections, random.fork(), Checks::all(roles));
         fabric.links.conditions = conditions;
         fabric.application = plan.application;

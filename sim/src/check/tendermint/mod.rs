@@ -4,6 +4,7 @@
 pub(super) mod journal;
 pub(super) mod locks;
 pub(super) mod rounds;
+pub(crate) mod turns;
 
 use super::Roles;
 
