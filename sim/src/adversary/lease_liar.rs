@@ -26,8 +26,13 @@ pub(super) fn attacks() -> Vec<Attack> {
             name: "lease-thief",
             tries: "votes to end every lease at once",
             make: Make::Replica(|random| {
-                let offset = random.below(2) as u32;
-                Box::new(Thief { offset, number: RequestNumber(0), leases: BTreeMap::new() })
+                let (offset, grants_only) = *random.pick(&[(0, false), (1, false), (0, true)]);
+                Box::new(Thief {
+                    offset,
+                    grants_only,
+                    number: RequestNumber(0),
+                    leases: BTreeMap::new(),
+                })
             }),
         },
         Attack {
@@ -41,6 +46,8 @@ pub(super) fn attacks() -> Vec<Attack> {
 struct Thief {
     /// Added to the index of each renewal; with 1 its votes name a renewal that is not the lease's.
     offset: u32,
+    /// Whether it leaves out renewals, in the hope that its vote outlasts them.
+    grants_only: bool,
     number: RequestNumber,
     /// The last renewal of each lease.
     leases: BTreeMap<LeaseId, RequestPosition>,
@@ -56,7 +63,9 @@ impl Adversary for Thief {
             let renewal =
                 RequestPosition { height: block.header.height, index: index + self.offset };
             let renewed = renewed(request, &result.outcome).unwrap_or_default();
-            leases.extend(renewed.into_iter().map(|lease| (lease, renewal)));
+            let is_wanted =
+                |lease: &LeaseId| !(self.grants_only && self.leases.contains_key(lease));
+            leases.extend(renewed.into_iter().filter(is_wanted).map(|lease| (lease, renewal)));
         }
         self.leases.extend(leases.iter().copied());
         if block.header.next_epoch > block.header.epoch {

@@ -73,13 +73,13 @@ pub(super) const ALL: &[Mistake] = &[
         "owner-of-another-replica",
         "any owner passes for the owner of a replica",
         &["governance"],
-        &[PBFT],
+        &[Shape { wish: Some("trespass"), length: Length::Short, ..PBFT }],
     ),
     mistake(
         "renewal-keeps-tally",
         "a renewal keeps the votes to end the lease",
         &["results equal the model's"],
-        &[PBFT],
+        &[Shape { attack: Who::Named("lease-thief"), calm: true, length: Length::Short, ..PBFT }],
     ),
     mistake(
         "parent-hash-not-compared",
