@@ -406,7 +406,7 @@ const ALL: &[Mistake] = &[
         "request-clock-stands",
         "no request timer runs while anything decided is not executed, a change that is awaited among it",
         &["liveness"],
-        &[LED],
+        &[Shape { replicas: Some(4), ..LED }],
     ),
     mistake(
         "laggards-not-helped",
