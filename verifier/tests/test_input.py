@@ -43,7 +43,7 @@ class Input(Case):
         rounded = load(_PATH)
         rounded["request"]["body"]["submit"].update(number=2**62, acknowledged=2**62)
         for file, words in ({"receipt": load(_PATH)}, "whole response"), (rounded, "were rounded"):
-            self.assertIn(words, run("receipt", self.write(file), "--genesis", GENESIS)[1]["reason"])
+            self.assertIn(words, self.verdict("receipt", self.write(file), GENESIS)["reason"])
 
     def test_the_version_has_to_fit_the_request(self) -> None:
         for own, other in (1, 2), (2, 1), (2, 3), (1, 4):

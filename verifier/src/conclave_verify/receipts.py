@@ -24,8 +24,6 @@ _HAS_REVISIONS = 1 << 63
 
 def verify_any(file: Node, genesis: Genesis) -> ProvenRequest | ProvenValue:
     """Verify a receipt of any version."""
-    is_response = "receipt" in file and "format" not in file
-    require(not is_response, "it is a whole response; use its field `receipt`")
     if file["format"].text() == VERSION_4 and "checkpoint" in file:
         return _verify_certified(file, genesis)
     if file["format"].text() != _VERSION_3:

@@ -4,7 +4,7 @@ import time
 from collections.abc import Sequence
 from itertools import combinations
 
-from .document import parse_json
+from .document import Node, parse_json
 from .errors import NotProvenError, require
 from .facts import Proven, ProvenRequest, ProvenToken, ProvenValue
 from .genesis import Genesis
@@ -26,7 +26,7 @@ def verify_receipt(
     Raises:
         NotProvenError: The file is malformed, altered, too old, or contradicts a pin.
     """
-    file = parse_json(data)
+    file = _parse(data)
     is_token = file["format"].text() == TOKEN_FORMAT
     proven = verify_pair(file, genesis)[1] if is_token else verify_any(file, genesis)
     _check_pins(proven, pins)
@@ -64,7 +64,7 @@ def verify_token(
     """
     for one, other in combinations(pins, 2):
         require(one.history.agrees_with(other.history), "the pins contradict each other")
-    file = parse_json(data)
+    file = _parse(data)
     if file["format"].text() == TOKEN_FORMAT:
         token = signed_token(*verify_pair(file, genesis), lock)
     else:
@@ -80,6 +80,13 @@ def verify_token(
         "former members may not raise the highest token; the holder must take the lock again",
     )
     return token
+
+
+def _parse(data: bytes) -> Node:
+    file = parse_json(data)
+    is_response = "receipt" in file and "format" not in file
+    require(not is_response, "it is a whole response; use its field `receipt`")
+    return file
 
 
 def _check_pins(proven: Proven, pins: Sequence[Proven]) -> None:
