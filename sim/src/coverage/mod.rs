@@ -400,8 +400,8 @@ mod tests {
             "sim/src/coverage/observed.rs",
             "sim/src/client/coordination",
             "sim/src/check/store",
-            "sim/src/world/browsing.rs",
-            "sim/src/world/proving.rs",
+            "sim/src/application",
+            "sim/src/world",
         ] {
             names_below(part, "reached!(\"", &mut found);
         }
