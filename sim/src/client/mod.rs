@@ -133,6 +133,8 @@ pub struct Client {
     random: Random,
     /// Decides how many requests share a bundle.
     gathering: Random,
+    /// Whether its core has found that the ledger went back. It would then fail each new call at once, for ever.
+    has_halted: bool,
     /// Requests that were answered.
     pub answered: u64,
 }
@@ -164,6 +166,7 @@ impl Client {
             wake_at: None,
             gathering: random.clone().fork(),
             random,
+            has_halted: false,
             answered: 0,
         };
         client.go_on(fabric, &mut History::default());
@@ -338,8 +341,7 @@ impl Client {
             return self.wake_later(fabric);
         }
         self.carry_out(fabric, history);
-        // A core that has found a violation may have halted, and would then fail each new call at once, for ever.
-        while fabric.checks.violation().is_none() {
+        while !self.has_halted {
             if let Some(coordinator) = &mut self.coordinator {
                 coordinator.run(fabric, &mut self.core, &mut self.wiretap);
                 for order in std::mem::take(&mut coordinator.to_order) {
@@ -428,6 +430,7 @@ impl Client {
                 it.on_watch(fabric, &mut self.core, action);
             }
             (Effect::WentBack(loss), _) => {
+                self.has_halted = true;
                 fabric.checks.report(
                     "the ledger never goes back",
                     format!("c{client}: {loss:?}"),
