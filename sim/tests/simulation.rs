@@ -273,7 +273,11 @@ fn one_seed_has_one_trace() {
 }
 
 /// The kinds that no simulated run has. Tests of their own modules and of real clusters cover them.
-const BEYOND_A_RUN: [&str; 4] = [
+const BEYOND_A_RUN: [&str; 7] = [
+    // These belong to histories, whose index no simulated replica builds.
+    "Query::Changes",
+    "Query::Deleted",
+    "Query::Organizations",
     // A node serves it from its files, outside the core.
     "Query::Evidence",
     // These need 256 KiB of changes in a feed, a peer that exceeds its rate, and a block of 4 MiB.

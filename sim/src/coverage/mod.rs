@@ -44,7 +44,6 @@ pub const MARKS: &[Mark] = &[
     required("a stable certificate is stored without a sync", "Checkpoints"),
     required("a dispute ends", "Checkpoints"),
     required("a value is proven", "Proofs"),
-    required("the history of a key is read", "Proofs"),
     required("a spliced proof is offered to a verifier", "Proofs"),
     required("a receipt hangs on an anchor", "Proofs"),
     required("a browser makes a receipt", "Proofs"),

@@ -4,7 +4,6 @@
 //!
 //! A visit takes no time and has a generator of its own, so it changes no run.
 
-use super::histories;
 use super::proving::Prover;
 use super::tampering::Tamperer;
 use crate::adversary::history_forgers;
@@ -107,7 +106,6 @@ impl Visitor {
         }
         self.refuse_misplaced(truth, &members)?;
         let node = sound[self.random.index(sound.len())];
-        histories::judge(node, &mut self.random)?;
         self.prove(fabric.checks.roles(), node, tip)
     }
 

@@ -6,7 +6,6 @@
 
 pub(crate) mod backups;
 pub(crate) mod browsing;
-mod histories;
 mod members;
 mod proving;
 mod quiet;
