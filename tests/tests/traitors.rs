@@ -3,6 +3,9 @@
 //! Each attack begins with the traitor as primary of view 0 and goes on to the end. Each time clients have to go on, no
 //! acknowledged write may be lost, the ledgers of the other replicas have to be equal, and these may accuse no replica
 //! but the traitor. Where the traitor's signatures prove its fault, they have to accuse it.
+//!
+//! A replica does not read the proposals of a view that it has left. So one that follows f+1 others out of the view before
+//! the false proposal reaches it has no proof.
 
 use conclave_tests::node::Node;
 use conclave_tests::traitor::Attack;
@@ -69,14 +72,34 @@ fn ends(cluster: &mut Cluster, acknowledged: &Acknowledged) {
     audit::every_running_replica_has(cluster, acknowledged);
 }
 
-/// Checks what [`survives`] checks, and that every correct replica holds evidence that proves to anybody who lied.
-fn is_proven(attack: Attack, words: &str) {
+/// How often an attack shows its lie.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Lie {
+    /// Until the traitor is replaced as the primary.
+    AsPrimary,
+    Endless,
+}
+
+/// Whether this replica has left the first view, and not for a contradiction that it saw.
+fn has_left_without_proof(node: &Node) -> bool {
+    node.status().is_ok_and(|status| {
+        status["view"] != 0 && status["last_suspicion"]["reason"] != "contradiction"
+    })
+}
+
+/// Checks what [`survives`] checks, and that every correct replica that saw the lie holds evidence that proves to anybody who
+/// lied.
+fn is_proven(attack: Attack, lie: Lie, words: &str) {
     let mut cluster = with_traitor(attack, &Setup::default());
     let load = Workload::start(cluster.client_home(0), attack.name(), 16);
-    wait::until("every correct replica to hold proof", || {
+    let holders: Vec<usize> = wait::until("the replicas that saw the lie to hold proof", || {
         let accused = accused(&cluster);
-        if accused.iter().all(|culprits| !culprits.is_empty()) {
-            return Ok(());
+        let (holders, others): (Vec<_>, Vec<_>) =
+            (1..cluster.nodes.len()).partition(|id| !accused[id - 1].is_empty());
+        let missed_it =
+            |id: &usize| lie == Lie::AsPrimary && has_left_without_proof(&cluster.nodes[*id]);
+        if !holders.is_empty() && others.iter().all(missed_it) {
+            return Ok(holders);
         }
         Err(format!("{accused:?}, {} acknowledged", load.acknowledged()))
     });
@@ -98,7 +121,7 @@ fn is_proven(attack: Attack, words: &str) {
     let genesis = cluster.genesis();
     let organization = conclave_config::genesis::load(&genesis).expect("testnet wrote the genesis");
     let organization = organization.membership.members[TRAITOR].organization.clone();
-    for node in &cluster.nodes[1..] {
+    for node in holders.iter().map(|id| &cluster.nodes[*id]) {
         let files = evidence_files(&node.data());
         assert!(!files.is_empty(), "no file in {}", node.home.display());
         for file in &files {
@@ -123,7 +146,7 @@ fn is_proven(attack: Attack, words: &str) {
         assert_eq!(node.log_text().matches("no correct replica signs").count(), files.len());
     }
     // A replica still has its evidence after it starts again, also if its ledger was damaged and moved away.
-    let node = &mut cluster.nodes[1];
+    let node = &mut cluster.nodes[holders[0]];
     let proofs = evidence_files(&node.data()).len();
     restart_with_proofs(node, proofs);
     let ledger = node.data().join("ledger");
@@ -163,22 +186,22 @@ fn evidence_files(data: &std::path::Path) -> Vec<PathBuf> {
 
 #[test]
 fn an_equivocating_primary_is_proven_and_replaced() {
-    is_proven(Attack::Equivocate, "two PRE-PREPAREs");
+    is_proven(Attack::Equivocate, Lie::AsPrimary, "two PRE-PREPAREs");
 }
 
 #[test]
 fn a_primary_that_proposes_what_no_client_signed_is_proven_and_replaced() {
-    is_proven(Attack::ForgedRequests, "did not sign");
+    is_proven(Attack::ForgedRequests, Lie::AsPrimary, "did not sign");
 }
 
 #[test]
 fn a_replica_that_sends_two_view_changes_is_proven() {
-    is_proven(Attack::ViewChanges, "two different VIEW-CHANGEs");
+    is_proven(Attack::ViewChanges, Lie::Endless, "two different VIEW-CHANGEs");
 }
 
 #[test]
 fn a_replica_that_vouches_for_two_states_is_proven() {
-    is_proven(Attack::Checkpoints, "two different CHECKPOINTs");
+    is_proven(Attack::Checkpoints, Lie::Endless, "two different CHECKPOINTs");
 }
 
 #[test]

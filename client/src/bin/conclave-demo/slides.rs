@@ -299,7 +299,7 @@ pub(super) fn lied(liar: &str, next: Option<&str>, holders: usize, written: usiz
             format!("*{liar} lied*, and its own signatures prove it."),
             text,
             [
-                proven(holders.to_string(), "organizations hold the proof"),
+                proven(holders.to_string(), "of the others can prove it"),
                 read_back(written),
                 proven("0", "writes lost"),
             ],

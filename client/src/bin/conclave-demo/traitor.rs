@@ -5,6 +5,7 @@ use conclave_client::cli::output::Failure;
 use conclave_client::text::thousands;
 use conclave_config::genesis;
 use conclave_consensus::agreement::evidence::Proven;
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use super::custody::TAKER;
@@ -47,15 +48,12 @@ impl Story {
         self.stage.say(&format!("replica {traitor} ({organization}) runs a program that lies"))?;
         let load = Writers::start(&cluster.clients[(traitor + 1) % 4], PREFIX);
         self.stage.waiting("until the others hold proof");
-        let found = cluster
+        // A replica that follows the others out of the view before the lie reaches it never gets a proof.
+        cluster
             .until("the others to prove the lie", |rows| {
-                let holds = |id: usize| {
-                    let status = rows[id].as_ref()?;
-                    Some(status.accusations.iter().any(|it| usize::from(it.culprit.0) == traitor))
-                };
-                let honest = (0..4).filter(|id| *id != traitor);
-                let proven = honest.filter(|id| holds(*id) == Some(true)).count();
-                (proven == 3).then_some(proven)
+                let others = (0..4).filter(|id| *id != traitor).filter_map(|id| rows[id].as_ref());
+                let mut accusations = others.flat_map(|status| &status.accusations);
+                accusations.any(|it| usize::from(it.culprit.0) == traitor).then_some(())
             })
             .await?;
         tokio::time::sleep(LOAD_AFTER).await;
@@ -77,14 +75,14 @@ impl Story {
             next.map_or_else(|| "the others went on".to_owned(), leads_now),
             thousands(answered.count() as u64)
         ))?;
-        let proven = check_files(cluster, traitor)?;
+        let (proven, holders) = check_files(cluster, traitor)?;
         self.stage.say(&format!("it signed {}", self.protocol.statement(&proven.accusation)))?;
         if proven.culprit.organization != organization {
             return Err(wrong(format!("{} is accused", proven.culprit.organization)));
         }
         let next = next.map(|id| ORGANIZATIONS[id]);
-        self.stage.done(slides::lied(organization, next, found, answered.count()), &format!(
-            "the ledger stays right; {found} files prove to anybody with the genesis that {organization} lied"
+        self.stage.done(slides::lied(organization, next, holders, answered.count()), &format!(
+            "the ledger stays right; {holders} of the others can prove to anybody with the genesis that {organization} lied"
         ))?;
         Ok(Some(traitor))
     }
@@ -141,14 +139,16 @@ async fn depose(cluster: &mut Cluster, primary: usize) -> Result<(), Failure> {
     cluster.all_caught_up("the former primary to come back").await.map(drop)
 }
 
-/// Checks every evidence file of the other replicas offline; returns what one of them proves.
-fn check_files(cluster: &Cluster, traitor: usize) -> Result<Proven, Failure> {
+/// Checks every evidence file of the other replicas offline. Returns what one of them proves, and how many replicas have one.
+fn check_files(cluster: &Cluster, traitor: usize) -> Result<(Proven, usize), Failure> {
     let genesis = genesis::load(&cluster.genesis)?;
-    let mut proven = None;
+    let mut proofs = BTreeMap::new();
     for (id, node) in cluster.nodes.iter().enumerate().filter(|(id, _)| *id != traitor) {
         let directory = node.data().join("evidence");
+        if !directory.exists() {
+            continue;
+        }
         let failed = |error| Failure::file("read", &directory, &error);
-        proven = None;
         for entry in std::fs::read_dir(&directory).map_err(failed)? {
             let path = entry.map_err(failed)?.path();
             if path.extension().is_some_and(|extension| extension == "evidence") {
@@ -156,12 +156,11 @@ fn check_files(cluster: &Cluster, traitor: usize) -> Result<Proven, Failure> {
                 if usize::from(this.culprit.id.0) != traitor {
                     return Err(wrong(format!("replica {id} accuses replica {}", this.culprit.id)));
                 }
-                proven = Some(this);
+                proofs.insert(id, this);
             }
         }
-        if proven.is_none() {
-            break;
-        }
     }
-    proven.ok_or_else(|| wrong("a replica has no evidence file".to_owned()))
+    let holders = proofs.len();
+    let proven = proofs.into_values().next().map(|proven| (proven, holders));
+    proven.ok_or_else(|| wrong("no replica has an evidence file".to_owned()))
 }
