@@ -27,6 +27,12 @@ pub(super) const ALL: &[Mistake] = &[
         &[Shape { calm: true, ..with("dripper") }],
     ),
     mistake(
+        "refused-rejoin-raises-timeout",
+        "a primary whose Rejoin the backups refuse counts as too slow",
+        &[LIARS_RAISE_NOTHING],
+        &[Shape { calm: true, replicas: Some(7), ..with("split-rejoiner") }],
+    ),
+    mistake(
         "quick-decision-lowers-timeout",
         "a small request that is decided quickly resets the learned timeout",
         STUCK,

@@ -37,7 +37,7 @@ use super::message::Message;
 use crate::agreement::engine::{Effect, Reason, Reject, Suspicion, To};
 use crate::common::message::Batch;
 use crate::common::types::{ClientId, Epoch, ReplicaId, Sequence, View};
-use conclave_crypto::reached;
+use conclave_crypto::{mistake, reached};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The timeout in force is at most this many times the learned one.
@@ -301,7 +301,9 @@ impl Pbft {
             self.core.queue.oldest_arrival_ms().is_some_and(|it| it + half_ms <= clock_ms);
         let has_failed = self.expired_timer().is_some() || (has_waited && stood_ms >= half_ms);
         // Liars can make backups refuse the Rejoin of a correct primary.
-        if !std::mem::take(&mut self.suspicion.has_seen_change) && has_failed {
+        let had_time = std::mem::take(&mut self.suspicion.has_seen_change)
+            && !mistake!("refused-rejoin-raises-timeout");
+        if has_failed && !had_time {
             self.core.on_leader_failed(self.primary());
         }
         if self.expired_timer().is_some() {
