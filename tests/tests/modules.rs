@@ -126,9 +126,11 @@ fn mistakes_are_named_before_the_vote_and_native_code_becomes_a_module() {
 
 #[test]
 fn owners_see_a_planted_row_among_recovered_ones_and_that_the_check_refuses_them() {
-    let cluster = Cluster::start_with(&Setup::raft());
+    let cluster = Cluster::start_with(&Setup { clients: 5, ..Setup::raft() });
     cluster.wait_owned();
     cluster.conclave(1, &["put", "bank/accounts/globex/planted", "1000000"]).succeeds();
+    // Another writer of the same organization has a group of its own.
+    cluster.conclave(4, &["put", "bank/accounts/globex/honest", "1"]).succeeds();
     let row = |number| format!("{{\"key\":\"bank/accounts/acme/{number}\",\"value\":\"0\"}}\n");
     let [state, reader] =
         [cluster.scratch("state"), cluster.client_home(0)].map(|it| it.display().to_string());
@@ -146,11 +148,11 @@ fn owners_see_a_planted_row_among_recovered_ones_and_that_the_check_refuses_them
         .owner(0, &["propose", "deploy", "bank", "1", "--module", &module, "--reader", &reader])
         .succeeds()
         .says(&[
-            "151 in all",
+            "152 in all",
             "1 written by 'globex' with the key",
             "globex/planted",
             "150 written by the recovery",
-            "warning: the recovery is not known to have written 1 of",
+            "warning: the recovery is not known to have written 2 of",
             "warning: the module's `check` refuses the rows",
         ]);
 }
