@@ -553,6 +553,8 @@ fn found_in_entry(key: &[u8], entry: &Entry) -> Vec<Found> {
     let (position, client) = (entry.position(), entry.request.key().client);
     let changes = changes_of(key, &entry.request, &entry.result).into_iter();
     let asked = |words: fn(&[u8]) -> Option<String>| entry.request.operations().and_then(words);
+    let (call, call_without_key) =
+        (asked(application_words::asked), asked(application_words::asked_without_key));
     let (proposal, recovered) = match governance_reply(entry) {
         Some(governance::Reply::Deployed { proposal, .. }) => (Some(proposal), false),
         Some(governance::Reply::Recovered { proposal, .. }) => (Some(proposal), true),
@@ -564,8 +566,8 @@ fn found_in_entry(key: &[u8], entry: &Entry) -> Vec<Found> {
             change,
             position,
             client,
-            call: asked(application_words::asked),
-            call_without_key: asked(application_words::asked_without_key),
+            call: call.clone(),
+            call_without_key: call_without_key.clone(),
             proposal,
             recovered,
         })

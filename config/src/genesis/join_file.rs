@@ -114,7 +114,7 @@ pub fn load_with_keys(path: &Path) -> Result<(Signed<Join>, Option<FirstKeys>), 
 }
 
 /// The bytes that the client of a complete join file signs.
-pub(crate) fn terms(replica: &Signed<Join>, keys: &FirstKeys) -> Vec<u8> {
+pub(crate) fn signed_bytes(replica: &Signed<Join>, keys: &FirstKeys) -> Vec<u8> {
     signing_bytes(&Digest::ZERO, 0, kind::COMPLETE_JOIN, &wire::encode(&(replica, keys)))
 }
 
@@ -207,7 +207,7 @@ fn first_keys(file: &Section<'_>, replica: &Signed<Join>) -> Option<(FirstKeys, 
     );
     VerifyingKey::try_from(&keys.client.value.key)
         .ok()?
-        .verify(&terms(replica, &keys), &signature)
+        .verify(&signed_bytes(replica, &keys), &signature)
         .ok()?;
     Some((keys, signature))
 }

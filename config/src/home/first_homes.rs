@@ -65,7 +65,7 @@ pub fn complete_join_file(
         client: Join::try_sign(client, name, None)?,
         prefix: prefix.to_owned(),
     };
-    let signature = client.try_sign(&join_file::terms(&replica, &keys))?;
+    let signature = client.try_sign(&join_file::signed_bytes(&replica, &keys))?;
     for ((home, key), join) in homes.iter().zip(&unwritten).zip([&keys.owner, &keys.client]) {
         key.write(home)?;
         join_file::save(home.join(JOIN_FILE_NAME), join)?;

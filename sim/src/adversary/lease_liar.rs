@@ -1,7 +1,8 @@
 //! The liars in leases.
 //!
-//! Tries: votes to end each lease as soon as it is granted or renewed, for that renewal or for another one. It
-//! votes twice, and again when the voters have changed. Or, as the primary, orders no vote of another replica, so that a dead holder keeps its lock.
+//! Tries: votes to end each lease as soon as it is granted or renewed, for that renewal or for another one. It votes
+//! twice, and again when the voters have changed. Or, as the primary, orders no vote of another replica, so that a dead
+//! holder keeps its lock.
 //! Stopped by: a lease ends only by f+1 votes of the present voters for its last renewal. Votes are requests, so the
 //! request timers remove a primary that withholds them.
 

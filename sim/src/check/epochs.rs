@@ -15,8 +15,6 @@ use std::sync::Arc;
 pub struct Epochs {
     /// The voters of each epoch.
     voters: Vec<Arc<MemberKeys>>,
-    /// The limits of the newest epoch.
-    pub limits: Limits,
     /// The version and the limits of each epoch.
     settings: Vec<(ClusterVersion, Limits)>,
     /// For each former voter, the first epoch without it and the height after which that began.
@@ -29,7 +27,6 @@ impl Epochs {
     pub(super) fn new(genesis: &Genesis) -> Self {
         Self {
             voters: vec![keys::members(genesis)],
-            limits: genesis.limits.clone(),
             settings: vec![(ClusterVersion::FIRST, genesis.limits.clone())],
             left: BTreeMap::new(),
             switched: None,
@@ -43,12 +40,12 @@ impl Epochs {
             return;
         }
         let mut voters = Arc::clone(self.newest());
-        let mut version = self.settings[self.settings.len() - 1].0;
+        let (mut version, mut limits) = self.settings[self.settings.len() - 1].clone();
         match &block.batch.change {
             Some(Change::Configure(configure)) => {
                 let next = MemberKeys::new(configure.members.clone(), voters.faults());
                 voters = next.map_or(voters, Arc::new);
-                self.limits = configure.limits.clone();
+                limits = configure.limits.clone();
             }
             Some(Change::Version(switch)) => {
                 (version, self.switched) =
@@ -60,7 +57,13 @@ impl Epochs {
         let gone = before.members().iter().filter(|it| voters.key(it.id).is_none());
         self.left.extend(gone.map(|it| (it.id.0, (header.next_epoch, header.height))));
         self.voters.push(voters);
-        self.settings.push((version, self.limits.clone()));
+        self.settings.push((version, limits));
+    }
+
+    /// The limits of the newest epoch.
+    #[must_use]
+    pub fn limits(&self) -> &Limits {
+        &self.settings[self.settings.len() - 1].1
     }
 
     /// The version and the limits of an epoch that has begun.

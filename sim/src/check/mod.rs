@@ -261,7 +261,7 @@ pub struct Roles {
     pub replicas: u16,
     /// Replicas that may break the protocol.
     pub traitors: BTreeSet<u16>,
-    /// Whether nothing disturbs the run but those.
+    /// Whether only the traitors keep a leader from deciding in time.
     pub has_only_liars: bool,
     /// Correct clients, by key.
     pub clients: BTreeMap<ClientId, u16>,

@@ -43,7 +43,7 @@ pub(super) enum Word {
 /// The words that one process has heard.
 #[derive(Default)]
 pub(super) struct Witnesses {
-    /// Who has said each, and the key by which the client knew that replica then.
+    /// The replicas that said each word, with the key that the client held for each at the time.
     said: BTreeMap<Word, BTreeSet<(u16, Option<PublicKey>)>>,
     /// The tokens of the present reads.
     asked: BTreeSet<u64>,
@@ -101,11 +101,11 @@ impl Witnesses {
         voters.members().iter().filter(has_said).map(|voter| voter.id.0).collect()
     }
 
-    /// Reports a result that the client accepts from too few of the voters that it knows.
+    /// Reports a result that the client accepts from too few of the voters that it knows. `check::quorum_reads` judges quorum reads.
     pub(super) fn judge(&self, fabric: &mut Fabric, client: u16, word: Word, voters: &MemberKeys) {
         let n = voters.members().len();
         let needed = match word {
-            Word::QuorumRead(_) | Word::Tip => (n + liars(n) + 1).div_ceil(2),
+            Word::Tip => (n + liars(n) + 1).div_ceil(2),
             _ => liars(n) + 1,
         };
         require(fabric, (client, word), self.of(word, voters).len(), needed);

@@ -130,7 +130,7 @@ pub(super) const ALL: &[Mistake] = &[
         &[PBFT],
     ),
     mistake(
-        "lease-timers-begin-anew",
+        "lease-timers-start-again",
         "a change of voters gives each lease its whole time again",
         &[store::LEASE_TIMERS],
         &[PBFT],

@@ -123,8 +123,6 @@ pub struct World<E: Simulated = Pbft> {
     patience: u64,
     slow_primaries: SlowPrimaries,
     slow: Option<SlowRun>,
-    /// Whether only liars keep a leader from deciding in time.
-    has_only_liars: bool,
     /// The longest timeout that a correct replica had learned when the faults ended, milliseconds.
     learned_ms: u64,
     /// When the run has to be over, microseconds.
@@ -235,7 +233,6 @@ impl<E: Simulated> World<E> {
             patience: if plan.retentions.is_empty() { 1 } else { PRUNING_PATIENCE },
             slow_primaries,
             slow,
-            has_only_liars,
             learned_ms: 0,
             end,
             stability,

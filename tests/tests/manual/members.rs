@@ -141,7 +141,7 @@ fn a_proven_liar_is_expelled() {
         .attempt("conclave --home owner propose add-replica exchange/greedy")
         .exits(3)
         .says(&["overlaps"]);
-    // Whoever relays the replica's plain file can complete it with an owner of its own.
+    // A relay can add its own owner to the replica's plain join file.
     reader.0.servers[4].run("cp replica/replica.join exchange/relayed");
     reader.0.workstations[0]
         .run("conclave join-file exchange/relayed --prefix Bank/ --owner-home second --client-home writer");

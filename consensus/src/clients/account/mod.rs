@@ -45,7 +45,7 @@ pub struct Account {
     verdict: Verdict,
 }
 
-/// What became of a request.
+/// How the cluster answered a request.
 #[derive(Clone, Debug)]
 enum Verdict {
     Executed,

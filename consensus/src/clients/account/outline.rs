@@ -39,14 +39,21 @@ pub(super) fn visible(sentence: &str) -> String {
     out
 }
 
-/// A text in quotation marks, as an outline has it.
+/// A text in double quotation marks, with the escapes of an outline.
 #[must_use]
 pub fn quoted(text: &str) -> String {
-    let mut out = String::from('"');
-    for character in text.chars() {
-        if character == '\'' { out.push(character) } else { escape(character, &mut out) }
+    let mut out = String::new();
+    quote(text.chars(), '"', &mut out);
+    out
+}
+
+fn quote(characters: impl Iterator<Item = char>, mark: char, out: &mut String) {
+    out.push(mark);
+    for character in characters {
+        let is_other_mark = matches!(character, '"' | '\'') && character != mark;
+        if is_other_mark { out.push(character) } else { escape(character, out) }
     }
-    out + "\""
+    out.push(mark);
 }
 
 fn escape(character: char, out: &mut String) {
@@ -150,14 +157,9 @@ impl Writer {
 
     fn quoted(&mut self, text: &str) {
         // JSON is easier to read between single marks.
-        let [mark, other] =
-            if text.contains('"') && !text.contains('\'') { ['\'', '"'] } else { ['"', '\''] };
+        let mark = if text.contains('"') && !text.contains('\'') { '\'' } else { '"' };
         let mut characters = text.chars();
-        self.out.push(mark);
-        for character in characters.by_ref().take(self.characters_max) {
-            if character == other { self.out.push(other) } else { escape(character, &mut self.out) }
-        }
-        self.out.push(mark);
+        quote(characters.by_ref().take(self.characters_max), mark, &mut self.out);
         if characters.next().is_some() {
             self.out.push('…');
         }

@@ -9,7 +9,7 @@
 //! | [`feed_wire`]    | changes of keys, which replicas push                      |
 //! | [`epoch_wire`]   | changes of members and limits                             |
 //! | [`browse_wire`]  | blocks, histories, evidence and proofs of rows            |
-//! | [`introduction`] | the owner that a replica names before it is admitted      |
+//! | [`introduction`] | the keys and the prefix that a newcomer's replica names   |
 
 pub mod browse_wire;
 pub mod client_wire;

@@ -99,7 +99,7 @@ impl LeaseTimers {
         self.timers.clear();
         self.unvoted.clear();
         self.starts = stored_starts(storage)?;
-        self.starts.retain(|_, _| !mistake!("lease-timers-begin-anew"));
+        self.starts.retain(|_, _| !mistake!("lease-timers-start-again"));
         for (lease, record) in Record::all(storage)? {
             self.set(executor, lease, &record, &mut write);
         }

@@ -113,7 +113,7 @@ impl Replicas {
 
     /// Judges a change that took effect; `roles` still has the epoch that it ended.
     pub(super) fn configure(&mut self, next: &Configure, roles: &Roles) -> Result<(), String> {
-        self.change_limits(&roles.epochs.limits, &next.limits)?;
+        self.change_limits(roles.epochs.limits(), &next.limits)?;
         let (before, after) = (roles.epochs.newest().members(), &next.members[..]);
         let lacks = |members: &[Member], id| members.iter().all(|member| member.id != id);
         let (mut added, mut removed, mut concentrates) = (0, 0, false);
