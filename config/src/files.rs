@@ -104,9 +104,19 @@ fn unwritten(path: &Path) -> impl FnOnce(io::Error) -> ConfigError {
     |source| ConfigError::Write { path: path.to_path_buf(), source }
 }
 
-/// Whether an entry is there because the directory is the root of a new file system, and nobody put it there.
-pub(crate) fn is_of_the_file_system(entry: &fs::DirEntry) -> bool {
-    entry.file_name() == "lost+found"
+/// Whether an entry is one that file systems and file servers make by themselves, such as `.zfs`, `#recycle` or `@eaDir`.
+#[must_use]
+pub fn is_of_the_file_system(entry: &fs::DirEntry) -> bool {
+    let name = entry.file_name();
+    let name = name.to_string_lossy();
+    name == "lost+found" || name.starts_with(['.', '#', '@', '$']) || name.starts_with("aquota.")
+}
+
+/// Whether this is a directory with nothing but further such directories, as the mount points of new disks are.
+pub(crate) fn holds_nothing(path: &Path) -> bool {
+    let is_nothing =
+        |entry: fs::DirEntry| is_of_the_file_system(&entry) || holds_nothing(&entry.path());
+    fs::read_dir(path).is_ok_and(|mut entries| entries.all(|entry| entry.is_ok_and(is_nothing)))
 }
 
 #[cfg(test)]

@@ -273,7 +273,9 @@ fn a_home_is_made_on_a_new_file_system_and_keeps_the_link_to_its_key() {
     let directory = tempfile::tempdir().unwrap();
     let path = |name: &str| directory.path().join(name);
     std::fs::write(path("genesis.toml"), render(&genesis())).unwrap();
-    std::fs::create_dir_all(path("home/lost+found")).unwrap();
+    for name in ["home/lost+found", "home/.snapshot", "home/#recycle"] {
+        std::fs::create_dir_all(path(name)).unwrap();
+    }
     std::fs::create_dir(path("secrets-1")).unwrap();
     secret(9).write_pem(path("secrets-1/key")).unwrap();
     std::os::unix::fs::symlink("secrets-1", path("secrets")).unwrap();

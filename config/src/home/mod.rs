@@ -30,8 +30,8 @@ pub mod restoring;
 
 use crate::error::ConfigError;
 use crate::files::{
-    HomePaths, complete, create_directory, create_private_directory, is_of_the_file_system,
-    partial, write_partial,
+    HomePaths, complete, create_directory, create_private_directory, holds_nothing,
+    is_of_the_file_system, partial, write_partial,
 };
 use crate::genesis;
 use crate::genesis::assemble::{self, Founding};
@@ -422,8 +422,9 @@ fn require_vacant(home: &Path, given: &[&Path]) -> Result<(), ConfigError> {
         let entry =
             entry.map_err(|source| ConfigError::Read { path: home.to_path_buf(), source })?;
         // A members file holds nothing of this replica's own, and is verified whenever it is read.
-        let is_harmless =
-            is_of_the_file_system(&entry) || entry.file_name() == members_file::FILE_NAME;
+        let is_harmless = is_of_the_file_system(&entry)
+            || entry.file_name() == members_file::FILE_NAME
+            || (entry.file_name() == "data" && holds_nothing(&entry.path()));
         let is_given = fs::canonicalize(entry.path()).is_ok_and(|path| given.contains(&path));
         if !is_given && !is_harmless {
             return Err(ConfigError::Exists {

@@ -12,6 +12,9 @@ use std::path::{Path, PathBuf};
 /// The file that names RocksDB's list of files.
 pub(super) const CURRENT: &str = "CURRENT";
 
+/// The log that a journal has beside RocksDB's files.
+pub(crate) const LOG_FILE: &str = "write-ahead";
+
 /// The directory in which a new instance is made, if the directory that is to hold it existed before.
 const DRAFT: &str = "creating";
 
@@ -38,14 +41,16 @@ pub(crate) fn is_vacant(path: &Path) -> io::Result<bool> {
     }
 }
 
-/// Whether an entry is no part of the instance: a directory that a file system makes in its root, or one of this
-/// module.
+/// Whether an entry is no part of the instance, such as a directory of this module or one that a file system shows in its root.
 pub(super) fn is_foreign(entry: &fs::DirEntry) -> bool {
+    const STARTS: [&str; 7] =
+        [CURRENT, "IDENTITY", "LOCK", "LOG", "MANIFEST-", "OPTIONS-", LOG_FILE];
+    const ENDS: [&str; 4] = [".sst", ".blob", ".log", ".dbtmp"];
     let name = entry.file_name();
-    name == "lost+found"
-        || name == DRAFT
-        || name == REPLACEMENT
-        || name.to_string_lossy().starts_with(ASIDE)
+    let name = name.to_string_lossy();
+    let is_numbered =
+        |end: &&str| name.strip_suffix(end).is_some_and(|it| it.parse::<u64>().is_ok());
+    !STARTS.iter().any(|start| name.starts_with(start)) && !ENDS.iter().any(is_numbered)
 }
 
 /// Whether a rebuilt ledger is complete, and has not yet taken the place of the one at this path.
@@ -159,6 +164,23 @@ pub(crate) fn empty_into(path: &Path, name: &str) -> io::Result<PathBuf> {
     Ok(aside)
 }
 
+/// Moves an instance's files into the next free directory for older instances inside its own, and returns that.
+pub(crate) fn set_aside_within(path: &Path) -> io::Result<PathBuf> {
+    empty_into(path, &free_aside_name(path))
+}
+
+pub(super) fn free_aside_name(path: &Path) -> String {
+    let mut names = (1u64..).map(|number| format!("{ASIDE}{number}"));
+    names.find(|name| !path.join(name).exists()).expect("numbers do not run out")
+}
+
+/// The older instances inside this one's directory.
+pub(crate) fn all_set_aside_within(path: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut entries = fs::read_dir(path)?.collect::<io::Result<Vec<_>>>()?;
+    entries.retain(|entry| entry.file_name().to_string_lossy().starts_with(ASIDE));
+    Ok(entries.iter().map(fs::DirEntry::path).collect())
+}
+
 /// Returns the target of a symbolic link if that is gone, as with the disk it lay on; otherwise the path itself.
 fn behind_broken_link(path: &Path) -> PathBuf {
     match fs::read_link(path) {
@@ -197,7 +219,12 @@ mod tests {
     fn a_mount_point_is_filled_and_emptied_without_being_replaced() {
         let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join("mount");
-        fs::create_dir_all(path.join("lost+found")).expect("a new directory");
+        for name in ["lost+found", ".zfs", ".snapshot", "@eaDir"] {
+            fs::create_dir_all(path.join(name)).expect("a new directory");
+        }
+        for name in ["aquota.user", ".DS_Store", "mount.log"] {
+            fs::write(path.join(name), "").expect("room");
+        }
         assert!(is_vacant(&path).expect("the directory can be read"));
         // An open file of the directory shows whether it stays the same one.
         let before = fs::File::open(&path).expect("the directory is there");

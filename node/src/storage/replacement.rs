@@ -11,7 +11,8 @@
 //! Meanwhile the ledger does not open: a replica that found none would begin an empty one, and lose its vote.
 
 use super::place::{
-    ASIDE, CURRENT, INCOMING, NEW, REPLACEMENT, is_foreign, is_half_replaced, sync_directory,
+    CURRENT, INCOMING, NEW, REPLACEMENT, free_aside_name, is_foreign, is_half_replaced,
+    sync_directory,
 };
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
@@ -75,8 +76,7 @@ impl Replacement {
             sync_directory(&self.work)?;
         }
         move_files(&incoming, &self.ledger)?;
-        let mut names = (1u64..).map(|number| self.ledger.join(format!("{ASIDE}{number}")));
-        let aside = names.find(|path| !path.exists()).expect("numbers do not run out");
+        let aside = self.ledger.join(free_aside_name(&self.ledger));
         // One rename ends the exchange: the ledger opens again, and the old one has its lasting place.
         fs::rename(&self.work, &aside)?;
         let _ = fs::remove_dir(aside.join(INCOMING));
