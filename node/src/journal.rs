@@ -4,6 +4,7 @@
 //! |-----------|--------------------------------|----------------------------------------------|
 //! | `journal` | `00`                           | number of the last write, u64 big endian     |
 //! | `journal` | `00 01`                        | highest truncated sequence, u64 big endian   |
+//! | `journal` | `00 02`                        | the number at a clean stop, u64 big endian, until the next start |
 //! | `journal` | `01`, name (1)                 | the record in [`JournalKey::Named`]                |
 //! | `journal` | `02`, sequence (8 BE), part (1)| the record in [`JournalKey::Sequenced`]            |
 //! | `meta`    | `log`                          | the random id of its write-ahead log, 8 bytes|
@@ -46,10 +47,10 @@ use conclave_consensus::execution::storage::{
 };
 use conclave_crypto::digest::Digest;
 use encoding::{
-    KEY_END, KEY_LOG, KEY_LOG_BYTES, KEY_NAMED, KEY_NUMBER, KEY_TRUNCATED, batch, decode_key,
-    decode_payload, encode_key, payload_bytes,
+    KEY_CLOSED, KEY_END, KEY_LOG, KEY_LOG_BYTES, KEY_NAMED, KEY_NUMBER, KEY_TRUNCATED, batch,
+    decode_key, decode_payload, encode_key, payload_bytes,
 };
-use log::{Expected, Log, Replay};
+use log::{Expected, Format, Log, Replay};
 use rand::RngExt as _;
 use ring::Ring;
 use std::io::ErrorKind;
@@ -58,7 +59,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The write-ahead log's name in the journal's directory.
-pub const LOG_FILE: &str = "write-ahead";
+pub const LOG_FILE: &str = crate::storage::place::LOG_FILE;
 
 /// A journal makes fewer writes than 2 to this power: at 10,000 a second that takes 13 years.
 const LIFE_BITS: u32 = 42;
@@ -115,6 +116,9 @@ impl JournalError {
     }
 }
 
+/// Work that has to succeed between a write's sync and its report.
+type BeforeReport = Box<dyn FnOnce() -> Result<(), StorageError> + Send + Sync>;
+
 /// A replica's journal.
 ///
 /// Invariant: every record that a [`Journal::write`] reported is on the disk.
@@ -131,6 +135,8 @@ pub struct Journal {
     failed: bool,
     /// The write that was found damaged when this was opened.
     damaged: Option<u64>,
+    /// The work for the next write of this record.
+    before_report: Option<(JournalKey, BeforeReport)>,
 }
 
 impl std::fmt::Debug for Journal {
@@ -173,7 +179,7 @@ impl Journal {
         let storage =
             RocksStorage::create_with(Kind::Journal, path, cluster, resources, |storage| {
                 let file = storage.path().join(LOG_FILE);
-                Log::create(&file, id, layout, segment_bytes)
+                Log::create(&file, id, Format { layout, segment_bytes })
                     .map_err(|error| log_failed(&file, &error))?;
                 let mut batch = batch(number, records.to_vec());
                 batch.put(Table::Meta, KEY_LOG, id);
@@ -228,39 +234,72 @@ impl Journal {
             swept: Sequence(0),
             failed: false,
             damaged: None,
+            before_report: None,
         })
     }
 
     fn with_log(storage: RocksStorage, path: &Path, recorded: u64) -> Result<Self, JournalError> {
         let storage = Arc::new(storage);
         let expected = expected_log(&storage)?;
-        let opened = Log::open(&path.join(LOG_FILE), expected);
-        let (log, Replay { writes, damaged }) =
-            opened.map_err(|error| log_refused(path, &error))?;
-        if !writes.is_empty() {
+        let (file, refused) = (path.join(LOG_FILE), |error| log_refused(path, &error));
+        let Replay { writes, damaged, format, is_reusable } =
+            Replay::read(&file, expected).map_err(refused)?;
+        let log = Log::open(&file, expected.id, format).map_err(refused)?;
+        if !writes.is_empty() || expected.is_closed {
             for (number, payload) in writes {
                 storage.write(decode_payload(number, &payload)?, Durability::Buffered)?;
             }
-            // The log starts over, so what it held has to be durable without it.
-            storage.flush()?;
+            // The log starts over, so what it held has to be durable without it, and it may be needed again.
+            let mut opening = WriteBatch::default();
+            opening.delete(Table::Journal, KEY_CLOSED);
+            storage.write(opening, Durability::Synced)?;
         }
         let mut journal = Self::over(Arc::<RocksStorage>::clone(&storage), recorded)?;
+        journal.damaged = damaged;
         let is_recorded = expected.bytes == Some(log.bytes());
-        let ring = journal.ring.insert(Ring::new(log, storage));
-        // An earlier release wrote the log, or the process ended while the log grew.
-        if !is_recorded {
+        let mut ring = Ring::new(log, storage);
+        if !is_reusable && damaged.is_none() {
+            tracing::warn!(path = %file.display(), "the journal's log has unreadable blocks or a torn write; no record is lost, and a new file takes its place");
+            ring.replace_log(format.layout)?;
+        } else if !is_recorded {
+            // An earlier release wrote the log, or the process ended while the log grew.
             ring.grow_for(0)?;
         }
-        journal.damaged = damaged;
+        journal.ring = Some(ring);
         Ok(journal)
     }
 
-    /// The number of the write after the last intact one, if it was reported as durable and has been damaged since.
-    /// Only a journal of the [stamped](Layout::Stamped) layout can tell such a write from one that a power failure
-    /// tore.
+    /// The number of the write after the last intact one, if it may have been reported as durable and is damaged or
+    /// unreadable. Only a journal of the [stamped](Layout::Stamped) layout can tell a damaged write from one that a power
+    /// failure tore.
     #[must_use]
     pub fn damaged(&self) -> Option<u64> {
         self.damaged
+    }
+
+    /// Changes to the [stamped](Layout::Stamped) layout. The journal must not have been written since it was opened.
+    pub(crate) fn use_stamps(&mut self) -> Result<(), StorageError> {
+        let ring = self.ring.as_mut().filter(|ring| ring.log.layout() != Layout::Stamped);
+        ring.map_or(Ok(()), |ring| ring.replace_log(Layout::Stamped))
+    }
+
+    /// The number of the last write.
+    pub(crate) fn number(&self) -> u64 {
+        self.number
+    }
+
+    /// Goes on with a higher number. The journal must not have been written since it was opened.
+    pub(crate) fn renumber(&mut self, number: u64) -> Result<(), StorageError> {
+        assert!(number > self.number, "numbers only rise");
+        self.storage.write(batch(number, Vec::new()), Durability::Synced)?;
+        self.number = number;
+        self.durable.store(number, Ordering::Release);
+        Ok(())
+    }
+
+    /// Does this work when the record with this key is next written, after the sync and before the report.
+    pub(crate) fn before_reporting(&mut self, key: JournalKey, work: BeforeReport) {
+        self.before_report = Some((key, work));
     }
 
     /// The RocksDB instance that holds it; `None` for a journal in another storage.
@@ -306,12 +345,14 @@ impl Journal {
         // Cleared when this write has succeeded.
         self.failed = true;
         self.number += 1;
-        let records = writes.into_iter().flat_map(|write| write.records).collect();
+        let records: Vec<_> = writes.into_iter().flat_map(|write| write.records).collect();
+        let due = self.before_report.take_if(|(key, _)| records.iter().any(|it| it.key == *key));
         match &mut self.ring {
             Some(ring) => self.number = ring.write(self.number, records)?,
             None => self.storage.write(batch(self.number, records), Durability::Synced)?,
         }
         self.durable.store(self.number, Ordering::Release);
+        due.map_or(Ok(()), |(_, work)| work())?;
         report(last);
         self.failed = false;
         Ok(())
@@ -326,6 +367,18 @@ impl Journal {
     /// Writes to the storage the records that only the log has.
     fn drain(&mut self) -> Result<(), StorageError> {
         self.ring.as_mut().map_or(Ok(()), Ring::drain).inspect_err(|_| self.failed = true)
+    }
+
+    /// Moves all records to the storage, and notes there that the log has nothing more.
+    fn close(&mut self) -> Result<(), StorageError> {
+        self.drain()?;
+        if self.ring.is_none() || self.damaged.is_some() {
+            return Ok(());
+        }
+        // In the records' own table it cannot become durable before them.
+        let mut closing = WriteBatch::default();
+        closing.put(Table::Journal, KEY_CLOSED, self.number.to_be_bytes());
+        self.storage.write(closing, Durability::Buffered)
     }
 
     /// Drops the records of every sequence up to and including `through`.
@@ -367,7 +420,7 @@ impl Drop for Journal {
             return;
         }
         // A failure loses nothing, because the log has the records.
-        if let Err(error) = self.drain() {
+        if let Err(error) = self.close() {
             tracing::warn!(%error, "the journal's last records did not reach its storage");
         }
     }
@@ -409,7 +462,9 @@ fn expected_log(storage: &RocksStorage) -> Result<Expected, JournalError> {
     let id = id.and_then(|id| <[u8; 8]>::try_from(id.as_slice()).ok());
     let id = id.ok_or_else(|| JournalError::Malformed("no id of its log".to_owned()))?;
     let bytes = stored_u64(storage, Table::Meta, KEY_LOG_BYTES)?;
-    Ok(Expected { id, flushed: number_of(storage)?, bytes })
+    let flushed = number_of(storage)?;
+    let is_closed = stored_u64(storage, Table::Journal, KEY_CLOSED)? == Some(flushed);
+    Ok(Expected { id, flushed, bytes, is_closed })
 }
 
 /// Turns an error in reading the log into that of the journal at `path`.

@@ -483,3 +483,25 @@ fn a_failed_write_reaches_the_abort_hook_and_reports_nothing() {
     assert!(thread.stop().is_err(), "a stop reports the failed write");
     assert!(heard.recv().is_err(), "nothing is reported after a failure");
 }
+
+#[test]
+fn damage_to_the_log_of_an_open_journal_costs_nothing_if_the_journal_is_closed() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("journal");
+    let mut journal = create_as(Layout::Stamped, &path);
+    for sequence in 1..=5 {
+        commit(&mut journal, vec![write(1, vec![named(1, b"term"), record(sequence, 0, b"x")])]);
+    }
+    let log = path.join(LOG_FILE);
+    log_records(&path).into_iter().for_each(|(start, _)| flip(&log, start + 30));
+    flip(&log, 3);
+    drop(journal);
+    let mut journal = open(&path, 5).unwrap();
+    assert_eq!((slots(&mut journal).len(), journal.damaged()), (2 + 5, None));
+    // From now on the log is needed again.
+    commit(&mut journal, vec![write(1, vec![record(6, 0, b"x")])]);
+    let killed = directory.path().join("killed");
+    copy_directory(&path, &killed);
+    flip(&killed.join(LOG_FILE), 3);
+    assert!(open(&killed, 5).unwrap_err().lost());
+}

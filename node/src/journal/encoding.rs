@@ -9,6 +9,7 @@ pub(super) const KEY_LOG: &[u8] = b"log";
 pub(super) const KEY_LOG_BYTES: &[u8] = b"log_bytes";
 pub(super) const KEY_NUMBER: &[u8] = &[0];
 pub(super) const KEY_TRUNCATED: &[u8] = &[0, 1];
+pub(super) const KEY_CLOSED: &[u8] = &[0, 2];
 pub(super) const KEY_NAMED: u8 = 1;
 const KEY_SEQUENCED: u8 = 2;
 /// Above every key.

@@ -31,7 +31,7 @@ pub(crate) fn inspect(
     let storage = open_read_only(path, cluster, resources)?;
     let expected = expected_log(&storage)?;
     let replay = Replay::read(&path.join(LOG_FILE), expected);
-    let Replay { writes, damaged } = replay.map_err(|error| log_refused(path, &error))?;
+    let Replay { writes, damaged, .. } = replay.map_err(|error| log_refused(path, &error))?;
     let storage = Layered::over(storage);
     for (number, payload) in writes {
         storage.write(decode_payload(number, &payload)?, Durability::Buffered)?;

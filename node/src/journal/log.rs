@@ -25,17 +25,21 @@
 //! [stamped](Layout::Stamped) layout the last 8 bytes of each sector of a record repeat the record's number. The log id
 //! is random, so that neither the remains of an older log nor a payload that looks like a record is taken for one.
 //!
-//! A log is read back from the record after the last flushed one, number by number, until one is not there. Only one
-//! write is under way at a time, so only the very last record can be torn. If an intact record with a higher number
-//! exists, the missing one was damaged after it was reported. For the very last record only stamps show the difference:
-//! a sector that a power failure kept from being written does not have the record's number.
+//! `replay` reads a log back, and tells a torn write from a damaged one.
 //!
 //! A file that was cut short looks like one whose later records were never written. So the file's length is durable,
 //! and recorded outside the file, before a record goes into a new step ([`Expected::bytes`]).
 
+mod image;
+mod replay;
+#[cfg(test)]
+mod tests;
+
+pub(super) use replay::{Expected, Replay};
+
+use conclave_config::files::sync_parent;
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::{Error, ErrorKind, Result};
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::Path;
@@ -53,7 +57,7 @@ const STAMP_BYTES: usize = 8;
 /// The file grows by this much at a time. Bytes.
 const STEP_BYTES: u64 = 4 << 20;
 /// The least payload that is a sign of a heavy load. Bytes.
-const LARGE_BYTES: usize = 32 << 10;
+pub(super) const LARGE_BYTES: usize = 32 << 10;
 /// One segment of a new log. Bytes.
 pub(super) const SEGMENT_BYTES: u64 = 32 << 20;
 /// The length of a new file. Bytes.
@@ -107,23 +111,110 @@ impl Layout {
         }
     }
 
-    /// The record that lies in these sectors, or `None` where one of them is not of this write.
-    fn gather(self, sectors: &[u8], length: usize, number: u64) -> Option<Cow<'_, [u8]>> {
+    /// The bytes that lie in these sectors, without the stamps.
+    fn gather(self, sectors: &[u8]) -> Cow<'_, [u8]> {
         match self {
-            Self::Plain => sectors.get(..length).map(Cow::Borrowed),
+            Self::Plain => Cow::Borrowed(sectors),
             Self::Stamped => {
-                let mut record = Vec::with_capacity(sectors.len());
-                for sector in sectors.chunks_exact(SECTOR_BYTES) {
-                    let (part, stamp) = sector.split_at(self.sector_holds());
-                    if stamp != number.to_le_bytes() {
-                        return None;
-                    }
-                    record.extend_from_slice(part);
-                }
-                record.truncate(length);
-                Some(Cow::Owned(record))
+                let parts = sectors.chunks_exact(SECTOR_BYTES).map(|it| &it[..self.sector_holds()]);
+                Cow::Owned(parts.collect::<Vec<_>>().concat())
             }
         }
+    }
+}
+
+/// The part of a file's header that says how to read the rest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Format {
+    pub(super) layout: Layout,
+    pub(super) segment_bytes: u64,
+}
+
+impl Format {
+    fn header(self, id: [u8; 8]) -> Vec<u8> {
+        let mut header = HEADER_MAGIC.to_vec();
+        header.extend_from_slice(&self.layout.format().to_le_bytes());
+        header.extend_from_slice(&self.segment_bytes.to_le_bytes());
+        header.extend_from_slice(&id);
+        header.extend_from_slice(&crc32fast::hash(&header).to_le_bytes());
+        header.resize(HEADER_BYTES as usize, 0);
+        header
+    }
+
+    /// Reads the header of the log with this id; `None` if it is damaged.
+    fn of_file(bytes: &[u8], id: [u8; 8]) -> Result<Option<Self>> {
+        let Some((header, checksum)) = bytes.get(..40).and_then(<[u8]>::split_last_chunk::<4>)
+        else {
+            return Err(invalid("the log is shorter than its header".to_owned()));
+        };
+        if crc32fast::hash(header) != u32::from_le_bytes(*checksum)
+            || !header.starts_with(HEADER_MAGIC)
+        {
+            return Ok(None);
+        }
+        let format = u32::from_le_bytes(array(&header[16..20]));
+        let layouts = [Layout::Plain, Layout::Stamped];
+        let Some(layout) = layouts.into_iter().find(|layout| layout.format() == format) else {
+            return Err(Error::new(ErrorKind::Unsupported, format!("a log of format {format}")));
+        };
+        if header[28..36] != id {
+            return Err(invalid("the log belongs to another journal".to_owned()));
+        }
+        Ok(Some(Self { layout, segment_bytes: u64::from_le_bytes(array(&header[20..28])) }))
+    }
+}
+
+/// The header of a record.
+#[derive(Clone, Copy)]
+struct RecordHeader {
+    magic: [u8; 4],
+    checksum: u32,
+    length: u32,
+    number: u64,
+    id: [u8; 8],
+}
+
+impl RecordHeader {
+    fn read(record: &[u8]) -> Option<Self> {
+        let header = record.get(..RECORD_HEADER_BYTES)?;
+        Some(Self {
+            magic: array(&header[..4]),
+            checksum: u32::from_le_bytes(array(&header[4..8])),
+            length: u32::from_le_bytes(array(&header[8..12])),
+            number: u64::from_le_bytes(array(&header[12..20])),
+            id: array(&header[20..]),
+        })
+    }
+
+    fn write(self, record: &mut [u8]) {
+        record[..4].copy_from_slice(&self.magic);
+        record[4..8].copy_from_slice(&self.checksum.to_le_bytes());
+        record[8..12].copy_from_slice(&self.length.to_le_bytes());
+        record[12..20].copy_from_slice(&self.number.to_le_bytes());
+        record[20..RECORD_HEADER_BYTES].copy_from_slice(&self.id);
+    }
+
+    /// The checksum over this header's fields, which the payload continues.
+    fn hasher(self) -> crc32fast::Hasher {
+        let mut hasher = crc32fast::Hasher::new();
+        hasher.update(&self.length.to_le_bytes());
+        hasher.update(&self.number.to_le_bytes());
+        hasher.update(&self.id);
+        hasher
+    }
+
+    fn checksum_with(self, payload: &[u8]) -> u32 {
+        let mut hasher = self.hasher();
+        hasher.update(payload);
+        hasher.finalize()
+    }
+
+    /// The payload of the record with this header that begins with these sectors, if it is intact.
+    fn payload(self, sectors: &[u8], layout: Layout) -> Option<Vec<u8>> {
+        let length = self.length as usize;
+        let record = layout.gather(sectors.get(..layout.record_bytes(length))?);
+        let payload = &record[RECORD_HEADER_BYTES..][..length];
+        (self.checksum_with(payload) == self.checksum).then(|| payload.to_vec())
     }
 }
 
@@ -133,8 +224,7 @@ pub(super) struct Log {
     /// The same file, opened for writes that bypass the page cache.
     direct: Option<File>,
     id: [u8; 8],
-    layout: Layout,
-    segment_bytes: u64,
+    format: Format,
     /// The file is written up to here.
     grown: u64,
     /// Where the next record goes.
@@ -153,93 +243,53 @@ pub(super) struct Place {
     bytes: usize,
 }
 
-/// The facts that the journal's storage has about its log.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Expected {
-    /// The log's id.
-    pub(super) id: [u8; 8],
-    /// The last record that the storage holds without the log.
-    pub(super) flushed: u64,
-    /// The least length of the file. Earlier releases recorded none.
-    pub(super) bytes: Option<u64>,
-}
-
-/// The records that were read back from a log.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) struct Replay {
-    /// Payloads by number, in order, without gaps.
-    pub(super) writes: Vec<(u64, Vec<u8>)>,
-    /// The number of the write after them, if all of it is there but damaged. Only the stamped layout can tell.
-    pub(super) damaged: Option<u64>,
-}
-
-impl Replay {
-    /// Reads back what follows the flushed records, and changes nothing in the file.
-    ///
-    /// # Errors
-    /// As [`Log::open`].
-    pub(super) fn read(path: &Path, expected: Expected) -> Result<Self> {
-        parse(&std::fs::read(path)?, expected).map(|(_, _, replay)| replay)
-    }
-}
-
 impl Log {
-    /// Creates the file; durable once its directory is synced.
-    pub(super) fn create(
-        path: &Path,
-        id: [u8; 8],
-        layout: Layout,
-        segment_bytes: u64,
-    ) -> Result<()> {
-        let file = File::create_new(path)?;
-        let mut header = Vec::with_capacity(40);
-        header.extend_from_slice(HEADER_MAGIC);
-        header.extend_from_slice(&layout.format().to_le_bytes());
-        header.extend_from_slice(&segment_bytes.to_le_bytes());
-        header.extend_from_slice(&id);
-        header.extend_from_slice(&crc32fast::hash(&header).to_le_bytes());
-        header.resize(HEADER_BYTES as usize, 0);
-        file.write_all_at(&header, 0)?;
+    /// Puts an empty log at this path, durably and in one step. A log that was there must have no record that is needed.
+    pub(super) fn create(path: &Path, id: [u8; 8], format: Format) -> Result<()> {
+        let draft = path.with_extension("new");
+        let file = File::create(&draft)?;
+        file.write_all_at(&format.header(id), 0)?;
         file.write_all_at(&vec![0; STEP_BYTES as usize], HEADER_BYTES)?;
-        file.sync_all()
+        file.sync_all()?;
+        fs::rename(draft, path)?;
+        sync_parent(path)
     }
 
-    /// Opens the file and reads back what follows the flushed records.
-    ///
-    /// # Errors
-    /// `InvalidData` where the file is not this log, was cut, or a reported record is damaged, `Unsupported`
-    /// where a later build wrote it; else what the file system says.
-    pub(super) fn open(path: &Path, expected: Expected) -> Result<(Self, Replay)> {
-        let Expected { id, flushed, .. } = expected;
+    /// Opens a log whose records the storage has flushed, to fill it from its start.
+    pub(super) fn open(path: &Path, id: [u8; 8], format: Format) -> Result<Self> {
         let file = File::options().read(true).write(true).open(path)?;
-        let bytes = std::fs::read(path)?;
-        let (layout, segment_bytes, replay) = parse(&bytes, expected)?;
-        if layout == Layout::Stamped && replay.damaged.is_none() {
-            let next = replay.writes.last().map_or(flushed, |(number, _)| *number) + 1;
-            erase(&file, &bytes, next)?;
-        }
-        let log = Self {
+        Ok(Self {
+            grown: file.metadata()?.len(),
             file: Arc::new(file),
             direct: File::options().write(true).custom_flags(libc::O_DIRECT).open(path).ok(),
             id,
-            layout,
-            segment_bytes,
-            grown: bytes.len() as u64,
+            format,
             position: HEADER_BYTES,
-            end: HEADER_BYTES + segment_bytes,
+            end: HEADER_BYTES + format.segment_bytes,
             buffer: Vec::new(),
-        };
-        Ok((log, replay))
+        })
+    }
+
+    /// Replaces this log, at this path, by an empty one of this layout.
+    pub(super) fn replace(&mut self, path: &Path, layout: Layout) -> Result<()> {
+        let format = Format { layout, ..self.format };
+        Self::create(path, self.id, format)?;
+        *self = Self::open(path, self.id, format)?;
+        Ok(())
+    }
+
+    pub(super) fn layout(&self) -> Layout {
+        self.format.layout
     }
 
     /// Whether an empty segment has room for such a payload.
     pub(super) fn can_hold(&self, payload_bytes: usize) -> bool {
-        self.taken(payload_bytes) <= self.segment_bytes
+        self.taken(payload_bytes) <= self.format.segment_bytes
     }
 
     /// Bytes that a record with such a payload takes of the file.
     fn taken(&self, payload_bytes: usize) -> u64 {
-        self.layout.record_bytes(payload_bytes).next_multiple_of(BLOCK_BYTES) as u64
+        self.layout().record_bytes(payload_bytes).next_multiple_of(BLOCK_BYTES) as u64
     }
 
     /// Whether the segment that is being filled has room for such a payload.
@@ -275,13 +325,13 @@ impl Log {
     }
 
     pub(super) fn segment_bytes(&self) -> u64 {
-        self.segment_bytes
+        self.format.segment_bytes
     }
 
     /// Goes on at the start of a segment. All records that it made durable must have been flushed.
     pub(super) fn begin_segment(&mut self, index: u64) {
-        self.position = HEADER_BYTES + index * self.segment_bytes;
-        self.end = self.position + self.segment_bytes;
+        self.position = HEADER_BYTES + index * self.format.segment_bytes;
+        self.end = self.position + self.format.segment_bytes;
     }
 
     /// Writes one record and syncs it. `fill` appends the payload.
@@ -305,13 +355,10 @@ impl Log {
         self.buffer.resize(start + taken, 0);
         let record = &mut self.buffer[start..];
         let length = u32::try_from(payload_bytes).expect("less than a segment");
-        record[..4].copy_from_slice(&RECORD_MAGIC);
-        record[8..12].copy_from_slice(&length.to_le_bytes());
-        record[12..20].copy_from_slice(&number.to_le_bytes());
-        record[20..28].copy_from_slice(&self.id);
-        let checksum = crc32fast::hash(&record[8..filled]);
-        record[4..8].copy_from_slice(&checksum.to_le_bytes());
-        self.layout.lay_out(record, filled, number);
+        let header = RecordHeader { magic: RECORD_MAGIC, checksum: 0, length, number, id: self.id };
+        let checksum = header.checksum_with(&record[RECORD_HEADER_BYTES..filled]);
+        RecordHeader { checksum, ..header }.write(record);
+        self.format.layout.lay_out(record, filled, number);
         self.write_buffer(start, self.position)?;
         self.file.sync_data()?;
         let place = Place { number, position: self.position, bytes: taken };
@@ -323,13 +370,14 @@ impl Log {
 
     /// Returns a function with which any thread reads the payload of a record, until its segment is reused.
     pub(super) fn reader(&self) -> impl Fn(Place) -> Result<Vec<u8>> + use<> {
-        let (file, id, layout) = (Arc::clone(&self.file), self.id, self.layout);
+        let (file, id, layout) = (Arc::clone(&self.file), self.id, self.layout());
         move |Place { number, position, bytes }| {
             let mut blocks = vec![0; bytes];
             file.read_exact_at(&mut blocks, position)?;
-            let record = records(&blocks, id, layout, 0).intact.remove(&number);
-            let record = record.ok_or_else(|| invalid(format!("write {number} is damaged")))?;
-            Ok(record[RECORD_HEADER_BYTES..].to_vec())
+            let header =
+                RecordHeader::read(&blocks).filter(|it| (it.number, it.id) == (number, id));
+            let payload = header.and_then(|header| header.payload(&blocks, layout));
+            payload.ok_or_else(|| invalid(format!("write {number} is damaged")))
         }
     }
 
@@ -363,131 +411,12 @@ impl Log {
     }
 }
 
-/// Checks a file's content, and returns its layout, the size of a segment, and the records after the flushed ones.
-fn parse(bytes: &[u8], expected: Expected) -> Result<(Layout, u64, Replay)> {
-    let Expected { id, flushed, bytes: recorded } = expected;
-    let (layout, segment_bytes) = check_header(bytes, id)?;
-    check_length(bytes, recorded)?;
-    let replay = follow(records(bytes, id, layout, flushed), flushed)?;
-    Ok((layout, segment_bytes, replay))
-}
-
-/// Refuses a file that was cut short. It may be longer than recorded, if the process ended while the file grew.
-fn check_length(bytes: &[u8], recorded: Option<u64>) -> Result<()> {
-    let length = bytes.len() as u64;
-    let least = recorded.unwrap_or(NEW_BYTES);
-    if length < least {
-        return Err(invalid(format!("the log was cut from at least {least} to {length} bytes")));
-    }
-    // Without a recorded length only the file's end shows a cut: a step that was not finished ends in zeros.
-    let ends_in_zeros = || bytes.iter().rev().take(BLOCK_BYTES).all(|byte| *byte == 0);
-    if recorded.is_none() && !(length - HEADER_BYTES).is_multiple_of(STEP_BYTES) && !ends_in_zeros()
-    {
-        return Err(invalid(format!("the log was cut to {length} bytes, among its records")));
-    }
-    Ok(())
-}
-
-/// Erases the sectors that a power failure left of a write that was never reported. The next write has the same number,
-/// and may have the same place. If a power failure tore that one as well, sectors of the first attempt would stand in
-/// for its missing ones, and it would look complete and damaged.
-fn erase(file: &File, bytes: &[u8], number: u64) -> Result<()> {
-    let mut erased = false;
-    for (index, sector) in bytes.chunks_exact(SECTOR_BYTES).enumerate() {
-        if index * SECTOR_BYTES >= HEADER_BYTES as usize && sector.ends_with(&number.to_le_bytes())
-        {
-            file.write_all_at(&[0; SECTOR_BYTES], (index * SECTOR_BYTES) as u64)?;
-            erased = true;
-        }
-    }
-    if erased { file.sync_data() } else { Ok(()) }
-}
-
 fn invalid(reason: String) -> Error {
     Error::new(ErrorKind::InvalidData, reason)
-}
-
-/// Checks the header and returns the layout and the size of a segment.
-fn check_header(bytes: &[u8], id: [u8; 8]) -> Result<(Layout, u64)> {
-    let Some((header, checksum)) =
-        bytes.get(..40).and_then(|header| header.split_last_chunk::<4>())
-    else {
-        return Err(invalid("the log is shorter than its header".to_owned()));
-    };
-    if crc32fast::hash(header) != u32::from_le_bytes(*checksum) || !header.starts_with(HEADER_MAGIC)
-    {
-        return Err(invalid("the log's header is damaged".to_owned()));
-    }
-    let format = u32::from_le_bytes(array(&header[16..20]));
-    let layouts = [Layout::Plain, Layout::Stamped];
-    let Some(layout) = layouts.into_iter().find(|layout| layout.format() == format) else {
-        return Err(Error::new(ErrorKind::Unsupported, format!("a log of format {format}")));
-    };
-    if header[28..36] != id {
-        return Err(invalid("the log belongs to another journal".to_owned()));
-    }
-    Ok((layout, u64::from_le_bytes(array(&header[20..28]))))
 }
 
 fn array<const N: usize>(bytes: &[u8]) -> [u8; N] {
     let mut array = [0; N];
     array.copy_from_slice(bytes);
     array
-}
-
-/// The records above `flushed`, by number.
-#[derive(Default)]
-struct Records<'a> {
-    /// The intact ones, with their headers.
-    intact: BTreeMap<u64, Cow<'a, [u8]>>,
-    /// The numbers of records of which every sector is there, but not as it was written.
-    damaged: BTreeSet<u64>,
-}
-
-fn records(bytes: &[u8], id: [u8; 8], layout: Layout, flushed: u64) -> Records<'_> {
-    let mut records = Records::default();
-    let mut position = 0;
-    while let Some(header) = bytes.get(position..position + RECORD_HEADER_BYTES) {
-        let mut step = SECTOR_BYTES;
-        if header[..4] == RECORD_MAGIC && header[20..28] == id {
-            let checksum = u32::from_le_bytes(array(&header[4..8]));
-            let length = u32::from_le_bytes(array(&header[8..12])) as usize;
-            let number = u64::from_le_bytes(array(&header[12..20]));
-            let taken = layout.record_bytes(length);
-            let sectors = bytes.get(position..position.saturating_add(taken));
-            let record = sectors
-                .and_then(|sectors| layout.gather(sectors, RECORD_HEADER_BYTES + length, number));
-            match record {
-                Some(record) if crc32fast::hash(&record[8..]) == checksum => {
-                    if number > flushed {
-                        records.intact.insert(number, record);
-                    }
-                    step = taken;
-                }
-                Some(_) if layout == Layout::Stamped && number > flushed => {
-                    records.damaged.insert(number);
-                }
-                Some(_) | None => {}
-            }
-        }
-        position += step;
-    }
-    records
-}
-
-/// The records after `flushed`, in order, up to the first that is not there.
-fn follow(records: Records<'_>, flushed: u64) -> Result<Replay> {
-    let Records { mut intact, mut damaged } = records;
-    let mut writes = Vec::with_capacity(intact.len());
-    let mut next = flushed + 1;
-    while let Some(record) = intact.remove(&next) {
-        writes.push((next, record[RECORD_HEADER_BYTES..].to_vec()));
-        next += 1;
-    }
-    match intact.first_key_value() {
-        None => Ok(Replay { writes, damaged: damaged.take(&next) }),
-        Some((later, _)) => {
-            Err(invalid(format!("write {next} is damaged or missing, and write {later} is there")))
-        }
-    }
 }

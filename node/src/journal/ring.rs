@@ -14,8 +14,8 @@
 use super::encoding::{
     KEY_LOG_BYTES, KEY_NUMBER, batch, decode_records, encode_key, encode_payload, payload_bytes,
 };
-use super::log::{Log, Place};
-use super::log_failed;
+use super::log::{LARGE_BYTES, Layout, Log, NEW_BYTES, Place};
+use super::{LOG_FILE, log_failed};
 use crate::planted::mistake;
 use crate::storage::RocksStorage;
 use conclave_consensus::agreement::engine::{JournalKey, Record};
@@ -53,29 +53,55 @@ pub(super) struct Ring {
 #[derive(Default)]
 struct Segment {
     index: u64,
-    /// The place and size of each record that is neither truncated nor in RocksDB.
-    records: BTreeMap<JournalKey, (Place, usize)>,
+    /// The records that are neither truncated nor in RocksDB.
+    records: BTreeMap<JournalKey, Kept>,
     /// The number of its last write, until RocksDB has it.
     last: Option<u64>,
 }
 
-impl Segment {
-    fn bytes(&self) -> u64 {
-        self.records.values().map(|(_, bytes)| *bytes as u64).sum()
+/// The source from which RocksDB gets a record.
+enum Kept {
+    /// A small record, such as a vote, may wait for months. Damage to the log meanwhile costs nothing unless the process is killed.
+    Memory(Vec<u8>),
+    /// The place and size of a large one. In memory these would take as much as the whole ring under load.
+    Log(Place, usize),
+}
+
+impl Kept {
+    fn new(bytes: Vec<u8>, place: Place) -> Self {
+        if bytes.len() < LARGE_BYTES { Self::Memory(bytes) } else { Self::Log(place, bytes.len()) }
     }
 
-    /// Reads its remaining records from the log into a batch for RocksDB.
+    fn bytes(&self) -> usize {
+        match self {
+            Self::Memory(bytes) => bytes.len(),
+            Self::Log(_, bytes) => *bytes,
+        }
+    }
+}
+
+impl Segment {
+    fn bytes(&self) -> u64 {
+        self.records.values().map(|kept| kept.bytes() as u64).sum()
+    }
+
+    /// Moves its remaining records into a batch for RocksDB.
     fn move_into(
         &mut self,
         batch: &mut WriteBatch,
         read: impl Fn(Place) -> io::Result<Vec<u8>>,
     ) -> io::Result<()> {
-        let remaining = std::mem::take(&mut self.records);
-        for place in remaining.values().map(|(place, _)| *place).collect::<BTreeSet<_>>() {
-            for record in decode_records(place.number, &read(place)?).map_err(io::Error::other)? {
-                if remaining.get(&record.key).is_some_and(|(newest, _)| *newest == place) {
-                    batch.put(Table::Journal, encode_key(record.key), record.bytes);
-                }
+        let mut large: BTreeMap<Place, BTreeSet<JournalKey>> = BTreeMap::new();
+        for (key, kept) in std::mem::take(&mut self.records) {
+            match kept {
+                Kept::Memory(bytes) => batch.put(Table::Journal, encode_key(key), bytes),
+                Kept::Log(place, _) => drop(large.entry(place).or_default().insert(key)),
+            }
+        }
+        for (place, keys) in large {
+            let records = decode_records(place.number, &read(place)?).map_err(io::Error::other)?;
+            for record in records.into_iter().filter(|record| keys.contains(&record.key)) {
+                batch.put(Table::Journal, encode_key(record.key), record.bytes);
             }
         }
         if let Some(number) = self.last.take() {
@@ -120,7 +146,9 @@ impl Ring {
         }
         let appended = self.log.append(number, bytes, |buffer| encode_payload(buffer, &records));
         let place = appended.map_err(|error| self.failed(&error))?;
-        self.current.records.extend(records.iter().map(|it| (it.key, (place, it.bytes.len()))));
+        self.current
+            .records
+            .extend(records.into_iter().map(|it| (it.key, Kept::new(it.bytes, place))));
         self.current.last = Some(number);
         Ok(number)
     }
@@ -153,6 +181,22 @@ impl Ring {
     /// Makes the log long enough for such a payload, and records its length durably, so that a cut is found out.
     pub(super) fn grow_for(&mut self, payload_bytes: usize) -> Result<(), StorageError> {
         let bytes = self.log.grow_for(payload_bytes).map_err(|error| self.failed(&error))?;
+        self.record_length(bytes)
+    }
+
+    /// Goes on with a new, empty file of this layout.
+    ///
+    /// # Panics
+    /// If this ring was written to.
+    pub(super) fn replace_log(&mut self, layout: Layout) -> Result<(), StorageError> {
+        assert!(self.full.is_empty() && self.current.last.is_none(), "the log holds no record");
+        // The length goes first, because a log may be longer than recorded, but not shorter.
+        self.record_length(NEW_BYTES)?;
+        let replaced = self.log.replace(&self.storage.path().join(LOG_FILE), layout);
+        replaced.map_err(|error| self.failed(&error))
+    }
+
+    fn record_length(&self, bytes: u64) -> Result<(), StorageError> {
         let mut batch = WriteBatch::default();
         batch.put(Table::Meta, KEY_LOG_BYTES, bytes.to_be_bytes());
         self.storage.write(batch, Durability::Buffered)?;

@@ -75,7 +75,7 @@ fn refuse_ledger(path: &Path) -> Result<(), CommandError> {
 /// The records of the journal; `None` if a start would find it lost.
 fn intact_journal(home: &Home) -> Result<Option<Records>, CommandError> {
     match home.journal() {
-        Ok(journal) if journal.damaged && !home.protocol.rejoins() => Ok(None),
+        Ok(journal) if journal.damaged => Ok(None),
         Ok(journal) => Ok(Some(journal.records)),
         Err(error) if error.lost() => Ok(None),
         Err(error) => Err(error.into()),
