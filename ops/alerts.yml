@@ -15,13 +15,33 @@ groups:
             runs, check that Prometheus can reach its `http_address`.
 
       - alert: ConclaveQuorumLost
-        expr: conclave_peers_up + 1 < conclave_quorum
+        # Replicas of earlier releases export only their connections.
+        expr: (conclave_voters_available or conclave_peers_up + 1) < conclave_quorum
         for: 30s
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} reaches fewer replicas than a quorum and cannot decide blocks"
+          summary: "{{ $labels.instance }} reaches fewer voters than a quorum and cannot decide blocks"
           runbook: docs/operate/incidents.md#when-something-breaks
           action: Run `conclave doctor`, which names the replicas that are missing.
+
+      - alert: ConclaveNoFaultTolerated
+        expr: conclave_voters_available == conclave_quorum and conclave_voters_available < conclave_voters
+        # A rolling restart passes.
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "The cluster of {{ $labels.instance }} stops if one more replica fails"
+          runbook: docs/operate/incidents.md#another-organizations-replica-is-down
+          action: Run `conclave doctor`, tell the organization that it names, and do not stop your own replica.
+
+      - alert: ConclaveVoterMissing
+        expr: conclave_voters_available > conclave_quorum and conclave_voters_available < conclave_voters
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "Only {{ $value }} voters are available in the cluster of {{ $labels.instance }}"
+          runbook: docs/operate/incidents.md#another-organizations-replica-is-down
+          action: Run `conclave doctor`, and tell the organization that it names.
 
       - alert: ConclaveNoProgress
         expr: min_over_time(conclave_pending_requests[3m]) > 0 and increase(conclave_blocks_total[3m]) == 0

@@ -63,6 +63,31 @@ tests:
         eval_time: 3m
         exp_samples:
           - { labels: 'ALERTS{alertname="ConclaveQuorumLost", alertstate="firing", instance="a", severity="critical"}', value: 1 }
+  # a: three of four; b: a restart; c: six of seven; d: a single replica; e: connected peers that have no journals.
+  - interval: 1m
+    input_series:
+      - { series: 'conclave_voters{instance="a"}', values: '4x20' }
+      - { series: 'conclave_quorum{instance="a"}', values: '3x20' }
+      - { series: 'conclave_voters_available{instance="a"}', values: '3x20' }
+      - { series: 'conclave_voters{instance="b"}', values: '4x20' }
+      - { series: 'conclave_quorum{instance="b"}', values: '3x20' }
+      - { series: 'conclave_voters_available{instance="b"}', values: '4x17 3x2' }
+      - { series: 'conclave_voters{instance="c"}', values: '7x20' }
+      - { series: 'conclave_quorum{instance="c"}', values: '5x20' }
+      - { series: 'conclave_voters_available{instance="c"}', values: '6x20' }
+      - { series: 'conclave_voters{instance="d"}', values: '1x20' }
+      - { series: 'conclave_quorum{instance="d"}', values: '1x20' }
+      - { series: 'conclave_voters_available{instance="d"}', values: '1x20' }
+      - { series: 'conclave_peers_up{instance="e"}', values: '3x20' }
+      - { series: 'conclave_quorum{instance="e"}', values: '3x20' }
+      - { series: 'conclave_voters_available{instance="e"}', values: '2x20' }
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 20m
+        exp_samples:
+          - { labels: 'ALERTS{alertname="ConclaveNoFaultTolerated", alertstate="firing", instance="a", severity="critical"}', value: 1 }
+          - { labels: 'ALERTS{alertname="ConclaveVoterMissing", alertstate="firing", instance="c", severity="warning"}', value: 1 }
+          - { labels: 'ALERTS{alertname="ConclaveQuorumLost", alertstate="firing", instance="e", severity="critical"}', value: 1 }
   - interval: 15s
     input_series:
       - { series: 'conclave_pending_requests{instance="a"}', values: '5x40' }

@@ -145,6 +145,7 @@ fn each_alert_fires_for_its_cause() {
     });
 
     cluster.nodes[1].stop();
+    until_fires(&prometheus, "ConclaveNoFaultTolerated", || ());
     forge_value(&cluster.nodes[1], "key");
     cluster.nodes[1].start();
     cluster.wait_ready();

@@ -864,6 +864,11 @@ pub trait Engine: Send + fmt::Display {
         0
     }
 
+    /// The peers that say that they lost their journals, and so cast no votes.
+    fn rejoining_peers(&self) -> BTreeSet<ReplicaId> {
+        BTreeSet::new()
+    }
+
     /// The peers that this replica has found to hold less than they acknowledged, since it started.
     fn peers_that_lost_entries(&self) -> BTreeSet<ReplicaId> {
         BTreeSet::new()

@@ -14,6 +14,9 @@ use std::io::{ErrorKind, Read as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+/// The end of the name of a file that the operator has marked as explained.
+pub(crate) const EXPLAINED: &str = ".explained";
+
 /// The most files that are read when a replica starts.
 const FILES_MAX: usize = 1000;
 
@@ -116,5 +119,5 @@ fn proven(path: &Path, genesis: &Genesis) -> Result<Accusation, String> {
 
 /// Whether the operator marked an accusation as explained, by adding `.explained` to the name of its file.
 pub(crate) fn is_explained(data: &Path, accusation: &Accusation) -> bool {
-    directory(data).join(accusation.file_name() + ".explained").exists()
+    directory(data).join(accusation.file_name() + EXPLAINED).exists()
 }

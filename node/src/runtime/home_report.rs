@@ -2,8 +2,8 @@
 
 use conclave_consensus::clients::frames::client_wire::HomeStatus;
 use conclave_consensus::common::types::ReplicaId;
-use conclave_crypto::PublicKey;
-use std::collections::BTreeMap;
+use conclave_crypto::{Digest, PublicKey};
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 /// The findings of the home thread's last look.
@@ -16,6 +16,16 @@ pub(crate) struct HomeReport {
     pub refused_by: Vec<ReplicaId>,
     /// The peers whose key two processes use.
     pub twins: BTreeMap<ReplicaId, [SocketAddr; 2]>,
+    /// The findings in its ledger.
+    pub(crate) survey: Findings,
+}
+
+/// The things in a ledger on which an operator has to act. `StatusDetails` describes the fields.
+#[derive(Clone, Default)]
+pub(crate) struct Findings {
+    pub(crate) left_behind: BTreeSet<ReplicaId>,
+    pub(crate) unfinished_recovery: Option<Digest>,
+    pub(crate) long_key_bytes: Option<u64>,
 }
 
 impl HomeReport {

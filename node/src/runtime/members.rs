@@ -67,6 +67,11 @@ impl Members {
         roster.configuration.members.binary_search_by_key(&replica, |member| member.id).is_ok()
     }
 
+    /// Whether this replica is a voter.
+    pub(crate) fn has_vote(&self) -> bool {
+        self.is_voter(self.replica)
+    }
+
     /// The stage of this replica, if it is a learner or an observer.
     pub(crate) fn stage(&self) -> Option<Stage> {
         self.roster.read().learner(self.replica).map(|learner| learner.stage)

@@ -181,6 +181,13 @@ impl Failure {
         self.ended.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
+    /// Waits for the end of the run, but no longer than this.
+    pub(crate) fn wait_for(&self, time: Duration) -> Option<Ended> {
+        let slot = self.ended.lock().unwrap_or_else(PoisonError::into_inner);
+        let waited = self.changed.wait_timeout_while(slot, time, |ended| ended.is_none());
+        waited.unwrap_or_else(PoisonError::into_inner).0.clone()
+    }
+
     /// Waits for the end of the run.
     #[must_use]
     pub fn wait(&self) -> Ended {
@@ -354,6 +361,12 @@ impl Shared {
                 self.members.voters()
             ));
         }
+        let available = self.metrics.voters_available.get();
+        if usize::try_from(available).is_ok_and(|available| available < quorum) {
+            return Some(format!(
+                "{connected} replicas are connected, but only {available} of them have their journals, and {quorum} are needed"
+            ));
+        }
         if let Some(trouble) = self.clocks.trouble(connected, quorum) {
             return Some(trouble);
         }
@@ -369,7 +382,7 @@ impl Shared {
 
     /// The voters that this replica reaches, itself included if it is one.
     pub(crate) fn voters_up(&self) -> usize {
-        self.peers_up() + usize::from(self.members.is_voter(self.replica))
+        self.peers_up() + usize::from(self.members.has_vote())
     }
 
     fn peers_up(&self) -> usize {
@@ -465,6 +478,9 @@ impl Shared {
         details.recent_view_changes = Some(self.view_changes.recent());
         let home = self.home.lock().clone();
         (details.home, details.twins) = (Some(home.status), home.twins);
+        details.left_behind = home.survey.left_behind;
+        details.unfinished_recovery = home.survey.unfinished_recovery;
+        details.long_key_bytes = home.survey.long_key_bytes;
         details.small_socket_buffers = self.small_socket_buffers;
         details.requests = Some(self.metrics.requests.get());
         details.slots = self.slots.ask();

@@ -224,9 +224,16 @@ impl<E: Engine + 'static> ReplicaThread<E> {
     fn show_members(&self) {
         self.directory.set_engine(self.host.engine().peers());
         *self.members.consents.lock() = self.host.engine().consents();
-        let voters = self.mesh.peers_up().into_iter().filter(|id| self.members.is_voter(*id));
-        self.metrics.peers_up.set(gauge(voters.count() as u64));
-        if self.host.engine().status().has_role(ReplicaRole::Removed) {
+        let mut voters = Vec::from_iter(self.mesh.peers_up());
+        voters.retain(|id| self.members.is_voter(*id));
+        let (status, rejoining) =
+            (self.host.engine().status(), self.host.engine().rejoining_peers());
+        let others = voters.iter().filter(|id| !rejoining.contains(id)).count();
+        let own = self.members.has_vote() && !status.is_rejoining();
+        self.metrics.voters_available.set(gauge((others + usize::from(own)) as u64));
+        self.metrics.voters.set(gauge(self.members.voters() as u64));
+        self.metrics.peers_up.set(gauge(voters.len() as u64));
+        if status.has_role(ReplicaRole::Removed) {
             self.failure.end(Ended::Removed);
         }
     }

@@ -30,6 +30,8 @@ use std::sync::Arc;
 
 /// A Rejoin is sent this often until its epoch begins, milliseconds.
 const REJOIN_MS: u64 = 500;
+/// A member that has sent no Rejoin for so long asks no longer, milliseconds.
+const ASKING_MS: u64 = 6 * REJOIN_MS;
 /// A Rejoin that execution refused is not proposed again for so long, milliseconds.
 const REFUSED_MS: u64 = 10_000;
 
@@ -61,8 +63,8 @@ pub(super) struct Epochs {
     rejoins: BTreeMap<ReplicaId, PendingRejoin>,
     refused: BTreeMap<ReplicaId, u64>,
     /// Members whose signed Rejoins say that they lost their journals, and that have not rejoined since: they vote in
-    /// no view of this epoch.
-    unable: BTreeSet<ReplicaId>,
+    /// no view of this epoch. Each has the time of its last Rejoin.
+    unable: BTreeMap<ReplicaId, u64>,
     /// The Rejoin that was handed to the ledger and is not executed: its sequence, and the replica that rejoins.
     delivered: Option<(Sequence, ReplicaId)>,
     /// Set when this replica lost its journal.
@@ -209,7 +211,7 @@ impl<E: Hooks> Core<E> {
         }
         self.epochs.ending = None;
         self.epochs.rejoins.clear();
-        self.epochs.unable.retain(|member| self.membership.contains(*member));
+        self.epochs.unable.retain(|member, _| self.membership.contains(*member));
         self.epochs.delivered = None;
         self.epochs.asked_ms = None;
         self.accused.clear();
@@ -241,7 +243,7 @@ impl<E: Hooks> Core<E> {
         if epoch != core.epoch() && !mistake!("rejoin-of-another-epoch-accepted") {
             return core.reject(from, Reject::EpochPast(epoch));
         }
-        if core.epochs.unable.insert(replica) {
+        if core.epochs.unable.insert(replica, core.now_ms).is_none() {
             engine.check_leader();
         }
         let clock = engine.request_clock();
@@ -289,7 +291,13 @@ impl<E: Hooks> Core<E> {
     /// A member that has started and asks its peers for its own votes is not among them: it has its answers sooner than
     /// a view can change, and where too few replicas answer there is no quorum to change it.
     pub(crate) fn cannot_lead(&self, member: ReplicaId) -> bool {
-        self.epochs.unable.contains(&member)
+        self.epochs.unable.contains_key(&member)
+    }
+
+    /// The members that keep asking to rejoin. One whose journal was found again stops, although it may not vote for a while.
+    pub(crate) fn asking_to_rejoin(&self) -> BTreeSet<ReplicaId> {
+        let asking = self.epochs.unable.iter().filter(|(_, last)| self.now_ms < *last + ASKING_MS);
+        asking.map(|(member, _)| *member).collect()
     }
 
     /// Notes that this member votes in this epoch after all: its journal was found again.

@@ -76,6 +76,7 @@ use crate::common::types::{ClientId, Epoch, ReplicaId, Sequence, SessionId, Time
 use crate::common::version::Consent;
 use conclave_crypto::reached;
 use conclave_crypto::versions::Feature;
+use std::collections::BTreeSet;
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::sync::Arc;
@@ -371,6 +372,10 @@ impl Engine for Pbft {
 
     fn learned_timeout_ms(&self) -> Option<u64> {
         self.core.raised_timeout_ms()
+    }
+
+    fn rejoining_peers(&self) -> BTreeSet<ReplicaId> {
+        self.core.asking_to_rejoin()
     }
 
     fn buffered(&self) -> usize {

@@ -276,6 +276,10 @@ impl Engine for Tendermint {
         self.core.raised_timeout_ms()
     }
 
+    fn rejoining_peers(&self) -> BTreeSet<ReplicaId> {
+        self.core.asking_to_rejoin()
+    }
+
     fn buffered(&self) -> usize {
         self.core.buffered() + self.height.tally.rounds()
     }

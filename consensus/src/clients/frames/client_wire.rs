@@ -184,6 +184,12 @@ pub struct StatusDetails {
     pub learned_timeout_ms: Option<u64>,
     /// The peers to which a frame of the last five minutes took longer than `view_change_timeout_ms`, each with the slowest.
     pub slow_transfers: BTreeMap<ReplicaId, Transfer>,
+    /// The voters without whose consent the cluster switched to its version.
+    pub left_behind: BTreeSet<ReplicaId>,
+    /// The proposal of a recovery that has passed, and whose keys are not all written.
+    pub unfinished_recovery: Option<Digest>,
+    /// The length of a key in its ledger that is longer than `key_bytes_max`, if it has found one.
+    pub long_key_bytes: Option<u64>,
 }
 
 /// One frame's way to a peer.

@@ -92,6 +92,7 @@ pub use crate::execution::ledger::{CheckpointJob, LedgerHandle, Lookup, StateAt}
 pub use open::OpenError;
 pub use rebuild::{RebuildError, Rebuilt};
 pub use replay::Replay;
+pub use store_motions::unfinished_recovery;
 
 /// The most bytes that the reads of one block may add to its answers; a transaction that reads more is refused. Answers
 /// are held in memory and stored.

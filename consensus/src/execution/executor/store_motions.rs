@@ -9,7 +9,7 @@ use crate::execution::kv::call::Revision;
 use crate::execution::kv::{Revisions, Writer};
 use crate::execution::ledger::parse;
 use crate::execution::state_machine::{StateMachine, StateView};
-use crate::execution::storage::{Storage, StorageError, Table};
+use crate::execution::storage::{Storage, StorageError, Table, TableReader};
 use conclave_crypto::digest::Digest;
 use serde::{Deserialize, Serialize};
 
@@ -110,6 +110,16 @@ pub(super) fn denial_of_compaction(
 /// Whether a recovery has parts left. An application that was deployed now could never get their rows.
 pub(super) fn is_recovering(view: &dyn StateView) -> Result<bool, StorageError> {
     Ok(Recovery::load(view)?.is_some_and(|recovery| recovery.next != Digest::ZERO))
+}
+
+/// The proposal of the recovery that has parts left in this ledger, if there is one.
+///
+/// # Errors
+/// When the storage fails.
+pub fn unfinished_recovery(ledger: &dyn TableReader) -> Result<Option<Digest>, StorageError> {
+    let Some(row) = ledger.get(Table::Coordination, RECOVERY_KEY)? else { return Ok(None) };
+    let recovery: Recovery = parse(Table::Coordination, RECOVERY_KEY, &row)?;
+    Ok((recovery.next != Digest::ZERO).then_some(recovery.proposal))
 }
 
 impl Recovery {

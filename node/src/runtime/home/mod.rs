@@ -2,10 +2,12 @@
 //!
 //! It hands the operator's consent and owner to the hosts when their files change. It writes each change of members into
 //! the members file, fetches a newer file when peers cannot be reached (`lockout`), and ends the run when this replica
-//! has a new key or address. It also disconnects revoked clients.
+//! has a new key or address. It also disconnects revoked clients, ends the run when files of its data are gone, and takes
+//! the steps of the `survey`.
 
 mod known_members;
 mod lockout;
+pub(crate) mod survey;
 
 pub(crate) use known_members::KnownMembers;
 pub(crate) use lockout::Lockout;
@@ -15,7 +17,7 @@ use super::home_queue::{HomeEvent, HomeHandle};
 use super::inbox::{Inbox, Source};
 use super::peer_directory::PeerDirectory;
 use super::{Ended, Shared};
-use crate::storage::RocksStorage;
+use crate::storage::{Kind, RocksStorage};
 use crate::transport::{ClientEndpointHandle, PeerMeshHandle};
 use conclave_config::ConfigError;
 use conclave_config::home::consent_file::{self, ConsentFile};
@@ -37,9 +39,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::mpsc::Receiver;
 use std::time::{Duration, Instant};
+use survey::Survey;
 
 /// The time between two looks at the home.
 const PAUSE: Duration = Duration::from_millis(200);
+
+/// The time between two checks that the files of ledger and journal are still there.
+const FILES_PAUSE: Duration = Duration::from_secs(3);
 
 /// The time for which a rotated key is still accepted, so that its replica learns of the rotation on its connections.
 const RETIREMENT: Duration = Duration::from_secs(3);
@@ -59,6 +65,7 @@ pub(crate) struct HomeThread<M> {
     pub identity: Identity,
     pub known: KnownMembers,
     pub lockout: Lockout,
+    pub survey: Survey,
     pub handle: HomeHandle,
     pub events: Receiver<HomeEvent>,
     pub reader: LedgerHandle<RocksStorage>,
@@ -85,6 +92,8 @@ struct Seen {
     published: Option<MembersFile>,
     /// The keys with which the organization asks to be admitted.
     first_keys: Option<FirstKeys>,
+    /// When the files of ledger and journal were last checked.
+    files_checked: Option<Instant>,
 }
 
 impl<M> HomeThread<M> {
@@ -145,6 +154,18 @@ impl<M> HomeThread<M> {
         };
         self.changed(seen, replica_keys::NEXT_KEY_NAME, read);
         self.report_identities();
+        self.look_at_data(seen)
+    }
+
+    fn look_at_data(&mut self, seen: &mut Seen) -> Result<(), StorageError> {
+        if seen.files_checked.is_none_or(|last| last.elapsed() >= FILES_PAUSE) {
+            seen.files_checked = Some(Instant::now());
+            self.instances.iter().try_for_each(|instance| instance.check_files())?;
+        }
+        if let Some(ledger) = self.instances.iter().find(|it| it.kind() == Kind::Ledger) {
+            let findings = self.survey.step(&self.reader, &**ledger)?;
+            self.shared.home.lock().survey = findings;
+        }
         Ok(())
     }
 
