@@ -280,3 +280,72 @@ fn a_client_says_that_all_replicas_were_restored_from_backups() {
     let stranger = cluster.conclave(1, &["get", "ship"]).succeeds();
     assert_eq!(stranger.stderr, "", "a client that never saw a higher block gives no warning");
 }
+
+/// Exchanges the journal of a stopped replica with what lies under this name, as mounting a disk or failing to does.
+fn swap_journal(cluster: &Cluster, index: usize) {
+    let journal = cluster.nodes[index].data().join("journal");
+    let [hidden, between] =
+        ["hidden", "between"].map(|it| cluster.scratch(&format!("{it}{index}")));
+    std::fs::create_dir_all(&hidden).expect("our own directory");
+    for (from, to) in [(&journal, &between), (&hidden, &journal), (&between, &hidden)] {
+        std::fs::rename(from, to).expect("our own directory");
+    }
+}
+
+fn restart_with_other_journal(cluster: &mut Cluster, index: usize) {
+    cluster.nodes[index].kill();
+    swap_journal(cluster, index);
+    cluster.nodes[index].start();
+}
+
+fn until_logged(cluster: &Cluster, index: usize, words: &str, times: usize) {
+    wait::until(&format!("the log to say {words:?}"), || {
+        let log = cluster.nodes[index].log_text();
+        if log.matches(words).count() == times { Ok(()) } else { Err(log) }
+    });
+}
+
+#[test]
+fn replicas_that_started_before_their_journals_were_mounted_take_them_back() {
+    for setup in [Setup::default(), Setup::tendermint()] {
+        let mut cluster = Cluster::start_with(&setup);
+        cluster.conclave(0, &["put", "before", "1"]).succeeds();
+        cluster.stop_all();
+        [1, 2].into_iter().for_each(|index| swap_journal(&cluster, index));
+        cluster.start_all();
+        let reason = "only 2 of them have their journals";
+        until_logged(&cluster, 0, reason, 1);
+        assert!(cluster.nodes[0].ready().is_err_and(|said| said.contains(reason)));
+
+        [1, 2].into_iter().for_each(|index| restart_with_other_journal(&mut cluster, index));
+        cluster.conclave(0, &["--timeout", "60s", "put", "after", "2"]).succeeds();
+        cluster.wait_ready();
+
+        // The journal below the mount does not account for the votes since.
+        restart_with_other_journal(&mut cluster, 1);
+        until_logged(&cluster, 1, "and the ledger has seen write", 1);
+    }
+}
+
+#[test]
+fn a_journal_is_not_taken_back_after_its_replica_has_voted_with_another() {
+    let mut cluster = Cluster::start();
+    restart_with_other_journal(&mut cluster, 1);
+    rejoined(&cluster, 1);
+    restart_with_other_journal(&mut cluster, 1);
+    until_logged(&cluster, 1, "and the ledger has seen write", 1);
+}
+
+#[test]
+fn a_replica_whose_data_is_deleted_under_it_stops_and_says_so() {
+    let mut cluster = Cluster::start_with(&Setup::raft());
+    for (node, name) in cluster.nodes.iter_mut().zip(["", "ledger", "journal/write-ahead"]) {
+        let path = node.data().join(name);
+        let removed = std::fs::remove_file(&path).or_else(|_| std::fs::remove_dir_all(&path));
+        removed.expect("our own files");
+    }
+    for node in &mut cluster.nodes {
+        assert_eq!(node.wait_for_exit().code(), Some(6));
+        assert!(node.log_text().contains("was deleted or moved"), "{}", node.log_text());
+    }
+}

@@ -12,6 +12,7 @@ use conclave_config::home::members_file::MembersFile;
 use conclave_config::home::node_config::listening;
 use conclave_config::home::replica_keys;
 use conclave_consensus::common::membership::Member;
+use conclave_consensus::common::version::{ClusterVersion, LeftBehind};
 use conclave_consensus::execution::executor::Executor;
 use conclave_crypto::signature::Signed;
 use std::sync::Arc;
@@ -111,6 +112,23 @@ impl Node {
             ))?;
         }
         Ok(())
+    }
+
+    /// Consents to the version at which a run has halted for this reason, if that is at most `stated`. Returns whether it did.
+    pub(super) fn consent_after_halt(
+        &self,
+        reason: &str,
+        stated: Option<ClusterVersion>,
+    ) -> Result<bool, NodeError> {
+        let given =
+            ConsentFile::of_home(&self.home)?.map_or(ClusterVersion::FIRST, |it| it.version);
+        let mut higher = (given.0 + 1..=stated.unwrap_or(given).0).map(ClusterVersion);
+        let Some(version) = higher.find(|it| reason == it.lacks_consent()) else {
+            return Ok(false);
+        };
+        ConsentFile { version, leaves_behind: LeftBehind::Named(Vec::new()) }.give(&self.home)?;
+        tracing::info!(%version, "this replica consents to the version that --cluster-version names, and goes on");
+        Ok(true)
     }
 
     /// The sources of the peers at the start of a run; `engine` are those that the engine needs.

@@ -4,14 +4,16 @@
 //! replica whose journal is lost or proven rolled back goes on at once with a new journal, whose only record makes it
 //! ask to rejoin, if its protocol allows that. A replica that gets another key or address also starts a new run.
 //!
-//! Reading order: `opening` (ports, ledger, journal), `identity` (key, addresses, consent),
+//! Reading order: `opening` (ports, ledger), `journal_choice`, `identity` (key, addresses, consent),
 //! `threads` (their start and their end), `endpoints` (the
 //! transport's configuration and the receivers of its events), `wiring` (the queues and handles of each thread).
 
 mod endpoints;
 mod error;
 mod identity;
+mod journal_choice;
 mod opening;
+mod readiness_log;
 mod thread;
 mod threads;
 mod wiring;
@@ -31,6 +33,7 @@ use conclave_consensus::agreement::engine::{Effect, Engine, JournalKey, Record};
 use conclave_consensus::common::membership::{Genesis, Member};
 use conclave_consensus::common::message::LedgerTip;
 use conclave_consensus::common::types::{ReplicaId, Timestamp};
+use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::host::Retention;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::{PublicKey, SecretKey};
@@ -120,6 +123,15 @@ pub enum LostJournal {
     Refuse,
 }
 
+impl LostJournal {
+    fn marker_key(self) -> Option<JournalKey> {
+        match self {
+            Self::Rejoin(marker) => Some(marker(Digest::ZERO).key),
+            Self::Refuse => None,
+        }
+    }
+}
+
 /// The parts of a start that depend on the engine. The program that chooses the engine passes them, so that no other
 /// code has to name it.
 #[derive(Clone, Copy)]
@@ -156,6 +168,18 @@ pub fn run_in<E: Engine + 'static>(
     shutdown: &Shutdown,
     start: EngineStart<E>,
 ) -> Result<(), NodeError> {
+    run_following(directory, home, None, shutdown, start)
+}
+
+/// As [`run_in`], for a replica whose operator has said that the cluster has this `version`. Once the cluster proves that, the
+/// replica consents to it instead of halting.
+pub(crate) fn run_following<E: Engine + 'static>(
+    directory: PathBuf,
+    home: NodeHome,
+    version: Option<ClusterVersion>,
+    shutdown: &Shutdown,
+    start: EngineStart<E>,
+) -> Result<(), NodeError> {
     let mut node = Node::new(directory, home);
     let mut rolled_back = None;
     let mut ports = node.bind()?;
@@ -176,7 +200,12 @@ pub fn run_in<E: Engine + 'static>(
             Ended::RolledBack(reason) => rolled_back = Some(reason),
             Ended::Storage(reason) => return Err(NodeError::DiskFailed(reason)),
             Ended::Panicked(thread) => return Err(NodeError::Panicked(thread)),
-            Ended::Halted(reason) => return Err(NodeError::Halted(reason)),
+            Ended::Halted(reason) => {
+                if !node.consent_after_halt(&reason, version)? {
+                    return Err(NodeError::Halted(reason));
+                }
+                node.current_run.show(None);
+            }
         }
         ports = node.bind()?;
     }
@@ -258,14 +287,21 @@ impl Node {
         let mut known = self.known_members()?;
         let copied = self.is_copied(&ledger, &known)?;
         let recorded = if copied { 0 } else { ledger.recorded_journal_number()? };
-        let (journal, records) = self.open_journal(recorded, rolled_back, start.lost_journal)?;
-        ledger.record_journal_number(journal.durable_number());
+        if copied {
+            ledger.record_journal_life(0)?;
+        }
+        let (mut journal, records) =
+            self.open_journal((&ledger, recorded), rolled_back, start.lost_journal)?;
         ledger.watch(self.metrics.ledger_disk.clone());
         let ledger = Arc::new(ledger);
         let mut executor =
             machine::executor(ledger.clone(), &self.genesis, self.id, self.key.clone())?;
         let instances: Vec<_> = journal.instance().into_iter().chain([ledger.clone()]).collect();
         self.store_consent(&mut executor, &instances)?;
+        // Without a consent the operator may go back to the first release, which reads no stamps. It has no Raft.
+        if executor.consent().is_some() || !self.protocol.rejoins() {
+            journal.use_stamps()?;
+        }
         known.follow_ledger(&executor.reader(), &executor.roster())?;
         let recovery = Recovery {
             id: self.id,
@@ -288,6 +324,10 @@ impl Node {
                 return Err(NodeError::Recover(reason));
             }
         };
+        // A journal that was proven to be an old copy must not return, and a copied ledger has another replica's number.
+        let waits = engine.status().is_rejoining() && !distrusted && !copied;
+        let marker = start.lost_journal.marker_key().filter(|_| waits);
+        journal_choice::bind(&ledger, &mut journal, marker)?;
         ledger.record_replica(&self.key.public())?;
         tracing::info!(height = executor.height().0, engine = %engine, "recovered");
         let hands_over = start.hands_over;
@@ -303,18 +343,17 @@ impl Node {
             hands_over,
         };
         let threads = Threads::start(self, start, &failure)?;
-        self.serve(threads, &failure, &ledger)
+        self.serve(threads, &ledger)
     }
 
     /// Waits for the end of a run, and stops its threads.
     fn serve<M: Clone + Send + Sync + std::fmt::Debug + 'static>(
         &self,
         threads: Threads<M>,
-        failure: &Failure,
         ledger: &RocksStorage,
     ) -> Result<Ended, NodeError> {
         tell_systemd(NotifyState::Ready);
-        let ended = failure.wait();
+        let ended = readiness_log::until_ended(&threads.shared);
         tracing::info!(?ended, "stopping");
         let goes_on = matches!(ended, Ended::RolledBack(_) | Ended::EntryChanged(_));
         if !goes_on {

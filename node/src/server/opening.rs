@@ -1,17 +1,14 @@
-//! Binds the ports and opens the ledger and the journal of a run, before it has any thread.
+//! Binds the ports and opens the ledger of a run, before it has any thread.
 
 use super::{LostJournal, Node, NodeError};
 use crate::http;
-use crate::journal::{self, Journal, Layout, Records};
 use crate::machine::Machine;
-use crate::storage::place::is_vacant;
 use crate::storage::{Kind, OpenError, RocksStorage};
 use crate::transport::Port;
 use conclave_consensus::common::message::LedgerTip;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::executor::Executor;
 use conclave_consensus::execution::ledger;
-use conclave_crypto::digest::Digest;
 use std::net::TcpListener;
 
 /// The UDP ports of one run. They are bound before anything else happens, so that a port in use leaves no file and no
@@ -50,76 +47,6 @@ impl Node {
             other => Ok(other?),
         }
     }
-
-    /// Refuses to create a ledger beside a journal with which this replica will not start.
-    fn refuse_journal(&self, lost: LostJournal) -> Result<(), NodeError> {
-        let path = Kind::Journal.directory(&self.data);
-        let loaded = |mut journal: Journal| journal.load().map(|_| journal);
-        match (Journal::open(&path, &self.cluster, &self.resources, 0).and_then(loaded), lost) {
-            (Err(error), _) if !error.lost() => Err(NodeError::Journal(error)),
-            (Err(error), LostJournal::Refuse) => Err(NodeError::Forgotten(error.without_advice())),
-            (Ok(journal), LostJournal::Refuse) => match journal.damaged() {
-                Some(number) => Err(NodeError::Forgotten(why_damaged(number))),
-                None => Ok(()),
-            },
-            (Err(_) | Ok(_), LostJournal::Rejoin(_)) => Ok(()),
-        }
-    }
-
-    /// Opens the journal. If it is lost or was rolled back, creates a new one that asks to rejoin, provided that the
-    /// engine can rejoin.
-    pub(super) fn open_journal(
-        &self,
-        recorded: u64,
-        rolled_back: Option<String>,
-        lost: LostJournal,
-    ) -> Result<(Journal, Records), NodeError> {
-        let path = Kind::Journal.directory(&self.data);
-        let loaded = |mut journal: Journal| journal.load().map(|records| (journal, records));
-        let reason = match rolled_back {
-            Some(reason) => reason,
-            None => match Journal::open(&path, &self.cluster, &self.resources, recorded)
-                .and_then(loaded)
-            {
-                Ok((journal, records)) => match (lost, journal.damaged()) {
-                    (LostJournal::Refuse, Some(number)) => why_damaged(number),
-                    (LostJournal::Refuse, None) | (LostJournal::Rejoin(_), _) => {
-                        return Ok((journal, records));
-                    }
-                },
-                Err(error) if error.lost() => error.without_advice(),
-                Err(error) => return Err(NodeError::Journal(error)),
-            },
-        };
-        let LostJournal::Rejoin(marker) = lost else {
-            return Err(NodeError::Forgotten(reason));
-        };
-        tracing::warn!(%reason, "the journal cannot be trusted; this replica asks to rejoin and casts no votes until then");
-        if !is_vacant(&path)? {
-            let aside = journal::set_aside(&path)?;
-            tracing::warn!(path = %aside.display(), "the old journal was moved there; keep it at least until this replica votes again");
-        }
-        let nonce = Digest::from_bytes(rand::random());
-        let number = Journal::next_life(recorded);
-        let new = Journal::create(
-            &path,
-            &self.cluster,
-            &self.resources,
-            Layout::Plain,
-            number,
-            &[marker(nonce)],
-        )
-        .and_then(loaded)
-        .map_err(NodeError::Journal)?;
-        if let Err(error) = journal::remove_surplus(&path) {
-            tracing::warn!(%error, "old journals that were set aside cannot be removed");
-        }
-        Ok(new)
-    }
-}
-
-fn why_damaged(number: u64) -> String {
-    format!("the journal's last write, number {number}, is damaged")
 }
 
 /// Returns the end of the ledger, after a check that no block is missing below it.

@@ -82,7 +82,7 @@ pub(super) struct Threads<M> {
     transfer: Transfer,
     verify: Vec<Thread<()>>,
     queues: Queues<M>,
-    shared: Arc<Shared>,
+    pub(super) shared: Arc<Shared>,
     replica: Thread<JournalThread>,
     executor: Thread<()>,
     background: Thread<()>,

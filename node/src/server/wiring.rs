@@ -14,6 +14,7 @@ use crate::runtime::cells::ReplicaCell;
 use crate::runtime::clocks::{ClockRules, Clocks};
 use crate::runtime::evidence::{self, EvidenceFiles};
 use crate::runtime::executor_thread::ExecutorThread;
+use crate::runtime::home::survey::Survey;
 use crate::runtime::home::{HomeThread, KnownMembers, Lockout};
 use crate::runtime::home_queue::HomeEvent;
 use crate::runtime::inbox::Source;
@@ -200,6 +201,7 @@ pub(super) fn home_thread<M>(
         identity: node.identity(),
         known,
         lockout: Lockout::new(node.genesis.faults()),
+        survey: Survey::new(&node.genesis),
         handle: executor.home.clone(),
         events,
         reader: executor.ledger.executor().reader(),

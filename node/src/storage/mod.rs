@@ -9,7 +9,7 @@
 //!
 //! | column family     | journal             | ledger                                      |
 //! |-------------------|---------------------|---------------------------------------------|
-//! | `default`         | facts (below)       | facts, `journal_number` (u64 big endian), `replica` (32, a public key) |
+//! | `default`         | facts (below)       | facts, `journal_number` and `journal_life` (u64 big endian), `replica` (32, a public key) |
 //! | [`Table::name`]   | `meta`, `journal`   | all other tables, and a `meta` of its own   |
 //!
 //! Earlier releases refuse an instance with a column family that they do not know. So the tables of cluster version 2
@@ -26,7 +26,8 @@
 //! fresh one could vote twice.
 //!
 //! `journal_number` is the number of the last journal write that was durable when a ledger batch was
-//! written. A journal that later knows fewer writes than its ledger has been cut or rolled back. `replica` is the key of
+//! written. A journal that later knows fewer writes than its ledger has been cut or rolled back. `journal_life` is the highest
+//! number with which a journal of this replica began (`server/journal_choice.rs`). `replica` is the key of
 //! the replica that wrote the ledger, so that a copy of another replica's ledger says nothing of this one's journal. In
 //! ledgers of earlier releases it is missing until their replica starts.
 
@@ -44,6 +45,7 @@ mod pinned;
 pub(crate) mod place;
 #[cfg(test)]
 mod power_loss_tests;
+mod presence;
 mod reclaiming;
 pub(crate) mod replacement;
 mod snapshot;
@@ -92,6 +94,7 @@ const RECORD_BYTES: usize = 16;
 const FACT_FORMAT: &[u8] = b"format";
 const FACT_CLUSTER: &[u8] = b"cluster";
 const FACT_JOURNAL_NUMBER: &[u8] = b"journal_number";
+const FACT_JOURNAL_LIFE: &[u8] = b"journal_life";
 const FACT_REPLICA: &[u8] = b"replica";
 
 /// One of a replica's two instances.
@@ -159,7 +162,9 @@ pub struct RocksStorage {
     kind: Kind,
     resources: SharedResources,
     path: PathBuf,
-    journal_number: Option<Arc<AtomicU64>>,
+    /// The inode of its lock file when it was opened.
+    lock_inode: Option<u64>,
+    journal_number: OnceLock<Arc<AtomicU64>>,
     disk: LedgerDisk,
     /// Small writes that wait. `None` in the journal, which keeps its own, and where nothing is written.
     behind: Option<RwLock<WriteBuffer>>,
@@ -203,8 +208,9 @@ impl RocksStorage {
             db,
             kind,
             resources: resources.clone(),
+            lock_inode: presence::lock_inode(&path),
             path,
-            journal_number: None,
+            journal_number: OnceLock::new(),
             disk,
             behind,
             logging: Logging::default(),
@@ -233,7 +239,26 @@ impl RocksStorage {
     ///
     /// Called for a ledger, before it is shared.
     pub fn record_journal_number(&mut self, number: Arc<AtomicU64>) {
-        self.journal_number = Some(number);
+        self.journal_number = number.into();
+    }
+
+    /// As [`Self::record_journal_number`] for a ledger that is in use. The present number is durable on return.
+    pub(crate) fn bind_journal(&self, number: Arc<AtomicU64>) -> Result<(), StorageError> {
+        assert!(self.journal_number.set(number).is_ok(), "a run has one journal");
+        self.write(WriteBatch::default(), Durability::Synced)
+    }
+
+    /// Records durably that a journal begins with this number.
+    pub(crate) fn record_journal_life(&self, first: u64) -> Result<(), StorageError> {
+        let mut native = rocksdb::WriteBatch::default();
+        native.put(FACT_JOURNAL_LIFE, first.to_be_bytes());
+        self.put(native)?;
+        self.sync()
+    }
+
+    /// The number that [`Self::record_journal_life`] recorded last; 0 if none.
+    pub(crate) fn recorded_journal_life(&self) -> Result<u64, StorageError> {
+        self.number(FACT_JOURNAL_LIFE)
     }
 
     /// Lets `disk` know of every write from now on. Called before the storage is shared.
@@ -247,7 +272,11 @@ impl RocksStorage {
     /// When the storage fails.
     pub fn recorded_journal_number(&self) -> Result<u64, StorageError> {
         self.drain_buffer()?;
-        let value = self.db.get(FACT_JOURNAL_NUMBER).map_err(|e| self.failed("read", &e))?;
+        self.number(FACT_JOURNAL_NUMBER)
+    }
+
+    fn number(&self, fact: &[u8]) -> Result<u64, StorageError> {
+        let value = self.db.get(fact).map_err(|e| self.failed("read", &e))?;
         let Some(value) = value else { return Ok(0) };
         let bytes = <[u8; 8]>::try_from(value.as_slice()).map_err(|_| StorageError {
             operation: "read",
@@ -438,7 +467,7 @@ impl RocksStorage {
 
     fn put(&self, mut native: rocksdb::WriteBatch) -> Result<(), StorageError> {
         let _time = Purpose::Storage.begin_long();
-        if let Some(number) = &self.journal_number {
+        if let Some(number) = self.journal_number.get() {
             native.put(FACT_JOURNAL_NUMBER, number.load(Ordering::Acquire).to_be_bytes());
         }
         let bytes = native.size_in_bytes();

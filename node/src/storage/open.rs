@@ -107,8 +107,8 @@ fn creator(kind: &str) -> &'static str {
 /// Returns advice for a damaged instance. There is none for a journal, since the node itself decides how it goes on.
 fn next_step(kind: &str) -> &'static str {
     if kind == Kind::Ledger.name() {
-        "; if `conclave status` shows that the other replicas hold the ledger, move that directory aside and keep it, leave the \
-         journal in place, and start the node, which then fetches the ledger from them; otherwise this may be the last copy: \
+        "; if `conclave status` shows that the other replicas hold the ledger, move that directory aside and keep it \
+         (`conclave-node repair set-ledger-aside`), leave the journal in place, and start the node, which then fetches the ledger from them; otherwise this may be the last copy: \
          see `conclave-node recover --help`"
     } else {
         ""
