@@ -70,6 +70,8 @@ const CHANGE_TIME: Duration = Duration::from_secs(5);
 pub(crate) enum Down {
     /// The connection ended or could not be made; the next attempt may succeed.
     Lost(String),
+    /// The replica has as many connections as it allows, of all clients or of this key.
+    Full(String),
     /// The replica does not accept this client, or is not the expected one; trying again is unlikely to help.
     Rejected { reason: String, cause: Mismatch },
 }
@@ -97,7 +99,7 @@ impl Mismatch {
 impl Down {
     pub(crate) fn reason(&self) -> &str {
         match self {
-            Self::Lost(reason) | Self::Rejected { reason, .. } => reason,
+            Self::Lost(reason) | Self::Full(reason) | Self::Rejected { reason, .. } => reason,
         }
     }
 }
@@ -260,7 +262,7 @@ async fn run(target: Target, sockets: Arc<Sockets>, queue: Arc<Queue>, inbound: 
         };
         let wait = match &down {
             Down::Rejected { .. } => BACKOFF_REJECTED,
-            Down::Lost(_) => backoff,
+            Down::Lost(_) | Down::Full(_) => backoff,
         };
         if inbound.report(Inbound::Disconnected(target.replica, down)).await.is_none() {
             return;
@@ -502,6 +504,7 @@ fn down(who: &str, error: &ConnectionError) -> Down {
                 Some(CloseCode::Version | CloseCode::Cluster | CloseCode::Identity) => {
                     rejected(reason, Mismatch::OtherService)
                 }
+                Some(CloseCode::Quota) => Down::Full(reason),
                 _ => Down::Lost(reason),
             }
         }
@@ -536,7 +539,7 @@ mod tests {
     fn a_close_code_tells_a_passing_fault_from_a_standing_refusal() {
         let rejected = |reason: &str, cause| Down::Rejected { reason: reason.into(), cause };
         assert_eq!(closed(CloseCode::Shutdown, ""), Down::Lost("host:1: closed".into()));
-        assert_eq!(closed(CloseCode::Quota, "many"), Down::Lost("host:1: many".into()));
+        assert_eq!(closed(CloseCode::Quota, "many"), Down::Full("host:1: many".into()));
         assert_eq!(
             closed(CloseCode::NotAllowed, "no"),
             rejected("host:1: no", Mismatch::NotAllowed)

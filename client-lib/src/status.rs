@@ -26,6 +26,8 @@ pub struct DetailedStatus {
     /// Whether the mismatch is that the replica does not know this client's key.
     #[doc(hidden)]
     pub unknown_key: bool,
+    /// Whether the replica runs, and turned this client away because it has as many connections as it allows.
+    pub is_full: bool,
 }
 
 impl DetailedStatus {
@@ -33,6 +35,6 @@ impl DetailedStatus {
     #[doc(hidden)]
     #[must_use]
     pub fn without_details(replica: ReplicaStatus) -> Self {
-        Self { replica, details: None, mismatched: false, unknown_key: false }
+        Self { replica, details: None, mismatched: false, unknown_key: false, is_full: false }
     }
 }

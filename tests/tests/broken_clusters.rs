@@ -47,7 +47,19 @@ table! {
         "client0" => "replica-unreachable" "(1)";
     two_journals_are_lost: pbft(),
         |it| it.run().restart(&[2, 3], "rm -r node2/data node3/data"),
-        "client0" => "nothing-decided" "waiting does not help";
+        "client0" => "nothing-decided" "waiting does not help" "mounted";
+    founders_had_no_first_start: pbft(),
+        |it| { it.sh("rm -r node?/data"); it.start(4) },
+        "node0" => "nothing-decided" "--first-start";
+    the_switch_left_a_replica_behind: pbft().unswitched(),
+        |it| it.run().sh("for id in 0 1 2; do conclave-node consent 3 --leave-behind 3 --home node$id; done"),
+        "client0" => "left-behind" "(3)" "conclave-node consent 3";
+    a_recovery_was_not_finished: alone(),
+        |it| it.run().sh(r#"echo '{"key":"k","value":"v"}' >state; conclave propose recover state --home node0/owner"#),
+        "node0" => "recovery-unfinished" "conclave recover";
+    a_limit_was_lowered_below_a_key: alone(),
+        |it| it.run().sh("conclave put $(printf %0100d 0) v --home client0; conclave propose limit key_bytes_max=64 --home node0/owner"),
+        "node0" => "keys-above-limit" "100 bytes";
     a_rejoin_lacks_its_quorum: pbft(),
         |it| { it.run().kill(&[2]); it.restart(&[3], "rm -r node3/data") },
         "client0" => "nothing-decided" "start the replicas";

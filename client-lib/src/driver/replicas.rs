@@ -123,7 +123,7 @@ impl Driver {
     fn rejection(&self) -> Option<Rejection> {
         let rejections = self.replicas.values().filter_map(|replica| match &replica.down {
             Some(Down::Rejected { reason, cause }) => Some((reason, cause.is_foreign())),
-            Some(Down::Lost(_)) | None => None,
+            Some(Down::Lost(_) | Down::Full(_)) | None => None,
         });
         let (reason, foreign) = rejections.clone().next_back()?;
         let (all, sizes) = (rejections.clone().count(), self.core.members().sizes());

@@ -96,6 +96,7 @@ impl Driver {
                 matches!(replica.down, Some(Down::Rejected { cause: Mismatch::UnknownKey, .. }));
             DetailedStatus {
                 unknown_key: unknown_key && status.is_err(),
+                is_full: matches!(replica.down, Some(Down::Full(_))) && status.is_err(),
                 mismatched: rejected && status.is_err(),
                 replica: ReplicaStatus { member: replica.member.clone(), status },
                 details,

@@ -80,9 +80,18 @@ pub(super) fn warnings(genesis: &Genesis, overview: &Overview, motion: &Motion) 
         .flatten()
         .chain(prefixes::warnings(overview, motion))
         .chain(of_recovery)
+        .chain(shorter_keys(overview, motion))
         .chain(incomplete_join(overview, motion))
         .chain(repeated::second_recovery(overview, motion))
         .collect()
+}
+
+/// Warns of a limit below which existing keys may lie.
+fn shorter_keys(overview: &Overview, motion: &Motion) -> Option<String> {
+    let Motion::SetLimit { name, value } = motion else { return None };
+    (name == "key_bytes_max" && *value < u64::from(overview.configuration.limits.key_bytes_max)).then(|| {
+        format!("existing keys of more than {value} bytes stay, but no request can read, write or delete them by name")
+    })
 }
 
 /// Warns of a new organization's voter whose join file may have been sent before it was completed.

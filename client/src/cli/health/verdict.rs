@@ -38,11 +38,18 @@ pub(crate) fn verdict(rows: &[DetailedStatus], faults: Faults) -> Result<(), Fai
     let cut_off = |among: fn(&DetailedStatus, &NodeStatus) -> bool| {
         connectivity.group(among).is_none() && !connectivity.has_quorum_out_of_reach()
     };
-    let message = if all - forgot < quorum {
+    let message = if all - forgot < quorum && answers().all(|status| status.height.0 == 0) {
+        format!(
+            "{forgot} of {all} replicas have no journal, and no replica has a block. If the cluster has run before, mount their \
+             disks and start them again. If it is new, they were started without a first start: empty their volumes, and run \
+             `conclave-node prepare --first-start` or `conclave-node init` for each"
+        )
+    } else if all - forgot < quorum {
         format!(
             "{forgot} of {all} replicas lost their journals, and {quorum} that did not are needed to let them vote again: \
-             waiting does not help; the operators have to start a new cluster from the highest ledger, see \"More \
-             journals are lost than replicas may fail\" in docs/operate/incidents.md"
+             waiting does not help. Are their disks mounted? A replica takes its old journal back when it starts with it. If \
+             the journals are gone, the operators have to start a new cluster from the highest ledger, see \"More journals are \
+             lost than replicas may fail\" in docs/operate/incidents.md"
         )
     } else if all - disputed < faults.of(all).f_plus_one() {
         // Disputed replicas still vote, but a write needs the replies of f+1 others.

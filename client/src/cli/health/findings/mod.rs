@@ -7,11 +7,12 @@ pub(crate) mod entries;
 mod ledgers;
 mod links;
 mod machines;
+mod unfinished;
 mod writes;
 
 use conclave_client_lib::client::DetailedStatus;
 use conclave_config::Protocol;
-use conclave_consensus::clients::frames::client_wire::NodeStatus;
+use conclave_consensus::clients::frames::client_wire::{NodeStatus, StatusDetails};
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::quorum::{Faults, Quorums};
 use conclave_consensus::common::types::ReplicaId;
@@ -112,6 +113,10 @@ pub(crate) fn examine(cluster: &Cluster<'_>) -> Diagnosis {
     let has_groups = groups.is_some();
     findings.extend(groups);
     findings.extend(silent(cluster));
+    findings.extend(full(cluster));
+    findings.extend(unfinished::left_behind(cluster));
+    findings.extend(unfinished::recovery(cluster));
+    findings.extend(unfinished::long_keys(cluster));
     findings.extend(mismatched(cluster));
     findings.extend(not_voting(cluster, has_groups));
     findings.extend(behind(cluster));
@@ -186,7 +191,20 @@ impl<'a> Cluster<'a> {
 
     /// The replicas that neither answer nor refuse this client.
     fn silent(&self) -> Vec<&'a DetailedStatus> {
-        self.rows.iter().filter(|row| row.replica.status.is_err() && !row.mismatched).collect()
+        let failed = self.rows.iter().filter(|row| row.replica.status.is_err());
+        failed.filter(|row| !row.mismatched && !row.is_full).collect()
+    }
+
+    /// The replicas that have no connection left for this client.
+    fn full(&self) -> Vec<&'a DetailedStatus> {
+        self.rows.iter().filter(|row| row.is_full).collect()
+    }
+
+    /// The value that f+1 replicas report in their details, if there is one.
+    fn reported<T: PartialEq>(&self, value: impl Fn(&StatusDetails) -> Option<T>) -> Option<T> {
+        let values = || self.rows.iter().filter_map(|row| value(row.details.as_ref()?));
+        values()
+            .find(|one| values().filter(|other| other == one).count() >= self.sizes.f_plus_one())
     }
 
     /// Whether the client is more likely to have the wrong key or genesis than the replicas that refuse it. If those that
@@ -248,10 +266,23 @@ fn silent(cluster: &Cluster<'_>) -> Option<Finding> {
             )
         } else {
             format!(
-                "Start it, or fix the network to {}; if it runs, see what `/readyz` on its machine says.",
+                "Start it, or fix the network to {}; if it runs, see what `/readyz` on its machine says, and if it does not \
+                 start, the last line of its log.",
                 client_addresses(&missing)
             )
         },
+    })
+}
+
+/// Reports replicas that run, and have no connection left for this client.
+fn full(cluster: &Cluster<'_>) -> Option<Finding> {
+    let full = cluster.full();
+    (!full.is_empty()).then(|| Finding {
+        severity: Severity::Impaired,
+        condition: "connections-exhausted",
+        problem: format!("No connection is left for this client at {}.", names_and_reasons(&full)),
+        advice: "Stop programs that hold connections, or let them share one client or a gateway. The replica itself needs nothing."
+            .into(),
     })
 }
 

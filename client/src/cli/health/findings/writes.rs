@@ -65,6 +65,13 @@ fn too_few_answer(cluster: &Cluster<'_>) -> Obstacle {
         );
         return unreachable(false, "client-refused", problem, "");
     }
+    if answered + cluster.full().len() >= needed {
+        let problem = format!(
+            "Nothing can be written from here: {} of {n} replicas run, but turn this client away{silent}.",
+            cluster.full().len()
+        );
+        return unreachable(false, "no-quorum", problem, "");
+    }
     if answered == 0 {
         let problem =
             format!("Nothing can be written from here: this machine reaches no replica{silent}.");
@@ -221,6 +228,20 @@ mod tests {
             "{text}"
         );
         assert!(text.contains("acme (2) (host:2 is not found)") && text.contains("UDP"), "{text}");
+    }
+
+    #[test]
+    fn replicas_that_have_no_connection_left_are_not_called_down() {
+        for (full, takes_writes) in [(1, Some(true)), (4, None)] {
+            let mut rows = cluster(4, 0, |_, _| false);
+            for row in &mut rows[..full] {
+                row.replica.status = Err("this key has 256 connections already".into());
+                (row.details, row.is_full) = (None, true);
+            }
+            let (found, text) = told(Protocol::Pbft, &rows);
+            assert!(found == takes_writes && text.contains("256 connections"), "{text}");
+            assert!(!text.contains("Start") && !text.contains("UDP"), "{text}");
+        }
     }
 
     #[test]
