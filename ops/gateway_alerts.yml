@@ -19,6 +19,14 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "The gateway {{ $labels.instance }} cannot read from the cluster"
+          summary: "The gateway {{ $labels.instance }} cannot serve its clients"
           runbook: docs/operate/incidents.md#when-something-breaks
           action: Its `/readyz` gives the reason. `conclave doctor` with the gateway's home names the replicas that it cannot reach.
+
+      - alert: ConclaveGatewayCertificateExpires
+        expr: conclave_gateway_certificate_expiry_seconds - time() < 7 * 86400
+        labels: { severity: warning }
+        annotations:
+          summary: "The certificate of the gateway {{ $labels.instance }} expires within a week"
+          runbook: docs/use/etcd.md#whom-you-trust
+          action: Put a new certificate into its file. The gateway reads it by itself.

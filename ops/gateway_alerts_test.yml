@@ -17,3 +17,12 @@ tests:
         exp_samples:
           - { labels: '{alertname="ConclaveGatewayDown", instance="down"}', value: 1 }
           - { labels: '{alertname="ConclaveGatewayNotReady", instance="cut-off"}', value: 1 }
+  - interval: 1m
+    input_series:
+      - { series: 'conclave_gateway_certificate_expiry_seconds{instance="a"}', values: '500000x2' }
+      - { series: 'conclave_gateway_certificate_expiry_seconds{instance="b"}', values: '700000x2' }
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 2m
+        exp_samples:
+          - { labels: 'ALERTS{alertname="ConclaveGatewayCertificateExpires", alertstate="firing", instance="a", severity="warning"}', value: 1 }

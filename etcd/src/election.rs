@@ -107,7 +107,10 @@ impl Gateway {
             contender.withdraws = true;
             let mut changes =
                 self.changes_after(header, [ahead.key, key.clone()].map(KeyRange::key)).await?;
-            poll_fn(|context| changes.poll_next(context)).await.ok_or(STOPPED)?;
+            tokio::select! {
+                change = poll_fn(|context| changes.poll_next(context)) => change.ok_or(STOPPED)?,
+                () = self.stopping() => return Err(STOPPED.into()),
+            };
         }
     }
 

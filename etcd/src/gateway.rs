@@ -2,13 +2,16 @@
 
 use conclave_consensus::execution::kv::call::Revision;
 use std::sync::atomic::{AtomicU64, Ordering};
+use tokio::sync::watch;
 use tonic::Status;
 
 use crate::body::Budget;
 use crate::cluster::Cluster;
+use crate::listener::Need;
 use crate::memory::ResponseMemory;
 use crate::messages::ResponseHeader;
 use crate::metrics::Metrics;
+use crate::namespace;
 use crate::own::OwnRoutes;
 
 /// How the gateway presents itself: as the only member of an etcd cluster.
@@ -34,6 +37,8 @@ pub struct Options {
     pub logs_writes: bool,
     /// Whether serializable reads are stale reads.
     pub stale_reads: bool,
+    /// The prefix under which all keys of etcd's API lie. Its clients do not see it.
+    pub namespace: Vec<u8>,
     /// The routes under `/conclave/`.
     pub own_routes: Option<Box<dyn OwnRoutes>>,
 }
@@ -45,6 +50,10 @@ pub(crate) struct Gateway {
     pub metrics: Metrics,
     pub budget: Budget,
     pub memory: ResponseMemory,
+    /// What the listeners need, besides their sockets.
+    pub needs: Vec<Need>,
+    /// Whether the gateway has begun to stop.
+    pub is_stopping: watch::Sender<bool>,
     /// The highest revision in any header so far.
     latest: AtomicU64,
 }
@@ -53,7 +62,15 @@ impl Gateway {
     pub(crate) fn new(cluster: Box<dyn Cluster>, identity: Identity, options: Options) -> Self {
         let (metrics, budget) = (Metrics::new(), Budget::default());
         let (memory, latest) = (ResponseMemory::default(), AtomicU64::new(0));
-        Self { options, cluster, identity, metrics, budget, memory, latest }
+        let cluster = namespace::under(&options.namespace, cluster);
+        let (needs, is_stopping) = (Vec::new(), watch::Sender::new(false));
+        Self { options, cluster, identity, metrics, budget, memory, needs, is_stopping, latest }
+    }
+
+    /// Ends when the gateway begins to stop.
+    pub(crate) fn stopping(&self) -> impl Future<Output = ()> + use<> {
+        let mut is_stopping = self.is_stopping.subscribe();
+        async move { drop(is_stopping.wait_for(|it| *it).await) }
     }
 
     /// The header of a response at this revision.

@@ -11,6 +11,7 @@
 //! | `body`, `grpc`, `json`, `messages`                | reads requests and writes responses              |
 //! | `memory`                                          | bounds the size of responses                     |
 //! | `kv`, `watch`, `lease`, `election`, `maintenance` | etcd's services                                  |
+//! | `namespace`                                       | puts all keys under a prefix                     |
 //! | `probes`, `metrics`, `log`                        | monitoring                                       |
 //! | `gateway`, `exchange`                             | the state of all requests, and of one            |
 //! | `status`                                          | etcd's codes and texts for errors                |
@@ -41,6 +42,7 @@ mod memory;
 pub mod messages;
 mod methods;
 mod metrics;
+mod namespace;
 mod own;
 mod probes;
 mod routes;

@@ -3,8 +3,8 @@
 use std::fs::{self, Permissions};
 use std::io;
 use std::net::SocketAddr;
-use std::os::unix::fs::{FileTypeExt as _, PermissionsExt as _};
-use std::path::Path;
+use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _, PermissionsExt as _};
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixSocket, UnixStream};
@@ -28,7 +28,30 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Connection for T {}
 
 pub(crate) enum Listener {
     Tcp(TcpListener, Option<Tls>),
-    Unix(UnixListener),
+    Unix(UnixListener, Need),
+}
+
+/// Something without which no client gets through to a listener.
+#[derive(Clone)]
+pub(crate) enum Need {
+    Certificate(Tls),
+    /// The path of a Unix socket, and its inode.
+    SocketFile(PathBuf, u64),
+}
+
+impl Need {
+    /// Says what is missing, if it is.
+    pub(crate) fn trouble(&self) -> Option<String> {
+        match self {
+            Self::Certificate(tls) => tls.trouble(),
+            Self::SocketFile(path, inode) => {
+                let is_there = path.metadata().is_ok_and(|file| file.ino() == *inode);
+                let path = path.display();
+                (!is_there)
+                    .then(|| format!("the socket {path} was deleted; start the gateway again"))
+            }
+        }
+    }
 }
 
 /// A connection before its handshake.
@@ -55,7 +78,15 @@ impl Listener {
         let socket = UnixSocket::new_stream()?;
         socket.bind(path)?;
         fs::set_permissions(path, Permissions::from_mode(SOCKET_MODE))?;
-        socket.listen(BACKLOG).map(Self::Unix)
+        let need = Need::SocketFile(path.to_owned(), path.metadata()?.ino());
+        Ok(Self::Unix(socket.listen(BACKLOG)?, need))
+    }
+
+    pub(crate) fn need(&self) -> Option<Need> {
+        match self {
+            Self::Tcp(_, tls) => tls.clone().map(Need::Certificate),
+            Self::Unix(_, need) => Some(need.clone()),
+        }
     }
 
     pub(crate) async fn accept(&self) -> Accepted {
@@ -64,7 +95,7 @@ impl Listener {
                 Self::Tcp(port, tls) => {
                     port.accept().await.map(|(it, from)| Accepted::Tcp(it, from, tls.clone()))
                 }
-                Self::Unix(socket) => socket.accept().await.map(|(it, _)| Accepted::Unix(it)),
+                Self::Unix(socket, _) => socket.accept().await.map(|(it, _)| Accepted::Unix(it)),
             };
             match accepted {
                 Ok(accepted) => return accepted,

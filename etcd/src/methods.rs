@@ -1,10 +1,13 @@
 //! etcd's methods. Each has one handler, which serves it by gRPC and by JSON alike.
 
+use crate::status::STOPPED;
+use futures_util::stream;
 use futures_util::stream::StreamExt as _;
 use http::request::Parts;
 use http::{Response, StatusCode};
 use prost::Message;
 use std::sync::Arc;
+use std::task::Poll;
 use tonic::Status;
 use tonic::body::Body;
 
@@ -207,9 +210,16 @@ impl Unread<'_> {
             Codec::Grpc => grpc::decode_stream(self.body),
             Codec::Json => json::decode_stream(self.body),
         };
-        let responses = handler(Arc::clone(self.gateway), requests).map(move |response| {
+        let mut responses = handler(Arc::clone(self.gateway), requests);
+        let mut stopping = Some(Box::pin(self.gateway.stopping()));
+        let responses = stream::poll_fn(move |context| {
             let _held_until_the_stream_ends = &permit;
-            response
+            match stopping.as_mut().map(|it| it.as_mut().poll(context)) {
+                Some(Poll::Pending) => responses.poll_next_unpin(context),
+                // With this error etcd's clients open the stream again, at another gateway if they know one.
+                Some(Poll::Ready(())) => Poll::Ready(stopping.take().map(|_| Err(STOPPED.into()))),
+                None => Poll::Ready(None),
+            }
         });
         Ok(match self.codec {
             Codec::Grpc => grpc::encode_stream(responses),

@@ -6,7 +6,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Instant, SystemTime, UNIX_EPOCH};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::{Code, Status};
 
@@ -27,6 +27,8 @@ pub(crate) struct Metrics {
     durations: Family<[(&'static str, &'static str); 1], Histogram>,
     failures: Family<[(&'static str, String); 2], Counter>,
     ready: Gauge,
+    /// It has one series if the gateway has a certificate.
+    expiry: Family<[(&'static str, &'static str); 1], Gauge>,
     pub connections: Capped,
     pub streams: Capped,
     pub watches: Capped,
@@ -47,7 +49,9 @@ impl Metrics {
         registry.register("request_seconds", "Time until a response began", durations.clone());
         registry.register("failures", "Requests that got an error", failures.clone());
         let ready = Gauge::default();
-        registry.register("ready", "Whether a linearizable read succeeds", ready.clone());
+        registry.register("ready", "Whether /readyz returns 200", ready.clone());
+        let (help, expiry) = ("When the certificate expires, in Unix time", Family::default());
+        registry.register("certificate_expiry_seconds", help, expiry.clone());
         let mut capped = |name: &str, help: &str, max| {
             let gauge = Gauge::default();
             registry.register(name, help, gauge.clone());
@@ -56,7 +60,7 @@ impl Metrics {
         let connections = capped("connections", "Open connections", CONNECTIONS_MAX);
         let streams = capped("streams", "Open streams, and waiters for locks", STREAMS_MAX);
         let watches = capped("watches", "Open watches", WATCHES_MAX);
-        Self { registry, durations, failures, ready, connections, streams, watches }
+        Self { registry, durations, failures, ready, expiry, connections, streams, watches }
     }
 
     /// Counts a request, and its failure if it has one.
@@ -69,7 +73,11 @@ impl Metrics {
     }
 
     /// All metrics, in the text format of OpenMetrics.
-    pub(crate) fn text(&self, is_ready: bool) -> String {
+    pub(crate) fn text(&self, is_ready: bool, expires: Option<SystemTime>) -> String {
+        if let Some(expires) = expires {
+            let seconds = expires.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+            self.expiry.get_or_create(&[("certificate", "gateway")]).set(seconds.cast_signed());
+        }
         self.ready.set(is_ready.into());
         for Capped { permits, max, gauge } in [&self.connections, &self.streams, &self.watches] {
             gauge.set((max - permits.available_permits()) as i64);
@@ -82,6 +90,16 @@ impl Metrics {
 }
 
 impl Capped {
+    /// Waits until no permit is held.
+    pub(crate) async fn released(&self) {
+        // The semaphore is never closed.
+        let _ = self.permits.acquire_many(self.max as u32).await;
+    }
+
+    pub(crate) fn is_reached(&self) -> bool {
+        self.permits.available_permits() == 0
+    }
+
     /// Counts one more, unless the cap is reached.
     pub(crate) fn take(&self) -> Result<OwnedSemaphorePermit, Status> {
         Arc::clone(&self.permits).try_acquire_owned().map_err(|_| TOO_MANY_REQUESTS.into())

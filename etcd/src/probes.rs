@@ -2,12 +2,19 @@
 
 use http::{Response, StatusCode, Uri};
 use serde_json::json;
+use std::convert::Infallible;
+use std::time::Duration;
 use tonic::body::Body;
 
 use crate::body::text_response;
 use crate::gateway::Gateway;
 use crate::json;
+use crate::listener::Need;
+use crate::log::is_news;
 use crate::maintenance::ETCD_VERSION;
+
+/// The time between two looks at what the listeners need.
+const WATCH_PAUSE: Duration = Duration::from_secs(5);
 
 /// The route's name in the metrics and its response; `None` for any other path.
 pub(crate) async fn respond(
@@ -18,9 +25,9 @@ pub(crate) async fn respond(
         |code, text: &str| text_response(code, "text/plain; charset=utf-8", format!("{text}\n"));
     Some(match uri.path() {
         "/livez" => ("livez", plain(StatusCode::OK, "ok")),
-        "/readyz" => match gateway.probe().await {
-            Ok(_) => ("readyz", plain(StatusCode::OK, "ok")),
-            Err(error) => ("readyz", plain(StatusCode::SERVICE_UNAVAILABLE, &error.to_string())),
+        "/readyz" => match not_ready(gateway).await {
+            None => ("readyz", plain(StatusCode::OK, "ok")),
+            Some(reason) => ("readyz", plain(StatusCode::SERVICE_UNAVAILABLE, &reason)),
         },
         "/health" => ("health", health(gateway, uri).await),
         "/version" => {
@@ -30,11 +37,50 @@ pub(crate) async fn respond(
         }
         "/metrics" => {
             let content_type = "application/openmetrics-text; version=1.0.0; charset=utf-8";
-            let text = gateway.metrics.text(gateway.probe().await.is_ok());
+            let expires = gateway.needs.iter().find_map(|need| match need {
+                Need::Certificate(tls) => Some(tls.expires()),
+                Need::SocketFile(..) => None,
+            });
+            let text = gateway.metrics.text(not_ready(gateway).await.is_none(), expires);
             ("metrics", text_response(StatusCode::OK, content_type, text))
         }
         _ => return None,
     })
+}
+
+/// Logs what keeps clients from the gateway, also if nobody probes it.
+pub(crate) async fn watch(gateway: &Gateway) -> Infallible {
+    loop {
+        if let Some(reason) = own_trouble(gateway) {
+            log(&reason);
+        }
+        tokio::time::sleep(WATCH_PAUSE).await;
+    }
+}
+
+/// Why the gateway cannot serve a new client, if it cannot.
+async fn not_ready(gateway: &Gateway) -> Option<String> {
+    if *gateway.is_stopping.borrow() {
+        return Some("the gateway is stopping".to_owned());
+    }
+    let trouble = match own_trouble(gateway) {
+        Some(trouble) => trouble,
+        None => gateway.probe().await.err()?.to_string(),
+    };
+    log(&trouble);
+    Some(trouble)
+}
+
+fn own_trouble(gateway: &Gateway) -> Option<String> {
+    let is_full = gateway.metrics.connections.is_reached();
+    let full = is_full.then(|| "the gateway has as many connections as it allows".to_owned());
+    gateway.needs.iter().find_map(Need::trouble).or(full)
+}
+
+fn log(reason: &str) {
+    if is_news("not ready") {
+        tracing::warn!(reason, "the gateway is not ready");
+    }
 }
 
 /// The gateway is healthy if a linearizable read succeeds. With `serializable=true` a probe asks about the process alone.

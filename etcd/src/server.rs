@@ -8,9 +8,11 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use std::convert::Infallible;
+use std::future::pending;
 use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
@@ -23,6 +25,7 @@ use crate::cluster::Cluster;
 use crate::gateway::{Gateway, Identity, Options};
 use crate::listener::{Connection, Listener};
 use crate::log::is_news;
+use crate::probes;
 use crate::routes::{respond, respond_to_probe};
 use crate::tls::Tls;
 
@@ -117,11 +120,44 @@ impl Server {
         identity: Identity,
         options: Options,
     ) -> Infallible {
-        let gateway = Arc::new(Gateway::new(cluster, identity, options));
-        let clients = self.listeners.iter().map(|it| serve_clients(&gateway, it).boxed());
-        let probes = self.probes.iter().map(|it| serve_probes(&gateway, it).boxed());
-        let all = select_all(clients.chain(probes));
-        all.await.0
+        self.serve_until(cluster, identity, options, pending(), Duration::ZERO).await
+    }
+
+    /// As [`Self::serve_with`], until `stop` ends, and returns its output. Then it accepts nothing new, ends the streams and the
+    /// waits for locks, and finishes the other requests that are in flight, for no longer than `patience`.
+    pub async fn serve_until<T>(
+        self,
+        cluster: Box<dyn Cluster>,
+        identity: Identity,
+        options: Options,
+        stop: impl Future<Output = T>,
+        patience: Duration,
+    ) -> T {
+        let Self { listeners, probes, .. } = self;
+        let mut gateway = Gateway::new(cluster, identity, options);
+        gateway.needs = listeners.iter().filter_map(Listener::need).collect();
+        let gateway = Arc::new(gateway);
+        let probes = probes.iter().map(|it| serve_probes(&gateway, it).boxed());
+        let serving = async {
+            let clients = listeners.iter().map(|it| serve_clients(&gateway, it).boxed());
+            let stopped = tokio::select! {
+                (never, ..) = select_all(clients) => match never {},
+                stopped = stop => stopped,
+            };
+            drop(listeners);
+            gateway.is_stopping.send_replace(true);
+            if tokio::time::timeout(patience, gateway.metrics.connections.released()).await.is_err()
+            {
+                tracing::warn!(
+                    "the gateway stops although some clients have not got their responses"
+                );
+            }
+            stopped
+        };
+        tokio::select! {
+            (never, ..) = select_all(probes.chain([probes::watch(&gateway).boxed()])) => match never {},
+            stopped = serving => stopped,
+        }
     }
 }
 
@@ -136,7 +172,11 @@ async fn serve_clients(gateway: &Arc<Gateway>, listener: &Listener) -> Infallibl
         };
         let gateway = Arc::clone(gateway);
         tokio::spawn(async move {
-            if let Some((connection, caller)) = accepted.open().await {
+            let opened = tokio::select! {
+                opened = accepted.open() => opened,
+                () = gateway.stopping() => None,
+            };
+            if let Some((connection, caller)) = opened {
                 serve_connection(gateway, connection, Arc::new(caller)).await;
             }
             drop(permit);
@@ -173,6 +213,7 @@ async fn serve_connection(
     connection: Box<dyn Connection>,
     caller: Arc<Caller>,
 ) {
+    let stopping = gateway.stopping();
     let service = service_fn(move |request: Request<Incoming>| {
         // hyper and tokio move this future several times, and it has kilobytes.
         Box::pin(respond(Arc::clone(&gateway), request.map(Body::new), Arc::clone(&caller)))
@@ -192,7 +233,15 @@ async fn serve_connection(
         .keep_alive_interval(PING_INTERVAL)
         .keep_alive_timeout(PING_INTERVAL);
     let connection = TokioIo::new(Lenient::new(connection));
-    if let Err(error) = http.serve_connection(connection, service).await {
+    let mut serving = pin!(http.serve_connection(connection, service));
+    let served = tokio::select! {
+        served = &mut serving => served,
+        () = stopping => {
+            serving.as_mut().graceful_shutdown();
+            serving.await
+        }
+    };
+    if let Err(error) = served {
         tracing::debug!(%error, "a connection failed");
     }
 }

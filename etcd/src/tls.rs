@@ -7,7 +7,7 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::{RootCertStore, ServerConfig};
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
@@ -24,7 +24,14 @@ const HANDSHAKE_TIME: Duration = Duration::from_secs(10);
 /// The gateway's certificate, and the authorities one of which must have signed each client's.
 /// Clones share them.
 #[derive(Clone)]
-pub struct Tls(Arc<Mutex<TlsAcceptor>>);
+pub struct Tls(Arc<Mutex<Loaded>>);
+
+#[derive(Clone)]
+struct Loaded {
+    acceptor: TlsAcceptor,
+    /// When the gateway's certificate expires.
+    expires: SystemTime,
+}
 
 /// The reason why [`Tls`] cannot be set up.
 #[derive(Debug, thiserror::Error)]
@@ -50,6 +57,7 @@ impl Tls {
     /// If one of them is malformed, or the key does not fit the chain.
     pub fn new(chain: &[u8], key: &[u8], authorities: &[u8]) -> Result<Self, TlsError> {
         let chain = certificates(chain).ok_or(TlsError::Certificate)?;
+        let expires = expiry(&chain).ok_or(TlsError::Certificate)?;
         let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| TlsError::Key)?;
         let mut roots = RootCertStore::empty();
         for authority in certificates(authorities).ok_or(TlsError::Authorities)? {
@@ -65,7 +73,22 @@ impl Tls {
             })
             .map_err(TlsError::Unusable)?;
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-        Ok(Self(Arc::new(Mutex::new(TlsAcceptor::from(Arc::new(config))))))
+        let acceptor = TlsAcceptor::from(Arc::new(config));
+        Ok(Self(Arc::new(Mutex::new(Loaded { acceptor, expires }))))
+    }
+
+    /// The time at which clients begin to refuse the gateway's certificate.
+    pub(crate) fn expires(&self) -> SystemTime {
+        self.0.lock().expires
+    }
+
+    /// Says that the gateway's certificate has expired, if it has.
+    pub(crate) fn trouble(&self) -> Option<String> {
+        let expired = Some(self.expires()).filter(|expires| *expires < SystemTime::now())?;
+        let time = humantime::format_rfc3339_seconds(expired);
+        Some(format!(
+            "the gateway's own certificate expired at {time}; put a new one into its file"
+        ))
     }
 
     /// Takes these certificates for all further connections.
@@ -80,7 +103,7 @@ impl Tls {
         socket: TcpStream,
         from: SocketAddr,
     ) -> Option<(TlsStream<TcpStream>, Vec<String>)> {
-        let handshake = self.0.lock().accept(socket);
+        let handshake = self.0.lock().acceptor.accept(socket);
         match tokio::time::timeout(HANDSHAKE_TIME, handshake).await.ok()? {
             Ok(connection) => {
                 let names = names(connection.get_ref().1.peer_certificates()?.first()?);
@@ -89,6 +112,7 @@ impl Tls {
             Err(error) => {
                 // Other errors are those of port scans and of a balancer's checks.
                 let reason = explain(error.get_ref()?.downcast_ref()?);
+                let reason = self.trouble().unwrap_or(reason);
                 if is_news(&reason) {
                     tracing::warn!(%from, "a TLS handshake failed: {reason}");
                 }
@@ -96,6 +120,12 @@ impl Tls {
             }
         }
     }
+}
+
+/// `None` if the first certificate is malformed. A later one may be a root that clients no longer use, and so does not count.
+fn expiry(chain: &[CertificateDer<'_>]) -> Option<SystemTime> {
+    let own = Certificate::from_der(chain.first()?).ok()?;
+    Some(UNIX_EPOCH + own.tbs_certificate().validity().not_after.to_unix_duration())
 }
 
 /// The common name and the DNS names of a certificate.

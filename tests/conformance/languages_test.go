@@ -1,6 +1,7 @@
 package conformance
 
 import (
+	"path/filepath"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -11,6 +12,22 @@ import (
 func TestPython(t *testing.T) {
 	t.Run("Manual", func(t *testing.T) {
 		runExample(t, "python", "python/example.py", cluster.Installed("python/bin/python"), "python/example.py")
+	})
+	t.Run("Socket", func(t *testing.T) {
+		if cluster.Protocol() == "etcd" {
+			t.Skip("the socket is an option of the gateway")
+		}
+		socket := filepath.Join(t.TempDir(), "gateway.sock")
+		cluster.Start(t).URL("--socket", socket)
+		output := succeeds(t, command(t, cluster.Installed("python/bin/python"), "python/on_socket.py", socket))
+		require.Equal(t, "at sea", words(output))
+	})
+}
+
+func TestOldgo(t *testing.T) {
+	t.Run("Client", func(t *testing.T) {
+		output := succeeds(t, command(t, cluster.Installed("bin/oldgo"), cluster.Start(t).URL()))
+		require.Equal(t, "PUT at sea", words(output))
 	})
 }
 

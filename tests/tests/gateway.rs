@@ -5,6 +5,7 @@ use conclave_tests::{Cluster, Running, Setup, binaries, command, http, wait};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::fs::{self, File};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -189,9 +190,7 @@ fn without_a_quorum_the_gateway_says_so_and_serves_stale_reads() {
     let mut cluster = Cluster::start_with(&Setup::raft());
     let gateway =
         Gateway::start(&cluster, "gateway", &["--stale-reads", "--listen-metrics=127.0.0.1:0"]);
-    let serving = gateway.process.prints("metrics");
-    let probes =
-        serving.trim().rsplit("//").next().and_then(|it| it.parse().ok()).expect("an address");
+    let probes = gateway.probes();
     let put = r#"{"key":"YQ==","value":"dg=="}"#;
     assert_eq!(http::post(probes, "/v3/kv/put", put).expect("a response").0, 404);
     assert_eq!(gateway.post(CALL, PAY, 403)["error"], "forbidden");
@@ -210,6 +209,7 @@ fn without_a_quorum_the_gateway_says_so_and_serves_stale_reads() {
     );
     let status = |path| http::post(probes, path, "").expect("a response").0;
     assert_eq!(["/livez", "/readyz"].map(status), [200, 503]);
+    gateway.logs("the gateway is not ready");
 }
 
 #[test]
@@ -321,10 +321,86 @@ fn only_allowed_names_of_the_present_authority_are_served() {
     gateway.process.signal(Signal::HUP);
     gateway.logs("the earlier certificates stay in use");
     assert_eq!(put_as("shop"), "200");
+    // A change of the file is enough.
     fs::copy(file("new"), &trusted).expect("our own files");
-    gateway.process.signal(Signal::HUP);
     gateway.logs("the certificates were read again");
     assert_eq!(["shop", "renewed"].map(put_as), ["000", "200"]);
+
+    assert!(gateway.curl("/metrics", &[]).contains("conclave_gateway_certificate_expiry_seconds{"));
+    let (old, expired) = (file("old"), file("expired"));
+    run("openssl", &["x509", "-in", &server, "-CA", &old, "-days", "-1", "-out", &expired])
+        .succeeds();
+    let [certificate, key] =
+        [&expired, &server].map(|it| fs::read_to_string(it).expect("our own file"));
+    fs::write(&server, certificate + &key).expect("our own file");
+    gateway.logs("own certificate expired");
+    assert!(gateway.curl("/readyz", &[]).contains("own certificate expired"));
+}
+
+#[test]
+fn a_refused_prefix_is_logged_and_a_namespace_keeps_a_program_under_it() {
+    let setup = Setup { roles: vec![(0, "writer", "acme/")], ..Setup::raft() };
+    let cluster = Cluster::start_with(&setup);
+    // The key is "a", and "AA==" stands for all keys.
+    let (put, all) = (r#"{"key":"YQ==","value":"dg=="}"#, r#"{"key":"AA==","range_end":"AA=="}"#);
+    let plain = Gateway::start(&cluster, "plain", &[]);
+    assert_eq!(plain.post("/v3/kv/put", put, 403)["message"], "etcdserver: permission denied");
+    plain.logs(r#"a write of "a" was refused, because the gateway's key may write only under the prefix "acme/""#);
+
+    cluster.conclave(1, &["put", "globex/a", "hidden"]).succeeds();
+    let gateway = Gateway::start(&cluster, "gateway", &["--namespace=acme/etcd/"]);
+    let watch = format!(r#"{{"create_request":{all}}}"#);
+    let watch = gateway.stream("/v3/watch", &watch, cluster.scratch("watch"));
+    watch.prints("created");
+    gateway.post("/v3/lease/grant", r#"{"ID":7,"TTL":600}"#, 200);
+    gateway.post("/v3/kv/put", r#"{"key":"YQ==","value":"dg==","lease":7}"#, 200);
+    watch.prints(r#""key":"YQ==""#);
+    assert_eq!(cluster.conclave(0, &["get", "acme/etcd/a"]).succeeds().stdout, "acme/etcd/a\nv\n");
+    let listed = gateway.post("/v3/kv/range", all, 200);
+    assert_eq!([&listed["count"], &listed["kvs"][0]["key"]], ["1", "YQ=="]);
+    let lease = gateway.post("/v3/lease/timetolive", r#"{"ID":7,"keys":true}"#, 200);
+    assert_eq!(lease["keys"], json!(["YQ=="]));
+    let txn = json!({
+        "compare": [{"key": "YQ==", "target": "VALUE", "value": "dg=="}],
+        "success": [{"request_delete_range": {"key": "AA==", "range_end": "AA==", "prev_kv": true}}],
+    });
+    let done = gateway.post("/v3/kv/txn", &txn.to_string(), 200);
+    assert_eq!(done["responses"][0]["response_delete_range"]["prev_kvs"][0]["key"], "YQ==");
+}
+
+#[test]
+fn a_gateway_that_stops_finishes_its_writes_and_ends_its_streams() {
+    let cluster = Cluster::start_with(&Setup { replicas: 1, ..Setup::raft() });
+    let gateway = Gateway::start(&cluster, "gateway", &["--listen-metrics=127.0.0.1:0"]);
+    let watch = r#"{"create_request":{"key":"YQ=="}}"#;
+    let watch = gateway.stream("/v3/watch", watch, cluster.scratch("watch"));
+    watch.prints("created");
+    cluster.nodes[0].pause();
+    // The gateway asks for the body once it serves the request.
+    let options = ["-Ni", "-H", "Expect: 100-continue", "-d", r#"{"key":"Yg=="}"#];
+    let mut put = Command::new("curl");
+    let put =
+        Running::start(put.args(gateway.arguments("/v3/kv/put", &options)), cluster.scratch("put"));
+    put.prints("100 Continue");
+    gateway.process.signal(Signal::TERM);
+    watch.prints("server stopped");
+    let (code, reason) = http::get(gateway.probes(), "/readyz").expect("a response");
+    assert_eq!((code, reason.trim()), (503, "the gateway is stopping"));
+    cluster.nodes[0].resume();
+    put.prints("revision");
+    wait::until("the gateway to end", || {
+        http::get(gateway.probes(), "/livez").err().ok_or_else(String::new)
+    });
+}
+
+#[test]
+fn a_gateway_whose_socket_is_deleted_is_not_ready() {
+    let cluster = Cluster::start_with(&Setup { replicas: 1, ..Setup::raft() });
+    let gateway = Gateway::start(&cluster, "gateway", &["--listen-metrics=127.0.0.1:0"]);
+    fs::remove_file(&gateway.socket).expect("our own socket");
+    let (code, reason) = http::get(gateway.probes(), "/readyz").expect("a response");
+    assert!(code == 503 && reason.contains("was deleted"), "{code}: {reason}");
+    gateway.logs("was deleted");
 }
 
 #[test]
@@ -376,6 +452,12 @@ impl Gateway {
         let process = Running::start(&mut command, output);
         process.prints("\n");
         Self { process, socket: socket.to_string_lossy().into_owned(), log }
+    }
+
+    /// The address of `--listen-metrics`.
+    fn probes(&self) -> SocketAddr {
+        let serving = self.process.prints("metrics");
+        serving.trim().rsplit("//").next().and_then(|it| it.parse().ok()).expect("an address")
     }
 
     fn logs(&self, text: &str) {

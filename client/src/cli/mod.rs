@@ -233,7 +233,7 @@ fn dispatch(arguments: Arguments) -> Result<ExitCode, Failure> {
         Command::Elect(command) => command.run(common),
         Command::Watch(command) => command.run(common),
         Command::Import(command) => common.block_on(command.run(common)),
-        Command::Gateway(command) => common.serve(command.run(common)),
+        Command::Gateway(command) => command.run(common),
         Command::History(command) => common.block_on(command.run(common)),
         Command::Block(command) => common.block_on(command.run(common)),
         Command::Status(command) => common.block_on(command.run(common)),

@@ -242,7 +242,8 @@ pub(super) fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
     runtime.map_err(|error| Failure::new(ExitCode::Io, format!("cannot start: {error}")))
 }
 
-async fn interrupted() -> Result<(), Failure> {
+/// Waits for the next SIGINT or SIGTERM.
+pub(super) async fn interrupted() -> Result<(), Failure> {
     use tokio::signal::unix::{SignalKind, signal};
     let mut terminated = signal(SignalKind::terminate()).map_err(|error| {
         Failure::new(ExitCode::Io, format!("cannot watch for signals: {error}"))

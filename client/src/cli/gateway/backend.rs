@@ -8,10 +8,12 @@ use conclave_consensus::clients::client::watch::{Update, WatchId, WatchOptions};
 use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::execution::kv::call::{Call, LeaseId, Reply, Revision};
 use conclave_consensus::execution::sessions::RequestPosition;
-use conclave_etcd::{Cluster, MayHold, Pending, RenewedLease, TimeToLive, Watches};
+use conclave_etcd::{Cluster, ClusterError, MayHold, Pending, RenewedLease, TimeToLive, Watches};
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use super::refusals::Refusals;
 use crate::cli::output::warn;
 
 /// Two clients of one home, each with its own session and connections.
@@ -20,11 +22,16 @@ pub(super) struct Backend {
     pub calls: Client,
     /// For renewals, barriers and watches. A lock would be lost if its renewal had to wait behind a flood of calls.
     pub control: Client,
+    refusals: Arc<Refusals>,
 }
 
 struct Stream(WatchControl, WatchStream);
 
 impl Backend {
+    pub(super) fn new(calls: Client, control: Client) -> Self {
+        Self { calls, control, refusals: Arc::default() }
+    }
+
     /// Warns if the ledger went back. If that happens while the gateway runs, both clients refuse all calls from then on.
     ///
     /// The gateway does not exit then. Once it was started again, etcd's clients would resume their watches at revisions
@@ -52,12 +59,16 @@ impl Backend {
 
 impl Cluster for Backend {
     fn call(&self, call: Call) -> Pending<'_, Reply> {
-        Box::pin(async move { Ok(reply(self.calls.call(&call).await?)) })
+        Box::pin(async { Ok(self.call_with_position(call).await?.0) })
     }
 
     fn call_with_position(&self, call: Call) -> Pending<'_, (Reply, Option<RequestPosition>)> {
         Box::pin(async move {
-            let called = self.calls.call(&call).await?;
+            let called = self.calls.call(&call).await.map_err(ClusterError::from);
+            if let Err(error) = &called {
+                Box::pin(self.refusals.explain(&self.calls, &call, error)).await;
+            }
+            let called = called?;
             let position = called.position();
             Ok((reply(called), position))
         })

@@ -6,13 +6,18 @@ use conclave_etcd::{ListenError, Server, Tls, TlsError};
 use std::convert::Infallible;
 use std::fmt::Display;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
+use std::time::Duration;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::cli::common::read_file;
 use crate::cli::output::{Failure, note, warn};
 
 const DEFAULT_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 2379);
+
+/// The time between two looks at the files of the certificates.
+const RENEWAL_PAUSE: Duration = Duration::from_secs(2);
 
 /// The arguments that say where the gateway listens.
 #[derive(Debug, Args)]
@@ -41,12 +46,23 @@ pub(super) struct Listening {
 pub(super) struct Bound {
     pub server: Server,
     pub metrics: Option<SocketAddr>,
-    /// The certificates in use, and the signal to read them again.
-    pub renewal: (Option<Tls>, Signal),
+    pub renewal: Renewal,
 }
+
+/// The certificates in use, and the two occasions to read them again.
+pub(super) struct Renewal {
+    tls: Option<Tls>,
+    hangups: Signal,
+    /// The files as they were before they were read.
+    stamps: Stamps,
+}
+
+/// The inode and the time of the last change of each certificate's file.
+type Stamps = Vec<Option<(u64, i64, i64)>>;
 
 impl Listening {
     pub(super) async fn bind(&self) -> Result<Bound, Failure> {
+        let stamps = self.stamps();
         let tls = self.tls().await?;
         let mut server = match (&self.socket, self.listen) {
             (None, address) => bind_port(address.unwrap_or(DEFAULT_ADDRESS), tls.clone()).await?,
@@ -75,12 +91,18 @@ impl Listening {
         let hangups = signal(SignalKind::hangup()).map_err(|error| {
             Failure::new(ExitCode::Io, format!("cannot watch for signals: {error}"))
         })?;
-        Ok(Bound { server, metrics, renewal: (tls, hangups) })
+        Ok(Bound { server, metrics, renewal: Renewal { tls, hangups, stamps } })
     }
 
-    /// Reads the certificates again at each SIGHUP.
-    pub(super) async fn renew(&self, (tls, mut hangups): (Option<Tls>, Signal)) -> Infallible {
-        while hangups.recv().await.is_some() {
+    /// Reads the certificates again when their files change, and at each SIGHUP.
+    pub(super) async fn renew(&self, renewal: Renewal) -> Infallible {
+        let Renewal { tls, mut hangups, mut stamps } = renewal;
+        loop {
+            let is_asked = tokio::time::timeout(RENEWAL_PAUSE, hangups.recv()).await.is_ok();
+            let before = std::mem::replace(&mut stamps, self.stamps());
+            if !is_asked && before == stamps {
+                continue;
+            }
             let Some(tls) = &tls else {
                 note("SIGHUP changes nothing, since this gateway has no certificates");
                 continue;
@@ -95,7 +117,13 @@ impl Listening {
                 }
             }
         }
-        std::future::pending().await
+    }
+
+    /// Links are followed, since Kubernetes and certbot renew a file by changing a link. A pipe can be read only once.
+    fn stamps(&self) -> Stamps {
+        let paths = [&self.cert_file, &self.key_file, &self.trusted_ca_file].into_iter().flatten();
+        let files = paths.map(|path| path.metadata().ok().filter(|file| file.is_file()));
+        files.map(|file| file.map(|it| (it.ino(), it.ctime(), it.ctime_nsec()))).collect()
     }
 
     async fn tls(&self) -> Result<Option<Tls>, Failure> {

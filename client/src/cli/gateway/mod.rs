@@ -4,17 +4,24 @@
 mod api;
 mod backend;
 mod listening;
+mod refusals;
 
 use clap::Args;
 use conclave_config::ExitCode;
 use conclave_etcd::{Identity, Options};
 use std::io;
+use std::pin::pin;
+use std::time::Duration;
+use tokio::sync::Notify;
 
-use super::common::{Common, run_blocking};
+use super::common::{Common, interrupted, run_blocking, runtime};
 use super::output::{Failure, Format, print, print_json};
 use api::Api;
 use backend::Backend;
 use listening::{Bound, Listening};
+
+/// At a stop, the time to send the response of a request that has used all of its timeout.
+const RESPONSE_TIME: Duration = Duration::from_secs(1);
 
 /// Arguments of `gateway`.
 #[derive(Debug, Args)]
@@ -30,6 +37,9 @@ pub(super) struct Gateway {
     /// The URLs in the list of members, with commas: those of all gateways that clients may use [default: that of --listen]
     #[arg(long, value_name = "URL", value_delimiter = ',')]
     advertise_client_url: Vec<String>,
+    /// Puts all keys of etcd's API under this prefix, which its clients do not see
+    #[arg(long, value_name = "PREFIX")]
+    namespace: Option<String>,
     /// Lets clients call applications
     #[arg(long)]
     allow_calls: bool,
@@ -45,13 +55,27 @@ pub(super) struct Gateway {
 }
 
 impl Gateway {
-    pub(super) async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
+    /// Serves until a signal, and then finishes the requests in flight. A second signal ends it at once.
+    pub(super) fn run(self, common: &Common) -> Result<ExitCode, Failure> {
+        let runtime = runtime()?;
+        let ended = runtime.block_on(self.serve(common));
+        // A thread may still read standard input.
+        runtime.shutdown_background();
+        ended.map(|()| ExitCode::Ok)
+    }
+
+    async fn serve(self, common: &Common) -> Result<(), Failure> {
         // This fails, and is to fail, if `CONCLAVE_LOG` has chosen another log.
         let log =
             tracing_subscriber::fmt().with_env_filter("conclave_etcd=warn").with_target(false);
         let _ = log.with_ansi(false).with_writer(io::stderr).try_init();
-        let Bound { server, metrics, renewal } = self.listening.bind().await?;
-        let backend = Backend { calls: common.connect()?, control: common.connect()? };
+        let mut signal = pin!(interrupted());
+        let Bound { server, metrics, renewal } = tokio::select! {
+            biased;
+            watched = &mut signal => return watched,
+            bound = self.listening.bind() => bound?,
+        };
+        let backend = Backend::new(common.connect()?, common.connect()?);
         let (url, mut advertised) = (server.url(), self.advertise_client_url.into_iter());
         let identity = Identity {
             cluster_id: short_id(backend.calls.cluster().as_bytes()),
@@ -61,6 +85,7 @@ impl Gateway {
         let mut options = Options::default();
         options.other_urls = advertised.collect();
         options.allowed_names = self.allowed_name;
+        options.namespace = self.namespace.unwrap_or_default().into_bytes();
         options.logs_writes = self.log_writes;
         options.stale_reads = self.stale_reads;
         options.own_routes = Some(Box::new(Api::new(backend.calls.clone(), self.allow_calls)));
@@ -74,14 +99,24 @@ impl Gateway {
                 print(format!("Serving etcd's API at {url}\n{metrics}").as_bytes())?;
             }
         }
+        let stopping = Notify::new();
+        let stop = async {
+            let ended = tokio::select! {
+                watched = signal => watched,
+                ended = end_of_stdin(), if self.stop_on_eof => ended,
+            };
+            stopping.notify_one();
+            ended
+        };
+        let patience = backend.calls.timeout().saturating_add(RESPONSE_TIME);
         tokio::select! {
-            never = server.serve_with(Box::new(backend.clone()), identity, options) => match never {},
+            ended = server.serve_until(Box::new(backend.clone()), identity, options, stop, patience) => ended?,
             never = self.listening.renew(renewal) => match never {},
             never = backend.guard() => match never {},
-            ended = end_of_stdin(), if self.stop_on_eof => ended?,
+            again = async { stopping.notified().await; interrupted().await } => return again,
         }
         tokio::join!(backend.calls.close(), backend.control.close());
-        Ok(ExitCode::Ok)
+        Ok(())
     }
 }
 

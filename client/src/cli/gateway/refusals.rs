@@ -1,0 +1,67 @@
+//! Logs why the cluster has refused a write for lack of permission. etcd's error has a fixed text, which names nothing.
+
+use conclave_client_lib::client::Client;
+use conclave_client_lib::text::cell;
+use conclave_consensus::common::outcome::Refusal;
+use conclave_consensus::execution::kv::call::{Call, CallError, Op};
+use conclave_etcd::ClusterError;
+use parking_lot::Mutex;
+use std::time::{Duration, Instant};
+
+use crate::cli::output::warn;
+
+/// A program may retry without a pause, so refusals are logged no more often than this.
+const PAUSE: Duration = Duration::from_secs(10);
+
+/// The characters that are shown of a key.
+const KEY_SHOWN_MAX: usize = 200;
+
+/// The log of refusals.
+#[derive(Default)]
+pub(super) struct Refusals {
+    logged: Mutex<Option<Instant>>,
+}
+
+impl Refusals {
+    /// Logs this error of a call, if it is such a refusal.
+    pub(super) async fn explain(&self, client: &Client, call: &Call, error: &ClusterError) {
+        let ClusterError::Refused(CallError::Refused(refusal)) = error else { return };
+        if !matches!(refusal, Refusal::Prefix | Refusal::Role { .. }) || !self.is_due() {
+            return;
+        }
+        let entry = client.entry_of(client.key()).await.ok().flatten();
+        let prefix = entry.map(|entry| entry.prefix).unwrap_or_default();
+        let keys = if let Call::Op(op) = call { written(op) } else { Vec::new() };
+        let shown = |key: &[u8]| format!("\"{}\"", cell(key, KEY_SHOWN_MAX));
+        let outside = keys.iter().find(|key| !key.starts_with(&prefix));
+        warn(&match (refusal, outside, keys.first()) {
+            (Refusal::Prefix, Some(key), _) => format!(
+                "a write of {} was refused, because the gateway's key may write only under the prefix {prefix}; give the \
+                 program that prefix, or start the gateway with --namespace {prefix}",
+                shown(key),
+                prefix = shown(&prefix)
+            ),
+            (_, _, Some(key)) => format!("a write of {} was refused: {refusal}", shown(key)),
+            (_, _, None) => format!("a request was refused: {refusal}"),
+        });
+    }
+
+    fn is_due(&self) -> bool {
+        let mut logged = self.logged.lock();
+        let is_due = logged.is_none_or(|last| last.elapsed() >= PAUSE);
+        if is_due {
+            *logged = Some(Instant::now());
+        }
+        is_due
+    }
+}
+
+/// The keys that an operation may put, and the first of each range that it may delete.
+fn written(op: &Op) -> Vec<&[u8]> {
+    match op {
+        Op::Range(_) => Vec::new(),
+        Op::Put(put) => vec![&put.key],
+        Op::Delete(delete) => vec![&delete.keys.from],
+        Op::Txn(txn) => txn.then.iter().chain(&txn.otherwise).flat_map(written).collect(),
+    }
+}
