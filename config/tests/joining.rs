@@ -78,18 +78,32 @@ fn assert_refused(error: &ConfigError, message: &str) {
 }
 
 #[test]
-fn a_join_file_with_any_byte_altered_added_or_removed_is_refused() {
+fn a_join_file_with_any_byte_of_a_line_altered_added_or_removed_is_refused() {
     let join = join_file::sign(&SecretKey::from_seed([1; 32]), "eve", Some(seat(4, 5000))).unwrap();
     let (path, text) = (Path::new("eve.join"), join_file::render(&join));
     assert_eq!(join_file::parse(path, &text).unwrap(), join);
-    for at in 0..text.len() {
+    for at in 0..text.len() - 1 {
         let other = char::from(text.as_bytes()[at] ^ 1).to_string();
-        for (range, new) in [(at..at + 1, other.as_str()), (at..at + 1, ""), (at..at, " ")] {
+        let is_at_an_end = at == 0 || text.as_bytes()[at - 1..=at].contains(&b'\n');
+        let added = if is_at_an_end { "#" } else { " " };
+        for (range, new) in [(at..at + 1, other.as_str()), (at..at + 1, ""), (at..at, added)] {
             let mut altered = text.clone();
             altered.replace_range(range, new);
             assert_refused(&join_file::parse(path, &altered).unwrap_err(), "as its key signed it");
         }
     }
+}
+
+#[test]
+fn a_join_file_survives_mail_and_editors() {
+    let join = join_file::sign(&SecretKey::from_seed([1; 32]), "eve", Some(seat(4, 5000))).unwrap();
+    let (path, text) = (Path::new("eve.join"), join_file::render(&join));
+    let ends = ["\r\n", "\r", "\n\n", " \n", "\n    "].map(|end| text.replace('\n', end));
+    for sent in ends.into_iter().chain([format!("\u{feff}{text}"), text.trim_end().to_owned()]) {
+        assert_eq!(join_file::parse(path, &sent).unwrap(), join, "{sent:?}");
+    }
+    let commented = format!("{text}# checked by the notary\n");
+    assert_refused(&join_file::parse(path, &commented).unwrap_err(), "as its key signed it");
 }
 
 #[test]

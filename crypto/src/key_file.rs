@@ -20,6 +20,15 @@ pub struct KeyFile {
     owner: u32,
 }
 
+/// A text without what mail, editors and secret stores add or change: a byte order mark, empty lines, white space around a line,
+/// and the kind of line ends. The last line has no end.
+#[must_use]
+pub fn bare_lines(text: &str) -> String {
+    let lines = text.trim_start_matches('\u{feff}').split(['\r', '\n']).map(str::trim);
+    // One allocation, so that no copy of a key stays in freed memory.
+    lines.filter(|line| !line.is_empty()).collect::<Vec<_>>().join("\n")
+}
+
 impl KeyFile {
     /// Reads the file.
     ///
@@ -43,8 +52,7 @@ impl KeyFile {
         }
         let text = std::str::from_utf8(&text[..length])
             .map_err(|_| malformed("it is not text".to_owned()))?;
-        // Editors and secret stores add empty lines, and some add a byte order mark.
-        let text = Zeroizing::new(text.trim_start_matches('\u{feff}').trim().to_owned());
+        let text = Zeroizing::new(bare_lines(text));
         let (mode, owner) = (metadata.permissions().mode() & 0o7777, metadata.uid());
         Ok(Self { path: path.to_path_buf(), text, mode, owner })
     }
@@ -54,7 +62,7 @@ impl KeyFile {
         &self.path
     }
 
-    /// Its text, without the white space around it.
+    /// Its text, as [`bare_lines`] leaves it.
     pub fn text(&self) -> &str {
         &self.text
     }

@@ -61,7 +61,7 @@ pub mod versions;
 pub use digest::{Digest, Hasher, digest};
 pub use external::{ExternalSigner, SigningError};
 pub use hex::HexError;
-pub use key_file::KeyFile;
+pub use key_file::{KeyFile, bare_lines};
 pub use keys::{KeyCache, KeyError, PublicKey, SecretKey, VerifyingKey};
 pub use merkle::{MerkleError, MerklePath, MerkleTree, merkle_leaf};
 #[cfg(feature = "quic")]

@@ -132,6 +132,8 @@ fn mistaken_for_a_key(text: &str) -> Option<&'static str> {
         Some(
             "it is an SSH key or has a passphrase, which suits a client or owner (`conclave init --key`), but a replica's key has to be a plain file",
         )
+    } else if begins("PuTTY-User-Key-File") || begins("---- BEGIN SSH2") {
+        Some("it has PuTTY's format; let PuTTYgen export it as an OpenSSH key")
     } else if begins("-----BEGIN ENCRYPTED") {
         Some("it is encrypted; decrypt it with `openssl pkey`")
     } else {

@@ -15,8 +15,8 @@
 //! keys, and by `[terms]` with the organization's `prefix` and the client's `signature` over everything. A genesis has
 //! that client's key, so only its holder can name an owner for that fingerprint.
 //!
-//! A statement has exactly one text, the one that [`render`] gives, and every other text is refused. So no comment that
-//! somebody added on the way can mislead the owner who reads the file.
+//! A statement has exactly one text, the one that [`render`] gives. Only line ends, empty lines and the white space around a line
+//! may differ. So no comment that somebody added on the way can mislead the owner who reads the file.
 
 use crate::error::ConfigError;
 use crate::files::write_file;
@@ -29,6 +29,7 @@ use conclave_consensus::common::join::{Join, Seat};
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::common::{kind, wire};
 use conclave_consensus::execution::governance::FirstKeys;
+use conclave_crypto::bare_lines;
 use conclave_crypto::signature::{Signed, signing_bytes};
 use conclave_crypto::{Digest, SecretKey, Signature, VerifyingKey};
 use std::path::Path;
@@ -160,7 +161,8 @@ pub(crate) fn parse_any(
     path: &Path,
     text: &str,
 ) -> Result<(Signed<Join>, Option<FirstKeys>), ConfigError> {
-    let source = Source::new(path, text);
+    let text = bare_lines(text);
+    let source = Source::new(path, &text);
     let keys = [
         "organization",
         "key",
@@ -177,16 +179,17 @@ pub(crate) fn parse_any(
     let file = table.as_ref().and_then(|table| Section::root(source, table, &keys).ok());
     let join = file.and_then(|file| {
         let join = statement(&file)?;
-        if render(&join) == text {
+        if bare_lines(&render(&join)) == text {
             return Some((join, None));
         }
         let (keys, signature) = first_keys(&file, &join)?;
-        (render_complete(&join, &keys, signature) == text).then_some((join, Some(keys)))
+        (bare_lines(&render_complete(&join, &keys, signature)) == text)
+            .then_some((join, Some(keys)))
     });
     join.ok_or_else(|| {
         source.error(
             None,
-            "this is not a join file as its key signed it; ask for the file again, and copy it byte for byte",
+            "this is not a join file as its key signed it; ask for the file again, as an attachment, and do not edit it",
         )
     })
 }

@@ -71,7 +71,7 @@ impl MembersFile {
             line: None,
             message: format!("{problem}; a member makes one with `conclave members --save FILE`"),
         };
-        let text: Text = serde_json::from_str(&document::read(path)?)
+        let text: Text = serde_json::from_str(document::read(path)?.trim_start_matches('\u{feff}'))
             .map_err(|error| invalid(format!("this is not a members file ({error})")))?;
         if text.format != FORMAT {
             let format = text.format;
