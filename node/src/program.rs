@@ -4,7 +4,7 @@
 
 use crate::commands::{
     CommandError, check_genesis, consent, init, join_file, keygen, ledger, prepare, probe, recover,
-    snapshot, testnet, transfer_leadership,
+    repair, snapshot, testnet, transfer_leadership,
 };
 use crate::log::{self, LineFormat};
 use crate::server::{
@@ -70,6 +70,8 @@ enum Command {
     Snapshot(snapshot::SnapshotArgs),
     /// Inspect the ledger of a node, or rebuild that of a stopped one.
     Ledger(ledger::LedgerArgs),
+    /// Move, mark or copy the files of a stopped replica, also in a container without a shell.
+    Repair(repair::RepairArgs),
     /// Save the keys of a cluster that cannot go on, for a new cluster.
     ///
     /// Compares the ledgers and journals that are left, says whether an acknowledged write can be missing, and writes
@@ -159,6 +161,7 @@ fn run(command: Command) -> Result<ExitCode, CommandError> {
         Command::Snapshot(args) => {
             snapshot::run(args, &mut std::io::stdout()).map(|()| ExitCode::Ok)
         }
+        Command::Repair(args) => repair::run(args).map(|()| ExitCode::Ok),
         Command::Ledger(args) => ledger::run(args),
         Command::Recover(args) => recover::run(args, &mut std::io::stdout()).map(|()| ExitCode::Ok),
         Command::Completions(args) => {
@@ -181,9 +184,11 @@ fn start(args: StartArgs) -> Result<(), CommandError> {
         // That has replaced the panic hook.
         machine::log_panics_of_applications();
     }
-    if let Some(source) = args.source.load()? {
+    let source = args.source.load()?;
+    if let Some(source) = &source {
         source.prepare(&args.home)?;
     }
+    let version = source.map(|source| source.version());
     let home = NodeHome::load(&args.home)?;
     let _log = log_to_stderr(args.log_format, &home)?;
     warn_of_settings(&home.config);
@@ -211,18 +216,18 @@ fn start(args: StartArgs) -> Result<(), CommandError> {
         Protocol::Pbft => {
             let lost_journal = LostJournal::Rejoin(Pbft::rejoin_marker);
             let start = EngineStart { lost_journal, hands_over: false, recover: recover_pbft };
-            server::run_in(args.home, home, &shutdown, start)
+            server::run_following(args.home, home, version, &shutdown, start)
         }
         Protocol::Tendermint => {
             let lost_journal = LostJournal::Rejoin(Tendermint::rejoin_marker);
             let start =
                 EngineStart { lost_journal, hands_over: false, recover: recover_tendermint };
-            server::run_in(args.home, home, &shutdown, start)
+            server::run_following(args.home, home, version, &shutdown, start)
         }
         Protocol::Raft => {
             let lost_journal = LostJournal::Refuse;
             let start = EngineStart { lost_journal, hands_over: true, recover: recover_raft };
-            server::run_in(args.home, home, &shutdown, start)
+            server::run_following(args.home, home, version, &shutdown, start)
         }
     };
     ended.map_err(|error: NodeError| CommandError::new(error.exit_code(), error.to_string()))

@@ -10,7 +10,7 @@
 use conclave_tests::node::Node;
 use conclave_tests::traitor::Attack;
 use conclave_tests::workload::Acknowledged;
-use conclave_tests::{Cluster, Setup, Workload, audit, wait};
+use conclave_tests::{Cluster, Setup, Workload, audit, binaries, command, wait};
 use serde_json::Value;
 use std::path::PathBuf;
 
@@ -157,8 +157,9 @@ fn is_proven(attack: Attack, lie: Lie, words: &str) {
     std::fs::rename(&aside, &ledger).expect("our own directory");
     // Until the organization has explained the lie.
     for file in evidence_files(&node.data()) {
-        let explained = file.with_extension("evidence.explained");
-        std::fs::rename(&file, explained).expect("our own file");
+        let name = file.file_name().expect("a name").to_string_lossy();
+        let arguments = ["repair", "explain", &name, "--home", &node.home.to_string_lossy()];
+        command::run(&binaries::conclave_node(), arguments).succeeds();
     }
     restart_with_proofs(node, 0);
 }

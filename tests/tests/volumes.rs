@@ -223,3 +223,59 @@ fn a_variable_that_cannot_apply_is_named() {
         command::run(Path::new("env"), words).exits(3).says(&[name]);
     }
 }
+
+/// Runs a line of the shell in which `node` is `conclave-node`, for its pipes.
+fn shell(net: &Net, line: &str) -> Outcome {
+    let line = net.words(line).join(" ").replace("node ", "\"$0\" ");
+    let program = binaries::conclave_node().display().to_string();
+    command::run(Path::new("bash"), ["-euo", "pipefail", "-c", &line, &program])
+}
+
+#[test]
+fn a_replica_is_backed_up_repaired_and_copied_through_pipes() {
+    let net = Net::found("pbft");
+    let mut replicas: Vec<_> = (0..4).map(|id| net.start(id)).collect();
+    eventually(|| net.client("client0", "put greeting hello"));
+    net.ready(3);
+    shell(&net, "node snapshot save - --home @/node3 | cat >@/saved")
+        .succeeds()
+        .says(&["state root"]);
+    net.node("repair set-ledger-aside --home @/node3").exits(6).says(&["in use"]);
+    replicas.pop();
+
+    shell(&net, "node repair pack --home @/node3 | tar -xC @").succeeds();
+    assert!(!net.path("replica3/key").exists());
+    net.node("recover @/replica3 --out @/state").succeeds();
+    assert!(fs::read_to_string(net.path("state")).unwrap().contains("hello"));
+
+    net.node("repair set-ledger-aside --home @/node3").succeeds();
+    net.node("repair delete-old-ledgers --home @/node3").exits(3).says(&["last copy"]);
+    shell(&net, "head -c 200 @/saved | node snapshot restore - --home @/node3").exits(1);
+    shell(&net, "cat @/saved | node snapshot restore - --home @/node3").succeeds();
+    replicas.push(net.start(3));
+    net.ready(3);
+    let old = net.path("node3/data/ledger/set-aside-1");
+    assert!(old.join("CURRENT").exists());
+    net.node("repair delete-old-ledgers --home @/node3").succeeds();
+    assert!(!old.exists());
+}
+
+#[test]
+fn a_home_that_was_made_with_an_old_version_follows_the_corrected_one() {
+    let net = Net::found("pbft");
+    let _replicas: Vec<_> = (0..3).map(|id| net.start(id)).collect();
+    eventually(|| net.client("owner0", "proposals"));
+    net.wipe("node3");
+    let start = "start --home @/node3 --source @/source3 --cluster-version 2";
+    net.node(start).exits(5).says(&["version 3 without this replica"]);
+    let _replica = net.start(3);
+    net.ready(3);
+}
+
+#[test]
+fn the_mount_point_of_a_disk_for_the_journal_leaves_a_volume_empty() {
+    let net = Net::found("raft");
+    net.wipe("node0");
+    fs::create_dir_all(net.path("node0/data/journal/lost+found")).unwrap();
+    net.replica(0, "prepare --first-start").succeeds();
+}

@@ -14,6 +14,7 @@ mod own_replica;
 pub mod prepare;
 pub mod probe;
 pub mod recover;
+pub(crate) mod repair;
 pub mod snapshot;
 mod snapshot_input;
 pub mod testnet;
@@ -28,7 +29,9 @@ use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::quorum::Faults;
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_crypto::KeyError;
-use std::io::{self, ErrorKind, Write as _};
+use std::fs::File;
+use std::io::{self, ErrorKind, IsTerminal as _, Write as _};
+use std::os::fd::AsFd as _;
 use std::path::Path;
 
 /// Why a command failed, with the exit code of its process.
@@ -89,6 +92,23 @@ pub fn tell(line: &str) {
     );
 }
 
+/// Opens a file, or standard input for `-`.
+fn open_input(path: &Path) -> io::Result<File> {
+    if path == Path::new("-") {
+        return io::stdin().as_fd().try_clone_to_owned().map(File::from);
+    }
+    File::open(path)
+}
+
+/// Standard output, for bytes that are no text.
+fn binary_output() -> Result<File, CommandError> {
+    if io::stdout().is_terminal() {
+        let message = "standard output is a terminal; redirect it to a file, and run `kubectl exec` or `docker exec` without -t";
+        return Err(CommandError::new(ExitCode::InvalidInput, message));
+    }
+    Ok(io::stdout().as_fd().try_clone_to_owned()?.into())
+}
+
 /// The error for a new file that cannot be made.
 fn unwritable(path: &Path, error: &io::Error) -> CommandError {
     let path = path.display();
@@ -117,8 +137,7 @@ pub(crate) fn open_exit_code(error: &OpenError) -> ExitCode {
 fn create_journal(replica: &NewReplica<'_>) -> Result<(), CommandError> {
     let path = Kind::Journal.directory(replica.data);
     let layout = match replica.genesis.faults() {
-        // After each start such a replica asks the others which of its votes they know, so its journal keeps the
-        // layout that every release reads.
+        // The first release reads only this layout. A start changes it once the operator has given a consent.
         Faults::Byzantine => Layout::Plain,
         Faults::Crash => Layout::Stamped,
     };

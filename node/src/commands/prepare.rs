@@ -18,7 +18,7 @@ pub struct SourceArgs {
     /// A directory with genesis.toml and the replica's key, from which a lost home is made again.
     #[arg(long, env = "CONCLAVE_SOURCE", value_name = "DIR", requires = "cluster_version")]
     source: Option<PathBuf>,
-    /// The version to which a home from --source consents: the one that the cluster has, or is founded with.
+    /// The version that the cluster has, or is founded with. A new home consents to it, and an older one once the cluster has it.
     #[arg(long, env = "CONCLAVE_CLUSTER_VERSION", value_name = "N", value_parser = cluster_version)]
     cluster_version: Option<ClusterVersion>,
 }

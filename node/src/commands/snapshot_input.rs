@@ -25,10 +25,10 @@ pub(super) struct SnapshotFile<'a> {
 }
 
 impl<'a> SnapshotFile<'a> {
-    /// Opens a file or a pipe.
+    /// Opens a file, a pipe, or standard input for `-`.
     pub(super) fn open(path: &'a Path) -> Result<Self, CommandError> {
-        let file =
-            File::open(path).map_err(|error| fault(path.display(), SnapshotError::Read(error)))?;
+        let file = super::open_input(path)
+            .map_err(|error| fault(path.display(), SnapshotError::Read(error)))?;
         let bar = match file.metadata().map_or(0, |file| file.len()) {
             0 => progress_bar("{spinner} {decimal_bytes}, {decimal_bytes_per_sec}", 0),
             length => progress_bar(

@@ -68,6 +68,7 @@ impl Source {
         let _lock = lock(home)?;
         if home.join(node_config::FILE_NAME).exists() {
             self.require_own(home)?;
+            self.pass_on_members(home)?;
             return self.link_next_key(home).map(|()| Found::Home);
         }
         let id = self.entry()?.0.id;
@@ -170,6 +171,24 @@ impl Source {
         Err(invalid(home, message))
     }
 
+    /// Gives the home the source's members file if that has later changes.
+    fn pass_on_members(&self, home: &Path) -> Result<(), ConfigError> {
+        let [given, known] =
+            [&self.directory, home].map(|it| MembersFile::of_home(it, &self.genesis));
+        match (given, known) {
+            (Ok(given), Ok(known)) if given.links.len() <= known.links.len() => Ok(()),
+            (Ok(given), _) if !given.links.is_empty() => given.store(home, &self.genesis).map(drop),
+            // A home that has run needs no such file, and the start reports its own.
+            (Ok(_) | Err(_), _) => Ok(()),
+        }
+    }
+
+    /// The version that the cluster has, as its operator says.
+    #[must_use]
+    pub fn version(&self) -> ClusterVersion {
+        self.version
+    }
+
     /// Lets the running node see a next key as soon as the source has one. A key that only the volume had would be lost
     /// with it.
     fn link_next_key(&self, home: &Path) -> Result<(), ConfigError> {
@@ -195,7 +214,7 @@ fn lock(home: &Path) -> Result<fs::File, ConfigError> {
 /// Refuses data without a `node.toml`, which could be that of any replica, and a key, which marks another kind of home.
 fn require_no_data(home: &Path) -> Result<(), ConfigError> {
     let refuse = |path: PathBuf| {
-        if !path.exists() {
+        if !path.exists() || crate::files::holds_nothing(&path) {
             return Ok(());
         }
         Err(ConfigError::Exists {

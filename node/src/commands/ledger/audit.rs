@@ -11,6 +11,7 @@ use super::decisions::Decisions;
 use super::start::Start;
 use super::{Home, Output, print, scratch};
 use crate::commands::CommandError;
+use crate::commands::open_input;
 use crate::machine::Machine;
 use crate::storage::{RocksStorage, SharedResources};
 use conclave_config::{CommitCertificateText, ExitCode, Protocol, genesis};
@@ -29,7 +30,6 @@ use conclave_crypto::signature::{Signature, Signed};
 use data_encoding::BASE64;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use std::fs::File;
 use std::io::{BufRead, BufReader, Read as _, Write};
 use std::path::Path;
 use std::sync::Arc;
@@ -47,7 +47,7 @@ pub(super) fn run(
     out: &mut impl Write,
 ) -> Result<ExitCode, CommandError> {
     let genesis = genesis::load(genesis)?;
-    let file = File::open(export).map_err(|error| unreadable(export, &error))?;
+    let file = open_input(export).map_err(|error| unreadable(export, &error))?;
     let mut lines = BufReader::new(file);
     let protocol: Protocol = genesis.protocol.parse()?;
     let cluster = genesis.cluster();
@@ -78,7 +78,10 @@ pub(super) fn run(
         if read.map_err(|error| unreadable(export, &error))? == 0 {
             break;
         }
-        bad = audit.line(&line)?;
+        let line = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&line);
+        if !line.trim_ascii().is_empty() {
+            bad = audit.line(line)?;
+        }
     }
     if audit.height == Sequence(0) && bad.is_none() {
         let message = format!("{} holds no block", export.display());

@@ -30,7 +30,7 @@ pub struct SnapshotArgs {
 enum SnapshotCommand {
     /// Save the certified state of a running or stopped replica in a new file.
     Save {
-        /// The new file.
+        /// The new file; - is standard output.
         file: PathBuf,
         /// The replica's home, on the machine where it runs.
         #[arg(long, value_name = "DIR", env = "CONCLAVE_HOME")]
@@ -42,7 +42,7 @@ enum SnapshotCommand {
     },
     /// Check a snapshot against the genesis.
     Verify {
-        /// The snapshot.
+        /// The snapshot; - is standard input.
         file: PathBuf,
         /// The genesis file.
         #[arg(long, value_name = "FILE")]
@@ -50,7 +50,7 @@ enum SnapshotCommand {
     },
     /// Make the ledger of a stopped replica that has none from a snapshot.
     Restore {
-        /// The snapshot.
+        /// The snapshot; - is standard input.
         file: PathBuf,
         /// The replica's home.
         #[arg(long, value_name = "DIR", env = "CONCLAVE_HOME")]
@@ -58,7 +58,7 @@ enum SnapshotCommand {
     },
     /// Write the keys and values of a snapshot to a file that `conclave import` reads.
     Export {
-        /// The snapshot.
+        /// The snapshot; - is standard input.
         file: PathBuf,
         /// The genesis file.
         #[arg(long, value_name = "FILE")]
@@ -78,7 +78,13 @@ type Facts = Vec<(&'static str, Value)>;
 /// When the snapshot is not right, or cannot be taken, read or written. Nothing has changed then.
 pub fn run(args: SnapshotArgs, out: &mut impl Write) -> Result<(), CommandError> {
     let facts = match args.command {
-        SnapshotCommand::Save { file, home, wait } => save::run(&file, &home, wait)?,
+        SnapshotCommand::Save { file, home, wait } => {
+            let facts = save::run(&file, &home, wait)?;
+            if save::is_standard_output(&file) {
+                return Ok(print(&mut std::io::stderr(), args.output, facts)?);
+            }
+            facts
+        }
         SnapshotCommand::Verify { file, genesis } => {
             let genesis = genesis::load(genesis)?;
             describe(&SnapshotFile::open(&file)?.read(&genesis, &mut |_| Ok(()))?, &genesis)

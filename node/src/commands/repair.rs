@@ -1,0 +1,164 @@
+//! `conclave-node repair`: what an operator does with the files of a stopped replica, for an image that has no shell.
+
+use super::ledger::Home;
+use super::{CommandError, binary_output, tell};
+use crate::runtime::evidence;
+use crate::storage::place::{self, is_vacant};
+use crate::storage::{Kind, OpenError, holder};
+use conclave_config::ExitCode;
+use conclave_config::home::members_file;
+use conclave_config::home::node_config::{self, NodeConfig};
+use std::fs;
+use std::io::{self, BufWriter, Write as _};
+use std::path::{Path, PathBuf};
+use tokio::signal::unix::{SignalKind, signal};
+
+/// Changes or copies the files of a stopped replica.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct RepairArgs {
+    #[command(subcommand)]
+    command: RepairCommand,
+}
+
+#[derive(Clone, Debug, clap::Subcommand)]
+enum RepairCommand {
+    /// Do nothing until a signal, so that other commands can run in this container.
+    Wait,
+    /// Move the ledger aside, so that the replica fetches or restores another. The journal stays.
+    SetLedgerAside(Of),
+    /// Delete the ledgers that were set aside, to free their space.
+    DeleteOldLedgers(Of),
+    /// Mark an evidence file as explained, so that the replica no longer reports it.
+    Explain {
+        /// The file's name, as `conclave evidence list` shows it.
+        name: String,
+        #[command(flatten)]
+        of: Of,
+    },
+    /// Write a tar archive of the home to standard output, without its keys, for `recover` and `ledger diff`.
+    Pack(Of),
+}
+
+#[derive(Clone, Debug, clap::Args)]
+struct Of {
+    /// The replica's home.
+    #[arg(long, value_name = "DIR", env = "CONCLAVE_HOME")]
+    home: PathBuf,
+}
+
+/// Runs a command, and says what it did.
+pub(crate) fn run(args: RepairArgs) -> Result<(), CommandError> {
+    let done = match args.command {
+        RepairCommand::Wait => return wait(),
+        RepairCommand::Pack(of) => return pack(&of.home),
+        RepairCommand::SetLedgerAside(of) => set_ledger_aside(&stopped(&of.home)?)?,
+        RepairCommand::DeleteOldLedgers(of) => delete_old_ledgers(&Home::load(&of.home)?)?,
+        RepairCommand::Explain { name, of } => explain(&NodeConfig::load(&of.home)?.data, &name)?,
+    };
+    Ok(writeln!(io::stdout(), "{done}")?)
+}
+
+fn wait() -> Result<(), CommandError> {
+    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
+        // The first process of a container gets only those signals that it handles.
+        let mut terminate = signal(SignalKind::terminate())?;
+        tell("the replica is stopped; waiting while you work on its files");
+        tokio::select! {
+            _ = terminate.recv() => {}
+            interrupted = tokio::signal::ctrl_c() => interrupted?,
+        }
+        Ok(())
+    })
+}
+
+/// Loads a home whose replica does not run.
+fn stopped(directory: &Path) -> Result<Home, CommandError> {
+    let home = Home::load(directory)?;
+    for kind in [Kind::Ledger, Kind::Journal] {
+        let path = home.path(kind);
+        if let Some(holder) = holder(&path) {
+            return Err(OpenError::Locked { kind: kind.name(), path, holder }.into());
+        }
+    }
+    Ok(home)
+}
+
+fn set_ledger_aside(home: &Home) -> Result<String, CommandError> {
+    let path = home.path(Kind::Ledger);
+    if is_vacant(&path).map_err(failed(&path))? {
+        return Ok(format!("there is no ledger at {}", path.display()));
+    }
+    let aside = place::set_aside_within(&path).map_err(failed(&path))?;
+    Ok(format!("the ledger is in {}; keep it until the replica has caught up", aside.display()))
+}
+
+fn delete_old_ledgers(home: &Home) -> Result<String, CommandError> {
+    let path = home.path(Kind::Ledger);
+    if is_vacant(&path).map_err(failed(&path))? {
+        let message = "the replica has no ledger, so an old one may be the last copy of some blocks; start it first";
+        return Err(CommandError::new(ExitCode::InvalidInput, message));
+    }
+    let old = place::all_set_aside_within(&path).map_err(failed(&path))?;
+    old.iter().try_for_each(|it| fs::remove_dir_all(it).map_err(failed(it)))?;
+    Ok(format!("old ledgers deleted: {}", old.len()))
+}
+
+fn explain(data: &Path, name: &str) -> Result<String, CommandError> {
+    let directory = evidence::directory(data);
+    let [file, explained] =
+        ["", evidence::EXPLAINED].map(|end| directory.join(format!("{name}{end}")));
+    if name.contains('/') || !name.ends_with(".evidence") || !(file.exists() || explained.exists())
+    {
+        let message = format!("{} has no evidence file {name:?}", directory.display());
+        return Err(CommandError::new(ExitCode::InvalidInput, message));
+    }
+    if file.exists() {
+        fs::rename(&file, explained).map_err(failed(&file))?;
+    }
+    Ok(format!("from its next start on, the replica ignores {name}"))
+}
+
+/// The archive has a `node.toml` of its own, since that of the home may name files outside of it.
+fn pack(directory: &Path) -> Result<(), CommandError> {
+    let (home, config) = (stopped(directory)?, NodeConfig::load(directory)?);
+    let mut archive = tar::Builder::new(BufWriter::new(binary_output()?));
+    let root = PathBuf::from(format!("replica{}", home.replica));
+    let settings = format!(
+        "replica = {}\ngenesis = \"genesis.toml\"\nkey = \"key\"\ndata = \"data\"\n",
+        home.replica
+    );
+    let mut header = tar::Header::new_gnu();
+    header.set_size(settings.len() as u64);
+    header.set_mode(0o644);
+    let name = root.join(node_config::FILE_NAME);
+    archive.append_data(&mut header, name, settings.as_bytes()).map_err(failed(directory))?;
+    let parts = [
+        (config.genesis, "genesis.toml"),
+        (directory.join(members_file::FILE_NAME), members_file::FILE_NAME),
+        (home.path(Kind::Ledger), "data/ledger"),
+        (home.path(Kind::Journal), "data/journal"),
+        (evidence::directory(&config.data), "data/evidence"),
+    ];
+    for (path, name) in parts.iter().filter(|(path, _)| path.exists()) {
+        append(&mut archive, path, &root.join(name)).map_err(failed(path))?;
+    }
+    archive.into_inner().and_then(|mut out| out.flush()).map_err(failed(directory))
+}
+
+/// Adds a file, or a directory without the entries that its file system has made, which may be unreadable.
+fn append(archive: &mut tar::Builder<impl io::Write>, path: &Path, name: &Path) -> io::Result<()> {
+    archive.append_path_with_name(path, name)?;
+    if path.is_dir() {
+        for entry in fs::read_dir(path)? {
+            let entry = entry?;
+            if !conclave_config::files::is_of_the_file_system(&entry) {
+                append(archive, &entry.path(), &name.join(entry.file_name()))?;
+            }
+        }
+    }
+    Ok(())
+}
+
+fn failed(path: &Path) -> impl FnOnce(io::Error) -> CommandError {
+    move |error| CommandError::new(ExitCode::Io, format!("{}: {error}", path.display()))
+}
