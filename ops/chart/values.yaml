@@ -6,7 +6,8 @@ imagePullSecrets: []
 
 # Required: the text of genesis.toml (--set-file).
 genesis: ""
-# Required: the version that the cluster has or is founded with. A new home consents to it, and a consent is final.
+# Required: the version that the cluster has or is founded with. A new home consents to it, and so does an older one
+# once the cluster has it. A consent is final.
 clusterVersion: 0
 # Required: the name of a Secret with the replica's `key`, and during a rotation its `next-key`.
 keySecret: ""
@@ -17,6 +18,9 @@ members: ""
 
 # With an empty volume, wait for the operator instead of asking to rejoin. No value makes a journal.
 awaitFirstStart: false
+
+# Runs the Pod without its replica, so that `kubectl exec` can work on the volume.
+maintenance: false
 
 # Settings of node.toml, such as `keep_hours: 720` or `log_filter: debug`. With IPv6, listen on "[::]". Keep the ports.
 settings:
@@ -35,6 +39,23 @@ nodeSelector: {}
 tolerations: []
 affinity: {}
 
+# Further variables, volumes and mounts of the replica, as a Pod has them.
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
+
+# These apply to the gateway too.
+commonLabels: {}
+commonAnnotations: {}
+podLabels: {}
+podAnnotations: {}
+priorityClassName: ""
+serviceAccountName: ""
+# Each of these replaces the chart's own, which has user and group 65532 and meets the profile `restricted`. OpenShift chooses the
+# user itself, so there set podSecurityContext to { runAsNonRoot: true, seccompProfile: { type: RuntimeDefault } }.
+podSecurityContext: {}
+securityContext: {}
+
 # A second Service, for replicas and clients outside of this Kubernetes cluster.
 external:
   enabled: false
@@ -44,9 +65,13 @@ external:
 # `replica`: a drain does not evict this replica while it is ready, because Kubernetes cannot see the others.
 # `namespace`: a drain evicts one of the namespace's replicas at a time. Set it in one release, and `none` in the others.
 disruptionBudget: replica
+# With `namespace`, the number of replicas in it. 0 counts those of the genesis, so set it when the members change.
+namespaceReplicas: 0
 
 gateway:
   enabled: false
+  # Each gateway uses two of the sessions that its key may have open.
+  replicas: 1
   # The name of a Secret with the `key` of a client, and its `passphrase` if it has one.
   keySecret: ""
   # The name of a Secret with `tls.crt`, `tls.key`, and the `ca.crt` that signs the callers' certificates.
@@ -57,6 +82,10 @@ gateway:
   options: []
   resources:
     requests: { cpu: 100m, memory: 128Mi }
+  affinity: {}
+  extraEnv: []
+  extraVolumes: []
+  extraVolumeMounts: []
 
 # Objects for the Prometheus Operator.
 prometheus:

@@ -9,12 +9,40 @@ app.kubernetes.io/name: conclave-gateway
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
+{{/*
+The labels and annotations of an object: the release, the name of its own labels, and optionally further labels and annotations.
+`helm upgrade --reuse-values` lacks the values that an earlier chart did not have, so no template relies on their defaults.
+*/}}
+{{- define "conclave.metadata" -}}
+{{- $root := index . 0 }}
+{{- $more := concat (slice . 2) (list dict dict) }}
+{{- $labels := include (index . 1) $root | fromYaml -}}
+labels: {{ merge $labels (index $more 0 | default dict) ($root.Values.commonLabels | default dict) | toJson }}
+annotations: {{ merge dict (index $more 1 | default dict) ($root.Values.commonAnnotations | default dict) | toJson }}
+{{- end }}
+
+{{/* Further items of a list. */}}
+{{- define "conclave.items" -}}
+{{- range . }}
+- {{ toJson . }}
+{{- end }}
+{{- end }}
+
 {{- define "conclave.pod" -}}
 automountServiceAccountToken: false
 enableServiceLinks: false
 imagePullSecrets: {{ toJson .Values.imagePullSecrets }}
 nodeSelector: {{ toJson .Values.nodeSelector }}
 tolerations: {{ toJson .Values.tolerations }}
+{{- with .Values.priorityClassName }}
+priorityClassName: {{ quote . }}
+{{- end }}
+{{- with .Values.serviceAccountName }}
+serviceAccountName: {{ quote . }}
+{{- end }}
+{{- with .Values.podSecurityContext }}
+securityContext: {{ toJson . }}
+{{- else }}
 securityContext:
   runAsNonRoot: true
   runAsUser: 65532
@@ -23,14 +51,19 @@ securityContext:
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: { type: RuntimeDefault }
 {{- end }}
+{{- end }}
 
 {{- define "conclave.container" -}}
 image: {{ required "image is missing; give the name of the image in your registry" .Values.image | quote }}
 terminationMessagePolicy: FallbackToLogsOnError
+{{- with .Values.securityContext }}
+securityContext: {{ toJson . }}
+{{- else }}
 securityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
   capabilities: { drop: [ALL] }
+{{- end }}
 {{- end }}
 
 {{- define "conclave.replicaContainer" -}}
@@ -44,13 +77,14 @@ env:
   {{- range $key, $value := .Values.settings }}
   - { name: CONCLAVE_NODE_{{ upper $key }}, value: {{ quote $value }} }
   {{- end }}
+  {{- include "conclave.items" .Values.extraEnv | indent 2 }}
 volumeMounts:
   - { name: home, mountPath: /var/lib/conclave }
   - { name: source, mountPath: /etc/conclave, readOnly: true }
   - { name: tmp, mountPath: /tmp }
+  {{- include "conclave.items" .Values.extraVolumeMounts | indent 2 }}
 {{- end }}
 
-{{/* The texts are quoted, because a join file is refused if any byte changes. */}}
 {{- define "conclave.clusterFiles" -}}
 {{- range $name, $sign := dict "genesis" "replica" "owner" "signature" "members" "{" }}
 {{- $text := index $.Values $name }}

@@ -3,7 +3,7 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: {{ .Release.Name }}
-  labels: {{- include "conclave.replicaLabels" . | nindent 4 }}
+  {{- include "conclave.metadata" (list . "conclave.replicaLabels") | nindent 2 }}
 spec:
   {{- if eq .Values.disruptionBudget "replica" }}
   maxUnavailable: 0
@@ -11,7 +11,10 @@ spec:
   selector:
     matchLabels: {{- include "conclave.replicaLabels" . | nindent 6 }}
   {{- else }}
-  maxUnavailable: 1
+  {{- $founders := regexFindAll `(?m)^\s*\[\[\s*replicas\s*\]\]` .Values.genesis -1 | len }}
+  {{- $replicas := .Values.namespaceReplicas | default $founders | default "" | required "namespaceReplicas is missing" }}
+  # Kubernetes counts maxUnavailable from the Pods that exist, so an evicted one would not count until it is made again.
+  minAvailable: {{ sub $replicas 1 }}
   selector:
     matchLabels: { app.kubernetes.io/name: conclave }
   {{- end }}

@@ -1,10 +1,11 @@
 {{- if .Values.gateway.enabled }}
 {{- $name := printf "%s-gateway" .Release.Name }}
+{{- $replicas := .Values.gateway.replicas | default 1 | int }}
 apiVersion: v1
 kind: ConfigMap
 metadata:
   name: {{ $name }}
-  labels: {{- include "conclave.gatewayLabels" . | nindent 4 }}
+  {{- include "conclave.metadata" (list . "conclave.gatewayLabels") | nindent 2 }}
 data:
   {{- include "conclave.clusterFiles" . | nindent 2 }}
   client.toml: |
@@ -16,15 +17,23 @@ apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: {{ $name }}
-  labels: {{- include "conclave.gatewayLabels" . | nindent 4 }}
+  {{- include "conclave.metadata" (list . "conclave.gatewayLabels") | nindent 2 }}
 spec:
+  replicas: {{ $replicas }}
   selector:
     matchLabels: {{- include "conclave.gatewayLabels" . | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "conclave.gatewayLabels" . | nindent 8 }}
+      {{- include "conclave.metadata" (list . "conclave.gatewayLabels" .Values.podLabels .Values.podAnnotations) | nindent 6 }}
     spec:
       {{- include "conclave.pod" . | nindent 6 }}
+      affinity: {{ .Values.gateway.affinity | default dict | toJson }}
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: kubernetes.io/hostname
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: {{- include "conclave.gatewayLabels" . | nindent 14 }}
       containers:
         - name: gateway
           {{- include "conclave.container" . | nindent 10 }}
@@ -43,6 +52,7 @@ spec:
           env:
             - { name: CONCLAVE_HOME, value: /etc/conclave }
             - { name: CONCLAVE_PASSPHRASE_FILE, value: /etc/conclave/passphrase }
+            {{- include "conclave.items" .Values.gateway.extraEnv | indent 12 }}
           resources: {{ toJson .Values.gateway.resources }}
           ports:
             - { name: etcd, containerPort: 2379 }
@@ -58,6 +68,7 @@ spec:
             - { name: home, mountPath: /etc/conclave, readOnly: true }
             - { name: tls, mountPath: /etc/tls, readOnly: true }
             - { name: tmp, mountPath: /tmp }
+            {{- include "conclave.items" .Values.gateway.extraVolumeMounts | indent 12 }}
       volumes:
         - name: tmp
           emptyDir: {}
@@ -74,12 +85,26 @@ spec:
             sources:
               - secret:
                   name: {{ required "gateway.tlsSecret is missing; a gateway that other Pods reach needs mutual TLS" .Values.gateway.tlsSecret | quote }}
+        {{- include "conclave.items" .Values.gateway.extraVolumes | indent 8 }}
+{{- if gt $replicas 1 }}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: {{ $name }}
+  {{- include "conclave.metadata" (list . "conclave.gatewayLabels") | nindent 2 }}
+spec:
+  minAvailable: 1
+  unhealthyPodEvictionPolicy: AlwaysAllow
+  selector:
+    matchLabels: {{- include "conclave.gatewayLabels" . | nindent 6 }}
+{{- end }}
 ---
 apiVersion: v1
 kind: Service
 metadata:
   name: {{ $name }}
-  labels: {{- include "conclave.gatewayLabels" . | nindent 4 }}
+  {{- include "conclave.metadata" (list . "conclave.gatewayLabels") | nindent 2 }}
 spec:
   selector: {{- include "conclave.gatewayLabels" . | nindent 4 }}
   ports:

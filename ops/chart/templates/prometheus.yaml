@@ -4,7 +4,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
   name: {{ .Release.Name }}
-  labels: {{ toJson .Values.prometheus.labels }}
+  labels: {{ merge dict .Values.prometheus.labels (.Values.commonLabels | default dict) | toJson }}
 spec:
   jobLabel: app.kubernetes.io/name
   selector:
@@ -19,7 +19,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
   name: {{ .Release.Name }}
-  labels: {{ toJson .Values.prometheus.labels }}
+  labels: {{ merge dict .Values.prometheus.labels (.Values.commonLabels | default dict) | toJson }}
 spec:
   groups:
     {{- range $path, $_ := .Files.Glob "rules/*.yml" }}

@@ -2,7 +2,7 @@ apiVersion: v1
 kind: ConfigMap
 metadata:
   name: {{ .Release.Name }}
-  labels: {{- include "conclave.replicaLabels" . | nindent 4 }}
+  {{- include "conclave.metadata" (list . "conclave.replicaLabels") | nindent 2 }}
 data:
   {{- include "conclave.clusterFiles" . | nindent 2 }}
   {{- with .Values.owner }}
@@ -13,7 +13,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ .Release.Name }}
-  labels: {{- include "conclave.replicaLabels" . | nindent 4 }}
+  {{- include "conclave.metadata" (list . "conclave.replicaLabels") | nindent 2 }}
 spec:
   replicas: 1
   serviceName: {{ .Release.Name }}
@@ -22,7 +22,7 @@ spec:
     matchLabels: {{- include "conclave.replicaLabels" . | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "conclave.replicaLabels" . | nindent 8 }}
+      {{- include "conclave.metadata" (list . "conclave.replicaLabels" .Values.podLabels .Values.podAnnotations) | nindent 6 }}
     spec:
       {{- include "conclave.pod" . | nindent 6 }}
       affinity: {{ toJson .Values.affinity }}
@@ -42,16 +42,18 @@ spec:
       {{- end }}
       containers:
         - name: replica
-          command: [conclave-node, start]
+          command: [conclave-node, {{ if .Values.maintenance }}repair, wait{{ else }}start{{ end }}]
           {{- include "conclave.replicaContainer" . | nindent 10 }}
           ports:
             - { name: peers, containerPort: 27100, protocol: UDP }
             - { name: clients, containerPort: 27101, protocol: UDP }
             - { name: http, containerPort: 27102 }
+          {{- if not .Values.maintenance }}
           livenessProbe:
             httpGet: { path: /livez, port: http }
             timeoutSeconds: 5
             failureThreshold: 6
+          {{- end }}
           readinessProbe:
             httpGet: { path: /readyz, port: http }
             timeoutSeconds: 5
@@ -65,6 +67,7 @@ spec:
               - configMap: { name: {{ .Release.Name }} }
               - secret:
                   name: {{ required "keySecret is missing; name the Secret that has the replica's key" .Values.keySecret | quote }}
+        {{- include "conclave.items" .Values.extraVolumes | indent 8 }}
   volumeClaimTemplates:
     - metadata:
         name: home

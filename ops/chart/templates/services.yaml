@@ -2,7 +2,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ .Release.Name }}
-  labels: {{- include "conclave.replicaLabels" . | nindent 4 }}
+  {{- include "conclave.metadata" (list . "conclave.replicaLabels") | nindent 2 }}
 spec:
   clusterIP: None
   {{- include "conclave.replicaService" . | nindent 2 }}
@@ -12,8 +12,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ .Release.Name }}-external
-  labels: {{- include "conclave.replicaLabels" . | nindent 4 }}
-  annotations: {{ toJson .Values.external.annotations }}
+  {{- include "conclave.metadata" (list . "conclave.replicaLabels" dict .Values.external.annotations) | nindent 2 }}
 spec:
   type: {{ .Values.external.type }}
   {{- if eq .Values.external.type "LoadBalancer" }}
