@@ -162,8 +162,10 @@ pub struct RocksStorage {
     kind: Kind,
     resources: SharedResources,
     path: PathBuf,
-    /// The inode of its lock file when it was opened.
-    lock_inode: Option<u64>,
+    /// Its lock file when it was opened, unless it is only read.
+    lock: presence::Identity,
+    /// The journal's log when it was first checked.
+    log: OnceLock<presence::Identity>,
     journal_number: OnceLock<Arc<AtomicU64>>,
     disk: LedgerDisk,
     /// Small writes that wait. `None` in the journal, which keeps its own, and where nothing is written.
@@ -208,7 +210,8 @@ impl RocksStorage {
             db,
             kind,
             resources: resources.clone(),
-            lock_inode: presence::lock_inode(&path),
+            lock: presence::identity(&path.join(presence::LOCK)).filter(|_| writable),
+            log: OnceLock::new(),
             path,
             journal_number: OnceLock::new(),
             disk,
@@ -351,6 +354,7 @@ impl RocksStorage {
     }
 
     fn flush_memtables(&self) -> Result<(), StorageError> {
+        self.check_place()?;
         let _tables = self.tables.lock();
         let handles = self.handles()?;
         let (handles, options) = (Vec::from_iter(&handles), rocksdb::FlushOptions::default());
@@ -373,6 +377,7 @@ impl RocksStorage {
     /// When the storage fails.
     pub(crate) fn flush_table(&self, table: Table) -> Result<(), StorageError> {
         assert_eq!(self.kind, Kind::Journal, "a ledger flushes all tables together");
+        self.check_place()?;
         self.db.flush_cf(&table_handle(&self.db, table)?).map_err(|e| self.failed("flush", &e))
     }
 
@@ -637,6 +642,10 @@ impl Storage for RocksStorage {
 
 impl Drop for RocksStorage {
     fn drop(&mut self) {
+        if self.check_place().is_err() {
+            // It stays open until the process ends; see `presence`.
+            std::mem::forget(Arc::clone(&self.db));
+        }
         // A failure loses nothing, because the journal or peers have these batches. One that was reported before is not reported
         // again.
         if self.broken.get().is_none()

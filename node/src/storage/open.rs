@@ -108,8 +108,8 @@ fn creator(kind: &str) -> &'static str {
 fn next_step(kind: &str) -> &'static str {
     if kind == Kind::Ledger.name() {
         "; if `conclave status` shows that the other replicas hold the ledger, move that directory aside and keep it \
-         (`conclave-node repair set-ledger-aside`), leave the journal in place, and start the node, which then fetches the ledger from them; otherwise this may be the last copy: \
-         see `conclave-node recover --help`"
+         (`conclave-node repair set-ledger-aside`), leave the journal in place, and start the node, which then \
+         fetches the ledger from them; otherwise this may be the last copy: see `conclave-node recover --help`"
     } else {
         ""
     }

@@ -158,6 +158,7 @@ impl<M> HomeThread<M> {
     }
 
     fn look_at_data(&mut self, seen: &mut Seen) -> Result<(), StorageError> {
+        self.instances.iter().try_for_each(|instance| instance.check_place())?;
         if seen.files_checked.is_none_or(|last| last.elapsed() >= FILES_PAUSE) {
             seen.files_checked = Some(Instant::now());
             self.instances.iter().try_for_each(|instance| instance.check_files())?;
