@@ -38,7 +38,7 @@ pub(crate) use set_aside::{remove_surplus, set_aside};
 pub(crate) use thread::JournalHelp;
 pub use thread::{JournalMetrics, JournalThread};
 
-use crate::storage::{Cause, Kind, OpenError, RocksStorage, SharedResources};
+use crate::storage::{Cause, Kind, Layered, OpenError, RocksStorage, SharedResources};
 use conclave_consensus::agreement::engine::{JournalKey, Record};
 use conclave_consensus::agreement::replica::{JournalWrite, WriteNumber};
 use conclave_consensus::common::types::Sequence;
@@ -239,39 +239,58 @@ impl Journal {
     }
 
     fn with_log(storage: RocksStorage, path: &Path, recorded: u64) -> Result<Self, JournalError> {
-        let storage = Arc::new(storage);
         let expected = expected_log(&storage)?;
         let (file, refused) = (path.join(LOG_FILE), |error| log_refused(path, &error));
         let Replay { writes, damaged, format, is_reusable } =
             Replay::read(&file, expected).map_err(refused)?;
+        if damaged.is_some() {
+            // The files stay as they are, so that every later start finds the same damage.
+            return Self::in_memory(storage, writes, damaged, recorded);
+        }
         let log = Log::open(&file, expected.id, format).map_err(refused)?;
-        if !writes.is_empty() || expected.is_closed {
-            for (number, payload) in writes {
-                storage.write(decode_payload(number, &payload)?, Durability::Buffered)?;
-            }
-            // The log starts over, so what it held has to be durable without it, and it may be needed again.
-            let mut opening = WriteBatch::default();
-            opening.delete(Table::Journal, KEY_CLOSED);
-            storage.write(opening, Durability::Synced)?;
+        let storage = Arc::new(storage);
+        if !writes.is_empty() {
+            replay(&*storage, writes)?;
+            // The log starts over, so what it held has to be durable without it.
+            storage.flush()?;
         }
         let mut journal = Self::over(Arc::<RocksStorage>::clone(&storage), recorded)?;
-        journal.damaged = damaged;
         let is_recorded = expected.bytes == Some(log.bytes());
         let mut ring = Ring::new(log, storage);
-        if !is_reusable && damaged.is_none() {
-            tracing::warn!(path = %file.display(), "the journal's log has unreadable blocks or a torn write; no record is lost, and a new file takes its place");
+        if !is_reusable {
+            tracing::warn!(path = %file.display(), "the journal's log has damage in parts that are not needed, or a torn write; a new file takes its place");
             ring.replace_log(format.layout)?;
         } else if !is_recorded {
             // An earlier release wrote the log, or the process ended while the log grew.
             ring.grow_for(0)?;
         }
+        // Only now is the log fit to be needed again.
+        if expected.is_closed {
+            let mut opening = WriteBatch::default();
+            opening.delete(Table::Journal, KEY_CLOSED);
+            journal.storage.write(opening, Durability::Synced)?;
+        }
         journal.ring = Some(ring);
+        Ok(journal)
+    }
+
+    /// A journal for reading, which has the writes of its log only in memory.
+    fn in_memory(
+        storage: RocksStorage,
+        writes: Vec<(u64, Vec<u8>)>,
+        damaged: Option<u64>,
+        recorded: u64,
+    ) -> Result<Self, JournalError> {
+        let storage = Layered::over(storage);
+        replay(&storage, writes)?;
+        let mut journal = Self::over(Arc::new(storage), recorded)?;
+        journal.damaged = damaged;
         Ok(journal)
     }
 
     /// The number of the write after the last intact one, if it may have been reported as durable and is damaged or
     /// unreadable. Only a journal of the [stamped](Layout::Stamped) layout can tell a damaged write from one that a power
-    /// failure tore.
+    /// failure tore. Such a journal can only be read.
     #[must_use]
     pub fn damaged(&self) -> Option<u64> {
         self.damaged
@@ -342,6 +361,11 @@ impl Journal {
         report: impl FnOnce(WriteNumber),
     ) -> Result<(), StorageError> {
         let Some(last) = writes.last().map(|write| write.number) else { return Ok(()) };
+        if let Some(number) = self.damaged {
+            let (location, reason) =
+                ("the journal".to_owned(), format!("write {number} is damaged"));
+            return Err(StorageError { operation: "write", location, reason });
+        }
         // Cleared when this write has succeeded.
         self.failed = true;
         self.number += 1;
@@ -372,7 +396,7 @@ impl Journal {
     /// Moves all records to the storage, and notes there that the log has nothing more.
     fn close(&mut self) -> Result<(), StorageError> {
         self.drain()?;
-        if self.ring.is_none() || self.damaged.is_some() {
+        if self.ring.is_none() {
             return Ok(());
         }
         // In the records' own table it cannot become durable before them.
@@ -436,6 +460,13 @@ impl Drop for Journal {
 pub fn truncated(path: &Path, resources: &SharedResources) -> Result<Sequence, JournalError> {
     let (storage, _) = RocksStorage::open_read_only(Kind::Journal, path, resources)?;
     truncated_of(&storage)
+}
+
+fn replay(storage: &dyn Storage, writes: Vec<(u64, Vec<u8>)>) -> Result<(), JournalError> {
+    for (number, payload) in writes {
+        storage.write(decode_payload(number, &payload)?, Durability::Buffered)?;
+    }
+    Ok(())
 }
 
 fn number_of(storage: &dyn Storage) -> Result<u64, JournalError> {

@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The layouts of PBFT's and of Raft's journal.
+/// The layouts that the journals of all protocols have.
 const LAYOUTS: [Layout; 2] = [Layout::Plain, Layout::Stamped];
 const BLOCK: u64 = 4096;
 const STEP: u64 = 4 << 20;
@@ -175,6 +175,29 @@ fn a_journal_with_any_file_cut_is_whole_or_is_refused_and_keeps_its_files() {
         }
         copy_directory(&path, &killed);
         assert_whole_or_refused_untouched(&killed, 9, cuts(&killed));
+    }
+}
+
+#[test]
+fn a_journal_with_any_sector_of_rocksdb_zeroed_or_flipped_is_whole_or_is_refused() {
+    let directory = tempfile::tempdir().unwrap();
+    let [path, killed, copy] = ["journal", "killed", "copy"].map(|it| directory.path().join(it));
+    write(&mut create(&path, Layout::Stamped), 1, 700);
+    let mut journal = open(&path).unwrap();
+    write(&mut journal, 2, 700);
+    copy_directory(&path, &killed);
+    for file in files(&killed, &[".sst", "MANIFEST", "CURRENT"]) {
+        let content = fs::read(&file).unwrap();
+        for (start, mask) in (0..content.len()).step_by(512).flat_map(|it| [(it, 0), (it, 0xff)]) {
+            let mut changed = content.clone();
+            changed[start..].iter_mut().take(512).for_each(|byte| *byte &= mask);
+            changed[start.midpoint(content.len().min(start + 512))] ^= 4;
+            copy_and_cut(&killed, &copy, &file, 0);
+            fs::write(copy.join(file.file_name().unwrap()), changed).unwrap();
+            if let Ok(found) = open(&copy).and_then(|mut journal| journal.load()) {
+                assert_eq!(found.len(), 2, "{} at {start}, {mask}", file.display());
+            }
+        }
     }
 }
 

@@ -232,6 +232,23 @@ fn stamps_tell_a_write_that_was_torn_from_one_that_was_damaged_later() {
     }
 }
 
+#[test]
+fn a_garbled_header_of_the_last_write_is_reported_at_every_start() {
+    let directory = tempfile::tempdir().unwrap();
+    let (path, killed) = (directory.path().join("journal"), directory.path().join("killed"));
+    let mut journal = create_as(Layout::Stamped, &path);
+    for sequence in 1..=3 {
+        commit(&mut journal, vec![write(1, vec![record(sequence, 0, b"x")])]);
+    }
+    copy_directory(&path, &killed);
+    tear(&killed, log_records(&killed).pop().unwrap().0, 32);
+    for _ in 0..2 {
+        let mut damaged = open(&killed, 2).unwrap();
+        assert_eq!(damaged.damaged(), Some(3));
+        assert!(damaged.write(vec![write(1, vec![])], drop).is_err());
+    }
+}
+
 /// The first write after a start has the number and the place of the one that a power failure tore before it. If
 /// sectors of that one were left, a second power failure would look like damage to a write that was reported, and the
 /// replica could not start.
@@ -490,7 +507,10 @@ fn damage_to_the_log_of_an_open_journal_costs_nothing_if_the_journal_is_closed()
     let path = directory.path().join("journal");
     let mut journal = create_as(Layout::Stamped, &path);
     for sequence in 1..=5 {
-        commit(&mut journal, vec![write(1, vec![named(1, b"term"), record(sequence, 0, b"x")])]);
+        commit(
+            &mut journal,
+            vec![write(1, vec![named(1, b"term"), record(sequence, 0, &[7; 50_000])])],
+        );
     }
     let log = path.join(LOG_FILE);
     log_records(&path).into_iter().for_each(|(start, _)| flip(&log, start + 30));

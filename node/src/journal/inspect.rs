@@ -1,12 +1,10 @@
 //! Reads a journal that no node has open, and changes none of its files.
 
 use super::log::Replay;
-use super::{Journal, JournalError, LOG_FILE, Records, decode_payload, expected_log, log_refused};
-use crate::storage::{Kind, Layered, OpenError, RocksStorage, SharedResources};
-use conclave_consensus::execution::storage::{Durability, Storage as _};
+use super::{Journal, JournalError, LOG_FILE, Records, expected_log, log_refused};
+use crate::storage::{Kind, OpenError, RocksStorage, SharedResources};
 use conclave_crypto::digest::Digest;
 use std::path::Path;
-use std::sync::Arc;
 
 /// The content of a journal, as a start of its replica would find it.
 #[derive(Debug)]
@@ -32,11 +30,7 @@ pub(crate) fn inspect(
     let expected = expected_log(&storage)?;
     let replay = Replay::read(&path.join(LOG_FILE), expected);
     let Replay { writes, damaged, .. } = replay.map_err(|error| log_refused(path, &error))?;
-    let storage = Layered::over(storage);
-    for (number, payload) in writes {
-        storage.write(decode_payload(number, &payload)?, Durability::Buffered)?;
-    }
-    let mut journal = Journal::over(Arc::new(storage), 0)?;
+    let mut journal = Journal::in_memory(storage, writes, damaged, 0)?;
     let records = journal.load()?;
     Ok(Inspected { number: journal.number, damaged: damaged.is_some(), records })
 }

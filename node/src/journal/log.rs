@@ -57,7 +57,7 @@ const STAMP_BYTES: usize = 8;
 /// The file grows by this much at a time. Bytes.
 const STEP_BYTES: u64 = 4 << 20;
 /// The least payload that is a sign of a heavy load. Bytes.
-pub(super) const LARGE_BYTES: usize = 32 << 10;
+const LARGE_BYTES: usize = 32 << 10;
 /// One segment of a new log. Bytes.
 pub(super) const SEGMENT_BYTES: u64 = 32 << 20;
 /// The length of a new file. Bytes.

@@ -14,7 +14,7 @@
 use super::encoding::{
     KEY_LOG_BYTES, KEY_NUMBER, batch, decode_records, encode_key, encode_payload, payload_bytes,
 };
-use super::log::{LARGE_BYTES, Layout, Log, NEW_BYTES, Place};
+use super::log::{Layout, Log, NEW_BYTES, Place};
 use super::{LOG_FILE, log_failed};
 use crate::planted::mistake;
 use crate::storage::RocksStorage;
@@ -31,6 +31,10 @@ use std::sync::Arc;
 const SEGMENTS_MAX: u64 = 5;
 /// A segment retires when at most one part in so many is left of it. Some records are never truncated.
 const REMAINDER: u64 = 16;
+/// Smaller records always stay in memory, because the window of the protocol bounds their number. Bytes.
+const SMALL_BYTES: usize = if cfg!(test) { 1 << 10 } else { 32 << 10 };
+/// The bytes of a segment's large records that stay in memory. All of them would take 160 MiB while checkpoints lag.
+const MEMORY_BYTES: usize = if cfg!(test) { 8 << 10 } else { 4 << 20 };
 
 /// A flush, or the wait for its end.
 pub(super) type Flush = Box<dyn FnOnce() -> Result<(), StorageError> + Send + Sync>;
@@ -59,19 +63,15 @@ struct Segment {
     last: Option<u64>,
 }
 
-/// The source from which RocksDB gets a record.
+/// The source from which RocksDB gets a record. Under a light load a record may wait for months. If it is in memory, damage to the
+/// log meanwhile costs nothing unless the process is killed.
 enum Kept {
-    /// A small record, such as a vote, may wait for months. Damage to the log meanwhile costs nothing unless the process is killed.
     Memory(Vec<u8>),
-    /// The place and size of a large one. In memory these would take as much as the whole ring under load.
+    /// The place and size of a large record beyond [`MEMORY_BYTES`].
     Log(Place, usize),
 }
 
 impl Kept {
-    fn new(bytes: Vec<u8>, place: Place) -> Self {
-        if bytes.len() < LARGE_BYTES { Self::Memory(bytes) } else { Self::Log(place, bytes.len()) }
-    }
-
     fn bytes(&self) -> usize {
         match self {
             Self::Memory(bytes) => bytes.len(),
@@ -83,6 +83,14 @@ impl Kept {
 impl Segment {
     fn bytes(&self) -> u64 {
         self.records.values().map(|kept| kept.bytes() as u64).sum()
+    }
+
+    fn keep(&mut self, Record { key, bytes, .. }: Record, place: Place) {
+        let in_memory = self.records.values().filter(|kept| matches!(kept, Kept::Memory(_)));
+        let has_room = || in_memory.map(Kept::bytes).sum::<usize>() + bytes.len() <= MEMORY_BYTES;
+        let is_kept = bytes.len() < SMALL_BYTES || has_room();
+        self.records
+            .insert(key, if is_kept { Kept::Memory(bytes) } else { Kept::Log(place, bytes.len()) });
     }
 
     /// Moves its remaining records into a batch for RocksDB.
@@ -146,9 +154,7 @@ impl Ring {
         }
         let appended = self.log.append(number, bytes, |buffer| encode_payload(buffer, &records));
         let place = appended.map_err(|error| self.failed(&error))?;
-        self.current
-            .records
-            .extend(records.into_iter().map(|it| (it.key, Kept::new(it.bytes, place))));
+        records.into_iter().for_each(|record| self.current.keep(record, place));
         self.current.last = Some(number);
         Ok(number)
     }

@@ -10,8 +10,8 @@
 //! | Each of its sectors has its stamp, or the first has the stamp and a wrong header. | A disk writes a sector whole or not at all. |
 //! | A block in which it may lie is unreadable. | Nothing shows that it was never written. |
 //!
-//! Nothing tells a torn write from a last write of which a whole sector was zeroed or lost. In the plain layout that holds
-//! for all damage to the last write.
+//! Nothing tells a torn write from a last write that seems to lack a sector: one that has lost its content together with its
+//! stamp or its length, as when a sector is zeroed. In the plain layout that holds for all damage to the last write.
 //!
 //! After a clean stop no record is needed, so unreadable blocks and a damaged header do no harm then.
 
@@ -66,10 +66,12 @@ impl Replay {
     pub(super) fn of(image: &Image, expected: Expected) -> Result<Self> {
         let format = Format::of_file(&image.bytes, expected.id)?;
         check_length(&image.bytes, expected.bytes)?;
+        let unknown = |layout| Format { layout, segment_bytes: SEGMENT_BYTES };
+        let is_closed = |layout| Scan::new(image, unknown(layout), expected).is_closed();
         match format {
             Some(format) => Scan::new(image, format, expected).follow(),
-            None if expected.is_closed => {
-                let format = Format { layout: Layout::Plain, segment_bytes: SEGMENT_BYTES };
+            None if [Layout::Plain, Layout::Stamped].into_iter().all(is_closed) => {
+                let format = unknown(Layout::Plain);
                 Ok(Self { writes: Vec::new(), damaged: None, format, is_reusable: false })
             }
             None => Err(invalid("the log's header is damaged".to_owned())),
@@ -133,6 +135,19 @@ impl<'a> Scan<'a> {
         taken
     }
 
+    /// Whether nothing was written since a clean stop. The storage's note is not enough, since earlier releases do not remove it.
+    fn is_closed(&self) -> bool {
+        self.expected.is_closed
+            && self.newest.is_none_or(|(number, _)| number <= self.expected.flushed)
+    }
+
+    /// The places at which the write after the newest record may begin.
+    fn starts(&self) -> impl Iterator<Item = usize> {
+        let segments = (HEADER_BYTES as usize..self.image.bytes.len())
+            .step_by(self.format.segment_bytes as usize);
+        segments.chain(self.newest.map(|(_, end)| end.next_multiple_of(BLOCK_BYTES)))
+    }
+
     /// Takes the records after the flushed one, in order, up to the first that is not there.
     fn follow(mut self) -> Result<Replay> {
         let (mut writes, mut next) = (Vec::new(), self.expected.flushed + 1);
@@ -145,8 +160,9 @@ impl<'a> Scan<'a> {
             return Err(invalid(reason));
         }
         let remains = self.stamped(next);
-        let is_damaged = remains.iter().any(|run| self.was_written_whole(run, next))
-            || self.may_be_unreadable(next);
+        let is_damaged =
+            remains.iter().any(|(start, run)| self.was_written_whole(*start, run, next))
+                || self.may_be_unreadable(next);
         Ok(Replay {
             writes,
             damaged: is_damaged.then_some(next),
@@ -155,16 +171,19 @@ impl<'a> Scan<'a> {
         })
     }
 
-    /// The runs of neighbouring sectors that have the stamp of this write, without the stamps.
-    fn stamped(&self, number: u64) -> Vec<Vec<u8>> {
-        if self.format.layout == Layout::Plain {
-            return Vec::new();
+    /// The runs of neighbouring sectors that have the stamp of this write: the position of each, and its bytes without the stamps.
+    fn stamped(&self, number: u64) -> Vec<(usize, Vec<u8>)> {
+        let mut runs: Vec<Range<usize>> = Vec::new();
+        let sectors = self.image.bytes.chunks_exact(SECTOR_BYTES).zip((0..).step_by(SECTOR_BYTES));
+        for (sector, start) in sectors.skip(HEADER_BYTES as usize / SECTOR_BYTES) {
+            if self.format.layout == Layout::Stamped && sector.ends_with(&number.to_le_bytes()) {
+                let run = runs.pop_if(|run| run.end == start);
+                runs.push(run.map_or(start, |run| run.start)..start + SECTOR_BYTES);
+            }
         }
-        let sectors: Vec<_> =
-            self.image.bytes[HEADER_BYTES as usize..].chunks_exact(SECTOR_BYTES).collect();
-        let runs = sectors.split(|sector| !sector.ends_with(&number.to_le_bytes()));
-        let runs = runs.filter(|run| !run.is_empty());
-        runs.map(|run| Layout::Stamped.gather(&run.concat()).into_owned()).collect()
+        let gathered =
+            |run: Range<usize>| Layout::Stamped.gather(&self.image.bytes[run]).into_owned();
+        runs.into_iter().map(|run| (run.start, gathered(run))).collect()
     }
 
     /// The payload of a write whose header is damaged outside of its checksum.
@@ -191,30 +210,32 @@ impl<'a> Scan<'a> {
             RecordHeader::read(run)
                 .is_some_and(|it| it.id == self.expected.id || it.magic == RECORD_MAGIC)
         };
-        let mut runs = self.stamped(number).into_iter().filter(begins_record);
+        let mut runs = self.stamped(number).into_iter().map(|(_, run)| run).filter(begins_record);
         runs.find_map(repaired).filter(|_| !mistake("damaged-header-passes-for-torn"))
     }
 
     /// Whether a run of sectors with this write's stamp shows that the write was not torn.
-    fn was_written_whole(&self, run: &[u8], number: u64) -> bool {
-        // No client knows the id, so no payload passes for a header.
-        RecordHeader::read(run).filter(|header| header.id == self.expected.id).is_some_and(
-            |header| {
-                (header.magic, header.number) != (RECORD_MAGIC, number)
-                    || header.length as usize <= run.len() - RECORD_HEADER_BYTES
-            },
-        )
+    fn was_written_whole(&self, start: usize, run: &[u8], number: u64) -> bool {
+        let Some(header) = RecordHeader::read(run) else { return false };
+        if header.id != self.expected.id {
+            // No client knows the id, so this is a later sector of the write, unless it lies where only the first can. After a
+            // start the log is filled from its beginning again, so a flushed record may end in the middle of this write.
+            let is_stale = self.newest.is_some_and(|(newest, _)| newest <= self.expected.flushed);
+            let begins_segment =
+                (start as u64 - HEADER_BYTES).is_multiple_of(self.format.segment_bytes);
+            return self.starts().any(|it| it == start) && (begins_segment || !is_stale);
+        }
+        // A lower number is that of an older record, whose stamp is damaged.
+        let fits = header.length as usize <= run.len() - RECORD_HEADER_BYTES;
+        header.magic != RECORD_MAGIC || header.number > number || (header.number == number && fits)
     }
 
-    /// Whether an unreadable block may hold a part of this write. It would follow the newest record or begin a segment.
+    /// Whether an unreadable block may hold a part of this write.
     fn may_be_unreadable(&self, number: u64) -> bool {
-        if self.expected.is_closed || mistake("unreadable-write-passes-for-torn") {
+        if self.is_closed() || mistake("unreadable-write-passes-for-torn") {
             return false;
         }
-        let segments = (HEADER_BYTES as usize..self.image.bytes.len())
-            .step_by(self.format.segment_bytes as usize);
-        let after_newest = self.newest.map(|(_, end)| end.next_multiple_of(BLOCK_BYTES));
-        let headers = segments.chain(after_newest).map(|start| start..start + RECORD_HEADER_BYTES);
+        let headers = self.starts().map(|start| start..start + RECORD_HEADER_BYTES);
         let claimed = self.broken.iter().filter(|it| it.0 == number).map(|it| it.1.clone());
         headers.chain(claimed).any(|bytes| self.image.lacks(bytes))
     }

@@ -24,6 +24,8 @@ struct Sample {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Damage {
     FlippedBit(usize),
+    /// The first bytes of the sector are zeros.
+    Garbled,
     /// The sector has what it had before the write, or zeros.
     Lost,
     Unreadable,
@@ -64,7 +66,9 @@ impl Sample {
                 damages.extend((0..8).map(|bit| (start + at, Damage::FlippedBit(bit))));
             }
             damages.push((start + 50, Damage::FlippedBit(0)));
-            damages.extend([Damage::Lost, Damage::Unreadable].map(|damage| (start, damage)));
+            damages.extend(
+                [Damage::Garbled, Damage::Lost, Damage::Unreadable].map(|damage| (start, damage)),
+            );
         }
         damages
     }
@@ -73,6 +77,7 @@ impl Sample {
         let mut bytes = self.bytes.clone();
         match damage {
             Damage::FlippedBit(bit) => bytes[at] ^= 1 << bit,
+            Damage::Garbled => bytes[at..at + 32].fill(0),
             Damage::Lost => bytes[at..at + SECTOR_BYTES].fill(0),
             Damage::Unreadable => {}
         }
@@ -90,7 +95,7 @@ impl Sample {
     /// Whether a power failure during the last write could have left the same bytes.
     fn looks_torn(&self, at: usize, damage: Damage) -> bool {
         let is_hidden = match damage {
-            Damage::FlippedBit(_) => self.layout == Layout::Plain,
+            Damage::FlippedBit(_) | Damage::Garbled => self.layout == Layout::Plain,
             Damage::Lost => true,
             Damage::Unreadable => false,
         };
@@ -160,6 +165,26 @@ fn no_set_of_sectors_that_a_power_failure_left_passes_for_damage() {
         assert_eq!((replay.writes.len(), replay.damaged), (2, None), "{missing:b}");
         assert_eq!(replay.is_reusable, missing.count_ones() as usize == sectors);
     }
+}
+
+#[test]
+fn a_clean_stop_excuses_nothing_if_an_earlier_release_has_written_since() {
+    for layout in [Layout::Stamped, Layout::Plain] {
+        let mut sample = Sample::new(layout, 700, false, false);
+        sample.expected.is_closed = true;
+        assert!(sample.replay(3, Damage::FlippedBit(0)).is_err());
+        let replay = sample.replay(sample.last.start, Damage::Unreadable);
+        assert_eq!(replay.expect("the earlier writes are intact").damaged, Some(5));
+    }
+}
+
+#[test]
+fn a_torn_first_write_after_a_start_is_not_damaged_where_an_older_record_ends() {
+    let mut sample = Sample::new(Layout::Stamped, 700, false, true);
+    sample.expected.is_closed = false;
+    let later = sample.last.end.next_multiple_of(BLOCK_BYTES) + SECTOR_BYTES;
+    sample.bytes[later - STAMP_BYTES..later].copy_from_slice(&6_u64.to_le_bytes());
+    assert_eq!(sample.replay(100, Damage::FlippedBit(0)).expect("nothing is lost").damaged, None);
 }
 
 #[test]
