@@ -178,6 +178,14 @@ fn a_replica_that_was_away_while_many_epochs_ended_follows_them_all() {
     reaches(&cluster, 5, 7);
     cluster.wait_ready();
     cluster.conclave(0, &["put", "epochs", "followed"]).succeeds();
+
+    // The youngest journal has the ends of the epochs before its time, and so outlasts the ledger.
+    cluster.nodes[3].stop();
+    std::fs::remove_dir_all(cluster.nodes[3].data().join("ledger")).expect("our own directory");
+    cluster.nodes[3].start();
+    wait::until("the replica to run", || cluster.nodes[3].status());
+    let log = cluster.nodes[3].log_text();
+    assert!(!log.contains("only the lost ledger told"), "{log}");
 }
 
 #[test]
@@ -317,7 +325,12 @@ fn replicas_that_started_before_their_journals_were_mounted_take_them_back() {
         until_logged(&cluster, 0, reason, 1);
         assert!(cluster.nodes[0].ready().is_err_and(|said| said.contains(reason)));
 
-        [1, 2].into_iter().for_each(|index| restart_with_other_journal(&mut cluster, index));
+        // One disk is mounted while its replica runs.
+        swap_journal(&cluster, 2);
+        assert_eq!(cluster.nodes[2].wait_for_exit().code(), Some(6));
+        restart_with_other_journal(&mut cluster, 1);
+        cluster.nodes[2].start();
+        until_logged(&cluster, 2, "takes the place of a newer one", 1);
         cluster.conclave(0, &["--timeout", "60s", "put", "after", "2"]).succeeds();
         cluster.wait_ready();
 
@@ -346,6 +359,6 @@ fn a_replica_whose_data_is_deleted_under_it_stops_and_says_so() {
     }
     for node in &mut cluster.nodes {
         assert_eq!(node.wait_for_exit().code(), Some(6));
-        assert!(node.log_text().contains("was deleted or moved"), "{}", node.log_text());
+        assert!(node.log_text().contains("while the replica ran"), "{}", node.log_text());
     }
 }

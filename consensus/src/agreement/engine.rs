@@ -826,6 +826,11 @@ pub trait Engine: Send + fmt::Display {
         None
     }
 
+    /// The end of an earlier epoch as a record, if this engine needs all of them in its journal to start without a ledger.
+    fn epoch_end_record(_end: &EpochEnd) -> Option<Record> {
+        None
+    }
+
     /// The end of an earlier epoch as a message, for a replica that is still in it.
     fn epoch_ended(_end: EpochEnd) -> Option<Self::Message> {
         None

@@ -14,10 +14,16 @@ use super::{LostJournal, Node, NodeError};
 use crate::journal::{self, Journal, JournalError, Layout, Records};
 use crate::storage::place::is_vacant;
 use crate::storage::{Kind, RocksStorage};
-use conclave_consensus::agreement::engine::JournalKey;
+use conclave_consensus::agreement::engine::{Engine, JournalKey};
+use conclave_consensus::agreement::replica::{JournalWrite, WriteNumber};
+use conclave_consensus::execution::ledger::LedgerHandle;
 use conclave_consensus::execution::storage::StorageError;
 use conclave_crypto::digest::Digest;
+use std::collections::BTreeSet;
 use std::sync::Arc;
+
+/// The most ends of epochs that are copied to the journal at once.
+const ENDS_PER_WRITE: usize = 64;
 
 /// A journal with its records, or the reason why it cannot be trusted.
 type Found = Result<(Journal, Records), String>;
@@ -61,9 +67,13 @@ impl Node {
             (Err(reason), LostJournal::Refuse) => return Err(NodeError::Forgotten(reason)),
             (Err(reason), LostJournal::Rejoin(marker)) => (reason, marker),
         };
-        tracing::warn!(%reason, "the journal cannot be trusted; this replica asks to rejoin and casts no votes until then; if the journal's disk is only not mounted, stop the replica, mount it, and start again");
+        tracing::warn!(%reason, "the journal cannot be trusted; this replica asks to rejoin and casts no votes until then");
         let path = Kind::Journal.directory(&self.data);
-        if !is_vacant(&path)? {
+        if is_vacant(&path)? {
+            tracing::warn!(
+                "if the journal's disk is only not mounted, stop the replica, mount it, and start again"
+            );
+        } else {
             let aside = journal::set_aside(&path)?;
             tracing::warn!(path = %aside.display(), "the old journal was moved there; keep it at least until this replica votes again");
         }
@@ -92,6 +102,25 @@ impl Node {
             Err(error) => Err(NodeError::Journal(error)),
         }
     }
+}
+
+/// Gives a journal that has these keys the ends of epochs that only the ledger has. The engine adds only the newest to a new
+/// journal, and with the others missing it would take the journal for damaged if the ledger were lost next.
+pub(super) fn add_epoch_ends<E: Engine>(
+    ledger: &LedgerHandle<RocksStorage>,
+    journal: &mut Journal,
+    keys: &BTreeSet<JournalKey>,
+) -> Result<(), StorageError> {
+    let mut from = 0;
+    while let ends @ [.., last] = &ledger.epoch_ends(from, ENDS_PER_WRITE)?[..] {
+        from = last.next.epoch.0;
+        let mut records: Vec<_> = ends.iter().filter_map(E::epoch_end_record).collect();
+        records.retain(|record| !keys.contains(&record.key));
+        if !records.is_empty() {
+            journal.write(vec![JournalWrite { number: WriteNumber(0), records }], drop)?;
+        }
+    }
+    Ok(())
 }
 
 /// Makes the ledger refuse all earlier journals: now, or when the engine writes the record `marker` again, as it does before

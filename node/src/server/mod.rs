@@ -303,6 +303,7 @@ impl Node {
             journal.use_stamps()?;
         }
         known.follow_ledger(&executor.reader(), &executor.roster())?;
+        let keys = records.iter().map(|(key, _)| *key).collect();
         let recovery = Recovery {
             id: self.id,
             key: self.key.clone(),
@@ -324,6 +325,7 @@ impl Node {
                 return Err(NodeError::Recover(reason));
             }
         };
+        journal_choice::add_epoch_ends::<E>(&executor.reader(), &mut journal, &keys)?;
         // A journal that was proven to be an old copy must not return, and a copied ledger has another replica's number.
         let waits = engine.status().is_rejoining() && !distrusted && !copied;
         let marker = start.lost_journal.marker_key().filter(|_| waits);

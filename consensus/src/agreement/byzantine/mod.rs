@@ -79,6 +79,7 @@ pub(crate) use self::catch_up::Laggard;
 pub(crate) use self::deliver::UNEXECUTED_MAX;
 pub(crate) use self::epoch::EpochStart;
 pub use self::progress::{PastEpoch, Progress};
+pub(crate) use self::record::epoch_end_record;
 pub use self::record::{initial_records, rejoin_marker};
 pub(crate) use self::recovery::Journal;
 pub use self::recovery::{EngineConfig, RecoverError};

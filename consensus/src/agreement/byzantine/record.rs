@@ -15,6 +15,7 @@
 //! All are in canonical encoding.
 
 use crate::agreement::engine::{JournalKey, Record};
+use crate::common::message::EpochEnd;
 use crate::common::types::{Epoch, Sequence};
 use crate::common::wire;
 use conclave_crypto::digest::Digest;
@@ -32,6 +33,10 @@ pub(super) const fn end_at(sequence: Sequence) -> JournalKey {
 
 pub(super) const fn epoch_end(epoch: Epoch) -> JournalKey {
     end_at(Sequence((1 << 63) | epoch.0))
+}
+
+pub(crate) fn epoch_end_record(end: &EpochEnd) -> Record {
+    Record { key: epoch_end(end.header.epoch), bytes: wire::encode(end), lazy: false }
 }
 
 /// Says that this journal was made by `init`: no votes were cast before it.

@@ -354,6 +354,10 @@ impl Engine for Pbft {
         Message::Decided(Arc::new(committed.into()))
     }
 
+    fn epoch_end_record(end: &EpochEnd) -> Option<Record> {
+        Some(byzantine::epoch_end_record(end))
+    }
+
     fn epoch_ended(end: EpochEnd) -> Option<Message> {
         Some(Message::EpochEnd(Arc::new(end)))
     }

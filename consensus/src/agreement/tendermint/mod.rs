@@ -43,7 +43,7 @@ use self::message::{Message, PREVOTE, PROPOSAL};
 use self::own_votes::NewestVotes;
 use self::record::Position;
 use crate::agreement::byzantine::message::Shared;
-use crate::agreement::byzantine::{Core, DUE_ROUNDS_MAX, Due};
+use crate::agreement::byzantine::{Core, DUE_ROUNDS_MAX, Due, epoch_end_record};
 use crate::agreement::checkpoint_lag::CheckpointLag;
 use crate::agreement::engine::{
     Committed, DecodeContext, Effect, Engine, EngineStatus, Input, Record, Reject, ReplicaRole,
@@ -254,6 +254,10 @@ impl Engine for Tendermint {
 
     fn decided(committed: Committed) -> Message {
         Shared::Decided(Arc::new(committed.into())).into()
+    }
+
+    fn epoch_end_record(end: &EpochEnd) -> Option<Record> {
+        Some(epoch_end_record(end))
     }
 
     fn epoch_ended(end: EpochEnd) -> Option<Message> {
