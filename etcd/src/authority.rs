@@ -8,11 +8,13 @@
 use bytes::{Buf as _, BufMut as _, BytesMut};
 use http::uri::Authority;
 use loona_hpack::Decoder;
-use loona_hpack::encoder::encode_integer;
+use loona_hpack::huffman::HuffmanDecoder;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+use crate::huffman;
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
@@ -30,8 +32,8 @@ const FRAME_BYTES_MAX: usize = 16 << 10;
 /// The size of the table of headers, which the server leaves at its default.
 const TABLE_BYTES: usize = 4096;
 
-/// The most bytes of one request's headers, encoded or not. The server accepts a quarter of that.
-const BLOCK_BYTES_MAX: usize = 64 << 10;
+/// The most bytes of one request's headers, encoded or not. The server accepts half of that.
+const BLOCK_BYTES_MAX: usize = 32 << 10;
 
 /// A connection whose requests may have any authority.
 pub(crate) struct Lenient<C> {
@@ -49,6 +51,8 @@ struct Filter {
     frames: Vec<u8>,
     block: Vec<u8>,
     decoder: Decoder<'static>,
+    /// Its tables take kilobytes, so only a connection that is being read has one.
+    huffman: Option<HuffmanDecoder>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -70,7 +74,7 @@ impl Filter {
         let mut decoder = Decoder::new();
         decoder.set_max_allowed_table_size(TABLE_BYTES);
         let (input, output, frames, block) = Default::default();
-        Self { stage: Stage::Preface, input, output, frames, block, decoder }
+        Self { stage: Stage::Preface, input, output, frames, block, decoder, huffman: None }
     }
 
     /// Takes the next bytes; `None` if they break the protocol.
@@ -123,6 +127,7 @@ impl Filter {
 
     fn end_headers(&mut self) -> Option<()> {
         let (frames, block) = (std::mem::take(&mut self.frames), std::mem::take(&mut self.block));
+        let block = huffman::expand(&block, self.huffman.get_or_insert_with(HuffmanDecoder::new))?;
         let (mut kept, mut has_dropped) = (Vec::new(), false);
         let decoded = self.decoder.decode_with_cb(&block, |name, value| {
             if *name == *b":authority" && Authority::try_from(&*value).is_err() {
@@ -130,15 +135,13 @@ impl Filter {
             } else if kept.len() <= BLOCK_BYTES_MAX {
                 // A literal that enters no table (RFC 7541, §6.2.2).
                 kept.push(0);
-                for text in [name, value] {
-                    kept.extend(encode_integer(text.len(), 7));
-                    kept.extend_from_slice(&text);
-                }
+                huffman::put_text(&mut kept, &name);
+                huffman::put_text(&mut kept, &value);
             }
         });
         (decoded.is_ok() && kept.len() <= BLOCK_BYTES_MAX).then_some(())?;
         if self.stage == Stage::FirstRequest && !has_dropped {
-            self.stage = Stage::Passing;
+            (self.stage, self.huffman) = (Stage::Passing, None);
             self.output.extend_from_slice(&frames);
             return Some(());
         }

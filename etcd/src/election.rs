@@ -274,7 +274,11 @@ impl Drop for Contender {
         let gateway = Arc::clone(&self.gateway);
         let exchange = gateway.exchange(Arc::clone(&self.caller), "Resign");
         // If this fails, the key ends with its lease.
-        tokio::spawn(async move { gateway.run(delete, &exchange).await });
+        let counted = gateway.metrics.streams.take();
+        tokio::spawn(async move {
+            let _awaited_by_a_stop = counted;
+            gateway.run(delete, &exchange).await
+        });
     }
 }
 

@@ -5,7 +5,8 @@
 //!
 //! | file                                              | job                                              |
 //! |---------------------------------------------------|--------------------------------------------------|
-//! | `server`, `listener`, `tls`, `authority`          | accepts connections                              |
+//! | `server`, `listener`, `tls`                       | accepts connections                              |
+//! | `authority`, `huffman`                            | drops a header that the HTTP/2 server refuses    |
 //! | `caller`, `admission`                             | who asks, and whether it may                     |
 //! | `routes`, `methods`                               | maps each path to its handler                    |
 //! | `body`, `grpc`, `json`, `messages`                | reads requests and writes responses              |
@@ -30,6 +31,7 @@ mod exchange;
 mod fixture;
 mod gateway;
 mod grpc;
+mod huffman;
 mod json;
 mod kv;
 mod lease;

@@ -93,3 +93,19 @@ async fn health(gateway: &Gateway, uri: &Uri) -> Response<Body> {
     };
     json::response(code, json!({ "health": health, "reason": reason }))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture::{Script, gateway};
+
+    #[tokio::test]
+    async fn a_gateway_without_a_free_connection_is_not_ready() {
+        let gateway = gateway(&Script::default());
+        let mut held: Vec<_> =
+            std::iter::from_fn(|| gateway.metrics.connections.take().ok()).collect();
+        assert!(not_ready(&gateway).await.is_some_and(|reason| reason.contains("connections")));
+        held.pop();
+        assert_eq!(not_ready(&gateway).await, None);
+    }
+}

@@ -146,8 +146,12 @@ impl Server {
             };
             drop(listeners);
             gateway.is_stopping.send_replace(true);
-            if tokio::time::timeout(patience, gateway.metrics.connections.released()).await.is_err()
-            {
+            let finished = async {
+                gateway.metrics.connections.released().await;
+                // Those who waited for locks withdraw on tasks of their own.
+                gateway.metrics.streams.released().await;
+            };
+            if tokio::time::timeout(patience, finished).await.is_err() {
                 tracing::warn!(
                     "the gateway stops although some clients have not got their responses"
                 );

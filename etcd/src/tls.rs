@@ -6,6 +6,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{RootCertStore, ServerConfig};
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::net::TcpStream;
@@ -29,8 +30,8 @@ pub struct Tls(Arc<Mutex<Loaded>>);
 #[derive(Clone)]
 struct Loaded {
     acceptor: TlsAcceptor,
-    /// When the gateway's certificate expires.
-    expires: SystemTime,
+    /// The time in which the gateway's chain is valid.
+    valid: Range<SystemTime>,
 }
 
 /// The reason why [`Tls`] cannot be set up.
@@ -57,7 +58,7 @@ impl Tls {
     /// If one of them is malformed, or the key does not fit the chain.
     pub fn new(chain: &[u8], key: &[u8], authorities: &[u8]) -> Result<Self, TlsError> {
         let chain = certificates(chain).ok_or(TlsError::Certificate)?;
-        let expires = expiry(&chain).ok_or(TlsError::Certificate)?;
+        let valid = validity(&chain).ok_or(TlsError::Certificate)?;
         let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| TlsError::Key)?;
         let mut roots = RootCertStore::empty();
         for authority in certificates(authorities).ok_or(TlsError::Authorities)? {
@@ -74,21 +75,23 @@ impl Tls {
             .map_err(TlsError::Unusable)?;
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         let acceptor = TlsAcceptor::from(Arc::new(config));
-        Ok(Self(Arc::new(Mutex::new(Loaded { acceptor, expires }))))
+        Ok(Self(Arc::new(Mutex::new(Loaded { acceptor, valid }))))
     }
 
     /// The time at which clients begin to refuse the gateway's certificate.
     pub(crate) fn expires(&self) -> SystemTime {
-        self.0.lock().expires
+        self.0.lock().valid.end
     }
 
-    /// Says that the gateway's certificate has expired, if it has.
+    /// Says that the gateway's chain is not valid now, if that is so.
     pub(crate) fn trouble(&self) -> Option<String> {
-        let expired = Some(self.expires()).filter(|expires| *expires < SystemTime::now())?;
-        let time = humantime::format_rfc3339_seconds(expired);
-        Some(format!(
-            "the gateway's own certificate expired at {time}; put a new one into its file"
-        ))
+        let (Range { start, end }, now) = (self.0.lock().valid.clone(), SystemTime::now());
+        let (what, time) =
+            if now < start { ("is valid only from", start) } else { ("expired at", end) };
+        let time = humantime::format_rfc3339_seconds(time);
+        (!(start..end).contains(&now)).then(|| {
+            format!("the gateway's own certificate, or an intermediate one, {what} {time}; put valid ones into its file")
+        })
     }
 
     /// Takes these certificates for all further connections.
@@ -122,10 +125,18 @@ impl Tls {
     }
 }
 
-/// `None` if the first certificate is malformed. A later one may be a root that clients no longer use, and so does not count.
-fn expiry(chain: &[CertificateDer<'_>]) -> Option<SystemTime> {
-    let own = Certificate::from_der(chain.first()?).ok()?;
-    Some(UNIX_EPOCH + own.tbs_certificate().validity().not_after.to_unix_duration())
+/// The time in which all certificates of a chain are valid, apart from roots, which clients have themselves.
+fn validity(chain: &[CertificateDer<'_>]) -> Option<Range<SystemTime>> {
+    let (mut start, mut end) = (Duration::ZERO, Duration::MAX);
+    for (index, certificate) in chain.iter().enumerate() {
+        let certificate = Certificate::from_der(certificate).ok()?;
+        let fields = certificate.tbs_certificate();
+        if index == 0 || fields.issuer() != fields.subject() {
+            start = start.max(fields.validity().not_before.to_unix_duration());
+            end = end.min(fields.validity().not_after.to_unix_duration());
+        }
+    }
+    Some(UNIX_EPOCH + start..UNIX_EPOCH.checked_add(end)?)
 }
 
 /// The common name and the DNS names of a certificate.
@@ -149,6 +160,11 @@ fn names(certificate: &[u8]) -> Vec<String> {
 /// rustls names most causes by an identifier alone.
 fn explain(error: &rustls::Error) -> String {
     let advice = [
+        // An alert names its cause with the same words, but speaks of the gateway's certificate.
+        (
+            "AlertReceived",
+            "the client has given up, as it does if it does not trust the gateway's certificate",
+        ),
         (
             "UnsupportedCertVersion",
             "the client's certificate has X.509 version 1; sign it again with extendedKeyUsage=clientAuth",
@@ -158,10 +174,6 @@ fn explain(error: &rustls::Error) -> String {
         ("Expired", "the client's certificate has expired"),
         ("InvalidContentType", "the client does not speak TLS; its URL needs https"),
         ("PeerIncompatible", "the client does not speak TLS 1.3"),
-        (
-            "AlertReceived",
-            "the client has given up, as it does if it does not trust the gateway's certificate",
-        ),
     ];
     let identifiers = format!("{error:?}");
     let known = advice.iter().find(|(identifier, _)| identifiers.contains(identifier));

@@ -5,7 +5,9 @@ use conclave_tests::{Cluster, Running, Setup, binaries, command, http, wait};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::fs::{self, File};
+use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::SocketAddr;
+use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -322,19 +324,22 @@ fn only_allowed_names_of_the_present_authority_are_served() {
     gateway.logs("the earlier certificates stay in use");
     assert_eq!(put_as("shop"), "200");
     // A change of the file is enough.
-    fs::copy(file("new"), &trusted).expect("our own files");
+    let new = fs::read_to_string(file("new")).expect("our own file");
+    let (_, certificate) = new.split_once("END PRIVATE KEY-----\n").expect("the key comes first");
+    fs::write(&trusted, format!("\u{feff}{}", certificate.replace('\n', " \r\n")))
+        .expect("our own file");
     gateway.logs("the certificates were read again");
     assert_eq!(["shop", "renewed"].map(put_as), ["000", "200"]);
 
     assert!(gateway.curl("/metrics", &[]).contains("conclave_gateway_certificate_expiry_seconds{"));
-    let (old, expired) = (file("old"), file("expired"));
-    run("openssl", &["x509", "-in", &server, "-CA", &old, "-days", "-1", "-out", &expired])
+    let expired = file("expired");
+    run("openssl", &["x509", "-in", &server, "-signkey", &server, "-days", "-1", "-out", &expired])
         .succeeds();
     let [certificate, key] =
         [&expired, &server].map(|it| fs::read_to_string(it).expect("our own file"));
     fs::write(&server, certificate + &key).expect("our own file");
-    gateway.logs("own certificate expired");
-    assert!(gateway.curl("/readyz", &[]).contains("own certificate expired"));
+    gateway.logs("an intermediate one, expired at");
+    assert!(gateway.curl("/readyz", &[]).contains("an intermediate one, expired at"));
 }
 
 #[test]
@@ -346,6 +351,8 @@ fn a_refused_prefix_is_logged_and_a_namespace_keeps_a_program_under_it() {
     let plain = Gateway::start(&cluster, "plain", &[]);
     assert_eq!(plain.post("/v3/kv/put", put, 403)["message"], "etcdserver: permission denied");
     plain.logs(r#"a write of "a" was refused, because the gateway's key may write only under the prefix "acme/""#);
+
+    Gateway::start(&cluster, "mistyped", &["--namespace=Acme/"]).logs(r#"is not under "acme/""#);
 
     cluster.conclave(1, &["put", "globex/a", "hidden"]).succeeds();
     let gateway = Gateway::start(&cluster, "gateway", &["--namespace=acme/etcd/"]);
@@ -377,17 +384,18 @@ fn a_gateway_that_stops_finishes_its_writes_and_ends_its_streams() {
     watch.prints("created");
     cluster.nodes[0].pause();
     // The gateway asks for the body once it serves the request.
-    let options = ["-Ni", "-H", "Expect: 100-continue", "-d", r#"{"key":"Yg=="}"#];
-    let mut put = Command::new("curl");
-    let put =
-        Running::start(put.args(gateway.arguments("/v3/kv/put", &options)), cluster.scratch("put"));
-    put.prints("100 Continue");
+    let mut put = UnixStream::connect(&gateway.socket).expect("the gateway listens");
+    let head = "POST /v3/kv/put HTTP/1.1\r\nExpect: 100-continue\r\nContent-Length: 14\r\n\r\n";
+    put.write_all(head.as_bytes()).expect("the gateway reads");
+    let mut lines = BufReader::new(&put).lines().map_while(Result::ok);
+    assert_eq!(lines.next().as_deref(), Some("HTTP/1.1 100 Continue"));
+    (&put).write_all(br#"{"key":"Yg=="}"#).expect("the gateway reads");
     gateway.process.signal(Signal::TERM);
     watch.prints("server stopped");
     let (code, reason) = http::get(gateway.probes(), "/readyz").expect("a response");
     assert_eq!((code, reason.trim()), (503, "the gateway is stopping"));
     cluster.nodes[0].resume();
-    put.prints("revision");
+    assert_eq!(lines.nth(1).as_deref(), Some("HTTP/1.1 200 OK"));
     wait::until("the gateway to end", || {
         http::get(gateway.probes(), "/livez").err().ok_or_else(String::new)
     });

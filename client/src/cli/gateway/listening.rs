@@ -2,6 +2,7 @@
 
 use clap::Args;
 use conclave_config::ExitCode;
+use conclave_crypto::bare_lines;
 use conclave_etcd::{ListenError, Server, Tls, TlsError};
 use std::convert::Infallible;
 use std::fmt::Display;
@@ -130,9 +131,9 @@ impl Listening {
         let files = (&self.cert_file, &self.key_file, &self.trusted_ca_file);
         let (Some(chain), Some(key), Some(authorities)) = files else { return Ok(None) };
         let tls = Tls::new(
-            &read_file("certificate", chain.clone()).await?,
-            &read_file("key", key.clone()).await?,
-            &read_file("list of authorities", authorities.clone()).await?,
+            &read_pem("certificate", chain.clone()).await?,
+            &read_pem("key", key.clone()).await?,
+            &read_pem("list of authorities", authorities.clone()).await?,
         );
         tls.map(Some).map_err(|error| {
             let file = match error {
@@ -143,6 +144,12 @@ impl Listening {
             Failure::invalid(format!("cannot use {}: {error}", file.display()))
         })
     }
+}
+
+/// With a byte order mark or indented lines, a certificate of the file would be skipped in silence.
+async fn read_pem(what: &'static str, path: PathBuf) -> Result<Vec<u8>, Failure> {
+    let bytes = read_file(what, path).await?;
+    Ok(bare_lines(&String::from_utf8_lossy(&bytes)).into_bytes())
 }
 
 async fn bind_port(address: SocketAddr, tls: Option<Tls>) -> Result<Server, Failure> {

@@ -86,6 +86,8 @@ impl Gateway {
         options.other_urls = advertised.collect();
         options.allowed_names = self.allowed_name;
         options.namespace = self.namespace.unwrap_or_default().into_bytes();
+        let (client, namespace) = (backend.control.clone(), options.namespace.clone());
+        tokio::spawn(async move { refusals::check_namespace(&client, &namespace).await });
         options.logs_writes = self.log_writes;
         options.stale_reads = self.stale_reads;
         options.own_routes = Some(Box::new(Api::new(backend.calls.clone(), self.allow_calls)));

@@ -8,6 +8,7 @@ use conclave_etcd::ClusterError;
 use parking_lot::Mutex;
 use std::time::{Duration, Instant};
 
+use crate::cli::keys::compact::COMPACTION_REFUSED;
 use crate::cli::output::warn;
 
 /// A program may retry without a pause, so refusals are logged no more often than this.
@@ -29,19 +30,18 @@ impl Refusals {
         if !matches!(refusal, Refusal::Prefix | Refusal::Role { .. }) || !self.is_due() {
             return;
         }
-        let entry = client.entry_of(client.key()).await.ok().flatten();
-        let prefix = entry.map(|entry| entry.prefix).unwrap_or_default();
+        let prefix = prefix_of(client).await;
         let keys = if let Call::Op(op) = call { written(op) } else { Vec::new() };
-        let shown = |key: &[u8]| format!("\"{}\"", cell(key, KEY_SHOWN_MAX));
         let outside = keys.iter().find(|key| !key.starts_with(&prefix));
         warn(&match (refusal, outside, keys.first()) {
             (Refusal::Prefix, Some(key), _) => format!(
-                "a write of {} was refused, because the gateway's key may write only under the prefix {prefix}; give the \
-                 program that prefix, or start the gateway with --namespace {prefix}",
+                "a write of {} was refused, because the gateway's key may write only under the prefix {prefix}; start the \
+                 gateway with a --namespace that begins so",
                 shown(key),
                 prefix = shown(&prefix)
             ),
             (_, _, Some(key)) => format!("a write of {} was refused: {refusal}", shown(key)),
+            _ if matches!(call, Call::Compact(_)) => COMPACTION_REFUSED.to_owned(),
             (_, _, None) => format!("a request was refused: {refusal}"),
         });
     }
@@ -54,6 +54,27 @@ impl Refusals {
         }
         is_due
     }
+}
+
+/// Warns if no write under this namespace can be permitted.
+pub(super) async fn check_namespace(client: &Client, namespace: &[u8]) {
+    let prefix = if namespace.is_empty() { Vec::new() } else { prefix_of(client).await };
+    if !namespace.starts_with(&prefix) {
+        let [namespace, prefix] = [namespace, &prefix].map(shown);
+        warn(&format!(
+            "the namespace {namespace} is not under {prefix}, where the gateway's key may write"
+        ));
+    }
+}
+
+/// Empty if the cluster does not tell.
+async fn prefix_of(client: &Client) -> Vec<u8> {
+    let entry = client.entry_of(client.key()).await.ok().flatten();
+    entry.map(|entry| entry.prefix).unwrap_or_default()
+}
+
+fn shown(key: &[u8]) -> String {
+    format!("\"{}\"", cell(key, KEY_SHOWN_MAX))
 }
 
 /// The keys that an operation may put, and the first of each range that it may delete.

@@ -52,6 +52,10 @@ impl Compact {
     }
 }
 
+/// The reason why a client may not compact.
+pub(crate) const COMPACTION_REFUSED: &str = "the cluster refused: a compaction concerns all keys, so it takes a writer without a \
+    prefix, or the owners' vote on `conclave propose compact`";
+
 fn explain(failure: CallFailure) -> Failure {
     let (CallFailure::Refused(CallError::Refused(refusal))
     | CallFailure::Client(ClientError::Refused(refusal))) = &failure
@@ -61,7 +65,5 @@ fn explain(failure: CallFailure) -> Failure {
     if !matches!(refusal, Refusal::Prefix | Refusal::Role { .. }) {
         return failure.into();
     }
-    let why = "the cluster refused: a compaction concerns all keys, so it takes a writer without a prefix, or the \
-               owners' vote on `conclave propose compact`";
-    Failure::new(ExitCode::Refused, why)
+    Failure::new(ExitCode::Refused, COMPACTION_REFUSED)
 }
