@@ -1,6 +1,6 @@
 //! `conclave-node repair`: what an operator does with the files of a stopped replica, for an image that has no shell.
 
-use super::ledger::Home;
+use super::ledger::{Home, height, unreadable};
 use super::{CommandError, binary_output, tell};
 use crate::runtime::evidence;
 use crate::storage::place::{self, is_vacant};
@@ -94,8 +94,10 @@ fn set_ledger_aside(home: &Home) -> Result<String, CommandError> {
 
 fn delete_old_ledgers(home: &Home) -> Result<String, CommandError> {
     let path = home.path(Kind::Ledger);
-    if is_vacant(&path).map_err(failed(&path))? {
-        let message = "the replica has no ledger, so an old one may be the last copy of some blocks; start it first";
+    if is_vacant(&path).map_err(failed(&path))?
+        || height(&home.ledger()?).map_err(unreadable)?.0 == 0
+    {
+        let message = "the replica has no block, so an old ledger may be the last copy; let it catch up first";
         return Err(CommandError::new(ExitCode::InvalidInput, message));
     }
     let old = place::all_set_aside_within(&path).map_err(failed(&path))?;

@@ -222,7 +222,7 @@ impl Home {
     }
 
     /// The ledger, which must be this cluster's.
-    fn ledger(&self) -> Result<RocksStorage, CommandError> {
+    pub(super) fn ledger(&self) -> Result<RocksStorage, CommandError> {
         if self.is_running {
             return self.running_ledger();
         }
