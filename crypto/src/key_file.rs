@@ -51,7 +51,7 @@ impl KeyFile {
             return Err(malformed(format!("it is larger than {FILE_BYTES_MAX} bytes")));
         }
         let text = std::str::from_utf8(&text[..length])
-            .map_err(|_| malformed("it is not text".to_owned()))?;
+            .map_err(|_| malformed("it is not text in UTF-8".to_owned()))?;
         let text = Zeroizing::new(bare_lines(text));
         let (mode, owner) = (metadata.permissions().mode() & 0o7777, metadata.uid());
         Ok(Self { path: path.to_path_buf(), text, mode, owner })

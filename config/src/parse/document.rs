@@ -31,15 +31,12 @@ pub(crate) fn read(path: &Path) -> Result<String, ConfigError> {
         )));
     }
     if bytes.starts_with(b"\xff\xfe") || bytes.starts_with(b"\xfe\xff") {
-        return Err(invalid(
-            "this is UTF-16 text, and TOML is UTF-8; save the file as UTF-8".to_owned(),
-        ));
+        return Err(invalid("this is UTF-16 text; save the file as UTF-8".to_owned()));
     }
     String::from_utf8(bytes).map_err(|error| {
         let before = &error.as_bytes()[..error.utf8_error().valid_up_to()];
         let line = 1 + before.iter().filter(|byte| **byte == b'\n').count();
-        let message =
-            "this line is not UTF-8 text, as TOML has to be; save the file as UTF-8".to_owned();
+        let message = "this line is not UTF-8 text; save the file as UTF-8".to_owned();
         ConfigError::Invalid { path: path.to_path_buf(), line: Some(line), message }
     })
 }

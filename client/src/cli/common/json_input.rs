@@ -13,7 +13,8 @@ pub(crate) async fn read_json(what: &'static str, argument: String) -> Result<St
     } else {
         argument
     };
-    check_json(what, &json)?;
+    let json = json.trim_start_matches('\u{feff}');
+    check_json(what, json)?;
     Ok(json.trim().to_owned())
 }
 

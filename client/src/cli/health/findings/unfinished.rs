@@ -2,7 +2,7 @@
 
 use super::{Cluster, Finding, Severity, names};
 
-/// Reports replicas that do not answer, and without whose consent the cluster has switched.
+/// Reports replicas that do not reply, and without whose consent the cluster has switched.
 pub(super) fn left_behind(cluster: &Cluster<'_>) -> Option<Finding> {
     let mut left = cluster.silent();
     left.retain(|row| {
@@ -46,7 +46,7 @@ pub(super) fn long_keys(cluster: &Cluster<'_>) -> Option<Finding> {
             "The ledger has a key of {bytes} bytes, which is above key_bytes_max, so no request can name it."
         ),
         advice:
-            "Raise the limit again with `conclave propose limit`, or delete such keys by a prefix."
+            "Raise the limit again with `conclave propose limit`, at least until such keys are deleted."
                 .into(),
     })
 }
