@@ -17,7 +17,8 @@
 //! 5. [`versions`]: what a connection may carry beyond the first release.
 //! 6. `quic`, behind the default feature of that name: the same keys as TLS 1.3 identities, as raw public keys (RFC 7250),
 //!    without certificates or authorities; and the frames, limits and congestion control that node and client share.
-//! 7. [`cpu_time`] says what a process's CPU time was spent for, and [`signature::made`] how many signatures it made.
+//! 7. [`envelope`] encrypts a value under a secret, and [`encryption_key`] wraps such secrets for their recipients.
+//! 8. [`cpu_time`] says what a process's CPU time was spent for, and [`signature::made`] how many signatures it made.
 //!
 //! # One rule of acceptance
 //!
@@ -41,6 +42,8 @@
 mod busy_keys;
 pub mod cpu_time;
 pub mod digest;
+pub mod encryption_key;
+pub mod envelope;
 mod equation;
 mod external;
 mod hex;

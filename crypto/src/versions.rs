@@ -1,15 +1,14 @@
 //! How the two ends of a connection agree on what it may carry.
 //!
 //! Messages have fixed encodings, and a frame that one end does not know ends the connection. Each addition to a
-//! protocol is therefore a [`Feature`], which comes with a new version of that protocol and is used only on connections
+//! protocol is therefore a [`Capability`], which comes with a new version of that protocol and is used only on connections
 //! that speak this version. So replicas and clients of different releases work together.
 //!
 //! Each end offers its versions in the TLS handshake (ALPN, RFC 7301), the newest first, and the accepting end chooses the
 //! newest that both have. The first release offers version 1 alone.
 //!
-//! To add a feature: name it in [`Feature`], append it to its protocol's line in `WireProtocol::added`, and ask
-//! [`Version::has`] before sending what the feature is about. A message between replicas only has to name its feature:
-//! the mesh then drops it on connections that lack the feature.
+//! To add one: name it in [`Capability`], append it to its protocol's line in `WireProtocol::added`, and ask
+//! [`Version::supports`] before sending what it is about. [`Feature`] has the additions up to release 0.5, and cannot grow.
 
 use std::fmt;
 
@@ -56,22 +55,46 @@ pub enum Feature {
     StateProofs,
 }
 
+/// An addition to a protocol, of any release.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Capability {
+    /// An addition up to release 0.5.
+    Feature(Feature),
+    /// A replica executes cluster version 4, or halts at the switch to it.
+    ClusterVersion4,
+    /// A replica announces the list of sealed prefixes to a client.
+    Seals,
+}
+
+impl From<Feature> for Capability {
+    fn from(feature: Feature) -> Self {
+        Self::Feature(feature)
+    }
+}
+
 impl WireProtocol {
-    /// The features that versions added, one for each version from the second on.
-    const fn added(self) -> &'static [Feature] {
+    /// The capabilities that versions added, one for each version from the second on.
+    const fn added(self) -> &'static [Capability] {
         match self {
-            Self::Peer => &[Feature::BulkTransfer, Feature::Governance, Feature::ClusterVersion3],
+            Self::Peer => &[
+                Capability::Feature(Feature::BulkTransfer),
+                Capability::Feature(Feature::Governance),
+                Capability::Feature(Feature::ClusterVersion3),
+                Capability::ClusterVersion4,
+            ],
             Self::Client => &[
-                Feature::StatusDetails,
-                Feature::Reads,
-                Feature::UnsignedAnswers,
-                Feature::Leases,
-                Feature::Browsing,
-                Feature::Epochs,
-                Feature::QuorumReads,
-                Feature::Bundles,
-                Feature::Coordination,
-                Feature::StateProofs,
+                Capability::Feature(Feature::StatusDetails),
+                Capability::Feature(Feature::Reads),
+                Capability::Feature(Feature::UnsignedAnswers),
+                Capability::Feature(Feature::Leases),
+                Capability::Feature(Feature::Browsing),
+                Capability::Feature(Feature::Epochs),
+                Capability::Feature(Feature::QuorumReads),
+                Capability::Feature(Feature::Bundles),
+                Capability::Feature(Feature::Coordination),
+                Capability::Feature(Feature::StateProofs),
+                Capability::Seals,
             ],
         }
     }
@@ -103,14 +126,19 @@ impl WireProtocol {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Version {
     protocol: WireProtocol,
-    /// How many features it has.
+    /// How many capabilities it has.
     added: usize,
 }
 
 impl Version {
     /// Whether the feature may be used.
     pub fn has(self, feature: Feature) -> bool {
-        self.protocol.added()[..self.added].contains(&feature)
+        self.supports(feature.into())
+    }
+
+    /// Whether the capability may be used.
+    pub fn supports(self, capability: Capability) -> bool {
+        self.protocol.added()[..self.added].contains(&capability)
     }
 
     /// Whether a connection of this version may carry a message that needs this feature, or none.
