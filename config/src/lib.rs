@@ -22,6 +22,7 @@
 //! | [`home`]     | the directory of a replica or a client, with a module for each of its files  |
 //! | [`client_key`] | a client's key: plain, under a passphrase, or in `ssh-agent`               |
 //! | [`protocol`] | the protocols by name, and what each requires of a cluster                   |
+//! | [`saved_seal`] | the line of a state file that carries a sealed prefix into a new cluster   |
 //! | [`testnet`]  | a whole cluster in one directory                                             |
 //! | [`program`]  | exit codes, completions and output, which all programs share                 |
 //!
@@ -43,6 +44,7 @@ pub mod home;
 mod parse;
 pub mod program;
 pub mod protocol;
+pub mod saved_seal;
 pub mod testnet;
 
 pub use error::{ConfigError, key_exit_code};

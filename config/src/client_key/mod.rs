@@ -116,6 +116,16 @@ pub fn set_passphrase(
     complete(path)
 }
 
+/// Writes a key that is not in an agent to a new file, plain or under a passphrase.
+pub(crate) fn write_new(
+    path: &Path,
+    key: &SecretKey,
+    passphrase: Option<&Passphrase>,
+) -> Result<(), ConfigError> {
+    let text = passphrase.map_or_else(|| key.to_pem(), |it| openssh::encrypt(key, it));
+    Ok(KeyFile::write_new(path, &text)?)
+}
+
 /// Checks that a key file holds the private key itself, so that it can have a passphrase.
 ///
 /// # Errors

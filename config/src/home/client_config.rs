@@ -13,6 +13,7 @@
 
 use crate::client_key::{self, KeyAccess};
 use crate::error::ConfigError;
+use crate::files::directory_of;
 use crate::genesis;
 use crate::home::addresses::{Addresses, addresses, check_addresses};
 use crate::home::file_names;
@@ -47,6 +48,13 @@ pub struct ClientConfig {
 impl ClientConfig {
     /// Default of `timeout_ms`.
     pub const TIMEOUT_MS: u64 = 10_000;
+
+    /// The directories in which the client looks for the files that `client.toml` does not name. The first is that of the session
+    /// file, which the client may write. The second is that of its key, and usually the same.
+    #[must_use]
+    pub fn directories(&self) -> [&Path; 2] {
+        [directory_of(&self.session), directory_of(&self.key)]
+    }
 
     /// Reads `client.toml` of a home.
     ///

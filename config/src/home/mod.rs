@@ -7,6 +7,7 @@
 //! | `key`             | yes  | yes    | the private key, unless it lies elsewhere |
 //! | `data/`           | yes  |        | journal and ledger                        |
 //! | `members.json`    | yes  | yes    | see [`members_file`]; absent until the members change |
+//! | `seals.json`, `encryption-key.N` | | yes | see [`seals_file`] and [`encryption_keys`]; absent until a prefix is sealed |
 //! | `consent.toml`    | yes  |        | see [`consent_file`] |
 //! | `owner.toml`, `owner/`, `complete.join` | yes |    | see [`owner_file`] |
 //! | `replica.join`, `next-key` | yes | | see [`replica_keys`] |
@@ -19,14 +20,17 @@ pub(crate) mod addresses;
 pub mod client_config;
 pub mod client_home;
 pub mod consent_file;
+pub mod encryption_keys;
 pub(crate) mod file_names;
 pub mod first_homes;
 pub mod from_key;
 pub mod members_file;
 pub mod node_config;
 pub mod owner_file;
+pub mod recipient_file;
 pub mod replica_keys;
 pub mod restoring;
+pub mod seals_file;
 
 use crate::error::ConfigError;
 use crate::files::{

@@ -8,6 +8,7 @@
 //! | [`receipt`]   | the file that proves a result offline                                      |
 //! | [`account`]   | a request and its result, whole, as every view shows them                  |
 //! | [`lock`]      | locks as a recipe of calls, with fencing tokens that are checked offline   |
+//! | [`sealing`]   | how clients encrypt values, and how owners choose who can read them        |
 //! | [`call_json`] | calls and their results as JSON                                            |
 
 pub mod account;
@@ -16,6 +17,7 @@ pub mod client;
 pub mod frames;
 pub mod lock;
 pub mod receipt;
+pub mod sealing;
 pub mod server;
 
 // These flat names were released, and stay for programs outside the workspace.

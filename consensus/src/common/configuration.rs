@@ -5,7 +5,6 @@
 
 use super::membership::{Genesis, Limits, Member, membership_change_digest};
 use super::message::{Batch, Change, SignedRequest};
-use super::tagged;
 use super::version::ClusterVersion;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::mistake;
@@ -123,9 +122,7 @@ impl Configuration {
     }
 
     fn spares(&self, request: &SignedRequest) -> bool {
-        let governs = |operations| tagged::body(tagged::GOVERNANCE, operations).is_some();
-        self.is_governed()
-            && request.operations().is_some_and(governs)
+        request.operations().is_some_and(|operations| self.version.governs(operations))
             && !mistake!("limits-bind-governance")
     }
 }

@@ -35,3 +35,7 @@ pub const OWNER_JOIN: u8 = 15;
 pub const TOKEN: u8 = 16;
 /// A first client's signature over its organization's whole join file. It is signed as [`JOIN`] is, and no replica sees it.
 pub const COMPLETE_JOIN: u8 = 17;
+/// An owner's statement that an encryption key is its organization's. It is signed for epoch 0.
+pub const RECIPIENT: u8 = 18;
+/// An owner's choice of the recipients of a sealed prefix. It is signed for epoch 0.
+pub const GENERATION: u8 = 19;

@@ -8,13 +8,14 @@
 use super::kind;
 use super::membership::Member;
 use super::quorum::Faults;
+use super::tagged;
 use super::types::ReplicaId;
 use super::wire;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::VerifyingKey;
 use conclave_crypto::mistake;
 use conclave_crypto::signature::{Signable, Signed};
-use conclave_crypto::versions::Feature;
+use conclave_crypto::versions::{Capability, Feature};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -32,10 +33,31 @@ impl ClusterVersion {
     /// Owners' keys are reserved, transactions have budgets, deployments name their code, and holders sign their
     /// fencing tokens.
     pub const THIRD: Self = Self(3);
+    /// Owners seal prefixes.
+    pub const FOURTH: Self = Self(4);
     /// The highest version that this build executes.
-    pub const NEWEST: Self = Self::THIRD;
+    pub const NEWEST: Self = Self::FOURTH;
 
-    /// The feature that a peer's connection must have while this version is in force.
+    /// Whether this version takes these operations for governance.
+    #[must_use]
+    pub fn governs(self, operations: &[u8]) -> bool {
+        match tagged::split(operations) {
+            Some((tagged::GOVERNANCE, _)) => self >= Self::GOVERNED,
+            Some((tagged::EXTENDED_GOVERNANCE, _)) => self >= Self::FOURTH,
+            Some(_) | None => false,
+        }
+    }
+
+    /// The capability that a peer's connection must have while this version is in force.
+    #[must_use]
+    pub fn capability(self) -> Option<Capability> {
+        if self >= Self::FOURTH {
+            return Some(Capability::ClusterVersion4);
+        }
+        self.feature().map(Capability::from)
+    }
+
+    /// As [`Self::capability`], for the versions up to 3.
     #[must_use]
     pub fn feature(self) -> Option<Feature> {
         match self {

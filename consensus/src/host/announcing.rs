@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// A frame that announces an epoch, and the connections to send it to.
+/// A frame that announces an epoch or the seals, and the connections to send it to.
 #[derive(Debug)]
 pub struct Announce<C> {
     /// The connections.

@@ -5,6 +5,7 @@ use super::abuse::Offence;
 use super::announcing::{Announce, Announcer};
 use super::recent::{Arrival, RecentRequests};
 use super::routes::{Routes, Wanted};
+use super::seal_announcing::SealAnnouncer;
 use super::{LedgerTask, Recorded};
 use crate::clients::frames::client_wire::{ClientFrame, NodeFrame};
 use crate::clients::frames::epoch_wire;
@@ -63,6 +64,7 @@ pub struct IngressHost<C> {
     recent: RecentRequests,
     reads: Arc<Reads<C>>,
     announcer: Announcer<C>,
+    seal_announcer: SealAnnouncer<C>,
     /// The limit until the first call of [`Self::announce`].
     request_bytes_max: usize,
     /// Whether the ledger was disputed at the last call of [`Self::announce`].
@@ -78,6 +80,7 @@ impl<C: Copy + Ord> IngressHost<C> {
             recent: RecentRequests::default(),
             reads,
             announcer: Announcer::new(),
+            seal_announcer: SealAnnouncer::new(),
             request_bytes_max: limits.request_bytes_max as usize,
             is_disputed: AtomicBool::new(false),
         }
@@ -92,6 +95,24 @@ impl<C: Copy + Ord> IngressHost<C> {
     pub fn down(&self, connection: C) {
         self.routes.down(connection);
         self.announcer.down(connection);
+        self.seal_announcer.down(connection);
+    }
+
+    /// Announces changes of the seals to a new connection that has the capability for it. Returns the frame to send to it now.
+    #[must_use]
+    pub fn follow_seals(&self, connection: C) -> Option<Vec<u8>> {
+        self.seal_announcer.follow(connection)
+    }
+
+    /// Returns the announcement of the seals when it is due. The ledger's owner calls this whenever it calls [`Self::announce`].
+    /// A connection that cannot take the frame has to be closed, or its client would rely on the one before.
+    #[must_use]
+    pub fn announce_seals<S: Storage, M: StateMachine>(
+        &self,
+        executor: &Executor<S, M>,
+        rejoining: bool,
+    ) -> Option<Announce<C>> {
+        self.seal_announcer.update(executor, rejoining)
     }
 
     /// Takes the sessions whose last connections have closed, for [`ReplicaHost::abandon_sessions`](super::ReplicaHost::abandon_sessions).

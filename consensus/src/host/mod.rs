@@ -31,6 +31,7 @@ mod pruning;
 mod recent;
 mod replica;
 mod routes;
+mod seal_announcing;
 mod transfer;
 
 pub use abuse::{Debts, Offence};

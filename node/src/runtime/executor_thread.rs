@@ -94,14 +94,15 @@ impl Task {
     /// Whether the task takes less time than waking a thread for it.
     fn is_small(&self) -> bool {
         let Self::Ledger(LedgerTask::Commit(committed)) = self else { return false };
-        // A vote may deploy an application, whose code takes as long as it likes.
-        let may_run_application = |request: &Arc<SignedRequest>| {
-            request.has_tag(tagged::APPLICATION) || request.has_tag(tagged::GOVERNANCE)
+        // A vote may deploy an application, whose code takes as long as it likes, and a change of the seals is synced.
+        let may_take_long = |request: &Arc<SignedRequest>| {
+            request.has_tag(tagged::APPLICATION)
+                || request.operations().is_some_and(|it| ClusterVersion::NEWEST.governs(it))
         };
         let batch = &committed.batch;
         batch.requests.len() <= SMALL.0
             && batch.bytes().len() <= SMALL.1
-            && !batch.requests.iter().any(may_run_application)
+            && !batch.requests.iter().any(may_take_long)
     }
 }
 
@@ -222,8 +223,13 @@ impl<M: Send + 'static> ExecutorThread<M> {
         self.announce()
     }
 
-    /// Tells clients of a new epoch.
+    /// Tells clients of a new epoch, and of new seals.
     fn announce(&self) -> Result<(), StorageError> {
+        let rejoining = self.shared.rejoining();
+        if let Some(announce) = self.ingress.announce_seals(self.ledger.executor(), rejoining) {
+            let frame = Bytes::from(announce.frame);
+            announce.to.into_iter().for_each(|to| self.clients.reply_or_close(to, frame.clone()));
+        }
         if let Some(announce) = self.ingress.announce(self.ledger.executor())? {
             let frame = Bytes::from(announce.frame);
             self.clients.reply_many(announce.to.into_iter().map(|to| (to, frame.clone())));
@@ -284,12 +290,12 @@ impl<M: Send + 'static> ExecutorThread<M> {
         self.mesh.set_clock_window_ms(configuration.limits.clock_window_ms);
         self.clients.set_frame_max(client_frame_max(configuration));
         let version = configuration.version;
-        if let Some(feature) = version.feature() {
+        if let Some(capability) = version.capability() {
             let reason = format!(
                 "the cluster has switched to version {version}, which the release of one side lacks; install a newer \
                  release there and run `conclave-node consent {version}`"
             );
-            self.mesh.require(feature, &reason);
+            self.mesh.require_capability(capability, &reason);
         }
         if before.configuration != *configuration {
             let (epoch, voters) = (roster.epoch.0, configuration.members.len());

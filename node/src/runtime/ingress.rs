@@ -19,7 +19,7 @@ use conclave_consensus::common::outcome::Found;
 use conclave_consensus::common::types::{ClientId, ReadToken};
 use conclave_consensus::common::wire;
 use conclave_consensus::host::{IngressHost, IngressOutput, Offence, queue_full};
-use conclave_crypto::versions::Feature;
+use conclave_crypto::versions::{Capability, Feature};
 use std::sync::Arc;
 
 /// Takes clients' frames on the transport's thread; never waits.
@@ -38,6 +38,21 @@ pub(crate) struct Ingress {
 }
 
 impl Ingress {
+    /// Takes a new connection, and tells its client of the seals.
+    pub(crate) fn up(
+        &self,
+        endpoint: Option<&ClientEndpointHandle>,
+        connection: ConnectionId,
+        client: ClientId,
+    ) {
+        self.host.up(connection, client);
+        if let Some(endpoint) = endpoint.filter(|it| it.supports(connection, Capability::Seals))
+            && let Some(frame) = self.host.follow_seals(connection)
+        {
+            endpoint.reply_or_close(connection, Bytes::from(frame));
+        }
+    }
+
     /// Forgets a connection that is gone.
     pub(crate) fn down(&self, connection: ConnectionId) {
         self.host.down(connection);

@@ -18,7 +18,7 @@
 //! | fact      | bytes                                               |
 //! |-----------|-----------------------------------------------------|
 //! | `kind`    | `journal` or `ledger`                               |
-//! | `format`  | u32 big endian, [`FORMAT`], [`CONSENTED_FORMAT`] or [`NEWEST_FORMAT`] |
+//! | `format`  | u32 big endian, [`FORMAT`], or from [`CONSENTED_FORMAT`] to [`NEWEST_FORMAT`] |
 //! | `cluster` | 32, the cluster id                                  |
 //!
 //! A new instance is filled in another directory (`place`), so that a directory either holds a whole instance or none.
@@ -83,7 +83,7 @@ pub const FORMAT: u32 = 1;
 /// earlier releases refuse data in which they would take a switch for damage.
 pub const CONSENTED_FORMAT: u32 = conclave_consensus::execution::ledger::CONSENTED_FORMAT;
 
-/// The format of both instances once their operator has consented to cluster version 3.
+/// The format of both instances once their operator has consented to the newest cluster version.
 pub const NEWEST_FORMAT: u32 = conclave_consensus::execution::ledger::NEWEST_FORMAT;
 
 /// The column family of an instance's own facts.

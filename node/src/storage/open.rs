@@ -59,7 +59,7 @@ pub enum OpenError {
     },
     /// A later build wrote it.
     #[error(
-        "the {kind} at {path} has {found}; this build knows formats {FORMAT}, {CONSENTED_FORMAT} and {NEWEST_FORMAT}: use a newer one"
+        "the {kind} at {path} has {found}; this build knows formats {FORMAT} and {CONSENTED_FORMAT} to {NEWEST_FORMAT}: use a newer one"
     )]
     NewerFormat {
         /// `journal` or `ledger`.

@@ -22,7 +22,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use bytes::Bytes;
 use conclave_consensus::common::types::ReplicaId;
 use conclave_crypto::framing::{CloseCode, Hello, Role};
-use conclave_crypto::versions::{Feature, Version, WireProtocol};
+use conclave_crypto::versions::{Capability, Feature, Version, WireProtocol};
 use conclave_crypto::{Digest, PublicKey, SecretKey, tls};
 use tokio::sync::Semaphore;
 
@@ -267,8 +267,20 @@ impl ClientEndpointHandle {
 
     /// Whether both ends of a connection know a feature, so that it may be used there.
     pub fn has(&self, connection: ConnectionId, feature: Feature) -> bool {
+        self.supports(connection, feature.into())
+    }
+
+    /// As [`Self::has`], for a capability of any release.
+    pub fn supports(&self, connection: ConnectionId, capability: Capability) -> bool {
         let connections = self.0.connections.read();
-        connections.get(&connection).is_some_and(|connected| connected.version.has(feature))
+        connections.get(&connection).is_some_and(|connected| connected.version.supports(capability))
+    }
+
+    /// Queues a frame that the client must not miss. If the queue is full the connection is closed, and the client connects again.
+    pub fn reply_or_close(&self, to: ConnectionId, frame: Bytes) {
+        if !self.reply(to, frame) {
+            self.close(to, CloseCode::TooSlow, "this client does not read its replies in time");
+        }
     }
 
     /// Closes the connections whose key `keep` refuses, after the registry has changed.

@@ -38,7 +38,7 @@ use conclave_consensus::clients::frames::client_wire::Transfer;
 use conclave_consensus::common::in_flight::{InFlight, Payload};
 use conclave_consensus::common::types::{ReplicaId, Timestamp};
 use conclave_crypto::framing::{CloseCode, Hello, Role};
-use conclave_crypto::versions::{Feature, Version, WireProtocol};
+use conclave_crypto::versions::{Capability, Feature, Version, WireProtocol};
 use conclave_crypto::{Digest, PublicKey, SecretKey, tls};
 use dialling::Dialling;
 use tokio::sync::watch;
@@ -145,7 +145,7 @@ struct Mesh {
     warnings: Throttle,
     generations: AtomicU64,
     /// The feature without which a connection is refused, and the reason that its peer is given.
-    required: RwLock<Option<(Feature, String)>>,
+    required: RwLock<Option<(Capability, String)>>,
     /// As [`PeerLimits::clock_window_ms`], which only gives the first value.
     clock_window_ms: AtomicU64,
     /// The members file that is served to peers.
@@ -410,9 +410,14 @@ impl PeerMeshHandle {
 
     /// Closes the connections that lack this feature, and refuses them from now on. Their peers log the reason.
     pub fn require(&self, feature: Feature, reason: &str) {
-        *self.0.required.write() = Some((feature, reason.to_owned()));
+        self.require_capability(feature.into(), reason);
+    }
+
+    /// As [`Self::require`], for a capability of any release.
+    pub fn require_capability(&self, capability: Capability, reason: &str) {
+        *self.0.required.write() = Some((capability, reason.to_owned()));
         for member in self.0.members.read().values() {
-            member.close_if(|live| !live.version.has(feature), CloseCode::Version, reason);
+            member.close_if(|live| !live.version.supports(capability), CloseCode::Version, reason);
         }
     }
 
@@ -478,7 +483,7 @@ impl Mesh {
     /// Why a connection of this version is refused, if it is.
     fn refusal(&self, version: Version) -> Option<String> {
         let required = self.required.read();
-        required.as_ref().filter(|(feature, _)| !version.has(*feature)).map(|it| it.1.clone())
+        required.as_ref().filter(|(needed, _)| !version.supports(*needed)).map(|it| it.1.clone())
     }
 }
 

@@ -25,7 +25,7 @@ use crate::common::outcome::{Outcome, Refusal};
 use crate::common::types::{RequestNumber, Sequence, SessionId};
 use crate::common::wire;
 use crate::execution::applications::{self, Failure, Kind};
-use crate::execution::governance;
+use crate::execution::governance::{self, extended};
 use crate::execution::kv::call::{self, OpResult, Response, TxnResult};
 use crate::execution::kv::{self, Implied};
 use crate::execution::leases::Vote;
@@ -78,6 +78,7 @@ enum Asked<'a> {
     StoreCall(call::Call),
     LeaseVote(Vote),
     Governance(governance::Operation),
+    ExtendedGovernance(extended::Operation),
     Call { application: &'a str, input: &'a str, idempotency_key: Option<&'a str> },
     Query { application: &'a str, input: &'a str },
     Undecoded(&'a Bytes),
@@ -100,6 +101,7 @@ enum Answered<'a> {
         kept: Vec<ByteBuf>,
     },
     Governance(governance::Reply),
+    ExtendedGovernance(extended::Reply),
     Application(applications::Answer),
     Undecoded(&'a Bytes),
 }
@@ -189,6 +191,7 @@ impl<'a> Asked<'a> {
         (call::Call::decode(operations).ok().map(Self::StoreCall))
             .or_else(|| Vote::decode(operations).map(Self::LeaseVote))
             .or_else(|| governance::Operation::decode(operations).map(Self::Governance))
+            .or_else(|| extended::Operation::decode(operations).map(Self::ExtendedGovernance))
             .or_else(|| wire::decode(operations, wire::FRAME_BYTES_MAX).ok().map(Self::Transaction))
     }
 }
@@ -205,6 +208,7 @@ impl Answered<'_> {
         // A map decodes alike whatever the order of its entries is, so only the encoding that replicas write counts.
         let reply = governance::Reply::decode(bytes).filter(|reply| reply.encode() == bytes);
         (reply.map(Self::Governance))
+            .or_else(|| extended::Reply::decode(bytes).map(Self::ExtendedGovernance))
             .or_else(|| applications::Answer::decode(bytes).map(Self::Application))
             .or_else(|| kv::Answer::decode(bytes).ok().map(Self::Transaction))
     }
@@ -227,6 +231,9 @@ impl Answered<'_> {
             Self::Governance(governance::Reply::Denied(denial)) => {
                 Verdict::Refused(denial.to_string())
             }
+            Self::ExtendedGovernance(extended::Reply::Denied(denial)) => {
+                Verdict::Refused(denial.to_string())
+            }
             Self::Transaction(kv::Answer::Done { succeeded: false, .. })
             | Self::StoreCall {
                 reply:
@@ -240,6 +247,7 @@ impl Answered<'_> {
             | Self::Transaction(_)
             | Self::StoreCall { .. }
             | Self::Governance(_)
+            | Self::ExtendedGovernance(_)
             | Self::Application(_)
             | Self::Undecoded(_) => Verdict::Executed,
         }

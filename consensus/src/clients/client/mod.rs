@@ -5,7 +5,7 @@
 //! A [`client_session`] numbers requests and counts the replicas that vouch for a result. An [`epoch_follower`] keeps
 //! track of members and limits, and [`watch`] confirms the changes of keys that replicas push. [`header_claims`] weighs
 //! the headers that replicas name for an earlier block, and a [`header_chain`] proves those that too few can attest.
-//! [`continuity`] notices that the ledger went back.
+//! [`continuity`] notices that the ledger went back, and [`announced_seals`] that a prefix was sealed.
 //!
 //! Three readers read without a block. All know the voters by `read_voters`, and count their replies in a `read_tally`.
 //!
@@ -15,6 +15,7 @@
 //! | [`quorum_reader`] | linearizable reads where replicas may lie                             |
 //! | [`page_reader`]   | keys at a revision where replicas may lie                             |
 
+pub mod announced_seals;
 #[doc(hidden)]
 pub mod client_core;
 pub mod client_session;

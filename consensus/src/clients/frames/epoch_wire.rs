@@ -14,7 +14,6 @@ use crate::common::configuration::GOVERNANCE_BYTES_MAX;
 use crate::common::epoch_chain::EpochLink;
 use crate::common::membership::Limits;
 use crate::common::message::{Batch, Change, EpochEnd};
-use crate::common::tagged;
 use crate::common::types::Epoch;
 use crate::common::version::ClusterVersion;
 use crate::common::wire::{self, WireError};
@@ -55,8 +54,7 @@ impl Settings {
     /// The most bytes of a request with these operations.
     #[must_use]
     pub fn request_bytes_max(&self, operations: &[u8]) -> usize {
-        let governs = tagged::body(tagged::GOVERNANCE, operations).is_some();
-        if governs && self.version >= ClusterVersion::GOVERNED {
+        if self.version.governs(operations) {
             GOVERNANCE_BYTES_MAX
         } else {
             self.limits.request_bytes_max as usize

@@ -8,6 +8,7 @@
 //! | [`lease_timers`] | the time that a lease has left                            |
 //! | [`feed_wire`]    | changes of keys, which replicas push                      |
 //! | [`epoch_wire`]   | changes of members and limits                             |
+//! | [`seal_wire`]    | changes of the sealed prefixes                            |
 //! | [`browse_wire`]  | blocks, histories, evidence and proofs of rows            |
 //! | [`introduction`] | the keys and the prefix that a newcomer's replica names   |
 
@@ -20,3 +21,4 @@ pub mod lease_timers;
 pub mod page_wire;
 pub mod read_batch;
 pub mod read_wire;
+pub mod seal_wire;

@@ -14,6 +14,7 @@ use crate::clients::frames::read_wire::{Consistency, Question};
 use crate::common::tagged::{self, PAGES};
 use crate::common::types::Sequence;
 use crate::common::wire::{self, FRAME_BYTES_MAX};
+use crate::execution::kv::HasEntries;
 use crate::execution::kv::call::{Bounds, Entry, KeyRange, Range, Revision};
 use conclave_crypto::digest::Digest;
 use serde::{Deserialize, Serialize};
@@ -110,6 +111,12 @@ pub enum PageResult {
     Behind,
     /// This replica cannot undo the changes since the revision. Another one may.
     Dropped,
+}
+
+impl HasEntries for PageEntry {
+    fn for_each_entry(&mut self, visit: &mut impl FnMut(&[u8], &mut Vec<u8>)) {
+        self.entry.for_each_entry(visit);
+    }
 }
 
 impl Tip {

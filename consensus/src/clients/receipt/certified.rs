@@ -87,7 +87,9 @@ impl Receipt {
     fn ran_as_client(&self) -> bool {
         let outcome = wire::decode(&self.result, wire::FRAME_BYTES_MAX);
         let governs = self.request.has_tag(tagged::GOVERNANCE) && !mistake!("vote-of-a-client");
-        matches!(outcome, Ok(Outcome::Executed(_)))
+        // Before cluster version 4 such a request was a client's malformed transaction, so only its result tells.
+        let seals = |result| tagged::body(tagged::EXTENDED_GOVERNANCE, result).is_some();
+        matches!(&outcome, Ok(Outcome::Executed(result)) if !seals(result))
             && !governs
             && !self.request.has_tag(tagged::LEASES)
     }

@@ -90,7 +90,7 @@ pub enum ReceiptError {
     Proof(#[from] ProofFault),
 }
 
-/// Why the checkpoint, headers or rows of a receipt of version 3 are refused.
+/// Why the checkpoint, headers or rows of a receipt of version 3 are refused, or the value of a disclosure.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ProofFault {
@@ -118,6 +118,9 @@ pub enum ProofFault {
     /// The list of deployments may lack the one that ran.
     #[error("it takes the application's version from a state before the call")]
     BelowBlock,
+    /// The proof of a disclosure shows no envelope that its value opens.
+    #[error("its proof does not show that its key had its value")]
+    Disclosure,
 }
 
 impl From<AttestationError> for ReceiptError {

@@ -30,6 +30,7 @@ use conclave_crypto::signature::Signature;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use serde_json::value::RawValue;
 use std::collections::BTreeMap;
 
 /// Names the format and its version.
@@ -226,6 +227,18 @@ impl Text {
 
 pub(super) fn pretty(text: &impl Serialize) -> String {
     serde_json::to_string_pretty(text).expect("strings, numbers and lists") + "\n"
+}
+
+/// The text of a receipt as a field of another file.
+pub(super) fn embedded(receipt: &str) -> Box<RawValue> {
+    RawValue::from_string(receipt.trim_end().replace('\n', "\n  "))
+        .expect("a receipt's text is JSON")
+}
+
+/// A slice of `file` behind as many empty lines as precede it there, so that errors name the lines of the file.
+pub(super) fn with_lines_of(file: &str, part: &str) -> String {
+    let before = &file[..part.as_ptr().addr() - file.as_ptr().addr()];
+    "\n".repeat(before.matches('\n').count()) + part
 }
 
 pub(super) fn parse<'a, T: Deserialize<'a>>(json: &'a str) -> Result<T, ReceiptError> {

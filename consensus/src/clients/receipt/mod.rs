@@ -9,18 +9,21 @@
 //!
 //! No part of a receipt can be changed unnoticed: every field is covered by a signature or by a signed hash, lists have
 //! one length and one order, and the text form is refused unless each of its values is what [`Receipt::to_json`]
-//! writes, or wrote in an earlier release. A receipt is only as good as the keys of its epoch: replicas that left long
+//! writes, or wrote in an earlier release. Only a change of members can be left out, where the next signed header ends
+//! its epoch and the same keys could have signed it before. A receipt is only as good as the keys of its epoch: replicas that left long
 //! ago could sign a second history. A verifier that trusts another receipt can pin it ([`Receipt::verify_against`]), and
 //! then refuses receipts that contradict it about blocks, times, epochs or members.
 //!
 //! A [`Receipt`] has version 1 or 2. Version 3 rests on a checkpoint: a [`CertifiedReceipt`] also proves the client's
 //! organization, and blocks that their members cannot attest any more; a [`ValueProof`] proves a key's value.
 //! Version 4 is either kind of receipt, with the numbers of its request as strings. [`AnyReceipt`] reads and verifies all of them.
+//! A [`Disclosure`] adds the plaintext of a sealed value to one of them.
 
 mod any;
 pub mod application_words;
 pub mod call_words;
 mod certified;
+mod disclosure;
 mod error;
 mod facts;
 mod json;
@@ -35,6 +38,7 @@ mod value;
 
 pub use any::AnyReceipt;
 pub use certified::{CertifiedReceipt, HEADERS_MAX, RowKind};
+pub use disclosure::Disclosure;
 pub use error::{ProofFault, ReceiptError};
 pub use facts::{Facts, RequestFacts, ValueFacts, fits_client};
 pub use value::ValueProof;

@@ -22,7 +22,7 @@ use conclave_crypto::signature::{Signable, Signature, Signed};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use super::json::{Outline, parse, pretty};
+use super::json::{Outline, embedded, parse, pretty, with_lines_of};
 use super::{Receipt, ReceiptError};
 use crate::common::kind;
 use crate::common::message::result_leaf;
@@ -103,15 +103,9 @@ impl TokenFile {
     }
 
     /// The text form.
-    ///
-    /// # Panics
-    /// Never: all of it can be written as JSON.
     #[must_use]
     pub fn to_json(&self) -> String {
-        let embed = |receipt: &Receipt| {
-            let indented = receipt.to_json().trim_end().replace('\n', "\n  ");
-            RawValue::from_string(indented).expect("a receipt's text is JSON")
-        };
+        let embed = |receipt: &Receipt| embedded(&receipt.to_json());
         let created = (self.created != self.held).then(|| embed(&self.created));
         let text = Text {
             format: FORMAT.to_owned(),
@@ -161,8 +155,7 @@ impl Signable for Statement {
     }
 }
 
-/// Reads a receipt that is a slice of `file`, so that its errors name the lines of the file.
+/// Reads a receipt that is a slice of `file`.
 fn read_embedded(file: &str, receipt: &str) -> Result<Receipt, ReceiptError> {
-    let before = &file[..receipt.as_ptr().addr() - file.as_ptr().addr()];
-    Receipt::from_attested_json(&("\n".repeat(before.matches('\n').count()) + receipt))
+    Receipt::from_attested_json(&with_lines_of(file, receipt))
 }

@@ -38,7 +38,9 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         operations: &[u8],
     ) -> Result<Vec<u8>, StorageError> {
         let deployments = self.registry.deployments();
-        if let Some(refusal) = refusal_of_trespass(deployments, request.client, operations) {
+        if let Some(refusal) = refusal_of_trespass(deployments, request.client, operations)
+            .or_else(|| self.refusal_of_plain_value(request.client, operations))
+        {
             return Ok(refusal);
         }
         let budget = work.begin(request.answer_bytes_max);

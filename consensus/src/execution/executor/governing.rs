@@ -137,7 +137,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
 
     /// Whether these operations are governance, in a cluster that knows it.
     pub(super) fn is_governance(&self, operations: &[u8]) -> bool {
-        self.configuration().is_governed() && tagged::body(tagged::GOVERNANCE, operations).is_some()
+        self.configuration().version.governs(operations)
     }
 
     /// Executes a request of governance and returns its result, which has at most `bytes_max` bytes unless it is short.
@@ -149,6 +149,10 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         (position, timestamp): (RequestPosition, Timestamp),
         bytes_max: usize,
     ) -> Result<Vec<u8>, StorageError> {
+        if request.has_tag(tagged::EXTENDED_GOVERNANCE) {
+            let block = (position.height, timestamp);
+            return Ok(self.govern_seals(view, request, block, bytes_max)?.encode());
+        }
         let operations = request.operations().filter(|it| it.len() <= GOVERNANCE_BYTES_MAX);
         let is_known = |operation: &Operation| self.configuration().has(operation.since());
         let Some(operation) = operations.and_then(Operation::decode).filter(is_known) else {

@@ -23,6 +23,9 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         if before < ClusterVersion::THIRD && self.configuration().has(ClusterVersion::THIRD) {
             self.begin_version_3(view, height)?;
         }
+        if before < ClusterVersion::FOURTH && self.configuration().has(ClusterVersion::FOURTH) {
+            self.registry.record_switch(view, ClusterVersion::FOURTH, height);
+        }
         Ok(())
     }
 

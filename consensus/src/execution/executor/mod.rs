@@ -2,7 +2,7 @@
 //!
 //! A block is one atomic, buffered write batch: header, results, body, certificate, state, sessions and tip together.
 //! Executing a block needs no sync: if a crash loses the block, its batch is still decided and comes again from the
-//! journal or from peers, and executing it again yields the same bytes. A checkpoint syncs the ledger. Execution
+//! journal or from peers, and executing it again yields the same bytes. A checkpoint syncs the ledger, and so does a change of the seals. Execution
 //! depends on nothing but the ledger and the batch: two replicas with the same ledger and the same batch write the same
 //! state and the same header.
 //!
@@ -39,6 +39,7 @@ mod rebuild;
 mod rebuild_tests;
 mod replace;
 mod replay;
+mod sealing;
 mod stable;
 mod staged;
 mod store_motions;
@@ -75,7 +76,7 @@ use crate::execution::registry::Registry;
 use crate::execution::sessions::{Admission, RequestPosition, SessionTable};
 use crate::execution::state_machine::{Context, Finished, StateMachine};
 use crate::execution::state_trie::DirtyLeaf;
-use crate::execution::storage::{Durability, Snapshot, Storage, StorageError, Table, WriteBatch};
+use crate::execution::storage::{Snapshot, Storage, StorageError, Table, WriteBatch};
 use answer_budget::AnswerBudget;
 use builds::Builds;
 use conclave_application::Applications;
@@ -374,7 +375,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         write_state(&mut write, dirty_key(self.tip.interval_start, height), overlay);
         let checkpoint =
             self.advance(&mut write, &header, hash, batch.checkpoint, &next, &batch)?;
-        storage.write(write, Durability::Buffered)?;
+        storage.write(write, self.durability_of(height))?;
         self.changelog.trim(&*storage)?;
         let checkpoint = match checkpoint {
             Some(pending) => Some(self.job(pending, Some(storage.snapshot()?))),

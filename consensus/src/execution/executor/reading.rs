@@ -7,7 +7,7 @@ use crate::common::outcome::{Found, State};
 use crate::common::types::ClientId;
 use crate::common::wire;
 use crate::execution::applications::{Inquiry, Kind, Request};
-use crate::execution::governance::Operation;
+use crate::execution::governance::{Operation, extended};
 use crate::execution::kv::call::{Call, CallError, Reply};
 use crate::execution::kv::{Answer, BlockBudget, is_refused_by_full_block};
 use crate::execution::overlay::BlockView;
@@ -41,6 +41,9 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         let (height, timestamp) = (self.tip.height, self.tip.timestamp);
         let found = |answer| Found::State(State { height, timestamp, answer });
         if self.is_governance(operations) {
+            if let Some(read) = extended::Operation::decode(operations).filter(|it| it.is_read()) {
+                return Ok(found(self.read_seals(&*self.storage, &read)?.encode()));
+            }
             return Ok(match Operation::decode(operations) {
                 Some(operation)
                     if operation.is_read() && self.configuration().has(operation.since()) =>

@@ -67,7 +67,9 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         for (index, (key, value)) in (0..).zip(&part.rows) {
             let mut exists = false;
             writer.view().inspect(Table::Store, key, &mut |_| exists = true)?;
-            if exists || self.registry.deployments().in_force_at(key).is_some() {
+            let is_guarded = self.registry.deployments().in_force_at(key).is_some()
+                || self.is_plain_under_seal(key, value);
+            if exists || is_guarded {
                 left_out.push(index);
             } else {
                 writer.put(key, value, None)?;

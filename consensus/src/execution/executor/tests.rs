@@ -9,7 +9,7 @@ use crate::execution::kv::{
 use crate::execution::ledger::META_FORMAT;
 use crate::execution::memory_storage::MemoryStorage;
 use crate::execution::state_trie;
-use crate::execution::storage::{TableReader as _, counting::CountingStorage};
+use crate::execution::storage::{Durability, TableReader as _, counting::CountingStorage};
 use conclave_crypto::signature::Signed;
 use std::sync::atomic::Ordering::Relaxed;
 

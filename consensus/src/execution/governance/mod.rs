@@ -12,13 +12,17 @@
 //! voters or the limits becomes [`Pending`], until the leader orders it as a
 //! [`Change::Configure`](crate::common::message::Change::Configure), which ends the epoch.
 //!
+//! The operations of cluster version 4 are [`extended`] ones. With them an owner makes [`seals`], without a vote.
+//!
 //! This module has the types, whose `Display` says them in words. The [`registry`](super::registry) holds the state and executes the operations.
 
 mod denial;
 mod deployments;
+pub mod extended;
 mod operation;
 mod recovery;
 mod reply;
+pub mod seals;
 mod state;
 mod words;
 

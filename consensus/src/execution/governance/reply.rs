@@ -53,7 +53,8 @@ pub enum Reply {
     Recovered {
         /// The proposal that decided the recovery.
         proposal: Digest,
-        /// The ascending indices of the rows whose keys existed, or belong to a deployed application.
+        /// The ascending indices of the rows whose keys existed, belong to a deployed application, or are sealed while their
+        /// values are not.
         left_out: Vec<u32>,
     },
     /// The deployments of an application, the oldest first.

@@ -43,6 +43,15 @@ impl Governance {
         self.ownerships.get(&replica)?.owner
     }
 
+    /// Whether this key owns an organization, or one of its replicas. `voters` are the cluster's.
+    #[must_use]
+    pub fn is_owner_in(&self, voters: &[Member], key: ClientId, organization: &str) -> bool {
+        let replicas = voters.iter().chain(self.learners.values().map(|it| &it.member));
+        let mut own = replicas.filter(|member| member.organization == organization);
+        own.any(|member| self.owner_of(member.id) == Some(key))
+            || self.organizations.get(organization).is_some_and(|it| it.owner == Some(key))
+    }
+
     /// The keys of all owners, of replicas and of organizations.
     #[must_use]
     pub fn owners(&self) -> BTreeSet<ClientId> {

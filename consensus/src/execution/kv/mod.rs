@@ -20,6 +20,7 @@ pub(crate) mod stamp;
 mod store;
 #[cfg(test)]
 mod tests;
+mod values;
 mod writer;
 
 pub(crate) use budget::BlockBudgets;
@@ -31,6 +32,7 @@ pub use implied::Implied;
 pub use revisions::Revisions;
 pub use row::{Row, Stored};
 pub use store::{ANSWER_BYTES_MAX, KeyValueStore, OPERATIONS_MAX, RANGE_BYTES_MAX};
+pub use values::{Examined, HasEntries, HasValues};
 pub use writer::Writer;
 
 use crate::common::types::Sequence;

@@ -72,8 +72,10 @@ use serde::{Deserialize, Serialize};
 pub const FORMAT: u32 = 1;
 /// The format of a ledger whose operator has consented to cluster version 2.
 pub const CONSENTED_FORMAT: u32 = 3;
-/// The format of a ledger whose operator has consented to cluster version 3, and the highest that this build reads.
-pub const NEWEST_FORMAT: u32 = 4;
+/// The format of a ledger whose operator has consented to cluster version 3.
+const VERSION_3_FORMAT: u32 = 4;
+/// The format of a ledger whose operator has consented to cluster version 4, and the highest that this build reads.
+pub const NEWEST_FORMAT: u32 = 5;
 
 /// The format of a ledger that may hold blocks of this version. Releases that lack the version refuse to open it.
 #[must_use]
@@ -82,6 +84,7 @@ pub fn format_of(version: ClusterVersion) -> u32 {
         ClusterVersion(..=1) => FORMAT,
         ClusterVersion::GOVERNED => CONSENTED_FORMAT,
         _ if mistake!("consent-keeps-format-3") => CONSENTED_FORMAT,
+        ClusterVersion::THIRD => VERSION_3_FORMAT,
         _ => NEWEST_FORMAT,
     }
 }

@@ -200,7 +200,8 @@ impl Update<'_> {
         check_text(prefix)?;
         let overlaps = self.deployments.overlaps(prefix.as_bytes())
             && !mistake!("application-prefixes-overlap");
-        if overlaps || !prefix.ends_with('/') {
+        let is_sealed = self.seals.overlapping(prefix.as_bytes()).is_some();
+        if overlaps || is_sealed || !prefix.ends_with('/') {
             return Err(Denial::ApplicationPrefix);
         }
         if self.deployments.0.len() >= APPLICATIONS_MAX {

@@ -123,9 +123,7 @@ impl Update<'_> {
     }
 
     fn is_owner_in(&self, key: ClientId, name: &str) -> bool {
-        let mut own = self.replicas().filter(|member| member.organization == name);
-        own.any(|member| self.state.owner_of(member.id) == Some(key))
-            || self.state.organizations.get(name).is_some_and(|it| it.owner == Some(key))
+        self.state.is_owner_in(&self.configuration.members, key, name)
     }
 
     fn revoke(&mut self, key: ClientId) {

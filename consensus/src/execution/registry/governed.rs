@@ -12,6 +12,7 @@ use crate::common::roster::Roster;
 use crate::common::types::{ClientId, ReplicaId, Sequence, Timestamp};
 use crate::common::version::ClusterVersion;
 use crate::common::wire;
+use crate::execution::governance::seals::Seals;
 use crate::execution::governance::{
     Admitted, CLIENTS_PER_PAGE, ClientRow, Denial, DeployRun, Deployments, Governance, Operation,
     Organization, Overview, QUOTA_HEADROOM, Reply, Step, TEXT_BYTES_MAX,
@@ -50,6 +51,7 @@ pub(super) struct Update<'a> {
     pub(super) revoked: &'a mut Vec<ClientId>,
     pub(super) deployments: &'a mut Deployments,
     pub(super) runs: &'a mut BTreeMap<String, Vec<DeployRun>>,
+    pub(super) seals: &'a Seals,
 }
 
 impl Governed {
@@ -268,6 +270,7 @@ impl Registry {
             revoked: &mut self.revoked,
             deployments: &mut self.deployments,
             runs: &mut self.runs,
+            seals: &self.seals,
         };
         let result = change(&mut update);
         if *update.state != before {

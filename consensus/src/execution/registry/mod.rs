@@ -20,10 +20,11 @@
 //! | `name/`, client's key (32)         | its name; from version 3 on                      |
 //! | `organization/`, index (4, BE)     | the name of an organization of the genesis       |
 //! | `rejoin/`, replica (2, BE)         | ledger time of its last Rejoin (8, little endian)|
+//! | `seals`                            | [`Seals`], wire encoding; absent until there is one |
 //! | `version/`, version (4, BE)        | the height of the block that switched to it (8, little endian); from version 3 on |
 //!
 //! `governed` dispatches operations to `applications`, `clients`, `owners`, `proposals` and `replicas`; `steps` computes the voters and
-//! limits that follow from a pending change.
+//! limits that follow from a pending change. `seals` executes the operations on sealed prefixes.
 
 mod applications;
 mod clients;
@@ -32,6 +33,7 @@ mod modules;
 mod owners;
 mod proposals;
 mod replicas;
+mod seals;
 mod steps;
 #[cfg(test)]
 mod tests;
@@ -43,6 +45,7 @@ use crate::common::quorum::Faults;
 use crate::common::types::{ClientId, Epoch, ReplicaId, Sequence, Timestamp};
 use crate::common::version::ClusterVersion;
 use crate::common::wire;
+use crate::execution::governance::seals::Seals;
 use crate::execution::governance::{DeployRun, Deployments};
 use crate::execution::state_machine::StateView;
 use crate::execution::storage::{Entry, Storage, StorageError, Table, TableReader};
@@ -72,6 +75,7 @@ const MODULE: &[u8] = b"module/";
 const NAME: &[u8] = b"name/";
 const ORGANIZATION: &[u8] = b"organization/";
 const REJOIN: &[u8] = b"rejoin/";
+const SEALS: &[u8] = b"seals";
 const VERSION: &[u8] = b"version/";
 
 /// The most rows that one read of the table returns; further rows are read in further rounds.
@@ -93,6 +97,8 @@ pub struct Registry {
     runs: BTreeMap<String, Vec<DeployRun>>,
     modules: BTreeMap<String, Translation>,
     switches: BTreeMap<ClusterVersion, Sequence>,
+    seals: Seals,
+    seals_digest: Digest,
     /// Keys that were revoked, and whose sessions the executor has yet to close.
     revoked: Vec<ClientId>,
     /// Whether the roster may differ from the one that was published last.
@@ -313,6 +319,7 @@ struct Rows {
     runs: BTreeMap<String, Vec<DeployRun>>,
     modules: BTreeMap<String, Translation>,
     switches: BTreeMap<ClusterVersion, Sequence>,
+    seals: Seals,
 }
 
 impl Rows {
@@ -335,6 +342,8 @@ impl Rows {
             self.switches.insert(version, Sequence(number("the height of a switch", value)?));
         } else if key == BASE {
             self.base = Sequence(number("the base", value)?);
+        } else if key == SEALS {
+            self.seals = parse("the seals", &value)?;
         } else if key == APPLICATIONS {
             self.deployments = parse("the applications", &value)?;
         } else if let Some(name) = key.strip_prefix(DEPLOYED) {
@@ -371,6 +380,7 @@ impl Rows {
             runs,
             modules,
             switches,
+            seals,
         } = self;
         let membership = Arc::new(membership.ok_or_else(|| corrupt("the missing membership"))?);
         let membership_digest = governed
@@ -390,6 +400,8 @@ impl Rows {
             runs,
             modules,
             switches,
+            seals_digest: seals.digest(),
+            seals,
             revoked: Vec::new(),
             changed: false,
         })

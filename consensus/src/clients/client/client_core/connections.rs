@@ -9,6 +9,7 @@ use crate::clients::frames::client_wire::{ClientFrame, NodeFrame, StatusDetails}
 use crate::clients::frames::epoch_wire::{self, Announcement};
 use crate::clients::frames::feed_wire::{self, Report};
 use crate::clients::frames::read_wire;
+use crate::clients::frames::seal_wire::{self, SealAnnouncement};
 use crate::common::in_flight::{InFlight, Payload};
 use crate::common::size::Size;
 use crate::common::types::ReplicaId;
@@ -21,7 +22,7 @@ use std::sync::Arc;
 pub(super) struct Replica {
     connection: Option<Connection>,
     /// Whether an attempt to connect has ended.
-    was_tried: bool,
+    pub(super) was_tried: bool,
     /// Whether its first announcement may still come: it has not failed to connect, and is not of an earlier release.
     pub(super) will_announce: bool,
 }
@@ -31,6 +32,8 @@ struct Connection {
     in_flight: InFlight,
     /// Copies of requests that wait for another frame to share a packet with.
     copies: Vec<Outgoing>,
+    /// The replica's latest announcement of the seals.
+    seals: Option<SealAnnouncement>,
 }
 
 impl Replica {
@@ -41,6 +44,16 @@ impl Replica {
     /// The version of its connection.
     pub(super) fn version(&self) -> Option<Version> {
         self.connection.as_ref().map(|connection| connection.version)
+    }
+
+    /// Its latest announcement of the seals on its present connection.
+    pub(super) fn seals(&self) -> Option<SealAnnouncement> {
+        self.connection.as_ref()?.seals
+    }
+
+    /// The place for that announcement, if it is connected.
+    pub(super) fn seals_mut(&mut self) -> Option<&mut Option<SealAnnouncement>> {
+        self.connection.as_mut().map(|connection| &mut connection.seals)
     }
 
     /// Whether it is connected, with this feature.
@@ -75,7 +88,8 @@ impl<C: Callers> ClientCore<C> {
     /// Handles a new connection to a member.
     pub fn on_connected(&mut self, id: ReplicaId, version: Version, now_ms: u64) {
         let Some(replica) = self.replicas.get_mut(&id) else { return };
-        let connection = Connection { version, in_flight: InFlight::default(), copies: Vec::new() };
+        let connection =
+            Connection { version, in_flight: InFlight::default(), copies: Vec::new(), seals: None };
         let will_announce = version.has(Feature::Epochs) && !self.observes;
         *replica = Replica { connection: Some(connection), was_tried: true, will_announce };
         self.continuity.on_connected(id);
@@ -141,6 +155,8 @@ impl<C: Callers> ClientCore<C> {
             self.watches.on_report(from, Report::decode(bytes)?, now_ms);
         } else if epoch_wire::is_in(bytes) {
             self.on_announcement(from, Announcement::decode(bytes)?, now_ms);
+        } else if seal_wire::is_in(bytes) {
+            self.on_seal_announcement(from, SealAnnouncement::decode(bytes)?);
         } else if read_wire::is_in(bytes) {
             self.on_answer(from, read_wire::decode(bytes, FRAME_BYTES_MAX)?, now_ms);
         } else {

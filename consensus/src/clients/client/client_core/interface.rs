@@ -147,7 +147,7 @@ pub enum Effect<C: Callers> {
     /// Connect to the new [members](super::ClientCore::members) and to no others. A connection stays if its replica has
     /// kept its key and address. Pass on nothing more from any other.
     Members,
-    /// The epochs, the settings or the replicas that may still announce them have changed.
+    /// The epochs, the settings, the seals or the replicas that may still announce them have changed.
     Learned,
     /// A session is open. Keep this state for the next process.
     Opened(SessionState),

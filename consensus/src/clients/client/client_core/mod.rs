@@ -11,12 +11,14 @@
 //! | `waiting`     | the calls that have no number yet                                       |
 //! | `ordering`    | moves those calls into the session, and answers them                    |
 //! | `reading`     | reads that are not ordered, watches, and the check of continuity        |
+//! | `seals`       | what the replicas have announced of the sealed prefixes                 |
 
 mod connections;
 mod epochs;
 mod interface;
 mod ordering;
 mod reading;
+mod seals;
 #[cfg(test)]
 mod tests;
 mod waiting;

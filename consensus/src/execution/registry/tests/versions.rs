@@ -8,7 +8,7 @@ use crate::common::version::{ClusterVersion, LeftBehind};
 use crate::execution::executor::fixture::{ADMIN, answer, outcomes};
 use crate::execution::governance::Operation;
 use crate::execution::kv::{self, Answer, KeyValue, OperationResult, Transaction};
-use crate::execution::ledger::{CONSENTED_FORMAT, META_FORMAT, NEWEST_FORMAT, read};
+use crate::execution::ledger::{CONSENTED_FORMAT, META_FORMAT, read};
 use crate::execution::storage::Table;
 
 #[test]
@@ -64,7 +64,7 @@ fn a_consent_to_version_3_raises_the_format_again() {
     let switch = cluster.switch_to(ClusterVersion::THIRD, &[0], &LeftBehind::Anybody);
     let Change::Version(given) = &switch else { unreachable!() };
     cluster.ledger.store_consent(given.consents[0].clone()).unwrap();
-    assert_eq!(read(&*cluster.storage, Table::Meta, META_FORMAT).unwrap(), Some(NEWEST_FORMAT));
+    assert_eq!(read(&*cluster.storage, Table::Meta, META_FORMAT).unwrap(), Some(4));
 }
 
 #[test]

@@ -1,0 +1,157 @@
+//! The files `encryption-key.NUMBER`, with which a client reads the values that were sealed for its organization.
+//!
+//! Each is an ordinary [key file](crate::client_key), and may have a passphrase. An owner needs none for the keys that it has made
+//! itself, since those follow from its own key.
+
+use crate::client_key::{self, KeyAccess, Passphrase};
+use crate::error::ConfigError;
+use crate::files::create_private_directory;
+use conclave_consensus::execution::governance::seals::{Generation, Recipient};
+use conclave_crypto::encryption_key::EncryptionKey;
+use conclave_crypto::envelope::Secret;
+use conclave_crypto::{Digest, SecretKey};
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::SystemTime;
+
+/// The name of each file, before its number.
+pub const FILE_PREFIX: &str = "encryption-key.";
+
+/// Why a key in an agent is of no use here.
+pub const IN_AGENT: &str =
+    "this key is in ssh-agent, from which no encryption key can be derived; use the key's own file";
+
+/// The encryption keys of a home. Each file is read once, so that its passphrase is asked for once.
+#[derive(Debug)]
+pub struct EncryptionKeys {
+    directories: Vec<PathBuf>,
+    /// The home's own key, which may be an owner's.
+    own: SecretKey,
+    /// The files by their numbers, as they were last listed.
+    files: BTreeMap<u32, KeyFile>,
+}
+
+#[derive(Debug)]
+struct KeyFile {
+    path: PathBuf,
+    /// The time of its last change and its permissions.
+    stamp: Option<(SystemTime, fs::Permissions)>,
+    content: Option<Result<Arc<EncryptionKey>, String>>,
+}
+
+impl EncryptionKeys {
+    /// The keys in these directories, and those that follow from `own`. Nothing is read yet.
+    #[must_use]
+    pub fn new(directories: &[&Path], own: SecretKey) -> Self {
+        let directories = directories.iter().map(|it| it.to_path_buf()).collect();
+        Self { directories, own, files: BTreeMap::new() }
+    }
+
+    /// Lists the files again, and returns whether any has come, gone or changed.
+    pub fn refresh(&mut self) -> bool {
+        let entries = self.directories.iter().flat_map(fs::read_dir).flatten().flatten();
+        let found = BTreeMap::from_iter(entries.filter_map(|entry| {
+            let number: u32 =
+                entry.file_name().to_str()?.strip_prefix(FILE_PREFIX)?.parse().ok()?;
+            let about = fs::metadata(entry.path()).ok();
+            let stamp = about.and_then(|it| Some((it.modified().ok()?, it.permissions())));
+            Some((number, KeyFile { path: entry.path(), stamp, content: None }))
+        }));
+        let is_same = |(number, new): (&u32, &KeyFile)| {
+            self.files.get(number).is_some_and(|old| old.path == new.path && old.stamp == new.stamp)
+        };
+        let has_changed = found.len() != self.files.len() || !found.iter().all(is_same);
+        if has_changed {
+            self.files = found;
+        }
+        has_changed
+    }
+
+    /// The private key of a recipient in this cluster, if the home has it. This may ask for a passphrase.
+    ///
+    /// # Errors
+    /// Words that say why a key which may be the recipient's cannot be used.
+    pub fn of(
+        &mut self,
+        recipient: &Recipient,
+        cluster: &Digest,
+    ) -> Result<Option<Arc<EncryptionKey>>, String> {
+        let is_own = recipient.owner == self.own.public();
+        let derived =
+            is_own.then(|| EncryptionKey::of_owner(&self.own, cluster, recipient.number)).flatten();
+        let key = match (derived, self.files.get_mut(&recipient.number)) {
+            (Some(derived), _) => Arc::new(derived),
+            (None, Some(KeyFile { path, content, .. })) => {
+                content.get_or_insert_with(|| read(path)).clone()?
+            }
+            (None, None) if is_own => return Err(IN_AGENT.to_owned()),
+            (None, None) => return Ok(None),
+        };
+        Ok((key.public() == recipient.key).then_some(key))
+    }
+
+    /// The secrets of a generation of this cluster. This may ask for a passphrase.
+    ///
+    /// # Errors
+    /// Words that say why the home cannot unwrap them, and what to do.
+    pub fn unwrap(
+        &mut self,
+        generation: &Generation,
+        cluster: &Digest,
+    ) -> Result<Vec<Secret>, String> {
+        let mut fault = None;
+        for recipient in generation.recipients() {
+            match self
+                .of(recipient, cluster)
+                .map(|key| key.map(|key| generation.unwrap(&key, cluster)))
+            {
+                Ok(Some(Some(secrets))) => return Ok(secrets),
+                Ok(Some(None)) => {
+                    let Generation { organization, .. } = generation;
+                    fault =
+                        Some(format!("{organization:?} has given this recipient damaged secrets"));
+                }
+                Ok(None) => {}
+                Err(why) => fault = Some(why),
+            }
+        }
+        Err(fault.unwrap_or_else(|| self.describe_lack(generation)))
+    }
+
+    fn describe_lack(&self, generation: &Generation) -> String {
+        let named = |it: &Recipient| format!("{} (key {})", it.organization, it.number);
+        let recipients = Vec::from_iter(generation.recipients().map(named)).join(", ");
+        let has = match self.files.values().next_back() {
+            None => "has no encryption key".to_owned(),
+            Some(file) => format!("has {}, which is none of theirs", file.path.display()),
+        };
+        format!(
+            "it is sealed for {recipients}, and this home {has}; a recipient's owner gives its clients the key with \
+             `conclave sealed key --out HOME`"
+        )
+    }
+}
+
+/// Writes a key into a directory, which is made if needed, and returns its file. A file that has this key already stays as it is.
+///
+/// # Errors
+/// When the file has another key, or cannot be written.
+pub fn write(
+    directory: &Path,
+    (number, key): (u32, &EncryptionKey),
+    passphrase: Option<&Passphrase>,
+) -> Result<PathBuf, ConfigError> {
+    let path = directory.join(format!("{FILE_PREFIX}{number}"));
+    if !client_key::public(&path).is_ok_and(|found| found == key.source().public()) {
+        create_private_directory(directory)?;
+        client_key::write_new(&path, key.source(), passphrase)?;
+    }
+    Ok(path)
+}
+
+fn read(path: &Path) -> Result<Arc<EncryptionKey>, String> {
+    let key = client_key::read(path, &KeyAccess::default()).map_err(|error| error.to_string())?;
+    EncryptionKey::new(key).map(Arc::new).ok_or_else(|| format!("{}: {IN_AGENT}", path.display()))
+}

@@ -1,0 +1,101 @@
+//! `seals.json`: what a client's home remembers of the sealed prefixes.
+//!
+//! The list saves the next process a read. The trusted seals let it notice that recipients were swapped, or that a restore has
+//! brought back one that was removed. The file has no secrets.
+
+use crate::error::ConfigError;
+use crate::files::replace_file;
+use conclave_consensus::execution::governance::seals::{Seal, Seals};
+use conclave_crypto::Digest;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::{fs, io};
+
+/// The name of the file in a client's home.
+pub const FILE_NAME: &str = "seals.json";
+
+/// The content of the file.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct SealsFile {
+    /// The cluster.
+    cluster: Digest,
+    /// The list that was last read.
+    pub list: Seals,
+    /// The newest trusted state of each prefix.
+    pub trusted: BTreeMap<String, Seal>,
+    /// In an owner's home, the highest number of an encryption key that it has handed out.
+    pub key_number: u32,
+}
+
+impl SealsFile {
+    /// Reads the file in a directory. It is empty if there is none, or if it is another cluster's, as after a recovery.
+    ///
+    /// # Errors
+    /// When the file cannot be read, or is damaged.
+    pub fn load(directory: &Path, cluster: Digest) -> Result<Self, ConfigError> {
+        let (path, empty) = (directory.join(FILE_NAME), Self { cluster, ..Self::default() });
+        let bytes = match fs::read(&path) {
+            Ok(bytes) => bytes,
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    io::ErrorKind::NotFound | io::ErrorKind::NotADirectory
+                ) =>
+            {
+                return Ok(empty);
+            }
+            Err(source) => return Err(ConfigError::Read { path, source }),
+        };
+        let json = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes);
+        match serde_json::from_slice::<Self>(json) {
+            Ok(file) if file.cluster == cluster => Ok(file),
+            Ok(_) => Ok(empty),
+            Err(error) => Err(ConfigError::Invalid {
+                path,
+                line: Some(error.line()),
+                message: "this file is damaged; remove it, and have your owner run `conclave sealed key --out` for this home"
+                    .to_owned(),
+            }),
+        }
+    }
+
+    /// Changes the file in a directory, whole or not at all, while no other process does. Writes nothing if nothing changes.
+    ///
+    /// # Errors
+    /// As [`Self::load`], and when the file cannot be written.
+    ///
+    /// # Panics
+    /// Never: all of it can be written as JSON.
+    pub fn update(
+        directory: &Path,
+        cluster: Digest,
+        change: impl FnOnce(&mut Self),
+    ) -> Result<(), ConfigError> {
+        // Some network file systems lock no directories.
+        let _lock = fs::File::open(directory).inspect(|directory| drop(directory.lock()));
+        let before = Self::load(directory, cluster)?;
+        let mut after = before.clone();
+        change(&mut after);
+        if after == before {
+            return Ok(());
+        }
+        let text = serde_json::to_string_pretty(&after).expect("strings, numbers and lists");
+        replace_file(&directory.join(FILE_NAME), &(text + "\n"))
+    }
+
+    /// Trusts this seal in place of all that overlap it.
+    pub fn accept(&mut self, seal: &Seal) {
+        self.trusted.retain(|_, known| !known.overlaps(seal.prefix.as_bytes()));
+        self.trusted.insert(seal.prefix.clone(), seal.clone());
+    }
+
+    /// Trusts this seal, unless another process has seen a later generation or another signer.
+    pub fn advance(&mut self, seal: &Seal) {
+        let known = self.trusted.entry(seal.prefix.clone()).or_insert_with(|| seal.clone());
+        if known.signer == seal.signer && known.generation < seal.generation {
+            known.clone_from(seal);
+        }
+    }
+}

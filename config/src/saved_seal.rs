@@ -1,0 +1,58 @@
+//! The line by which a state file carries a sealed prefix into a new cluster.
+//!
+//! It is a JSON object. `seal` is the prefix, `cluster` the id of the earlier cluster, and `generation_base64` the prefix's last
+//! [`Generation`] there, signed and in canonical encoding. Only its recipients can unwrap the secrets in it.
+
+use conclave_consensus::common::wire;
+use conclave_consensus::execution::governance::seals::{Generation, is_signed_by};
+use conclave_crypto::{Digest, Signed};
+use data_encoding::BASE64;
+use serde::{Deserialize, Serialize};
+
+/// The last generation that a prefix had in an earlier cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SavedSeal {
+    /// That cluster.
+    pub cluster: Digest,
+    /// The generation.
+    pub generation: Signed<Generation>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Line {
+    seal: String,
+    cluster: Digest,
+    generation_base64: String,
+}
+
+impl SavedSeal {
+    /// This generation of this cluster.
+    #[must_use]
+    pub fn new(cluster: Digest, generation: Signed<Generation>) -> Self {
+        Self { cluster, generation }
+    }
+
+    /// Its line, without a line feed.
+    ///
+    /// # Panics
+    /// Never: all of it can be written as JSON.
+    #[must_use]
+    pub fn line(&self) -> String {
+        let (seal, cluster) = (self.generation.value.prefix.clone(), self.cluster);
+        let generation_base64 = BASE64.encode(&wire::encode(&self.generation));
+        serde_json::to_string(&Line { seal, cluster, generation_base64 }).expect("three strings")
+    }
+
+    /// Reads a line; `None` if it is another kind of line, or was altered.
+    #[must_use]
+    pub fn parse(line: &[u8]) -> Option<Self> {
+        let Line { seal, cluster, generation_base64 } = serde_json::from_slice(line).ok()?;
+        let bytes = BASE64.decode(generation_base64.as_bytes()).ok()?;
+        let generation: Signed<Generation> = wire::decode(&bytes, wire::FRAME_BYTES_MAX).ok()?;
+        let is_whole = generation.value.prefix == seal
+            && is_signed_by(&generation, &generation.value.signer, &cluster);
+        is_whole.then_some(Self { cluster, generation })
+    }
+}

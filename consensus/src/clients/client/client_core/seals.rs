@@ -1,0 +1,44 @@
+//! Keeps the replicas' announcements of the sealed prefixes.
+
+use super::{Callers, ClientCore, Effect};
+use crate::clients::client::announced_seals::AnnouncedSeals;
+use crate::clients::frames::seal_wire::SealAnnouncement;
+use crate::common::types::{ReplicaId, Sequence};
+use crate::execution::governance::seals::Seals;
+use conclave_crypto::versions::Capability;
+
+impl<C: Callers> ClientCore<C> {
+    /// The announcements that count now. An observer's do not, so its client always reads the list.
+    #[must_use]
+    pub fn announced_seals(&self) -> AnnouncedSeals {
+        let mut announced =
+            AnnouncedSeals { sizes: self.members.sizes(), lists: Vec::new(), awaited: 0 };
+        for replica in self.replicas.values().filter(|_| !self.observes) {
+            match (replica.version(), replica.seals()) {
+                // A replica of an earlier release cannot take part in a cluster that has seals.
+                (Some(version), _) if !version.supports(Capability::Seals) => {
+                    announced.lists.push((Sequence(0), Seals::default().digest()));
+                }
+                // A quorum of other voters need not share a replica with the one that has announced a change.
+                (_, Some(it)) if it.members == self.members.digest() => {
+                    announced.lists.push((it.changed, it.seals));
+                }
+                (Some(_), _) => announced.awaited += 1,
+                (None, _) => announced.awaited += usize::from(!replica.was_tried),
+            }
+        }
+        announced
+    }
+
+    pub(super) fn on_seal_announcement(&mut self, from: ReplicaId, announced: SealAnnouncement) {
+        let Some(known) = self.replicas.get_mut(&from).and_then(|it| it.seals_mut()) else {
+            return;
+        };
+        // Two threads of the replica send announcements, so they may overtake each other.
+        let order = |it: &SealAnnouncement| (it.epoch, it.changed);
+        if known.is_none_or(|known| order(&known) <= order(&announced)) {
+            *known = Some(announced);
+            self.effects.push_back(Effect::Learned);
+        }
+    }
+}

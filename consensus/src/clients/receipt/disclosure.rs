@@ -1,0 +1,126 @@
+//! The file that proves one sealed value to a third party. It opens the value's commitment, and so reveals no key.
+//!
+//! | field      | content                                                                  |
+//! |------------|--------------------------------------------------------------------------|
+//! | `format`   | [`FORMAT`]                                                               |
+//! | `proof`    | the receipt of a request that wrote the envelope, or the proof of its row |
+//! | `key`      | the key, in hexadecimal                                                  |
+//! | `value`    | the plain value, in hexadecimal                                          |
+//! | `blinding` | the blinding factor, in hexadecimal                                      |
+
+use super::json::{Outline, embedded, hex_bytes, parse, pretty, with_lines_of};
+use super::{AnyReceipt, Facts, ProofFault, ReceiptError};
+use crate::common::membership::Genesis;
+use crate::common::wire;
+use crate::execution::kv::{HasValues as _, KeyChange, Transaction, changes_of};
+use conclave_crypto::digest::Digest;
+use conclave_crypto::envelope::{Envelope, Opening};
+use conclave_crypto::mistake;
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+
+/// Names the format and its version.
+const FORMAT: &str = "conclave disclosure, version 1";
+
+/// The beginning of the name of every version.
+const FORMAT_PREFIX: &str = "conclave disclosure,";
+
+/// A sealed value, and what proves it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Disclosure {
+    /// The proof of the envelope.
+    pub proof: AnyReceipt,
+    /// The key.
+    pub key: Vec<u8>,
+    /// The value and its blinding factor.
+    pub opening: Opening,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Text<'a> {
+    format: String,
+    #[serde(borrow)]
+    proof: &'a RawValue,
+    #[serde(with = "hex_bytes")]
+    key: Vec<u8>,
+    #[serde(with = "hex_bytes")]
+    value: Vec<u8>,
+    blinding: Digest,
+}
+
+impl Disclosure {
+    /// The disclosure of this value of a key, which only [`Self::verify`] checks.
+    #[must_use]
+    pub fn new(proof: AnyReceipt, key: Vec<u8>, opening: Opening) -> Self {
+        Self { proof, key, opening }
+    }
+
+    /// Checks the proof as [`AnyReceipt::verify`] does, and that it shows this value of this key. Returns the facts of the proof.
+    ///
+    /// # Errors
+    /// [`ReceiptError`] that names what fails first.
+    pub fn verify(&self, genesis: &Genesis, pins: &[AnyReceipt]) -> Result<Facts, ReceiptError> {
+        let facts = self.proof.verify(genesis, pins)?;
+        let commitment = self.opening.commitment(&self.key);
+        let is_opened =
+            |value: &Vec<u8>| Envelope::parse(value).is_some_and(|it| it.commitment == commitment);
+        if self.stored(&facts).iter().any(is_opened) {
+            Ok(facts)
+        } else {
+            Err(ProofFault::Disclosure.into())
+        }
+    }
+
+    /// The values that the key is proven to have had. A put in a branch that did not run proves nothing.
+    fn stored(&self, facts: &Facts) -> Vec<Vec<u8>> {
+        if let Facts::Value(facts) = facts {
+            let entry = facts.entry.iter().filter(|entry| entry.key == self.key);
+            return entry.map(|entry| entry.value.clone()).collect();
+        }
+        let Some(receipt) = self.proof.request() else { return Vec::new() };
+        if mistake!("disclosure-of-any-branch") {
+            let operations = receipt.request.operations().unwrap_or_default();
+            let mut asked: Transaction = wire::decode(operations, usize::MAX).unwrap_or_default();
+            return asked.puts_mut().into_iter().map(|(_, value)| value.clone()).collect();
+        }
+        let changes = changes_of(&self.key, &receipt.request, &receipt.result).into_iter();
+        Vec::from_iter(changes.filter_map(|change| match change {
+            KeyChange::Put { value, .. } => Some(value),
+            KeyChange::Delete => None,
+        }))
+    }
+
+    /// The text form, which JavaScript can parse and write again.
+    #[must_use]
+    pub fn to_json(&self) -> String {
+        pretty(&Text {
+            format: FORMAT.to_owned(),
+            proof: &embedded(&self.proof.to_portable_json()),
+            key: self.key.clone(),
+            value: self.opening.value.clone(),
+            blinding: self.opening.blinding.into(),
+        })
+    }
+
+    /// Reads the text form; `None` if the text does not name itself a disclosure, and so may be a receipt.
+    ///
+    /// # Errors
+    /// As [`AnyReceipt::from_json`], for the file and for its proof.
+    pub fn from_json(json: &str) -> Result<Option<Self>, ReceiptError> {
+        let Outline { format, .. } = parse(json)?;
+        if !format.starts_with(FORMAT_PREFIX) {
+            return Ok(None);
+        }
+        if format != FORMAT {
+            return Err(ReceiptError::Text(format!("the format is not {FORMAT:?}")));
+        }
+        let Text { proof, key, value, blinding, .. } = parse(json)?;
+        let proof = AnyReceipt::from_json(&with_lines_of(json, proof.get()))?;
+        if let AnyReceipt::Token(_) = proof {
+            return Err(ReceiptError::Text("its proof is a token file".to_owned()));
+        }
+        Ok(Some(Self::new(proof, key, Opening::new(*blinding.as_bytes(), value))))
+    }
+}

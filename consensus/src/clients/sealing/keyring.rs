@@ -1,0 +1,334 @@
+//! One client's knowledge of the seals, with which it encrypts and decrypts.
+
+use super::Entropy;
+use super::error::{Cause, SealError};
+use crate::common::types::Sequence;
+use crate::execution::governance::extended::Operation;
+use crate::execution::governance::seals::{Generation, Seal, Seals, is_signed_by};
+use crate::execution::kv::{Examined, HasValues};
+use conclave_crypto::digest::Digest;
+use conclave_crypto::envelope::{self, Envelope, Opening, Secret};
+use conclave_crypto::mistake;
+use conclave_crypto::signature::Signed;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The list of seals, the generations that were read, and the secrets in them.
+///
+/// Its caller asks what is [missing](Self::missing_to_write), reads that from the cluster and hands it in, until nothing is.
+/// Memory: the list, and one generation with its secrets for each prefix that was used.
+#[derive(Clone, Debug)]
+pub struct Keyring {
+    cluster: Digest,
+    list: Arc<Seals>,
+    digest: Digest,
+    /// The newest state of each prefix that the client trusts: the first one that it saw, and whatever follows from that.
+    trusted: BTreeMap<String, Seal>,
+    /// The trusted prefixes that the list lacks.
+    lost: Vec<Seal>,
+    chains: BTreeMap<String, Chain>,
+}
+
+/// The generations of a prefix that were read, from the newest one down.
+#[derive(Clone, Debug)]
+struct Chain {
+    newest: Arc<Signed<Generation>>,
+    /// Their fingerprints, and that of the one below them.
+    fingerprints: Vec<Digest>,
+    /// The secrets of the newest one among them that the client could unwrap.
+    secrets: Vec<Secret>,
+    /// Why the client cannot unwrap the newest generation.
+    no_key: Option<String>,
+}
+
+impl Keyring {
+    /// A keyring with the list and the trusted seals that an earlier process has left.
+    #[must_use]
+    pub fn new(cluster: Digest, list: Seals, trusted: impl IntoIterator<Item = Seal>) -> Self {
+        let mut keyring = Self {
+            cluster,
+            list: Arc::default(),
+            digest: Digest::ZERO,
+            trusted: trusted.into_iter().map(|seal| (seal.prefix.clone(), seal)).collect(),
+            lost: Vec::new(),
+            chains: BTreeMap::new(),
+        };
+        keyring.set_list(list);
+        keyring
+    }
+
+    /// The list.
+    #[must_use]
+    pub fn list(&self) -> &Arc<Seals> {
+        &self.list
+    }
+
+    /// The height of the list's last change and its digest, as replicas announce them.
+    #[must_use]
+    pub fn announcement(&self) -> (Sequence, Digest) {
+        (self.list.changed, self.digest)
+    }
+
+    /// The seals that it trusts, which the home has to remember.
+    pub fn trusted(&self) -> impl Iterator<Item = &Seal> {
+        self.trusted.values()
+    }
+
+    /// Whether it knows of no seal, so that every request may go as it is.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.trusted.is_empty()
+    }
+
+    /// Takes the list that the cluster has now.
+    pub fn set_list(&mut self, list: Seals) {
+        self.chains.retain(|prefix, _| list.get(prefix) == self.list.get(prefix));
+        (self.digest, self.list) = (list.digest(), Arc::new(list));
+        self.find_lost();
+        // A new prefix must not take the place of a lost one unnoticed.
+        let is_new = |seal: &&Seal| !self.lost.iter().any(|it| it.overlaps(seal.prefix.as_bytes()));
+        for seal in self.list.prefixes.iter().filter(is_new) {
+            self.trusted.entry(seal.prefix.clone()).or_insert_with(|| seal.clone());
+        }
+    }
+
+    /// Trusts the listed seal of this prefix, whatever the client has seen there before. Returns whether it has this fingerprint.
+    pub fn accept(&mut self, prefix: &str, fingerprint: Digest) -> bool {
+        let Some(seal) = self.list.get(prefix).filter(|it| it.fingerprint == fingerprint) else {
+            return false;
+        };
+        if self.trusted.get(prefix) != Some(seal) || !self.lost.is_empty() {
+            self.trust(seal.clone());
+        }
+        true
+    }
+
+    /// Trusts this seal in place of all that overlap it, as an owner does with its own change.
+    pub fn trust(&mut self, seal: Seal) {
+        self.trusted.retain(|_, known| !known.overlaps(seal.prefix.as_bytes()));
+        self.trusted.insert(seal.prefix.clone(), seal);
+        self.find_lost();
+    }
+
+    /// Forgets the generations that it could not unwrap, because the client has got another key.
+    pub fn forget_failures(&mut self) {
+        self.chains.retain(|_, chain| chain.no_key.is_none());
+    }
+
+    /// The read that has to come before a write of this key.
+    #[must_use]
+    pub fn missing_to_write(&self, key: &[u8]) -> Option<Operation> {
+        let seal = self.list.over(key)?;
+        let trusted = self.trusted.get(&seal.prefix)?;
+        let linked = if trusted.signer == seal.signer {
+            trusted.generation.saturating_add(1)
+        } else {
+            u32::MAX
+        };
+        self.next_read(seal, linked.min(seal.generation))
+    }
+
+    /// The read that may help to decrypt this value. If it is the list, and that is current, none does.
+    #[must_use]
+    pub fn missing_to_read(&self, key: &[u8], value: &[u8]) -> Option<Operation> {
+        let id = Envelope::parse(value)?.secret;
+        let Some(seal) = self.list.over(key) else { return Some(Operation::ListSeals) };
+        let Some(chain) = self.chains.get(&seal.prefix) else {
+            return self.next_read(seal, seal.generation);
+        };
+        if chain.secret(id).is_some() {
+            return None;
+        }
+        // A former recipient still has its wrap in an earlier generation, if that had the secret already.
+        match chain.newest.value.secrets.iter().rev().position(|it| *it == id) {
+            Some(age) => self.next_read(seal, seal.generation.saturating_sub(age as u32)),
+            None => Some(Operation::ListSeals),
+        }
+    }
+
+    /// Takes a generation that was missing, with its secrets or the reason why the client cannot unwrap them.
+    ///
+    /// # Errors
+    /// If it is not the generation that the list or its successor names, or lacks its signature.
+    pub fn learn(
+        &mut self,
+        signed: Signed<Generation>,
+        secrets: Result<Vec<Secret>, String>,
+    ) -> Result<(), SealError> {
+        let generation = &signed.value;
+        let (fingerprint, previous) = (generation.fingerprint(), generation.previous);
+        let unproven = Cause::Unproven.under(&generation.prefix);
+        let Some(seal) = self.list.get(&generation.prefix) else { return Err(unproven) };
+        if let Some(chain) = self.chains.get_mut(&seal.prefix) {
+            // The signature of the newest generation covers the fingerprints of all others.
+            if chain.fingerprints.last() != Some(&fingerprint) {
+                return Err(unproven);
+            }
+            chain.fingerprints.push(previous);
+            if chain.secrets.is_empty() {
+                chain.secrets = secrets.unwrap_or_default();
+            }
+        } else {
+            let is_signed = is_signed_by(&signed, &seal.signer, &self.cluster)
+                || mistake!("generation-signature-unchecked");
+            if !is_signed || (fingerprint, generation.number) != (seal.fingerprint, seal.generation)
+            {
+                return Err(unproven);
+            }
+            let chain = Chain {
+                newest: Arc::new(signed),
+                fingerprints: vec![fingerprint, previous],
+                no_key: secrets.as_ref().err().cloned(),
+                secrets: secrets.unwrap_or_default(),
+            };
+            self.chains.insert(seal.prefix.clone(), chain);
+        }
+        if self.check_trust(seal).is_ok() {
+            self.trusted.insert(seal.prefix.clone(), seal.clone());
+        }
+        Ok(())
+    }
+
+    /// The newest generation of a prefix, if it was read.
+    #[must_use]
+    pub fn generation(&self, prefix: &str) -> Option<&Arc<Signed<Generation>>> {
+        self.chains.get(prefix).map(|chain| &chain.newest)
+    }
+
+    /// All secrets of the seal over this key, the newest last; `None` if there is no seal. Nothing may be
+    /// [missing](Self::missing_to_write).
+    ///
+    /// # Errors
+    /// If the client lacks a key, or cannot trust the newest generation.
+    pub fn secrets_to_write(&self, key: &[u8]) -> Result<Option<&[Secret]>, SealError> {
+        let Some(seal) = self.list.over(key) else {
+            return self.lost_over(key).map_or(Ok(None), |it| Err(Cause::Lost.under(&it.prefix)));
+        };
+        let failed = |cause: Cause| cause.under(&seal.prefix);
+        self.check_trust(seal).map_err(failed)?;
+        match self.chains.get(&seal.prefix).ok_or_else(|| failed(Cause::Unproven))? {
+            Chain { no_key: Some(_), .. } if mistake!("plain-without-a-key") => Ok(None),
+            Chain { no_key: Some(why), .. } => Err(failed(Cause::NoKey(why.clone()))),
+            Chain { secrets, .. } => Ok(Some(secrets)),
+        }
+    }
+
+    /// Replaces the value of this key by its envelope, if the key lies under a seal. `limit` is the cluster's for values.
+    ///
+    /// # Errors
+    /// As [`Self::secrets_to_write`], and if the value cannot be sealed. The value must not be sent then.
+    pub fn seal(
+        &self,
+        (key, value): (&[u8], &mut Vec<u8>),
+        limit: usize,
+        entropy: Entropy<'_>,
+    ) -> Result<(), SealError> {
+        let (Some(secrets), Some(seal)) = (self.secrets_to_write(key)?, self.list.over(key)) else {
+            return Ok(());
+        };
+        let bytes = envelope::sealed_bytes(value.len());
+        let cause = match secrets.last() {
+            None => Cause::Unproven,
+            Some(_) if envelope::is_marked(value) => Cause::AlreadySealed,
+            Some(_) if bytes > limit => Cause::TooLarge { bytes, limit },
+            Some(secret) => {
+                *value = secret.seal(key, &Opening::new(entropy(), std::mem::take(value)));
+                return Ok(());
+            }
+        };
+        Err(cause.under(&seal.prefix))
+    }
+
+    /// Checks a value that is to be sent as it is.
+    ///
+    /// # Errors
+    /// If it is plain, and its key lies under a seal.
+    pub fn check_sealed(&self, key: &[u8], value: &[u8]) -> Result<(), SealError> {
+        match self.list.over(key).or_else(|| self.lost_over(key)) {
+            Some(seal) if Envelope::parse(value).is_none() => Err(Cause::Plain.under(&seal.prefix)),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// Checks that a request compares and sorts no sealed values. It may compare with an envelope, which tells nobody anything.
+    ///
+    /// # Errors
+    /// If it does. The request must not be sent then.
+    pub fn check_examined(&self, request: &impl HasValues) -> Result<(), SealError> {
+        for Examined { keys, value } in request.examined() {
+            let mut seals = self.list.prefixes.iter().chain(&self.lost);
+            let Some(seal) = seals.find(|seal| seal.meets(&keys)) else { continue };
+            match value {
+                None => return Err(Cause::Sorted.under(&seal.prefix)),
+                Some(value) if Envelope::parse(value).is_some() => {}
+                Some(_) if mistake!("sealed-value-compared") => {}
+                Some(_) => return Err(Cause::Compared.under(&seal.prefix)),
+            }
+        }
+        Ok(())
+    }
+
+    /// Decrypts the value of this key; `None` if it is not sealed. Nothing may be [missing](Self::missing_to_read).
+    ///
+    /// # Errors
+    /// If the client lacks a key, or the envelope is damaged.
+    pub fn open(&self, key: &[u8], value: &[u8]) -> Result<Option<Opening>, SealError> {
+        let (Some(envelope), Some(seal)) = (Envelope::parse(value), self.list.over(key)) else {
+            return Ok(None);
+        };
+        let cause = match self.chains.get(&seal.prefix) {
+            None => Cause::Unproven,
+            Some(chain) => match (chain.secret(envelope.secret), &chain.no_key) {
+                (Some(secret), _) => match envelope.open(secret, key) {
+                    // Readers tell a value that they could not decrypt by its mark.
+                    Some(opening) if !envelope::is_marked(&opening.value) => {
+                        return Ok(Some(opening));
+                    }
+                    Some(_) | None => Cause::Damaged,
+                },
+                (None, Some(why)) => Cause::NoKey(why.clone()),
+                (None, None) => Cause::Damaged,
+            },
+        };
+        Err(cause.under(&seal.prefix))
+    }
+
+    /// The read of the next generation below those that are known, unless that lies below `lowest`.
+    fn next_read(&self, seal: &Seal, lowest: u32) -> Option<Operation> {
+        let known = self.chains.get(&seal.prefix).map_or(0, |it| it.fingerprints.len() - 1);
+        let number = seal.generation.checked_sub(u32::try_from(known).ok()?)?;
+        (number >= lowest.max(1))
+            .then(|| Operation::ShowGeneration { prefix: seal.prefix.clone(), number })
+    }
+
+    /// Checks that the listed generation is the trusted one, or follows from it under the same signer.
+    fn check_trust(&self, seal: &Seal) -> Result<(), Cause> {
+        let trusted = self.trusted.get(&seal.prefix).ok_or(Cause::WentBack(seal.fingerprint))?;
+        if trusted.signer != seal.signer && !mistake!("other-signer-trusted") {
+            return Err(Cause::OtherSigner(seal.fingerprint));
+        }
+        let ancestors = self.chains.get(&seal.prefix).map_or(&[][..], |it| &it.fingerprints);
+        let follows =
+            trusted.fingerprint == seal.fingerprint || ancestors.contains(&trusted.fingerprint);
+        if follows || mistake!("earlier-generation-trusted") {
+            Ok(())
+        } else {
+            Err(Cause::WentBack(seal.fingerprint))
+        }
+    }
+
+    fn lost_over(&self, key: &[u8]) -> Option<&Seal> {
+        self.lost.iter().find(|seal| key.starts_with(seal.prefix.as_bytes()))
+    }
+
+    fn find_lost(&mut self) {
+        let lost = self.trusted.values().filter(|seal| self.list.get(&seal.prefix).is_none());
+        self.lost = lost.filter(|_| !mistake!("lost-seal-forgotten")).cloned().collect();
+    }
+}
+
+impl Chain {
+    fn secret(&self, id: Digest) -> Option<&Secret> {
+        self.secrets.iter().rfind(|secret| secret.id() == id)
+    }
+}

@@ -1,0 +1,20 @@
+//! Values that only chosen organizations can read: the client's side, without IO.
+//!
+//! Rivals run the replicas, and even a refused request stays in its block. So only the client can prevent a leak, and it sends
+//! nothing unless it can encrypt. A [`Keyring`] has what a client knows of the seals, says what it still has to read, and encrypts
+//! and decrypts. An owner prepares a change of the recipients as a [`Draft`]. The caller brings the randomness, reads from the
+//! cluster and keeps the files.
+//!
+//! [`announced_seals`](super::client::announced_seals) decides whether the keyring's list is current, and a
+//! [`Disclosure`](super::receipt::Disclosure) proves one value to a third party.
+
+mod draft;
+mod error;
+mod keyring;
+
+pub use draft::Draft;
+pub use error::{Cause, SealError};
+pub use keyring::Keyring;
+
+/// A source of bytes that nobody can predict.
+pub type Entropy<'a> = &'a mut dyn FnMut() -> [u8; 32];

@@ -1,0 +1,95 @@
+//! The executor's part in sealed prefixes: it executes their operations, and keeps plain values out of them.
+
+use super::Executor;
+use crate::common::authorize;
+use crate::common::membership::ClientEntry;
+use crate::common::message::SignedRequest;
+use crate::common::outcome::Refusal;
+use crate::common::types::{Sequence, Timestamp};
+use crate::common::wire;
+use crate::execution::governance::extended::{Denial, Operation, Reply};
+use crate::execution::governance::seals::Generation;
+use crate::execution::kv::call::{self, Call};
+use crate::execution::kv::{ANSWER_BYTES_MAX, Answer, HasValues, Transaction};
+use crate::execution::state_machine::{StateMachine, StateView};
+use crate::execution::storage::{Durability, Storage, StorageError, TableReader};
+use conclave_crypto::envelope::Envelope;
+use conclave_crypto::{mistake, reached};
+
+/// The reason for refusing a plain value. Its sender is a client of an earlier release, which can print nothing newer than
+/// [`Refusal::Malformed`]. Ledgers record these words, so they must not change.
+const PLAIN_VALUE: &str = "this prefix is sealed, and takes only values that a client of release 0.6 or later has encrypted; \
+    the value was not stored, but every replica has seen it";
+
+impl<S: Storage, M: StateMachine> Executor<S, M> {
+    /// Executes a request with the tag of extended governance. Its result may have `bytes_max` bytes.
+    pub(super) fn govern_seals(
+        &mut self,
+        view: &mut dyn StateView,
+        request: &SignedRequest,
+        block: (Sequence, Timestamp),
+        bytes_max: usize,
+    ) -> Result<Reply, StorageError> {
+        match request.operations().and_then(Operation::decode) {
+            None => Ok(Reply::Denied(Denial::Malformed)),
+            Some(Operation::AddGeneration(signed)) => {
+                let sent = (request.key().client, &*signed);
+                self.registry.add_generation(view, sent, block, &self.cluster)
+            }
+            Some(_) if bytes_max < ANSWER_BYTES_MAX => Ok(Reply::Denied(Denial::BlockFull)),
+            Some(read) => self.read_seals(&*view, &read),
+        }
+    }
+
+    /// Runs an operation that [only reads](Operation::is_read).
+    pub(super) fn read_seals(
+        &self,
+        state: &dyn TableReader,
+        read: &Operation,
+    ) -> Result<Reply, StorageError> {
+        let Operation::ShowGeneration { prefix, number } = read else {
+            return Ok(Reply::Seals(self.registry.seals().clone()));
+        };
+        let found = Generation::load(state, prefix, *number)?.map(Box::new);
+        Ok(found.map_or(Reply::Denied(Denial::UnknownGeneration), Reply::Generation))
+    }
+
+    /// A block that changes the seals is synced, because the replica announces the change at once, and its owner relies on that.
+    pub(super) fn durability_of(&self, height: Sequence) -> Durability {
+        if self.registry.seals().changed == height && !mistake!("seal-announced-before-sync") {
+            Durability::Synced
+        } else {
+            Durability::Buffered
+        }
+    }
+
+    /// The result that refuses these operations, if any of their branches puts a plain value under a seal.
+    pub(super) fn refusal_of_plain_value(
+        &self,
+        client: &ClientEntry,
+        operations: &[u8],
+    ) -> Option<Vec<u8>> {
+        // The store refuses a reader's writes, and those outside a client's own prefix.
+        self.registry.seals().overlapping(&client.prefix)?;
+        authorize::writing(client).ok()?;
+        let is_plain = |(key, value): (&[u8], &mut Vec<u8>)| self.is_plain_under_seal(key, value);
+        let refusal = || Refusal::Malformed(PLAIN_VALUE.to_owned());
+        let refused = if Call::is_in(operations) {
+            let has_one = Call::decode(operations).ok()?.puts_mut().into_iter().any(is_plain);
+            has_one.then(|| call::Reply::encode(&Err(refusal().into())))
+        } else {
+            let mut transaction: Transaction =
+                wire::decode(operations, wire::FRAME_BYTES_MAX).ok()?;
+            let has_one = transaction.puts_mut().into_iter().any(is_plain);
+            has_one.then(|| wire::encode(&Answer::Refused(refusal())))
+        };
+        refused.inspect(|_| reached!("a plain value under a seal is refused"))
+    }
+
+    /// Whether this key lies under a seal, and this value is not an envelope.
+    pub(super) fn is_plain_under_seal(&self, key: &[u8], value: &[u8]) -> bool {
+        self.registry.seals().over(key).is_some()
+            && Envelope::parse(value).is_none()
+            && !mistake!("plain-value-under-seal")
+    }
+}

@@ -1,0 +1,165 @@
+//! The operations of governance from cluster version 4 on, and their results.
+//!
+//! They have the tag [`EXTENDED_GOVERNANCE`](tagged::EXTENDED_GOVERNANCE), because the released types cannot gain variants. A cluster
+//! of an earlier version refuses them as it refuses any malformed transaction. A variant is only ever added at the end.
+
+use super::seals::{
+    GENERATIONS_MAX, Generation, OWN_SEALS_MAX, PREFIX_BYTES_MAX, RECIPIENTS_MAX, SEALS_MAX, Seals,
+};
+use crate::common::{tagged, wire};
+use conclave_crypto::signature::Signed;
+use serde::{Deserialize, Serialize};
+use std::fmt;
+
+/// An operation. It takes effect as a whole, or is denied and changes nothing.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Operation {
+    /// Seals a prefix, or changes its recipients. The generation's signer sends it.
+    AddGeneration(Box<Signed<Generation>>),
+    /// Reads the list of seals.
+    ListSeals,
+    /// Reads a generation.
+    ShowGeneration {
+        /// Its prefix.
+        prefix: String,
+        /// Its number.
+        number: u32,
+    },
+}
+
+/// The result of an [`Operation`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Reply {
+    /// The operation changed nothing, for this reason.
+    Denied(Denial),
+    /// The operation took effect.
+    Done,
+    /// The list of seals.
+    Seals(Seals),
+    /// A generation.
+    Generation(Box<Signed<Generation>>),
+}
+
+/// Why an operation changed nothing. Its encoding holds no sentence, so the wording may change between releases.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[non_exhaustive]
+pub enum Denial {
+    /// The bytes are not an operation, or a part of it is missing.
+    #[error("the operation is malformed")]
+    Malformed,
+    /// Earlier replies have used up the capacity of the block.
+    #[error("other reads have used up the capacity of this block; try again")]
+    BlockFull,
+    /// The sender is not the signer, or not an owner in this organization.
+    #[error("only an owner of {0:?} can do this")]
+    NotOwnerIn(String),
+    /// The prefix is empty, too long or has control characters.
+    #[error("a sealed prefix has 1 to {PREFIX_BYTES_MAX} bytes and no control characters")]
+    InvalidPrefix,
+    /// The prefix does not lie within one of the organization's.
+    #[error("the prefix lies outside the prefixes of {0:?}")]
+    ForeignPrefix(String),
+    /// The prefix has keys.
+    #[error("the prefix has keys, and only an empty one can be sealed")]
+    PrefixHasKeys,
+    /// The prefix overlaps this one, of a seal or an application.
+    #[error("the prefix overlaps {0:?}, which is sealed or belongs to an application")]
+    Overlaps(String),
+    /// The generation does not follow the newest one, which has this number.
+    #[error("another change came first, and made generation {0}; try again")]
+    OutOfOrder(u32),
+    /// The organization or the cluster has as many seals as it may.
+    #[error("an organization seals at most {OWN_SEALS_MAX} prefixes, and a cluster {SEALS_MAX}")]
+    TooManySeals,
+    /// The prefix has as many generations as it may.
+    #[error(
+        "the recipients of a prefix change at most {GENERATIONS_MAX} times; seal another prefix"
+    )]
+    TooManyGenerations,
+    /// The generation has too many recipients.
+    #[error("a prefix has at most {RECIPIENTS_MAX} recipients")]
+    TooManyRecipients,
+    /// No owner of this organization has signed its recipient.
+    #[error("no present owner of {0:?} has signed its recipient file; ask for a new one")]
+    RecipientNotSigned(String),
+    /// The recipient's key has a successor.
+    #[error(
+        "{organization:?} has replaced this key by its key {newest}; ask for its present recipient file"
+    )]
+    KeyReplaced {
+        /// The recipient's organization.
+        organization: String,
+        /// The number of its newest key.
+        newest: u32,
+    },
+    /// The key of this organization's recipient has an unknown algorithm, or an impossible size or number.
+    #[error("the recipient file of {0:?} has no valid key; ask for a new one")]
+    InvalidKey(String),
+    /// There is no such generation.
+    #[error("the prefix has no such generation")]
+    UnknownGeneration,
+}
+
+impl Operation {
+    /// The operations of a request that carries this.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        tagged::join(tagged::EXTENDED_GOVERNANCE, &wire::encode(self))
+    }
+
+    /// Reads a request's operations; `None` if they have another tag, or are malformed.
+    #[must_use]
+    pub fn decode(operations: &[u8]) -> Option<Self> {
+        let body = tagged::body(tagged::EXTENDED_GOVERNANCE, operations)?;
+        wire::decode(body, wire::FRAME_BYTES_MAX).ok()
+    }
+
+    /// Whether it changes nothing, and so need not be ordered.
+    #[must_use]
+    pub fn is_read(&self) -> bool {
+        !matches!(self, Self::AddGeneration(_))
+    }
+}
+
+impl Reply {
+    /// The result as a block holds it.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        tagged::join(tagged::EXTENDED_GOVERNANCE, &wire::encode(self))
+    }
+
+    /// Reads a result; `None` if it has another tag, as before the switch to version 4.
+    #[must_use]
+    pub fn decode(result: &[u8]) -> Option<Self> {
+        wire::decode(tagged::body(tagged::EXTENDED_GOVERNANCE, result)?, wire::FRAME_BYTES_MAX).ok()
+    }
+}
+
+impl fmt::Display for Operation {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::AddGeneration(signed) => {
+                let Generation { prefix, number, .. } = &signed.value;
+                let names = Vec::from_iter(signed.value.recipients().map(|it| &it.organization));
+                write!(out, "seal {prefix:?} for {names:?}, as generation {number}")
+            }
+            Self::ListSeals => write!(out, "list the sealed prefixes"),
+            Self::ShowGeneration { prefix, number } => {
+                write!(out, "show generation {number} of {prefix:?}")
+            }
+        }
+    }
+}
+
+impl fmt::Display for Reply {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Denied(denial) => write!(out, "denied: {denial}"),
+            Self::Done => write!(out, "done"),
+            Self::Seals(seals) => write!(out, "sealed prefixes: {}", seals.prefixes.len()),
+            Self::Generation(signed) => write!(out, "fingerprint {}", signed.value.fingerprint()),
+        }
+    }
+}

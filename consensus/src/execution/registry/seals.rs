@@ -1,0 +1,143 @@
+//! Sealing prefixes, and changing their recipients.
+
+use super::governed::Governed;
+use super::{Registry, SEALS};
+use crate::common::types::{ClientId, Sequence, Timestamp};
+use crate::common::wire;
+use crate::execution::governance::extended::{Denial, Reply};
+use crate::execution::governance::seals::{
+    Generation, OWN_SEALS_MAX, SEALS_MAX, Seal, Seals, is_signed_by,
+};
+use crate::execution::kv::{Revisions, prefix_end};
+use crate::execution::state_machine::StateView;
+use crate::execution::storage::{StorageError, Table, TableReader};
+use conclave_crypto::digest::Digest;
+use conclave_crypto::signature::Signed;
+use conclave_crypto::{mistake, reached};
+use std::ops::ControlFlow;
+
+impl Registry {
+    /// The sealed prefixes.
+    #[must_use]
+    pub fn seals(&self) -> &Seals {
+        &self.seals
+    }
+
+    /// The [digest](Seals::digest) of the sealed prefixes.
+    #[must_use]
+    pub fn seals_digest(&self) -> Digest {
+        self.seals_digest
+    }
+
+    /// Adds a generation that this key has sent, in the block of this height and time.
+    pub(crate) fn add_generation(
+        &mut self,
+        view: &mut dyn StateView,
+        (sender, signed): (ClientId, &Signed<Generation>),
+        (height, now): (Sequence, Timestamp),
+        cluster: &Digest,
+    ) -> Result<Reply, StorageError> {
+        let generation = &signed.value;
+        if let Err(denial) = self.check_place(sender, signed, cluster) {
+            return Ok(Reply::Denied(denial));
+        }
+        let before = match self.seals.get(&generation.prefix) {
+            Some(seal) => Generation::load(&*view, &seal.prefix, seal.generation)?,
+            None if has_keys(&*view, generation.prefix.as_bytes())? => {
+                return Ok(Reply::Denied(Denial::PrefixHasKeys));
+            }
+            None => None,
+        };
+        if let Err(denial) = self.check_recipients(generation, before, cluster) {
+            return Ok(Reply::Denied(denial));
+        }
+        reached!("a prefix gets a generation");
+        let revision = Revisions::load(&*view)?.ok_or_else(Revisions::missing)?.current;
+        self.seals.add(generation, height, revision);
+        self.seals_digest = self.seals.digest();
+        view.set(Table::Registry, SEALS.to_vec(), Some(wire::encode(&self.seals)));
+        let row = Generation::row_key(&generation.prefix, generation.number);
+        view.set(Table::Coordination, row, Some(wire::encode(signed)));
+        // An open proposal may ask for an application under this prefix.
+        self.update(view, now, |update| update.void_misfits());
+        Ok(Reply::Done)
+    }
+
+    /// Checks that the sender is authorized to add this generation now.
+    fn check_place(
+        &self,
+        sender: ClientId,
+        signed: &Signed<Generation>,
+        cluster: &Digest,
+    ) -> Result<(), Denial> {
+        let generation = &signed.value;
+        generation.check_form()?;
+        let seal = self.seals.get(&generation.prefix);
+        let sealer = seal.filter(|_| !mistake!("seal-taken-over")).map(|it| &it.organization);
+        let organization = sealer.unwrap_or(&generation.organization);
+        let is_authorized = generation.signer == sender
+            && generation.organization == *organization
+            && self.is_owner_in(sender, organization)
+            && is_signed_by(signed, &sender, cluster);
+        if !is_authorized {
+            return Err(Denial::NotOwnerIn(organization.clone()));
+        }
+        let (newest, fingerprint) =
+            seal.map_or((0, Digest::ZERO), |it| (it.generation, it.fingerprint));
+        if (generation.number, generation.previous) != (newest + 1, fingerprint) {
+            return Err(Denial::OutOfOrder(newest));
+        }
+        if seal.is_some() { Ok(()) } else { self.check_new_prefix(generation) }
+    }
+
+    fn check_new_prefix(
+        &self,
+        Generation { prefix, organization, .. }: &Generation,
+    ) -> Result<(), Denial> {
+        let own = self.governance().and_then(|state| state.organizations.get(organization));
+        if !own.is_some_and(|own| own.covers(prefix.as_bytes())) {
+            return Err(Denial::ForeignPrefix(organization.clone()));
+        }
+        let sealed = self.seals.prefixes.iter().filter(|_| !mistake!("seals-overlap"));
+        let applications = self.deployments.0.values().map(|it| &it.prefix);
+        let overlaps = |it: &&String| prefix.starts_with(*it) || it.starts_with(prefix);
+        if let Some(other) = sealed.map(|it| &it.prefix).chain(applications).find(overlaps) {
+            return Err(Denial::Overlaps(other.clone()));
+        }
+        let is_own = |seal: &&Seal| seal.organization == *organization;
+        let all = &self.seals.prefixes;
+        if all.len() >= SEALS_MAX || all.iter().filter(is_own).count() >= OWN_SEALS_MAX {
+            return Err(Denial::TooManySeals);
+        }
+        Ok(())
+    }
+
+    /// A recipient of the generation before may stay, even if its owner or its key was replaced since.
+    fn check_recipients(
+        &self,
+        generation: &Generation,
+        before: Option<Signed<Generation>>,
+        cluster: &Digest,
+    ) -> Result<(), Denial> {
+        let kept = before.map(|it| it.value.wraps).unwrap_or_default();
+        let recipients = generation.wraps.iter().map(|wrap| &wrap.recipient);
+        recipients.filter(|new| kept.iter().all(|it| it.recipient != **new)).try_for_each(|new| {
+            self.seals.check_recipient(new, cluster, |key, name| self.is_owner_in(key, name))
+        })
+    }
+
+    fn is_owner_in(&self, key: ClientId, organization: &str) -> bool {
+        self.governed.as_ref().is_some_and(|Governed { configuration, state, .. }| {
+            state.is_owner_in(&configuration.members, key, organization)
+        })
+    }
+}
+
+fn has_keys(view: &dyn TableReader, prefix: &[u8]) -> Result<bool, StorageError> {
+    let mut found = false;
+    view.visit(Table::Store, prefix, prefix_end(prefix).as_deref(), &mut |_, _| {
+        found = true;
+        ControlFlow::Break(())
+    })?;
+    Ok(found && !mistake!("seal-over-plain-keys"))
+}
