@@ -4,6 +4,7 @@
 use super::{Node, NodeError};
 use crate::metrics::Sent;
 use crate::runtime::clocks::wall;
+use crate::runtime::home::introduction;
 use crate::runtime::inbox::{Inbox, Source};
 use crate::runtime::ingress::Ingress;
 use crate::runtime::peer_directory::PeerSources;
@@ -111,12 +112,14 @@ pub(super) fn start_clients(
         abuse_budget: ingress.shared.abuse_budget.clone(),
         limits: ClientLimits { frame_max, ..ClientLimits::default() },
     };
+    // An owner may be asking already, and takes a plain refusal for a replica that cannot tell.
+    let words = introduction(&node.home, &ingress.shared);
     // The sink replies through the handle that the start returns. Frames come later, since a
     // client's handshake comes first.
     let endpoint = late.clone();
     let sink = move |event: ClientEvent| match event {
         ClientEvent::Connected { connection, client } => {
-            ingress.host.up(connection, client);
+            ingress.up(endpoint.get().as_ref(), connection, client);
         }
         ClientEvent::Room => ingress.read_more(),
         ClientEvent::Disconnected { connection } => {
@@ -129,7 +132,7 @@ pub(super) fn start_clients(
             }
         }
     };
-    let handle = ClientEndpoint::start(transport, config, Arc::new(sink))?;
+    let handle = ClientEndpoint::start_with_introduction(transport, config, words, Arc::new(sink))?;
     late.set(Some(handle.clone()));
     Ok(handle)
 }

@@ -159,9 +159,19 @@ impl ClientEndpoint {
         config: ClientEndpointConfig,
         sink: ClientSink,
     ) -> Result<ClientEndpointHandle, TransportError> {
+        Self::start_with_introduction(thread, config, None, sink)
+    }
+
+    /// As [`Self::start`], with the words of [`ClientEndpointHandle::set_introduction`] from the first handshake on.
+    pub(crate) fn start_with_introduction(
+        thread: &TransportThread,
+        config: ClientEndpointConfig,
+        words: Option<String>,
+        sink: ClientSink,
+    ) -> Result<ClientEndpointHandle, TransportError> {
         let limits = config.limits;
         let refusals = Arc::new(Refusals::default());
-        let introduction = Arc::new(RwLock::new(None));
+        let introduction = Arc::new(RwLock::new(words));
         let (is_known, words) =
             (count_unknown(Arc::clone(&config.allowed), &refusals), Arc::clone(&introduction));
         let allowed: ClientRegistry = Arc::new(move |key| words.read().is_some() || is_known(key));

@@ -135,6 +135,8 @@ fn a_proven_liar_is_expelled() {
     reader.0.nodes[3] = reader.0.servers[3].start(&traitor);
     reader.until("put Harbor/k v; conclave --home client evidence get 3 --out first");
     reader.0.follow(between(&page("operate/members.md"), "## Join", "Both machines print"));
+    // An owner waits only seconds for the replica, and a busy machine may need longer to open its ledger.
+    reader.0.servers[4].run("until grep -q recovered node.log; do sleep 0.1; done");
     let greedy = "cp exchange/Bank.join exchange/greedy; conclave join-file exchange/greedy --prefix Harbor/bank/";
     reader.0.workstations[4].run(greedy);
     reader.0.workstations[0]

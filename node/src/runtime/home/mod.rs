@@ -27,7 +27,6 @@ use conclave_config::home::replica_keys;
 use conclave_consensus::clients::frames::introduction::Introduction;
 use conclave_consensus::common::membership::Member;
 use conclave_consensus::common::roster::Roster;
-use conclave_consensus::execution::governance::FirstKeys;
 use conclave_consensus::execution::ledger::LedgerHandle;
 use conclave_consensus::execution::storage::StorageError;
 use conclave_consensus::host::{LedgerTask, ReplicaEvent};
@@ -35,7 +34,7 @@ use conclave_crypto::signature::Signed;
 use conclave_crypto::{PublicKey, SecretKey};
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::Receiver;
 use std::time::{Duration, Instant};
@@ -90,10 +89,16 @@ struct Seen {
     retiring: Option<(Instant, BTreeSet<PublicKey>)>,
     /// The members file that the home and the mesh have.
     published: Option<MembersFile>,
-    /// The keys with which the organization asks to be admitted.
-    first_keys: Option<FirstKeys>,
     /// When the files of ledger and journal were last checked.
     files_checked: Option<Instant>,
+}
+
+/// The words with which this replica turns clients away while it waits to be admitted. The thread reports a file that cannot be read.
+pub(crate) fn introduction(home: &Path, shared: &Shared) -> Option<String> {
+    shared.members.is_outsider().then(|| {
+        let owner = OwnerFile::of_home(home).ok().flatten().map(|file| file.owner.value.key);
+        Introduction::new(owner, owner_file::first_keys(home).ok().flatten().as_ref()).to_string()
+    })
 }
 
 impl<M> HomeThread<M> {
@@ -130,13 +135,8 @@ impl<M> HomeThread<M> {
             // The queues refuse an event of the process only when the run is ending.
             let _ = self.replica.push(Source::Internal, 0, event);
         }
-        if let Some(keys) = self.changed(seen, owner_file::FIRST_KEYS_NAME, owner_file::first_keys)
-        {
-            seen.first_keys = Some(keys);
-        }
-        let named =
-            Introduction::new(self.shared.home.lock().status.owner, seen.first_keys.as_ref());
-        self.clients.set_introduction(self.shared.members.is_outsider().then(|| named.to_string()));
+        self.changed(seen, owner_file::FIRST_KEYS_NAME, owner_file::first_keys);
+        self.clients.set_introduction(introduction(&self.identity.home, &self.shared));
         let read = |home| MembersFile::of_home(home, self.known.genesis()).map(Some);
         if let Some(file) = self.changed(seen, members_file::FILE_NAME, read) {
             self.known.take_file(file);

@@ -17,6 +17,10 @@ struct Node {
 impl Node {
     /// Replica 3, which admits the keys of all seeds but 99.
     fn start(adjust: impl FnOnce(&mut ClientLimits)) -> Self {
+        Self::introducing(None, adjust)
+    }
+
+    fn introducing(words: Option<String>, adjust: impl FnOnce(&mut ClientLimits)) -> Self {
         let thread = TransportThread::start("transport").unwrap();
         let (sink, events) = collector();
         let stranger = key(99).public();
@@ -32,7 +36,8 @@ impl Node {
             limits: ClientLimits::default(),
         };
         adjust(&mut config.limits);
-        let endpoint = ClientEndpoint::start(&thread, config, sink).unwrap();
+        let endpoint =
+            ClientEndpoint::start_with_introduction(&thread, config, words, sink).unwrap();
         Self { thread, endpoint, events, abuse_budget }
     }
 
@@ -212,6 +217,16 @@ fn an_unregistered_key_is_refused_in_the_handshake() {
     }
     eventually("the refusal is counted", || node.endpoint.counters().unknown_keys == 1);
     assert!(node.events.try_recv().is_err());
+    node.thread.stop();
+}
+
+#[test]
+fn the_very_first_stranger_hears_the_introduction() {
+    let node = Node::introducing(Some("the words".to_owned()), |_| {});
+    let stranger = client(99);
+    let connection = stranger.connect(node.address(), key(50).public()).unwrap();
+    let error = stranger.wait(connection.closed());
+    assert!(error.to_string().contains("the words"), "{error}");
     node.thread.stop();
 }
 
