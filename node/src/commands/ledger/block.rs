@@ -234,8 +234,9 @@ pub(super) fn request((signed, result): (&Arc<SignedRequest>, &BlockResult)) -> 
     if let Some((operation, reply)) = governance::executed(signed, result) {
         (value["transaction"], value["outcome"]) = governance::json(&operation, &reply);
     }
-    if let Some(call) = calls::json(signed, result).or_else(|| applications::json(signed, result)) {
-        (value["transaction"], value["outcome"]) = call;
+    let tagged = calls::json(signed, result).or_else(|| applications::json(signed, result));
+    if let Some(both) = tagged.or_else(|| governance::extended_json(signed, result)) {
+        (value["transaction"], value["outcome"]) = both;
     }
     value["signed_base64"] = json!(BASE64.encode(signed.bytes()));
     if let Some(path) = signed.bundle_path() {

@@ -4,7 +4,7 @@ use super::governance;
 use conclave_config::date;
 use conclave_consensus::common::message::{BlockHeader, Change};
 use conclave_consensus::common::types::ClientId;
-use conclave_consensus::execution::governance::{Closing, Notice, Operation, Reply};
+use conclave_consensus::execution::governance::{Closing, Notice, Operation, Reply, extended};
 use conclave_consensus::execution::ledger::StoredBlock;
 use conclave_consensus::execution::registry::Registry;
 use conclave_crypto::digest::Digest;
@@ -45,6 +45,8 @@ pub(super) struct Decisions {
     pub(super) list: Vec<Decision>,
     /// The requests of governance in the present block that took effect.
     requests: Vec<(ClientId, Operation)>,
+    /// Its changes of sealed prefixes, in words.
+    seals: Vec<(ClientId, String)>,
     /// The part that each key had before the present block.
     roles: BTreeMap<ClientId, String>,
     /// The proposals that are listed.
@@ -61,13 +63,18 @@ impl Decisions {
     /// Notes the signers of a block before it is executed, because it may take their roles away.
     pub(super) fn before(&mut self, block: &StoredBlock, registry: &Registry) {
         let each = block.batch.requests.iter().zip(&block.results);
-        let governed = each.filter_map(|(request, result)| {
+        let governed = each.clone().filter_map(|(request, result)| {
             let (operation, reply) = governance::executed(request, result)?;
             let counts = !operation.is_read() && !matches!(reply, Reply::Denied(_));
             counts.then(|| (request.key().client, operation))
         });
         self.requests = governed.collect();
-        if !self.requests.is_empty() || block.batch.change.is_some() {
+        let sealed = each.filter_map(|(request, result)| {
+            let (operation, reply) = governance::executed_extended(request, result)?;
+            (reply == extended::Reply::Done).then(|| (request.key().client, operation.to_string()))
+        });
+        self.seals = sealed.collect();
+        if !self.requests.is_empty() || !self.seals.is_empty() || block.batch.change.is_some() {
             self.roles = roles(registry, self.requests.iter().map(|request| request.0));
         }
     }
@@ -94,6 +101,9 @@ impl Decisions {
             if needs_no_vote(&operation) {
                 self.add(header, operation.to_string(), None, [key]);
             }
+        }
+        for (key, change) in std::mem::take(&mut self.seals) {
+            self.add(header, change, None, [key]);
         }
         let closed = registry.governance().into_iter().flat_map(|state| &state.closed);
         for proposal in closed.filter(|it| it.closing == Closing::Passed).map(|it| &it.proposal) {

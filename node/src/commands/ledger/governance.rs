@@ -4,7 +4,7 @@ use super::applications;
 use conclave_consensus::common::message::SignedRequest;
 use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::wire;
-use conclave_consensus::execution::governance::{Operation, Reply};
+use conclave_consensus::execution::governance::{Operation, Reply, extended};
 use conclave_consensus::execution::ledger::BlockResult;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -15,11 +15,33 @@ pub(super) fn executed(
     request: &SignedRequest,
     result: &BlockResult,
 ) -> Option<(Operation, Reply)> {
-    let operation = Operation::decode(request.operations()?)?;
-    let Ok(Outcome::Executed(reply)) = wire::decode(&result.outcome, wire::FRAME_BYTES_MAX) else {
-        return None;
-    };
-    Some((operation, Reply::decode(&reply)?))
+    Some((Operation::decode(request.operations()?)?, Reply::decode(&reply(result)?)?))
+}
+
+/// As [`executed`], for the operations that came with cluster version 4.
+pub(super) fn executed_extended(
+    request: &SignedRequest,
+    result: &BlockResult,
+) -> Option<(extended::Operation, extended::Reply)> {
+    let operation = extended::Operation::decode(request.operations()?)?;
+    Some((operation, extended::Reply::decode(&reply(result)?)?))
+}
+
+/// As [`json()`], for those operations. Their keys and wraps take kilobytes, and are left to the line's bytes.
+pub(super) fn extended_json(
+    request: &SignedRequest,
+    result: &BlockResult,
+) -> Option<(Value, Value)> {
+    let (operation, reply) = executed_extended(request, result)?;
+    Some((
+        json!({ "governance": operation.to_string() }),
+        json!({ "governance": reply.to_string() }),
+    ))
+}
+
+fn reply(result: &BlockResult) -> Option<Vec<u8>> {
+    let outcome = wire::decode(&result.outcome, wire::FRAME_BYTES_MAX);
+    if let Ok(Outcome::Executed(reply)) = outcome { Some(reply) } else { None }
 }
 
 /// The readable form of an operation and of its reply. Evidence and recovered rows are left to the line's bytes.

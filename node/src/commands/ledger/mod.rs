@@ -18,7 +18,7 @@ mod state;
 mod verify;
 
 pub(super) use extended::Extension;
-pub(super) use state::{StateCounts, write_state};
+pub(super) use state::{StateCounts, seal_line, write_state};
 pub(super) use verify::fault_of;
 
 use super::CommandError;

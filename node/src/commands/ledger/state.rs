@@ -5,12 +5,15 @@ use super::extended::Ledger;
 use super::{Home, unreadable};
 use crate::commands::{CommandError, tell};
 use conclave_config::ExitCode;
+use conclave_config::saved_seal::SavedSeal;
 use conclave_consensus::clients::call_json::bytes;
 use conclave_consensus::execution::governance::Deployments;
+use conclave_consensus::execution::governance::seals::{Generation, Seal};
 use conclave_consensus::execution::kv::Row;
 use conclave_consensus::execution::ledger::awaits_certified_state;
 use conclave_consensus::execution::registry::Registry;
-use conclave_consensus::execution::storage::{Storage as _, StorageError, Table, TableReader as _};
+use conclave_consensus::execution::storage::{Storage as _, StorageError, Table, TableReader};
+use conclave_crypto::Digest;
 use serde_json::Value;
 use std::io::Write;
 
@@ -29,6 +32,8 @@ pub(in crate::commands) struct StateCounts {
     pub(in crate::commands) leased: u64,
     /// Progress keys of imports. In another cluster they would tell of imports that never ran there.
     pub(in crate::commands) progress: u64,
+    /// Sealed prefixes, each of which has a line.
+    pub(in crate::commands) seals: u64,
 }
 
 impl StateCounts {
@@ -71,16 +76,33 @@ pub(super) fn export(home: &Home, out: &mut impl Write) -> Result<ExitCode, Comm
     if awaits_certified_state(&*storage).map_err(unreadable)? {
         return Err(CommandError::new(ExitCode::Error, AWAITS_CERTIFIED_STATE));
     }
-    let counts = write_state(&storage, out)?;
+    let counts = write_state(&storage, home.genesis.cluster(), out)?;
     if let Some(left_out) = counts.left_out() {
         tell(&format!("note: keys written: {}; left out: {left_out}", counts.written));
     }
     Ok(ExitCode::Ok)
 }
 
-/// Writes keys and values in the order of keys.
+/// The line of a sealed prefix. These lines come first, and let the prefixes' owners keep the values readable.
+pub(in crate::commands) fn seal_line(
+    tables: &dyn TableReader,
+    seal: &Seal,
+    cluster: Digest,
+) -> Result<String, StorageError> {
+    let missing = || StorageError {
+        operation: "read",
+        location: format!("generation {} of {:?}", seal.generation, seal.prefix),
+        reason: "it is missing".to_owned(),
+    };
+    let generation =
+        Generation::load(tables, &seal.prefix, seal.generation)?.ok_or_else(missing)?;
+    Ok(SavedSeal::new(cluster, generation).line())
+}
+
+/// Writes the seals, and then keys and values in the order of keys.
 pub(in crate::commands) fn write_state(
     storage: &Ledger,
+    cluster: Digest,
     out: &mut impl Write,
 ) -> Result<StateCounts, CommandError> {
     let (mut from, mut counts) = (Vec::new(), StateCounts::default());
@@ -89,6 +111,10 @@ pub(in crate::commands) fn write_state(
         return Ok(counts);
     }
     let registry = Registry::load(storage).map_err(unreadable)?;
+    for seal in &registry.seals().prefixes {
+        writeln!(out, "{}", seal_line(storage, seal, cluster).map_err(unreadable)?)?;
+        counts.seals += 1;
+    }
     loop {
         let rows = storage.scan(Table::Store, &from, None, ROWS_PER_READ).map_err(unreadable)?;
         for (key, row) in &rows {

@@ -17,6 +17,7 @@ use conclave_config::ExitCode;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::ledger::header;
 use conclave_consensus::execution::storage::Storage;
+use conclave_crypto::Digest;
 use report::Report;
 use std::io::{BufWriter, Write};
 use std::path::{Path, PathBuf};
@@ -81,8 +82,8 @@ pub fn run(args: RecoverArgs, out: &mut impl Write) -> Result<(), CommandError> 
     let undecided_requests = extension.execute(!args.decided_only)?;
     let file = args.out.as_deref();
     let keys = match file {
-        Some(file) => write_file(file, &ledger)?,
-        None => write_state(&ledger, &mut std::io::sink())?,
+        Some(file) => write_file(file, &ledger, genesis.cluster())?,
+        None => write_state(&ledger, genesis.cluster(), &mut std::io::sink())?,
     };
     let report = Report {
         survivors: &survivors,
@@ -164,10 +165,14 @@ fn refuse_contradiction(
 }
 
 /// Writes the keys to a new file.
-fn write_file(path: &Path, ledger: &Layered<RocksStorage>) -> Result<StateCounts, CommandError> {
+fn write_file(
+    path: &Path,
+    ledger: &Layered<RocksStorage>,
+    cluster: Digest,
+) -> Result<StateCounts, CommandError> {
     let refused = |error: std::io::Error| unwritable(path, &error);
     let mut out = BufWriter::new(NewFile::create(path, &[]).map_err(refused)?);
-    let keys = write_state(ledger, &mut out)?;
+    let keys = write_state(ledger, cluster, &mut out)?;
     out.into_inner().map_err(|error| refused(error.into_error()))?.finish().map_err(refused)?;
     Ok(keys)
 }

@@ -84,6 +84,7 @@ impl Report<'_> {
             "complete": self.doubt().is_none(),
             "reason": self.doubt(),
             "keys": self.keys.written,
+            "sealed_prefixes": self.keys.seals,
             "left_out_leased_keys": self.keys.leased,
             "left_out_progress_keys": self.keys.progress,
             "file": self.file.map(Path::to_string_lossy),
@@ -135,11 +136,21 @@ impl Report<'_> {
             "  1. Make a genesis with another name, and a new home for each replica and client."
         )?;
         writeln!(out, "  2. Start the new cluster, and run with an owner's home:")?;
+        if self.keys.seals > 0 {
+            writeln!(out, "     conclave sealed create PREFIX --continue {file} RECIPIENT...")?;
+            writeln!(
+                out,
+                "     Once each of the sealed prefixes, {} in all, is sealed again:",
+                self.keys.seals
+            )?;
+        }
         writeln!(out, "     conclave propose recover {file}")?;
         writeln!(out, "     Once the owners have approved that proposal:")?;
         writeln!(out, "     conclave recover {file}")?;
-        writeln!(out, "     Or, without a vote, as a client that may write all keys:")?;
-        writeln!(out, "     conclave import --prefix '' --layout jsonl {file}")?;
+        if self.keys.seals == 0 {
+            writeln!(out, "     Or, without a vote, as a client that may write all keys:")?;
+            writeln!(out, "     conclave import --prefix '' --layout jsonl {file}")?;
+        }
         writeln!(
             out,
             "  3. Keep the old homes and the old genesis, and never start the old replicas again."

@@ -2,17 +2,20 @@
 //! proven only when the whole snapshot has been read.
 
 use super::{Facts, SnapshotFile, describe};
-use crate::commands::ledger::StateCounts;
+use crate::commands::ledger::{StateCounts, seal_line};
 use crate::commands::snapshot_input::BUFFER_BYTES;
 use crate::commands::{CommandError, unwritable};
 use crate::new_file::NewFile;
 use conclave_consensus::common::membership::Genesis;
+use conclave_consensus::execution::governance::seals::{GENERATION_ROWS, Generation};
 use conclave_consensus::execution::memory_storage::MemoryStorage;
 use conclave_consensus::execution::registry::Registry;
 use conclave_consensus::execution::snapshot_file::{Part, Summary};
 use conclave_consensus::execution::storage::{
     Durability, Entry, Storage as _, StorageError, Table, WriteBatch,
 };
+use conclave_crypto::Digest;
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Read, Seek as _, Write as _};
 use std::path::Path;
@@ -25,25 +28,33 @@ pub(super) fn run(file: &Path, genesis: &Genesis, path: &Path) -> Result<Facts, 
     // The registry says which keys outlast their leases. It comes after the store, and a pipe cannot be read twice.
     let mut store = Spool::beside(path).map_err(refused)?;
     let mut registry = Spool::beside(path).map_err(refused)?;
+    let mut generations = Spool::beside(path).map_err(refused)?;
     let summary = snapshot.read(genesis, &mut |part| {
-        let Part::Row(table @ (Table::Store | Table::Registry), key, row) = part else {
-            return Ok(());
+        let Part::Row(table, key, row) = part else { return Ok(()) };
+        let spool = match (table, key) {
+            (Table::Store, _) => &mut store,
+            (Table::Registry, _) => &mut registry,
+            (Table::Coordination, [GENERATION_ROWS, ..]) => &mut generations,
+            _ => return Ok(()),
         };
-        let spool = if table == Table::Store { &mut store } else { &mut registry };
         spool.push(key, row).map_err(|error| StorageError {
             operation: "write",
             location: path.display().to_string(),
             reason: error.to_string(),
         })
     })?;
-    let counts = write(store, registry, out).map_err(refused)?;
+    let counts = write([store, registry, generations], genesis.cluster(), out).map_err(refused)?;
     let mut facts = describe(&Summary { keys: counts.written, ..summary }, genesis);
     facts.push(("left_out_leased_keys", counts.leased.into()));
     facts.push(("left_out_progress_keys", counts.progress.into()));
     Ok(facts)
 }
 
-fn write(store: Spool, registry: Spool, out: NewFile) -> io::Result<StateCounts> {
+fn write(
+    [store, registry, generations]: [Spool; 3],
+    cluster: Digest,
+    out: NewFile,
+) -> io::Result<StateCounts> {
     let (tables, mut batch) = (MemoryStorage::default(), WriteBatch::default());
     for entry in registry.into_rows()? {
         let (key, row) = entry?;
@@ -53,6 +64,21 @@ fn write(store: Spool, registry: Spool, out: NewFile) -> io::Result<StateCounts>
     let registry = Registry::load(&tables).map_err(io::Error::other)?;
     let (mut out, mut counts) =
         (BufWriter::with_capacity(BUFFER_BYTES, out), StateCounts::default());
+    // Only the newest generations are kept in memory.
+    let seals = &registry.seals().prefixes;
+    let newest =
+        BTreeSet::from_iter(seals.iter().map(|it| Generation::row_key(&it.prefix, it.generation)));
+    let mut batch = WriteBatch::default();
+    for entry in generations.into_rows()? {
+        let (key, row) = entry?;
+        if newest.contains(&key) {
+            batch.put(Table::Coordination, key, row);
+        }
+    }
+    tables.write(batch, Durability::Buffered).map_err(io::Error::other)?;
+    for seal in seals {
+        writeln!(out, "{}", seal_line(&tables, seal, cluster).map_err(io::Error::other)?)?;
+    }
     for entry in store.into_rows()? {
         let (key, row) = entry?;
         if let Some(line) =
