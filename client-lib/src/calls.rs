@@ -81,9 +81,16 @@ impl Client {
     /// # Errors
     /// [`CallFailure::is_unknown`] says whether the call may have run all the same.
     pub async fn call(&self, call: &Call) -> Result<Called, CallFailure> {
+        let began = Instant::now();
+        let sealed = self.seal_request(call, began).await?;
+        let mut called = self.call_as_it_is(&sealed, began).await?;
+        self.open_result(&mut called.response, call.is_read(), began).await?;
+        Ok(called)
+    }
+
+    async fn call_as_it_is(&self, call: &Call, called: Instant) -> Result<Called, CallFailure> {
         let mut operations = call.encode();
         self.check_size(&operations).await?;
-        let called = Instant::now();
         for _ in 1..ATTEMPTS_MAX {
             match self.call_once(operations, call, called).await {
                 Err(CallFailure::Refused(CallError::BlockFull)) => operations = call.encode(),

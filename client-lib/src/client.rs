@@ -1,6 +1,7 @@
 //! The public interface of the client.
 
 use conclave_config::home::client_config::ClientHome;
+use conclave_consensus::clients::client::announced_seals::AnnouncedSeals;
 use conclave_consensus::clients::client::client_core::{Order, Proven, Signing};
 use conclave_consensus::clients::client::client_session::Completion;
 use conclave_consensus::clients::client::client_session::Proof;
@@ -28,6 +29,7 @@ use crate::error::ClientError;
 use crate::gathering::Gathering;
 use crate::proven_height::LedgerWentBack;
 use crate::renewal::WaitingRenewal;
+use crate::seal_state::SealState;
 use crate::shared_home::SharedHome;
 use crate::text::DURATION_MAX;
 
@@ -54,6 +56,8 @@ pub struct Client {
     timeout: Duration,
     consistency: Consistency,
     quorum_reads: bool,
+    /// Whether sealed values are read and written as the ledger holds them.
+    keeps_envelopes: bool,
 }
 
 #[derive(Debug)]
@@ -71,6 +75,7 @@ struct ClientInfo {
     page_permits: Arc<Semaphore>,
     watch_commands: mpsc::UnboundedSender<WatchCommand>,
     renewals: Gathering<WaitingRenewal>,
+    seals: Arc<SealState>,
 }
 
 /// A final transaction, with its proof.
@@ -203,6 +208,7 @@ impl Client {
         let timeout = home.config.timeout;
         let key = home.key.public();
         let observes = observer.is_some();
+        let seals = Arc::new(SealState::load(&home)?);
         let driver = Driver::new(home.clone(), receipts, observer)?;
         let about = ClientInfo {
             known: driver.known(),
@@ -214,11 +220,13 @@ impl Client {
             watch_commands: driver.watch_commands(),
             observes,
             renewals: Gathering::new(),
+            seals,
             page_permits: Arc::new(Semaphore::new(COMMANDS_MAX)),
         };
         tokio::spawn(driver.run(receiver, urgent_receiver));
         let (about, consistency) = (Arc::new(about), Consistency::default());
-        Ok(Self { commands, urgent, about, timeout, consistency, quorum_reads: !receipts })
+        let (quorum_reads, keeps_envelopes) = (!receipts, false);
+        Ok(Self { commands, urgent, about, timeout, consistency, quorum_reads, keeps_envelopes })
     }
 
     /// The key with which this client signs its fencing tokens.
@@ -267,6 +275,27 @@ impl Client {
     pub fn with_quorum_reads(mut self, quorum_reads: bool) -> Self {
         self.quorum_reads = quorum_reads;
         self
+    }
+
+    /// The same client, which neither encrypts nor decrypts. Its reads return [sealed](crate::sealing) values as their envelopes,
+    /// and it refuses to write anything else under a seal.
+    #[must_use]
+    pub fn with_envelopes(mut self) -> Self {
+        self.keeps_envelopes = true;
+        self
+    }
+
+    pub(crate) fn keeps_envelopes(&self) -> bool {
+        self.keeps_envelopes
+    }
+
+    pub(crate) fn seal_state(&self) -> &Arc<SealState> {
+        &self.about.seals
+    }
+
+    /// The replicas' announcements of the seals.
+    pub(crate) fn announced_seals<T>(&self, judge: impl FnOnce(&AnnouncedSeals) -> T) -> T {
+        judge(&self.about.known.borrow().seals)
     }
 
     /// The genesis of the home.
@@ -445,6 +474,19 @@ impl Client {
     /// [`ClientError::Unreachable`] when no proof came in time; [`ClientError::is_unknown`] then says
     /// whether it may have run. [`ClientError::Refused`] when the cluster said no.
     pub async fn transact(&self, transaction: &Transaction) -> Result<Committed, ClientError> {
+        let called = Instant::now();
+        let sealed = self.seal_request(transaction, called).await?;
+        let mut committed = self.transact_as_it_is(&sealed, called).await?;
+        let is_read = !writes(&transaction.then) && !writes(&transaction.otherwise);
+        self.open_result(&mut committed.results[..], is_read, called).await?;
+        Ok(committed)
+    }
+
+    async fn transact_as_it_is(
+        &self,
+        transaction: &Transaction,
+        called: Instant,
+    ) -> Result<Committed, ClientError> {
         let operations = wire::encode(transaction);
         if operations.len() > self.transaction_bytes_max() {
             // The limit may have been raised.
@@ -454,7 +496,6 @@ impl Client {
             return Err(self.too_large(transaction, operations.len()));
         }
         let writes = writes(&transaction.then) || writes(&transaction.otherwise);
-        let called = Instant::now();
         if !writes
             && !self.orders_reads()
             && let Some(state) =
@@ -583,11 +624,28 @@ impl Client {
         }
     }
 
-    /// Sets a key if it holds `expected`; `None` expects it to be absent.
+    /// Sets a key if it holds `expected`; `None` expects it to be absent. A [sealed](crate::sealing) value is compared here, not by
+    /// the replicas.
     ///
     /// # Errors
     /// As [`Self::transact`].
     pub async fn compare_and_swap(
+        &self,
+        key: &[u8],
+        expected: Option<&[u8]>,
+        value: &[u8],
+    ) -> Result<(Swapped, Committed), ClientError> {
+        if let Some(expected) = expected
+            && !self.keeps_envelopes
+            && self.is_sealed(key).await?
+        {
+            return Box::pin(self.swap_sealed(key, expected, value)).await;
+        }
+        self.swap(key, expected, value).await
+    }
+
+    /// Has the replicas compare the stored bytes of a key.
+    pub(crate) async fn swap(
         &self,
         key: &[u8],
         expected: Option<&[u8]>,

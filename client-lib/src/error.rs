@@ -1,6 +1,7 @@
 //! The errors that callers of the client get.
 
 use conclave_config::{ConfigError, ExitCode};
+use conclave_consensus::clients::sealing::SealError;
 use conclave_consensus::common::outcome::Refusal;
 use conclave_consensus::common::types::Sequence;
 use conclave_crypto::SigningError;
@@ -17,6 +18,8 @@ mod words {
         --timeout; if it stays so, run `conclave doctor`";
     /// The beginning of the text for a ledger that went back.
     pub(super) const WENT_BACK: &str = "the ledger went back while this client ran";
+    /// The beginning of the text for a failure under a sealed prefix.
+    pub(super) const SEALED: &str = "sealed prefix \"";
 }
 
 /// The kind of a [`ClientError`], which tells a program what to do next.
@@ -43,6 +46,9 @@ pub enum ErrorKind {
     /// The ledger has lost blocks that this client has seen, as after a restore from backups. All further calls fail.
     /// Discard what was read, and connect again.
     LedgerWentBack,
+    /// The client cannot encrypt or decrypt a value under a [sealed prefix](crate::sealing), or the request would publish one.
+    /// Nothing was sent.
+    Sealed,
     /// A file of the client's home cannot be used, or its key did not sign.
     Home,
     /// Too many processes use the client's home at once. Nothing was sent, so it is safe to try again.
@@ -132,6 +138,12 @@ impl From<SigningError> for ClientError {
     }
 }
 
+impl From<SealError> for ClientError {
+    fn from(SealError { prefix, cause, .. }: SealError) -> Self {
+        Self::Invalid(format!("{}{prefix}\": {cause}", words::SEALED))
+    }
+}
+
 impl ClientError {
     /// The answer cannot be decoded, or does not fit the question.
     #[doc(hidden)]
@@ -188,6 +200,7 @@ impl ClientError {
             }
             Self::Rejected { .. } => ErrorKind::Rejected,
             Self::Invalid(text) if text.starts_with(words::WENT_BACK) => ErrorKind::LedgerWentBack,
+            Self::Invalid(text) if text.starts_with(words::SEALED) => ErrorKind::Sealed,
             Self::Invalid(_) => ErrorKind::Invalid,
             Self::Config(_) | Self::Home { .. } => ErrorKind::Home,
             Self::HomeBusy(_) => ErrorKind::Busy,
@@ -265,6 +278,7 @@ fn no_answer(answered: usize, of: usize, needed: usize) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use conclave_consensus::clients::sealing::Cause;
 
     fn unreachable(unknown: bool) -> ClientError {
         ClientError::Unreachable { answered: 1, of: 4, needed: 2, unknown, why: String::new() }
@@ -315,6 +329,7 @@ mod tests {
             (rejected(false).in_flight(), Kind::OutcomeUnknown, ExitCode::Refused),
             (rejected(true).in_flight(), Kind::OutcomeUnknown, ExitCode::InvalidInput),
             (ClientError::Invalid(String::new()), Kind::Invalid, ExitCode::InvalidInput),
+            (Cause::Sorted.under("a/").into(), Kind::Sealed, ExitCode::InvalidInput),
             (went_back(), Kind::LedgerWentBack, ExitCode::InvalidInput),
             (went_back().in_flight(), Kind::OutcomeUnknown, ExitCode::Error),
             (ConfigError::Option(String::new()).into(), Kind::Home, ExitCode::InvalidInput),

@@ -10,7 +10,7 @@ use conclave_consensus::common::membership::{ClientEntry, Member};
 use conclave_consensus::common::message::SignedRequest;
 use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::types::{ClientId, Sequence, Timestamp};
-use conclave_consensus::execution::governance::{Denial, Operation, Overview, Reply};
+use conclave_consensus::execution::governance::{Denial, Operation, Overview, Reply, extended};
 use std::time::{Duration, Instant};
 
 use crate::client::Client;
@@ -57,6 +57,9 @@ pub enum GovernError {
     /// The cluster denied the operation, and has changed nothing.
     #[error("{0}")]
     Denied(Denial),
+    /// The cluster denied a change of a sealed prefix, and has changed nothing.
+    #[error("{0}")]
+    SealDenied(extended::Denial),
     /// As for a transaction.
     #[error(transparent)]
     Client(#[from] ClientError),
@@ -67,7 +70,7 @@ impl GovernError {
     #[must_use]
     pub fn exit_code(&self) -> ExitCode {
         match self {
-            Self::NotSwitched | Self::Denied(_) => ExitCode::Refused,
+            Self::NotSwitched | Self::Denied(_) | Self::SealDenied(_) => ExitCode::Refused,
             Self::Client(error) => error.exit_code(),
         }
     }
@@ -166,7 +169,7 @@ impl Client {
                 Ok(clients.into_iter().map(|row| row.entry).find(|entry| entry.key == key))
             }
             Err(GovernError::Client(error)) => Err(error),
-            Ok(_) | Err(GovernError::NotSwitched | GovernError::Denied(_)) => Ok(None),
+            Ok(_) | Err(_) => Ok(None),
         }
     }
 }

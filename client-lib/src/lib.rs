@@ -99,6 +99,11 @@
 //! [`Watcher::next`] with a [`WatchError`]. To go on after a restart, store the last revision and pass the next one to
 //! [`WatchOptions::starting_at`]. The modules [`lease`] and [`lock`] have keys that expire, locks and elections.
 //!
+//! # Seal values
+//!
+//! Under a prefix that an owner has sealed, the client encrypts what it writes and decrypts what it reads, so that only chosen
+//! organizations can read the values. A program needs no change for that; [`sealing`] has the details.
+//!
 //! # Call an application
 //!
 //! An application is code that the organizations have deployed by vote, and that every replica runs. Its calls and replies
@@ -209,6 +214,8 @@ mod names;
 mod proven_height;
 mod renewal;
 pub mod script;
+mod seal_state;
+pub mod sealing;
 mod shared_home;
 mod socket;
 mod status;

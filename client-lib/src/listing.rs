@@ -57,10 +57,11 @@ impl Pages<'_> {
     /// As [`Client::list`], and [`CallError::Compacted`] if compaction overtakes the pages.
     pub async fn next(&mut self) -> Result<Option<Paged>, CallFailure> {
         let Some(query) = self.query.clone() else { return Ok(None) };
-        let paged = match self.tip {
+        let mut paged = match self.tip {
             Some(tip) => self.client.page_under(tip, query.clone(), Instant::now()).await?,
             None => self.client.first_page(&query).await?,
         };
+        self.client.open_result(&mut paged.page.entries[..], true, Instant::now()).await?;
         (self.query, self.tip) = (query.after(&paged.page, paged.revision), Some(paged.tip));
         Ok(Some(paged))
     }
@@ -130,6 +131,7 @@ impl Client {
                 (OpResult::Range(result), tip)
             }
             Call::Op(Op::Txn(txn)) if call.is_read() => {
+                self.seal_request(call, Instant::now()).await?;
                 let (result, tip) = restarting(|| self.read_txn(txn, may_hold)).await?;
                 (OpResult::Txn(result), tip)
             }
@@ -152,6 +154,7 @@ impl Client {
         range: &Range,
         may_hold: MayHold<'_>,
     ) -> Result<(RangeResult, Tip), CallFailure> {
+        self.seal_request(range, Instant::now()).await?;
         let list = || async move {
             let mut held = Held { bytes: 0, may_hold };
             collect(range, self.pages(PageQuery::first(range)), &mut held).await
@@ -198,7 +201,9 @@ impl Client {
     async fn holds_under(&self, tip: Tip, compare: &Compare) -> Result<bool, CallFailure> {
         let keys_only = !matches!(compare.target, Target::Value(_));
         let range = Range { keys_only, ..Range::new(compare.keys.clone()) };
-        let (mut pages, mut is_empty) = (self.pages_under(tip, &range), true);
+        // Replicas compare the stored bytes too.
+        let stored = self.clone().with_envelopes();
+        let (mut pages, mut is_empty) = (stored.pages_under(tip, &range), true);
         while let Some(Paged { page, .. }) = pages.next().await? {
             if !page.entries.iter().all(|found| compare.holds(Some(&found.entry))) {
                 return Ok(false);

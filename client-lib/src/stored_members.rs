@@ -23,8 +23,7 @@ impl StoredMembers {
     /// Reads and verifies the file beside the key and the one beside the session file, and takes the newer one. Usually
     /// both are the same file.
     pub fn load(config: &ClientConfig, genesis: &Genesis) -> Result<Self, ConfigError> {
-        let directory_of = |file: &Path| file.parent().map(Path::to_owned).unwrap_or_default();
-        let (directory, of_key) = (directory_of(&config.session), directory_of(&config.key));
+        let [directory, of_key] = config.directories().map(Path::to_owned);
         let mut file = MembersFile::of_home(&directory, genesis)?;
         if of_key != directory {
             let other = MembersFile::of_home(of_key, genesis)?;

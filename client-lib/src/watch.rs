@@ -10,11 +10,13 @@ use conclave_consensus::clients::frames::page_wire::PageQuery;
 use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::execution::kv::call::{Event, Revision};
 use std::future::poll_fn;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Instant;
 use tokio::sync::{mpsc, oneshot};
+use tokio::task::JoinHandle;
 
 use crate::calls::CallFailure;
 use crate::client::Client;
@@ -68,7 +70,13 @@ pub struct WatchStream {
     updates: mpsc::UnboundedReceiver<Queued>,
     /// The bytes that were read since the driver was last told.
     read_bytes: u64,
+    /// The task that reads what the next update needs to be decrypted. Later updates wait for it.
+    opening: Option<Opening>,
 }
+
+/// A task that ends with its stream.
+#[derive(Debug)]
+struct Opening(JoinHandle<Option<Update>>);
 
 impl Client {
     /// Begins a watch. All watches of a client share its connections, and a thousand cost the replicas as much as one.
@@ -117,7 +125,7 @@ impl Client {
         let client = self.clone();
         let start_barrier = move || drop(tokio::spawn(client.clone().check_watches()));
         control.tell(WatchCommand::Open(stream, sender, Box::new(start_barrier)));
-        (control.clone(), WatchStream { control, updates, read_bytes: 0 })
+        (control.clone(), WatchStream { control, updates, read_bytes: 0, opening: None })
     }
 
     /// Takes a barrier for the driver, which needs one to tell a quiet store from a feed that is stuck.
@@ -236,6 +244,29 @@ impl WatchStream {
 
     /// As [`Self::next`], for an implementation of `Stream`.
     pub fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<Update>> {
+        loop {
+            if let Some(Opening(task)) = &mut self.opening {
+                let opened = ready!(Pin::new(task).poll(context)).ok().flatten();
+                self.opening = None;
+                if opened.is_none() {
+                    // No later update may follow the one that is lost.
+                    self.updates = mpsc::unbounded_channel().1;
+                }
+                return Poll::Ready(opened);
+            }
+            let Some(mut update) = ready!(self.poll_queue(context)) else {
+                return Poll::Ready(None);
+            };
+            let client = &self.control.client;
+            if client.open_update_now(&mut update) {
+                return Poll::Ready(Some(update));
+            }
+            self.opening = Some(Opening(tokio::spawn(client.clone().open_update(update))));
+        }
+    }
+
+    /// Takes the next update as the ledger has it.
+    fn poll_queue(&mut self, context: &mut Context<'_>) -> Poll<Option<Update>> {
         while let Some(Queued { update, bytes, added }) = ready!(self.updates.poll_recv(context)) {
             let stream = self.control.stream;
             self.read_bytes += bytes;
@@ -252,6 +283,12 @@ impl WatchStream {
             }
         }
         Poll::Ready(None)
+    }
+}
+
+impl Drop for Opening {
+    fn drop(&mut self) {
+        self.0.abort();
     }
 }
 

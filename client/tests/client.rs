@@ -23,6 +23,22 @@ fn run<T>(future: impl Future<Output = T>) -> T {
         .block_on(future)
 }
 
+/// These replicas serve no read, so any read of the seals would be ordered.
+#[test]
+fn a_put_asks_for_the_seals_only_if_no_quorum_announces_them() {
+    for (silent, requests) in [(0, 2), (1, 2), (2, 3)] {
+        let mut modes = CORRECT;
+        modes[4 - silent..].fill(Mode::Rejoining);
+        let cluster = Sequencer::start(modes);
+        run(async {
+            let client = Client::connect(cluster.home(0)).unwrap();
+            client.put(b"k", b"v").await.unwrap();
+            client.close().await;
+        });
+        assert_eq!(cluster.requests(), requests, "with {silent} that announce nothing");
+    }
+}
+
 #[test]
 fn a_client_puts_reads_swaps_lists_and_deletes_keys() {
     let cluster = Sequencer::start(CORRECT);

@@ -6,7 +6,8 @@ use conclave_consensus::common::membership::{ClientEntry, Member, Role};
 use conclave_consensus::common::message::SignedRequest;
 use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::types::ClientId;
-use conclave_consensus::common::{tagged, wire};
+use conclave_consensus::common::version::ClusterVersion;
+use conclave_consensus::common::wire;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
@@ -241,7 +242,7 @@ impl Browser {
     pub(super) fn sent_as_client(&self, request: &SignedRequest, result: &[u8]) -> bool {
         let key = request.key().client;
         let is_governance =
-            request.operations().is_some_and(|it| tagged::body(tagged::GOVERNANCE, it).is_some());
+            request.operations().is_some_and(|it| ClusterVersion::NEWEST.governs(it));
         if !is_governance && !Outcome::is_refusal(result) {
             return true;
         }

@@ -27,6 +27,8 @@ use std::fmt;
 
 use super::asking::NoReply;
 use super::{Author, BrowseError, Browser, Mark};
+use crate::error::{ClientError, ErrorKind};
+use crate::sealing::Protection;
 
 /// How much of a history is wanted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -137,8 +139,10 @@ pub struct EarlierLives {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Change {
-    /// The version and value, or the delete.
+    /// The version and value, or the delete. A sealed value is decrypted if the client can do that.
     pub change: KeyChange,
+    /// Whether the value is sealed.
+    pub protection: Protection,
     /// The request that made it, for [`Browser::receipt`].
     pub position: RequestPosition,
     /// The ledger's time of its block.
@@ -202,7 +206,7 @@ impl Browser {
         bytes_max: usize,
     ) -> Result<History, BrowseError> {
         // The walk begins at the read's height, which a liar could lower in a quorum read.
-        let client = self.client.clone().with_quorum_reads(false);
+        let client = self.client.clone().with_quorum_reads(false).with_envelopes();
         let client = client.with_consistency(Consistency::Linearizable);
         let (row, read) = client.get(key).await?;
         let height = read.height;
@@ -247,16 +251,36 @@ impl Browser {
         let mark = current.iter().map(|change| change.mark).chain(own).fold(read, Mark::min);
         let mut history = History { height, version, current, mark, gap, earlier, next: None };
         history.next = HistoryCursor::at_end_of(&history, options.after);
-        self.name_authors(&mut history).await;
-        Ok(history)
-    }
-
-    /// A history is whole without names, so it does not fail for them.
-    async fn name_authors(&self, history: &mut History) {
         let mut changes = Vec::from_iter(&mut history.current);
         if let Some(Ok(earlier)) = &mut history.earlier {
             changes.extend(&mut earlier.changes);
         }
+        Box::pin(self.decrypt(key, &mut changes)).await?;
+        self.name_authors(changes).await;
+        Ok(history)
+    }
+
+    /// Decrypts those values of a key that are sealed, as far as the client can.
+    async fn decrypt(&self, key: &[u8], changes: &mut [&mut Change]) -> Result<(), ClientError> {
+        for Change { change, protection, .. } in changes.iter_mut().map(|it| &mut **it) {
+            let KeyChange::Put { value, .. } = change else { continue };
+            if self.client.keeps_envelopes() {
+                continue;
+            }
+            match self.client.open(key, value).await {
+                Ok(None) => {}
+                Ok(Some(opening)) => (*value, *protection) = (opening.value, Protection::Readable),
+                Err(error) if error.kind() == ErrorKind::Sealed => {
+                    *protection = Protection::Unreadable
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    /// A history is whole without names, so it does not fail for them.
+    async fn name_authors(&self, changes: Vec<&mut Change>) {
         let clients = changes.iter().map(|change| change.author.client).collect();
         let names = Box::pin(self.client.names(clients)).await.unwrap_or_default();
         for Change { author, .. } in changes {
@@ -264,7 +288,7 @@ impl Browser {
         }
     }
 
-    /// All changes of a key in one block, the newest first. This adds no block.
+    /// All changes of a key in one block, the newest first, with their values as the block has them. This adds no block.
     ///
     /// # Errors
     /// As [`Self::block`].
@@ -504,7 +528,17 @@ impl Browser {
                 let (timestamp, mark) = (attested.header.timestamp, attested.mark);
                 let author =
                     Author { proposal, recovered, ..self.author(client, proposal.is_none()) };
-                Some(Change { change, position, timestamp, author, call, call_without_key, mark })
+                let protection = Protection::Plain;
+                Some(Change {
+                    change,
+                    protection,
+                    position,
+                    timestamp,
+                    author,
+                    call,
+                    call_without_key,
+                    mark,
+                })
             };
         found.into_iter().filter_map(describe).collect()
     }

@@ -51,7 +51,7 @@ impl Browser {
         limit: u8,
     ) -> Result<Children, BrowseError> {
         let (from, limit) = (from.max(prefix), usize::from(limit));
-        let client = self.client.clone().with_consistency(Consistency::Stale);
+        let client = self.client.clone().with_consistency(Consistency::Stale).with_envelopes();
         let (mut found, end) = (BTreeMap::new(), prefix_end(prefix));
         let (mut next, mut more) = (from.to_vec(), true);
         // One child beyond the limit shows where the next page begins.

@@ -1,5 +1,6 @@
 //! Shares the core's knowledge of the cluster with the callers.
 
+use conclave_consensus::clients::client::announced_seals::AnnouncedSeals;
 use conclave_consensus::clients::client::client_core::{ClientCore, Signing};
 use conclave_consensus::common::epoch_chain::EpochChain;
 use conclave_consensus::common::membership::Limits;
@@ -20,6 +21,7 @@ pub(crate) struct Known {
     pub(crate) is_current: bool,
     /// Whether `version` is announced, or no announcement can be expected.
     pub(crate) has_version: bool,
+    pub(crate) seals: AnnouncedSeals,
     pub(crate) signing: Signing,
     /// Set once the ledger went back while this client ran.
     pub(crate) halted: Option<LedgerWentBack>,
@@ -33,6 +35,7 @@ impl Known {
             version: core.settings().version,
             is_current: core.is_current(),
             has_version: core.has_version(),
+            seals: core.announced_seals(),
             signing: core.signing(),
             halted: None,
         }

@@ -20,6 +20,7 @@ use conclave_consensus::clients::frames::client_wire::{
 };
 use conclave_consensus::clients::frames::epoch_wire::{self, Announcement, Settings};
 use conclave_consensus::clients::frames::read_wire::{self, Answer, Question};
+use conclave_consensus::clients::frames::seal_wire::SealAnnouncement;
 use conclave_consensus::clients::server::browse_server::BrowseServer;
 use conclave_consensus::common::message::{Batch, SignedRequest};
 use conclave_consensus::common::outcome::Found;
@@ -34,7 +35,7 @@ use conclave_crypto::framing::{
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::tls::{Alpn, peer_key, server_config};
 use conclave_crypto::transport_limits::TransportLimits;
-use conclave_crypto::versions::{Feature, WireProtocol};
+use conclave_crypto::versions::{Capability, Feature, WireProtocol};
 use echo::StoreWithEcho;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -52,6 +53,8 @@ pub(crate) enum Mode {
     Correct,
     /// Answers correctly, but reports that it is changing its view.
     Changing,
+    /// Answers correctly, but does not announce the seals.
+    Rejoining,
     /// Accepts connections, but never answers a request.
     Silent,
     /// Does not listen at all.
@@ -60,7 +63,7 @@ pub(crate) enum Mode {
 
 impl Mode {
     fn answers(self) -> bool {
-        matches!(self, Self::Correct | Self::Changing)
+        matches!(self, Self::Correct | Self::Changing | Self::Rejoining)
     }
 }
 
@@ -213,7 +216,8 @@ async fn serve(
     cluster: Digest,
 ) {
     let client = peer_key(&connection).unwrap();
-    let details = WireProtocol::Client.version(&connection).has(Feature::StatusDetails);
+    let version = WireProtocol::Client.version(&connection);
+    let details = version.has(Feature::StatusDetails);
     let Ok((mut send, mut receive)) = connection.accept_bi().await else { return };
     let mut hello = [0; 4 + Hello::SIZE];
     receive.read_exact(&mut hello).await.unwrap();
@@ -231,6 +235,12 @@ async fn serve(
     }
     let (out, mut outgoing) = mpsc::unbounded_channel::<Vec<u8>>();
     let _ = out.send(ours.encode().to_vec());
+    if version.supports(Capability::Seals) {
+        let replica = &shared.lock().unwrap().replicas[usize::from(id.0)];
+        if replica.mode != Mode::Rejoining {
+            let _ = out.send(SealAnnouncement::of(replica.executor.registry()).encode());
+        }
+    }
     shared.lock().unwrap().replicas[usize::from(id.0)].connections.push((client, out.clone()));
     tokio::spawn(async move {
         let mut frames = Vec::new();

@@ -1,0 +1,228 @@
+//! Reads the list of seals and their generations from the cluster, whenever the keyring lacks them.
+
+use conclave_consensus::clients::client::client_core::Proven;
+use conclave_consensus::clients::frames::read_wire::Consistency;
+use conclave_consensus::clients::sealing::{Cause, Keyring};
+use conclave_consensus::common::outcome::{Outcome, Refusal};
+use conclave_consensus::common::types::Sequence;
+use conclave_consensus::execution::governance::extended::{Denial, Operation, Reply};
+use conclave_consensus::execution::governance::seals::{Generation, Seals};
+use conclave_crypto::envelope::Secret;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::sync::MutexGuard;
+use tokio::time::timeout_at;
+
+use crate::client::Client;
+use crate::crowded_out::ATTEMPTS_MAX;
+use crate::error::ClientError;
+
+/// For so long after its start, a client waits for missing announcements before it reads the list.
+const ANNOUNCEMENT_TIME: Duration = Duration::from_secs(1);
+
+impl Client {
+    /// Reads the sealed prefixes. The list has every change that was final before the call, unless the client reads stale.
+    ///
+    /// # Errors
+    /// As [`Self::transact`].
+    pub async fn seals(&self) -> Result<Arc<Seals>, ClientError> {
+        self.read_list(self.seal_consistency(), Instant::now()).await?;
+        Ok(self.known_seals())
+    }
+
+    /// The sealed prefixes, as a write finds them now. That usually takes no read.
+    ///
+    /// # Errors
+    /// As [`Self::transact`].
+    pub async fn announced_list(&self) -> Result<Arc<Seals>, ClientError> {
+        self.confirm_list(Instant::now()).await?;
+        Ok(self.known_seals())
+    }
+
+    /// The newest generation of the seal over this key, as far as the client knows the seals.
+    ///
+    /// # Errors
+    /// As [`Self::transact`].
+    pub async fn generation(&self, key: &[u8]) -> Result<Option<Generation>, ClientError> {
+        let newest = |keyring: &Keyring, _| {
+            let seal = keyring.list().over(key)?;
+            let (prefix, number) = (seal.prefix.clone(), seal.generation);
+            let is_missing = keyring.generation(&prefix).is_none();
+            is_missing.then_some(Operation::ShowGeneration { prefix, number })
+        };
+        self.fetch(newest, self.seal_consistency(), Instant::now()).await?;
+        let keyring = self.seal_state().keyring.read();
+        let found = keyring.list().over(key).and_then(|seal| keyring.generation(&seal.prefix));
+        Ok(found.map(|signed| signed.value.clone()))
+    }
+
+    pub(super) fn known_seals(&self) -> Arc<Seals> {
+        Arc::clone(self.seal_state().keyring.read().list())
+    }
+
+    /// The consistency of the reads that only serve to decrypt.
+    pub(super) fn seal_consistency(&self) -> Consistency {
+        if self.consistency() == Consistency::Stale {
+            Consistency::Stale
+        } else {
+            Consistency::Linearizable
+        }
+    }
+
+    /// Returns once the client may send a value by its list: a quorum announces that, or it was read after this call began.
+    pub(super) async fn confirm_list(&self, called: Instant) -> Result<(), ClientError> {
+        let state = self.seal_state();
+        let list = || state.keyring.read().announcement();
+        let first = list();
+        if self.announced_seals(|announced| announced.confirm(first)) {
+            return Ok(());
+        }
+        Box::pin(async {
+            let mut known = self.known();
+            let settled =
+                known.wait_for(|it| it.seals.confirm(first) || !it.seals.may_confirm(first));
+            let until = (state.started + ANNOUNCEMENT_TIME).min(called + self.timeout() / 2);
+            let _ = timeout_at(until.into(), settled).await;
+            let confirmed = async { known.wait_for(|it| it.seals.confirm(list())).await.is_ok() };
+            // Only a client of an observer trusts one replica's list.
+            let consistency =
+                if self.observes() { Consistency::Stale } else { Consistency::Linearizable };
+            tokio::select! {
+                biased;
+                true = confirmed => Ok(()),
+                read = self.read_list(consistency, called) => read,
+            }
+        })
+        .await
+    }
+
+    /// Reads whatever `missing` names, until it names nothing. Its second argument says whether the list was read for this call.
+    pub(super) async fn fetch(
+        &self,
+        missing: impl Fn(&Keyring, bool) -> Option<Operation>,
+        consistency: Consistency,
+        called: Instant,
+    ) -> Result<(), ClientError> {
+        let (state, mut has_list) = (self.seal_state(), false);
+        loop {
+            let turn = self.turn_to_read(called).await;
+            let Some(read) = missing(&state.keyring.read(), has_list) else { return Ok(()) };
+            if let Operation::ShowGeneration { prefix, .. } = &read {
+                if self.read_generation(&read, consistency, called).await? {
+                    continue;
+                }
+                if has_list {
+                    return Err(Cause::Unproven.under(prefix).into());
+                }
+            }
+            drop(turn);
+            self.read_list(consistency, called).await?;
+            has_list = true;
+        }
+    }
+
+    /// Reads the list, unless another caller has begun to do so after `called`.
+    pub(super) async fn read_list(
+        &self,
+        consistency: Consistency,
+        called: Instant,
+    ) -> Result<(), ClientError> {
+        let mut turn = self.turn_to_read(called).await;
+        if turn.as_deref().is_some_and(|last| *last > Some(called)) {
+            return Ok(());
+        }
+        let began = Instant::now();
+        let list = match self.read_seals(&Operation::ListSeals, consistency, called).await? {
+            Some(Reply::Seals(list)) => list,
+            // A cluster before version 4 refuses the read.
+            None => Seals::default(),
+            Some(_) => return Err(ClientError::unreadable("it is not a list of seals")),
+        };
+        let (state, is_stale) = (self.seal_state(), consistency == Consistency::Stale);
+        let known = self.known_seals();
+        if list != *known && (!is_stale || list.changed > known.changed) {
+            state.keyring.write().set_list(list);
+            state.exchange_with_file();
+        }
+        if let Some(last) = turn.as_deref_mut().filter(|_| !is_stale) {
+            *last = Some(began);
+        }
+        Ok(())
+    }
+
+    /// The secrets of a generation, or why the home cannot unwrap them.
+    async fn unwrap(
+        &self,
+        generation: Generation,
+    ) -> Result<Result<Vec<Secret>, String>, ClientError> {
+        let (state, cluster) = (Arc::clone(self.seal_state()), self.cluster());
+        // A key's passphrase may have to be typed.
+        let unwrap = move || {
+            let mut keys = state.keys.lock();
+            if keys.refresh() {
+                state.keyring.write().forget_failures();
+            }
+            keys.unwrap(&generation, &cluster)
+        };
+        tokio::task::spawn_blocking(unwrap).await.map_err(|_| ClientError::Stopped)
+    }
+
+    /// Has an operation ordered. Returns its block and its reply, which is `None` before cluster version 4.
+    pub(super) async fn order_seals(
+        &self,
+        operation: &Operation,
+        called: Instant,
+    ) -> Result<(Sequence, Option<Reply>), ClientError> {
+        let Proven { completion, .. } =
+            self.order(operation.encode(), !operation.is_read(), called).await?;
+        let height = completion.proof.block.header.height;
+        match completion.outcome {
+            Outcome::Executed(result) => Ok((height, Reply::decode(&result))),
+            // That is how such a cluster refuses an owner.
+            Outcome::Refused(Refusal::Role { .. }) => Ok((height, None)),
+            Outcome::Refused(refusal) => Err(ClientError::Refused(refusal)),
+            Outcome::Duplicate { height, .. } => Err(ClientError::answer_gone(height)),
+            Outcome::Opened { .. } => Err(ClientError::unreadable("a session instead of a result")),
+        }
+    }
+
+    /// Hands a generation to the keyring. Returns whether the cluster had the one that the keyring expects.
+    async fn read_generation(
+        &self,
+        read: &Operation,
+        consistency: Consistency,
+        called: Instant,
+    ) -> Result<bool, ClientError> {
+        let Some(Reply::Generation(signed)) = self.read_seals(read, consistency, called).await?
+        else {
+            return Ok(false);
+        };
+        let secrets = self.unwrap(signed.value.clone()).await?;
+        let is_learned = self.seal_state().keyring.write().learn(*signed, secrets).is_ok();
+        self.seal_state().exchange_with_file();
+        Ok(is_learned)
+    }
+
+    async fn read_seals(
+        &self,
+        read: &Operation,
+        consistency: Consistency,
+        called: Instant,
+    ) -> Result<Option<Reply>, ClientError> {
+        if let Some(state) = self.read_unordered(read.encode(), consistency, called).await? {
+            return Ok(Reply::decode(&state.answer));
+        }
+        for _ in 1..ATTEMPTS_MAX {
+            match self.order_seals(read, called).await?.1 {
+                Some(Reply::Denied(Denial::BlockFull)) => {}
+                reply => return Ok(reply),
+            }
+        }
+        Ok(self.order_seals(read, called).await?.1)
+    }
+
+    /// `None` once the call's time is up. Its read then fails at once, with the reason.
+    async fn turn_to_read(&self, called: Instant) -> Option<MutexGuard<'_, Option<Instant>>> {
+        timeout_at((called + self.timeout()).into(), self.seal_state().reading.lock()).await.ok()
+    }
+}

@@ -1,0 +1,65 @@
+//! Values that only chosen organizations can read. They need cluster version 4.
+//!
+//! An owner seals a prefix for some recipients ([`Client::plan_seal`]). From then on every call of this library encrypts the values
+//! that it writes there, and decrypts those that it reads, with the key that the client's home has. Replicas hold only envelopes.
+//!
+//! - A write fails with [`ErrorKind::Sealed`](crate::ErrorKind::Sealed) if the client cannot encrypt it, and nothing is sent. So
+//!   does a request that compares or sorts sealed values. [`Client::compare_and_swap`] works, because it compares in the client.
+//! - A read returns a value that it cannot decrypt as its envelope, so that one such value ends no listing and no watch.
+//!   [`Client::protection`] tells it from a plain one, and [`Client::open`] says why.
+//!
+//! ```no_run
+//! use conclave_client_lib::sealing::Protection;
+//!
+//! # async fn example(client: conclave_client_lib::Client) -> Result<(), conclave_client_lib::ClientError> {
+//! client.put(b"Harbor/deals/7", b"410").await?;
+//! for entry in client.prefixed(b"Harbor/deals/", 0).await?.0 {
+//!     if client.protection(&entry.key, &entry.value, None) != Protection::Unreadable {
+//!         println!("{}", entry.value.escape_ascii());
+//!     }
+//! }
+//! # Ok(())
+//! # }
+//! ```
+
+mod fetching;
+mod owner;
+mod reading;
+mod writing;
+
+pub use conclave_consensus::clients::sealing::Draft;
+pub use conclave_consensus::execution::governance::seals::{Generation, Recipient, Seal, Seals};
+pub use conclave_crypto::envelope::Opening;
+pub use owner::SealChange;
+
+use conclave_consensus::execution::kv::call::Revision;
+use conclave_crypto::envelope::Envelope;
+
+use crate::client::Client;
+
+/// Whether a value that was read is sealed, and whether the client could decrypt it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Protection {
+    /// Every organization can read it.
+    #[default]
+    Plain,
+    /// It is sealed, and was decrypted.
+    Readable,
+    /// It is sealed, and the client has only its envelope.
+    Unreadable,
+}
+
+impl Client {
+    /// The protection of a value that this client has read. For a past value, `modified` is the revision that wrote it, because a
+    /// key may have had plain values before its prefix was emptied and sealed.
+    #[must_use]
+    pub fn protection(&self, key: &[u8], value: &[u8], modified: Option<Revision>) -> Protection {
+        match self.seal_state().keyring.read().list().over(key) {
+            Some(seal) if modified.is_some_and(|it| it <= seal.since) => Protection::Plain,
+            Some(_) if Envelope::parse(value).is_some() => Protection::Unreadable,
+            Some(_) => Protection::Readable,
+            None => Protection::Plain,
+        }
+    }
+}

@@ -1,0 +1,148 @@
+//! Decrypts the values of results and events, after f+1 replicas have agreed on their envelopes.
+
+use conclave_consensus::clients::client::watch::Update;
+use conclave_consensus::clients::receipt::{AnyReceipt, Disclosure};
+use conclave_consensus::clients::sealing::Keyring;
+use conclave_consensus::execution::governance::extended::Operation;
+use conclave_consensus::execution::kv::HasEntries;
+use conclave_consensus::execution::kv::call::{Entry, Event};
+use conclave_crypto::envelope::{Envelope, Opening, is_marked};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use crate::client::Client;
+use crate::error::{ClientError, ErrorKind};
+
+/// The wait before a watch tries again to read a generation.
+const RETRY: Duration = Duration::from_millis(200);
+
+/// A key with the value that the ledger has for it.
+type Stored = (Vec<u8>, Vec<u8>);
+
+impl Client {
+    /// Decrypts the stored value of a key, and returns it with the blinding factor that a disclosure needs. `None` if the value is
+    /// not sealed.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Sealed`] if the client lacks the key or the envelope is damaged, and otherwise as [`Self::transact`].
+    pub async fn open(&self, key: &[u8], stored: &[u8]) -> Result<Option<Opening>, ClientError> {
+        if Envelope::parse(stored).is_none() {
+            return Ok(None);
+        }
+        self.fetch_to_read(&[(key.to_vec(), stored.to_vec())], Instant::now()).await?;
+        Ok(self.seal_state().keyring.read().open(key, stored)?)
+    }
+
+    /// Adds the plaintext to a proof that shows `stored` as a value of this key.
+    ///
+    /// # Errors
+    /// As [`Self::open`], and when the value is not sealed, or the proof does not show it.
+    pub async fn disclose(
+        &self,
+        proof: AnyReceipt,
+        key: &[u8],
+        stored: &[u8],
+    ) -> Result<Disclosure, ClientError> {
+        let plain = || {
+            let why = "this is not a sealed value, so there is nothing to disclose; its receipt or proof shows all";
+            ClientError::Invalid(why.to_owned())
+        };
+        let opening = self.open(key, stored).await?.ok_or_else(plain)?;
+        let disclosure = Disclosure::new(proof, key.to_vec(), opening);
+        disclosure.verify(self.genesis(), &[]).map_err(ClientError::unreadable)?;
+        Ok(disclosure)
+    }
+
+    /// Decrypts what it can of a result. If the cluster does not tell the secrets, a read fails. A write has taken effect, so
+    /// it must not, and its result keeps the envelopes.
+    pub(crate) async fn open_result<T: HasEntries + ?Sized>(
+        &self,
+        result: &mut T,
+        is_read: bool,
+        called: Instant,
+    ) -> Result<(), ClientError> {
+        if self.keeps_envelopes() {
+            return Ok(());
+        }
+        let left = self.open_known(result);
+        if left.is_empty() {
+            return Ok(());
+        }
+        let fetched = Box::pin(self.fetch_to_read(&left, called)).await;
+        self.open_known(result);
+        if is_read { fetched } else { Ok(()) }
+    }
+
+    /// Decrypts the events of an update without a read. Returns whether none is left that a read could help with.
+    pub(crate) fn open_update_now(&self, update: &mut Update) -> bool {
+        if self.keeps_envelopes() {
+            return true;
+        }
+        let left = Vec::from_iter(sealed_events(update).flat_map(|event| self.open_known(event)));
+        if !left.is_empty() {
+            self.seal_state().reload_if_due();
+        }
+        left.is_empty() || missing(&self.seal_state().keyring.read(), &left, false).is_none()
+    }
+
+    /// Decrypts the events of an update, however long the cluster is away. `None` if this client can no longer read.
+    pub(crate) async fn open_update(self, mut update: Update) -> Option<Update> {
+        let left = Vec::from_iter(sealed_events(&mut update).flat_map(|it| self.open_known(it)));
+        while let Err(error) = self.fetch_to_read(&left, Instant::now()).await {
+            if matches!(
+                error.kind(),
+                ErrorKind::Stopped | ErrorKind::Rejected | ErrorKind::LedgerWentBack
+            ) {
+                return None;
+            }
+            tokio::time::sleep(RETRY).await;
+        }
+        sealed_events(&mut update).for_each(|event| drop(self.open_known(event)));
+        Some(update)
+    }
+
+    /// Decrypts with the secrets that are known, and returns the envelopes that are left.
+    fn open_known<T: HasEntries + ?Sized>(&self, result: &mut T) -> Vec<Stored> {
+        let mut left = Vec::new();
+        result.for_each_entry(&mut |key, value| {
+            if !is_marked(value) {
+                return;
+            }
+            match self.seal_state().keyring.read().open(key, value) {
+                Ok(Some(opening)) => *value = opening.value,
+                Ok(None) | Err(_) => left.push((key.to_vec(), value.clone())),
+            }
+        });
+        left
+    }
+
+    async fn fetch_to_read(&self, sealed: &[Stored], called: Instant) -> Result<(), ClientError> {
+        self.seal_state().reload_if_due();
+        if missing(&self.seal_state().keyring.read(), sealed, false).is_none() {
+            return Ok(());
+        }
+        let missing = |keyring: &Keyring, has_list| missing(keyring, sealed, has_list);
+        // The list has to be newer than the values, which may be newer than the call.
+        let timeout = self.timeout().saturating_sub(called.elapsed());
+        self.clone()
+            .with_timeout(timeout)
+            .fetch(missing, self.seal_consistency(), Instant::now())
+            .await
+    }
+}
+
+/// The next read that may help to decrypt one of these values.
+fn missing(keyring: &Keyring, sealed: &[Stored], has_list: bool) -> Option<Operation> {
+    let mut reads = sealed.iter().filter_map(|(key, value)| keyring.missing_to_read(key, value));
+    reads.find(|read| !has_list || *read != Operation::ListSeals)
+}
+
+/// The events of an update that have envelopes. Other watches share them, so each is copied.
+fn sealed_events(update: &mut Update) -> impl Iterator<Item = &mut Event> {
+    let events = if let Update::Events { events, .. } = update { &mut events[..] } else { &mut [] };
+    let is_sealed = |entry: &Entry| is_marked(&entry.value);
+    let has_envelope = move |it: &&mut Arc<Event>| {
+        is_sealed(&it.entry) || it.previous.as_ref().is_some_and(is_sealed)
+    };
+    events.iter_mut().filter(has_envelope).map(Arc::make_mut)
+}

@@ -1,0 +1,138 @@
+//! Encrypts the values of a request, or refuses it.
+
+use conclave_consensus::clients::frames::read_wire::Consistency;
+use conclave_consensus::clients::sealing::{Keyring, SealError};
+use conclave_consensus::execution::kv::{HasValues, KeyValue};
+use std::borrow::Cow;
+use std::time::Instant;
+
+use crate::client::{Client, Committed, Swapped};
+use crate::error::ClientError;
+
+impl Client {
+    /// The bytes that a write of this value stores: its envelope if the key lies under a seal, and otherwise the value. Each call
+    /// makes another envelope.
+    ///
+    /// # Errors
+    /// As [`Self::put`].
+    pub async fn seal(&self, key: &[u8], mut value: Vec<u8>) -> Result<Vec<u8>, ClientError> {
+        let (called, limit) = (Instant::now(), self.limits().value_bytes_max as usize);
+        self.confirm_list(called).await?;
+        let seal = |keyring: &Keyring| keyring.seal((key, &mut value), limit, &mut rand::random);
+        self.with_secrets(&[key], called, seal).await?;
+        Ok(value)
+    }
+
+    /// Checks that this client can encrypt the values of this key, if it lies under a seal.
+    ///
+    /// # Errors
+    /// The error that a write would get.
+    pub async fn check_can_seal(&self, key: &[u8]) -> Result<(), ClientError> {
+        let called = Instant::now();
+        self.confirm_list(called).await?;
+        self.with_secrets(&[key], called, |keyring| keyring.secrets_to_write(key).map(drop)).await
+    }
+
+    /// The request as it may be sent.
+    pub(crate) async fn seal_request<'a, T: HasValues + Clone>(
+        &self,
+        request: &'a T,
+        called: Instant,
+    ) -> Result<Cow<'a, T>, ClientError> {
+        if !request.has_values() {
+            return Ok(Cow::Borrowed(request));
+        }
+        self.confirm_list(called).await?;
+        if self.seal_state().keyring.read().is_empty() {
+            return Ok(Cow::Borrowed(request));
+        }
+        let mut sealed = request.clone();
+        self.seal_state().keyring.read().check_examined(request)?;
+        if self.keeps_envelopes() {
+            let keyring = self.seal_state().keyring.read();
+            sealed
+                .puts_mut()
+                .iter()
+                .try_for_each(|(key, value)| keyring.check_sealed(key, value))?;
+        } else {
+            Box::pin(self.seal_all(sealed.puts_mut(), called)).await?;
+        }
+        Ok(Cow::Owned(sealed))
+    }
+
+    /// Whether this key lies under a seal, as a write finds it now.
+    pub(crate) async fn is_sealed(&self, key: &[u8]) -> Result<bool, ClientError> {
+        self.confirm_list(Instant::now()).await?;
+        Ok(self.seal_state().keyring.read().list().over(key).is_some())
+    }
+
+    /// Compares here, and then has the replicas swap against the envelope that was read. The expected value is never sent.
+    pub(crate) async fn swap_sealed(
+        &self,
+        key: &[u8],
+        expected: &[u8],
+        value: &[u8],
+    ) -> Result<(Swapped, Committed), ClientError> {
+        let (called, envelope) = (Instant::now(), self.seal(key, value.to_vec()).await?);
+        let stored = self.clone().with_envelopes().with_consistency(Consistency::Linearizable);
+        let (mut found, mut committed) = stored.get(key).await?;
+        // Each round follows another's write of the expected value, and the timeout ends them.
+        loop {
+            let Some(entry) = found else { return Ok((Swapped::No(None), committed)) };
+            let opening = self.open(key, &entry.value).await?;
+            let plain = opening.map_or_else(|| entry.value.clone(), |it| it.value);
+            if plain != expected {
+                return Ok((Swapped::No(Some(KeyValue { value: plain, ..entry })), committed));
+            }
+            let stored =
+                stored.clone().with_timeout(self.timeout().saturating_sub(called.elapsed()));
+            match stored.swap(key, Some(&entry.value), &envelope).await? {
+                (Swapped::No(other), refused) => (found, committed) = (other, refused),
+                swapped => return Ok(swapped),
+            }
+        }
+    }
+
+    async fn seal_all(
+        &self,
+        puts: Vec<(&[u8], &mut Vec<u8>)>,
+        called: Instant,
+    ) -> Result<(), ClientError> {
+        let limit = self.limits().value_bytes_max as usize;
+        let keys = Vec::from_iter(puts.iter().map(|(key, _)| *key));
+        let seal = |keyring: &Keyring| {
+            puts.into_iter().try_for_each(|put| keyring.seal(put, limit, &mut rand::random))
+        };
+        self.with_secrets(&keys, called, seal).await
+    }
+
+    /// Runs `act` once the keyring has all that a write of these keys needs.
+    pub(super) async fn with_secrets<T>(
+        &self,
+        keys: &[&[u8]],
+        called: Instant,
+        act: impl FnOnce(&Keyring) -> Result<T, SealError>,
+    ) -> Result<T, ClientError> {
+        let state = self.seal_state();
+        let missing =
+            |keyring: &Keyring, _| keys.iter().find_map(|key| keyring.missing_to_write(key));
+        let mut has_reloaded = false;
+        loop {
+            let is_complete = {
+                let keyring = state.keyring.read();
+                let is_complete = missing(&keyring, false).is_none();
+                let fails = || keys.iter().any(|key| keyring.secrets_to_write(key).is_err());
+                if is_complete && (has_reloaded || !fails()) {
+                    return Ok(act(&keyring)?);
+                }
+                is_complete
+            };
+            if is_complete {
+                state.reload_if_due();
+                has_reloaded = true;
+            } else {
+                Box::pin(self.fetch(missing, Consistency::Linearizable, called)).await?;
+            }
+        }
+    }
+}
