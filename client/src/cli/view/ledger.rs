@@ -9,6 +9,7 @@ use axum::{Json, Router};
 use conclave_client_lib::browse::{
     Author, BlockRequest, Browser, Change, Child, HistoryOptions, Mark, Signer,
 };
+use conclave_client_lib::sealing::Protection;
 use conclave_client_lib::text::{escaped, printable};
 use conclave_consensus::clients::receipt::application_words;
 use conclave_consensus::common::message::SignedRequest;
@@ -76,7 +77,7 @@ struct BlockPage {
 
 /// A version of a key, and the transaction that wrote it.
 #[derive(Deserialize)]
-struct Version {
+pub(super) struct Version {
     key: String,
     version: u64,
     height: u64,
@@ -121,8 +122,18 @@ async fn history(State(site): State<Site>, Json(asked): Json<Key>) -> Reply {
         "mark": history.mark.to_string(),
         "gap": history.gap.as_ref().map(gap_text),
         "earlier": earlier,
+        "seal": seal_json(&site, &key).await,
         "suspects": suspects(&browser),
     })))
+}
+
+/// The seal over a key, if there is one. A history is whole without it.
+async fn seal_json(site: &Site, key: &[u8]) -> Option<Value> {
+    let generation = site.client.generation(key).await.ok()??;
+    let recipients = Value::from_iter(generation.recipients().map(|it| it.organization.as_str()));
+    Some(
+        json!({"prefix": text(generation.prefix.as_bytes()), "recipients": recipients, "has_changed": generation.number > 1}),
+    )
 }
 
 /// The history as `conclave history` prints it, with whole values.
@@ -134,16 +145,9 @@ async fn whole_history(State(site): State<Site>, Json(asked): Json<Key>) -> Repl
 
 /// Replies with a value of any length. It comes from its block, because reading the history again would add one.
 async fn whole_value(State(site): State<Site>, Json(asked): Json<Version>) -> Reply {
-    let (key, mut browser) = (from_id(&asked.key), Browser::open(&site.client).await?);
-    let block = browser.block(Sequence(asked.height), asked.index, 1).await?;
-    let changed = block.requests.iter().flat_map(|it| changes(&it.request, &it.result));
-    let found =
-        Vec::from_iter(changed.filter(|it| it.0 == key && it.1.version() == Some(asked.version)));
-    // A transaction that deletes a key and creates it again can write one version twice.
-    let [(_, KeyChange::Put { value, .. })] = &found[..] else {
-        return Err("only “Download history” has the rest of this value".into());
-    };
-    Ok(Json(json!({"text": escaped(value, usize::MAX)})))
+    let (key, stored) = asked.stored(&mut Browser::open(&site.client).await?).await?;
+    let value = site.client.open(&key, &stored).await?.map_or(stored, |opening| opening.value);
+    Ok(Json(json!({"text": escaped(&value, usize::MAX)})))
 }
 
 async fn block(State(site): State<Site>, Json(asked): Json<BlockPage>) -> Reply {
@@ -180,6 +184,33 @@ async fn whole_request(State(site): State<Site>, Json(at): Json<RequestPosition>
     Ok(Json(json!({"account": text})))
 }
 
+impl Version {
+    pub(super) fn position(&self) -> RequestPosition {
+        RequestPosition { height: Sequence(self.height), index: self.index }
+    }
+
+    /// The key, and its value as the block has it.
+    pub(super) async fn stored(
+        &self,
+        browser: &mut Browser,
+    ) -> Result<(Vec<u8>, Vec<u8>), Problem> {
+        let (key, block) =
+            (from_id(&self.key), browser.block(Sequence(self.height), self.index, 1).await?);
+        let changed = block.requests.iter().flat_map(|it| changes(&it.request, &it.result));
+        let found = Vec::from_iter(
+            changed.filter(|it| it.0 == key && it.1.version() == Some(self.version)),
+        );
+        // A transaction that deletes a key and creates it again can write one version twice.
+        let [(_, KeyChange::Put { value, .. })] = &found[..] else {
+            return Err(
+                "its transaction wrote this version twice; “Download history” has both values"
+                    .into(),
+            );
+        };
+        Ok((key, value.clone()))
+    }
+}
+
 impl Key {
     fn options(&self) -> HistoryOptions {
         let limit = self.limit.clamp(1, VERSIONS_MAX);
@@ -192,6 +223,8 @@ impl Key {
 fn change_json(change: &Change, before: Option<&Change>) -> Value {
     let value = value_of(change);
     json!({
+        "sealed": change.protection != Protection::Plain,
+        "readable": change.protection != Protection::Unreadable,
         "version": change.change.version(),
         "text": value.map(|value| text(value)),
         "parts": before.and_then(value_of).zip(value).and_then(|(old, new)| parts_json(old, new)),
@@ -206,7 +239,9 @@ fn change_json(change: &Change, before: Option<&Change>) -> Value {
 
 fn value_of(change: &Change) -> Option<&Vec<u8>> {
     match &change.change {
-        KeyChange::Put { value, .. } => Some(value),
+        KeyChange::Put { value, .. } => {
+            Some(value).filter(|_| change.protection != Protection::Unreadable)
+        }
         KeyChange::Delete => None,
     }
 }

@@ -12,7 +12,6 @@ use futures_util::stream::{self, Stream};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -34,7 +33,7 @@ pub(super) fn routes() -> Router<Site> {
 
 /// The watch of one browser.
 struct Follower {
-    client: Arc<Client>,
+    client: Client,
     watcher: Option<Watcher>,
     /// Whether changes were left out that the page has not been told about.
     missed: bool,
@@ -43,7 +42,9 @@ struct Follower {
 /// Sends an event `changes` when the watch has begun, and then one for each series of changes. It has the `revision`,
 /// the `keys` with their newest versions, and `missed` once a burst is over of which some were left out.
 async fn changes(State(site): State<Site>) -> Sse<impl Stream<Item = Result<Event, Infallible>>> {
-    let follower = Follower { client: site.client, watcher: None, missed: false };
+    // The page hears only of keys and versions.
+    let client = Client::clone(&site.client).with_envelopes();
+    let follower = Follower { client, watcher: None, missed: false };
     let events = stream::unfold(follower, |mut follower| async move {
         let data = follower.next().await.to_string();
         Some((Ok(Event::default().event("changes").data(data)), follower))

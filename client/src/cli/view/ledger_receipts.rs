@@ -1,4 +1,4 @@
-//! The routes by which the screen "Ledger" fetches a receipt and checks a dropped one.
+//! The routes by which the screen "Ledger" fetches a receipt or a disclosure, and checks a dropped one.
 
 use axum::body::{Body, to_bytes};
 use axum::extract::State;
@@ -6,29 +6,39 @@ use axum::routing::post;
 use axum::{Json, Router};
 use conclave_client_lib::browse::{Browser, ReceiptVersion};
 use conclave_consensus::clients::account::Account;
-use conclave_consensus::clients::receipt::{
-    AnyReceipt, Facts, RECEIPT_BYTES_MAX, Receipt, RequestFacts,
-};
+use conclave_consensus::clients::receipt::{Facts, RECEIPT_BYTES_MAX, Receipt, RequestFacts};
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::execution::kv::{KeyChange, changes};
 use conclave_consensus::execution::sessions::RequestPosition;
+use conclave_crypto::envelope::Envelope;
 use serde_json::{Value, json};
 
-use super::ledger::{call_json, text, words};
+use super::ledger::{Version, call_json, text, words};
 use super::site::{Problem, Reply, Site};
 use crate::cli::common::require_proofs;
+use crate::cli::common::sealed_values::HIDDEN;
 use crate::cli::import::decode;
-use crate::cli::proofs::facts::{self, Place};
+use crate::cli::proofs::facts::{self, Place, Verified};
 use crate::cli::proofs::summary::Summary;
 
 pub(super) fn routes() -> Router<Site> {
-    Router::new().route("/ledger/receipt", post(fetch)).route("/ledger/check", post(check))
+    Router::new()
+        .route("/ledger/receipt", post(fetch))
+        .route("/ledger/disclosure", post(disclose))
+        .route("/ledger/check", post(check))
 }
 
 async fn fetch(State(site): State<Site>, Json(position): Json<RequestPosition>) -> Reply {
     let mut browser = Browser::open(&site.client).await?;
     let receipt = browser.fetch_receipt(position, ReceiptVersion::OfCluster).await?.receipt;
     Ok(Json(json!({"text": ReceiptVersion::OfCluster.text(&receipt, &site.client)})))
+}
+
+async fn disclose(State(site): State<Site>, Json(asked): Json<Version>) -> Reply {
+    let mut browser = Browser::open(&site.client).await?;
+    let (key, stored) = asked.stored(&mut browser).await?;
+    let receipt = browser.fetch_receipt(asked.position(), ReceiptVersion::OfCluster).await?.receipt;
+    Ok(Json(json!({"text": site.client.disclose(receipt, &key, &stored).await?.to_json()})))
 }
 
 /// Checks the file in the body with the genesis alone. A receipt that does not hold is a result, not a problem.
@@ -44,24 +54,26 @@ async fn check(State(site): State<Site>, body: Body) -> Reply {
 fn verdict(bytes: &[u8], genesis: &Genesis) -> Result<Value, Problem> {
     let file = decode(bytes).ok().filter(|text| text.contains("conclave receipt"));
     let file = file.ok_or("this file is not a receipt")?;
-    let checked = AnyReceipt::from_json(&file)
-        .and_then(|receipt| Ok((receipt.verify(genesis, &[])?, receipt)));
-    let (facts, receipt) = match checked {
-        Ok(both) => both,
+    let verified = match Verified::of(&file, genesis, &[]) {
+        Ok(verified) => verified,
         Err(error) => {
             return Ok(json!({"genuine": false, "reason": words(&error.to_string())}));
         }
     };
-    let mut verdict = match &facts {
+    let Verified { receipt, facts, disclosed } = &verified;
+    let mut verdict = match facts {
         Facts::Request(facts) => request_json(facts, receipt.request().expect("it proves one")),
         Facts::Value(facts) => {
-            let value = facts.entry.as_ref().map(|entry| text(&entry.value));
+            let value = facts.entry.as_ref().map(|entry| stored_text(&entry.value));
             json!({"state": {"key": text(&facts.key), "value": value}})
         }
     };
-    let place = Place::of(&facts);
+    if let Some((key, value)) = disclosed {
+        verdict["disclosed"] = json!({"key": text(key), "value": text(value)});
+    }
+    let place = Place::of(facts);
     verdict["genuine"] = true.into();
-    verdict["account"] = facts::as_text(&facts).into();
+    verdict["account"] = facts::as_text(&verified).into();
     verdict["height"] = place.height.0.into();
     verdict["time_ms"] = place.timestamp.0.into();
     verdict["attested_by"] = place.attested_by.iter().map(|it| it.organization.as_str()).collect();
@@ -73,7 +85,7 @@ fn request_json(facts: &RequestFacts, receipt: &Receipt) -> Value {
     let changed = changes(&receipt.request, &receipt.result);
     let (first, count) = match changed.first() {
         Some((key, KeyChange::Put { value, .. })) => {
-            (json!({"key": text(key), "value": text(value)}), changed.len())
+            (json!({"key": text(key), "value": stored_text(value)}), changed.len())
         }
         Some((key, KeyChange::Delete)) => (json!({"key": text(key)}), changed.len()),
         None => {
@@ -90,4 +102,9 @@ fn request_json(facts: &RequestFacts, receipt: &Receipt) -> Value {
         "first": first,
         "more": count.saturating_sub(1),
     })
+}
+
+/// A value as a receipt has it. An envelope's bytes would tell the reader nothing.
+fn stored_text(value: &[u8]) -> String {
+    if Envelope::parse(value).is_some() { HIDDEN.to_owned() } else { text(value) }
 }

@@ -26,14 +26,14 @@ export function historyVerdict({ text, version, versions, gap, earlier, mark: ki
   return [[key, ` has ${has}${end}`], `It was created on ${day(versions.at(-1).time_ms, "long")}. ${receipts}`];
 }
 
-/** `on.block` and `on.receipt` get a change, and `on.more` is called when older versions are wanted. */
+/** `on.block`, `on.receipt` and `on.disclose` get a change, and `on.more` is called when older versions are wanted. */
 export function historyCard(on) {
-  const [caught, list, foot] = [h("div"), h(".versions.scroll"), h(".earlier.row")];
-  const frame = card("history", caught, list, foot);
+  const [notes, list, foot] = [h("div"), h(".versions.scroll"), h(".earlier.row")];
+  const frame = card("history", notes, list, foot);
 
   function say(sentence) {
     frame.head("History");
-    fill(caught);
+    fill(notes);
     fill(list, h("p.empty", sentence));
     foot.hidden = true;
   }
@@ -43,7 +43,7 @@ export function historyCard(on) {
     const oldest = versions.at(-1)?.version;
     const note = version > 1 && oldest < version ? `The versions run from ${number(version)} to ${number(oldest)} without a gap.` : null;
     frame.head("History", note, version === 0 ? earlier?.mark : history.mark);
-    fill(caught, suspects(history.suspects));
+    fill(notes, suspects(history.suspects), history.seal && padlock(history.seal));
     const rows = changes => changes.map(change => row(history.id, change, hasReceipts));
     const older = h("tbody", { hidden: version > 0 }, rows(earlier?.changes ?? []));
     const titles = ["Version", "Value", "Written by", "Ledger time, UTC", "Block", hasReceipts && "Receipt"].filter(Boolean);
@@ -79,17 +79,18 @@ export function historyCard(on) {
   }
 
   function row(key, change, hasReceipts) {
-    const { version, text, parts, height } = change;
+    const { version, text, parts, height, sealed, readable } = change;
     const name = version === null ? "the deletion" : `version ${version}`;
-    const value = version === null ? h("span.soft", "deleted") : text === "" ? h("span.soft", "empty")
+    const value = version === null ? h("span.soft", "deleted") : !readable ? h("span.soft", "(sealed)") : text === "" ? h("span.soft", "empty")
       : h("button.value", { title: "Show the value", onclick: () => openValue(key, change) }, h("bdi", parts?.map(([part, words]) => h(PARTS[part], breakable(words))) ?? breakable(text)));
+    const disclose = h("button.link.disclose", { "aria-label": `Disclose ${name}`, title: "Saves a file that proves this one value to anybody", onclick: () => on.disclose(change) }, "Disclose");
     const element = h("tr", { onclick: () => choose(element, change) },
       h("td", version === null ? h("span.sign", { role: "img", "aria-label": "Deletion" }, icon("cross")) : h(`span.version${version > 1 ? ".more" : ""}`, String(version))),
       h("td", value),
       h("td.cut", author(change.author)),
       h("td.soft.cut", moment(change.time_ms)),
       h("td", h("button.link", { "aria-label": `Show block ${height}` }, number(height))),
-      hasReceipts && h("td", h("button.link.get", { "aria-label": `Get the receipt of ${name}`, onclick: () => on.receipt(change) }, icon("down"), "Get")));
+      hasReceipts && h("td", h("button.link.get", { "aria-label": `Get the receipt of ${name}`, onclick: () => on.receipt(change) }, icon("down"), "Get"), sealed && readable && disclose));
     return element;
   }
 
@@ -100,6 +101,12 @@ export function historyCard(on) {
   }
 
   return { element: frame.element, say, show };
+}
+
+function padlock({ prefix, recipients, has_changed: hasChanged }) {
+  const names = recipients.map((name, i) => [i > 0 && (i < recipients.length - 1 ? ", " : " and "), h("b", foreign(name))]);
+  return h("p.padlock", icon("lock"), h("span", "The values under ", h("code", foreign(prefix)), " are sealed for ", names, ".",
+    hasChanged && " Any former recipient can still read the earlier ones."));
 }
 
 /** Lets a line break between the fields of compact JSON, which has no spaces. */

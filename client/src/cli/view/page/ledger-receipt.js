@@ -50,7 +50,7 @@ export function receiptCard() {
       if (checked.genuine) {
         const alter = h("button.link.small", { onclick: async () => check(await altered(file), file) }, "Change one letter and watch it fail");
         const whole = h("button.link.small.whole", { onclick: () => openAccount("All that it proves", checked.account) }, "Read it in full");
-        const [look, headline] = checked.in_vain ? ["refused", "This request had no effect."] : ["genuine", "This receipt is genuine."];
+        const [look, headline] = checked.in_vain ? ["refused", "This request had no effect."] : ["genuine", `This ${checked.disclosed ? "disclosure" : "receipt"} is genuine.`];
         say(look, headline, file.name, h("p", contents(checked)), h(".row", alter, whole));
       } else {
         const back = original && h("button.link.small", { onclick: () => check(original) }, "Check the original again");
@@ -60,22 +60,25 @@ export function receiptCard() {
     }, failed);
   }
 
-  /** Fetches the receipt of a change, saves it and checks it. */
-  function get({ height, index }, name) {
+  /** Fetches a receipt or a disclosure, saves it and checks it. */
+  function save(kind, asked, name) {
     say("waits", "Fetching…", name);
-    newest(call("ledger/receipt", { height, index }), ({ text }) => {
+    newest(call(`ledger/${kind}`, asked), ({ text }) => {
       download(name, text);
       check(new File([text], name));
-    }, sentence => say("fails", "There is no receipt.", name, h("p", foreign(sentence))));
+    }, sentence => say("fails", `There is no ${kind}.`, name, h("p", foreign(sentence))));
   }
 
-  return { element: frame.element, accept, get };
+  const get = ({ height, index }, name) => save("receipt", { height, index }, name);
+  const disclose = (key, { version, height, index }, name) => save("disclosure", { key, version, height, index }, name);
+  return { element: frame.element, accept, get, disclose };
 }
 
 function contents(checked) {
-  const { state, time_ms, attested_by } = checked;
+  const { state, disclosed, time_ms, attested_by } = checked;
   const witnesses = attested_by.length > 2 ? `${attested_by.length} replicas` : foreign(attested_by.map(it => cut(it, 24)).join(" and "));
-  return [...state ? held(state) : asked(checked), ` on ${day(time_ms, "long")} at ${clock(time_ms)}. `, witnesses, " attest it."];
+  const what = state ? held(disclosed ?? state) : asked(disclosed ? { ...checked, call: null, first: disclosed } : checked);
+  return [...what, ` on ${day(time_ms, "long")} at ${clock(time_ms)}. `, witnesses, " attest it."];
 }
 
 /** The start of a text that a caller chose, set apart from the page's own words. */
