@@ -4,8 +4,9 @@ use clap::Command;
 use std::fmt::Write as _;
 
 /// Each heading with its commands, in the order of `docs/reference/commands.md`.
-const GROUPS: [(&str, &[&str]); 10] = [
+const GROUPS: [(&str, &[&str]); 11] = [
     ("Read and write", &["put", "get", "delete", "cas", "txn", "compact", "watch", "import"]),
+    ("Confidential values", &["sealed"]),
     ("Applications", &["call", "query", "applications", "application"]),
     ("Leases, locks and elections", &["lease", "lock", "elect", "token"]),
     ("Serve etcd's API", &["gateway"]),

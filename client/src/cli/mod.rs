@@ -7,7 +7,7 @@
 //! | `coordination` | `watch`, `lease`, `lock`, `elect`                               |
 //! | `proofs`       | `history`, `block`, `receipt`, `token`, `evidence`              |
 //! | `health`       | `status`, `doctor`                                              |
-//! | `governance`   | `members`, `clients`, `propose`, `approve` and their relatives  |
+//! | `governance`   | `members`, `clients`, `sealed`, `propose` and their relatives   |
 //! | `setup`        | `init`, `join-file`, `passphrase`, `genesis`                    |
 //!
 //! A larger command has a folder of its name. `common` has the options and helpers that the commands share, and
@@ -114,6 +114,8 @@ enum Command {
     Limits,
     /// Lists, adds and revokes clients
     Clients(governance::clients::Clients),
+    /// Seals a prefix, so that only chosen organizations can read its values
+    Sealed(governance::sealed::Sealed),
     /// Proposes a change of the replicas, organizations, limits, owners or applications
     Propose(governance::propose::Propose),
     /// Says what the open proposals do, who has voted, and what passed changes wait for
@@ -243,6 +245,7 @@ fn dispatch(arguments: Arguments) -> Result<ExitCode, Failure> {
         Command::Organizations => common.block_on(governance::settings::organizations(common)),
         Command::Limits => common.block_on(governance::settings::limits(common)),
         Command::Clients(command) => common.block_on(command.run(common)),
+        Command::Sealed(command) => common.block_on(command.run(common)),
         Command::Propose(command) => common.block_on(command.run(common)),
         Command::Proposals(command) => common.block_on(command.run(common)),
         Command::Approve(command) => common.block_on(command.run(common)),
@@ -319,6 +322,9 @@ mod tests {
             "conclave replica 0 --owner confirm --key k",
             "conclave clients add f --role writer",
             "conclave clients add f --role king --prefix a",
+            "conclave sealed add a/",
+            "conclave sealed create a/ --earlier-key k",
+            "conclave get k --disclose",
             "conclave bench --clients 0",
             "conclave bench --rate 0",
             "conclave bench --rate -5",

@@ -4,6 +4,7 @@ pub(crate) mod call_text;
 pub(crate) mod json_input;
 pub(crate) mod observer;
 pub(crate) mod receipt_file;
+pub(crate) mod sealed_values;
 pub(crate) mod typed;
 
 use clap::Args;

@@ -2,6 +2,7 @@
 
 use clap::Args;
 use conclave_client_lib::client::Client;
+use conclave_client_lib::sealing::Protection;
 use conclave_client_lib::text::{insert_bytes, one_line};
 use conclave_client_lib::watch::{Changes, WatchError, Watcher};
 use conclave_config::ExitCode;
@@ -14,6 +15,7 @@ use std::process::Command;
 use std::sync::Arc;
 
 use super::job::{Interrupts, Job, Options};
+use crate::cli::common::sealed_values::{self, visible};
 use crate::cli::common::typed::Typed;
 use crate::cli::common::{Common, closing, print_aside, runtime};
 use crate::cli::output::{Failure, Format, json_line};
@@ -124,7 +126,9 @@ impl Watch {
     ) -> Result<Option<Vec<Arc<Event>>>, Failure> {
         match watcher.next().await {
             Ok(Changes { revision, events }) => {
-                Ok(print_aside(self.text(revision, &events, format)).await?.then_some(events))
+                Ok(print_aside(self.text(client, revision, &events, format))
+                    .await?
+                    .then_some(events))
             }
             Err(error @ WatchError::Compacted(_)) => {
                 Err(Failure::new(ExitCode::Refused, error.to_string()))
@@ -137,12 +141,18 @@ impl Watch {
         }
     }
 
-    fn text(&self, revision: Revision, events: &[Arc<Event>], format: Format) -> Vec<u8> {
+    fn text(
+        &self,
+        client: &Client,
+        revision: Revision,
+        events: &[Arc<Event>],
+        format: Format,
+    ) -> Vec<u8> {
         let show = |event: &Arc<Event>| {
             let previous = event.previous.as_ref().filter(|_| self.prev_kv);
             match format {
-                Format::Json => json_line(&event_json(event, previous)),
-                Format::Simple | Format::Table => event_lines(event, previous),
+                Format::Json => json_line(&event_json(client, event, previous)),
+                Format::Simple | Format::Table => event_lines(client, event, previous),
             }
         };
         if !events.is_empty() {
@@ -162,30 +172,45 @@ fn kind(event: &Event) -> &'static str {
     }
 }
 
-fn event_lines(event: &Event, previous: Option<&Entry>) -> Vec<u8> {
+/// A deleted key has the version 0, and no value.
+fn protection(
+    client: &Client,
+    Entry { key, value, mod_revision, version, .. }: &Entry,
+) -> Protection {
+    if *version == 0 {
+        Protection::Plain
+    } else {
+        client.protection(key, value, Some(*mod_revision))
+    }
+}
+
+fn event_lines(client: &Client, event: &Event, previous: Option<&Entry>) -> Vec<u8> {
     let mut text = format!("{}\n", kind(event)).into_bytes();
     let entries = previous.into_iter().chain([&event.entry]);
-    for line in entries.flat_map(|entry| [&entry.key, &entry.value]) {
+    for line in
+        entries.flat_map(|entry| [&entry.key, visible(&entry.value, protection(client, entry))])
+    {
         text.extend_from_slice(&one_line(line));
         text.push(b'\n');
     }
     text
 }
 
-fn event_json(event: &Event, previous: Option<&Entry>) -> Value {
-    let mut object = entry_json(&event.entry);
+fn event_json(client: &Client, event: &Event, previous: Option<&Entry>) -> Value {
+    let mut object = entry_json(client, &event.entry);
     object.insert("type".into(), kind(event).to_lowercase().into());
     if event.kind == EventKind::Delete {
         object.insert("value".into(), Value::Null);
     }
-    object.extend(previous.map(|entry| ("prev_kv".into(), entry_json(entry).into())));
+    object.extend(previous.map(|entry| ("prev_kv".into(), entry_json(client, entry).into())));
     object.into()
 }
 
-fn entry_json(entry: &Entry) -> Map<String, Value> {
+fn entry_json(client: &Client, entry: &Entry) -> Map<String, Value> {
     let mut object = Map::new();
     insert_bytes(&mut object, "key", &entry.key);
     insert_bytes(&mut object, "value", &entry.value);
+    object.extend(sealed_values::fields(protection(client, entry)));
     object.insert("revision".into(), entry.mod_revision.0.into());
     object.insert("version".into(), entry.version.into());
     object.extend(entry.lease.map(|lease| ("lease".into(), lease.to_string().into())));

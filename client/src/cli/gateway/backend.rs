@@ -64,7 +64,9 @@ impl Cluster for Backend {
 
     fn call_with_position(&self, call: Call) -> Pending<'_, (Reply, Option<RequestPosition>)> {
         Box::pin(async move {
-            let called = self.calls.call(&call).await.map_err(ClusterError::from);
+            let called = self.calls.call(&call).await;
+            let called =
+                called.inspect_err(|it| self.refusals.note_sealed(it)).map_err(ClusterError::from);
             if let Err(error) = &called {
                 Box::pin(self.refusals.explain(&self.calls, &call, error)).await;
             }

@@ -1,6 +1,8 @@
-//! Logs why the cluster has refused a write for lack of permission. etcd's error has a fixed text, which names nothing.
+//! Logs why a write was refused for lack of a permission or a key. etcd's error has a fixed text, which names nothing.
 
+use conclave_client_lib::calls::CallFailure;
 use conclave_client_lib::client::Client;
+use conclave_client_lib::error::ErrorKind;
 use conclave_client_lib::text::cell;
 use conclave_consensus::common::outcome::Refusal;
 use conclave_consensus::execution::kv::call::{Call, CallError, Op};
@@ -44,6 +46,15 @@ impl Refusals {
             _ if matches!(call, Call::Compact(_)) => COMPACTION_REFUSED.to_owned(),
             (_, _, None) => format!("a request was refused: {refusal}"),
         });
+    }
+
+    /// Logs that a call was not sent because of a seal. Only the gateway's operator can give it a key.
+    pub(super) fn note_sealed(&self, failure: &CallFailure) {
+        if matches!(failure, CallFailure::Client(it) if it.kind() == ErrorKind::Sealed)
+            && self.is_due()
+        {
+            warn(&format!("a request was not sent: {failure}"));
+        }
     }
 
     fn is_due(&self) -> bool {

@@ -111,6 +111,8 @@ pub(super) fn denied(denial: &Denial) -> Failure {
         "; `conclave proposals` lists them"
     } else if matches!(denial, Denial::Prefix) {
         "; `conclave organizations` and `conclave clients list` show the prefixes"
+    } else if matches!(denial, Denial::ApplicationPrefix) {
+        "; nor may it overlap a sealed prefix"
     } else if matches!(denial, Denial::NotAuthorized | Denial::NoVote) {
         "; give an owner's home with --home"
     } else {

@@ -33,6 +33,7 @@ mod rehearsal;
 mod repeated;
 pub(super) mod replica;
 pub(super) mod report;
+pub(super) mod sealed;
 pub(super) mod settings;
 mod state_file;
 mod taken_over;

@@ -3,11 +3,13 @@
 use clap::Args;
 use conclave_client_lib::GovernError;
 use conclave_client_lib::client::Client;
+use conclave_client_lib::sealing::Generation;
 use conclave_client_lib::text::shown;
-use conclave_config::ExitCode;
+use conclave_config::{ExitCode, shell_word};
 use conclave_consensus::execution::governance::{
     Denial, Motion, Operation, Overview, RecoveryPart, Reply,
 };
+use conclave_crypto::envelope::Envelope;
 use serde_json::json;
 use std::path::{Path, PathBuf};
 
@@ -50,7 +52,7 @@ impl Recover {
             closing(&client, self.submit(&client, &digests)).await?;
         if left_out > 0 {
             warn(&format!(
-                "left out {left_out} of the keys, which exist already or belong to a deployed application, such as {}",
+                "left out {left_out} of the keys, which exist already, belong to a deployed application, or are plain under a seal, such as {}",
                 named.join(", ")
             ));
         }
@@ -72,6 +74,7 @@ impl Recover {
     async fn submit(&self, client: &Client, digests: &StateDigests) -> Result<Tally, Failure> {
         let overview = ask::overview(client).await?;
         ask::require_version(&overview, &Operation::Recover(RecoveryPart::default()))?;
+        require_seals(client, digests, &self.file).await?;
         let (mut file, mut tally) = (StateFile::open(&self.file)?, Tally::default());
         let changed =
             || Failure::invalid(format!("{} changed while it was read", self.file.display()));
@@ -122,7 +125,8 @@ pub(super) async fn motion(
     overview: &Overview,
     path: &Path,
 ) -> Result<Motion, Failure> {
-    let (limits, path) = (overview.configuration.limits.clone(), path.to_owned());
+    let (limits, file) = (overview.configuration.limits.clone(), path.to_owned());
+    let seals = client.announced_list().await?;
     let deployments = ask::applications(client).await?;
     let check = move |key: &[u8], value: &[u8]| {
         let problem = if key.len() > limits.key_bytes_max as usize {
@@ -133,12 +137,42 @@ pub(super) async fn motion(
             format!(
                 "belongs to {name}, and an application's keys can be recovered only before it is deployed"
             )
+        } else if seals.over(key).is_some() && Envelope::parse(value).is_none() {
+            "has a plain value, but its prefix is sealed here; move its line to a file for `conclave import`, which encrypts it".to_owned()
         } else {
             return Ok(());
         };
         Err(format!("the key {} {problem}", shown(&String::from_utf8_lossy(key), 80)))
     };
-    Ok(run_blocking(move || StateDigests::of(&path, check)).await?.motion())
+    let digests = run_blocking(move || StateDigests::of(&file, check)).await?;
+    require_seals(client, &digests, path).await?;
+    Ok(digests.motion())
+}
+
+/// Refuses a file until each of its sealed prefixes is sealed again with its earlier secrets. Once a prefix has keys, that
+/// cannot be made up for.
+async fn require_seals(
+    client: &Client,
+    digests: &StateDigests,
+    path: &Path,
+) -> Result<(), Failure> {
+    if !digests.seals.is_empty() {
+        client.seals().await?;
+    }
+    for saved in &digests.seals {
+        let Generation { prefix, organization, secrets, .. } = &saved.generation.value;
+        let (file, word) = (shell_word(path), shell_word(Path::new(prefix)));
+        let why = match client.generation(prefix.as_bytes()).await? {
+            Some(now) if now.secrets.starts_with(secrets) => continue,
+            Some(_) => "was sealed here without its earlier secrets, so nobody could read its values; remove its lines from the file, or begin with another new cluster".to_owned(),
+            None => format!(
+                "is not sealed here yet; an owner of {organization:?} has to run `conclave sealed create {word} --continue {file}` first, \
+                 with the recipients' files"
+            ),
+        };
+        return Err(Failure::new(ExitCode::Refused, format!("the prefix {prefix:?} {why}")));
+    }
+    Ok(())
 }
 
 /// Refuses a vote for a recovery unless the voter's own copy of the state is the proposed one.

@@ -2,6 +2,8 @@
 //! The cuts depend on the rows alone, so every owner computes the same digest.
 
 use conclave_client_lib::text::from_base64;
+use conclave_config::saved_seal::SavedSeal;
+use conclave_consensus::execution::governance::seals::SEALS_MAX;
 use conclave_consensus::execution::governance::{Motion, RecoveryPart};
 use conclave_crypto::Digest;
 use serde::Deserialize;
@@ -23,6 +25,7 @@ pub(super) struct StateDigests {
     /// The digest of each part, and then zero.
     pub(super) parts: Vec<Digest>,
     pub(super) keys: u64,
+    pub(super) seals: Vec<SavedSeal>,
 }
 
 impl StateDigests {
@@ -45,7 +48,7 @@ impl StateDigests {
         for at in (1..parts.len()).rev() {
             parts[at - 1] = RecoveryPart::chain(&parts[at - 1], &parts[at]);
         }
-        Ok(Self { parts, keys })
+        Ok(Self { parts, keys, seals: file.seals })
     }
 
     pub(super) fn motion(&self) -> Motion {
@@ -60,6 +63,8 @@ pub(super) struct StateFile {
     lines: u64,
     /// The row that did not fit the last part.
     carried: Option<Row>,
+    /// The seals in the lines that were read.
+    seals: Vec<SavedSeal>,
 }
 
 type Row = (Vec<u8>, Vec<u8>);
@@ -80,7 +85,17 @@ impl StateFile {
             return Err(Failure::invalid(format!("{} is not a regular file", path.display())));
         }
         let input = BufReader::new(File::open(path).map_err(unreadable)?);
-        Ok(Self { path: path.to_owned(), input, lines: 0, carried: None })
+        Ok(Self { path: path.to_owned(), input, lines: 0, carried: None, seals: Vec::new() })
+    }
+
+    /// The seal of this prefix, if the file has one.
+    pub(super) fn find_seal(mut self, prefix: &str) -> Result<Option<SavedSeal>, Failure> {
+        while self.seals.iter().all(|it| it.generation.value.prefix != prefix) {
+            if self.next_part()?.is_none() {
+                break;
+            }
+        }
+        Ok(self.seals.into_iter().find(|it| it.generation.value.prefix == prefix))
     }
 
     /// The rows of the next part. The caller sets its `next`.
@@ -103,6 +118,29 @@ impl StateFile {
         if self.carried.is_some() {
             return Ok(self.carried.take());
         }
+        let why = loop {
+            let Some(line) = self.next_line()? else { return Ok(None) };
+            let line = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&line);
+            match parse(line) {
+                Some((key, value)) if key.len() + value.len() <= ROW_BYTES_MAX => {
+                    return Ok(Some((key, value)));
+                }
+                Some(_) => {
+                    break "a vote recovers rows of at most 2 MiB; move this line to a file for `conclave import`";
+                }
+                None => match SavedSeal::parse(line).filter(|_| self.seals.len() < SEALS_MAX) {
+                    Some(seal) => self.seals.push(seal),
+                    None => {
+                        break "expected a key and a value in UTF-8, or an unaltered seal, as `conclave-node recover` and `snapshot export` write them";
+                    }
+                },
+            }
+        };
+        Err(Failure::invalid(format!("{}, line {}: {why}", self.path.display(), self.lines)))
+    }
+
+    /// The next line that is not blank.
+    fn next_line(&mut self) -> Result<Option<Vec<u8>>, Failure> {
         let mut line = Vec::new();
         while line.trim_ascii().is_empty() {
             line.clear();
@@ -112,23 +150,11 @@ impl StateFile {
                 return Ok(None);
             }
         }
-        let why = match parse(&line) {
-            Some((key, value)) if key.len() + value.len() <= ROW_BYTES_MAX => {
-                return Ok(Some((key, value)));
-            }
-            Some(_) => {
-                "a vote recovers rows of at most 2 MiB; move this line to a file for `conclave import`"
-            }
-            None => {
-                "expected a key and a value in UTF-8, as `conclave-node recover` and `snapshot export` write them"
-            }
-        };
-        Err(Failure::invalid(format!("{}, line {}: {why}", self.path.display(), self.lines)))
+        Ok(Some(line))
     }
 }
 
 fn parse(line: &[u8]) -> Option<Row> {
-    let line = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line);
     let Line { key, key_base64, value, value_base64 } = serde_json::from_slice(line).ok()?;
     let bytes = |text: Option<String>, base64: Option<String>| match (text, base64) {
         (Some(text), None) => Some(text.into_bytes()),

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use super::findings::{Cluster, Diagnosis, Finding, Severity, examine};
 use super::governance_status::Survey;
 use super::status::json_rows;
-use super::{refusal, went_back};
+use super::{refusal, sealed, went_back};
 use crate::cli::common::Common;
 use crate::cli::output::{Failure, Format, print, print_json};
 
@@ -18,7 +18,7 @@ use crate::cli::output::{Failure, Format, print, print_json};
 #[command(after_help = "\
 --home may be a node's. The first sentence says whether the cluster takes writes. \
 Exits 0 when nothing is wrong, 2 when too few replicas reply to decide anything, and 5 for everything else \
-that needs attention. The report has none of the ledger's keys and values; organizations, versions and messages \
+that needs attention. The report has none of the ledger's keys and values; organizations, sealed prefixes, versions and messages \
 of the replicas are in it.")]
 pub(crate) struct Doctor {
     /// Writes all findings to a new file, to attach to a support request
@@ -46,6 +46,7 @@ impl Doctor {
         findings.extend(survey.findings());
         if takes_writes == Some(true) {
             findings.extend(went_back::check(rows, common).await);
+            findings.extend(Box::pin(sealed::check(common)).await);
         }
         findings.sort_by_key(|finding| finding.severity);
 

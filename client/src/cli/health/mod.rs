@@ -5,6 +5,7 @@ pub(crate) mod doctor;
 pub(crate) mod findings;
 pub(crate) mod governance_status;
 mod refusal;
+mod sealed;
 pub(crate) mod status;
 mod verdict;
 mod went_back;

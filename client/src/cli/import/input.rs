@@ -1,6 +1,7 @@
 //! The file of an import: opened once, checked to its end if it can be read twice, and then read on a thread of its
 //! own.
 
+use conclave_client_lib::sealing::Seals;
 use conclave_consensus::common::membership::Limits;
 use encoding_rs::Encoding;
 use std::fs::File;
@@ -45,6 +46,7 @@ pub(super) struct Reading {
     /// Set once some of these keys begin with the prefix and some do not. The records before may be wrong too.
     pub(super) mixed: Arc<AtomicBool>,
     pub(super) limits: Limits,
+    pub(super) seals: Arc<Seals>,
     /// The most bytes of one key and its value together.
     pub(super) record_bytes_max: usize,
 }
@@ -168,7 +170,7 @@ impl Reading {
         Some(pass.records.read()?.and_then(|found| {
             let keeps_key = self.keeps_prefix && found.is_entry && self.keeps_key(&found, pass)?;
             let prefix = if keeps_key { &b""[..] } else { &self.prefix };
-            admit(found, prefix, &self.limits, self.record_bytes_max)
+            admit(found, prefix, (&self.limits, &self.seals), self.record_bytes_max)
         }))
     }
 
@@ -202,7 +204,7 @@ struct Pass {
 fn admit(
     mut found: ParsedRecord,
     prefix: &[u8],
-    limits: &Limits,
+    (limits, seals): (&Limits, &Seals),
     record_bytes_max: usize,
 ) -> Result<ParsedRecord, RecordError> {
     // Progress keys in the file are not written: the progress of an import into another cluster would be taken for that
@@ -212,10 +214,21 @@ fn admit(
         found.note = Some("the progress key of another import is left out".to_owned());
     }
     found.prefix(prefix);
+    let is_sealed = seals.over(&found.record.key).is_some();
+    if found.is_data && found.is_sealed && !is_sealed {
+        let reason = "this value was sealed, and every organization could read it under its key here; seal the prefix first, or remove \
+            the field \"sealed\"";
+        return Err(RecordError::new(found.record.line, reason));
+    }
+    found.is_sealed = is_sealed;
     let record = &found.record;
     for (what, bytes, limit) in [
         ("key", record.key.len(), limits.key_bytes_max as usize),
-        ("value", record.value.len(), limits.value_bytes_max as usize),
+        (
+            if is_sealed { "value, once sealed," } else { "value" },
+            found.stored_bytes(),
+            limits.value_bytes_max as usize,
+        ),
     ] {
         if bytes > limit {
             let reason =
@@ -223,7 +236,7 @@ fn admit(
             return Err(RecordError::new(record.line, reason));
         }
     }
-    let bytes = record.key.len() + record.value.len();
+    let bytes = record.key.len() + found.stored_bytes();
     if bytes > record_bytes_max {
         let reason = format!(
             "key and value have {bytes} bytes, more than the {record_bytes_max} that one transaction of this import can \
@@ -269,13 +282,16 @@ mod tests {
         let found = |key: &str, value: &str| {
             ParsedRecord::new(Record { line: 9, key: key.into(), value: value.into() })
         };
-        assert_eq!(admit(found("cd", "v"), b"ab", &limits, 11).unwrap().record.key, b"abcd");
+        assert_eq!(
+            admit(found("cd", "v"), b"ab", (&limits, &Seals::default()), 11).unwrap().record.key,
+            b"abcd"
+        );
         for (found, what) in [
             (found("cde", "v"), "key has 5 bytes, more than the 4 the cluster allows"),
             (found("c", "123456789"), "value has 9"),
             (found("cd", "12345678"), "key and value have 12"),
         ] {
-            let error = admit(found, b"ab", &limits, 11).unwrap_err();
+            let error = admit(found, b"ab", (&limits, &Seals::default()), 11).unwrap_err();
             assert_eq!(error.line, 9);
             assert!(error.reason.contains(what), "{error}");
         }
@@ -291,7 +307,9 @@ mod tests {
             ("acme/imports", &progress, true),
         ] {
             let record = Record { line: 1, key: key.into(), value: value.to_vec() };
-            let found = admit(ParsedRecord::new(record), b"", &Limits::default(), 999).unwrap();
+            let found =
+                admit(ParsedRecord::new(record), b"", (&Limits::default(), &Seals::default()), 999)
+                    .unwrap();
             assert_eq!(found.is_data, is_data, "{key}");
             assert_eq!(found.note.is_none(), is_data, "{key}");
         }

@@ -5,6 +5,7 @@
 //! digits, and an object the order of its fields. Values are therefore never converted to a parser's numbers and maps.
 
 use conclave_client_lib::text::{from_base64, shown};
+use conclave_config::saved_seal::SavedSeal;
 use serde::Deserialize;
 use serde::de::{Deserializer, IgnoredAny};
 use serde_json::value::RawValue;
@@ -303,6 +304,8 @@ struct JsonRecord<'a> {
     _height: Option<IgnoredAny>,
     #[serde(rename = "found")]
     _found: Option<IgnoredAny>,
+    sealed: Option<bool>,
+    readable: Option<bool>,
 }
 
 fn raw<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<&'de RawValue>, D::Error> {
@@ -372,6 +375,9 @@ fn key_and_value(line: u64, text: &str, form: Form) -> Result<ParsedRecord, Stri
 /// An object with the fields `key` and `value`.
 fn found(line: u64, text: &str) -> Result<ParsedRecord, String> {
     let parsed: JsonRecord<'_> = serde_json::from_str(text).map_err(|error| {
+        if SavedSeal::parse(text.as_bytes()).is_some() {
+            return "this file has sealed prefixes, which only `conclave propose recover` brings into another cluster".to_owned();
+        }
         let advice = if error.is_data() {
             "; to store each object whole, name the field with its key: --key FIELD"
         } else {
@@ -379,6 +385,11 @@ fn found(line: u64, text: &str) -> Result<ParsedRecord, String> {
         };
         expected(&format!("{}{advice}", syntax_error(&error, text)))
     })?;
+    if parsed.readable == Some(false) {
+        return Err(
+            "this value is sealed, and the client that printed it could not decrypt it".into()
+        );
+    }
     let decode = |name: &str, text: String| {
         from_base64(&text).ok_or_else(|| format!("{name} is not padded base64"))
     };
@@ -403,7 +414,13 @@ fn found(line: u64, text: &str) -> Result<ParsedRecord, String> {
         (None, Some(text)) => (decode("value_base64", text)?, FirstReleaseForm::Same),
         _ => return Err("expected exactly one of value and value_base64".into()),
     };
-    let is_entry = parsed.mod_revision.is_some();
+    let (is_entry, is_sealed) = (parsed.mod_revision.is_some(), parsed.sealed == Some(true));
     let note = parsed.lease.map(|_| etcd::LOSES_LEASE.to_owned());
-    Ok(ParsedRecord { earlier, is_entry, note, ..ParsedRecord::new(Record { line, key, value }) })
+    Ok(ParsedRecord {
+        earlier,
+        is_entry,
+        is_sealed,
+        note,
+        ..ParsedRecord::new(Record { line, key, value })
+    })
 }

@@ -13,6 +13,7 @@ mod record;
 pub mod records;
 mod rows;
 mod sample;
+mod sealing;
 mod syntax;
 
 pub(super) use decode::decode;
@@ -20,8 +21,10 @@ pub(super) use decode::decode;
 use clap::Args;
 use conclave_client_lib::client::{Client, Committed, transaction_bytes_max};
 use conclave_client_lib::error::ClientError;
+use conclave_client_lib::sealing::Seals;
 use conclave_client_lib::text::{shown, thousands};
 use conclave_config::ExitCode;
+use conclave_config::home::seals_file::SealsFile;
 use conclave_consensus::common::membership::Limits;
 use conclave_consensus::execution::kv::Transaction;
 use encoding_rs::Encoding;
@@ -40,6 +43,7 @@ use meter::Meter;
 use pipeline::{Imported, Pipeline, Progress, Shape, Stopped, overhead_of_one};
 use record::{ParsedRecord, RecordError};
 use records::{KeySource, Layout, Repeats};
+use sealing::Sender;
 use syntax::{Header, Quotes, Syntax};
 
 /// Transactions on their way at once.
@@ -200,7 +204,8 @@ impl Import {
         let home = common.home()?;
         let transaction_bytes_max = transaction_bytes_max(&home);
         let prefix = home.entry.map(|entry| entry.prefix).unwrap_or_default();
-        let reading = self.reading(&prefix, home.genesis.limits, transaction_bytes_max)?;
+        let seals = Arc::new(SealsFile::load(home.config.directories()[0], home.cluster)?.list);
+        let reading = self.reading(&prefix, (home.genesis.limits, seals), transaction_bytes_max)?;
         let (file, key_source) = (self.file.clone(), Arc::clone(&reading.key_source));
         let records = run_blocking(move || Input::open(&file)?.check(&reading)).await?;
         match common.format(Format::Simple) {
@@ -241,12 +246,16 @@ impl Import {
     ) -> Result<Finished, Failure> {
         client.learn_prefix().await?;
         let limits = Limits::clone(&client.limits());
-        let reading = self.reading(client.prefix(), limits, client.transaction_bytes_max())?;
+        let seals = client.announced_list().await?;
+        let reading = self.reading(
+            client.prefix(),
+            (limits, Arc::clone(&seals)),
+            client.transaction_bytes_max(),
+        )?;
         let input = open_checked(self.file.clone(), reading.clone()).await?;
         let checkpoint = self.checkpoint(client).await?;
-        // An ordered read first closes the session of an import that was killed, whose last transactions may still wait.
-        let (held, _) = client.clone().with_quorum_reads(false).get(&checkpoint.key).await?;
-        let held = held.map(|entry| entry.value);
+        let sender = Arc::new(Sender::new(client, seals, checkpoint.key.clone()));
+        let held = sender.read_progress().await?;
         let start = self.start(held.as_deref())?;
         if self.resume && held.is_none() {
             self.tell_nothing_found(client, &checkpoint).await?;
@@ -270,8 +279,8 @@ impl Import {
             window: WINDOW,
         };
         let submit = |transaction: Transaction| {
-            let client = client.clone();
-            async move { client.transact(&transaction).await }
+            let sender = Arc::clone(&sender);
+            async move { sender.send(transaction).await }
         };
         let failed =
             |stopped| failure(&self.file, &checkpoint, &stopped, mixed.load(Ordering::Relaxed));
@@ -295,7 +304,7 @@ impl Import {
     fn reading(
         &self,
         own: &[u8],
-        limits: Limits,
+        (limits, seals): (Limits, Arc<Seals>),
         transaction_bytes_max: usize,
     ) -> Result<Reading, Failure> {
         let named = self.layout.or_else(|| Layout::named(&self.file));
@@ -312,7 +321,8 @@ impl Import {
         }
         let layout = named.or(csv.then_some(Layout::Csv));
         let name = self.file_name().unwrap_or_else(piped_name);
-        let overhead = overhead_of_one(&Checkpoint::new(own, name, false).key);
+        let progress_key = Checkpoint::new(own, name, false).key;
+        let overhead = overhead_of_one(&progress_key, seals.over(&progress_key).is_some());
         Ok(Reading {
             layout,
             key: self.key.clone(),
@@ -325,6 +335,7 @@ impl Import {
             key_source: Arc::default(),
             mixed: Arc::default(),
             limits,
+            seals,
             record_bytes_max: transaction_bytes_max.saturating_sub(overhead),
         })
     }
@@ -495,7 +506,7 @@ async fn skip(
         let Some(found) = records.recv().await else { break };
         let found =
             found.map_err(|error| Failure::invalid(format!("{}: {error}", file.display())))?;
-        reached = reached.after(&found.record);
+        reached = reached.after_found(&found);
         earlier = earlier.after(&found.as_read_earlier());
     }
     let same =
@@ -612,7 +623,7 @@ mod tests {
     }
 
     fn reading() -> Reading {
-        Import { key: None, ..import(false) }.reading(b"", Limits::default(), 2 << 20).unwrap()
+        Import { key: None, ..import(false) }.reading(b"", Default::default(), 2 << 20).unwrap()
     }
 
     #[test]
@@ -620,7 +631,7 @@ mod tests {
         let limits = Limits { value_bytes_max: 2 << 20, ..Limits::default() };
         let import = Import { key: None, ..import(false) };
         let room = 2 << 20;
-        let reading = import.reading(b"acme/", limits, room).unwrap();
+        let reading = import.reading(b"acme/", (limits, Arc::default()), room).unwrap();
         let value = vec![7; reading.record_bytes_max - 1];
         let sent = Arc::new(std::sync::Mutex::new(0));
         let submit = |transaction: Transaction| {
@@ -701,7 +712,8 @@ mod tests {
             let prefix = typed.map(str::to_owned);
             let import = Import { key: None, layout: None, prefix, ..import(false) };
             let import = Import { file: file.path().into(), ..import };
-            let reading = import.reading(b"acme/", Limits::default(), 2 << 20).unwrap();
+            let reading =
+                import.reading(b"acme/", (Limits::default(), Arc::default()), 2 << 20).unwrap();
             let mut records = Input::open(file.path()).unwrap().stream(reading, Arc::default());
             let found = std::iter::from_fn(|| records.blocking_recv());
             let found: Result<Vec<_>, _> =

@@ -17,6 +17,7 @@ use conclave_consensus::execution::kv::{
     Compare, Operation, OperationResult, Relation, Target, Transaction,
 };
 use conclave_crypto::digest::{Digest, digest};
+use conclave_crypto::envelope::sealed_bytes;
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::future::Future;
@@ -30,7 +31,7 @@ use super::record::{ParsedRecord, Record, RecordError};
 pub struct Progress {
     /// The number of records from the start of the file that are imported.
     pub records: u64,
-    /// A digest chained over the keys and values of those records, by which a later import recognizes the file.
+    /// A digest chained over the keys and plain values of those records, by which a later import recognizes the file.
     pub digest: Digest,
     /// Whether those are all records of the file.
     pub finished: bool,
@@ -54,6 +55,17 @@ impl Progress {
             ),
             finished: false,
         }
+    }
+
+    /// As [`Self::after`]. A sealed value is left out, because anybody could confirm a guess of it by the digest.
+    pub(super) fn after_found(
+        &self,
+        ParsedRecord { record, is_sealed, .. }: &ParsedRecord,
+    ) -> Self {
+        if !is_sealed {
+            return self.after(record);
+        }
+        self.after(&Record { line: record.line, key: record.key.clone(), value: Vec::new() })
     }
 
     /// The value of the progress key.
@@ -152,8 +164,11 @@ fn transaction(
 }
 
 /// The most bytes of a transaction with a single record, beside the record's key and value.
-pub(super) fn overhead_of_one(progress_key: &[u8]) -> usize {
-    let longest = Progress { records: u64::MAX, ..Progress::start() }.encode();
+pub(super) fn overhead_of_one(progress_key: &[u8], is_sealed: bool) -> usize {
+    let mut longest = Progress { records: u64::MAX, ..Progress::start() }.encode();
+    if is_sealed {
+        longest.resize(sealed_bytes(longest.len()), 0);
+    }
     let empty = Operation::Put { key: Vec::new(), value: Vec::new() };
     wire::encode(&transaction(progress_key, Some(longest.clone()), vec![empty], longest)).len()
 }
@@ -224,12 +239,12 @@ where
 
     /// As [`Self::push`]; a record that is no data is counted and not written.
     pub(super) async fn take(&mut self, found: ParsedRecord) -> Result<(), Stopped> {
-        let ParsedRecord { record, is_data, .. } = found;
-        let bytes = record.key.len() + record.value.len() + RECORD_OVERHEAD;
+        let bytes = found.record.key.len() + found.stored_bytes() + RECORD_OVERHEAD;
         if !self.puts.is_empty() && self.bytes + bytes > self.shape.bytes_max {
             self.send(false).await?;
         }
-        self.progress = self.progress.after(&record);
+        self.progress = self.progress.after_found(&found);
+        let ParsedRecord { record, is_data, .. } = found;
         if !is_data {
             return Ok(());
         }
@@ -614,6 +629,16 @@ mod tests {
                 assert_eq!(store.lock().unwrap().puts, 6 + 1 + 6, "{ran}");
             });
         }
+    }
+
+    #[test]
+    fn the_progress_tells_nothing_of_a_sealed_value() {
+        let after = |value: &[u8], is_sealed| {
+            let record = Record { line: 1, key: b"deals/7".to_vec(), value: value.to_vec() };
+            Progress::start().after_found(&ParsedRecord { is_sealed, ..ParsedRecord::new(record) })
+        };
+        assert_eq!(after(b"410", true), after(b"390", true));
+        assert_ne!(after(b"410", false), after(b"390", false));
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! One record, or the reason why it cannot be read: the readers of all layouts produce these.
 
 use conclave_client_lib::text::printable;
+use conclave_crypto::envelope::sealed_bytes;
 use std::io;
 
 /// The longest record read, bytes; longer than any that a cluster accepts.
@@ -68,6 +69,8 @@ pub(super) struct ParsedRecord {
     /// Whether the record is an entry that `get` or `ledger export` printed, with its revisions. Its key is then the
     /// complete one.
     pub(super) is_entry: bool,
+    /// Whether its value must only be stored encrypted: the file says so, or its key lies under a seal.
+    pub(super) is_sealed: bool,
     /// A note about the record for the user.
     pub(super) note: Option<String>,
     pub(super) earlier: FirstReleaseForm,
@@ -86,7 +89,20 @@ pub(super) enum FirstReleaseForm {
 
 impl ParsedRecord {
     pub(super) fn new(record: Record) -> Self {
-        Self { record, is_data: true, is_entry: false, note: None, earlier: FirstReleaseForm::Same }
+        Self {
+            record,
+            is_data: true,
+            is_entry: false,
+            is_sealed: false,
+            note: None,
+            earlier: FirstReleaseForm::Same,
+        }
+    }
+
+    /// The size of its value in the ledger.
+    pub(super) fn stored_bytes(&self) -> usize {
+        let bytes = self.record.value.len();
+        if self.is_sealed { sealed_bytes(bytes) } else { bytes }
     }
 
     /// Puts `prefix` before the key.

@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use crate::cli::common::receipt_file::ReceiptTo;
 use crate::cli::common::typed::Typed;
 use crate::cli::common::{
-    Common, ENTRY_HEADER, entry_json, entry_row, print_aside, read_file, read_stdin,
+    Common, ENTRY_HEADER, entry_json, entry_row, print_aside, read_file, read_stdin, sealed_values,
 };
 use crate::cli::output::{Failure, Format, Table, json_line};
 
@@ -85,11 +85,12 @@ impl Cas {
             common.wrote_nothing();
         }
         receipt.write(&committed).await?;
-        let current = match &swapped {
-            Swapped::Yes => None,
-            Swapped::No(current) => current.as_ref(),
-        };
-        let text = match common.format(Format::Simple) {
+        let mut current = if let Swapped::No(current) = swapped { current } else { None };
+        let format = common.format(Format::Simple);
+        if format != Format::Json {
+            sealed_values::hide(&client, current.as_mut_slice());
+        }
+        let text = match format {
             _ if !printed => Vec::new(),
             Format::Simple if done => b"OK\n".to_vec(),
             Format::Simple => match current {
@@ -99,7 +100,7 @@ impl Cas {
             Format::Table if done => b"swapped\n".to_vec(),
             Format::Table => {
                 let mut table = Table::new(&ENTRY_HEADER);
-                current.into_iter().for_each(|entry| table.row(entry_row(entry)));
+                current.iter().for_each(|entry| table.row(entry_row(entry)));
                 format!("not swapped; the key holds:\n{}", table.render()).into_bytes()
             }
             Format::Json => {
@@ -107,8 +108,9 @@ impl Cas {
                 insert_bytes(&mut object, "key", &key);
                 object.insert("swapped".into(), done.into());
                 if !done {
-                    let current = current.map(|entry| Value::from(entry_json(entry)));
-                    object.insert("current".into(), current.unwrap_or_default());
+                    let mut json = current.as_ref().map(entry_json).into();
+                    sealed_values::mark(&client, &mut json, current.as_mut_slice());
+                    object.insert("current".into(), json);
                 }
                 object.insert("height".into(), committed.height.0.into());
                 json_line(&Value::from(object))

@@ -76,6 +76,7 @@ async fn delete_prefixed(client: &Client, prefix: &[u8]) -> Result<(u64, u64), C
     // encoding of the operations.
     client.catch_up().await;
     let bytes_max = client.limits().request_bytes_max as usize / 2;
+    let client = &client.clone().with_envelopes();
     let mut pages = Pages::new(client, prefix.to_vec(), prefix_end(prefix), None);
     let (mut deleted, mut height) = (0, 0);
     while let Some(page) = pages.next().await? {

@@ -4,6 +4,7 @@ use clap::{Args, ValueEnum};
 use conclave_client_lib::calls::CallFailure;
 use conclave_client_lib::client::Client;
 use conclave_client_lib::script::range_end;
+use conclave_client_lib::sealing::Protection;
 use conclave_client_lib::text::one_line;
 use conclave_config::ExitCode;
 use conclave_consensus::clients::frames::page_wire::PageQuery;
@@ -11,7 +12,7 @@ use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::execution::kv::call::{KeyRange, Range, Revision};
-use conclave_consensus::execution::kv::prefix_end;
+use conclave_consensus::execution::kv::{KeyValue, prefix_end};
 use serde_json::{Value, json};
 use std::ffi::OsString;
 use std::ops::RangeInclusive;
@@ -81,6 +82,9 @@ pub(crate) struct Get {
     #[arg(long, value_name = "FILE")]
     #[arg(conflicts_with_all = ["end", "prefix", "from_key", "rev", "receipt", "receipt_version"])]
     proof: Option<PathBuf>,
+    /// Adds the plaintext of a sealed value to that proof; it reveals no other value
+    #[arg(long, requires = "proof")]
+    disclose: bool,
     #[command(flatten)]
     typed: Typed,
     #[command(flatten)]
@@ -183,8 +187,8 @@ impl Get {
             (_, Some(path)) => {
                 require_proofs(client.genesis(), "proofs")?;
                 let file = ReceiptFile::open(path).await?;
-                let part = closing(&client, Part::proven(&client, &key)).await?;
-                self.print_key(format, file, &key, part).await?
+                let part = closing(&client, Part::proven(&client, &key, self.disclose)).await?;
+                self.print_key(format, file, &key, part.with_protection(&client)).await?
             }
             (Some(to), None) => {
                 let source = self.source(&client, KeyRange { from: key.clone(), to }, at_revision);
@@ -252,12 +256,23 @@ impl Get {
         key: &[u8],
         at_revision: bool,
     ) -> Result<Part, Failure> {
-        if at_revision {
-            let part = self.source(client, KeyRange::key(key), true).next().await?;
-            return part.ok_or_else(no_reply);
+        let mut part = if at_revision {
+            self.source(client, KeyRange::key(key), true).next().await?.ok_or_else(no_reply)?
+        } else {
+            let (found, committed) = client.get(key).await?;
+            Part::of_transaction(Vec::from_iter(found), false, &committed)
         }
-        let (found, committed) = client.get(key).await?;
-        Ok(Part::of_transaction(Vec::from_iter(found), false, &committed))
+        .with_protection(client);
+        // A script must not take an envelope for the value.
+        let is_needed = |it: &&mut Key| {
+            it.protection == Protection::Unreadable && !self.keys_only && !self.count_only
+        };
+        if let Some(Key { entry, protection, .. }) = part.keys.first_mut().filter(is_needed)
+            && let Some(opening) = client.open(key, &entry.value).await?
+        {
+            (entry.value, *protection) = (opening.value, Protection::Readable);
+        }
+        Ok(part)
     }
 
     async fn print_key(
@@ -303,14 +318,14 @@ impl Get {
     ) -> Result<usize, Failure> {
         let printed = !receipt.takes_stdout();
         let Read { count, heights, last } = if self.count_only || !printed {
-            let read = receipt.closing(client, read(source, |_| None)).await?;
+            let read = receipt.closing(client, read(client, source, |_| None)).await?;
             if printed {
                 print_aside(count_text(format, &read)).await?;
             }
             read
         } else if self.is_sorted() || format == Format::Table {
             let mut keys = Vec::new();
-            let reading = read(source, |page| {
+            let reading = read(client, source, |page| {
                 keys.extend(page);
                 None
             });
@@ -327,7 +342,7 @@ impl Get {
             print_aside(text).await?;
             read
         } else {
-            receipt.closing(client, self.stream(format, source)).await?
+            receipt.closing(client, self.stream(format, client, source)).await?
         };
         if heights.start() != heights.end() {
             warn(&format!(
@@ -341,9 +356,14 @@ impl Get {
     }
 
     /// Prints each page as it arrives, so that only one page is in memory.
-    async fn stream(&self, format: Format, source: KeySource<'_>) -> Result<Read, Failure> {
+    async fn stream(
+        &self,
+        format: Format,
+        client: &Client,
+        source: KeySource<'_>,
+    ) -> Result<Read, Failure> {
         let mut first = true;
-        let reading = read(source, |page| {
+        let reading = read(client, source, |page| {
             let start = std::mem::take(&mut first);
             if format == Format::Simple {
                 return Some(self.lines(&page));
@@ -385,13 +405,13 @@ impl Get {
     /// Key and value on lines of their own, as etcdctl prints them.
     fn lines(&self, keys: &[Key]) -> Vec<u8> {
         let mut text = Vec::new();
-        for Key { entry, .. } in keys {
+        for key in keys {
             if !self.print_value_only {
-                text.extend_from_slice(&one_line(&entry.key));
+                text.extend_from_slice(&one_line(&key.entry.key));
                 text.push(b'\n');
             }
             if !self.keys_only {
-                text.extend_from_slice(&one_line(&entry.value));
+                text.extend_from_slice(&one_line(key.visible()));
                 text.push(b'\n');
             }
         }
@@ -401,8 +421,9 @@ impl Get {
     fn table(&self, keys: &[Key]) -> Vec<u8> {
         let is_shown = |column: &&str| !(self.keys_only && *column == "value");
         let mut table = Table::new(&Vec::from_iter(ENTRY_HEADER.into_iter().filter(is_shown)));
-        for Key { entry, .. } in keys {
-            let cells = ENTRY_HEADER.into_iter().zip(entry_row(entry));
+        for key in keys {
+            let entry = KeyValue { value: key.visible().to_vec(), ..key.entry.clone() };
+            let cells = ENTRY_HEADER.into_iter().zip(entry_row(&entry));
             table.row(cells.filter(|(column, _)| is_shown(column)).map(|(_, cell)| cell));
         }
         table.render().into_bytes()
@@ -427,6 +448,7 @@ impl Get {
 
 /// Reads all pages, and prints what `show` returns for each of them until nobody reads the output any more.
 async fn read(
+    client: &Client,
     mut source: KeySource<'_>,
     mut show: impl FnMut(Vec<Key>) -> Option<Vec<u8>>,
 ) -> Result<Read, Failure> {
@@ -434,6 +456,7 @@ async fn read(
     let mut last: Option<Origin> = None;
     let (mut lowest, mut highest) = (u64::MAX, 0);
     while let Some(part) = source.next().await? {
+        let part = part.with_protection(client);
         count += part.count;
         // A stale transaction may return a later page from an earlier height.
         (lowest, highest) = (lowest.min(part.origin.height), highest.max(part.origin.height));
@@ -485,6 +508,7 @@ fn count_text(format: Format, Read { count, heights, last }: &Read) -> Vec<u8> {
 }
 
 fn without_value(object: &mut serde_json::Map<String, Value>) {
-    object.remove("value");
-    object.remove("value_base64");
+    for field in ["value", "value_base64", "sealed", "readable"] {
+        object.remove(field);
+    }
 }

@@ -6,6 +6,7 @@ use conclave_client_lib::calls::CallFailure;
 use conclave_client_lib::client::{Client, Committed};
 use conclave_client_lib::error::ClientError;
 use conclave_client_lib::listing;
+use conclave_client_lib::sealing::Protection;
 use conclave_consensus::clients::client::page_reader::Paged;
 use conclave_consensus::clients::frames::page_wire::{PageEntry, PageQuery};
 use conclave_consensus::clients::receipt::AnyReceipt;
@@ -14,7 +15,7 @@ use conclave_consensus::execution::kv::call::{LeaseId, Revision};
 use serde_json::{Map, Value, json};
 
 use super::pages::{Page, Pages};
-use crate::cli::common::entry_json;
+use crate::cli::common::{entry_json, sealed_values};
 
 /// The keys that are still to be read.
 pub(crate) enum KeySource<'a> {
@@ -51,6 +52,7 @@ pub(crate) struct Key {
     /// The revisions that created and last modified it, if it was read at a revision.
     pub(crate) revisions: Option<(Revision, Revision)>,
     lease: Option<LeaseId>,
+    pub(crate) protection: Protection,
 }
 
 impl<'a> KeySource<'a> {
@@ -92,18 +94,44 @@ impl Part {
         Self::of_entries(entries, Origin { height, revision: None, more, receipt })
     }
 
-    /// One key as a checkpoint proves it, with that proof in place of a receipt.
-    pub(crate) async fn proven(client: &Client, key: &[u8]) -> Result<Self, BrowseError> {
+    /// One key as a checkpoint proves it, with that proof or its disclosure in place of a receipt.
+    pub(crate) async fn proven(
+        client: &Client,
+        key: &[u8],
+        discloses: bool,
+    ) -> Result<Self, BrowseError> {
         let proof = Browser::open(client).await?.value_proof(key).await?;
-        let facts = proof.verify(client.genesis()).map_err(ClientError::unreadable)?;
-        let height = facts.block.header().height.0;
-        let receipt = Some(AnyReceipt::Value(proof).to_json().into_bytes());
-        let origin = Origin { height, revision: None, more: false, receipt };
+        let mut facts = proof.verify(client.genesis()).map_err(ClientError::unreadable)?;
+        let (height, proof) = (facts.block.header().height.0, AnyReceipt::Value(proof));
+        let stored = facts.entry.as_ref().map(|entry| entry.value.as_slice());
+        let text = match stored {
+            _ if !discloses => proof.to_json(),
+            Some(stored) => client.disclose(proof, key, stored).await?.to_json(),
+            None => {
+                return Err(BrowseError::NotFound("an absent key has no value to disclose".into()));
+            }
+        };
+        if let Some(entry) = &mut facts.entry
+            && let Some(opening) = client.open(key, &entry.value).await?
+        {
+            entry.value = opening.value;
+        }
+        let origin =
+            Origin { height, revision: None, more: false, receipt: Some(text.into_bytes()) };
         Ok(Self::of_entries(Vec::from_iter(facts.entry), origin))
     }
 
+    /// Notes which of its values are sealed.
+    pub(crate) fn with_protection(mut self, client: &Client) -> Self {
+        for Key { entry, revisions, protection, .. } in &mut self.keys {
+            *protection = client.protection(&entry.key, &entry.value, revisions.map(|it| it.1));
+        }
+        self
+    }
+
     fn of_entries(entries: Vec<KeyValue>, origin: Origin) -> Self {
-        let key = |entry| Key { entry, revisions: None, lease: None };
+        let key =
+            |entry| Key { entry, revisions: None, lease: None, protection: Protection::Plain };
         Self { count: entries.len(), keys: entries.into_iter().map(key).collect(), origin }
     }
 
@@ -118,9 +146,15 @@ impl Part {
 }
 
 impl Key {
+    /// Its value as text shows it.
+    pub(crate) fn visible(&self) -> &[u8] {
+        sealed_values::visible(&self.entry.value, self.protection)
+    }
+
     /// The key as `get -w json` shows it.
     pub(crate) fn json(&self) -> Map<String, Value> {
         let mut object = entry_json(&self.entry);
+        object.extend(sealed_values::fields(self.protection));
         if let Some((created, modified)) = self.revisions {
             object.insert("revisions".into(), json!({ "created": created, "modified": modified }));
         }
@@ -136,6 +170,7 @@ impl From<PageEntry> for Key {
         Self {
             revisions: Some((entry.create_revision, entry.mod_revision)),
             lease: entry.lease,
+            protection: Protection::Plain,
             entry: KeyValue {
                 key: entry.key,
                 value: entry.value,

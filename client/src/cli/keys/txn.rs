@@ -9,9 +9,9 @@ use conclave_consensus::execution::kv::call::{self, Call, Op, OpResult, Response
 use conclave_consensus::execution::kv::{Operation, OperationResult};
 use serde_json::{Map, Value, json};
 
-use crate::cli::common::call_text;
 use crate::cli::common::receipt_file::ReceiptTo;
 use crate::cli::common::{Common, entry_json, found_json, print_aside, read_stdin};
+use crate::cli::common::{call_text, sealed_values};
 use crate::cli::output::{Failure, Format, Table, json_line, warn};
 
 /// Arguments of `txn`.
@@ -69,7 +69,7 @@ impl Txn {
         if writes(&transaction.then) || writes(&transaction.otherwise) {
             common.writes();
         }
-        let committed = receipt.closing(&client, client.transact(&transaction)).await?;
+        let mut committed = receipt.closing(&client, client.transact(&transaction)).await?;
         let ran = if committed.succeeded { &transaction.then } else { &transaction.otherwise };
         if writes(ran) {
             common.written(committed.height.0);
@@ -86,27 +86,29 @@ impl Txn {
             }
         }
         let outcome = if committed.succeeded { "SUCCESS" } else { "FAILURE" };
+        let json = |(operation, result): (_, &mut OperationResult)| {
+            let mut json = result_json(operation, result);
+            sealed_values::mark(&client, &mut json, result);
+            json
+        };
         let text = match common.format(Format::Simple) {
             _ if !printed => Vec::new(),
             Format::Simple => {
+                sealed_values::hide(&client, committed.results.as_mut_slice());
                 let mut text = format!("{outcome}\n").into_bytes();
                 committed.results.iter().for_each(|result| append_lines(&mut text, result));
                 text
             }
             Format::Table => {
                 let mut table = Table::new(&["operation", "result"]);
-                for (operation, result) in ran.iter().zip(&committed.results) {
-                    table.row([describe(operation), result_json(operation, result).to_string()]);
+                for (operation, result) in ran.iter().zip(&mut committed.results) {
+                    table.row([describe(operation), json((operation, result)).to_string()]);
                 }
                 let height = committed.height;
                 format!("{outcome} at height {height}\n{}", table.render()).into_bytes()
             }
             Format::Json => {
-                let results: Vec<Value> = ran
-                    .iter()
-                    .zip(&committed.results)
-                    .map(|(operation, result)| result_json(operation, result))
-                    .collect();
+                let results = Vec::from_iter(ran.iter().zip(&mut committed.results).map(json));
                 json_line(&json!({
                     "succeeded": committed.succeeded,
                     "results": results,
@@ -140,12 +142,18 @@ impl Txn {
         }
         receipt.write_text(called.receipt()).await?;
         let outcome = if ran.succeeded { "SUCCESS" } else { "FAILURE" };
-        let results = call_text::results(&op, result);
+        let mut results = call_text::results(&op, result);
+        // A script has no nested transactions, so each of its operations has one result.
+        let mut shown = ran.results.clone();
+        for ((_, json), result) in results.iter_mut().zip(&mut shown) {
+            sealed_values::mark(&client, json, result);
+        }
         let text = match common.format(Format::Simple) {
             _ if !printed => Vec::new(),
             Format::Simple => {
                 let mut text = format!("{outcome}\n").into_bytes();
-                ran.results.iter().for_each(|result| append_call_lines(&mut text, result));
+                sealed_values::hide(&client, shown.as_mut_slice());
+                shown.iter().for_each(|result| append_call_lines(&mut text, result));
                 text
             }
             Format::Table => {

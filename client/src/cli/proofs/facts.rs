@@ -1,10 +1,13 @@
-//! Prints the facts that a receipt proves.
+//! Verifies a receipt or a disclosure, and prints the facts that it proves.
 
 use conclave_client_lib::text::to_base64;
 use conclave_config::date;
 use conclave_consensus::clients::account::{self, Account};
-use conclave_consensus::clients::receipt::{Facts, RequestFacts, ValueFacts};
-use conclave_consensus::common::membership::Member;
+use conclave_consensus::clients::call_json::{bytes, merged};
+use conclave_consensus::clients::receipt::{
+    AnyReceipt, Disclosure, Facts, ReceiptError, RequestFacts, ValueFacts,
+};
+use conclave_consensus::common::membership::{Genesis, Member};
 use conclave_consensus::common::types::{Epoch, Sequence, Timestamp};
 use conclave_crypto::Digest;
 use serde::Serialize;
@@ -13,6 +16,32 @@ use serde_json::{Value, json};
 use super::summary::Summary;
 use crate::cli::common::found_json;
 use crate::cli::output::Table;
+
+/// A file that was verified.
+pub(crate) struct Verified {
+    /// The receipt, or the proof within the disclosure.
+    pub(crate) receipt: AnyReceipt,
+    pub(crate) facts: Facts,
+    /// The key and the plain value of a disclosure.
+    pub(crate) disclosed: Option<(Vec<u8>, Vec<u8>)>,
+}
+
+impl Verified {
+    /// Checks the text of a file, also against `pins`, which the caller has verified.
+    pub(crate) fn of(
+        text: &str,
+        genesis: &Genesis,
+        pins: &[AnyReceipt],
+    ) -> Result<Self, ReceiptError> {
+        let Some(disclosure) = Disclosure::from_json(text)? else {
+            let receipt = AnyReceipt::from_json(text)?;
+            return Ok(Self { facts: receipt.verify(genesis, pins)?, receipt, disclosed: None });
+        };
+        let facts = disclosure.verify(genesis, pins)?;
+        let Disclosure { proof, key, opening, .. } = disclosure;
+        Ok(Self { receipt: proof, facts, disclosed: Some((key, opening.value)) })
+    }
+}
 
 /// The block of a request, or the one after which a key had its value.
 pub(crate) struct Place<'a> {
@@ -49,7 +78,7 @@ struct RequestJson {
 }
 
 /// The facts as JSON, on one line.
-pub(crate) fn as_json(facts: &Facts) -> String {
+pub(crate) fn as_json(Verified { facts, disclosed, .. }: &Verified) -> String {
     let mut json = match facts {
         Facts::Request(facts) => sender_json(facts),
         Facts::Value(facts) => found_json(&facts.key, facts.entry.as_ref()).into(),
@@ -57,6 +86,9 @@ pub(crate) fn as_json(facts: &Facts) -> String {
     let place = Place::of(facts);
     let member = |it: &Member| json!({"replica": it.id.0, "organization": it.organization});
     json["proven"] = true.into();
+    if let Some((key, value)) = disclosed {
+        json["disclosed"] = merged([bytes("key", key), bytes("value", value)]);
+    }
     json["height"] = place.height.0.into();
     json["block"] = place.hash.to_string().into();
     json["epoch"] = place.epoch.0.into();
@@ -80,18 +112,22 @@ fn sender_json(RequestFacts { receipt, organization, application, .. }: &Request
 }
 
 /// The facts for people, with nothing left out.
-pub(crate) fn as_text(facts: &Facts) -> String {
-    let table = table(facts).render();
-    let Facts::Request(RequestFacts { receipt, .. }) = facts else { return table };
+pub(crate) fn as_text(verified: &Verified) -> String {
+    let table = table(verified).render();
+    let Facts::Request(RequestFacts { receipt, .. }) = &verified.facts else { return table };
     format!(
         "{table}\n{}",
         Account::new(&receipt.request.body, &receipt.outcome).outline(usize::MAX)
     )
 }
 
-fn table(facts: &Facts) -> Table {
+fn table(Verified { facts, disclosed, .. }: &Verified) -> Table {
     let mut table = Table::new(&["proven", "by this receipt"]);
     let mut row = |name: &str, text: String| table.row([name.to_owned(), text]);
+    if let Some((key, value)) = disclosed {
+        bytes_row("disclosed key", key, &mut row);
+        bytes_row("disclosed value", value, &mut row);
+    }
     match facts {
         Facts::Request(facts) => request_rows(facts, &mut row),
         Facts::Value(facts) => value_rows(facts, &mut row),

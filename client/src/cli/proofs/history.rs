@@ -11,6 +11,7 @@ use std::ffi::OsString;
 use super::browsing::{
     author_text, cut, gap_text, insert_author, no_key, suspects_json, warn_of_suspects, weaker_mark,
 };
+use crate::cli::common::sealed_values::{self, visible};
 use crate::cli::common::typed::Typed;
 use crate::cli::common::{Common, closing, print_aside};
 use crate::cli::output::{Failure, Format, Table, json_line};
@@ -176,6 +177,7 @@ pub(crate) fn change_json(change: &Change) -> Map<String, Value> {
     object.insert("deleted".into(), (change.change == KeyChange::Delete).into());
     if let KeyChange::Put { value, .. } = &change.change {
         insert_bytes(&mut object, "value", value);
+        object.extend(sealed_values::fields(change.protection));
     }
     if let Some(call) = &change.call {
         object.insert("call".into(), call.as_str().into());
@@ -191,7 +193,9 @@ pub(crate) fn change_json(change: &Change) -> Map<String, Value> {
 
 fn row(change: &Change) -> [String; 6] {
     let (version, value) = match &change.change {
-        KeyChange::Put { version, value } => (version.to_string(), cell(value, VALUE_SHOWN_MAX)),
+        KeyChange::Put { version, value } => {
+            (version.to_string(), cell(visible(value, change.protection), VALUE_SHOWN_MAX))
+        }
         KeyChange::Delete => ("deleted".to_owned(), String::new()),
     };
     let (time, height) = (date(change.timestamp), change.position.height.to_string());

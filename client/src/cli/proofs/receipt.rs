@@ -14,7 +14,7 @@ use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
-use super::facts::{self, Place};
+use super::facts::{self, Place, Verified};
 use super::receipt_get::GetReceipt;
 use crate::cli::common::{Common, require_proofs};
 use crate::cli::import::decode;
@@ -29,9 +29,9 @@ pub(crate) struct ReceiptCommand {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Fetches the receipt of a version of a key from a running cluster; it discloses the whole transaction
+    /// Fetches the receipt of a version of a key from a running cluster; it shows the whole transaction
     Get(GetReceipt),
-    /// Checks a receipt offline; exits 0 only if it proves what it says
+    /// Checks a receipt or a disclosure offline; exits 0 only if it proves what it says
     Verify(Verify),
 }
 
@@ -74,17 +74,17 @@ impl ReceiptCommand {
 }
 
 impl Verify {
-    fn check(&self, genesis: &Genesis) -> Result<Facts, Failure> {
+    fn check(&self, genesis: &Genesis) -> Result<Verified, Failure> {
         let pins: Result<Vec<_>, _> = self.pin.iter().map(|path| read_pin(path, genesis)).collect();
-        let facts = verify(&self.receipt, genesis, &pins?)?;
+        let verified = verify(&self.receipt, genesis, &pins?)?;
         let now = UNIX_EPOCH.elapsed().unwrap_or_default();
         let window = Duration::from_millis(genesis.limits.clock_window_ms);
-        let time = Place::of(&facts).timestamp;
+        let time = Place::of(&verified.facts).timestamp;
         match self.max_age.and_then(|age_max| fault_of_age(time, now, age_max, window)) {
             Some(why) => {
                 Err(Failure::new(ExitCode::Error, format!("{} {why}", self.receipt.display())))
             }
-            None => Ok(facts),
+            None => Ok(verified),
         }
     }
 }
@@ -109,16 +109,16 @@ fn fault_of_age(
 /// Reads the receipt of a request and checks all of it, also against the receipts in `pins`.
 pub fn check(path: &Path, genesis: &Genesis, pins: &[Receipt]) -> Result<VerifiedReceipt, Failure> {
     let pins = Vec::from_iter(pins.iter().cloned().map(AnyReceipt::Attested));
-    match verify(path, genesis, &pins)? {
+    match verify(path, genesis, &pins)?.facts {
         Facts::Request(facts) => Ok(facts.receipt),
         Facts::Value(_) => Err(not_proven(path, "it has a value, and no request")),
     }
 }
 
-fn verify(path: &Path, genesis: &Genesis, pins: &[AnyReceipt]) -> Result<Facts, Failure> {
-    let receipt = read(path)?;
-    let verified = receipt.verify(genesis, pins).map_err(|error| not_proven(path, error))?;
-    if let Some(end) = pins.iter().find_map(|pin| receipt.signers_replaced_at(pin)) {
+fn verify(path: &Path, genesis: &Genesis, pins: &[AnyReceipt]) -> Result<Verified, Failure> {
+    let verified =
+        Verified::of(&read_text(path)?, genesis, pins).map_err(|error| not_proven(path, error))?;
+    if let Some(end) = pins.iter().find_map(|pin| verified.receipt.signers_replaced_at(pin)) {
         warn(&format!(
             "the voters that signed this receipt changed in block {}, at {}; it is only as safe as their old keys",
             end.height,
@@ -130,17 +130,11 @@ fn verify(path: &Path, genesis: &Genesis, pins: &[AnyReceipt]) -> Result<Facts, 
 
 /// Reads a pin and verifies it, because a damaged pin could let a forged receipt pass.
 fn read_pin(path: &Path, genesis: &Genesis) -> Result<AnyReceipt, Failure> {
-    let pin = read(path)?;
-    pin.verify(genesis, &[]).map_err(|error| not_proven(path, error))?;
-    Ok(pin)
+    verify(path, genesis, &[]).map(|pin| pin.receipt)
 }
 
 pub(super) fn not_proven(path: &Path, reason: impl std::fmt::Display) -> Failure {
     Failure::new(ExitCode::Error, format!("{} proves nothing: {reason}", path.display()))
-}
-
-fn read(path: &Path) -> Result<AnyReceipt, Failure> {
-    AnyReceipt::from_json(&read_text(path)?).map_err(|error| not_proven(path, error))
 }
 
 pub(super) fn read_text(path: &Path) -> Result<String, Failure> {

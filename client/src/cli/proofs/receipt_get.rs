@@ -6,6 +6,7 @@ use conclave_client_lib::text::insert_bytes;
 use conclave_config::ExitCode;
 use conclave_consensus::clients::receipt::Facts;
 use conclave_consensus::common::types::Sequence;
+use conclave_consensus::execution::kv::KeyChange;
 use serde_json::Value;
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -33,6 +34,9 @@ pub(crate) struct GetReceipt {
     /// The file to write; - is standard output
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
+    /// Adds the plaintext of this sealed value; it reveals no other value
+    #[arg(long, conflicts_with = "receipt_version")]
+    disclose: bool,
     #[command(flatten)]
     format: VersionOption,
     #[command(flatten)]
@@ -42,7 +46,7 @@ pub(crate) struct GetReceipt {
 impl GetReceipt {
     pub(crate) async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
         let key = self.typed.key(&self.key)?;
-        let client = common.connect()?;
+        let client = common.connect()?.with_envelopes();
         require_proofs(client.genesis(), "receipts")?;
         let fetch = async {
             let mut browser = Browser::open(&client).await?;
@@ -51,9 +55,20 @@ impl GetReceipt {
                 None => self.in_history(&mut browser, &key).await?,
             };
             let receipt = browser.fetch_receipt(change.position, self.format.get()).await?;
-            Ok::<_, BrowseError>((browser, change, receipt))
+            let text = match &change.change {
+                _ if !self.disclose => self.format.get().text(&receipt.receipt, &client),
+                KeyChange::Put { value, .. } => {
+                    client.disclose(receipt.receipt.clone(), &key, value).await?.to_json()
+                }
+                KeyChange::Delete => {
+                    return Err(BrowseError::NotFound(
+                        "that change is a delete, which has no value to disclose".to_owned(),
+                    ));
+                }
+            };
+            Ok::<_, BrowseError>((browser, change, receipt, text))
         };
-        let (browser, change, fetched) = closing(&client, fetch).await?;
+        let (browser, change, fetched, text) = closing(&client, fetch).await?;
         warn_of_suspects(&browser);
         if let Some(why) = &fetched.incomplete {
             warn(&format!(
@@ -61,7 +76,6 @@ impl GetReceipt {
                  client: {why}"
             ));
         }
-        let text = self.format.get().text(&fetched.receipt, &client);
         if !write_out(&self.out, text.into_bytes()).await? {
             return Ok(ExitCode::Ok);
         }
@@ -82,8 +96,10 @@ impl GetReceipt {
                 .take_if(|_| !matches!(facts, Ok(Facts::Request(it)) if it.organization.is_some()));
             let (file, author) = (self.out.display(), printable(&author_text(&author)));
             let (key, height) = (quoted(&key), change.position.height);
+            let more = if self.disclose { ", and discloses its value" } else { "" };
             print(
-                format!("{file} proves that {author} {did} {key} in block {height}\n").as_bytes(),
+                format!("{file} proves that {author} {did} {key} in block {height}{more}\n")
+                    .as_bytes(),
             )?;
         }
         Ok(ExitCode::Ok)

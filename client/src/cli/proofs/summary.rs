@@ -7,7 +7,7 @@ use conclave_consensus::common::message::RequestBody;
 use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::applications::Write;
-use conclave_consensus::execution::governance::{self, Reply};
+use conclave_consensus::execution::governance::{self, Reply, extended};
 use conclave_consensus::execution::kv::call::{self, Call, Op, OpResult, Response};
 use conclave_consensus::execution::kv::{
     Answer, Compare, Operation, OperationResult, Target, Transaction,
@@ -46,6 +46,9 @@ impl Summary {
         if let Some(operation) = governance::Operation::decode(operations) {
             return Self::only(&operation.to_string(), decision(outcome))
                 .with(writes(operation, outcome));
+        }
+        if let Some(operation) = extended::Operation::decode(operations) {
+            return Self::only(&operation.to_string(), decision(outcome));
         }
         if let Some(asked) = application_words::asked(operations) {
             return match call_text::application_result(outcome) {
@@ -151,7 +154,13 @@ fn decision(outcome: &Outcome) -> String {
         Outcome::Executed(result) => match Reply::decode(result) {
             Some(Reply::Denied(denial)) => format!("denied: {denial}"),
             Some(reply) => reply.to_string(),
-            None => "refused: the cluster had not switched to version 2".to_owned(),
+            None => match extended::Reply::decode(result) {
+                Some(reply) => reply.to_string(),
+                None => {
+                    "refused: the cluster had not switched to the version that has this operation"
+                        .to_owned()
+                }
+            },
         },
         Outcome::Refused(refusal) => format!("refused: {refusal}"),
         Outcome::Duplicate { height, .. } => format!("executed before, at height {height}"),

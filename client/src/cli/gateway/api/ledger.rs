@@ -108,9 +108,8 @@ impl Api {
             serde_json::from_str::<IgnoredAny>(&text).map_err(|error| {
                 Cause::Malformed.because(format!("the body is not JSON: {error}"))
             })?;
-            let facts =
-                AnyReceipt::from_json(&text).and_then(|it| it.verify(client.genesis(), &[]));
-            Ok(facts::as_json(&facts.map_err(|error| Cause::NotProven.because(error))?))
+            let verified = facts::Verified::of(&text, client.genesis(), &[]);
+            Ok(facts::as_json(&verified.map_err(|error| Cause::NotProven.because(error))?))
         });
         verified.await.map_err(|error| Cause::Unavailable.because(error))?
     }

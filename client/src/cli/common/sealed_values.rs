@@ -1,0 +1,44 @@
+//! How commands show the values of sealed prefixes.
+
+use conclave_client_lib::client::Client;
+use conclave_client_lib::sealing::Protection;
+use conclave_consensus::execution::kv::HasEntries;
+use serde_json::{Map, Value};
+
+/// The text in place of a value that the client cannot decrypt.
+pub(crate) const HIDDEN: &str = "(sealed)";
+
+/// A value as text shows it.
+pub(crate) fn visible(value: &[u8], protection: Protection) -> &[u8] {
+    if protection == Protection::Unreadable { HIDDEN.as_bytes() } else { value }
+}
+
+/// Replaces each value of a result by what text shows of it.
+pub(crate) fn hide<T: HasEntries + ?Sized>(client: &Client, result: &mut T) {
+    result.for_each_entry(&mut |key, value| {
+        if client.protection(key, value, None) == Protection::Unreadable {
+            *value = HIDDEN.into();
+        }
+    });
+}
+
+/// The fields that a sealed value adds to its JSON object. If it is not readable, the object has its envelope.
+pub(crate) fn fields(protection: Protection) -> Map<String, Value> {
+    let fields = [("sealed", true), ("readable", protection == Protection::Readable)];
+    let fields = fields.into_iter().filter(|_| protection != Protection::Plain);
+    fields.map(|(name, value)| (name.to_owned(), value.into())).collect()
+}
+
+/// Adds those fields to the JSON of a read, which is one entry or has a list of `entries`.
+pub(crate) fn mark(client: &Client, json: &mut Value, entries: &mut (impl HasEntries + ?Sized)) {
+    let mut objects = match json.get("entries") {
+        Some(_) => json["entries"].as_array_mut().map(Vec::as_mut_slice).unwrap_or_default(),
+        None => std::slice::from_mut(json),
+    }
+    .iter_mut();
+    entries.for_each_entry(&mut |key, value| {
+        if let Some(Value::Object(object)) = objects.next() {
+            object.extend(fields(client.protection(key, value, None)));
+        }
+    });
+}

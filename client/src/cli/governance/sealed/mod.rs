@@ -1,0 +1,139 @@
+//! `conclave sealed`: prefixes whose values only chosen organizations can read.
+
+mod change;
+mod list;
+
+use clap::{Args, Subcommand};
+use conclave_client_lib::client::Client;
+use conclave_config::client_key::Passphrase;
+use conclave_config::home::{encryption_keys, recipient_file};
+use conclave_config::{ExitCode, shell_word};
+use conclave_crypto::Digest;
+use serde_json::json;
+use std::path::{Path, PathBuf};
+
+use super::ask;
+use crate::cli::common::{Common, closing};
+use crate::cli::output::{Failure, Format, note, print, print_json};
+use change::{Add, Create, Remove};
+
+/// Arguments of `sealed`.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+`list` and `accept` work with any home. The others need an owner's, whose key must not be in ssh-agent.")]
+pub(in crate::cli) struct Sealed {
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Debug, Subcommand)]
+enum Action {
+    /// Prints your organization's recipient file, with which others seal a prefix for it; it holds no secret
+    Recipient {
+        /// Makes a new key first, as you should after revoking a client
+        #[arg(long)]
+        next: bool,
+    },
+    /// Seals an empty prefix of your organization, for itself and these recipients; this cannot be undone
+    Create(Create),
+    /// Adds recipients to a prefix, or replaces their keys; they can read its past too
+    Add(Add),
+    /// Removes a recipient from a prefix; it can still read what was written before
+    Remove(Remove),
+    /// Gives a client of your organization the key with which it reads and writes sealed values
+    Key {
+        /// The client's home, or a directory whose files you copy there
+        #[arg(long, value_name = "DIR")]
+        out: PathBuf,
+        /// Encrypts the key with a passphrase from the terminal, or from the file that CONCLAVE_PASSPHRASE_FILE names
+        #[arg(long)]
+        passphrase: bool,
+    },
+    /// Lists the sealed prefixes with their recipients and fingerprints
+    List,
+    /// Trusts the recipients of a prefix again, after its owner's key has changed or the ledger was restored
+    Accept {
+        /// The prefix
+        prefix: String,
+        /// Its fingerprint, as its owner has told it to you
+        fingerprint: String,
+    },
+}
+
+impl Sealed {
+    pub(in crate::cli) async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
+        let client = &common.connect()?;
+        let act = async {
+            match self.action {
+                Action::Recipient { next } => recipient(client, next, common).await,
+                Action::Create(create) => create.run(client, common).await,
+                Action::Add(add) => add.run(client, common).await,
+                Action::Remove(remove) => remove.run(client, common).await,
+                Action::Key { out, passphrase } => hand_out(client, &out, passphrase, common).await,
+                Action::List => list::run(client, common).await,
+                Action::Accept { prefix, fingerprint } => {
+                    accept(client, &prefix, &fingerprint, common).await
+                }
+            }
+        };
+        closing(client, Box::pin(act)).await.map(|()| ExitCode::Ok)
+    }
+}
+
+async fn recipient(client: &Client, next: bool, common: &Common) -> Result<(), Failure> {
+    let signed = client.recipient(next).await.map_err(ask::explain)?;
+    let (text, recipient) = (recipient_file::text(&signed, &client.cluster()), &signed.value);
+    if common.format(Format::Simple) == Format::Json {
+        let mut json = list::recipient_json(recipient);
+        json["file"] = text.into();
+        return print_json(&json);
+    }
+    print(text.as_bytes())?;
+    note(&format!("this is {}, signed by the owner {}", list::named(recipient), recipient.owner));
+    if next {
+        note(
+            "give it to your remaining clients with `conclave sealed key`; the earlier key reads on until the owner of each prefix, \
+             yours too, has run `conclave sealed add` with this file",
+        );
+    }
+    Ok(())
+}
+
+async fn hand_out(
+    client: &Client,
+    out: &Path,
+    encrypts: bool,
+    common: &Common,
+) -> Result<(), Failure> {
+    let file = out.join(format!("{}N", encryption_keys::FILE_PREFIX));
+    let passphrase = encrypts.then(|| Passphrase::for_new_key(&file)).transpose()?;
+    let files = client.hand_out_keys(out, passphrase.as_ref()).await.map_err(ask::explain)?;
+    if common.format(Format::Simple) == Format::Json {
+        return print_json(
+            &json!({"files": Vec::from_iter(files.iter().map(|it| it.to_string_lossy()))}),
+        );
+    }
+    let files = Vec::from_iter(files.iter().map(|it| shell_word(it))).join(" and ");
+    note(&format!(
+        "whoever has {files} reads all that is sealed for your organization; keep it as secret as a client's key"
+    ));
+    Ok(())
+}
+
+async fn accept(
+    client: &Client,
+    prefix: &str,
+    digits: &str,
+    common: &Common,
+) -> Result<(), Failure> {
+    let fingerprint: Digest = digits.trim().to_ascii_lowercase().parse().map_err(|_| {
+        Failure::invalid(
+            "a fingerprint has 64 hexadecimal digits, as `conclave sealed list` prints it",
+        )
+    })?;
+    client.accept_seal(prefix, fingerprint).await?;
+    match common.format(Format::Simple) {
+        Format::Json => print_json(&json!({"prefix": prefix, "fingerprint": fingerprint})),
+        Format::Simple | Format::Table => print(b"OK\n"),
+    }
+}

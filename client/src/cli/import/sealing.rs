@@ -1,0 +1,93 @@
+//! Encrypts the transactions of an import.
+//!
+//! The import has left the values under the seals that it knows out of its public progress digest. So it encrypts exactly those,
+//! and a write under a seal that came later fails.
+
+use conclave_client_lib::client::{Client, Committed};
+use conclave_client_lib::error::ClientError;
+use conclave_client_lib::sealing::Seals;
+use conclave_consensus::execution::kv::{HasValues as _, OperationResult, Target, Transaction};
+use std::collections::VecDeque;
+use std::sync::Arc;
+use tokio::sync::Mutex;
+
+/// More values of the progress key than the transactions in flight can name.
+const REMEMBERED: usize = 64;
+
+/// Sends the transactions of one import.
+pub(super) struct Sender {
+    /// It neither encrypts nor decrypts by itself.
+    client: Client,
+    seals: Arc<Seals>,
+    progress_key: Vec<u8>,
+    /// The last values of the progress key, each with the bytes that are stored for it. If that key is sealed, a transaction has to
+    /// compare it with the very envelope that its predecessor writes.
+    stored: Mutex<VecDeque<(Vec<u8>, Vec<u8>)>>,
+}
+
+impl Sender {
+    pub(super) fn new(client: &Client, seals: Arc<Seals>, progress_key: Vec<u8>) -> Self {
+        Self {
+            client: client.clone().with_envelopes(),
+            seals,
+            progress_key,
+            stored: Mutex::default(),
+        }
+    }
+
+    /// Reads the value of the progress key.
+    pub(super) async fn read_progress(&self) -> Result<Option<Vec<u8>>, ClientError> {
+        // An ordered read first closes the session of an import that was killed, whose last transactions may still wait.
+        let (found, _) =
+            self.client.clone().with_quorum_reads(false).get(&self.progress_key).await?;
+        let Some(found) = found else { return Ok(None) };
+        let plain = self.plain(&found.value).await?;
+        self.stored.lock().await.push_back((plain.clone(), found.value));
+        Ok(Some(plain))
+    }
+
+    /// Runs a transaction of the pipeline.
+    pub(super) async fn send(
+        &self,
+        mut transaction: Transaction,
+    ) -> Result<Committed, ClientError> {
+        for compare in &mut transaction.compares {
+            if let Target::Value(value) = &mut compare.target {
+                *value = self.stored_progress(value).await?;
+            }
+        }
+        for (key, value) in transaction.puts_mut() {
+            if key == self.progress_key {
+                *value = self.stored_progress(value).await?;
+            } else if self.seals.over(key).is_some() {
+                *value = self.client.seal(key, std::mem::take(value)).await?;
+            }
+        }
+        let mut committed = self.client.transact(&transaction).await?;
+        if let Some(OperationResult::Get(Some(found))) = committed.results.last_mut() {
+            found.value = self.plain(&found.value).await?;
+        }
+        Ok(committed)
+    }
+
+    async fn stored_progress(&self, plain: &[u8]) -> Result<Vec<u8>, ClientError> {
+        if self.seals.over(&self.progress_key).is_none() {
+            return Ok(plain.to_vec());
+        }
+        let mut stored = self.stored.lock().await;
+        if let Some((_, envelope)) = stored.iter().find(|(known, _)| known == plain) {
+            return Ok(envelope.clone());
+        }
+        let envelope = self.client.seal(&self.progress_key, plain.to_vec()).await?;
+        if stored.len() == REMEMBERED {
+            stored.pop_front();
+        }
+        stored.push_back((plain.to_vec(), envelope.clone()));
+        Ok(envelope)
+    }
+
+    async fn plain(&self, stored: &[u8]) -> Result<Vec<u8>, ClientError> {
+        let opening = self.client.open(&self.progress_key, stored).await?;
+        Ok(opening.map_or_else(|| stored.to_vec(), |it| it.value))
+    }
+}
