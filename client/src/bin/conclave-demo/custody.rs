@@ -107,7 +107,7 @@ async fn until_owners_can_deploy(client: &Client) -> Result<(), Failure> {
     let deadline = Instant::now() + SWITCH_TIMEOUT;
     while Instant::now() < deadline {
         if let Ok(it) = client.overview().await
-            && it.configuration.has(ClusterVersion::THIRD)
+            && it.configuration.has(ClusterVersion::NEWEST)
             && it
                 .configuration
                 .members
@@ -118,5 +118,5 @@ async fn until_owners_can_deploy(client: &Client) -> Result<(), Failure> {
         }
         tokio::time::sleep(SWITCH_POLL).await;
     }
-    Err(wrong("the cluster has not switched to version 3 and named its owners".to_owned()))
+    Err(wrong("the cluster has not switched its version and named its owners".to_owned()))
 }

@@ -8,6 +8,7 @@ mod data;
 mod fencing;
 mod members;
 mod price;
+mod sealing;
 mod slides;
 mod stage;
 mod story;

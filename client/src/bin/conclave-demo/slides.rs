@@ -35,6 +35,11 @@ pub(super) const HANDOVER: Slide = slide(
 );
 pub(super) const RECEIPT: Slide =
     slide(Scene::Exhibits, "A receipt, and a forged amount", "A receipt needs no running replica.");
+pub(super) const SEAL: Slide = slide(
+    Scene::Exhibits,
+    "A price for one partner",
+    "Its writer encrypts it, so the replicas never hold anything but ciphertext.",
+);
 pub(super) const KILL: Slide = slide(
     Scene::Change,
     "The primary’s server dies",
@@ -124,16 +129,10 @@ pub(super) fn imported(organization: &str, records: u64, took: Duration) -> Outc
 
 /// `values` has each organization with the value that it read.
 pub(super) fn read(key: &str, values: Vec<(&str, String)>) -> Outcome {
-    let exhibit = |(organization, value): (&str, String)| Exhibit {
-        title: organization.to_owned(),
-        text: value,
-        note: format!("The value of {key}"),
-        holds: true,
-    };
     let figures =
         [proven("4 of 4", "read the same value"), figure("2", "replicas signed each reply")];
     Outcome {
-        exhibits: values.into_iter().map(exhibit).collect(),
+        exhibits: readings(key, values),
         ..outcome(
             "Four organizations ask, and *all get the same answer*.",
             "Nobody takes one replica’s word. A reply counts when two replicas sign the same.",
@@ -216,6 +215,21 @@ pub(super) fn receipt(writer: &str, height: u64, attesters: &str) -> Outcome {
             [
                 proven("2", "replicas signed the receipt"),
                 figure("0", "replicas were asked to check it"),
+            ],
+        )
+    }
+}
+
+/// `values` has each organization with the value that it read.
+pub(super) fn sealed(key: &str, values: Vec<(&str, String)>) -> Outcome {
+    Outcome {
+        exhibits: readings(key, values),
+        ..outcome(
+            "All four keep the price, and *only two can read it*.",
+            "Either of the two can prove this one price to an auditor, and reveal no other.",
+            [
+                figure("0 of 4", "disks have the price on them"),
+                proven("1", "disclosure was verified offline"),
             ],
         )
     }
@@ -439,6 +453,16 @@ fn outcome(
         figures: figures.into(),
         ..Outcome::default()
     }
+}
+
+fn readings(key: &str, values: Vec<(&str, String)>) -> Vec<Exhibit> {
+    let exhibit = |(organization, value): (&str, String)| Exhibit {
+        title: organization.to_owned(),
+        text: value,
+        note: format!("The value of {key}"),
+        holds: true,
+    };
+    values.into_iter().map(exhibit).collect()
 }
 
 fn figure(value: impl Into<String>, label: &'static str) -> Figure {

@@ -38,7 +38,7 @@ pub(super) struct Story {
 
 impl Story {
     pub(super) fn new(binary: &Path, directory: &Path, protocol: Protocol, fast: bool) -> Self {
-        let stage = Stage::new(17);
+        let stage = Stage::new(18);
         Self {
             binary: binary.to_path_buf(),
             directory: directory.to_path_buf(),
@@ -83,6 +83,7 @@ impl Story {
         self.deploy(cluster).await?;
         self.hand_over(cluster).await?;
         let insured_at = self.insure(cluster).await?;
+        self.seal(cluster).await?;
         let killed = self.kill_primary(cluster).await?;
         self.restart(cluster, killed).await?;
         let liar = self.run_lying_primary(cluster).await?;
