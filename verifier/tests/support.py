@@ -16,6 +16,7 @@ from conclave_verify.cli import main
 VECTORS = Path(__file__).resolve().parents[2] / "tests" / "vectors"
 GENESIS = VECTORS / "genesis.toml"
 TOKENS = VECTORS / "tokens"
+DISCLOSURES = VECTORS / "disclosures"
 
 _CONCLAVE = Path(os.environ.get("PROGRAMS", "")) / "conclave"
 _COMPARES = bool(os.environ.get("PROGRAMS")) and _CONCLAVE.is_file()

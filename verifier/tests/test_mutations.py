@@ -6,7 +6,7 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
-from support import GENESIS, TOKENS, VECTORS, Case, load
+from support import DISCLOSURES, GENESIS, TOKENS, VECTORS, Case, load
 
 _SEED = os.environ.get("SEED", "1")
 _MUTATIONS = int(os.environ.get("MUTATIONS", "10"))
@@ -17,6 +17,10 @@ class Mutations(Case):
         for path in sorted(VECTORS.glob("*valid/*")):
             if path.name != "cut.json":
                 self._try(path, "receipt", GENESIS)
+
+    def test_changed_disclosures(self) -> None:
+        for name in load(DISCLOSURES / "expected.json"):
+            self._try(DISCLOSURES / name, "receipt", DISCLOSURES / "genesis.toml")
 
     def test_changed_tokens(self) -> None:
         for path in sorted(TOKENS.glob("*.json")):

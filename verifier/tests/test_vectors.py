@@ -6,7 +6,7 @@ from dataclasses import replace
 from conclave_verify import Genesis, NotProvenError, ProvenRequest, verify_receipt
 from conclave_verify.signatures import verifies
 from conclave_verify.tokens import signed_token
-from support import GENESIS, TOKENS, VECTORS, Case, load, run
+from support import DISCLOSURES, GENESIS, TOKENS, VECTORS, Case, load, run
 
 
 class Vectors(Case):
@@ -36,6 +36,12 @@ class Vectors(Case):
             self.assertEqual(self.verdict("receipt", self.write(file), GENESIS), expected)
             submit["number"] = "0" + submit["number"]
             self.assertFalse(self.verdict("receipt", self.write(file), GENESIS)["proven"])
+
+    def test_each_disclosure_gets_its_verdict(self) -> None:
+        for name, expected in load(DISCLOSURES / "expected.json").items():
+            with self.subTest(name):
+                verdict = self.verdict("receipt", DISCLOSURES / name, DISCLOSURES / "genesis.toml")
+                self.assert_same_facts(verdict, expected)
 
     def test_each_token_gets_its_verdict(self) -> None:
         for line, expected in load(TOKENS / "expected.json").items():

@@ -1,4 +1,4 @@
-"""Verifies Conclave's receipts, proofs and fencing tokens offline, without Conclave's programs.
+"""Verifies Conclave's receipts, proofs, disclosures and fencing tokens offline, on its own.
 
 All trust comes from a `Genesis`. `verify_receipt` returns a `ProvenRequest`, which `contents`
 decodes, or a `ProvenValue`. `verify_token` returns a `ProvenToken`. Both raise `NotProvenError`
@@ -7,12 +7,13 @@ for any other file. Each module names its section of docs/reference/formats.md.
 
 from .contents import contents
 from .errors import GenesisError, NotProvenError
-from .facts import Application, Entry, Proven, ProvenRequest, ProvenToken, ProvenValue
+from .facts import Application, Disclosed, Entry, Proven, ProvenRequest, ProvenToken, ProvenValue
 from .genesis import Genesis
 from .verify import verify_receipt, verify_token
 
 __all__ = [
     "Application",
+    "Disclosed",
     "Entry",
     "Genesis",
     "GenesisError",

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from . import governance_shapes, store_shapes
+from . import governance_shapes, seal_shapes, store_shapes
 from .encoding import Reader
 from .errors import NotProvenError
 from .request import Tag, tag_of
@@ -16,6 +16,7 @@ REQUESTS: Kinds = {
     Tag.STORE_CALL: ("StoreCall", store_shapes.STORE_CALL),
     Tag.EXPIRY_VOTE: ("LeaseVote", store_shapes.LEASE_VOTE),
     Tag.APPLICATION: ("Application", store_shapes.APPLICATION_REQUEST),
+    Tag.EXTENDED_GOVERNANCE: ("ExtendedGovernance", seal_shapes.OPERATION),
 }
 """The name and the shape of the operations that have each tag."""
 
@@ -24,6 +25,7 @@ ANSWERS: Kinds = {
     Tag.GOVERNANCE: ("Governance", governance_shapes.REPLY),
     Tag.STORE_CALL: ("StoreCall", store_shapes.STORE_REPLY),
     Tag.APPLICATION: ("Application", store_shapes.APPLICATION_ANSWER),
+    Tag.EXTENDED_GOVERNANCE: ("ExtendedGovernance", seal_shapes.REPLY),
 }
 """The same for answers."""
 
@@ -88,6 +90,8 @@ def _outcome(result: object) -> str:
         case {"Refused": _} | {"Transaction": {"Refused": _}} | {"Governance": {"Denied": _}}:
             return "refused"
         case {"Application": {"reply": {"Err": _}}} | {"StoreCall": {"reply": {"Err": _}}}:
+            return "refused"
+        case {"ExtendedGovernance": {"Denied": _}}:
             return "refused"
         case _:
             return "executed"

@@ -91,7 +91,7 @@ def _parser() -> argparse.ArgumentParser:
         epilog="Exit codes: 0 proven, 1 refused, 2 wrong usage, 3 unusable genesis or I/O error.",
     )
     commands = parser.add_subparsers(dest="command", required=True)
-    receipt = commands.add_parser("receipt", help="check a receipt, or the proof of a value")
+    receipt = commands.add_parser("receipt", help="check a receipt, a proof or a disclosure")
     token = commands.add_parser("token", help="check a fencing token")
     for command in receipt, token:
         command.add_argument("file", type=Path, help="the file to check")

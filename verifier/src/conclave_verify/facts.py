@@ -9,12 +9,21 @@ from .request import Request
 
 
 @dataclass(frozen=True)
+class Disclosed:
+    """A sealed key with its plain value."""
+
+    key: bytes
+    value: bytes
+
+
+@dataclass(frozen=True)
 class Proven:
-    """A block of the cluster, and the members whose signatures prove it."""
+    """A block, the members whose signatures prove it, and what a disclosure adds to that."""
 
     block: Header
     signers: tuple[Member, ...]
     history: History = field(repr=False, compare=False)
+    disclosed: Disclosed | None = field(default=None, kw_only=True)
 
     def is_superseded_by(self, pin: "Proven") -> bool:
         """Tell whether a pin shows that the members have changed since they signed."""

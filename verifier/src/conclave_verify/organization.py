@@ -12,6 +12,8 @@ def listed_organization(request: Request, genesis: Genesis) -> str | None:
     organization, role = genesis.clients[request.client]
     if request.tag == Tag.GOVERNANCE:
         is_client = role == "admin" and _changes_clients(request, organization)
+    elif request.tag == Tag.EXTENDED_GOVERNANCE:
+        is_client = False
     else:
         is_client = request.operations is None or request.outcome.refusal != "role"
     return organization if is_client else None

@@ -19,6 +19,8 @@ def of_receipt(proven: ProvenRequest | ProvenValue) -> Fields:
             {"replica": it.id, "organization": it.organization} for it in proven.signers
         ],
     }
+    if proven.disclosed is not None:
+        fields["disclosed"] = {"key": proven.disclosed.key, "value": proven.disclosed.value}
     return fields | (_value(proven) if isinstance(proven, ProvenValue) else _request(proven))
 
 

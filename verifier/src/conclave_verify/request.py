@@ -29,6 +29,7 @@ class Tag(IntEnum):
     STORE_CALL = 3
     EXPIRY_VOTE = 5
     APPLICATION = 6
+    EXTENDED_GOVERNANCE = 8
 
     def reader(self, data: bytes | None, what: str) -> Reader:
         """Return a reader of what follows this tag in an operation or an answer."""

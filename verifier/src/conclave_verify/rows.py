@@ -6,7 +6,7 @@ from .epochs import Checkpoint
 from .errors import NotProvenError, require
 from .facts import Application
 from .header import Header
-from .request import Request, Tag
+from .request import Request, Tag, tag_of
 from .trie import proven_row
 
 
@@ -72,6 +72,7 @@ class Rows:
     def _registry(self, name: str, key: bytes, request: Request) -> bytes:
         require(
             request.outcome.answer is not None
+            and tag_of(request.outcome.answer) != Tag.EXTENDED_GOVERNANCE
             and request.tag not in (Tag.GOVERNANCE, Tag.EXPIRY_VOTE),
             f"the row `{name}` does not belong to its request",
         )

@@ -46,7 +46,7 @@ Shape = (
 )
 """A dict is a struct, and a list of one shape is a list of any length. A string names a scalar."""
 
-NUMBERS = {"u16": 2, "u32": 4, "u64": 8, "i64": 8}
+NUMBERS = {"u8": 1, "u16": 2, "u32": 4, "u64": 8, "i64": 8}
 """The bytes of each kind of number."""
 
 HEXADECIMAL = {"hash": 32, "key": 32, "signature": 64}

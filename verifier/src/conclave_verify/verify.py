@@ -4,6 +4,7 @@ import time
 from collections.abc import Sequence
 from itertools import combinations
 
+from .disclosures import DISCLOSURE_FORMAT, verify_disclosure
 from .document import Node, parse_json
 from .errors import NotProvenError, require
 from .facts import Proven, ProvenRequest, ProvenToken, ProvenValue
@@ -15,7 +16,7 @@ from .tokens import TOKEN_FORMAT, bare_token, signed_token, verify_pair
 def verify_receipt(
     data: bytes, genesis: Genesis, *, pins: Sequence[Proven] = (), max_age_ms: int | None = None
 ) -> ProvenRequest | ProvenValue:
-    """Verify a receipt, the proof of a value, or the receipt `held` of a token file.
+    """Verify a receipt, the proof of a value, a disclosure, or the receipt `held` of a token file.
 
     Args:
         data: The content of the file. Its field `reading` is not verified.
@@ -27,8 +28,12 @@ def verify_receipt(
         NotProvenError: The file is malformed, altered, too old, or contradicts a pin.
     """
     file = _parse(data)
-    is_token = file["format"].text() == TOKEN_FORMAT
-    proven = verify_pair(file, genesis)[1] if is_token else verify_any(file, genesis)
+    if file["format"].text() == DISCLOSURE_FORMAT:
+        proven = verify_disclosure(file, genesis)
+    elif file["format"].text() == TOKEN_FORMAT:
+        proven = verify_pair(file, genesis)[1]
+    else:
+        proven = verify_any(file, genesis)
     _check_pins(proven, pins)
     if max_age_ms is not None:
         age_ms = time.time_ns() // 1_000_000 - proven.block.timestamp

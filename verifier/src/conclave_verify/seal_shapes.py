@@ -1,0 +1,60 @@
+"""The encoded operations and replies of extended governance, which seals prefixes."""
+
+from .shapes import OneOf, Shape
+
+_RECIPIENT: Shape = {
+    "algorithm": "u8",
+    "organization": "text",
+    "number": "u32",
+    "key": "bytes",
+    "owner": "key",
+}
+_WRAP: Shape = {"recipient": {"value": _RECIPIENT, "signature": "signature"}, "secrets": "bytes"}
+_GENERATION: Shape = {
+    "value": {
+        "prefix": "text",
+        "organization": "text",
+        "number": "u32",
+        "previous": "hash",
+        "secrets": ["hash"],
+        "wraps": [_WRAP],
+        "signer": "key",
+    },
+    "signature": "signature",
+}
+OPERATION = OneOf(
+    AddGeneration=_GENERATION, ListSeals=None, ShowGeneration={"prefix": "text", "number": "u32"}
+)
+
+_SEAL: Shape = {
+    "prefix": "text",
+    "organization": "text",
+    "since": "u64",
+    "generation": "u32",
+    "fingerprint": "hash",
+    "signer": "key",
+}
+_NEWEST_KEY: Shape = {"organization": "text", "number": "u32", "owner": "key"}
+_DENIAL = OneOf(
+    Malformed=None,
+    BlockFull=None,
+    NotOwnerIn="text",
+    InvalidPrefix=None,
+    ForeignPrefix="text",
+    PrefixHasKeys=None,
+    Overlaps="text",
+    OutOfOrder="u32",
+    TooManySeals=None,
+    TooManyGenerations=None,
+    TooManyRecipients=None,
+    RecipientNotSigned="text",
+    KeyReplaced={"organization": "text", "newest": "u32"},
+    InvalidKey="text",
+    UnknownGeneration=None,
+)
+REPLY = OneOf(
+    Denied=_DENIAL,
+    Done=None,
+    Seals={"changed": "u64", "prefixes": [_SEAL], "keys": [_NEWEST_KEY]},
+    Generation=_GENERATION,
+)
