@@ -32,6 +32,7 @@ pub(super) mod raft;
 mod receipts;
 mod rejoins;
 mod revisions;
+pub(crate) mod seals;
 mod seats;
 mod signatures;
 mod stale_reads;
@@ -414,6 +415,7 @@ group! {
         governance: governance::Governance,
         revisions: revisions::Revisions,
         stale_reads: stale_reads::StaleReads,
+        seals: seals::Seals,
     }
 }
 

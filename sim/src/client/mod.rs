@@ -20,6 +20,7 @@ use super::plan::coordination::CoordinationPlan;
 use super::random::Random;
 use crate::client::coordination::Coordinator;
 use crate::client::home::ClientHome;
+use conclave_consensus::clients::client::announced_seals::AnnouncedSeals;
 use conclave_consensus::clients::client::client_core::{Callers, ClientCore, Effect, Fault};
 use conclave_consensus::clients::client::watch::{Action, Update};
 use conclave_consensus::clients::frames::client_wire::NodeFrame;
@@ -117,6 +118,8 @@ pub struct Client {
     /// When it asked for a session that is not open yet, and when it got the last one. Microseconds.
     opens_since: Option<u64>,
     opened_at: u64,
+    /// When its present process began, microseconds.
+    pub began_at: u64,
     /// When it last learned of other members, microseconds.
     followed_at: u64,
     /// When each long wait ended, and how long it was. Microseconds.
@@ -154,6 +157,7 @@ impl Client {
             lives_for: habit.life,
             opens_since: Some(habit.load.begins),
             opened_at: 0,
+            began_at: 0,
             followed_at: 0,
             long_waits: Vec::new(),
             asked: BTreeMap::new(),
@@ -277,6 +281,12 @@ impl Client {
     /// The newest voters that it knows of.
     pub fn members(&self) -> impl Iterator<Item = u16> + '_ {
         self.core.members().members().iter().map(|member| member.id.0)
+    }
+
+    /// The voters' announcements of the seals, as its core counts them.
+    #[must_use]
+    pub fn announced_seals(&self) -> AnnouncedSeals {
+        self.core.announced_seals()
     }
 
     /// Whether it knows this voter by another key.

@@ -10,7 +10,7 @@ use conclave_consensus::clients::client::client_core::CoreConfig;
 use conclave_consensus::clients::client::client_session::{ClientConfig, ClientSession, Handover};
 use conclave_consensus::common::epoch_chain::EpochChain;
 use conclave_consensus::common::types::ReplicaId;
-use conclave_crypto::versions::{Feature, Version, WireProtocol};
+use conclave_crypto::versions::{Capability, Feature, Version, WireProtocol};
 use std::sync::Arc;
 
 /// Shortest and longest time that a new process takes to connect to each replica, microseconds.
@@ -110,6 +110,7 @@ impl Client {
         }
         self.reads.on_new_process();
         self.wiretap.on_new_process();
+        self.began_at = fabric.now;
         (self.lives_for, self.opens_since) = (self.habit.life, None);
         self.unconnected = (0..fabric.n).collect();
         // Most processes find the members in their home. The others begin with the genesis, as after a month away.
@@ -158,8 +159,10 @@ fn version(fabric: &Fabric, replica: u16) -> Version {
     // The first release had no Raft.
     let is_first =
         with_peers == WireProtocol::Peer.first() && fabric.genesis.faults().replicas_may_lie();
-    let is_of_release =
-        |it: &Version| with_peers.has(Feature::Governance) || !it.has(Feature::Browsing);
+    let is_of_release = |it: &Version| {
+        (with_peers.has(Feature::Governance) || !it.has(Feature::Browsing))
+            && (with_peers.supports(Capability::ClusterVersion4) || !it.supports(Capability::Seals))
+    };
     let later = WireProtocol::Client.versions().find(is_of_release).filter(|_| !is_first);
     later.unwrap_or(WireProtocol::Client.first())
 }

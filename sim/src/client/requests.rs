@@ -61,6 +61,18 @@ impl Client {
         self.order(fabric, history, order, records, None);
     }
 
+    /// Has a transaction ordered whose keys are not in the history.
+    pub(crate) fn write(
+        &mut self,
+        fabric: &mut Fabric,
+        history: &mut History,
+        transaction: &Transaction,
+    ) {
+        let order = Order { operations: transaction.encode(), writes: true, is_renewal: false };
+        self.order(fabric, history, order, Vec::new(), None);
+        self.go_on(fabric, history);
+    }
+
     /// Has a read ordered that no replica has served.
     pub(super) fn order_read(
         &mut self,

@@ -55,6 +55,10 @@ pub const MARKS: &[Mark] = &[
     required("a watch is compacted", "Coordination"),
     required("a liar's feed is found out", "Coordination"),
     required("votes end a lease", "Coordination"),
+    rare("a prefix gets a generation", "Seals"),
+    rare("a quorum announces a change of the seals", "Seals"),
+    rare("a plain value under a seal is refused", "Seals"),
+    rare("a sealed value is disclosed", "Seals"),
     rare("an application is deployed", "Applications"),
     rare("a call has the idempotency key of an earlier one", "Applications"),
     rare("an application panics", "Applications"),
@@ -398,6 +402,7 @@ mod tests {
         for part in [
             "sim/src/coverage/observed.rs",
             "sim/src/client/coordination",
+            "sim/src/check/seals.rs",
             "sim/src/check/store",
             "sim/src/application",
             "sim/src/world",

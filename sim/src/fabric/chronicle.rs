@@ -10,6 +10,7 @@ use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::common::{tagged, wire};
 use conclave_consensus::execution::executor::{Executed, Executor};
 use conclave_consensus::execution::governance::Governance;
+use conclave_consensus::execution::governance::seals::Seals;
 use conclave_consensus::execution::state_machine::StateMachine;
 use conclave_consensus::execution::storage::Storage;
 use conclave_crypto::digest::Digest;
@@ -30,6 +31,8 @@ pub struct Chronicle {
     pub fewest_voters: usize,
     /// The block that switched the cluster to version 3 or beyond.
     pub version_3_height: Option<Sequence>,
+    /// Each list of seals that the ledger has had, from the empty one on.
+    pub seal_lists: Vec<Seals>,
     /// The requests that operators wait for, with their outcomes once they are executed.
     awaited: BTreeMap<Digest, Option<Outcome>>,
 }
@@ -46,6 +49,7 @@ impl Chronicle {
             longest_timeout_ms: genesis.limits.view_change_timeout_ms,
             fewest_voters: genesis.membership.members.len(),
             version_3_height: None,
+            seal_lists: vec![Seals::default()],
             awaited: BTreeMap::new(),
         }
     }
@@ -81,6 +85,9 @@ impl Chronicle {
             self.version_3_height.get_or_insert(self.height);
         }
         self.governance = executor.registry().governance().cloned().unwrap_or_default();
+        if executor.registry().seals() != self.seals() {
+            self.seal_lists.push(executor.registry().seals().clone());
+        }
         let timeout_ms = self.roster.configuration.limits.view_change_timeout_ms;
         self.longest_timeout_ms = self.longest_timeout_ms.max(timeout_ms);
         self.fewest_voters = self.fewest_voters.min(self.voters().len());
@@ -107,6 +114,12 @@ impl Chronicle {
     #[must_use]
     pub fn has_newest_version(&self) -> bool {
         self.roster.configuration.has(ClusterVersion::NEWEST)
+    }
+
+    /// The present list of seals.
+    #[must_use]
+    pub fn seals(&self) -> &Seals {
+        self.seal_lists.last().expect("it begins with the empty one")
     }
 
     /// The voters.

@@ -13,6 +13,7 @@ mod modules;
 mod proofs;
 mod pruning;
 mod reads;
+mod seals;
 mod slow_links;
 mod tendermint;
 mod unaided;
@@ -241,6 +242,7 @@ pub fn all() -> impl Iterator<Item = &'static Mistake> {
         .chain(slow_links::ALL)
         .chain(tendermint::ALL)
         .chain(unaided::ALL)
+        .chain(seals::ALL)
 }
 
 /// The mistakes that need no change of members.
@@ -811,9 +813,14 @@ mod tests {
     #[test]
     fn the_list_names_every_mistake_of_the_product_and_no_other() {
         let mut found = BTreeSet::new();
-        for part in
-            ["consensus/src", "config/src", "crypto/src/signature.rs", "module/src", "node/src"]
-        {
+        for part in [
+            "consensus/src",
+            "config/src",
+            "crypto/src/envelope.rs",
+            "crypto/src/signature.rs",
+            "module/src",
+            "node/src",
+        ] {
             names_below(part, "mistake!(\"", &mut found);
         }
         let listed: BTreeSet<String> = all().map(|it| it.name.to_owned()).collect();

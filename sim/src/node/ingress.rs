@@ -9,12 +9,14 @@ use crate::fabric::{Fabric, ToClient};
 use conclave_consensus::agreement::engine::Input;
 use conclave_consensus::clients::frames::client_wire::{NodeFrame, NodeStatus};
 use conclave_consensus::clients::frames::epoch_wire::{EPOCH_ENDS_MAX, ends_frame};
+use conclave_consensus::clients::frames::seal_wire::SealAnnouncement;
 use conclave_consensus::clients::frames::{browse_wire, feed_wire};
 use conclave_consensus::common::message::SignedRequest;
 use conclave_consensus::common::types::{ClientId, Sequence};
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::storage::StorageError;
 use conclave_consensus::host::{self, IngressOutput, Offence, ReplicaEvent};
+use conclave_crypto::versions::Capability;
 use conclave_crypto::{PublicKey, simulation};
 use std::sync::Arc;
 use std::time::Duration;
@@ -94,8 +96,33 @@ impl<E: Simulated> Node<E> {
         }
     }
 
-    /// Tells clients of a new epoch.
+    /// Announces the seals to a client that has just connected. A traitor announces the list before the present one.
+    pub(crate) fn follow_seals(&mut self, fabric: &mut Fabric, client: u16) {
+        self.announce_seals(fabric);
+        let process = self.process.as_ref();
+        let process = process
+            .filter(|_| fabric.version(self.id, self.id).supports(Capability::ClusterVersion4));
+        let Some(frame) = process.and_then(|it| it.ingress.follow_seals(client)) else { return };
+        let mut announcement = SealAnnouncement::decode(&frame).expect("the product's own frame");
+        if let (Some(_), [.., earlier, _]) = (&self.traitor, &fabric.chronicle.seal_lists[..]) {
+            (announcement.changed, announcement.seals) = (earlier.changed, earlier.digest());
+        }
+        fabric.send_answer(self.id, client, &Arc::new(announcement.encode()));
+    }
+
+    /// Tells clients of new seals. A traitor does that too, so that their owner counts on it.
+    fn announce_seals(&self, fabric: &mut Fabric) {
+        let Some(process) = &self.process else { return };
+        let (executor, rejoining) = (process.ledger.executor(), process.is_rejoining());
+        if let Some(announce) = process.ingress.announce_seals(executor, rejoining) {
+            let frame = Arc::new(announce.frame);
+            announce.to.iter().for_each(|client| fabric.send_answer(self.id, *client, &frame));
+        }
+    }
+
+    /// Tells clients of a new epoch, and of new seals.
     pub(crate) fn announce(&mut self, fabric: &mut Fabric) -> Result<(), StorageError> {
+        self.announce_seals(fabric);
         if let Some(process) = &self.process
             && let Some(announce) = process.ingress.announce(process.ledger.executor())?
         {

@@ -7,6 +7,7 @@
 mod abuse;
 mod applications;
 mod errand;
+pub(crate) mod sealer;
 mod senders;
 mod wishes;
 
@@ -64,6 +65,8 @@ pub(crate) struct Operators {
     /// The voters whose replacement was tried after they lost their journals.
     written_off: BTreeSet<u16>,
     senders: Senders,
+    /// Whether they are about to begin sealing, which the world does for them.
+    pub(crate) want_seals: bool,
     /// The number of keys that were made for clients, later owners and rotations.
     keys_made: u16,
     random: Random,
@@ -82,6 +85,7 @@ impl Operators {
             spares: (n..).zip(plan.spares.clone()).collect(),
             written_off: BTreeSet::new(),
             senders,
+            want_seals: false,
             keys_made: 0,
             random: plan.random.fork(),
         }
@@ -112,7 +116,10 @@ impl Operators {
 
     /// Whether nothing is left to try or to wait for.
     pub(crate) fn are_content(&self) -> bool {
-        self.wishes.is_empty() && self.agenda.0.is_empty() && self.errands.is_empty()
+        !self.want_seals
+            && self.wishes.is_empty()
+            && self.agenda.0.is_empty()
+            && self.errands.is_empty()
     }
 
     /// Everything that they wait for.

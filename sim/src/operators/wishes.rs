@@ -56,6 +56,8 @@ pub enum Wish {
     NewOwner,
     /// Something that governance has to deny.
     Abuse(Abuse),
+    /// An owner seals a prefix and changes its recipients, while others try to take part.
+    Seal,
 }
 
 /// The wishes that the command line can ask for.
@@ -82,6 +84,7 @@ const NAMED: &[(&str, Wish)] = &[
     ("two-rotations", Wish::Abuse(Abuse::TwoRotations)),
     ("veto", Wish::Abuse(Abuse::Veto)),
     ("trespass", Wish::Abuse(Abuse::Trespass)),
+    ("seal", Wish::Seal),
 ];
 
 impl Wish {
@@ -165,6 +168,10 @@ impl Operators {
             Wish::DoubleTimeout | Wish::HalveTimeout => return None,
             Wish::SmallRequests => self.small_requests(scene),
             Wish::Clients => self.clients(),
+            Wish::Seal => {
+                self.want_seals = true;
+                Vec::new()
+            }
             Wish::Upkeep => upkeep(scene)?,
             Wish::NewOwner => self.new_owners(self.subject(Whom::Anybody, scene)?, scene)?,
             Wish::Abuse(abuse) => return self.abuse(abuse, scene),

@@ -28,6 +28,9 @@ const TWO_STEPS_PERMILLE: u64 = 350;
 /// Seeds of a thousand with changes that have each attack on bundles.
 const FORGERS_PERMILLE: u64 = 120;
 
+/// Seeds of a thousand with changes in which a prefix is sealed.
+const SEALS_PERMILLE: u64 = 200;
+
 /// Spare replicas of a story about members.
 const STORY_SPARES: u16 = 3;
 
@@ -122,7 +125,20 @@ impl MemberPlan {
                 random,
             });
         }
-        changes.then(|| Self::of(random, n, options).in_two_steps(seed, n))
+        changes
+            .then(|| Self::of(random, n, options).in_two_steps(seed, n).with_seals(seed, options))
+    }
+
+    /// Now and then lets an owner seal a prefix while the members change, unless the hunt has another aim.
+    fn with_seals(mut self, seed: u64, options: &Options) -> Self {
+        let is_aimed = options.changes != Changes::Random
+            || options.wish.is_some()
+            || options.attackers != Attackers::Random;
+        if !is_aimed && Random::new(seed ^ u64::from_le_bytes(*b"sealing.")).chance(SEALS_PERMILLE)
+        {
+            self.wishes.insert(0, (0, Wish::Seal));
+        }
+        self
     }
 
     /// Now and then lets the cluster run at version 2, and switch again while its members change.

@@ -42,12 +42,12 @@ pub(super) struct Changing {
     /// When each client last knew the newest voters, microseconds; `None` unless nothing fails in this run.
     pub informed_at: Option<Vec<u64>>,
     /// Pending changes of a thousand that a fault follows at once.
-    disturbed: u64,
+    pub disturbed: u64,
     /// The number of changes that had become pending at the last turn.
     pending_count: u64,
     /// When operators next look for somebody who needs their help, microseconds.
     help_at: u64,
-    random: Random,
+    pub random: Random,
 }
 
 impl<E: Simulated> World<E> {
@@ -101,6 +101,7 @@ impl<E: Simulated> World<E> {
         self.reconnect();
         self.disturb();
         self.use_application();
+        self.seal();
         if self.changing.as_ref().is_some_and(|it| it.informed_at.is_some()) {
             self.watch_pauses();
             self.watch_clients();
@@ -144,6 +145,7 @@ impl<E: Simulated> World<E> {
             chronicle.has_newest_version()
                 && chronicle.governance.pending.is_empty()
                 && changing.operators.are_content()
+                && self.sealing.as_ref().is_none_or(|it| it.wait().is_none())
         })
     }
 
@@ -153,6 +155,7 @@ impl<E: Simulated> World<E> {
         let switch = || (0, "the switch of versions".to_owned());
         let has_switched = self.fabric.chronicle.has_newest_version();
         let waits = if has_switched { changing.operators.longest_wait() } else { Some(switch()) };
+        let waits = waits.into_iter().chain(self.sealing.as_ref().and_then(|it| it.wait())).min();
         if let Some((since, what)) = waits
             && self.fabric.now > since.max(healed) + bound
         {
@@ -344,8 +347,8 @@ impl<E: Simulated> World<E> {
             (&self.nodes[usize::from(id)], self.nodes[usize::from(peer)].home.key.public());
         let peers = self.changing.iter().flat_map(|it| &it.peers[usize::from(id)]);
         let knows = peers.chain(&node.home.members).any(|it| it.id.0 == peer && it.key == key);
-        let needed = node.roster().and_then(|roster| roster.configuration.version.feature());
-        let is_too_old = !self.fabric.version(id, peer).carries(needed);
+        let needed = node.roster().and_then(|roster| roster.configuration.version.capability());
+        let is_too_old = needed.is_some_and(|it| !self.fabric.version(id, peer).supports(it));
         node.home.standing == Standing::Serving
             && !node.is_gone()
             && (node.traitor.is_some() || knows && !is_too_old)
@@ -384,6 +387,14 @@ impl<E: Simulated> World<E> {
         }
     }
 
+    /// Causes these faults, each after so many microseconds, unless the faults have ended by then.
+    pub(super) fn strike_later(&mut self, faults: impl IntoIterator<Item = (u64, Fault)>) {
+        for (after, fault) in faults {
+            self.fabric.schedule(after, Event::Fault { index: self.faults.len() });
+            self.faults.push(Some(fault));
+        }
+    }
+
     /// Causes a fault soon after a change has become pending, so that changes meet view changes and power losses.
     fn disturb(&mut self) {
         let count = self.fabric.chronicle.governance.pending_count;
@@ -406,10 +417,7 @@ impl<E: Simulated> World<E> {
             6 => Fault::Crash { id, boundary: Some(random.below(30)), down },
             _ => Fault::Partition { side: vec![id.into()], one_way: false },
         };
-        for (after, fault) in [(at, fault), (at + 3 * down, Fault::Mend)] {
-            self.fabric.schedule(after, Event::Fault { index: self.faults.len() });
-            self.faults.push(Some(fault));
-        }
+        self.strike_later([(at, fault), (at + 3 * down, Fault::Mend)]);
     }
 }
 

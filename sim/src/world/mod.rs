@@ -9,6 +9,7 @@ pub(crate) mod browsing;
 mod members;
 mod proving;
 mod quiet;
+pub(crate) mod seals;
 pub(crate) mod slow_links;
 mod slow_primaries;
 mod strikes;
@@ -17,6 +18,7 @@ mod waiters;
 
 use self::browsing::Visitor;
 use self::members::Changing;
+use self::seals::Sealing;
 use self::slow_links::SlowRun;
 use self::slow_primaries::SlowPrimaries;
 use super::adversary::{self, HostileClient, Make, Traitor};
@@ -104,6 +106,8 @@ pub struct World<E: Simulated = Pbft> {
     visitor: Option<Visitor>,
     /// The operators and their plans, in a run whose members change.
     changing: Option<Changing>,
+    /// The owners' work on a sealed prefix, once it has begun.
+    sealing: Option<Sealing>,
     /// The operations of correct clients.
     pub history: History,
     faults: Vec<Option<Fault>>,
@@ -221,6 +225,7 @@ impl<E: Simulated> World<E> {
             clients,
             hostile,
             changing: None,
+            sealing: None,
             history: History::default(),
             faults,
             story,
@@ -540,6 +545,7 @@ impl<E: Simulated> World<E> {
             } else {
                 client.frame(&mut self.fabric, &mut self.history, from, bytes);
             }
+            self.watch_announcements(index);
         } else if let Some(hostile) = self.hostile.get_mut(index - self.clients.len()) {
             hostile.frame(&mut self.fabric, from, bytes);
         }
@@ -576,6 +582,10 @@ impl<E: Simulated> World<E> {
                 self.fabric.end_connection(client.index, replica);
             }
             client.connected(&mut self.fabric, &mut self.history, replica);
+            // The other runs do without these frames, which would only cost time there.
+            if self.sealing.is_some() {
+                self.nodes[usize::from(replica)].follow_seals(&mut self.fabric, client.index);
+            }
         }
     }
 

@@ -87,7 +87,12 @@ impl Tamperer {
             (proof.row, proof.checkpoint, proof.epochs) = parts;
             proof.verify(&roles.genesis).ok()?;
             let row = row_claim(&proof.checkpoint, &RowName::Store(proof.key), Some(&proof.row));
-            Some(vec![row, links_claim(&proof.checkpoint.header, &proof.epochs)])
+            Some(
+                link_claims(&proof.checkpoint.header, &proof.epochs)
+                    .into_iter()
+                    .chain([row])
+                    .collect(),
+            )
         })
     }
 
@@ -184,11 +189,11 @@ impl Parts {
         let (header, Entry { request, result, path, .. }) = (&self.header, &self.entry);
         let attesters = acknowledged::attesters(header, &self.attestations, roles);
         let suffice = !is_attested || attesters > roles.epochs.f(header.epoch);
-        vec![
+        let claims = [
             claim("the request, its result or its path", header, &(request, result, path)),
             claim("the number of attestations", &(), &suffice),
-            links_claim(signed, &self.epochs),
-        ]
+        ];
+        claims.into_iter().chain(link_claims(signed, &self.epochs)).collect()
     }
 }
 
@@ -200,9 +205,12 @@ fn row_claim(state: &TransferTarget, name: &RowName, row: Option<&RowProof>) -> 
     claim("a row or its nodes", &(&state.certificate.checkpoint, name), &row)
 }
 
-fn links_claim(signed: &BlockHeader, links: &[EpochLink]) -> Claim {
-    let changes = Vec::from_iter(links.iter().map(|link| (&link.header, &link.members)));
-    claim("the changes of members", &signed.epoch, &changes)
+/// The last header of an epoch names the next members, and not its own. So the change before it may be left out if its signers
+/// were members already, and the proof still claims nothing false.
+fn link_claims(signed: &BlockHeader, links: &[EpochLink]) -> Vec<Claim> {
+    let each = links.iter().map(|link| claim("the next members", &link.header, &link.members));
+    let present = claim("the members", &signed.epoch, &links.last().map(|link| &link.members));
+    each.chain((signed.next_epoch == signed.epoch).then_some(present)).collect()
 }
 
 /// The values in a proof that nobody but the cluster can make, with their types.
