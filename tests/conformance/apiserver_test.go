@@ -17,9 +17,12 @@ import (
 	"conclave/conformance/cluster"
 )
 
-// TestApiserver runs a real kube-apiserver. With PBFT, the first primary proposes two batches for each slot.
+// TestApiserver runs a real kube-apiserver, whose Secrets are sealed. With PBFT, the first primary proposes two batches for each slot.
 func TestApiserver(t *testing.T) {
 	store := cluster.StartWithLiar(t, "equivocate")
+	if cluster.Protocol() != "etcd" {
+		store.Seal("/registry/secrets/")
+	}
 	connection := startApiserver(t, store.URL())
 	program := cluster.Installed("bin/kubectl")
 	kubectl := func(t *testing.T, args ...string) string {
@@ -55,6 +58,22 @@ func TestApiserver(t *testing.T) {
 			require.NoError(t, json.Unmarshal(store.Conclave("members", "-w", "json"), &members))
 			require.Equal(t, members[0].Organization, proven.Organization)
 			t.Log(proven.Statement)
+		})
+	}
+	if cluster.Protocol() != "etcd" {
+		t.Run("NoReplicaSeesASecret", func(t *testing.T) {
+			first, second, public := rand.Text(), rand.Text(), rand.Text()
+			kubectl(t, "create", "secret", "generic", "login", "--from-literal", "password="+first)
+			watcher := cluster.Spawn(t, program, slices.Concat(connection, []string{"get", "secrets", "--watch",
+				"-o", `go-template={{.data.password | base64decode}}{{"\n"}}`})...)
+			prints(t, watcher, first)
+			kubectl(t, "patch", "secret", "login", "-p", `{"stringData":{"password":"`+second+`"}}`)
+			prints(t, watcher, second)
+			kubectl(t, "create", "configmap", "notice", "--from-literal", "text="+public)
+			for id := range store.Replicas {
+				cluster.Until(t, "a search to find a plain value", func() bool { return id == 0 || store.Stores(id, public) })
+				require.False(t, store.Stores(id, first) || store.Stores(id, second), "replica %d has a Secret", id)
+			}
 		})
 	}
 }

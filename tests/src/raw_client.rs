@@ -4,6 +4,7 @@
 use crate::Cluster;
 use crate::quic::{RawConnection, To, frame};
 use conclave_consensus::clients::frames::client_wire::{ClientFrame, NodeFrame};
+use conclave_consensus::clients::frames::seal_wire;
 use conclave_consensus::common::message::{Request, RequestBody, SignedRequest};
 use conclave_consensus::common::wire;
 use conclave_crypto::Digest;
@@ -61,12 +62,15 @@ impl RawClient {
         self.send.write_all(&bytes).await.expect("the replica reads");
     }
 
-    /// Receives the replica's next frame.
+    /// Receives the replica's next frame that is not an announcement of the seals.
     ///
     /// # Panics
     /// If none comes in time, or the bytes are no valid frame.
     pub async fn answer(&mut self) -> NodeFrame {
-        let payload = next(&mut self.receive).await;
+        let mut payload = next(&mut self.receive).await;
+        while seal_wire::is_in(&payload) {
+            payload = next(&mut self.receive).await;
+        }
         wire::decode(&payload, wire::FRAME_BYTES_MAX).expect("a frame of a replica")
     }
 

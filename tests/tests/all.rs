@@ -47,6 +47,7 @@ mod released;
 mod released_bank;
 mod request_window;
 mod revisions;
+mod sealed;
 mod short_commands;
 mod snapshots;
 mod steady_views;

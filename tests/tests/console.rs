@@ -233,6 +233,7 @@ fn a_presenter_tells_the_whole_story_with_a_clicker() {
         ("deploy", "none of them can bypass", "Approved version 1 of custody."),
         ("handover", "the rules refused a theft", "is not on offer to Atlas"),
         ("receipt", "a forged amount fails", "The copy is refused"),
+        ("seal", "only two can read it", "(sealed)"),
         ("kill", "no write was lost", "That elects the primary."),
         ("restart", "caught up by itself", "until it voted again"),
         ("lie", "its own signatures prove it", "Message B"),
@@ -253,7 +254,7 @@ fn a_presenter_tells_the_whole_story_with_a_clicker() {
             browser.click("[data-approve]");
             browser.until_text(".ballot", "One more passes it.");
             browser.until_text(".controls", "The next organization approves");
-            browser.inspect("story-10-vote");
+            browser.inspect("story-11-vote");
             browser.press(PAGE_DOWN);
         }
         if let "price" | "finale" = name {
@@ -263,7 +264,7 @@ fn a_presenter_tells_the_whole_story_with_a_clicker() {
         }
         browser.until_text("h1", headline);
         browser.until_text(".stage", shown);
-        assert_eq!(browser.text(".counter"), format!("Step {number} of 18"));
+        assert_eq!(browser.text(".counter"), format!("Step {number} of 19"));
         assert!(!browser.text("main").contains("Corruption"), "RocksDB's words are folded away");
         browser.prefer(&[
             STILL,
@@ -332,7 +333,7 @@ fn an_audience_breaks_the_cluster_of_a_demonstration_and_repairs_it() {
     browser.prefer(&[STILL]);
     browser.open(&page.url());
     browser.click("#skip");
-    browser.until_text(".counter", "Step 18 of 18");
+    browser.until_text(".counter", "Step 19 of 19");
     let press = |button: &str, result: &str| {
         browser.click(&format!("[data-act={button}]"));
         browser.until_text(".news li", result);
@@ -344,7 +345,7 @@ fn an_audience_breaks_the_cluster_of_a_demonstration_and_repairs_it() {
     press("cut-1", "Meridian Freight: its network");
     browser.until_text("h1", "Stopped to stay safe");
     browser.until_text(".labels", "Cut off");
-    browser.inspect("story-18-stopped");
+    browser.inspect("story-19-stopped");
     press("repair-1", "Meridian Freight: its replica runs");
     browser.until_text("h1", "The ledger is writing: 3 of 4");
 
@@ -361,7 +362,7 @@ fn an_audience_breaks_the_cluster_of_a_demonstration_and_repairs_it() {
     press("lie-3", "Atlas Marine Insurance: its replica now");
     browser.until_text(".labels", "Proven liar");
     browser.until_text(".proof", "CHECKPOINT");
-    browser.inspect("story-18-lie");
+    browser.inspect("story-19-lie");
     browser.click("#tabs [href='#cluster']");
     browser.until_text(".verdict p", "Atlas Marine Insurance is proven to have lied.");
     browser.until_text("h1 .alarm", "Atlas lied.");

@@ -37,7 +37,8 @@ fn demonstrate(arguments: &[&str]) -> String {
     let told = command::run_with_input(&conclave, arguments, "", limit);
     let told = told.succeeds().stdout;
     assert!(!told.contains("skipped"), "{told}");
-    assert!(told.contains("all 17 steps in"), "{told}");
+    assert!(told.contains("all 18 steps in"), "{told}");
+    assert!(told.contains("Nordsee Customs         (sealed)"), "{told}");
     assert!(told.contains("SH000007 is not on offer to Atlas Marine Insurance"), "{told}");
     assert!(told.contains("is stale: the lock has passed to the holder of token"), "{told}");
     assert!(told.contains("replica 4 votes in place of replica"), "{told}");

@@ -1,4 +1,4 @@
-//! The test vectors of receipts, tokens and signatures, which the `make` scripts in `tests/vectors` have written.
+//! The test vectors of receipts, disclosures, tokens and signatures, which the `make` scripts in `tests/vectors` have written.
 //! The Python package in `verifier/` is tested with the same files.
 
 use conclave_consensus::clients::receipt::{AnyReceipt, Receipt};
@@ -83,6 +83,21 @@ fn each_token_gets_its_verdict() {
             assert_eq!(outcome.exits(1).says(&[reason]).stderr.lines().count(), 1, "{arguments}");
         } else {
             assert_eq!(outcome.succeeds().json(), expected, "{arguments}");
+        }
+    }
+}
+
+#[test]
+fn each_disclosure_gets_its_verdict() {
+    for (file, expected) in verdicts("disclosures/expected.json") {
+        let [path, genesis] =
+            [&file, "genesis.toml"].map(|it| format!("{FOLDER}/disclosures/{it}"));
+        let words = ["receipt", "verify", &path, "--genesis", &genesis, "-w", "json"];
+        let outcome = command::run(&binaries::conclave(), words);
+        if let Some(reason) = expected["reason"].as_str() {
+            assert_eq!(outcome.exits(1).says(&[reason]).stderr.lines().count(), 1, "{file}");
+        } else {
+            assert_eq!(outcome.succeeds().json()["disclosed"], expected["disclosed"], "{file}");
         }
     }
 }

@@ -5,9 +5,11 @@
 package cluster
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"io"
+	"io/fs"
 	"math/rand/v2"
 	"net/http"
 	"os"
@@ -132,6 +134,23 @@ func (c *Cluster) URL(options ...string) string {
 // Conclave runs the client, and returns its standard output.
 func (c *Cluster) Conclave(args ...string) []byte {
 	return c.run("conclave", append([]string{"--home", c.Client()}, args...)...)
+}
+
+// Seal seals a prefix for the client's organization alone, and gives the client the key.
+func (c *Cluster) Seal(prefix string) {
+	owner := []string{"--home", filepath.Join(c.home(0), "owner"), "--timeout", "60s", "sealed"}
+	c.run("conclave", append(owner, "create", prefix)...)
+	c.run("conclave", append(owner, "key", "--out", c.Client())...)
+}
+
+// Stores reports whether any file of a replica has this text. A running replica may remove files meanwhile.
+func (c *Cluster) Stores(id int, text string) (found bool) {
+	_ = filepath.WalkDir(c.home(id), func(path string, _ fs.DirEntry, _ error) error {
+		content, _ := os.ReadFile(path)
+		found = found || bytes.Contains(content, []byte(text))
+		return nil
+	})
+	return found
 }
 
 // Export stops a replica once it has caught up, and returns its blocks as JSON, one on each line.

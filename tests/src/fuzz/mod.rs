@@ -14,6 +14,7 @@ mod calls;
 mod corpus;
 mod mutate;
 mod proofs;
+mod seals;
 mod snapshots;
 mod targets;
 mod tendermint;

@@ -83,7 +83,7 @@ impl Target {
 #[must_use]
 pub fn targets() -> Vec<Target> {
     let maker = Maker::new();
-    vec![
+    let mut targets = vec![
         encoded("peer-frame", &maker.messages()),
         signed_messages(&maker),
         engine(&maker),
@@ -125,10 +125,15 @@ pub fn targets() -> Vec<Target> {
         genesis_file(),
         node_file(),
         client_file(),
-    ]
+    ];
+    targets.extend(super::seals::targets());
+    targets
 }
 
-fn encoded<T: Serialize + DeserializeOwned + 'static>(name: &'static str, seeds: &[T]) -> Target {
+pub(super) fn encoded<T: Serialize + DeserializeOwned + 'static>(
+    name: &'static str,
+    seeds: &[T],
+) -> Target {
     let corpus = seeds.iter().map(|seed| wire::encode(seed)).collect();
     Target::new(name, corpus, |input| match wire::decode::<T>(input, wire::FRAME_BYTES_MAX) {
         Ok(value) => Verdict::Accepted(wire::encode(&value)),

@@ -239,3 +239,30 @@ fn with_raft_the_ledger_is_reported_and_a_stopped_cluster_gets_a_sentence() {
     });
     browser.inspect("ledger-down");
 }
+
+#[test]
+fn a_sealed_key_has_a_padlock_and_only_a_recipient_reads_and_discloses_it() {
+    let Some(browser) = Browser::start(1280, 720) else { return };
+    let cluster = crate::sealed::start(Setup::default());
+    for price in ["EUR 41,000", "EUR 39,500"] {
+        cluster.conclave(1, &["put", "deals/7", price]).succeeds();
+    }
+    let page = open(&cluster);
+    browser.open(&format!("{}#ledger/key/deals/7", page.url()));
+    browser.until_text(".padlock", "The values under deals/ are sealed for acme and globex.");
+    browser.click("[aria-label='Disclose version 1']");
+    browser.until_text(".result", "This disclosure is genuine.");
+    browser.until_text(".result", "set deals/7 to “EUR 41,000”");
+    browser.inspect("ledger-sealed");
+    browser.click("[aria-label='Get the receipt of version 2']");
+    browser.until_text(".result", "set deals/7 to “(sealed)”");
+
+    let page = conclave_tests::page::Page::of(
+        &["view", "--listen", "127.0.0.1:0"],
+        Some(&cluster.client_home(2)),
+    );
+    browser.open(&format!("{}#ledger/key/deals/7", page.url()));
+    browser.until_text(".versions", "(sealed)");
+    assert!(!browser.text(".history").contains("Disclose"));
+    browser.inspect("ledger-sealed-for-others");
+}

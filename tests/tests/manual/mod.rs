@@ -8,6 +8,7 @@ mod first_month;
 mod links;
 mod machines;
 mod members;
+mod sealed;
 mod security;
 mod shell;
 mod tutorial;
